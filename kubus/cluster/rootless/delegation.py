@@ -6,6 +6,7 @@ run in a child cgroup. The same applies to the root cgroup of a container.
 """
 
 import contextlib
+import errno
 import os
 import pwd
 import shlex
@@ -21,7 +22,7 @@ REQUIRED_CONTROLLERS = ("cpu", "memory", "pids")  # OCI runtimes fail if a Pod's
 PROCESSES_CGROUP = "init"  # the child cgroup for processes that are not in a Pod
 SYSTEMD_TIMEOUT_S = 5.0  # until systemd has moved a process; it normally takes milliseconds
 POLL_INTERVAL_S = 0.01
-MAX_MOVE_PASSES = 10  # a process may fork while the others are being moved
+MAX_MOVE_PASSES = 10  # a process may fork, or enter through `docker exec`, while the others are being moved
 LINGER_DIR = Path("/var/lib/systemd/linger")  # has a file for each user whose systemd instance outlives their sessions
 SYSTEMD_MANAGER = ("org.freedesktop.systemd1", "/org/freedesktop/systemd1", "org.freedesktop.systemd1.Manager")
 
@@ -111,17 +112,23 @@ def enable_controllers_for_children(cgroup: Path) -> None:
     """Move a cgroup's processes into a child cgroup, and enable its controllers for its children. Raises OSError."""
     child = cgroup / PROCESSES_CGROUP
     child.mkdir(exist_ok=True)
-    for _ in range(MAX_MOVE_PASSES):
+    for passes_left in reversed(range(MAX_MOVE_PASSES)):
         for pid in (cgroup / "cgroup.procs").read_text().split():
             with contextlib.suppress(ProcessLookupError):
                 (child / "cgroup.procs").write_text(pid)
-    _enable_controllers(cgroup)
+        try:
+            _enable_controllers(cgroup)
+            return
+        except OSError as error:
+            if error.errno != errno.EBUSY or not passes_left:
+                raise
 
 
 def _enable_controllers(cgroup: Path) -> None:
     available = set((cgroup / "cgroup.controllers").read_text().split())
     enabled = set((cgroup / "cgroup.subtree_control").read_text().split())
-    for name in available.intersection(REQUIRED_CONTROLLERS) - enabled:
+    # Only memory is refused while the cgroup has a process. The others would turn it into a threaded cgroup.
+    for name in sorted(available.intersection(REQUIRED_CONTROLLERS) - enabled, key=lambda name: name != "memory"):
         (cgroup / "cgroup.subtree_control").write_text(f"+{name}")
 
 
