@@ -48,7 +48,7 @@ def check_data_dir(data_dir: Path) -> ReleaseRecord | None:
     return found
 
 
-def record_release(data_dir: Path) -> ReleaseRecord | None:
+def record_release(data_dir: Path, oldest_reader: str = OLDEST_READER) -> ReleaseRecord | None:
     """Record that this release uses a data directory, and return the previous record.
 
     The caller holds the data directory's lock. Raises IncompatibleDataError and OSError.
@@ -57,7 +57,7 @@ def record_release(data_dir: Path) -> ReleaseRecord | None:
 
     before = check_data_dir(data_dir)
     write_if_changed(
-        data_dir / RECORD_FILE, json.dumps(ReleaseRecord(VERSION, OLDEST_READER)._asdict()).encode() + b"\n"
+        data_dir / RECORD_FILE, json.dumps(ReleaseRecord(VERSION, oldest_reader)._asdict()).encode() + b"\n"
     )
     return before
 

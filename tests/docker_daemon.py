@@ -59,6 +59,7 @@ class DockerDaemon:
         self.namespace, self._has_bridge, self._search_path = namespace, has_bridge, docker_search_path()
         self.directory = Path(tempfile.mkdtemp(prefix="dockerd-", dir="/var/tmp"))
         self.socket = self.directory / "docker.sock"
+        self.extra_settings: dict[str, object] = {}  # of daemon.json
         self._processes: list[subprocess.Popen[bytes]] = []
 
     def environment(self, base: dict[str, str] | None = None) -> dict[str, str]:
@@ -96,7 +97,7 @@ class DockerDaemon:
             settings["features"] = {"containerd-snapshotter": bool(programs.current_directory())}
         if not self._has_bridge:
             settings |= {"bridge": "none", "iptables": False, "ip6tables": False}
-        (directory / "daemon.json").write_text(json.dumps(settings))
+        (directory / "daemon.json").write_text(json.dumps(settings | self.extra_settings))
         (directory / "containerd.toml").write_text(CONTAINERD_CONFIG.format(directory=directory))
         self._spawn("containerd", "--config", f"{directory}/containerd.toml")
         eventually((directory / "containerd.sock").is_socket, "containerd listens", LIMIT_S)
@@ -105,8 +106,11 @@ class DockerDaemon:
 
     def _spawn(self, *command: str) -> None:
         with (self.directory / "log").open("ab") as log:
-            words, environment = self.namespace.inside(list(command)), self.environment()
+            words, environment = self.inside(list(command)), self.environment()
             self._processes.append(subprocess.Popen(words, env=environment, stdout=log, stderr=log))
+
+    def inside(self, command: list[str]) -> list[str]:
+        return self.namespace.inside(command)
 
     def _responds(self) -> bool:
         if any(process.poll() is not None for process in self._processes):

@@ -45,6 +45,21 @@ FOLLOWED = {
     "e2e/long_docker.py::test_containerd_is_used_instead_of_an_unsupported_daemon": [
         "kubelet/docker/daemon.py:CONTAINERD_ADVICE"
     ],
+    "e2e/long_provider.py::test_one_container_serves_the_host_and_survives_restarts": [
+        "cli/provider/invocation.py:__init__",
+        "cluster/provider/lifecycle.py:create",
+        "cluster/provider/resources.py:create_container",
+    ],
+    "e2e/long_provider.py::test_refusals_name_a_command_that_works": [
+        "cli/program/kind.py:export_logs",
+        "client/async_cluster.py:chaos",
+        "cluster/provider/layout.py:unsupported_settings",
+        "cluster/provider/lifecycle.py:start",
+        "cluster/provider/resources.py:require_running",
+    ],
+    "e2e/long_provider.py::test_an_exported_image_starts_a_cluster_without_a_build": [
+        "cluster/provider/node_image.py:_check_prebuilt"
+    ],
     f"{ONE_MACHINE}::test_a_damaged_data_directory_is_restored_from_a_copy": [
         "state/wal/damage.py:RESTORE_ADVICE",
         "cli/shared_options.py:require_running_cluster",
@@ -201,7 +216,7 @@ NOT_FOLLOWED = [
     "images/bases.py:_pull_image",
     "images/image_commands.py:find_containerd_nodes",
     # Tests run the same command after a similar message.
-    "cluster/client/connection.py:__init__",
+    "cluster/client/connection.py:_open_run_dir",
     "cli/keys/kubeconfig.py:_without_user_added_entries",
     "cli/nodes/bundle.py:introduce",
     "cluster/purge/purge.py:_check_is_stopped",

@@ -25,7 +25,7 @@ CAMPAIGN_PATHS = {
     "apps": ("apps", "e2e/long_installers.py"),
     "differential": ("differential",),
     "go": ("envtest/long_go.py",),
-    "runtimes": ("e2e/long_docker.py",),
+    "runtimes": ("e2e/long_docker.py", "e2e/long_provider.py"),
     "simulation": ("kubus/simulation", "operators"),
     "systemd": ("machines",),
 }

@@ -36,6 +36,7 @@ class Cluster(Protocol):
     """A connection in its synchronous or its asyncio form."""
 
     data_dir: Path
+    _run_dir: Path
 
 
 def for_asyncio(
@@ -217,10 +218,9 @@ def hold(cluster: Cluster, fault: PodFault) -> Iterator[FaultProof]:
     from kubus.chaos.site import kubelet_endpoints
     from kubus.cluster.client.connection import create_async_client, load_actor_directory
     from kubus.cluster.up.records import running_config
-    from kubus.runtime.supervisor.rundir import find_run_dir
 
     data_dir = cluster.data_dir
-    directory = load_actor_directory(data_dir, find_run_dir(data_dir))
+    directory = load_actor_directory(data_dir, cluster._run_dir)
     proved: futures.Future[Any] = futures.Future()
     block_ended: futures.Future[None] = futures.Future()
 

@@ -6,6 +6,7 @@ debugging/        inspect a cluster and inject faults
 nodes/            manage nodes, datastore members, bundles and images
 keys/             manage certificates, kubeconfigs and encryption at rest
 program/          replacements for kind and envtest, examples, version and shell completion
+provider/         the commands for a cluster whose nodes are containers
 shared_options    shared options, output and error exits
 parameter_types   validated names and paths
 admin_lock        the lock that administrative commands take

@@ -29,6 +29,7 @@ COMMANDS = {name: folder for folder, (_, names) in COMMAND_GROUPS.items() for na
 # Commands that users know from kind, k3d and minikube. An alias runs its equivalent, and a suggestion only names it.
 ALIASES = {"start": ("up", "--detach"), "stop": ("down",)}
 SUGGESTIONS = {"create": "up", "delete": "down --purge", "get": "list", "load": "image import", "ls": "list"}
+ARGUMENTS_KEY = "arguments"  # in click's `Context.meta`; the command line after `kubus`
 
 
 class LazyCommandGroup(click.Group):
@@ -57,6 +58,7 @@ class LazyCommandGroup(click.Group):
         self, ctx: click.Context, args: list[str]
     ) -> tuple[str | None, click.Command | None, list[str]]:
         args = [*ALIASES.get(args[0], args[:1]), *args[1:]]
+        ctx.meta[ARGUMENTS_KEY] = args
         try:
             return super().resolve_command(ctx, args)
         except click.UsageError as error:

@@ -14,7 +14,7 @@ from kubus.cli.parameter_types import PathType
 from kubus.cluster import exits, named_clusters
 from kubus.runtime import release
 from kubus.runtime.names import InvalidNameError
-from kubus.runtime.supervisor.datadir import ROOTLESS_DIR, DataDirError, default_data_dir, lock_holder_pid
+from kubus.runtime.supervisor.datadir import ROOTLESS_DIR, DataDirError, default_data_dir, has_provider, lock_holder_pid
 from kubus.runtime.system.output_files import OwnFilePredicate, check_can_overwrite, write_output_file
 from kubus.runtime.system.user_namespace import is_rootless
 
@@ -28,7 +28,11 @@ DATA_DIR_KEY = "selected_data_dir"  # in `Context.meta`
 
 
 def data_dir_option(function: Function) -> Function:
-    """Add --data-dir and --name. The command receives the selected data directory as `data_dir`."""
+    """Add --data-dir and --name. The command receives the selected data directory as `data_dir`.
+
+    If the nodes of that cluster are containers, the command runs in them instead.
+    """
+    function = _in_containers_if_any(function)
     function = click.option(
         "--name",
         NAME_KEY,
@@ -49,6 +53,18 @@ def data_dir_option(function: Function) -> Function:
         callback=_select_data_dir,
         help="Directory for the cluster's data. Default: /var/lib/kubus for root, else ~/.local/share/kubus.",
     )(function)
+
+
+def _in_containers_if_any(function: Function) -> Function:
+    @functools.wraps(function)
+    def route_and_run(*arguments: Any, **options: Any) -> Any:
+        if has_provider(options["data_dir"]):
+            from kubus.cli.provider.routes import run_in_containers
+
+            run_in_containers(click.get_current_context(), options["data_dir"])
+        return function(*arguments, **options)
+
+    return cast(Function, route_and_run)
 
 
 def _store_cluster_name(context: click.Context, _: click.Parameter, name: str | None) -> None:

@@ -25,7 +25,7 @@ from kubus.cluster.client.manifests import Manifest, apply_object, parse_manifes
 from kubus.cluster.machine.simulate import has_real_nodes
 from kubus.cluster.up.records import running_config
 from kubus.runtime.objects import Object, ObjectT, ReadOnlyObject, ResourceName
-from kubus.runtime.supervisor.datadir import ROOTLESS_DIR
+from kubus.runtime.supervisor.datadir import ROOTLESS_DIR, has_provider
 from kubus.verdict import Verdict
 
 if TYPE_CHECKING:
@@ -246,7 +246,8 @@ class AsyncCluster(AsyncConnection):
 
     async def run(self, *command: str, stdin: str = "") -> str:
         """Run a command in a network namespace that reaches the cluster's Services and Pods, and return its output."""
-        shell = (*COMMAND_LINE, "shell", "--") if (self.data_dir / ROOTLESS_DIR).exists() else ()
+        needs_shell = (self.data_dir / ROOTLESS_DIR).exists() or has_provider(self.data_dir)
+        shell = (*COMMAND_LINE, "shell", "--") if needs_shell else ()
         return await self._run_command(*shell, *command, stdin=stdin)
 
     async def kubectl(self, *words: str, stdin: str = "") -> str:
@@ -318,6 +319,8 @@ class AsyncCluster(AsyncConnection):
         from kubus.chaos.probe import PROBE_TIMEOUT_S
         from kubus.chaos.run import ChaosOptions, run_chaos
 
+        if has_provider(self.data_dir):  # the evidence of a fault is in the container's /proc
+            raise ValueError("chaos() is not available for a cluster whose nodes are containers; run `kubus chaos`")
         kinds = None if faults is None else tuple(faults)
         timeout_s = PROBE_TIMEOUT_S if probe_timeout_s is None else probe_timeout_s
         names = (actors,) if isinstance(actors, str) else tuple(actors)

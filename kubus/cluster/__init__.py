@@ -12,6 +12,7 @@ node_network/    network namespaces for nodes that share a machine
 node_namespaces/  the mount, UTS and PID namespaces of such nodes
 machine/         checks and installation of the machine's prerequisites
 rootless/        real nodes for an ordinary user, in a user namespace
+provider/        nodes as containers, for `kubus up --provider docker`
 control_plane/   datastore membership, rolling restarts and failover
 fork/            `kubus fork`
 backup/          `kubus snapshot`

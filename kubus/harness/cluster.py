@@ -19,9 +19,17 @@ class Cluster(TemporaryCluster):
     """A `kubus.Cluster` for tests. See docs/reference/python-api.md."""
 
     def __init__(
-        self, *, real: bool, config: Path | None = None, root: Path = Path(), kubernetes_version: str | None = None
+        self,
+        *,
+        real: bool,
+        config: Path | None = None,
+        root: Path = Path(),
+        kubernetes_version: str | None = None,
+        in_docker: bool = False,
     ) -> None:
-        super().__init__(real=real, config=config, root=root, kubernetes_version=kubernetes_version)
+        super().__init__(
+            real=real, config=config, root=root, kubernetes_version=kubernetes_version, in_docker=in_docker
+        )
         try:
             self._writer = self._opened.enter_context(BlockingClient(DATASTORE_WRITER_IDENTITY))
             self._clean: CleanState | None = None

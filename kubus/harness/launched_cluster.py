@@ -21,6 +21,7 @@ from kubus.harness.network import Namespace
 from kubus.runtime.system import deletion
 
 STARTUP_TIMEOUT_S = 180.0  # includes a possible installation with apt
+FIRST_DOCKER_STARTUP_TIMEOUT_S = 1200.0  # includes a possible build of the node image
 PURGE_TIMEOUT_S = 90.0
 POLL_S = 0.1
 
@@ -55,9 +56,10 @@ class LaunchedCluster:
     def namespace(self) -> str:
         return self.network.name if self.network is not None else ""
 
-    def up(self, *more: str) -> str:
+    def up(self, *more: str, in_docker: bool = False) -> str:
         """Start the cluster, wait until it is ready, and return the command's output."""
-        return self.kubus("up", "--config", str(self.config), "--detach", *more, limit_s=STARTUP_TIMEOUT_S).stdout
+        words = ("up", "--config", str(self.config), "--detach", *more, *["--provider=docker"] * in_docker)
+        return self.kubus(*words, limit_s=FIRST_DOCKER_STARTUP_TIMEOUT_S if in_docker else STARTUP_TIMEOUT_S).stdout
 
     def purge(self) -> None:
         """Stop the cluster and remove everything that it created, whatever its state."""
@@ -102,7 +104,7 @@ class LaunchedCluster:
 
     def environment(self) -> dict[str, str]:
         """Return the environment in which kubectl, kubus and `kubus.connect()` find the cluster."""
-        return environment_for(self.data_dir)
+        return environment_for(self.data_dir) | {"KUBUS_PROVIDER": "native"}  # whatever the user's default is
 
     def command(self, *words: str) -> list[str]:
         """Return the command line for `kubus WORDS`."""

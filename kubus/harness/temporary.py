@@ -19,7 +19,7 @@ from kubus.harness.guardian import Guardian
 from kubus.harness.launched_cluster import LaunchedCluster
 from kubus.harness.pull_proxy import PullProxy, with_pull_proxy
 
-NODE_TYPES = ("auto", "real", "simulated")
+NODE_TYPES = ("auto", "real", "simulated", "docker")
 
 logger = logging.getLogger("kubus")
 
@@ -60,16 +60,23 @@ class TemporaryCluster(Cluster):
     """
 
     def __init__(
-        self, *, real: bool, config: Path | None = None, root: Path = Path(), kubernetes_version: str | None = None
+        self,
+        *,
+        real: bool,
+        config: Path | None = None,
+        root: Path = Path(),
+        kubernetes_version: str | None = None,
+        in_docker: bool = False,
     ) -> None:
-        """Start a cluster. `root` is the root directory of the user's project."""
+        """Start a cluster. `root` is the root directory of the user's project. `in_docker` selects that provider."""
         wanted = load_cluster_config(config, root, kubernetes_version)
         self.kubernetes_version = version_of(wanted)
         real = real and has_real_nodes(wanted)
-        is_rootless = real and os.geteuid() != 0
-        if is_rootless:  # its API server listens on the host
+        in_docker = in_docker and real
+        is_rootless = real and not in_docker and os.geteuid() != 0
+        if is_rootless or in_docker:  # its API server listens on the host
             wanted = with_overrides(wanted, port=0)
-        is_isolated = real and not is_rootless
+        is_isolated = real and not is_rootless and not in_docker
         self._pull_proxy: PullProxy | None = None
         self._launched = LaunchedCluster(
             lambda address: adapt_config_for_tests(
@@ -86,7 +93,7 @@ class TemporaryCluster(Cluster):
                 self._pull_proxy = PullProxy(wanted, self._launched.network.path)
                 self._cleanup.callback(self._pull_proxy.close)
                 self._pull_proxy.open_ports()
-            lines = self._launched.up().splitlines()
+            lines = self._launched.up(in_docker=in_docker).splitlines()
             self.fallback_reason = next((line for line in lines if line.endswith(runtime_choice.FALLBACK_NOTICE)), "")
             super().__init__(self._launched.data_dir)
             self._async._enter_network = self._launched.inside([])
@@ -125,27 +132,30 @@ def _guard(launched: LaunchedCluster) -> Guardian:
 def temporary_cluster(
     config: str | os.PathLike[str] | None = None,
     *,
-    nodes: Literal["auto", "real", "simulated"] = "auto",
+    nodes: Literal["auto", "real", "simulated", "docker"] = "auto",
     kubernetes_version: str | None = None,
 ) -> TemporaryCluster:
     """Start a cluster in a temporary directory, for use with `with`. Several can run on one machine.
 
     `config` is a config file or a built-in config such as "ha". With `nodes="auto"`, containers run if this machine
-    allows it. Raises RuntimeError if `nodes` is "real" but no containers can run, ConfigError for an invalid config,
-    and AssertionError with the output of `kubus up` if the cluster does not start.
+    allows it. With "docker", the nodes are Docker containers. Raises RuntimeError if `nodes` is "real" or "docker" but
+    no containers can run, ConfigError for an invalid config, and AssertionError with the output of `kubus up` if the
+    cluster does not start.
     """
     if nodes not in NODE_TYPES:
         raise ValueError(f"nodes: expected one of {', '.join(NODE_TYPES)}, got {nodes!r}")
-    obstacle = "" if nodes == "simulated" else runtime_choice.explain_real_nodes_unavailable()
+    obstacle = "" if nodes in ("simulated", "docker") else runtime_choice.explain_real_nodes_unavailable()
     if obstacle and nodes == "real":
         raise RuntimeError(f"nodes is real, but {obstacle}")
     path = None if config is None else Path(config)
     is_real = nodes != "simulated" and not obstacle
-    cluster = TemporaryCluster(real=is_real, config=path, kubernetes_version=kubernetes_version)
+    cluster = TemporaryCluster(
+        real=is_real, config=path, kubernetes_version=kubernetes_version, in_docker=nodes == "docker"
+    )
     obstacle = obstacle or cluster.fallback_reason
-    if nodes == "real" and not cluster.real:
+    if nodes in ("real", "docker") and not cluster.real:
         cluster.end()
-        raise RuntimeError(f"nodes is real, but {obstacle or 'the config has no node with a container runtime'}")
+        raise RuntimeError(f"nodes is {nodes}, but {obstacle or 'the config has no node with a container runtime'}")
     if obstacle:
         logger.warning("kubus: the nodes are simulated, and Pods run no containers: %s", obstacle)
     return cluster

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Any
 
 from kubus.harness import cluster
 from kubus.harness.cluster import adapt_config_for_tests, load_cluster_config
+from kubus.runtime.supervisor.datadir import has_provider
 
 if TYPE_CHECKING:
     from kubus.explore.report import Report
@@ -24,4 +25,6 @@ class Cluster(cluster.Cluster):
         __tracebackhide__ = True
         from kubus.explore.inputs import explore_in_test
 
+        if has_provider(self.data_dir):
+            raise ValueError("explore() is not available for a cluster whose nodes are containers")
         return explore_in_test(self, command, **options)

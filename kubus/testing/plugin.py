@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from kubus.testing.cluster import Cluster
 
 FIXTURE_NAME = "kubus_cluster"
-NODE_TYPES = ("auto", "real", "simulated")  # as in harness/temporary.py, which is too slow to import here
+NODE_TYPES = ("auto", "real", "simulated", "docker")  # as in harness/temporary.py, which is slow to import
 REPORT_ATTRIBUTE = "kubus_nodes"  # of a test report, which pytest-xdist sends to the process that prints the summary
 SIMULATION_WARNING = (
     "wait() passed, but the containers were only simulated, so nothing is known about the application; "
@@ -32,7 +32,8 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     group.addoption(
         "--kubus-nodes",
         choices=NODE_TYPES,
-        help="Node type: real runs containers, simulated does not, auto selects real if possible.",
+        help="Node type: real runs containers, simulated does not, auto selects real if possible, and docker runs real "
+        "nodes as Docker containers.",
     )
     group.addoption(
         "--kubus-config", metavar="FILE", help="Cluster config file. Default: one control-plane node and one worker."
@@ -43,7 +44,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
         help="Kubernetes versions, separated by commas, or all. Each test that uses a cluster runs on each version.",
     )
     parser.addini("kubus_kubernetes_version", "Default for --kubus-kubernetes-version.", type="string", default="")
-    parser.addini("kubus_nodes", "Default for --kubus-nodes: auto, real or simulated.", default="auto")
+    parser.addini("kubus_nodes", "Default for --kubus-nodes: auto, real, simulated or docker.", default="auto")
     parser.addini("kubus_config", "Default for --kubus-config.", type="string", default="")
 
 
@@ -109,6 +110,7 @@ class _ClusterManager:
                 config=config,
                 root=self._config.rootpath,
                 kubernetes_version=self._kubernetes_version,
+                in_docker=_node_type(self._config) == "docker",
             )
             if not cluster.fallback_reason or _node_type(self._config) != "real":
                 self._config.stash[_STARTED_NODES] = _describe_started_nodes(self._config, cluster)
@@ -139,6 +141,8 @@ def _describe_nodes(config: pytest.Config) -> str:
         return _format_simulated(explain_real_nodes_unavailable())
     if not has_real_nodes(load_cluster(_cluster_config_path(config)).value):
         return _format_simulated("the cluster config has no node with a container runtime")
+    if nodes == "docker":
+        return "real nodes in Docker containers, because kubus_nodes is docker"
     reason = "kubus_nodes is real" if nodes == "real" else "this machine can run containers"
     return f"real nodes{' (rootless)' if os.geteuid() else ''}, because {reason}"
 
@@ -185,8 +189,8 @@ def _should_use_real_nodes(config: pytest.Config) -> bool:
     nodes = _node_type(config)
     if nodes not in NODE_TYPES:
         raise pytest.UsageError(f"kubus_nodes: expected one of {', '.join(NODE_TYPES)}, got {nodes!r}")
-    if nodes == "simulated":
-        return False
+    if nodes in ("simulated", "docker"):
+        return nodes == "docker"
     from kubus.cluster.machine.runtime_choice import explain_real_nodes_unavailable
 
     obstacle = explain_real_nodes_unavailable()

@@ -14,6 +14,7 @@ from kubus.runtime.system.ownership import LOCK_FILE, MARKER_FILE, MAX_LOCK_BYTE
 from kubus.runtime.system.user_namespace import is_root
 
 ROOTLESS_DIR = "rootless"  # exists in the data directory of a cluster that runs in a user namespace
+PROVIDER_RECORD = "docker.json"  # exists in the data directory of a cluster whose nodes are containers
 LOCK_ATTEMPTS = 10
 DIRECTORY_MODE = 0o700  # it holds private keys and Secrets
 NEW_FILESYSTEM_ENTRIES = ("lost+found",)  # present on a new file system
@@ -32,6 +33,11 @@ def default_data_dir() -> Path:
         return Path("/var/lib/kubus")
     base = os.environ.get("XDG_DATA_HOME") or os.path.expanduser("~/.local/share")
     return Path(base) / "kubus"
+
+
+def has_provider(path: Path) -> bool:
+    """Return whether a data directory belongs to a cluster of `kubus up --provider docker`."""
+    return os.path.exists(path / PROVIDER_RECORD)
 
 
 class DataDirError(Exception):

@@ -1,4 +1,4 @@
-"""The only module that deletes directory trees, unmounts, and kills the processes of a cgroup.
+"""The only module that deletes directory trees, unmounts, kills the processes of a cgroup, and removes Docker nodes.
 
 Each function takes its target and `inside`, the directory or cgroup that the cluster owns. Build `inside` from fixed
 names, so that every name from outside is in the rest of the target. A target is refused if it is not below `inside`,
@@ -12,13 +12,18 @@ import os
 import re
 import shutil
 import signal
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from pathlib import Path
+from typing import Literal
 
 from kubus.runtime.system.mountinfo import parse_mountinfo
 from kubus.runtime.system.ownership import NODE_LINK, enclosing_data_dir
 
 MOUNT_TABLE = Path("/proc/thread-self/mountinfo")  # a thread of the image builder has its own mount namespace
+
+DockerKind = Literal["container", "volume", "network"]
+DOCKER_KINDS: tuple[DockerKind, ...] = ("container", "volume", "network")  # in the order in which they can be removed
+DOCKER_CLUSTER_LABEL, DOCKER_MACHINE_LABEL = "dev.kubus.cluster", "dev.kubus.machine"
 
 _CLUSTER_CGROUP_PATTERN = re.compile(r"kubus[-_]\w.*")  # kubus-ID, or systemd's kubus_ID.slice
 
@@ -167,3 +172,21 @@ def remove_cgroup(cgroup: Path, *, inside: Path) -> None:
     for directory in cgroup_tree(cgroup, inside=inside):
         with contextlib.suppress(FileNotFoundError):
             os.rmdir(directory)
+
+
+# -- the Docker objects of a cluster whose nodes are containers. `docker` runs that command, and raises its own errors.
+
+
+def docker_objects(docker: Callable[..., bytes], kind: DockerKind, cluster_id: str, machine: str = "") -> list[str]:
+    """Return the names of the objects that have a cluster's ID as their label, optionally those of one machine."""
+    if not re.fullmatch(r"[0-9a-f]{32}", cluster_id):
+        raise NotOwnedError(Path(f"{kind}s"), f"{cluster_id!r} is not the ID of a cluster")
+    labels = [f"{DOCKER_CLUSTER_LABEL}={cluster_id}", *([f"{DOCKER_MACHINE_LABEL}={machine}"] if machine else [])]
+    listing = ("--all", "--format={{.Names}}") if kind == "container" else ("--format={{.Name}}",)
+    return docker(kind, "ls", *listing, *(f"--filter=label={label}" for label in labels)).decode().split()
+
+
+def remove_docker_objects(docker: Callable[..., bytes], kind: DockerKind, cluster_id: str, machine: str = "") -> None:
+    """Remove what `docker_objects` returns. Docker refuses a volume or a network that another container uses."""
+    if names := docker_objects(docker, kind, cluster_id, machine):
+        docker(kind, "rm", *(["--force"] if kind == "container" else []), *names)

@@ -69,6 +69,7 @@ DATA_DIRECTORY = (
     StatePath("cluster.json", "the config", saved=Saved.AS_RECORD),
     StatePath("here.json", "the names of this machine's nodes", saved=Saved.AS_RECORD),
     StatePath("asked.json", "the requested config, which this machine cannot run", forked=Forked.OMITTED),
+    StatePath("docker.json", "the identity of the cluster's containers", forked=Forked.OMITTED),
     StatePath("volumes", "data of PersistentVolumes", saved=Saved.WITH_VOLUMES),
     StatePath("replaced", "data that a reset or a join replaced"),
     StatePath("actors", "API objects and files of actors", is_parent=True),

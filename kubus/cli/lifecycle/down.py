@@ -26,7 +26,7 @@ from kubus.cli.shared_options import (
 from kubus.cluster import exits
 from kubus.cluster.named_clusters import SELECTING_VARIABLES, cluster_name, remove_clusters_directory_if_empty
 from kubus.runtime.names import NodeName
-from kubus.runtime.supervisor.datadir import lock_holder_pid
+from kubus.runtime.supervisor.datadir import has_provider, lock_holder_pid
 from kubus.runtime.system.ownership import LOCK_FILE, is_being_purged, is_data_dir
 from kubus.runtime.system.user_namespace import is_root
 
@@ -39,7 +39,7 @@ def confirm_deletion(data_dir: Path, *, yes: bool) -> None:
     if not is_data_dir(data_dir):
         return
     try:
-        has_volumes, has_files = _print_volumes(data_dir), _print_users_files(data_dir)
+        has_volumes, has_files = has_provider(data_dir) or _print_volumes(data_dir), _print_users_files(data_dir)
     except OSError as error:
         fail(f"cannot list the data in {error.filename or data_dir}: {error.strerror}")
     if (has_volumes or has_files) and not yes:
@@ -125,9 +125,7 @@ def command(data_dir: Path, purge: bool, only: NodeName | None, timeout: float, 
             fail("--only requires --purge; to run only some nodes, use `kubus up --only NODE`", exits.USAGE)
         if dry_run:
             fail("--dry-run requires --purge", exits.USAGE)
-        if not (pid := lock_holder_pid(data_dir)):
-            fail(f"no Kubus cluster is running in {data_dir}", exits.NOT_RUNNING)
-        _stop_supervisor(data_dir, pid, timeout)
+        _stop_cluster(data_dir, timeout)
         return
     _check_purge_target(data_dir, only)
     if dry_run:
@@ -139,6 +137,17 @@ def command(data_dir: Path, purge: bool, only: NodeName | None, timeout: float, 
             _purge_node(data_dir, only)
     else:
         purge_cluster(data_dir, timeout, yes=yes)
+
+
+def _stop_cluster(data_dir: Path, timeout_s: float) -> None:
+    if has_provider(data_dir):
+        from kubus.cli.provider import lifecycle
+
+        lifecycle.down(data_dir, timeout_s)
+    elif pid := lock_holder_pid(data_dir):
+        _stop_supervisor(data_dir, pid, timeout_s)
+    else:
+        fail(f"no Kubus cluster is running in {data_dir}", exits.NOT_RUNNING)
 
 
 def check_lock_is_own(data_dir: Path) -> None:
@@ -170,6 +179,11 @@ def _print_plan(data_dir: Path, node: NodeName | None) -> None:
     from kubus.cluster.purge import purge
     from kubus.cluster.purge.data_files import irreplaceable_paths
 
+    if has_provider(data_dir):
+        from kubus.cli.provider import lifecycle
+
+        lifecycle.print_purge_plan(data_dir)
+        return
     steps = []
     if node is None and service.unit_path(data_dir).exists():
         steps.append(f"remove the service {service.unit_path(data_dir)}")
@@ -191,6 +205,11 @@ def _print_plan(data_dir: Path, node: NodeName | None) -> None:
 
 
 def purge_cluster(data_dir: Path, timeout_s: float, *, yes: bool) -> None:
+    if has_provider(data_dir):
+        from kubus.cli.provider import lifecycle
+
+        lifecycle.purge(data_dir, lambda: confirm_deletion(data_dir, yes=yes))
+        return
     is_ordinary_user = not is_root()  # joining a user namespace changes the user ID to 0
     join_cluster_namespaces(data_dir, files_only=True)
     confirm_deletion(data_dir, yes=yes)

@@ -7,7 +7,7 @@ import click
 
 from kubus.cli.shared_options import echo, echo_data, format_table, output_format_option
 from kubus.cluster.named_clusters import find_clusters
-from kubus.runtime.supervisor.datadir import lock_holder_pid
+from kubus.runtime.supervisor.datadir import has_provider, lock_holder_pid
 
 COLUMNS = {
     "name": "NAME",
@@ -44,6 +44,10 @@ def _describe_cluster(name: str, data_dir: Path) -> dict[str, str]:
     from kubus.runtime.config import ConfigError
 
     status = "Running" if lock_holder_pid(data_dir) else "Stopped"
+    if has_provider(data_dir):
+        from kubus.cli.provider.lifecycle import describe_status
+
+        status = describe_status(data_dir)
     row = dict.fromkeys(COLUMNS, "") | {"name": name, "status": status, "data_dir": str(data_dir)}
     try:
         if (config := recorded_config_if_readable(data_dir)) is not None:

@@ -1,21 +1,33 @@
 """`kubus up`: start the cluster, in the foreground or detached."""
 
+import functools
+import shutil
+import sys
 import time
 from collections.abc import Callable
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 import click
+from click.core import ParameterSource
 
 from kubus.cli.parameter_types import KUBERNETES_VERSION, NODE_NAME, PathType
 from kubus.cli.shared_options import choose_runtime, data_dir_option, fail, join_cluster_namespaces
 from kubus.cluster import exits
+from kubus.runtime.supervisor.datadir import has_provider
 from kubus.runtime.system.user_namespace import is_rootless
 
 if TYPE_CHECKING:
     from kubus.api.config import ClusterConfig
     from kubus.cluster.up.report import ConsoleReport
     from kubus.runtime.config import LoadedConfig
+
+    ConfigLoader = Callable[[Path | None], LoadedConfig[ClusterConfig]]
+
+PROVIDERS = ("native", "docker")
+DEFAULT_PROVIDER = "docker" if sys.platform == "darwin" else "native"
+PROVIDER_VARIABLE = "KUBUS_PROVIDER"
+CONFIG_PARAMETERS = ("config", "nodes", "port", "kubernetes_version")
 
 
 @click.command("up")
@@ -62,19 +74,20 @@ if TYPE_CHECKING:
     type=KUBERNETES_VERSION,
     help="Kubernetes version, such as 1.33. An existing cluster is upgraded or downgraded to it.",
 )
-def command(
-    config: Path | None,
-    data_dir: Path,
-    detach: bool,
-    install_missing: bool,
-    nodes: int | None,
-    port: int | None,
-    private_host_paths: bool,
-    only: tuple[str, ...],
-    bundle: Path | None,
-    join: bool,
-    kubernetes_version: str | None,
-) -> None:
+@click.option(
+    "--provider",
+    type=click.Choice(PROVIDERS),
+    envvar=PROVIDER_VARIABLE,
+    show_envvar=True,
+    help="Where the nodes of a new cluster run: on this machine, or as Docker containers. Default: native, but docker "
+    "on macOS if a daemon responds.",
+)
+@click.option(
+    "--node-image",
+    metavar="IMAGE",
+    help="Image of the containers, from `kubus node image`. Default: $KUBUS_NODE_IMAGE.",
+)
+def command(data_dir: Path, provider: str | None, node_image: str | None, **options: Any) -> None:
     """Start the cluster.
 
     Without --config, the command starts the cluster that last ran in the data directory. In a new data directory, it
@@ -86,26 +99,114 @@ def command(
 
     The command prints each actor as it becomes ready, and then how to use kubectl. It stays in the foreground until you
     press Ctrl-C, which stops the actors gracefully. Containers keep running, and the next `kubus up` adopts them.
+    With --provider docker, the nodes' containers stop, and with them all Pods.
     """
     begun = time.monotonic()
+    from kubus.cluster.up.notify import create_console_report
+    from kubus.cluster.up.plan import load_cluster
+
+    report = create_console_report()
+    data_dir = report.data_dir = data_dir.absolute()
+    _add_named_context_after_startup(data_dir, report)
+    load = functools.cache(load_cluster)  # the choice of the provider needs the config too, which may be a pipe
+    if _uses_containers(data_dir, provider, load, options, report):
+        _start_in_containers(data_dir, node_image, load, options, report, begun)
+    elif node_image is not None:
+        fail("--node-image requires --provider docker", exits.USAGE)
+    else:
+        _start_on_this_machine(data_dir, load, report, begun, **options)
+
+
+def _uses_containers(
+    data_dir: Path, provider: str | None, load: "ConfigLoader", options: dict[str, Any], report: "ConsoleReport"
+) -> bool:
+    """The variable and the default apply only to a new cluster with real nodes on one machine."""
+    from kubus.cluster.machine.simulate import has_real_nodes
+    from kubus.cluster.up.records import last_config_path
+
+    if click.get_current_context().get_parameter_source("provider") is ParameterSource.COMMANDLINE:
+        if provider == "native" and has_provider(data_dir):
+            fail(f"the cluster in {data_dir} runs in containers; choose another one with --name", exits.BAD_CONFIG)
+        return provider == "docker"
+    if has_provider(data_dir):
+        return True
+    if (provider or DEFAULT_PROVIDER) == "native" or last_config_path(data_dir):
+        return False
+    if options["bundle"] or options["only"] or options["join"]:
+        return False
+    if not has_real_nodes(config := _config_for_containers(load, options)[0]):
+        return False
+    from kubus.cli.provider import lifecycle
+
+    return provider == "docker" or lifecycle.can_run(config, data_dir, report.note)
+
+
+def _config_for_containers(load: "ConfigLoader", options: dict[str, Any]) -> "tuple[ClusterConfig, bool]":
+    """Return the config, and whether the user has chosen the API's port. Exit if the config is invalid."""
+    from kubus.cluster.up.kubernetes_version import with_version
+    from kubus.cluster.up.plan import client_port_section, with_absolute_paths, with_overrides
+    from kubus.runtime.config import ConfigError
+
+    try:
+        loaded = load(options["config"])
+        config = with_version(with_absolute_paths(loaded.value), requested=options["kubernetes_version"])
+        config = with_overrides(config, nodes=options["nodes"], port=options["port"])
+    except ConfigError as error:
+        fail(str(error), exits.BAD_CONFIG)
+    return config, options["port"] is not None or (client_port_section(config), "port") in loaded.lines
+
+
+def _start_in_containers(
+    data_dir: Path,
+    image: str | None,
+    load: "ConfigLoader",
+    options: dict[str, Any],
+    report: "ConsoleReport",
+    begun: float,
+) -> None:
+    from kubus.cli.provider import lifecycle, routes
+    from kubus.cluster.up.kubernetes_version import version_of
+
+    routes.refuse_unsupported_parameters(click.get_current_context())
+    config, is_port_fixed = None, False
+    if not has_provider(data_dir) or any(options[name] is not None for name in CONFIG_PARAMETERS):
+        config, is_port_fixed = _config_for_containers(load, options)
+        _provide_kubectl(report, version_of(config), install_missing=options["install_missing"], is_joining=False)
+    lifecycle.up(data_dir, config, report, begun, image=image, is_port_fixed=is_port_fixed)
+    if not options["detach"]:
+        lifecycle.stay_in_foreground(data_dir)
+
+
+def _start_on_this_machine(
+    data_dir: Path,
+    load: "ConfigLoader",
+    report: "ConsoleReport",
+    begun: float,
+    *,
+    config: Path | None,
+    detach: bool,
+    install_missing: bool,
+    nodes: int | None,
+    port: int | None,
+    private_host_paths: bool,
+    only: tuple[str, ...],
+    bundle: Path | None,
+    join: bool,
+    kubernetes_version: str | None,
+) -> None:
     from kubus.cluster.up.bringup import serve
     from kubus.cluster.up.kubernetes_version import resolve_version, version_of
-    from kubus.cluster.up.notify import create_console_report
     from kubus.cluster.up.options import UpOptions
-    from kubus.cluster.up.plan import check_local_nodes, load_cluster, with_absolute_paths, with_overrides
+    from kubus.cluster.up.plan import check_local_nodes, with_absolute_paths, with_overrides
     from kubus.cluster.up.records import CONFIG_RECORD, last_config_path, recorded_local_nodes
     from kubus.runtime.config import ConfigError
 
-    report = create_console_report()
-    data_dir = data_dir.absolute()
-    report.data_dir = data_dir
-    _add_named_context_after_startup(data_dir, report)
     from_bundle = _read_bundle(bundle) if config is None and bundle is not None else None
     recorded_path = last_config_path(data_dir) if config is None and from_bundle is None else None
     try:
         path = config or recorded_path
         requested = with_absolute_paths(
-            from_bundle[0] if from_bundle else with_machine_defaults(load_cluster(path), data_dir, port, nodes, report)
+            from_bundle[0] if from_bundle else with_machine_defaults(load(path), data_dir, port, nodes, report)
         )
         requested = resolve_version(requested, data_dir, kubernetes_version, is_from_bundle=from_bundle is not None)
         requested = with_overrides(requested, private_host_paths=private_host_paths)
@@ -120,6 +221,8 @@ def command(
         hint = "; this is the recorded config of the last start; specify another with --config" if recorded_path else ""
         fail(f"{error}{hint}", exits.BAD_CONFIG)
     _provide_kubectl(report, version_of(wanted), install_missing=install_missing, is_joining=bundle is not None)
+    if unsupported and not recorded_path and sys.platform == "linux" and shutil.which("docker"):
+        report.note("For real nodes in Docker containers, create a new cluster with --provider docker.")
     if recorded_path:
         report.note(f"No --config given; using the config of the last start, {recorded_path}.")
     bundle = bundle.absolute() if bundle is not None else None  # a detached process has a different working directory

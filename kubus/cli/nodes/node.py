@@ -11,7 +11,7 @@ import click
 
 from kubus.api.objects.node_pools import POOL_LABEL
 from kubus.cli.admin_lock import admin_lock
-from kubus.cli.parameter_types import NODE_NAME
+from kubus.cli.parameter_types import NODE_NAME, PathType
 from kubus.cli.shared_options import (
     check_output_path,
     data_dir_option,
@@ -189,6 +189,27 @@ def uncordon(name: str, data_dir: Path) -> None:
     """Mark the node NAME as schedulable."""
     _set_unschedulable(data_dir, name, unschedulable=False)
     echo(f"{name} is uncordoned")
+
+
+@command.command("image")
+@click.option(
+    "--output", "-o", type=PathType(dir_okay=False), help="Also write the image to this file, for `docker load`."
+)
+def image(output: Path | None) -> None:
+    """Build the node image of --provider docker.
+
+    The command prints the image's name. An existing image of this installation is reused. $KUBUS_NODE_BASE_IMAGE
+    replaces the base image debian:trixie-slim.
+    """
+    from kubus.cli.provider.lifecycle import exit_on_provider_error, print_note
+    from kubus.cluster.provider import node_image
+
+    check_output_path(output, node_image.is_export)
+    with exit_on_provider_error():
+        name = node_image.build(print_note)
+        if output is not None:
+            node_image.export(name, output)
+    echo_data(name)
 
 
 def _set_unschedulable(data_dir: Path, name: str, *, unschedulable: bool) -> None:

@@ -14,20 +14,13 @@ from kubus.cli.program.kind_conventions import QUIET_KEY, KindGroup, log
 from kubus.cli.shared_options import DATA_DIR_KEY, echo_data, join_cluster_namespaces
 from kubus.kind import KindError
 from kubus.runtime import release
+from kubus.runtime.supervisor.datadir import has_provider
 
 if TYPE_CHECKING:
     from kubus.kind.translation import Translation
 
 KIND_VERSION = "0.32.0"  # the release whose command line this is; scripts compare it with a minimum
 SCRIPT_HEADER = b"#!/bin/sh\n# Created by Kubus as a replacement for kind.\n"
-
-
-def _reject_internal(context: click.Context, _: click.Parameter, is_internal: bool) -> None:
-    if is_internal and not context.resilient_parsing:
-        raise KindError(
-            "--internal: the nodes are not on a Docker network; set networking.apiServerAddress to an address that "
-            "the client can reach, and omit the flag"
-        )
 
 
 def _parse_wait(context: click.Context, parameter: click.Parameter, text: str) -> float:
@@ -51,7 +44,9 @@ image_option = click.option(
 kubeconfig_option = click.option(
     "--kubeconfig", type=OPTIONAL_PATH, default="", help="The file to update instead of $KUBECONFIG or ~/.kube/config."
 )
-internal_option = click.option("--internal", is_flag=True, hidden=True, expose_value=False, callback=_reject_internal)
+internal_option = click.option(
+    "--internal", is_flag=True, help="Use the address on the Docker network kind. The nodes must be containers."
+)
 nodes_option = click.option(
     "--nodes", "node_lists", multiple=True, help="Nodes that get the images, separated by commas. Default: all."
 )
@@ -232,11 +227,11 @@ def _print_names(names: list[str], if_none: str) -> None:
 @get.command("kubeconfig")
 @name_option
 @internal_option
-def get_kubeconfig(name: str) -> None:
+def get_kubeconfig(name: str, internal: bool) -> None:
     """Print the administrator's kubeconfig."""
     from kubus.cli.program import kind_lifecycle
 
-    echo_data(kind_lifecycle.render_kubeconfig(name))
+    echo_data(kind_lifecycle.render_kubeconfig(name, internal=internal))
 
 
 @command.group("export")
@@ -248,11 +243,11 @@ def export() -> None:
 @name_option
 @kubeconfig_option
 @internal_option
-def export_kubeconfig(name: str, kubeconfig: str) -> None:
+def export_kubeconfig(name: str, kubeconfig: str, internal: bool) -> None:
     """Add the context kind-NAME to your kubeconfig, and make it current."""
     from kubus.cli.program import kind_lifecycle
 
-    kind_lifecycle.export_kubeconfig(name, kubeconfig)
+    kind_lifecycle.export_kubeconfig(name, kubeconfig, internal=internal)
 
 
 @export.command("logs")
@@ -266,6 +261,8 @@ def export_logs(directory: Path | None, name: str) -> None:
 
     if not clusters.exists(name):
         raise KindError(f'unknown cluster "{name}"')
+    if has_provider(clusters.data_dir_of(name)):
+        raise KindError("the logs of nodes in containers cannot be exported; use `kubus logs` and `kubectl logs`")
     directory = directory or Path(tempfile.mkdtemp(prefix="kind-logs-"))
     directory.mkdir(parents=True, exist_ok=True)
     log(f'Exporting logs for cluster "{name}" to:')
@@ -315,6 +312,11 @@ def _select_nodes(name: str, node_lists: Sequence[str]) -> tuple[Path, list[str]
 
 def _import_archives(data_dir: Path, nodes: list[str], archives: Sequence[Path]) -> None:
     click.get_current_context().meta[DATA_DIR_KEY] = data_dir
+    if has_provider(data_dir):
+        from kubus.cli.provider.kind import import_archives
+
+        import_archives(data_dir, nodes, archives)
+        return
     join_cluster_namespaces(data_dir)
     from kubus.images import image_commands
 

@@ -23,6 +23,7 @@ from kubus.cluster.keys import kubeconfig, user_kubeconfig
 from kubus.cluster.up.report import ConsoleReport, PipeReport
 from kubus.kind import KindError, clusters
 from kubus.runtime.config import ConfigError, LoadedConfig
+from kubus.runtime.supervisor.datadir import has_provider
 from kubus.runtime.system.ownership import is_being_purged
 
 STOP_TIMEOUT_S = 60.0  # the default of `kubus down`
@@ -73,6 +74,15 @@ def _sigterm_as_interrupt() -> Iterator[None]:
         signal.signal(signal.SIGTERM, previous)
 
 
+def _uses_containers() -> bool:
+    from kubus.cli.lifecycle.up import DEFAULT_PROVIDER, PROVIDER_VARIABLE, PROVIDERS
+
+    provider = os.environ.get(PROVIDER_VARIABLE) or DEFAULT_PROVIDER
+    if provider not in PROVIDERS:
+        fail(f"${PROVIDER_VARIABLE}: expected {' or '.join(PROVIDERS)}, got {provider!r}")
+    return provider == "docker"
+
+
 def _start(loaded: LoadedConfig[ClusterConfig], data_dir: Path, wait_s: float) -> None:
     begun = time.monotonic()
     from kubus.cli.lifecycle import up
@@ -85,6 +95,11 @@ def _start(loaded: LoadedConfig[ClusterConfig], data_dir: Path, wait_s: float) -
 
     report = _KindReport(sys.stderr)
     report.data_dir = data_dir
+    if _uses_containers():
+        from kubus.cli.provider import kind
+
+        kind.start(loaded, data_dir, report, begun)
+        return
     try:
         config = with_version(with_absolute_paths(up.with_machine_defaults(loaded, data_dir, None, None, report)))
     except ConfigError as error:
@@ -147,19 +162,29 @@ def quoted_list(names: list[str]) -> str:
     return "[" + " ".join(f'"{name}"' for name in names) + "]"
 
 
-def render_kubeconfig(name: str) -> str:
+def render_kubeconfig(name: str, *, internal: bool = False) -> str:
+    if internal and not has_provider(clusters.data_dir_of(name)):
+        raise KindError(
+            "--internal: the nodes are not on a Docker network; create the cluster with KUBUS_PROVIDER=docker, or set "
+            "networking.apiServerAddress to an address that the client can reach, and omit the flag"
+        )
     if not clusters.node_names(name):
         raise KindError(f'could not locate any control plane nodes for cluster named "{name}"; select one with --name')
+    if internal:
+        from kubus.cli.provider.kind import render_internal_kubeconfig
+
+        return render_internal_kubeconfig(clusters.data_dir_of(name))
     try:
         return user_kubeconfig.render_admin_kubeconfig(clusters.data_dir_of(name))
     except user_kubeconfig.KubeconfigUpdateError as error:
         raise KindError(str(error)) from error
 
 
-def export_kubeconfig(name: str, output: str) -> None:
+def export_kubeconfig(name: str, output: str, *, internal: bool = False) -> None:
     path = Path(output) if output else user_kubeconfig.default_kubeconfig()
+    text = render_kubeconfig(name, internal=internal)
     try:
-        user_kubeconfig.merge_and_select_context(clusters.data_dir_of(name), render_kubeconfig(name), path, log)
+        user_kubeconfig.merge_and_select_context(clusters.data_dir_of(name), text, path, log)
     except user_kubeconfig.KubeconfigUpdateError as error:
         raise KindError(str(error).replace("--output", "--kubeconfig")) from error
     log(f'Set kubectl context to "kind-{name}"')

@@ -14,7 +14,7 @@ import signal as signals
 import socket
 import threading
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterator, Mapping
-from contextlib import ExitStack, closing
+from contextlib import ExitStack, closing, contextmanager
 from functools import cached_property, wraps
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, Self, TypeVar
@@ -36,7 +36,7 @@ from kubus.cluster.client.method_calls import (
     find_actor,
 )
 from kubus.cluster.named_clusters import DEFAULT_NAME, address_cluster, data_dir_for
-from kubus.runtime.supervisor.datadir import lock_holder_pid
+from kubus.runtime.supervisor.datadir import has_provider, lock_holder_pid
 from kubus.runtime.supervisor.messages import SUPERVISOR_NAME, ChildStatus, KillRequest, Status, StatusRequest
 from kubus.runtime.supervisor.rundir import find_run_dir
 
@@ -52,12 +52,8 @@ class AsyncConnection:
 
     def __init__(self, data_dir: Path) -> None:
         self.data_dir = Path(os.path.abspath(data_dir))
-        if not lock_holder_pid(self.data_dir):
-            message = f"no cluster is running in {self.data_dir}; start one with `kubus up`"
-            raise NotRunning(address_cluster(message, self.data_dir))
-        self._run_dir = find_run_dir(self.data_dir)
-        self._supervisor = ipc_endpoint(self._run_dir, SUPERVISOR_NAME, "control")
         self._opened = ExitStack()
+        self._run_dir, self._supervisors = self._opened.enter_context(_open_run_dir(self.data_dir))
         self._supervisor_client = self._opened.enter_context(closing(Client(default_sender_name())))
 
     async def call(
@@ -104,8 +100,10 @@ class AsyncConnection:
         The supervisor restarts the process if it exits. Raises BusError, or ValueError for an invalid signal.
         """
         number = signal_number(signal)
-        name = find_actor(list(await self.status()), actor)
-        return int((await self._supervisor_client.request(self._supervisor, KillRequest(name, number))).pid)
+        statuses = await self._statuses(memory=False)
+        supervisors = {child.name: endpoint for endpoint, status in statuses.items() for child in status.actors}
+        name = find_actor(list(supervisors), actor)
+        return int((await self._supervisor_client.request(supervisors[name], KillRequest(name, number))).pid)
 
     async def tap(self, topic: str = "") -> AsyncIterator[Hint]:
         """Subscribe to the events that local actors publish under the prefix `topic`, and return their iterator.
@@ -113,7 +111,7 @@ class AsyncConnection:
         Events published between this call and the first iteration are not lost.
         """
         actors = (name for name, actor in (await self.status()).items() if actor.role != NON_ACTOR_ROLE)
-        endpoints = [ipc_endpoint(self._run_dir, name, "events") for name in (SUPERVISOR_NAME, *actors)]
+        endpoints = [ipc_endpoint(self._run_dir, name, "events") for name in (*self._supervisors, *actors)]
         subscriber = self._opened.enter_context(closing(Subscriber(endpoints, [topic])))
         await subscriber.joined(SUBSCRIBE_TIMEOUT_S)
 
@@ -130,8 +128,8 @@ class AsyncConnection:
 
     async def full_status(self, *, memory: bool = True) -> Status:
         """Return the status of the process supervisor and its children. With `memory`, also measure memory use."""
-        response: Status = await self._supervisor_client.request(self._supervisor, StatusRequest(memory=memory))
-        return response
+        statuses = list((await self._statuses(memory=memory)).values())
+        return Status(statuses[0].supervisor, [actor for status in statuses for actor in status.actors])
 
     async def history(
         self,
@@ -202,6 +200,11 @@ class AsyncConnection:
     def _caller(self) -> MethodCaller:
         return MethodCaller(self._actor_client, self._names)
 
+    async def _statuses(self, *, memory: bool) -> dict[str, Status]:
+        """Return each supervisor's status by its endpoint. There are several only if the nodes are containers."""
+        endpoints = [ipc_endpoint(self._run_dir, name, "control") for name in self._supervisors]
+        return {each: await self._supervisor_client.request(each, StatusRequest(memory=memory)) for each in endpoints}
+
     async def _current_names(self) -> Directory:
         """Return the actors of the config, and those that this machine has started since, such as added nodes."""
         configured = load_actor_directory(self.data_dir, self._run_dir)
@@ -221,6 +224,27 @@ class AsyncConnection:
             if error.kind == NOT_QUIET:
                 raise TimeoutError(error.message) from None
             raise
+
+
+@contextmanager
+def _open_run_dir(data_dir: Path) -> Iterator[tuple[Path, list[str]]]:
+    """Provide the directory with a running cluster's sockets, and the names of its supervisors. Raises NotRunning."""
+    message = f"no cluster is running in {data_dir}; start one with `kubus up`"
+    if has_provider(data_dir):
+        from kubus.cluster.provider.docker import ProviderError
+        from kubus.cluster.provider.sockets import forwarded_run_dir
+
+        try:
+            with forwarded_run_dir(data_dir) as (run_dir, supervisors):
+                if supervisors:
+                    yield run_dir, supervisors
+                    return
+        except ProviderError as error:
+            message = f"cannot reach the cluster in {data_dir}: {error}"
+    elif lock_holder_pid(data_dir):
+        yield find_run_dir(data_dir), [SUPERVISOR_NAME]
+        return
+    raise NotRunning(address_cluster(message, data_dir))
 
 
 def blocking(

@@ -44,19 +44,20 @@ def lock_timeout_error(holder: str) -> LockError:
 
 
 @contextmanager
-def machine_lock(data_dir: Path, report: Callable[[str], None]) -> Iterator[None]:
+def machine_lock(data_dir: Path, report: Callable[[str], None]) -> Iterator[int | None]:
     """Lock a data directory, and call `report` if another command holds the lock. Raises LockError.
 
     The lock is reentrant within a process. A directory that does not exist has nothing to protect and is not locked.
+    The block receives the descriptor of a new lock, which a child process can inherit.
     """
     descriptor = _acquire_flock(data_dir, report)
     if descriptor is None:
-        yield
+        yield None
         return
     identity = _file_identity(os.fstat(descriptor))
     _locked_directories.add(identity)
     try:
-        yield
+        yield descriptor
     finally:
         _locked_directories.discard(identity)
         fcntl.flock(descriptor, fcntl.LOCK_UN)  # closing is not enough if a forked child shares the descriptor

@@ -32,8 +32,11 @@ from kubus.runtime.system.ownership import (
     is_data_dir,
 )
 
-# In this order. They say which networks are the cluster's, whether it is a copy, and whether it is rootless.
-DELETED_LAST = (CONFIG_RECORD, data_dir_location.RECORD, datadir.ROOTLESS_DIR, LOCK_FILE, PURGE_MARKER_FILE)
+# In this order. They say which networks are the cluster's, whether it is a copy, and where its nodes run.
+DELETED_LAST = (
+    *(CONFIG_RECORD, data_dir_location.RECORD, datadir.PROVIDER_RECORD, datadir.ROOTLESS_DIR),
+    *(LOCK_FILE, PURGE_MARKER_FILE),
+)
 
 
 def why_not_purgeable(path: Path) -> str:

@@ -1,0 +1,7 @@
+"""What the commands do for a cluster whose nodes are containers.
+
+lifecycle    `up` and `down`, which act on the containers
+kind         the parts of `kubus kind` that differ
+invocation   runs the user's command line in containers
+routes       the table of which containers run each command, and the commands that need more than that
+"""

@@ -1,0 +1,23 @@
+# The image of the nodes of `kubus up --provider docker`. node_image.py writes the build context.
+# Another base image must be Debian 13 or newer. It can bring its own package mirror, pip index and CAs.
+ARG BASE_IMAGE=debian:trixie-slim
+FROM $BASE_IMAGE
+
+ARG PACKAGES
+RUN apt-get update \
+    && DEBIAN_FRONTEND=noninteractive apt-get install --yes --no-install-recommends $PACKAGES \
+    && apt-get clean
+
+COPY requirements.txt /opt/
+RUN python3 -m venv /opt/kubus && /opt/kubus/bin/pip install --no-cache-dir --requirement /opt/requirements.txt
+ENV PATH=/opt/kubus/bin:$PATH LANG=C.UTF-8
+
+# Only these last layers differ between two releases with the same dependencies.
+COPY kubus /opt/kubus/src/kubus
+RUN echo /opt/kubus/src >"$(python -c 'import site; print(site.getsitepackages()[0])')/kubus.pth" \
+    && printf '#!/opt/kubus/bin/python\nfrom kubus.cli.main import main\nmain()\n' >/opt/kubus/bin/kubus \
+    && cp /opt/kubus/src/kubus/cluster/provider/kubus-node.sh /opt/kubus/bin/kubus-node \
+    && chmod 755 /opt/kubus/bin/kubus /opt/kubus/bin/kubus-node \
+    && python -m compileall -q -j 0 /opt/kubus/src
+
+ENTRYPOINT ["tini", "--", "kubus-node", "boot"]

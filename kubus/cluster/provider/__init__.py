@@ -1,0 +1,18 @@
+"""The provider `docker`, which runs the nodes of a cluster as containers. Only clusters that use it import it.
+
+A container is a machine with an ordinary supervisor, and joins with a bundle. The host shares no files with it and has
+no route to it. Everything except the published ports therefore goes through `docker exec`.
+
+The host's data directory has the record, and what a client needs: a kubeconfig, and a config that lists the actors. In
+a container, the same path is the machine's real data directory, so that messages name the right cluster.
+
+docker       runs the `docker` command
+node_image   builds the containers' image from the Dockerfile, whose entry point is kubus-node.sh
+layout       decides which containers a config gets, and what they run with
+record       the file in which the host keeps those decisions
+resources    creates and finds the network, the volumes and the containers
+lifecycle    starts, stops, extends and purges a cluster
+host_files   copies files of the host into a container
+session      runs a command in a container as if it ran on the host
+sockets      forwards connections into a container, for the Python client and the dashboard
+"""

@@ -1,0 +1,51 @@
+"""Copies files of the host into a container, where they keep their absolute paths below some directory."""
+
+import contextlib
+import os
+import subprocess
+import tarfile
+from collections.abc import Iterable, Iterator
+from pathlib import Path
+
+from kubus.api.config import ClusterConfig
+from kubus.cluster.provider import docker
+from kubus.cluster.provider.docker import ProviderError
+from kubus.cluster.provider.layout import HOST_FILES
+
+
+def copy_into(container: str, root: str, paths: Iterable[Path], *, is_public: bool = False) -> None:
+    """Copy files and trees. For a path that does not exist, copy only its empty parent. Raises ProviderError."""
+
+    def as_root(entry: tarfile.TarInfo) -> tarfile.TarInfo:
+        entry.uid, entry.gid, entry.uname, entry.gname = 0, 0, "", ""
+        if is_public:
+            entry.mode |= 0o555 if entry.isdir() else 0o444
+        return entry
+
+    with subprocess.Popen(docker.command("cp", "-", f"{container}:/"), stdin=subprocess.PIPE, bufsize=0) as copying:
+        try:
+            with contextlib.suppress(BrokenPipeError), tarfile.open(fileobj=copying.stdin, mode="w|") as archive:
+                for path in paths:
+                    if (source := path if path.exists() else path.parent).exists():
+                        archive.add(os.path.realpath(source), f"{root}{source}", source == path, filter=as_root)
+        except OSError as error:
+            raise ProviderError(f"cannot copy {error.filename} into the container: {error.strerror}") from error
+    if copying.returncode:
+        raise ProviderError(f"`docker cp` exited with status {copying.returncode}")
+
+
+def copy_config_files(container: str, config: ClusterConfig) -> None:
+    """Copy the manifests, and the code of custom actors and plugins, which run as other users. Raises ProviderError."""
+    if paths := [*map(Path, config.manifests or ()), *_modules(config)]:
+        copy_into(container, HOST_FILES, paths, is_public=True)
+
+
+def _modules(config: ClusterConfig) -> Iterator[Path]:
+    """Yield the modules and packages of `python_path`. The rest of a project's directory can be very large."""
+    classes = [target for node in config.nodes.values() for target in node.actors.values()]
+    classes += config.scheduler.plugins.values() if config.scheduler else ()
+    named = {target.partition(":")[0].partition(".")[0] for target in classes}
+    for directory in config.python_path if classes else ():
+        for path in sorted(Path(directory).glob("*")):
+            if path.suffix == ".py" or path.name in named or os.path.exists(path / "__init__.py"):
+                yield path

@@ -1,0 +1,99 @@
+#!/bin/bash
+# `kubus-node`, the part of the provider that runs inside a node container. $KUBUS_DATA_DIR is the container's volume.
+set -euo pipefail
+state=/run/kubus-node # on a tmpfs, so it is empty after each start of the container
+mkdir -p $state
+
+# The container's main process. It does what a machine's init system would do.
+boot() {
+  trap 'kubus down || true; exit' TERM
+  mount --make-rshared / # for volumes with mount propagation
+  touch $state/booted
+  if has_joined; then kubus-node up & fi # if this fails, the host's `kubus up` tries again, and shows the error
+  sleep infinity &
+  wait $!
+}
+
+has_joined() {
+  test -e "$KUBUS_DATA_DIR/cluster.json"
+}
+
+joined() {
+  if has_joined; then echo true; fi
+}
+
+# Starts the supervisor unless it is ready. For the first start, the arguments are those of `kubus up`, and the last one
+# is the option that takes the file on the standard input: a config or a bundle.
+up() {
+  until [ -e $state/booted ]; do sleep 0.02; done
+  exec 3>$state/lock
+  flock 3
+  if [ -e $state/ready ] && ! flock --shared --nonblock "$KUBUS_DATA_DIR/lock" true; then return; fi
+  rm -f $state/ready $state/failed
+  if has_joined; then
+    set --
+  else
+    (umask 077 && cat >$state/input)
+    set -- "$@" $state/input
+  fi
+  kubus up --detach "$@" 3>&- || { status=$? && touch $state/failed && exit $status; }
+  link_paths
+  touch $state/ready
+}
+
+# The host finds the actors' sockets at a fixed path, and tools for kind find their files at the usual ones.
+link_paths() {
+  local directory
+  directory=$(cat "$KUBUS_DATA_DIR/run.path" 2>/dev/null) || directory=$KUBUS_DATA_DIR/run
+  ln -sfT "$directory" $state/run
+  mkdir -p /run/containerd /etc/containerd /etc/kubernetes
+  ln -sfT "$KUBUS_DATA_DIR/kubeconfig" /etc/kubernetes/admin.conf
+  for directory in "$KUBUS_DATA_DIR"/nodes/*/containerd; do
+    [ -d "$directory" ] || continue
+    ln -sfT "$directory/config.toml" /etc/containerd/config.toml
+    ln -sfT "$directory/certs.d" /etc/containerd/certs.d
+    ln -sfT "$(sed -n '/^ *address = / { s/.*"\(.*\)"/\1/p; q }' "$directory/config.toml")" /run/containerd/containerd.sock
+  done
+}
+
+# Runs the command that prints another machine's bundle, as soon as this machine has generated the cluster's keys.
+bundle() {
+  until [ -e "$KUBUS_DATA_DIR/kubeconfig" ]; do
+    [ ! -e $state/failed ] || { echo "the first machine has no keys, because it did not start" >&2 && exit 1; }
+    sleep 0.05
+  done
+  kubus "$@"
+}
+
+# `docker exec` forwards no signals, and its process survives the client. So a command of the host is two processes.
+# `run` becomes the command. `watch` sends it the signals that the host writes, and SIGHUP when the host is gone.
+run() {
+  local session=$1 directory=$1/files$2
+  shift 2
+  mkdir -p "$directory"
+  cd "$directory"
+  echo $$ >"$session/pid"
+  exec "$@"
+}
+
+watch() {
+  local session=$1 signal
+  while read -r signal; do send "$session" "$signal" || true; done
+  if send "$session" HUP; then
+    while send "$session" 0; do sleep 0.05; done
+  fi
+  rm -rf --one-file-system "$session"
+}
+
+# Fails if the command has exited.
+send() {
+  for _ in {1..100}; do [ -s "$1/pid" ] && break || sleep 0.05; done # `run` may start later than `watch`
+  [ -s "$1/pid" ] && kill -s "$2" "$(cat "$1/pid")" 2>/dev/null
+}
+
+# Prints an archive with a file of the host, which is empty unless the session's command has written that file.
+written() {
+  { [ ! -f "$1/files$2" ] || find "$1/files$2" -cnewer "$1/pid" -print0; } | tar --create --absolute-names --null -T -
+}
+
+"$@"

@@ -1,0 +1,135 @@
+"""Turns a config for one machine into machines with addresses and published ports. The functions are pure."""
+
+import ipaddress
+from collections.abc import Callable, Sequence
+from pathlib import Path
+
+import msgspec
+from msgspec.structs import replace
+
+from kubus.api.addresses import DNS, MASTER_ROLES, PORTS_PER_NODE, nodes_of_role
+from kubus.api.config import ClusterConfig, NodeConfig, PortMappingConfig
+from kubus.api.machine.config_files import named_files, path_in_data_dir
+from kubus.api.machine.state_inventory import ACTOR_MODULES, AUDIT_LOG, MANIFESTS
+from kubus.cluster.compose import is_multi_machine
+from kubus.cluster.keys.generation import bootstrap_node
+from kubus.cluster.provider.record import Machine, Record
+
+CONTROL_PLANE_LABEL = "node-role.kubernetes.io/control-plane"
+API_PORT = 6443  # in the container that clients connect to, as in kind
+INGRESS_PORTS = {80: 8080, 443: 8443}  # in the first worker, with the first choice on the host
+FIRST_NUMBER = 2  # Docker may give the first address to the gateway
+HOST_FILES = "/host"  # the directory of a container that has the copies of the host's code and manifests
+ALL_ADDRESSES = "0.0.0.0"
+
+PortChooser = Callable[[int], int]  # returns a free port of the host, from a first choice; 0 means any
+
+
+def unsupported_settings(config: ClusterConfig, data_dir: Path) -> list[str]:
+    """Return the settings that cannot work in containers, each with the reason."""
+    found = [
+        f"nodes.{name}.runtime: the containers run containerd, not {node.runtime}"
+        for name, node in config.nodes.items()
+        if node.runtime != "containerd"
+    ]
+    if is_multi_machine(config):
+        found.append("nodes.*.address: Kubus assigns the addresses of the containers")
+    if config.pools:
+        found.append("pools: a container cannot create containers; use `kubus node add`")
+    if config.state.etcd or config.state.backend == "etcd":
+        found.append("state: neither the etcd API nor an external etcd is connected to the containers")
+    if config.takes_snapshots(is_service=False):
+        found.append("snapshots: a purge would delete them with the containers; use `kubus snapshot save`")
+    for file in named_files(config, data_dir):
+        is_in_volume = file.declaration is AUDIT_LOG and path_in_data_dir(file.path, data_dir)
+        if file.declaration not in (ACTOR_MODULES, MANIFESTS) and not is_in_volume:
+            found.append(f"{file.key}: the containers cannot see the files of this machine")
+    return found
+
+
+def group_nodes(config: ClusterConfig) -> list[list[str]]:
+    """Return the nodes of each machine, beginning with the machine that bootstraps the cluster.
+
+    Each node is a machine. But as in kind, a control plane without a kubelet shares the machine of a Node that is
+    labelled as the control plane, or of the only other node. That Node is the last of its group.
+    """
+    kubelets = [name for name in nodes_of_role(config, "kubelet") if MASTER_ROLES.isdisjoint(config.nodes[name].roles)]
+    hosts = [name for name in kubelets if len(config.nodes) == 2 or CONTROL_PLANE_LABEL in config.nodes[name].labels]
+    guests = [name for name in nodes_of_role(config, "apiserver") if "kubelet" not in config.nodes[name].roles]
+    shared = dict(zip(guests, hosts, strict=False))
+    groups = [
+        [name, shared[name]] if name in shared else [name] for name in config.nodes if name not in shared.values()
+    ]
+    return sorted(groups, key=lambda group: bootstrap_node(config) not in group)
+
+
+def address_of(subnet: str, number: int) -> str:
+    return str(ipaddress.IPv4Network(subnet)[number])
+
+
+def client_actor(config: ClusterConfig) -> tuple[str, str]:
+    """Return the role and the node of the actor whose port is published as the Kubernetes API."""
+    role = "balancer" if nodes_of_role(config, "balancer") else "apiserver"
+    return role, nodes_of_role(config, role)[0]
+
+
+def plan_machines(config: ClusterConfig, subnet: str, api: PortMappingConfig, choose: PortChooser) -> list[Machine]:
+    machines: list[Machine] = []
+    for number, group in enumerate(group_nodes(config), FIRST_NUMBER):
+        nodes = _nodes_of_machine(config, group, address_of(subnet, number))
+        mappings = [mapping for name in group for mapping in config.nodes[name].port_mappings or ()]
+        ports = [replace(mapping, host_port=mapping.host_port or choose(0)) for mapping in mappings]
+        ports += [api] if client_actor(config)[1] in group else []
+        machines.append(Machine(group[-1], number, nodes, ports, ["bundle", "create", *group] if machines else []))
+    worker = next((machine for machine in machines if machine.has_role("kubelet")), None)
+    if worker is not None and config.ingress_controller is not False:
+        mapped = {port.node_port for port in worker.ports}
+        worker.ports += [
+            PortMappingConfig(at, choose(first)) for at, first in INGRESS_PORTS.items() if at not in mapped
+        ]
+    return machines
+
+
+def _nodes_of_machine(config: ClusterConfig, group: Sequence[str], address: str) -> dict[str, NodeConfig]:
+    """Each machine needs its own proxy, and with Pods its own DNS server, which nodes on one machine can share."""
+    roles = {role for name in group for role in config.nodes[name].roles}
+    needed = ["proxy", DNS] if "kubelet" in roles and nodes_of_role(config, DNS) else ["proxy"]
+    return {
+        name: replace(
+            config.nodes[name],
+            roles=config.nodes[name].roles + [role for role in needed if role not in roles and name == group[-1]],
+            address=address,
+            bus_port=NodeConfig().bus_port + PORTS_PER_NODE * (name != group[-1]),
+            own_network=False,
+            port_mappings=msgspec.UNSET,
+        )
+        for name in group
+    }
+
+
+def config_for_containers(record: Record) -> ClusterConfig:
+    """Return the config with which the first machine starts."""
+    config = record.requested
+    has_balancer = client_actor(config)[0] == "balancer"
+    published = [record.api.host] if record.api and record.api.host != ALL_ADDRESSES else []
+    names = [*config.apiserver.extra_names, *published, *(each.name for each in record.machines if config.kind_name)]
+    return replace(
+        config,
+        nodes={name: record.machine_of(name).nodes[name] for name in config.nodes},
+        apiserver=replace(config.apiserver, bind=ALL_ADDRESSES, port=API_PORT + has_balancer, extra_names=names),
+        balancer=replace(config.balancer, bind=ALL_ADDRESSES, port=API_PORT),
+        network=replace(config.network, node_cidr=""),
+        proxy=replace(config.proxy, localhost_ports=False),  # `kubus status` would list ports that the host lacks
+        private_host_paths=msgspec.UNSET,  # a container has its own files anyway
+        python_path=[HOST_FILES + path for path in config.python_path] if config.uses_python_path else ["."],
+        manifests=[HOST_FILES + path for path in config.manifests] if config.manifests else msgspec.UNSET,
+    )
+
+
+def config_for_clients(record: Record) -> ClusterConfig:
+    """Return the cluster as the host's clients see it: all actors are local, and the API's port is in a file."""
+    config = record.requested
+    nodes = {name: replace(node, address="") for machine in record.machines for name, node in machine.nodes.items()}
+    return replace(
+        config, nodes=nodes, apiserver=replace(config.apiserver, port=0), balancer=replace(config.balancer, port=0)
+    )

@@ -1,0 +1,258 @@
+"""Starts, stops, extends and purges a cluster in containers.
+
+Each operation holds the lock of the host's data directory, and can be killed at any point and repeated. All functions
+raise ProviderError, LockError and OSError.
+"""
+
+import contextlib
+import io
+import itertools
+import secrets
+import socket
+import subprocess
+import tarfile
+from collections.abc import Callable, Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+import msgspec
+
+from kubus.api.addresses import Address, connectable_address
+from kubus.api.config import ClusterConfig, PortMappingConfig
+from kubus.cluster import exits, named_clusters
+from kubus.cluster.keys import kubeconfig
+from kubus.cluster.keys.pki_files import ADMIN_RSA
+from kubus.cluster.locking.machine_lock import machine_lock
+from kubus.cluster.provider import docker, host_files, layout, node_image, record, resources
+from kubus.cluster.provider.docker import ProviderError
+from kubus.cluster.provider.record import Machine, Record
+from kubus.cluster.up.free_settings import probe_port
+from kubus.cluster.up.records import last_config_path, write_config_records
+from kubus.runtime import release
+from kubus.runtime.supervisor.datadir import DataDir, has_provider
+from kubus.runtime.system.deletion import DOCKER_KINDS
+from kubus.runtime.system.files import atomic_write, write_if_changed
+
+FIRST_RELEASE = "0.7.0"  # earlier ones would take the host's directory for a cluster that has lost its data
+CLIENT_FILES = ("ca.crt", f"{ADMIN_RSA}.crt", f"{ADMIN_RSA}.key")  # in pki/; the kubeconfig is made from them
+# The lines of a machine's `kubus up` that would be wrong on the host, or that the host prints itself.
+ROUTINE_PREFIXES = (" ", "API ready", "Ready in", "No --config", "Still waiting", "Moved this container")
+
+Reporter = Callable[[str], None]
+
+
+def create(data_dir: Path, config: ClusterConfig, image: str | None, report: Reporter) -> None:
+    """Record a new cluster, or check that the recorded one is the same. Also raises DataDirError."""
+    if not has_provider(data_dir):
+        _check_has_no_cluster(data_dir)
+        if settings := layout.unsupported_settings(config, data_dir):
+            message = "\n  ".join(["the provider docker does not support these settings:", *settings])
+            raise ProviderError(message, exits.BAD_CONFIG)
+        daemon = docker.daemon_id()
+        if config.kind_name:
+            resources.check_kind_name_is_free(config.kind_name)
+        new = Record(secrets.token_hex(16), daemon, str(data_dir), node_image.provide(image, report), config)
+        named_clusters.create_clusters_directory(data_dir)
+        with contextlib.closing(DataDir(data_dir)), machine_lock(data_dir, report):
+            if not has_provider(data_dir):
+                _check_has_no_cluster(data_dir)
+                release.record_release(data_dir, FIRST_RELEASE)
+                record.save(data_dir, new)
+    recorded = record.load(data_dir)
+    if recorded.requested != config or image not in (None, recorded.image):
+        raise ProviderError(
+            "a cluster in containers keeps the config and the image of its creation; start it with `kubus up`, or "
+            "delete it with `kubus down --purge`",
+            exits.BAD_CONFIG,
+        )
+
+
+def _check_has_no_cluster(data_dir: Path) -> None:
+    if last_config_path(data_dir):
+        message = f"the cluster in {data_dir} does not run in containers; choose another one with --name"
+        raise ProviderError(message, exits.BAD_CONFIG)
+
+
+@contextlib.contextmanager
+def locked(data_dir: Path, report: Reporter) -> Iterator["Cluster"]:
+    with machine_lock(data_dir, report) as lock:
+        recorded = record.load(data_dir)
+        if docker.daemon_id() != recorded.daemon_id:
+            raise ProviderError(
+                "this cluster was created in another Docker daemon; select that one with `docker context use` or "
+                f"DOCKER_HOST. If it no longer exists, delete the directory {data_dir}"
+            )
+        assert lock is not None, "the directory exists, and this process had not locked it"
+        yield Cluster(data_dir, recorded, resources.Creator(recorded, lock), report)
+
+
+class Cluster:
+    """A cluster whose lock this process holds."""
+
+    def __init__(self, data_dir: Path, recorded: Record, creator: resources.Creator, report: Reporter) -> None:
+        self.record = recorded
+        self._data_dir, self._docker, self._report = data_dir, creator, report
+
+    def start(self, *, is_port_fixed: bool = False) -> None:
+        """Create and start what is missing, and wait until every machine is ready."""
+        recorded = self.record
+        if recorded.is_being_purged:
+            raise ProviderError("a purge of this cluster has not finished; complete it with `kubus down --purge`")
+        if not recorded.machines:
+            self._plan(is_port_fixed)
+        elif not self._docker.existing("network"):  # `docker system prune` removes that of a stopped cluster
+            self._docker.create_network(recorded.subnet)
+        containers = self._start_containers(recorded.machines)
+        # The machines start together, because the first members of the datastore wait for each other.
+        with ThreadPoolExecutor(len(containers)) as threads:
+            list(threads.map(lambda machine: self._start_machine(machine, containers), recorded.machines))
+        for machine in recorded.machines:
+            machine.has_joined = True
+        self._save()
+        self._write_kubeconfig(containers[recorded.machines[0].name])
+
+    def stop(self, timeout_s: float) -> bool:
+        """Stop the containers, and return whether any ran."""
+        found = resources.containers(self.record).values()
+        if found:  # also those that the daemon is about to restart
+            self._docker.run("stop", "-t", str(round(timeout_s)), *(container.id for container in found))
+        return any(container.is_running for container in found)
+
+    def objects(self) -> list[str]:
+        return [f"{kind} {name}" for kind in DOCKER_KINDS for name in self._docker.existing(kind)]
+
+    def remove_objects(self) -> None:
+        self.record.is_being_purged = True
+        record.save(self._data_dir, self.record)
+        for kind in DOCKER_KINDS:
+            self._docker.remove(kind)
+
+    def add_worker(self, name: str, like: str | None) -> None:
+        from kubus.cluster.keys.machine_bundle import parse_bundle  # loads the cryptography library
+
+        recorded = self.record
+        first = resources.require_running(resources.running_containers(recorded), recorded.machines[0])
+        machine = next((each for each in recorded.machines if name in each.nodes), None)
+        if machine is not None and machine.has_joined:
+            raise ProviderError(f"node {name} already exists")
+        if machine is None:
+            address = layout.address_of(recorded.subnet, recorded.last_number + 1)
+            words = ["node", "add", name, f"--address={address}", *([f"--like={like}"] if like else [])]
+            config = parse_bundle(_run_in(first, "kubus", *words)).config  # also checks the arguments
+            assert config is not None
+            recorded.last_number += 1
+            recorded.machines.append(
+                machine := Machine(name, recorded.last_number, {name: config.nodes[name]}, [], words)
+            )
+            self._save()
+        self._start_machine(machine, {recorded.machines[0].name: first} | self._start_containers([machine]))
+        machine.has_joined = True
+        self._save()
+
+    def remove_machine(self, machine: Machine) -> None:
+        """Remove the container of a node that has left the cluster. Its volume stays until the purge."""
+        self._docker.remove("container", machine.name)
+        self.record.machines = [each for each in self.record.machines if each.name != machine.name]
+        self._save()
+
+    def _save(self) -> None:
+        record.save(self._data_dir, self.record)
+        write_config_records(self._data_dir, layout.config_for_clients(self.record), (), None)
+
+    def _plan(self, is_port_fixed: bool) -> None:
+        recorded, config = self.record, self.record.requested
+        wanted = getattr(config, layout.client_actor(config)[0])
+        chooser = _PortChooser(config, is_any=wanted.port == 0)
+        port = wanted.port if wanted.port and is_port_fixed else chooser.choose(wanted.port)
+        chooser.taken.add(port)
+        recorded.subnet, recorded.api = self._docker.create_first_network(), Address(wanted.bind, port)
+        api = PortMappingConfig(layout.API_PORT, port, wanted.bind)
+        recorded.machines = layout.plan_machines(config, recorded.subnet, api, chooser.choose)
+        recorded.last_number = recorded.machines[-1].number
+        self._save()
+
+    def _start_containers(self, machines: Sequence[Machine]) -> dict[str, str]:
+        """Return the IDs of the containers by machine."""
+        existing, started = resources.containers(self.record), {}
+        for machine in machines:
+            found = existing.get(machine.name)
+            started[machine.name] = container = found.id if found else self._docker.create_container(machine)
+            if self.record.requested.kind_name:
+                self._docker.connect_to_kind_network(container)
+            host_files.copy_config_files(container, self.record.requested)
+        with ThreadPoolExecutor(len(started)) as threads:
+            list(threads.map(lambda container: self._docker.run("start", container), started.values()))
+        return started
+
+    def _start_machine(self, machine: Machine, containers: dict[str, str]) -> None:
+        container, first = containers[machine.name], containers[self.record.machines[0].name]
+        if not machine.bundle_command:
+            options = [*(f"--only={node}" for node in machine.nodes), "--config"]
+            content = b"" if machine.has_joined else msgspec.json.encode(layout.config_for_containers(self.record))
+        elif machine.has_joined or _run_in(container, "kubus-node", "joined"):  # a new bundle would revoke its keys
+            options, content = [], b""
+        else:
+            options, content = ["--bundle"], _run_in(first, "kubus-node", "bundle", *machine.bundle_command)
+        try:
+            output = _run_in(container, "kubus-node", "up", *options, stdin=content)
+        except ProviderError as error:
+            raise ProviderError(f"{machine.name} did not start: {error}", error.status) from error
+        for line in output.decode(errors="replace").splitlines():
+            if line and not line.startswith(ROUTINE_PREFIXES):
+                self._report(f"{machine.name}: {line}")
+        self._report(f"{machine.name} is ready in the container {self.record.container(machine)}.")
+
+    def _write_kubeconfig(self, container: str) -> None:
+        """Fetch the administrator's current certificate, and write the files from which a kubeconfig is rendered."""
+        assert self.record.api is not None
+        config, pki = layout.config_for_clients(self.record), self._data_dir / "pki"
+        actor = self._data_dir / "actors" / "@".join(layout.client_actor(config))
+        for directory in (pki, actor):
+            directory.mkdir(parents=True, exist_ok=True)
+        write_if_changed(actor / "endpoint", str(connectable_address(self.record.api)))
+        content = _run_in(container, "tar", "--create", f"--directory={self.record.data_dir}/pki", *CLIENT_FILES)
+        with tarfile.open(fileobj=io.BytesIO(content)) as archive:
+            for name in CLIENT_FILES:
+                file = archive.extractfile(name)
+                assert file is not None
+                atomic_write(pki / name, file.read(), kubeconfig.FILE_MODE)
+        kubeconfig.write(self._data_dir, config)
+
+
+def _run_in(container: str, *words: str, stdin: bytes = b"") -> bytes:
+    """Return a command's output. The error of a failure has its messages and its exit status."""
+    done = subprocess.run(docker.command("exec", "--interactive", container, *words), input=stdin, capture_output=True)
+    if done.returncode:
+        message = done.stderr.decode(errors="replace").strip().removeprefix("kubus: ")
+        raise ProviderError(message or f"`{' '.join(words)}` exited with status {done.returncode}", done.returncode)
+    return done.stdout
+
+
+class _PortChooser:
+    """Chooses ports of the host that are free, and that no stopped cluster in `kubus list` publishes."""
+
+    def __init__(self, config: ClusterConfig, *, is_any: bool) -> None:
+        self._is_any = is_any
+        self.taken = {mapping.host_port for node in config.nodes.values() for mapping in node.port_mappings or ()}
+        for data_dir in filter(has_provider, named_clusters.find_clusters().values()):
+            with contextlib.suppress(ProviderError):  # a damaged cluster publishes nothing
+                self.taken |= {port.host_port for machine in record.load(data_dir).machines for port in machine.ports}
+
+    def choose(self, first: int) -> int:
+        candidates = itertools.count(first) if first and not self._is_any else iter(_any_port, None)
+        port = next(port for port in candidates if port not in self.taken and _is_free(port))
+        self.taken.add(port)
+        return port
+
+
+def _any_port() -> int:
+    with socket.create_server(("127.0.0.1", 0)) as probe:
+        return int(probe.getsockname()[1])
+
+
+def _is_free(port: int) -> bool:
+    try:
+        probe_port("127.0.0.1", port)
+    except OSError:
+        return False
+    return True

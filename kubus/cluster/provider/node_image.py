@@ -1,0 +1,114 @@
+"""Builds the image of the node containers from the Dockerfile in this package and the installed release.
+
+The tag contains a hash of the build's inputs, so an image is reused until the installation changes.
+"""
+
+import hashlib
+import importlib.metadata
+import io
+import json
+import os
+import subprocess
+import sys
+import tarfile
+from collections.abc import Callable, Iterator
+from pathlib import Path
+
+import kubus
+from kubus.cluster.machine.install import PREREQUISITES, packages_of
+from kubus.cluster.provider import docker
+from kubus.cluster.provider.docker import ProviderError
+from kubus.runtime.release import VERSION
+from kubus.runtime.system.output_files import open_output_file
+
+REPOSITORY = "kubus.local/node"  # no registry has this name, so Docker never pulls a stranger's image instead
+RELEASE_LABEL = "dev.kubus.release"
+IMAGE_VARIABLE = "KUBUS_NODE_IMAGE"
+BASE_IMAGE_VARIABLE = "KUBUS_NODE_BASE_IMAGE"
+PACKAGES = (*packages_of(PREREQUISITES), "python3-venv", "ca-certificates", "curl", "procps", "socat", "tini")
+
+
+def requirements() -> list[str]:
+    """Return the dependencies of the installed release, with kubectl for `kubus shell` and chaos probes."""
+    declared = [line.partition(";") for line in importlib.metadata.requires("kubus") or ()]
+    always = ["".join(parts) for parts in declared if "extra" not in parts[2]]
+    return always + [name for name, _, marker in declared if marker.strip() == 'extra == "kubectl"']
+
+
+def provide(prebuilt: str | None, report: Callable[[str], None]) -> str:
+    """Return the name of an image that the daemon has, after a pull or a build if needed. Raises ProviderError."""
+    if prebuilt := prebuilt or os.environ.get(IMAGE_VARIABLE):
+        _check_prebuilt(prebuilt, report)
+        return prebuilt
+    return build(report)
+
+
+def build(report: Callable[[str], None]) -> str:
+    """Return the name of this installation's image, and build it if the daemon lacks it. Raises ProviderError."""
+    arguments = [f"--build-arg=PACKAGES={' '.join(PACKAGES)}", f"--label={RELEASE_LABEL}={VERSION}"]
+    if base := os.environ.get(BASE_IMAGE_VARIABLE):
+        arguments.append(f"--build-arg=BASE_IMAGE={base}")
+    context = _build_context()
+    name = f"{REPOSITORY}:{VERSION}-{hashlib.sha256(repr(arguments).encode() + context).hexdigest()[:12]}"
+    if not docker.lines("image", "ls", "--quiet", name):
+        report(f"Building the node image {name}. This takes a few minutes, once for each release.")
+        _run_with_progress("build", "--force-rm", f"--tag={name}", *arguments, "-", stdin=context)
+    return name
+
+
+def export(name: str, output: Path) -> None:
+    """Write an image's archive. Raises ProviderError."""
+    try:
+        with open_output_file(output, is_export, 0o666) as file:
+            if status := subprocess.run(docker.command("save", name), stdout=file).returncode:
+                raise ProviderError(f"`docker save` exited with status {status}")
+    except OSError as error:
+        raise ProviderError(f"{output} was not written: {error.strerror}") from error
+
+
+def is_export(path: Path) -> bool:
+    """Return whether a file is an archive of only a node image, which a new export may replace. Raises OSError."""
+    try:
+        with tarfile.open(path) as archive:
+            (image,) = json.load(archive.extractfile("manifest.json") or io.BytesIO())
+            return str(image["RepoTags"][0]).startswith(f"{REPOSITORY}:")
+    except (tarfile.TarError, LookupError, TypeError, ValueError):
+        return False
+
+
+def _check_prebuilt(name: str, report: Callable[[str], None]) -> None:
+    try:
+        (image,) = docker.inspect("image", name)
+    except ProviderError:
+        report(f"Pulling the node image {name}.")
+        _run_with_progress("pull", "--", name)
+        (image,) = docker.inspect("image", name)
+    if (release := (image["Config"].get("Labels") or {}).get(RELEASE_LABEL)) != VERSION:
+        found = f"is for Kubus {release}" if release else "is not a node image of Kubus"
+        raise ProviderError(f"{name} {found}, and this is Kubus {VERSION}; create one with `kubus node image`")
+
+
+def _run_with_progress(*words: str, stdin: bytes = b"") -> None:
+    if status := subprocess.run(docker.command(*words), input=stdin, stdout=sys.__stderr__).returncode:
+        raise ProviderError(f"cannot get the node image: `docker {words[0]}` exited with status {status}")
+
+
+def _build_context() -> bytes:
+    """Return a tar archive that depends only on the content of the files."""
+    buffer = io.BytesIO()
+    with tarfile.open(fileobj=buffer, mode="w") as archive:
+        for name, content in _context_files():
+            entry = tarfile.TarInfo(name)
+            entry.size = len(content)
+            archive.addfile(entry, io.BytesIO(content))
+    return buffer.getvalue()
+
+
+def _context_files() -> Iterator[tuple[str, bytes]]:
+    yield "Dockerfile", Path(__file__).with_name("Dockerfile").read_bytes()
+    yield "requirements.txt", "\n".join(requirements()).encode()
+    package = Path(kubus.__file__).parent
+    for directory, directories, names in os.walk(package, followlinks=True):  # a checkout has links
+        directories[:] = sorted(set(directories) - {"__pycache__"})
+        for path in sorted(Path(directory, name) for name in names):
+            yield str(path.relative_to(package.parent)), path.read_bytes()

@@ -1,0 +1,147 @@
+"""Creates and finds the Docker objects of a cluster. Each has the cluster's ID as a label from its creation."""
+
+import csv
+import io
+import ipaddress
+from collections.abc import Sequence
+from functools import partial
+from pathlib import Path
+from typing import NamedTuple
+
+from kubus.api.addresses import Address
+from kubus.cluster import exits
+from kubus.cluster.provider import docker, layout
+from kubus.cluster.provider.docker import ProviderError
+from kubus.cluster.provider.record import Machine, Record
+from kubus.runtime.supervisor.datadir import default_data_dir
+from kubus.runtime.system import deletion
+from kubus.runtime.system.deletion import DOCKER_CLUSTER_LABEL, DOCKER_MACHINE_LABEL
+
+KIND_NETWORK = "kind"  # shared by all clusters of kind, and never removed
+KIND_CLUSTER_LABEL, KIND_ROLE_LABEL = "io.x-k8s.kind.cluster", "io.x-k8s.kind.role"
+NETWORK_ATTEMPTS = 3  # another program can take the subnet between the probe and the creation
+STOP_TIMEOUT_S = 60  # the default of `kubus down`; the daemon also allows this long when it stops
+
+
+class Container(NamedTuple):
+    id: str  # used instead of the name, which a container of the real kind may have taken
+    is_running: bool
+
+
+def containers(record: Record) -> dict[str, Container]:
+    """Return the cluster's containers by the names of their machines. Raises ProviderError."""
+    template = f'{{{{.Label "{DOCKER_MACHINE_LABEL}"}}}} {{{{.ID}}}} {{{{.State}}}}'
+    rows = map(str.split, docker.lines("ps", "--all", f"--filter=label={_label(record)}", f"--format={template}"))
+    return {machine: Container(identifier, state == "running") for machine, identifier, state in rows}
+
+
+def running_containers(record: Record) -> dict[str, str]:
+    """Return the IDs of the running containers by machine. Raises ProviderError."""
+    return {machine: container.id for machine, container in containers(record).items() if container.is_running}
+
+
+def require_running(running: dict[str, str], machine: Machine) -> str:
+    if machine.name not in running:
+        message = f"the container of {machine.name} is not running; run `kubus up` to start it"
+        raise ProviderError(message, exits.NOT_RUNNING)
+    return running[machine.name]
+
+
+def check_kind_name_is_free(name: str) -> None:
+    if docker.lines("ps", "--all", "--quiet", f"--filter=label={KIND_CLUSTER_LABEL}={name}"):
+        raise ProviderError(f'node(s) already exist for a cluster with the name "{name}"')
+
+
+class Creator:
+    """Changes the Docker objects of a cluster while the caller holds `lock`. Methods raise ProviderError."""
+
+    def __init__(self, record: Record, lock: int) -> None:
+        self._record = record
+        self.run = partial(docker.run, holding=[lock])
+
+    def existing(self, kind: deletion.DockerKind) -> list[str]:
+        return deletion.docker_objects(self.run, kind, self._record.cluster_id)
+
+    def remove(self, kind: deletion.DockerKind, machine: str = "") -> None:
+        deletion.remove_docker_objects(self.run, kind, self._record.cluster_id, machine)
+
+    def create_first_network(self) -> str:
+        """Create the network, and return its subnet.
+
+        Docker knows which subnets are free, but allows fixed addresses only in a subnet that the user has named. So a
+        first network only serves to let it choose.
+        """
+        for attempts_left in reversed(range(NETWORK_ATTEMPTS)):
+            self.remove("network")
+            self.run("network", "create", f"--label={_label(self._record)}", self._record.network)
+            (network,) = docker.inspect("network", self._record.network)
+            subnet: str = next(pool["Subnet"] for pool in network["IPAM"]["Config"] if ":" not in pool["Subnet"])
+            self.remove("network")
+            try:
+                self.create_network(subnet)
+                break
+            except ProviderError:
+                if not attempts_left:
+                    raise
+        return subnet
+
+    def create_network(self, subnet: str) -> None:
+        _, upper_half = ipaddress.IPv4Network(subnet).subnets()  # for the user's containers, such as a registry
+        options = (f"--label={_label(self._record)}", f"--subnet={subnet}", f"--ip-range={upper_half}")
+        self.run("network", "create", *options, self._record.network)
+
+    def create_container(self, machine: Machine) -> str:
+        """Create a container, and its volume unless that exists. Return the container's ID."""
+        record = self._record
+        if machine.has_joined and record.volume(machine) not in self.existing("volume"):
+            raise ProviderError(
+                f"the Docker volume {record.volume(machine)} with the data of {machine.name} is gone; restore it, or "
+                "delete the cluster with `kubus down --purge`"
+            )
+        return self.run("create", *container_options(record, machine), record.image).decode().strip()
+
+    def connect_to_kind_network(self, container: str) -> None:
+        """The cluster's own traffic stays on its network, because kind's allows no fixed addresses."""
+        if KIND_NETWORK not in docker.inspect("container", container)[0]["NetworkSettings"]["Networks"]:
+            if KIND_NETWORK not in docker.lines("network", "ls", "--format={{.Name}}"):
+                self.run("network", "create", KIND_NETWORK)
+            self.run("network", "connect", KIND_NETWORK, container)
+
+
+def container_options(record: Record, machine: Machine) -> list[str]:
+    labels = [_label(record), f"{DOCKER_MACHINE_LABEL}={machine.name}"]
+    volume = ["type=volume", f"source={record.volume(machine)}", f"target={record.data_dir}"]
+    volume += [f"volume-label={label}" for label in labels]
+    if name := record.requested.kind_name:
+        role = "control-plane" if machine.is_control_plane else "worker"
+        labels += [f"{KIND_CLUSTER_LABEL}={name}", f"{KIND_ROLE_LABEL}={role}"]
+    variables = {
+        "KUBUS_DATA_DIR": record.data_dir,
+        "KUBUS_DATA_HOME": default_data_dir().parent,
+        "KUBECONFIG": Path(record.data_dir, "kubeconfig"),
+    }
+    return [
+        f"--name={record.container(machine)}",
+        f"--hostname={machine.name}",
+        f"--network={record.network}",
+        f"--ip={layout.address_of(record.subnet, machine.number)}",
+        f"--mount={_csv_row(volume)}",
+        *("--privileged", "--cgroupns=private", "--tmpfs=/run:exec", "--pull=never"),
+        *("--restart=unless-stopped", f"--stop-timeout={STOP_TIMEOUT_S}"),
+        *(f"--label={label}" for label in labels),
+        *(f"--env={key}={value}" for key, value in variables.items()),
+        *(
+            f"--publish={Address(at.address, at.host_port)}:{at.node_port}/{at.protocol.lower()}"
+            for at in machine.ports
+        ),
+    ]
+
+
+def _label(record: Record) -> str:
+    return f"{DOCKER_CLUSTER_LABEL}={record.cluster_id}"
+
+
+def _csv_row(fields: Sequence[str]) -> str:
+    text = io.StringIO()
+    csv.writer(text, lineterminator="").writerow(fields)
+    return text.getvalue()

@@ -1,0 +1,291 @@
+"""`kubus up --provider docker` on an imitation of a laptop with Docker Desktop. Most tests follow the guide."""
+
+import json
+import os
+import random
+import signal
+import subprocess
+import time
+from collections.abc import Iterator
+
+import pytest
+
+from tests.docker_desktop import BASE_IMAGE, Laptop, laptop_with_docker_desktop
+from tests.pages import examples
+from tests.polling import eventually
+
+pytestmark = [pytest.mark.real, pytest.mark.timeout(1800)]
+
+WAIT_S = 120.0
+HELLO = (
+    "kubectl run hello --image=kubus.local/toolbox --port=80 --expose -- "
+    "sh -c 'echo hello >/www/index.html; exec httpd -f -h /www'"
+)
+GREETER = """
+import kubus
+
+class Greeter(kubus.Actor):
+    @kubus.method
+    async def greet(self) -> str:
+        return "hello"
+"""
+CONFIG = """
+nodes:
+  m1: {roles: [state, apiserver, scheduler, controller-manager]}
+  w1:
+    roles: [kubelet, proxy]
+    actors: {greeter: "greeter:Greeter"}
+    own_network: true
+    port_mappings: [{node_port: 30080, host_port: 9080}]
+"""
+CLIENT = """
+import kubus, pytest, urllib.request
+
+with kubus.connect() as cluster:
+    assert {"state@m1", "kubelet@w1", "kubelet@w2"} <= cluster.status().keys()
+    events = cluster.tap("supervisor.lifecycle")
+    cluster.kill("proxy@w2")
+    assert any("proxy@w2" in str(event.body) for event in events)
+    assert cluster.call("state@m1", "state.status")["revision"] > 0
+    assert cluster.exec("hello", "cat", "/www/index.html") == "hello\\n"
+    with cluster.port_forward("hello", 80) as port:
+        assert urllib.request.urlopen(f"http://127.0.0.1:{port}/").read() == b"hello\\n"
+    with cluster.pause_containers("run=hello"):
+        pass
+    assert cluster.run("hostname") == "w1\\n"
+    with pytest.raises(ValueError, match="kubus chaos"):
+        cluster.chaos()
+"""
+SUITE = """
+import pytest
+
+@pytest.mark.parametrize("attempt", [1, 2])
+def test_site(kubus_cluster, attempt):
+    assert kubus_cluster.real and not kubus_cluster.objects("pods", "default")
+    kubus_cluster.build("site", "site:1")
+    kubus_cluster.kubectl("run", "site", "--image=site:1", "--", "httpd", "-f")
+    kubus_cluster.wait("pod", "site")
+    assert kubus_cluster.exec("site", "cat", "/built") == "built\\n"
+"""
+
+
+@pytest.fixture(scope="module")
+def desktop() -> Iterator[Laptop]:
+    """The canaries have the names and labels that a careless purge would match."""
+    with laptop_with_docker_desktop() as laptop:
+        labels = f"--label dev.kubus.cluster={'0' * 32} --label dev.kubus.machine=w1"
+        laptop.type(f"docker network create {labels} kubus-00000000; docker volume create {labels} kubus-00000000-w1-2")
+        laptop.type(f"docker create {labels} --name kubus-00000000-w1 {BASE_IMAGE} true; docker network create kind")
+        laptop.type(f"docker create --label io.x-k8s.kind.cluster=real --name real-control-plane {BASE_IMAGE} true")
+        laptop.type("mkdir site; printf 'FROM kubus.local/toolbox\\nRUN echo built >/built\\n' >site/Dockerfile")
+        laptop.variables["KUBECONFIG"] = str(laptop.home / "kubeconfig")
+        yield laptop
+
+
+@pytest.fixture
+def laptop(desktop: Laptop) -> Iterator[Laptop]:
+    """After each test, a purge must leave exactly the canaries."""
+    before = desktop.docker_objects()
+    yield desktop
+    desktop.type("kubus down --purge; kubus kind delete clusters --all; rm -f kubeconfig")
+    assert desktop.docker_objects() == before
+    assert list(desktop.home.glob(".local/share/*")) == []
+
+
+def serves(laptop: Laptop, url: str) -> None:
+    eventually(lambda: laptop.type(f"curl -sf -m 5 {url}") == "hello\n", f"{url} responds", WAIT_S, interval_s=1)
+
+
+def processes_in_nodes(laptop: Laptop) -> str:
+    return laptop.type("for node in $(docker ps --quiet); do docker top $node; done")
+
+
+def first_line_with(process: subprocess.Popen[str], text: str) -> str:
+    assert process.stdout is not None
+    return next(line for line in process.stdout if text in line)
+
+
+def test_one_container_serves_the_host_and_survives_restarts(laptop: Laptop):
+    (start,), (stop,) = (
+        examples("docker-provider.md", "Start a cluster"),
+        examples("docker-provider.md", "Stop and delete a cluster"),
+    )
+    assert "w1     Ready" in laptop.type(start.replace("--provider docker ", ""))  # the default on macOS
+    assert "Running" in laptop.type("kubus list")
+    laptop.type(f"{HELLO}; kubectl create ingress hello --rule='hello.localhost/*=hello:80'")
+    serves(laptop, "http://hello.localhost:8080/")
+
+    laptop.restart_docker()
+    serves(laptop, "http://hello.localhost:8080/")
+
+    down, up, purge = stop.splitlines()
+    laptop.type(down)
+    assert "no Kubus cluster is running" in laptop.type("kubus status", status=3)
+    assert "NotRunning" in laptop.type("python -c 'import kubus; kubus.connect()'", status=1)
+    assert "keeps the config" in laptop.type("kubus up --nodes 2", status=5)
+    laptop.type(up)
+    serves(laptop, "http://hello.localhost:8080/")
+
+    laptop.type("cp -a .local/share/kubus copy")
+    assert "is a copy" in laptop.type("kubus down --purge --data-dir copy", status=1)
+    laptop.type(f"rm -r copy; {down}")
+    volume = "$(docker volume ls --quiet | grep -v 00000000)"
+    laptop.type(f"docker rm $(docker ps --latest --quiet); docker volume rm {volume}")
+    assert "with the data of w1 is gone" in laptop.type(up, status=1)
+    laptop.type(purge)
+
+
+def test_commands_and_the_python_client_work_from_the_host(laptop: Laptop):
+    laptop.write("greeter.py", GREETER)
+    laptop.write("cluster.yaml", CONFIG)
+    laptop.type("kubus up --provider docker --config cluster.yaml --detach; kubus kubeconfig -o kubeconfig")
+    laptop.type(f"kubus trace --on; {HELLO}; kubectl create service nodeport port --tcp=80 --node-port=30080")
+    laptop.type("kubectl label pod hello app=port")
+    serves(laptop, "http://127.0.0.1:9080/")
+    assert "scheduler@m1" in laptop.type("kubus trace service/port; kubus history pod/hello; kubus logs scheduler")
+
+    assert laptop.type("kubus call greeter greet") == '"hello"\n'
+    laptop.write("greeter.py", GREETER.replace("hello", "edited"))
+    assert laptop.type("kubus restart greeter; kubus call greeter greet").endswith('"edited"\n')
+
+    laptop.type("kubus snapshot save saved.tar; kubus snapshot save $PWD/saved.tar; kubus snapshot verify saved.tar")
+    assert (laptop.home / "saved.tar").stat().st_mode & 0o777 == 0o600
+    assert "not a Kubus snapshot" in laptop.type("kubus snapshot save cluster.yaml", status=1)
+    assert (laptop.home / "cluster.yaml").read_text() == CONFIG
+    assert laptop.type("echo input | kubus shell sh -c 'cat; exit 9'", status=9) == "input\n"
+    assert "kubelet@w1" in laptop.type("script -qec 'kubus status' /dev/null")  # on a terminal
+
+    for number in (signal.SIGINT, signal.SIGKILL):
+        dashboard = laptop.start("exec kubus ui")
+        assert "<html" in laptop.type(f"curl -sf '{first_line_with(dashboard, 'http://').strip()}'")
+        dashboard.send_signal(number)
+        dashboard.communicate(timeout=WAIT_S)
+        assert dashboard.returncode == (0 if number == signal.SIGINT else -number)
+    eventually(lambda: "kubus ui" not in processes_in_nodes(laptop), "the command ends with the host's", WAIT_S)
+    eventually(
+        lambda: laptop.type("! docker exec $(docker ps -q) find /var/tmp -name files | grep .") == "", "no files"
+    )
+
+    assert "no worker w9" in laptop.type("kubus node add w2 --like w9", status=1)
+    laptop.type("kubus node add w2; kubus image build site site:1")
+    laptop.type("""kubectl run site --image=site:1 --overrides='{"spec": {"nodeName": "w2"}}' -- httpd -f""")
+    laptop.type("kubectl wait --for=condition=Ready pod/site --timeout=2m")
+    assert laptop.type("kubectl exec site -- sh -c 'cat /built; timeout 20 wget -qO- hello'") == "built\nhello\n"
+    laptop.write("client.py", CLIENT)
+    laptop.type("python client.py; kubectl delete pod site --now; kubus node remove w2")
+    assert "w2" not in laptop.type("docker ps --all; kubus node list")
+
+
+def test_three_control_plane_nodes_pass_a_chaos_run_and_survive_the_loss_of_one(laptop: Laptop):
+    laptop.type("kubus up --provider docker --config ha --detach; kubus kubeconfig -o kubeconfig")
+    status = json.loads(laptop.type("kubus status -o json"))
+    assert {"state@m1", "state@m2", "state@m3", "kubelet@w2"} <= {actor["name"] for actor in status["actors"]}
+
+    tap = laptop.start("exec kubus tap supervisor.lifecycle")
+    laptop.type("kubus chaos --actor state@m2 --faults kill --seed 7 --duration 5 --timeline run.json")
+    assert "state@m2" in (laptop.home / "run.json").read_text()
+    first_line_with(tap, "state@m2")
+    tap.send_signal(signal.SIGINT)
+    tap.communicate(timeout=WAIT_S)
+    assert "m1, m2, m3" in laptop.type("kubus kill state", status=2)
+    assert "Sent SIGKILL" in laptop.type("KUBUS_NODE=m3 kubus kill scheduler")
+
+    laptop.type("tar -c site | docker import - files:1; kubus image import files:1; docker rmi files:1")
+    assert laptop.type("kubus image list").count("files:1") == 2
+
+    laptop.type("docker kill $(docker ps --quiet --filter label=dev.kubus.machine=m1)")
+    eventually(lambda: laptop.type("kubectl create configmap after && kubus node list"), "the others serve", WAIT_S)
+    assert "m1 is not running" in laptop.type("kubus status", status=1)
+    laptop.type("kubus up --detach; kubectl get configmap after; kubus member list")
+
+
+def test_up_and_purge_can_be_killed_at_any_point_and_repeated(laptop: Laptop):
+    seed = int(os.environ.get("KUBUS_TEST_SEED") or random.randrange(10**6))
+    print("KUBUS_TEST_SEED", seed)
+    choices, before = random.Random(seed), laptop.docker_objects()
+    up, purge = "kubus up --provider docker --name killed --nodes 2 --detach", "kubus down --purge --name killed"
+
+    def timed(line: str) -> float:
+        begun = time.monotonic()
+        laptop.type(line)
+        return time.monotonic() - begun
+
+    def kill(line: str, within_s: float) -> None:
+        process = laptop.start(f"exec {line}")
+        try:
+            process.communicate(timeout=choices.uniform(0, within_s))
+        except subprocess.TimeoutExpired:
+            choices.choice([os.kill, os.killpg])(process.pid, signal.SIGKILL)
+            process.communicate()
+
+    up_s, purge_s = timed(up), timed(purge)
+    for is_completed in (True, False, False, True, False):
+        kill(up, up_s / 3)  # most steps on the host are early
+        kill(up, up_s * 2 / 3)
+        if is_completed:
+            laptop.type(up)
+            assert laptop.type("kubectl --context kubus-killed get nodes").count(" Ready") == 2
+        kill(purge, purge_s / 2)
+        kill(purge, purge_s)
+        laptop.type(purge)
+        assert laptop.docker_objects() == before
+        assert "killed" not in laptop.type("kubectl config get-contexts; ls -R .local")
+
+
+def test_kind_gets_its_containers_and_leaves_the_real_kind_alone(laptop: Laptop):
+    (example,) = examples("docker-provider.md", "kind")
+    assert "already exist" in laptop.type("kubus kind create cluster --name real", status=1)
+    laptop.type("kubus kind delete cluster --name real")
+
+    output = laptop.type(example)
+    assert "kubus.local/pause:1" in output and "server: https://kind-control-plane:6443" in output
+    nodes = "docker ps --filter label=io.x-k8s.kind.cluster=kind --filter label=io.x-k8s.kind.role=control-plane"
+    assert laptop.type(nodes + " --format {{.Names}}") == laptop.type("kubus kind get nodes") == "kind-control-plane\n"
+    laptop.type("docker exec kind-control-plane kubectl --kubeconfig /etc/kubernetes/admin.conf get nodes")
+    image = laptop.type("docker inspect --format {{.Config.Image}} kind-control-plane").strip()
+    client = f"docker run --rm -i --network kind --entrypoint kubectl {image} --kubeconfig /dev/stdin get nodes"
+    assert " Ready" in laptop.type(f"kubus kind get kubeconfig --internal | {client}")
+
+    laptop.type("tar -c site | docker import - files:1; kubus kind load docker-image files:1; docker rmi files:1")
+    assert "files:1" in laptop.type("docker exec kind-control-plane ctr --namespace k8s.io images list")
+    laptop.type(f"{HELLO}; kubectl wait --for=condition=Ready pod/hello --timeout=2m")
+
+
+def test_refusals_name_a_command_that_works(laptop: Laptop):
+    def kubus(line: str, status: int = 0) -> str:
+        return laptop.type(f"export KUBUS_NAME=kind-kind; {line}", status)
+
+    laptop.write("pool.yaml", CONFIG + "pools: {web: {count: 1, node: {roles: [kubelet, proxy]}}}")
+    assert "`kubus node add" in laptop.type("kubus up --provider docker --config pool.yaml", status=5)
+    kubus("kubus kind create cluster; kubus node add w2")
+    for line in ("fork copy", "snapshot restore /etc/hostname", "ui --open", "kubeconfig --user jane"):
+        assert "not available for a cluster whose nodes are containers" in kubus(f"kubus {line}", status=2)
+    assert "`kubus logs" in kubus("kubus kind export logs", status=1)
+    assert "`kubus chaos" in kubus("python -c 'import kubus; kubus.connect().chaos()'", status=1)
+    kubus("kubus chaos --faults kill --seed 7 --duration 3; docker kill w2")
+    assert "`kubus up" in kubus("kubus logs kubelet@w2", status=3)
+    kubus("kubus up --detach; kubus logs kubelet@w2")
+
+    kubus(f"docker create --name holder --volume $(docker volume ls --quiet | grep w2-3):/data {BASE_IMAGE} true")
+    assert "in use" in kubus("kubus down --purge", status=1)
+    assert "`kubus down --purge" in kubus("kubus up", status=1)
+    kubus("docker rm holder; kubus down --purge")
+
+
+def test_a_pytest_suite_runs_in_containers(laptop: Laptop):
+    (command,) = examples("docker-provider.md", "Python and pytest")
+    laptop.write("test_site.py", SUITE)
+    output = laptop.type(f"{command} --disable-plugin-autoload -p kubus -W error")
+    assert "real nodes in Docker containers" in output and "2 passed" in output
+
+
+def test_an_exported_image_starts_a_cluster_without_a_build(laptop: Laptop):
+    (example,) = examples("docker-provider.md", "The node image")
+    export, load, up = example.splitlines()
+    assert "`kubus node image" in laptop.type(f"kubus up --provider docker --node-image {BASE_IMAGE}", status=1)
+    image = laptop.type(f'{export}; docker rmi --no-prune "$image"; {load}; rm node.tar; echo $image').split()[-1]
+    foreground = laptop.start(f"image={image}; KUBUS_NODE_BASE_IMAGE=missing exec {up.removesuffix(' --detach')}")
+    first_line_with(foreground, "kubectl get nodes")
+    laptop.type("kubus doctor; kubus certs check-expiration; kubus image remove kubus.local/toolbox")
+    foreground.send_signal(signal.SIGINT)
+    assert "Stopped" in foreground.communicate(timeout=WAIT_S)[0] and laptop.type("docker ps --quiet") == ""

@@ -1,0 +1,138 @@
+"""The decisions of the provider `docker`: its containers, forwarded command lines, and what a purge selects."""
+
+from pathlib import Path
+
+import click
+import msgspec
+import pytest
+
+from kubus.api.addresses import Address
+from kubus.api.config import ClusterConfig, PortMappingConfig
+from kubus.cli.main import ARGUMENTS_KEY, kubus
+from kubus.cli.provider import invocation, routes
+from kubus.cluster.provider import layout, record, resources
+from kubus.cluster.provider.docker import ProviderError
+from kubus.cluster.provider.record import Record
+from kubus.cluster.up.plan import load_cluster, validated_cluster, with_overrides
+from kubus.kind import schema, translation
+from kubus.runtime.config import LoadedConfig
+from kubus.runtime.system import deletion
+
+CLUSTER_ID = "ab" * 16
+
+
+def builtin(name: str, nodes: int | None = None) -> ClusterConfig:
+    return with_overrides(load_cluster(Path(name)).value, nodes=nodes)
+
+
+def of_kind(*roles: str) -> ClusterConfig:
+    cluster = schema.Cluster("Cluster", "kind.x-k8s.io/v1alpha4", nodes=[schema.Node(role=role) for role in roles])
+    return translation.translate(cluster, "", "", {}).loaded.value
+
+
+def planned(config: ClusterConfig, data_dir: str = "/data") -> Record:
+    machines = layout.plan_machines(
+        config, "172.30.0.0/16", PortMappingConfig(6443, 7000), lambda first: first or 40000
+    )
+    return Record(
+        CLUSTER_ID, "daemon", data_dir, "image", config, "172.30.0.0/16", Address("127.0.0.1", 7000), machines
+    )
+
+
+@pytest.mark.parametrize(
+    ("make_config", "groups", "api"),
+    [
+        (lambda: builtin("single"), ["m1 w1"], "w1"),
+        (lambda: builtin("single", 2), ["m1", "w1", "w2"], "m1"),
+        (lambda: builtin("ha"), ["m1", "m2", "m3", "w1", "w2"], "w1"),
+        (lambda: of_kind("worker", "control-plane"), ["m1 kind-control-plane", "kind-worker"], "kind-control-plane"),
+        (
+            lambda: of_kind("control-plane", "control-plane"),
+            ["m1 kind-control-plane", "m2 kind-control-plane2"],
+            "kind-control-plane",
+        ),
+    ],
+)
+def test_a_config_becomes_valid_machines_with_a_proxy_each_and_one_published_api(make_config, groups, api):
+    recorded = planned(make_config())
+    assert [" ".join(machine.nodes) for machine in recorded.machines] == groups
+    assert [each.name for each in recorded.machines for port in each.ports if port.host_port == 7000] == [api]
+    assert all(machine.has_role("proxy") for machine in recorded.machines)
+    assert [bool(machine.bundle_command) for machine in recorded.machines] == [False] + [True] * (len(groups) - 1)
+    inside = validated_cluster(LoadedConfig(layout.config_for_containers(recorded), "inside"), Path()).value
+    assert len({node.address for node in inside.nodes.values()}) == len(groups)
+
+
+@pytest.mark.parametrize(
+    ("change", "key"),
+    [
+        ({"apiserver": {"audit": {"policy_file": "/etc/policy.yaml"}}}, "apiserver.audit.policy_file"),
+        ({"apiserver": {"audit": {"log_file": "/var/log/audit.log"}}}, "apiserver.audit.log_file"),
+        ({"pools": {"web": {"node": {"roles": ["kubelet"]}}}}, "pools"),
+        ({"state": {"etcd": {}}}, "state"),
+        ({"snapshots": {"enabled": True}}, "snapshots"),
+        ({"nodes": {"w1": {"runtime": "docker"}}}, "nodes.w1.runtime"),
+        ({"nodes": {"w1": {"address": "10.0.0.1"}}}, "nodes.*.address"),
+    ],
+)
+def test_settings_that_cannot_work_in_containers_are_named(change, key):
+    config = msgspec.convert({"nodes": {}, "manifests": ["/app.yaml"]} | change, ClusterConfig)
+    assert [line.partition(":")[0] for line in layout.unsupported_settings(config, Path("/data"))] == [key]
+
+
+def test_a_volume_has_the_identity_and_its_path_may_contain_a_comma():
+    recorded = planned(builtin("single"), "/a,b")
+    (mount,) = (word for word in resources.container_options(recorded, recorded.machines[0]) if "--mount" in word)
+    assert ',"target=/a,b",' in mount and f"volume-label=dev.kubus.cluster={CLUSTER_ID}" in mount
+
+
+class Files:
+    def share(self, typed: str) -> str:
+        return f"<{typed}>"
+
+
+@pytest.mark.parametrize(
+    ("typed", "forwarded"),
+    [
+        ("logs --name a state -f --tail 3", "logs --follow --tail=3 -- state"),
+        ("status --data-dir=elsewhere", "status --"),
+        ("image build . . --no-restart -o out", "image build --output=<out> --no-restart -- <.> ."),
+        ("image load -- -x", "image import -- <-x>"),
+        ("chaos --actor a --actor b -f x", "chaos --actor=a --actor=b --filename=<x> --"),
+        ("shell --node w1 ls --name -l", "shell --node=w1 -- ls --name -l"),
+        ("trace --off", "trace --off --"),
+    ],
+)
+def test_a_forwarded_command_line_keeps_everything_except_the_cluster_and_shares_its_paths(typed, forwarded):
+    context, words = click.Context(kubus), typed.split()
+    context.meta[ARGUMENTS_KEY] = list(words)
+    while isinstance(context.command, click.Group):
+        command = context.command.get_command(context, words.pop(0))
+        context = click.Context(command, context, **command.context_settings)
+    name, values = invocation.command_name(context), invocation.typed_values(context)
+    assert " ".join(invocation.command_line(name, context.command, values, Files())) == forwarded
+
+
+def test_the_tables_name_existing_commands_and_parameters():
+    for name in (*routes.ROUTES, *routes.ON_HOST, *routes.REFUSED_PARAMETERS):
+        command = kubus
+        for word in name.split():
+            command = command.get_command(click.Context(command), word)
+        assert {"data_dir", *routes.REFUSED_PARAMETERS.get(name, ())} <= {each.name for each in command.params}
+
+
+@pytest.mark.parametrize("cluster_id", ["", "ab", f"{CLUSTER_ID}\n"])
+def test_nothing_is_removed_without_a_whole_identity(cluster_id):
+    with pytest.raises(deletion.NotOwnedError):
+        deletion.remove_docker_objects(pytest.fail, "volume", cluster_id)
+
+
+def test_a_moved_data_directory_keeps_its_containers_and_a_copy_gets_none(tmp_path):
+    original, other = tmp_path / "original", tmp_path / "other"
+    for directory in (original, other):
+        directory.mkdir()
+        record.save(directory, planned(builtin("single"), str(original)))
+    with pytest.raises(ProviderError, match="is a copy"):
+        record.load(other)
+    original.rename(tmp_path / "moved")
+    assert record.load(tmp_path / "moved").cluster_id == CLUSTER_ID
