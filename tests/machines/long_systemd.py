@@ -285,6 +285,28 @@ class TestRootless(NodeTests):
         assert cluster.kubus("shell cat /proc/self/cgroup") == "0::/init"  # from a new login session
 
 
+class PrivateNodeTests(NodeTests):
+    """The node has its own mount, PID and UTS namespaces, as under `kubus kind`."""
+
+    start_command = "up --detach --private-host-paths"
+
+    def test_an_agent_sees_the_node_instead_of_the_machine(self):
+        spec = {"hostPID": True, "hostNetwork": True}
+        agent = Pod.create("agent", spec=spec, securityContext={"privileged": True}).wait_until_running()
+        assert agent.exec("nsenter -t 1 -u hostname") == "w1"
+        assert agent.exec("nsenter -t 1 -m cat /etc/machine-id") not in ("", ssh("cat /etc/machine-id"))
+        processes = agent.exec("cat /proc/[0-9]*/comm || true").split()
+        assert "containerd" in processes and "systemd" not in processes
+
+
+class TestPrivateNode(PrivateNodeTests, RootNodeTests):
+    cgroup_pattern = TestService.cgroup_pattern
+
+
+class TestPrivateRootlessNode(PrivateNodeTests):
+    user, setup_script, cgroup_pattern = TestRootless.user, TestRootless.setup_script, TestRootless.cgroup_pattern
+
+
 class TestDocker(RootNodeTests):
     setup_script = "systemctl start docker"
     node_config = (("runtime", "docker"),)
