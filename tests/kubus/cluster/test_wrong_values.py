@@ -24,7 +24,7 @@ def test_wrong_names_and_paths_leave_the_canaries_untouched(seed):
         result = subprocess.run(
             [*isolation, sys.executable, "-m", "tests.kubus.cluster.wrong_values", top, str(seed)],
             cwd=ROOT,
-            env={"PATH": "/usr/sbin:/usr/bin:/sbin:/bin"},
+            env={"PATH": "/usr/sbin:/usr/bin:/sbin:/bin", "DOCKER_HOST": os.environ["DOCKER_HOST"]},  # see conftest.py
             stdin=subprocess.DEVNULL,
             capture_output=True,
             text=True,

@@ -39,7 +39,7 @@ NAMES = {"cluster_name", "name", "names", "actor", "actors", "user"}
 NOT_NAMES = {  # no command writes to or deletes a path that is built from these
     *("address", "argument", "arguments", "deployment", "disable_controllers", "duration", "faults", "groups"),
     *("method", "namespace", "number", "pods", "probe", "replay", "secrets", "service_account", "target"),
-    *("timeout", "topic", "controllers", "words", "image", "node_lists", "otlp", "peers", "checks"),
+    *("timeout", "topic", "controllers", "words", "image", "node_lists", "otlp", "peers", "checks", "node_image"),
 }
 # Values of the parameters that a run does not vary, where the default is missing or would not end.
 OTHER_VALUES = {
