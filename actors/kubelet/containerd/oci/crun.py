@@ -28,6 +28,7 @@ from kubus.node import mounting
 from kubus.node.machine import CGROUP_ROOT, V2_SETTINGS, find_busybox, uses_cgroups
 from kubus.runtime.system import deletion
 from kubus.runtime.system.command import find_program
+from kubus.runtime.system.files import Fingerprint, file_fingerprint
 
 TRIAL_TIMEOUT_S = 10.0  # a trial takes 0.02 s; on a failing disk, fall back to runc
 TRIAL_MEMORY_BYTES = 64 * 1024 * 1024
@@ -42,6 +43,9 @@ TRIAL_CONTAINER_SCRIPT = f"""s={EXIT_FLAG_RAN}
 [ "$HOME" = / ] && s=$((s + {EXIT_FLAG_HAS_HOME}))
 exit $s"""
 
+# Nodes are prepared in a short-lived child process, so a result does not outlive the start that produced it.
+_passed_trials: dict[tuple[Path, str, Fingerprint, CrunWorkarounds], int] = {}
+
 
 def probe_crun(paths: ContainerdPaths) -> CrunSelfTestResult:
     """Check that crun works by running a test container in a dedicated cgroup, and write crun's wrapper script."""
@@ -54,15 +58,7 @@ def probe_crun(paths: ContainerdPaths) -> CrunSelfTestResult:
     shared = has_shared_propagation(UNIFIED_CGROUP_MOUNT, Path("/proc/self/mountinfo").read_text())
     workarounds = CrunWorkarounds(hide_unified=bool(hidden), is_shared=shared)
     try:
-        test_script = paths.crun_script.with_suffix(".trial")  # running containers may depend on the current script
-        try:
-            passed, failure = _run_test_container(
-                _write_crun_wrapper(workarounds, program, busybox, paths, test_script),
-                busybox,
-                paths.crun_self_test_cgroup,
-            )
-        finally:
-            test_script.unlink(missing_ok=True)
+        passed, failure = _run_trial(workarounds, program, busybox, paths)
         if failure:
             return CrunSelfTestResult(fault=f"crun failed to run a test container: {failure}")
         keeps_flags = bool(passed & EXIT_FLAG_MOUNT_FLAGS_KEPT)
@@ -73,6 +69,22 @@ def probe_crun(paths: ContainerdPaths) -> CrunSelfTestResult:
     except OSError as error:
         return CrunSelfTestResult(fault=f"cannot run a test container with crun: {error}")
     return CrunSelfTestResult(used, describe_crun_workarounds(workarounds, hidden), keeps_flags=keeps_flags)
+
+
+def _run_trial(workarounds: CrunWorkarounds, program: str, busybox: Path, paths: ContainerdPaths) -> tuple[int, str]:
+    """Return the result of `_run_test_container`. The nodes of one start share a successful trial. Raises OSError."""
+    key = (paths.data_dir, program, file_fingerprint(Path(program)), workarounds)
+    if key not in _passed_trials:
+        script = paths.crun_script.with_suffix(".trial")  # running containers may depend on the current script
+        try:
+            wrapper = _write_crun_wrapper(workarounds, program, busybox, paths, script)
+            passed, failure = _run_test_container(wrapper, busybox, paths.crun_self_test_cgroup)
+        finally:
+            script.unlink(missing_ok=True)
+        if failure:
+            return passed, failure
+        _passed_trials[key] = passed
+    return _passed_trials[key], ""
 
 
 def _write_crun_wrapper(

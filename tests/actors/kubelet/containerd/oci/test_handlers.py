@@ -143,6 +143,18 @@ echo unknown version specified >&2; exit 1""",
     )
 
 
+@pytest.mark.real
+@pytest.mark.parametrize(("status", "runs"), [(67, 1), (1, 2)])
+def test_the_nodes_of_a_start_share_only_a_successful_trial(tmp_path, monkeypatch, status, runs):
+    need_real()
+    program(tmp_path, "crun", f"""case " $* " in *" run "*) echo >>{tmp_path}/runs; exit {status};; esac""")
+    monkeypatch.setenv("PATH", f"{tmp_path}{os.pathsep}{os.environ['PATH']}")
+    for paths in (containerd_paths(tmp_path, name) for name in ("w1", "w2")):
+        assert bool(probe_crun(paths).fault) == (status == 1)
+        assert paths.crun_script.exists() == (status != 1)
+    assert (tmp_path / "runs").read_text().count("\n") == runs
+
+
 def test_crun_workarounds_are_described():
     assert describe_crun_workarounds(CrunWorkarounds(), "") == "crun"
     message = describe_crun_workarounds(
