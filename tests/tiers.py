@@ -16,8 +16,8 @@ from tests.process_guard import guard
 
 TESTS = Path(__file__).parent
 SMOKE_DIRECTORY = TESTS / "smoke"
-# Large inputs, generated inputs, and tables that run a whole cluster for each row. These get the marker `sweep`.
-SWEEP_DIRECTORIES = {TESTS / name for name in ("fuzz", "large", "verdicts")}
+# Large inputs, generated inputs, and suites that run a whole cluster for each case. These get the marker `sweep`.
+SWEEP_DIRECTORIES = {TESTS / name for name in ("conformance/control_plane", "fuzz", "large", "verdicts")}
 
 # A campaign's files are named long_*.py, or are in this directory. They belong to the tier `long` unless listed below.
 REAL_NODES_DIRECTORY = TESTS / "real_nodes"
