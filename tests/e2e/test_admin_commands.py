@@ -56,7 +56,7 @@ UNLOCKED = {
     "containerd serializes their changes": ("image build", "image import", "image remove"),
     "it sends any bus request, for debugging": ("call",),
     "the supervisor serializes advances": ("time advance",),
-    "they use no cluster": ("envtest", "kind install", "kind convert", "kind version"),
+    "they use no cluster": ("envtest", "node image", "kind install", "kind convert", "kind version"),
     "they run the code of up, down and image import, with its locks": (
         "kind create cluster", "kind delete cluster", "kind delete clusters", "kind load docker-image",
         "kind load image-archive",
@@ -75,6 +75,7 @@ OUTPUTS = {
     ("explore", "html"): "FILE --html FILE -- true",
     ("explore", "json_file"): "FILE --json FILE -- true",
     ("node add", "output"): "w9 --address 10.0.0.9 -o FILE",
+    ("node image", "output"): "-o FILE",
     ("bundle create", "output"): "m1 -o FILE",
     ("image build", "output"): "DIRECTORY example -o FILE",
     ("kubeconfig", "output"): "-o FILE",

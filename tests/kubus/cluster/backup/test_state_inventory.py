@@ -34,7 +34,8 @@ NOT_FILES = {
     "network.": "pod_cidr service_cidr node_ports node_port_addresses.* domain bridge node_cidr",
     "nodes.*.": "roles.* actors.* labels.* taints.*.* address capacity.* mounts.*.node_path port_mappings.*.address",
     "nodes.*.kubelet.": "eviction_hard.* eviction_soft.* eviction_minimum_reclaim.* system_reserved.* clusterDNS.* "
-    "preloaded_images_verification_allowlist.* allowed_unsafe_sysctls.* clusterDomain",
+    "preloaded_images_verification_allowlist.* allowed_unsafe_sysctls.* clusterDomain container_log_max_size "
+    "container_runtime_endpoint",  # a socket that Kubus creates inside the node
     "registries.*.": "mirrors.* username",
     "registry_proxy.": "url no_proxy.* username",
     "scheduler.": "plugins.* config.* config_file",  # loading a config replaces the file with its content
