@@ -163,7 +163,11 @@ class PluginWatcher:
             except (PluginCallError, PluginRejectedError) as error:
                 rejection = f"RegisterPlugin error -- {error}"
             status = messages.RegistrationStatus(plugin_registered=not rejection, error=rejection)
-            await driver.call("NotifyRegistrationStatus", status, CALL_TIMEOUT_S)
+            try:
+                await driver.call("NotifyRegistrationStatus", status, CALL_TIMEOUT_S)
+            except PluginCallError as error:
+                # The handler's decision stands. It would keep forever a plugin that is not recorded as registered.
+                self._log.warning("could not notify a plugin", socket=str(socket), error=str(error))
         if rejection:
             raise PluginRejectedError(rejection)
         return plugin

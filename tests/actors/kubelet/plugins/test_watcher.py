@@ -5,6 +5,7 @@ import contextlib
 import socket
 from pathlib import Path
 
+import grpc
 import pytest
 import structlog
 
@@ -13,7 +14,7 @@ from kubus.actors.kubelet.plugins import watcher
 from kubus.actors.kubelet.plugins.plugin import Plugin, PluginRejectedError
 from kubus.actors.kubelet.plugins.proto import registration_pb2 as messages
 from kubus.runtime.clock import SystemClock
-from tests.actors.kubelet.plugins.grpc_server import serving
+from tests.actors.kubelet.plugins.grpc_server import Refusal, serving
 from tests.polling import until
 
 LIMIT_S = 20
@@ -80,6 +81,25 @@ def test_plugins_are_registered_and_deregistered(tmp_path):
                 assert await asyncio.wait_for(statuses.get(), LIMIT_S) == (True, "")
                 assert handler.there["disk"].endpoint == Path(beside)
                 assert not handler.there["disk"].is_in_container
+
+    asyncio.run(scenario())
+
+
+def test_a_plugin_that_exits_during_its_notification_is_deregistered(tmp_path):
+    async def scenario():
+        places, notified = KubeletPaths(tmp_path), asyncio.Event()
+
+        def fail(status):
+            notified.set()
+            raise Refusal(grpc.StatusCode.UNAVAILABLE, "exiting")
+
+        info = messages.PluginInfo(type="CSIPlugin", name="disk")
+        answers = {"GetInfo": lambda request: info, "NotifyRegistrationStatus": fail}
+        async with watching(places) as handler:
+            async with serving(places.plugins_registry / "disk-reg.sock", messages, answers):
+                await asyncio.wait_for(notified.wait(), LIMIT_S)
+                assert "disk" in handler.there
+            await until(lambda: not handler.there)
 
     asyncio.run(scenario())
 
