@@ -215,7 +215,10 @@ def _open_path_component(parent: int, part: str, create_missing: bool, mode_mask
     except FileNotFoundError:
         if not create_missing:
             raise
-        os.mkdir(part, dir_fd=parent)
+        try:
+            os.mkdir(part, dir_fd=parent)
+        except FileExistsError:  # another Pod of the volume has just created it
+            return _open_path_component(parent, part, False, mode_mask)
         inner = open_path(part, os.O_NOFOLLOW, dir_fd=parent)
         os.chmod(f"/proc/self/fd/{inner}", os.stat(f"/proc/self/fd/{parent}").st_mode & mode_mask)
     if stat.S_ISLNK(os.fstat(inner).st_mode):

@@ -496,7 +496,7 @@ def _check_is_persistent(path: Path) -> None:
 def _check_host_path_type(path: Path, kind: str) -> None:
     """Check a hostPath against its type, first creating it for the `OrCreate` types."""
     if kind == "DirectoryOrCreate" and not path.exists():
-        path.mkdir(parents=True, mode=0o755)
+        path.mkdir(parents=True, mode=0o755, exist_ok=True)  # the Pods of a DaemonSet create it at the same time
     elif kind == "FileOrCreate" and not path.exists():
         path.touch(mode=0o644)
     expected = _HOST_PATH_TYPES.get(kind.removesuffix("OrCreate"))

@@ -106,13 +106,14 @@ def _ensure_mount(wanted: Mount, tree: int, *, is_mounted: bool) -> None:
 
 
 def _create_mount_point(point: Path, *, is_directory: bool) -> None:
+    """In a shared tree the mount point is the machine's, so other nodes may be creating it at the same time."""
     if os.path.exists(point):
         return
     parent = next(parent for parent in point.parents if os.path.exists(parent))
     if not os.access(parent, os.W_OK | os.X_OK):
         _rebuild_in_memory(parent, point)
     point.parent.mkdir(parents=True, exist_ok=True)
-    (point.mkdir if is_directory else point.touch)()
+    (point.mkdir if is_directory else point.touch)(exist_ok=True)
 
 
 def _rebuild_in_memory(directory: Path, needed: Path) -> None:
