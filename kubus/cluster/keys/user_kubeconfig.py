@@ -21,6 +21,7 @@ from kubus.runtime.user_files.files import UserFileError, decode_text, read_byte
 
 MERGE_RECORD = Path(kubeconfig.ADMIN_DIRECTORY, "merged.json")  # the files that a named cluster was merged into
 LOCK_FILE_TIMEOUT_S = 5.0  # kubectl holds the lock for milliseconds, so an older one was left by a killed program
+OWN_LOCK_TARGET = "locked-by-kubus"
 
 Reporter = Callable[[str], None]
 
@@ -122,6 +123,23 @@ def _merged_kubeconfig_paths(data_dir: Path) -> list[str]:
     return list(json.loads(record.read_bytes())) if record.exists() else []
 
 
+def _create_lock_file(lock: Path) -> None:
+    """Raises FileExistsError if another program holds the lock. The caller holds the lock of Kubus' commands.
+
+    A symbolic link is created together with its text, which marks it as Kubus'. No other command of Kubus can be
+    holding it, so one that exists was left by a killed command.
+    """
+    try:
+        lock.symlink_to(OWN_LOCK_TARGET)
+    except FileExistsError:
+        if not (os.path.islink(lock) and os.readlink(lock) == OWN_LOCK_TARGET):
+            raise
+    except OSError as error:
+        if error.errno not in (errno.EPERM, errno.ENOTSUP):  # a file system without links
+            raise
+        lock.touch(0o600, exist_ok=False)
+
+
 @contextlib.contextmanager
 def _lock_as_kubectl(output: Path) -> Iterator[None]:
     """Hold FILE.lock, with which kubectl, kind and other users of client-go exclude each other."""
@@ -129,7 +147,7 @@ def _lock_as_kubectl(output: Path) -> Iterator[None]:
     with contextlib.ExitStack() as stack:
         while output.is_file() or not output.exists():
             try:
-                lock.touch(0o600, exist_ok=False)
+                _create_lock_file(lock)
             except FileExistsError:
                 if time.monotonic() >= deadline_s:
                     raise LockError(f"{lock} exists; if no other program is editing the file, delete it") from None

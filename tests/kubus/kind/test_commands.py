@@ -211,7 +211,17 @@ def test_the_kubeconfig_is_read_and_written_under_the_lock_of_kubectl(monkeypatc
     monkeypatch.setattr(time, "sleep", finish_edit)
     kind("export kubeconfig -n a")
     assert [user["name"] for user in yaml.safe_load(Path("config").read_text())["users"]] == ["work", "kind-a"]
-    assert not lock.exists()
+    assert not os.path.lexists(lock)
+
+
+def test_the_lock_of_a_killed_command_stops_kubectl_but_not_the_next_command():
+    data_dir, lock = stopped_cluster("a"), Path("config.lock")
+    prepare_keys(data_dir, running_config(data_dir), ())
+    user_kubeconfig._create_lock_file(lock)
+    with pytest.raises(FileExistsError):
+        os.open(lock, os.O_CREAT | os.O_EXCL)  # as client-go does
+    kind("export kubeconfig -n a")
+    assert "kind-a" in Path("config").read_text() and not os.path.lexists(lock)
 
 
 def test_up_recognizes_the_configs_of_kind_and_k3d():
