@@ -285,7 +285,7 @@ def _dependent_faults(run: Sequence[StepTrace], normalizer: Normalizer) -> Itera
 def _view_faults(run: Sequence[StepTrace]) -> Iterator[Fault]:
     """Yield the faults that make the operator's view of the cluster stale or incomplete."""
     final = len(run) - 1
-    reads_stale = any(each.allows_stale for trace in run for each in trace.requests)
+    reads_stale = any(each.allows_stale or each.streaming_list for trace in run for each in trace.requests)
     longer = []
     for step, trace in enumerate(run):
         writes, has_next = trace.writes, step < final

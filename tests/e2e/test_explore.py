@@ -244,13 +244,16 @@ def test_only_reads_that_accept_any_version_are_stale(cluster, client):
         assert json.loads(watch.readline())["object"]["data"] == {"v": "new"}
 
 
-def test_a_streaming_list_is_recorded_as_a_current_read(client):
+def test_a_streaming_list_is_a_current_read_that_a_lagging_server_refuses(client):
     streaming = "&sendInitialEvents=true&resourceVersionMatch=NotOlderThan&allowWatchBookmarks=true"
     client.bed.request(InjectRequest())
     for query in ("", streaming):
         client.send("GET", f"?watch=1&resourceVersion=0{query}").close()
     recorded = [(each.code, each.streaming_list, each.allows_stale) for each in client.recording().requests]
     assert recorded == [(200, False, True), (200, True, False)]
+    client.bed.request(InjectRequest(watch=WatchFault("*", stale_revision=1)))
+    with client.send("GET", f"?watch=1{streaming}") as response:
+        assert response.status == 422 and "WatchList" in json.load(response)["message"]
 
 
 def test_a_watch_that_missed_events_expires_and_cannot_resume(cluster, client):

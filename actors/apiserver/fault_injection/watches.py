@@ -1,6 +1,8 @@
 """Delays and expires the watches of one user, and serves an older state as a lagging API server does.
 
 Only a list or watch with resourceVersion=0 can see an older state. Kubernetes guarantees that other reads are current.
+That includes streaming lists, so the lagging server refuses them, as Kubernetes 1.33 does. client-go then falls back to
+a list with resourceVersion=0.
 """
 
 import asyncio
@@ -16,6 +18,8 @@ from kubus.actors.apiserver.request.integers import parse_int64
 from kubus.actors.apiserver.request.request_info import RequestInfo
 from kubus.actors.apiserver.storage.cache.entry import ADDED, encode_error_event, encode_event
 from kubus.actors.apiserver.storage.cache.watch_cache import WatchCache
+from kubus.actors.apiserver.verbs.watch import NO_STREAMING_LISTS
+from kubus.actors.apiserver.verbs.write_requests import invalid_options_error
 from kubus.api import errors
 
 Dispatch = Callable[[ApiCall, RequestInfo], Awaitable[ApiResponse | StreamResponse]]
@@ -56,9 +60,11 @@ class WatchFaults:
             return await dispatch(call, _list_at(info, stale))
         if info.verb != "watch":
             return await dispatch(call, info)
+        if stale and "sendInitialEvents" in info.query:
+            raise invalid_options_error(info, NO_STREAMING_LISTS)
         first, version = b"", parse_int64(info.query.get("resourceVersion", "")) or 0
         oldest = self._oldest_revisions.get(info.group_resource, 0)
-        if is_stale and "sendInitialEvents" not in info.query and not info.name and "as=" not in call.accept:
+        if is_stale and not info.name and "as=" not in call.accept:
             self.has_fired = True
             first = _added_events(await dispatch(call, _list_at(info, stale)))
             info = _with_query(info, info.query | {"resourceVersion": str(stale)})

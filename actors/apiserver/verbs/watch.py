@@ -37,6 +37,9 @@ BOOKMARK_PERIOD_S = 60.0
 CHUNK_BYTES = 256 << 10  # approximate size of a chunk of initial events; a stalled client holds one chunk
 CHUNK_ENTRIES = 256  # maximum events per chunk before yielding to the event loop
 INITIAL_EVENTS_END = {"k8s.io/initial-events-end": "true"}
+NO_STREAMING_LISTS = forbidden(
+    "sendInitialEvents", "sendInitialEvents is forbidden for watch unless the WatchList feature gate is enabled"
+)
 
 ItemT = TypeVar("ItemT")
 
@@ -189,8 +192,7 @@ def _parse_send_initial_events(info: RequestInfo) -> bool | None:
         detail = f"sendInitialEvents requires setting resourceVersionMatch to {NOT_OLDER_THAN}"
         causes.append(forbidden(VERSION_MATCH_PARAM, detail))
     if given is not None and not features.enabled("WatchList"):
-        detail = "sendInitialEvents is forbidden for watch unless the WatchList feature gate is enabled"
-        causes.append(forbidden("sendInitialEvents", detail))
+        causes.append(NO_STREAMING_LISTS)
     if match and given is None:
         detail = "resourceVersionMatch is forbidden for watch unless sendInitialEvents is provided"
         causes.append(forbidden(VERSION_MATCH_PARAM, detail))
