@@ -76,6 +76,8 @@ def complete_scenario(
     scenario: Scenario, operator: OperatorSpec, samples: Sequence[Manifest], changes: int
 ) -> Scenario:
     """Add the steps for the samples, and let all commands of an installed operator succeed. Raises ExplorationError."""
+    if scenario.servers and not operator.sandbox:
+        raise ExplorationError("the scenario's `servers` are reachable only from the sandbox, which needs --install")
     installed = operator.installation.objects if operator.installation else ()
     if installed:
         scenario = replace(scenario, responses=[*scenario.responses, ExecResponse("*")])
@@ -94,6 +96,7 @@ def explore_in_test(
     checks: Sequence[Function | Mapping[str, Any]] = (),
     ignore: Sequence[Mapping[str, str]] = (),
     responses: Sequence[Mapping[str, Any]] = (),
+    servers: Sequence[Mapping[str, Any]] = (),
     install: Sequence[Manifest] = (),
     samples: Sequence[Manifest] = (),
     changes: int = DEFAULT_CHANGES,
@@ -110,7 +113,9 @@ def explore_in_test(
         raise TypeError('pass the command as a list, as in explore(["python", "my_operator.py"])')
     if any(isinstance(manifests, str | os.PathLike | Mapping) for manifests in (install, samples)):
         raise TypeError('pass manifests as a list, as in install=["install.yaml"]')
-    actions = build_scenario(Path.cwd(), setup=setup, steps=steps, checks=checks, ignore=ignore, responses=responses)
+    actions = build_scenario(
+        Path.cwd(), setup=setup, steps=steps, checks=checks, ignore=ignore, responses=responses, servers=servers
+    )
     if scenario is not None:
         loaded = load_scenario(Path(scenario))
         actions = Scenario(**{name: [*getattr(loaded, name), *getattr(actions, name)] for name in SECTIONS})

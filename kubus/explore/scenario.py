@@ -10,7 +10,7 @@ import subprocess
 import threading
 import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -31,7 +31,7 @@ from kubus.thread_safety import prepared
 COMMAND_TIMEOUT_S = 600.0  # allows for an image build in the setup
 CANCELLATION_POLL_S = 0.2
 MAX_OUTPUT_CHARS = 2000  # of a failed command
-SECTIONS = ("setup", "steps", "checks", "ignore", "responses")
+SECTIONS = ("setup", "steps", "checks", "ignore", "responses", "servers")
 OUTPUT = "output"  # the resource of a difference whose name is a line of the operator's output
 
 Function = Callable[[Cluster], object]
@@ -112,6 +112,17 @@ class IgnoreRule(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         )
 
 
+@dataclass(frozen=True)
+class Server:
+    """A shell command that stands in for a TCP port of the matching Pods."""
+
+    run: str
+    port: int
+    pod: str = "*"
+    service_port: int = 0  # if a Service offers the port under another number
+    directory: Path = Path()
+
+
 def ignore_entry(difference: Difference) -> str:
     """Return the entry of `ignore` that accepts a difference, as YAML."""
     name = output_pattern(difference.name) if difference.resource == OUTPUT else difference.name
@@ -139,6 +150,7 @@ class Scenario:
     checks: Sequence[Action]
     ignore: Sequence[IgnoreRule] = ()
     responses: Sequence[ExecResponse | HttpResponse] = ()
+    servers: Sequence[Server] = ()
     variants: "Sequence[Variant] | None" = None  # set if the steps are generated
 
     def without_ignored(self, differences: Iterable[Difference]) -> list[Difference]:
@@ -224,6 +236,8 @@ def build_scenario(directory: Path, **sections: Sequence[Function | Mapping[str,
                     parsed[section].append(msgspec.convert(entry, prepared(IgnoreRule)))
                 elif section == "responses":
                     parsed[section].append(_parse_response(entry))
+                elif section == "servers":
+                    parsed[section].append(_parse_server(entry, directory))
                 else:
                     parsed[section].append(_parse_entry(entry, directory))
             except (OSError, ValueError) as error:
@@ -256,6 +270,16 @@ def _parse_response(entry: object) -> ExecResponse | HttpResponse:
     if not re.fullmatch(r"\*|[A-Z*]+ [/*][^\s?]*", entry.get("http", "*")):
         raise ValueError("http must be a method and a path without a query, such as GET /healthz")
     return response
+
+
+def _parse_server(entry: object, directory: Path) -> Server:
+    keys = ("run", "port", "pod", "service_port")
+    if isinstance(entry, Mapping) and (unknown := [key for key in entry if key not in keys]):
+        raise ValueError(f"unknown key {shorten(str(unknown[0]))}; expected {', '.join(keys)}")
+    server = msgspec.convert(entry, prepared(Server))
+    if not (0 < server.port <= 65535 and 0 <= server.service_port <= 65535):
+        raise ValueError("a port must be between 1 and 65535")
+    return replace(server, directory=directory)
 
 
 def _parse_entry(entry: Function | Mapping[str, Any], directory: Path) -> Action:

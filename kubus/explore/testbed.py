@@ -78,7 +78,9 @@ class Testbed:
         if scenario.responses and cluster.real:
             raise ExplorationError("only simulated Pods have scripted responses, but this cluster runs containers")
         installation = operator.installation
-        self.operator = StandIn(operator, cluster, installation) if installation else operator.create(cluster)
+        self.operator = (
+            StandIn(operator, cluster, installation, scenario.servers) if installation else operator.create(cluster)
+        )
         self._script = ScriptRequest(
             tuple(response for response in scenario.responses if isinstance(response, ExecResponse)),
             tuple(response for response in scenario.responses if isinstance(response, HttpResponse)),

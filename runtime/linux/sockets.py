@@ -1,16 +1,19 @@
 """Socket types and options that only Linux has."""
 
 import fcntl
+import ipaddress
 import os
 import select
 import socket
 import struct
 import sys
+from collections.abc import Iterable
 from pathlib import Path
 
 from kubus.runtime.linux import unavailable
 
 _SIOCSIFFLAGS, _IFF_UP = 0x8914, 1  # <linux/sockios.h>, <linux/if.h>
+_SIOCSIFADDR, _SIOCSIFNETMASK = 0x8916, 0x891C
 _CORK = getattr(socket, "TCP_CORK", None)
 _KEEPALIVE_IDLE = getattr(socket, "TCP_KEEPIDLE" if hasattr(socket, "TCP_KEEPIDLE") else "TCP_KEEPALIVE", None)
 
@@ -56,6 +59,18 @@ def enable_loopback() -> None:
         raise unavailable("SIOCSIFFLAGS")
     with socket.socket() as control:
         fcntl.ioctl(control, _SIOCSIFFLAGS, struct.pack("16sH22x", b"lo", _IFF_UP))
+
+
+def make_networks_local(cidrs: Iterable[str]) -> None:
+    """Give the loopback interface an address in each IPv4 network, which makes all addresses of that network local."""
+    if sys.platform != "linux":
+        raise unavailable("SIOCSIFADDR")
+    with socket.socket() as control:
+        for index, network in enumerate(map(ipaddress.IPv4Network, cidrs)):
+            for request, address in ((_SIOCSIFADDR, network[1]), (_SIOCSIFNETMASK, network.netmask)):
+                fcntl.ioctl(
+                    control, request, struct.pack("16sH2x4s16x", b"lo:%d" % index, socket.AF_INET, address.packed)
+                )
 
 
 def peer_pid(connection: socket.socket) -> int:

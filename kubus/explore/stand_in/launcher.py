@@ -1,8 +1,9 @@
 """A program that creates network and mount namespaces, and replaces itself with the operator.
 
 Its arguments are a JSON file with the settings, and the descriptor of a Unix socket. Over that socket, it first sends
-a listener for each forwarded port. A child then sends one new TCP socket for each byte that it receives. A socket
-stays in the namespace in which it was created, so the exploration needs neither an interface nor privileges.
+a listener for each forwarded port, and the name server's socket if there is one. A child then sends one new TCP socket
+for each byte that it receives. A socket stays in the namespace in which it was created, so the exploration needs
+neither an interface nor privileges.
 """
 
 import contextlib
@@ -11,10 +12,13 @@ import os
 import signal
 import socket
 import sys
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from pathlib import Path
+from typing import Any
 
 from kubus.runtime.linux import libc, sockets
+
+DNS_PORT = 53
 
 
 def main(settings_file: str, descriptor: str) -> None:
@@ -26,8 +30,8 @@ def main(settings_file: str, descriptor: str) -> None:
     sockets.enable_loopback()
     _mount_volumes(Path(settings["root"]), settings["mounts"])
     with socket.socket(fileno=int(descriptor)) as channel:
-        for port in settings["ports"]:
-            with socket.create_server(("127.0.0.1", port)) as listener:
+        for listener in _create_listeners(settings):
+            with listener:
                 socket.send_fds(channel, [b"."], [listener.fileno()])
         if os.fork() == 0:
             while channel.recv(1):
@@ -36,6 +40,18 @@ def main(settings_file: str, descriptor: str) -> None:
             return
     signal.signal(signal.SIGPIPE, signal.SIG_DFL)  # Python ignores it, which the operator would inherit
     os.execvpe(settings["command"][0], settings["command"], settings["environment"])
+
+
+def _create_listeners(settings: Mapping[str, Any]) -> Iterator[socket.socket]:
+    for port in settings["ports"]:
+        yield socket.create_server(("127.0.0.1", port))
+    if "cidrs" in settings:
+        sockets.make_networks_local(settings["cidrs"])
+        for port in settings["cluster_ports"]:
+            yield socket.create_server(("", port))
+        name_server = socket.socket(type=socket.SOCK_DGRAM)
+        name_server.bind(("127.0.0.1", DNS_PORT))
+        yield name_server
 
 
 def _mount_volumes(root: Path, sources_by_target: Mapping[str, str]) -> None:

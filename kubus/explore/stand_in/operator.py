@@ -22,11 +22,14 @@ from kubus.api.objects.pods import init_and_regular_containers
 from kubus.cluster.client.manifests import DISCOVERY_TIMEOUT_S, apply_object
 from kubus.cluster.keys.pki import issue_serving_certificate
 from kubus.cluster.keys.pki_files import PkiPaths
+from kubus.cluster.up.records import recorded_config
 from kubus.explore.operators import Command, OperatorSpec, belongs_to_deployment
-from kubus.explore.scenario import ExplorationError
+from kubus.explore.scenario import ExplorationError, Server
 from kubus.explore.stand_in.installation import WEBHOOK_KINDS, Installation, main_container
+from kubus.explore.stand_in.pod_network import PodNetwork
+from kubus.explore.stand_in.pod_servers import PodServers
 from kubus.explore.stand_in.readiness import WebhookReadiness
-from kubus.explore.stand_in.sandbox import LOOPBACK, Sandbox
+from kubus.explore.stand_in.sandbox import LOOPBACK, ClusterAccess, Sandbox
 from kubus.harness.cluster import Cluster
 from kubus.harness.launched_cluster import eventually
 from kubus.runtime.system import deletion
@@ -44,7 +47,9 @@ _LEADER_ELECTION_FLAG = re.compile(r"--?(leader-elect|enable-leader-election)(=t
 
 
 class StandIn(Command):
-    def __init__(self, spec: OperatorSpec, cluster: Cluster, installation: Installation) -> None:
+    def __init__(
+        self, spec: OperatorSpec, cluster: Cluster, installation: Installation, servers: Sequence[Server]
+    ) -> None:
         super().__init__(spec, cluster)
         if shutil.which(spec.command[0]) is None:
             raise ExplorationError(f"cannot start the operator {spec.command[0]}: it is not an executable file")
@@ -56,12 +61,21 @@ class StandIn(Command):
         self._pod: Pod = {}
         self._sources = PodEnvironment(cast("ObjectLookup", self._find_object), pod_ips=[LOOPBACK], host_ips=[LOOPBACK])
         self.service_ports = installation.service_ports()
+        self._servers = self._create_servers(servers) if servers else None
         self._sandbox = Sandbox(self._directory, set(self.service_ports.values())) if spec.sandbox else None
         if self._sandbox is not None:
             self.service_ports = {name: self._sandbox.host_ports[port] for name, port in self.service_ports.items()}
         self._readiness = WebhookReadiness(
             installation.webhook_ports(), socket.socket if self._sandbox is None else self._sandbox.create_socket
         )
+
+    def _create_servers(self, servers: Sequence[Server]) -> PodServers:
+        for port in (port for server in servers for port in (server.port, server.service_port)):
+            if port in self.service_ports.values():
+                raise ExplorationError(f"no server can have port {port}, on which the operator itself listens")
+        config = recorded_config(self.cluster.data_dir)
+        assert config is not None, "the cluster is running"
+        return PodServers(servers, PodNetwork(self.cluster, config.network), self._directory / "servers")
 
     def install(self) -> list[str]:
         pki, notes = PkiPaths(self.cluster.data_dir / "pki"), []
@@ -94,17 +108,35 @@ class StandIn(Command):
             raise ExplorationError(f"cannot install the webhooks: {error}") from error
         if self._volumes.exists():
             deletion.remove_tree(self._volumes, inside=self._directory)
+        if self._servers is not None:
+            self._servers.open()
+
+    def release(self) -> None:
+        if self._servers is not None:
+            self._servers.end_run()
+
+    def pids(self) -> list[int]:
+        return super().pids() + (self._servers.pids() if self._servers else [])
+
+    def restart_if_exited(self) -> bool:
+        if self._servers is not None:
+            self._servers.check()
+        return super().restart_if_exited()
 
     def start(self) -> None:
         super().start()
         self._readiness.note_start(time.monotonic())
 
     def is_starting(self) -> bool:
+        if self._servers is not None and self._servers.is_starting():
+            return True
         return self._process is not None and self._readiness.is_pending(time.monotonic())
 
     def observe(self, resource: str, obj: Object) -> None:
         """Update the volumes, because some operators write their certificate to a Secret and wait for the file."""
         super().observe(resource, obj)
+        if self._servers is not None and resource == "pods" and "deletionTimestamp" in obj["metadata"]:
+            self._servers.end_pod(obj["metadata"]["uid"])
         if self._process is not None and (resource, obj["metadata"]["name"]) in content.referenced_objects(self._pod):
             with contextlib.suppress(ConfigError):  # a kubelet also keeps the files if their source is missing
                 self._write_volumes()
@@ -116,6 +148,9 @@ class StandIn(Command):
         super().close()
         if self._sandbox is not None:
             self._sandbox.close()
+        if self._servers is not None:
+            self._servers.end_run()
+            self._servers.network.close()
 
     def _launch(self, command: Sequence[str], variables: Mapping[str, str]) -> None:
         container = cast("Container", main_container(self._pod))
@@ -134,11 +169,20 @@ class StandIn(Command):
         api_port = urlsplit(self._server).port or HTTPS_PORT
         in_pod = {"KUBERNETES_SERVICE_HOST": LOOPBACK, "KUBERNETES_SERVICE_PORT": str(api_port), "TMPDIR": "/tmp"}
         ports = {port: port for port in (api_port, *([self.proxy.server_port] if self.proxy else []))}
-        if HTTPS_PORT not in self._installation.service_ports().values():  # otherwise the operator listens there
+        access = None if self._servers is None else self._connect_to_servers(self._servers, mounts)
+        if HTTPS_PORT not in (*self._installation.service_ports().values(), *(access.ports if access else ())):
             ports[HTTPS_PORT] = api_port
             mounts.setdefault(str(HOSTS_FILE), str(self._write_hosts()))
         variables = {**variables, **own, **in_pod}
-        self._sandbox.start(self._spawn, with_arguments(command, arguments), variables, mounts, ports)
+        self._sandbox.start(self._spawn, with_arguments(command, arguments), variables, mounts, ports, access)
+
+    def _connect_to_servers(self, servers: PodServers, mounts: dict[str, str]) -> ClusterAccess:
+        """Add the resolver's files to `mounts`."""
+        self._directory.mkdir(parents=True, exist_ok=True)
+        for name, text in servers.network.resolver_files(self._installation.namespace).items():
+            (self._directory / name).write_text(text)
+            mounts[f"/etc/{name}"] = str(self._directory / name)
+        return ClusterAccess(servers.network.cidrs, sorted(servers.ports), servers.connect, servers.network.answer)
 
     def _write_hosts(self) -> Path:
         """Write a hosts file in which the names of the API server's Service lead to the sandbox's own address."""

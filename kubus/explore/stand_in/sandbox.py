@@ -14,6 +14,7 @@ import tempfile
 import threading
 import time
 from collections.abc import Callable, Collection, Mapping, Sequence
+from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
@@ -27,6 +28,16 @@ LISTEN_TIMEOUT_S, LISTEN_POLL_S = 8.0, 0.05
 Spawn = Callable[[Sequence[str], Mapping[str, str], Sequence[int]], None]  # command, environment, inherited descriptors
 
 
+@dataclass(frozen=True)
+class ClusterAccess:
+    """Gives a sandbox a name server at 127.0.0.1, and TCP ports at all addresses of some networks."""
+
+    cidrs: Sequence[str]
+    ports: Sequence[int]
+    connect: Callable[[str, int], socket.socket]  # receives the address and port that the operator has used
+    answer: Callable[[bytes], bytes | None]
+
+
 class Sandbox:
     """`host_ports` has a port of the host's loopback address for each of the operator's `ports`."""
 
@@ -34,7 +45,7 @@ class Sandbox:
         self._directory = directory
         self._channel: socket.socket | None = None
         self._channel_lock = threading.Lock()
-        self._outbound: list[_Relay] = []
+        self._outbound: list[_Relay | _NameServer] = []
         listeners = {port: socket.create_server((LOOPBACK, 0)) for port in ports}
         self._inbound = [_Relay(listener, partial(self._connect, port)) for port, listener in listeners.items()]
         self.host_ports: dict[int, int] = {port: listener.getsockname()[1] for port, listener in listeners.items()}
@@ -46,11 +57,14 @@ class Sandbox:
         environment: Mapping[str, str],
         mounts: Mapping[str, str],
         reachable_ports: Mapping[int, int],
+        access: ClusterAccess | None = None,
     ) -> None:
         """Start a command that can reach only the ports of the host's loopback address to which its own are mapped."""
         root, file = self._directory / "root", self._directory / "launcher.json"
         root.mkdir(parents=True, exist_ok=True)
         settings = {"command": command, "environment": environment, "mounts": mounts, "ports": [*reachable_ports]}
+        if access is not None:
+            settings |= {"cidrs": access.cidrs, "cluster_ports": access.ports}
         atomic_write(file, json.dumps(settings | {"root": str(root)}), 0o600)
         self._disconnect()
         channel, inherited = socket.socketpair()
@@ -59,8 +73,11 @@ class Sandbox:
             spawn([*launcher, str(file), str(inherited.fileno())], os.environ, [inherited.fileno()])
         with contextlib.suppress(ConnectionError):  # the caller sees the launcher's exit status and output
             for port in reachable_ports.values():
-                connect = partial(socket.create_connection, (LOOPBACK, port))
-                self._outbound.append(_Relay(_receive_socket(channel), connect))
+                self._outbound.append(_Relay(_receive_socket(channel), partial(_connect_to_host, port)))
+            if access is not None:
+                for _ in access.ports:
+                    self._outbound.append(_Relay(_receive_socket(channel), access.connect))
+                self._outbound.append(_NameServer(_receive_socket(channel), access.answer))
         self._channel = channel
 
     def close(self) -> None:
@@ -84,7 +101,7 @@ class Sandbox:
         while self._outbound:
             self._outbound.pop().close()
 
-    def _connect(self, port: int) -> socket.socket:
+    def _connect(self, port: int, *used_address: object) -> socket.socket:
         deadline = time.monotonic() + LISTEN_TIMEOUT_S
         while time.monotonic() < deadline:
             connection = self.create_socket()
@@ -110,6 +127,10 @@ def why_unavailable() -> str:
     return "".join(problems)
 
 
+def _connect_to_host(port: int, *used_address: object) -> socket.socket:
+    return socket.create_connection((LOOPBACK, port))
+
+
 def _receive_socket(channel: socket.socket) -> socket.socket:
     _, descriptors, _, _ = socket.recv_fds(channel, 1, 1)
     if not descriptors:
@@ -118,9 +139,9 @@ def _receive_socket(channel: socket.socket) -> socket.socket:
 
 
 class _Relay:
-    """Joins each connection to a listener with a new one from `connect`."""
+    """Joins each connection to a listener with a new one from `connect`, which receives the client's destination."""
 
-    def __init__(self, listener: socket.socket, connect: Callable[[], socket.socket]) -> None:
+    def __init__(self, listener: socket.socket, connect: Callable[[str, int], socket.socket]) -> None:
         self._listener = listener
         self._connect = connect
         self._accepting = _start_thread(self._accept)
@@ -137,10 +158,31 @@ class _Relay:
 
     def _join(self, client: socket.socket) -> None:
         # If the server is down, the client sees a closed connection.
-        with client, contextlib.suppress(ConnectionError), self._connect() as server:
+        with client, contextlib.suppress(ConnectionError), self._connect(*client.getsockname()) as server:
             responses = _start_thread(partial(_copy, server, client))
             _copy(client, server)
             responses.join()
+
+
+class _NameServer:
+    def __init__(self, listener: socket.socket, answer: Callable[[bytes], bytes | None]) -> None:
+        self._listener = listener
+        self._answer = answer
+        self._serving = _start_thread(self._serve)
+
+    def close(self) -> None:
+        with contextlib.suppress(OSError):  # Linux reports that the socket is not connected, but wakes its reader
+            self._listener.shutdown(socket.SHUT_RD)
+        self._serving.join()
+        self._listener.close()
+
+    def _serve(self) -> None:
+        while True:
+            query, client = self._listener.recvfrom(CHUNK_BYTES)
+            if client is None:  # from `close`
+                return
+            if response := self._answer(query):
+                self._listener.sendto(response, client)
 
 
 def _copy(source: socket.socket, destination: socket.socket) -> None:

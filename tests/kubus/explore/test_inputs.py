@@ -15,7 +15,8 @@ from kubus.actors.apiserver.fault_injection.messages import RecordedRequest
 from kubus.cli.debugging import explore
 from kubus.explore.changes import Change, choose_changes
 from kubus.explore.faults import Fault, StepTrace, plan_faults
-from kubus.explore.inputs import read_manifests, read_samples
+from kubus.explore.inputs import complete_scenario, read_manifests, read_samples
+from kubus.explore.operators import OperatorSpec
 from kubus.explore.samples import with_generated_steps
 from kubus.explore.scenario import Action, ExplorationError, Scenario, apply_action, build_scenario
 from kubus.explore.stand_in.installation import plan_installation
@@ -124,6 +125,20 @@ def test_invalid_options_are_refused(monkeypatch, words, message):
 def test_an_invalid_response_is_refused(entry):
     with pytest.raises(ExplorationError, match="entry 1 of responses"):
         build_scenario(PROJECT, responses=[entry])
+
+
+@pytest.mark.parametrize(
+    "entry", ["ls", {"run": "ls"}, {"run": "ls", "port": 0}, {"run": "ls", "port": 1, "directory": "/"}]
+)
+def test_an_invalid_server_is_refused(entry):
+    with pytest.raises(ExplorationError, match="entry 1 of servers"):
+        build_scenario(PROJECT, servers=[entry])
+
+
+def test_servers_are_refused_without_a_sandbox():
+    scenario = build_scenario(PROJECT, servers=[{"run": "ls", "port": 1}])
+    with pytest.raises(ExplorationError, match="needs --install"):
+        complete_scenario(scenario, OperatorSpec(["true"]), (), 0)
 
 
 def test_the_containers_arguments_and_paths_reach_the_command():
