@@ -44,15 +44,15 @@ def hosts_file(pod: Pod, pod_ips: Sequence[str], domain: str, node_hosts: str) -
     return text
 
 
+def uses_cluster_dns(pod: Pod) -> bool:
+    policy = pod["spec"].get("dnsPolicy") or "ClusterFirst"
+    return policy == "ClusterFirstWithHostNet" or (policy == "ClusterFirst" and not pods.is_host_network(pod))
+
+
 def pod_dns_config(pod: Pod, cluster_dns: Sequence[str], domain: str, node: Dns) -> Dns:
     """Return the Pod's DNS configuration from its dnsPolicy and dnsConfig. `node` is the node's configuration."""
-    spec = pod["spec"]
-    policy, extra = spec.get("dnsPolicy") or "ClusterFirst", spec.get("dnsConfig") or {}
-    if policy == "ClusterFirst" and pods.is_host_network(pod):
-        policy = "Default"
-    if policy == "ClusterFirstWithHostNet":
-        policy = "ClusterFirst"
-    if policy == "ClusterFirst" and cluster_dns:
+    policy, extra = pod["spec"].get("dnsPolicy"), pod["spec"].get("dnsConfig") or {}
+    if uses_cluster_dns(pod) and cluster_dns:
         suffixes = [f"{pods.namespace(pod)}.svc.{domain}", f"svc.{domain}", domain]
         base = Dns(tuple(cluster_dns), (*suffixes, *node.searches), (NDOTS,))
     elif policy == "None":

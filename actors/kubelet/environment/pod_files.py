@@ -13,7 +13,7 @@ from kubus.actors.kubelet.devices.node_devices import NodeDevices
 from kubus.actors.kubelet.environment import environment
 from kubus.actors.kubelet.environment.environment import PodEnvironment
 from kubus.actors.kubelet.environment.files import UNKNOWN_POD, Environment, PodFileManager
-from kubus.actors.kubelet.environment.hosts import hosts_file, pod_dns_config
+from kubus.actors.kubelet.environment.hosts import hosts_file, pod_dns_config, uses_cluster_dns
 from kubus.actors.kubelet.environment.name_servers import NameServers
 from kubus.actors.kubelet.environment.objects import ALL_TRUST_BUNDLES, ObjectCache
 from kubus.actors.kubelet.environment.pod_certificates import PodCertificates
@@ -213,7 +213,12 @@ class PodFiles(PodFileManager):
         return self._user_ids.first_host_uid(pods.uid(pod))
 
     def dns(self, pod: Pod) -> Dns | None:
-        cluster = self._name_servers.cluster_dns_addresses(self._services.get(DNS_SERVICE))
+        service = self._services.get(DNS_SERVICE)
+        cluster = self._name_servers.cluster_dns_addresses(service)
+        is_missing = self._name_servers.has_dns and service is None and not cluster
+        if is_missing and uses_cluster_dns(pod) and self._record_event is not None:
+            message = f"The Service {DNS_SERVICE} does not exist, so this Pod gets the name servers of its node."
+            self._record_event(pod, "Warning", "MissingClusterDNS", message)
         return pod_dns_config(pod, cluster, self._domain, self._name_servers.node_dns_config())
 
     def image_pull_credentials(self, pod: Pod, reference: str) -> Sequence[ImageAuth]:

@@ -8,6 +8,7 @@ from typing import Any
 
 import structlog
 
+from kubus.actors.kubelet.environment.name_servers import NameServers
 from kubus.actors.kubelet.environment.objects import ObjectCache
 from kubus.actors.kubelet.environment.pod_files import PodFiles
 from kubus.actors.kubelet.environment.tokens import TokenCache
@@ -62,5 +63,17 @@ def test_missing_pull_secrets_are_listed(tmp_path: Path) -> None:
         secrets = {"there": {"data": {}}}
         files._objects.get = lambda kind, namespace, name: secrets.get(name)  # type: ignore[method-assign]
         assert files.missing_pull_secrets(pod(imagePullSecrets=[{"name": "there"}, {"name": "regcred"}])) == ["regcred"]
+
+    asyncio.run(main())
+
+
+def test_a_pod_that_loses_the_cluster_dns_gets_an_event(tmp_path: Path) -> None:
+    async def main() -> None:
+        files, reasons = files_of(tmp_path), []
+        files._name_servers = NameServers((), "", True)
+        files._record_event = lambda pod, kind, reason, message: reasons.append(reason)
+        for spec in ({"dnsPolicy": "Default"}, {"hostNetwork": True}, {}):
+            files.dns(pod(**spec))
+        assert reasons == ["MissingClusterDNS"]
 
     asyncio.run(main())
