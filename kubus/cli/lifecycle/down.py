@@ -32,6 +32,7 @@ from kubus.runtime.system.user_namespace import is_root
 
 POLL_INTERVAL_S = 0.02
 MAX_LISTED_FILES = 20  # so that the volumes stay on the screen with the prompt
+NODE_VOLUMES_ADVICE = "Snapshots omit the hostPath and local volumes. To keep one, copy its directory first."
 
 
 def confirm_deletion(data_dir: Path, *, yes: bool) -> None:
@@ -40,21 +41,28 @@ def confirm_deletion(data_dir: Path, *, yes: bool) -> None:
         return
     try:
         has_volumes, has_files = has_provider(data_dir) or _print_volumes(data_dir), _print_users_files(data_dir)
+        has_node_volumes = sum(_print_volumes_of_node(data_dir, at.name) for at in sorted(data_dir.glob("nodes/*"))) > 0
     except OSError as error:
         fail(f"cannot list the data in {error.filename or data_dir}: {error.strerror}")
-    if (has_volumes or has_files) and not yes:
-        _prompt_on_terminal("`kubus snapshot save FILE --volumes` saves the volumes." if has_volumes else "")
+    if (has_volumes or has_files or has_node_volumes) and not yes:
+        advice = ["`kubus snapshot save FILE --volumes` saves the volumes."] * has_volumes
+        _prompt_on_terminal(" ".join(advice + [NODE_VOLUMES_ADVICE] * has_node_volumes))
 
 
 def _confirm_deletion_of_node(data_dir: Path, node: NodeName, *, yes: bool) -> None:
-    """The volumes of a private node are not in the volume store, so neither this purge nor a snapshot keeps them."""
+    is_refused = lock_holder_pid(data_dir)  # the cluster is running
+    if not is_refused and _print_volumes_of_node(data_dir, node) and not yes:
+        _prompt_on_terminal(NODE_VOLUMES_ADVICE)
+
+
+def _print_volumes_of_node(data_dir: Path, node: str) -> bool:
+    """Return whether a node is private. Its hostPath volumes are not in the volume store, so no purge keeps them."""
     from kubus.containerd.paths import containerd_paths
 
     root = containerd_paths(data_dir, node).private_root
-    if root.exists() and not lock_holder_pid(data_dir):  # the purge refuses a running cluster
+    if is_private := os.path.exists(root):
         echo(f"This deletes the hostPath and local volumes of {node} in {root}.", err=True)
-        if not yes:
-            _prompt_on_terminal("Snapshots omit them. To keep one, copy its directory first.")
+    return is_private
 
 
 def _prompt_on_terminal(advice: str) -> None:

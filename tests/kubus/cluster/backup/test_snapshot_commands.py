@@ -241,7 +241,9 @@ def test_a_purge_in_a_script_lists_the_volumes_and_does_not_prompt(stopped, kubu
     data_dir = stopped()
     (tmp_path / "disk").mkdir()
     (data_dir / "volumes" / "pv-linked").symlink_to(tmp_path / "disk")
+    (data_dir / "nodes/w1/rootfs").mkdir(parents=True)
     output = kubus("down --purge")
+    assert f"This deletes the hostPath and local volumes of w1 in {data_dir}/nodes/w1/rootfs." in output
     assert f"This deletes the data of 1 volume in {data_dir / 'volumes'}:\n{VOLUME_LINE}" in output
     assert f"The data of volume pv-linked stays in {tmp_path / 'disk'}" in output
     assert not data_dir.exists() and (tmp_path / "disk").exists()
