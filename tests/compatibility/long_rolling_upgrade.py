@@ -1,6 +1,7 @@
 """A cluster of each earlier release is upgraded machine by machine, and no request fails: `tox -e long`."""
 
 import json
+import re
 from pathlib import Path
 
 import pytest
@@ -57,13 +58,19 @@ spec:
 """
 
 
+def aborted_connections(hosts: Hosts) -> list[str]:
+    """A balancer also aborts the connections of a healthy API server that an overloaded machine has not scheduled."""
+    logs = (log for name in WORKERS for log in hosts[name].disk.glob("kubus/logs/balancer@*.log"))
+    return [line for log in logs for line in log.read_text().splitlines() if re.search(r'"connections": [1-9]', line)]
+
+
 def upgrade_under_load(hosts: Hosts, names: tuple[str, ...], door: Door, version: str) -> None:
     clients = Clients(door)
     with clients.working() as history:
         for name in names:
             assert f"last ran with Kubus {version} and now runs with Kubus {VERSION}" in upgrade(hosts[name])
     assert history.acknowledged
-    assert history.failures == []
+    assert history.failures == [], aborted_connections(hosts)
     assert history.wrong(clients.stored()) == []
 
 
