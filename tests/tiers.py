@@ -22,7 +22,7 @@ SWEEP_DIRECTORIES = {TESTS / name for name in ("conformance/control_plane", "fuz
 # A campaign's files are named long_*.py, or are in this directory. They belong to the tier `long` unless listed below.
 REAL_NODES_DIRECTORY = TESTS / "real_nodes"
 CAMPAIGN_PATHS = {
-    "apps": ("apps", "e2e/long_installers.py"),
+    "apps": ("apps", "e2e/long_arm.py", "e2e/long_installers.py"),
     "differential": ("differential",),
     "go": ("envtest/long_go.py",),
     "runtimes": ("e2e/long_docker.py", "e2e/long_provider.py"),
