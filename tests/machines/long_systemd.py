@@ -313,3 +313,14 @@ class TestDocker(RootNodeTests):
     cgroup_pattern = r"kubus_\w+.slice/.*-pod\w+.slice/docker-\w+.scope"
     default_apparmor_profile = "docker-default"
     oom_script = "exec tail /dev/zero"  # with Docker, the kernel kills only one process
+
+
+class TestProvider(NodeTests):
+    """The nodes are containers with Docker's real `--privileged` and cgroup v2, as in Docker Desktop."""
+
+    user = "alice"
+    setup_script = """
+        systemctl start docker; usermod --append --groups docker alice; loginctl terminate-user alice || true
+        docker tag "$(docker load --quiet --input /root/node.tar | cut -d ' ' -f 3)" node-image"""
+    start_command = "up --detach --provider docker --node-image node-image"
+    cgroup_pattern = r"system.slice/docker-\w+.scope/.*/kubepods/pod[\w-]+/\w+"
