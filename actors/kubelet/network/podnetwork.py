@@ -19,6 +19,7 @@ CONFLIST_NAME = "10-kubus.conflist"
 MULTICAST_CIDRS = {4: "224.0.0.0/4", 6: "ff00::/8"}
 ALL_ADDRESSES_CIDRS = {4: "0.0.0.0/0", 6: "::/0"}
 LOOPBACK_CIDR = "127.0.0.0/8"
+KEYS = "_keys"  # the suffix of the set with a map's keys; older kernels, such as 6.1, cannot match against a map
 
 
 @dataclass(frozen=True, slots=True)
@@ -116,13 +117,15 @@ def _host_port_chains(family: str, subnets: Sequence[str], dns_ips: Sequence[str
     return (
         f"  map ports {{ type inet_proto . inet_service : {address} . inet_service; }}\n"
         f"  map address_ports {{ type {address} . inet_proto . inet_service : {address} . inet_service; }}\n"
+        f"  set ports{KEYS} {{ type inet_proto . inet_service; }}\n"
+        f"  set address_ports{KEYS} {{ type {address} . inet_proto . inet_service; }}\n"
         + _render_chain("prerouting", "type nat hook prerouting priority dstnat; policy accept;", here)
         + _render_chain("output", "type nat hook output priority -100; policy accept;", here)
         + _render_chain(
             "host_ports",
             *(f"{family} daddr {dns_ip} return" for dns_ip in dns_ips),
-            f"{near} {port} @ports {marked}",
-            f"{near} {address_port} @address_ports {marked}",
+            f"{near} {port} @ports{KEYS} {marked}",
+            f"{near} {address_port} @address_ports{KEYS} {marked}",
             f"dnat {family} to {address_port} map @address_ports",
             f"dnat {family} to {port} map @ports",
         )
@@ -178,12 +181,17 @@ def add_host_ports_commands(instance: str, ports: Sequence[HostPort]) -> str:
     """Return nft commands that add host ports. The whole transaction fails if one port is in use."""
     return "".join(
         f"create element {port.nft_map_name(instance)} {{ {port.key} : {port.pod_ip} . {port.pod_port} }}\n"
+        f"add element {port.nft_map_name(instance)}{KEYS} {{ {port.key} }}\n"
         for port in ports
     )
 
 
 def delete_host_ports_commands(instance: str, ports: Sequence[HostPort]) -> str:
-    return "".join(f"delete element {port.nft_map_name(instance)} {{ {port.key} }}\n" for port in ports)
+    return "".join(
+        f"delete element {port.nft_map_name(instance)}{suffix} {{ {port.key} }}\n"
+        for port in ports
+        for suffix in ("", KEYS)
+    )
 
 
 def _filter_by_ip_version(cidrs: Sequence[str], version: int) -> list[str]:

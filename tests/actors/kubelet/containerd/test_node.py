@@ -264,10 +264,18 @@ def test_host_ports_become_nftables_rules():
     ]
     added = podnetwork.add_host_ports_commands("x", ports).splitlines()
     assert added[0] == "create element ip kubus-x-cni ports { tcp . 8080 : 10.244.1.2 . 80 }"
-    assert added[1] == "create element ip kubus-x-cni address_ports { 127.0.0.1 . udp . 5353 : 10.244.1.2 . 53 }"
-    assert (
-        podnetwork.delete_host_ports_commands("x", ports[:1]) == "delete element ip kubus-x-cni ports { tcp . 8080 }\n"
-    )
+    assert added[1] == "add element ip kubus-x-cni ports_keys { tcp . 8080 }"
+    assert added[2] == "create element ip kubus-x-cni address_ports { 127.0.0.1 . udp . 5353 : 10.244.1.2 . 53 }"
+    assert podnetwork.delete_host_ports_commands("x", ports[:1]).splitlines() == [
+        "delete element ip kubus-x-cni ports { tcp . 8080 }",
+        "delete element ip kubus-x-cni ports_keys { tcp . 8080 }",
+    ]
+
+
+def test_no_rule_matches_against_a_map():
+    """Debian 12's kernel rejects that."""
+    rules = podnetwork.render_nftables_tables("x", DUAL_STACK, [])
+    assert set(re.findall(r"(?<!map) @(\w+)", rules)) == set(re.findall(r"\bset (\w+) {", rules)) != set()
 
 
 def test_host_port_forwards_to_the_pod_ip_of_the_same_family():
@@ -280,7 +288,7 @@ def test_host_port_forwards_to_the_pod_ip_of_the_same_family():
     assert ports_at("fd00::1") == [HostPort("tcp", 8080, "fd00:1::2", 80, "fd00::1")]
     added = podnetwork.add_host_ports_commands("x", [by_ipv6, *ports_at("fd00::1")]).splitlines()
     assert added[0] == "create element ip6 kubus-x-cni ports { tcp . 8080 : fd00:1::2 . 80 }"
-    assert added[1] == "create element ip6 kubus-x-cni address_ports { fd00::1 . tcp . 8080 : fd00:1::2 . 80 }"
+    assert added[2] == "create element ip6 kubus-x-cni address_ports { fd00::1 . tcp . 8080 : fd00:1::2 . 80 }"
 
 
 @pytest.mark.real
