@@ -24,7 +24,7 @@ REAL_NODES_DIRECTORY = TESTS / "real_nodes"
 CAMPAIGN_PATHS = {
     "apps": ("apps", "e2e/long_arm.py", "e2e/long_installers.py"),
     "differential": ("differential",),
-    "go": ("envtest/long_go.py",),
+    "go": ("envtest/long_go.py", "libraries"),
     "runtimes": ("e2e/long_docker.py", "e2e/long_provider.py"),
     "simulation": ("kubus/simulation", "operators"),
     "systemd": ("machines",),

@@ -6,7 +6,7 @@ from __future__ import annotations
 
 from typing import Any, TypedDict
 
-from kubus.api_types import core_v1, meta_v1
+from kubus.api_types import core_v1, meta_v1, scheduling_v1
 
 
 class ControllerRevision(TypedDict, total=False):
@@ -76,12 +76,20 @@ class DeploymentCondition(TypedDict, total=False):
     type: str
 
 
+class DeploymentSchedulingConfiguration(TypedDict, total=False):
+    disruptionMode: scheduling_v1.WorkloadPodGroupDisruptionMode
+    resourceClaims: list[scheduling_v1.WorkloadPodGroupResourceClaim]
+    schedulingConstraints: scheduling_v1.WorkloadPodGroupSchedulingConstraints
+    schedulingPolicy: scheduling_v1.WorkloadPodGroupSchedulingPolicy
+
+
 class DeploymentSpec(TypedDict, total=False):
     minReadySeconds: int
     paused: bool
     progressDeadlineSeconds: int
     replicas: int
     revisionHistoryLimit: int
+    scheduling: DeploymentSchedulingConfiguration
     selector: meta_v1.LabelSelector | None
     strategy: DeploymentStrategy
     template: core_v1.PodTemplateSpec

@@ -9,6 +9,32 @@ from typing import TypedDict
 from kubus.api_types import meta_v1
 
 
+class AuthorizationOptions(TypedDict, total=False):
+    handledDecisionTypes: list[str] | None
+
+
+class Condition(TypedDict, total=False):
+    condition: str
+    description: str
+    id: str
+    type: str
+
+
+class ConditionsAwareDecision(TypedDict, total=False):
+    allow: UnconditionalDecision
+    conditionsMap: ConditionsMap
+    deny: UnconditionalDecision
+    noOpinion: UnconditionalDecision
+    type: str
+    union: list[NamedConditionsAwareDecision]
+
+
+class ConditionsMap(TypedDict, total=False):
+    allowConditions: list[Condition]
+    denyConditions: list[Condition]
+    noOpinionConditions: list[Condition]
+
+
 class FieldSelectorAttributes(TypedDict, total=False):
     rawSelector: str
     requirements: list[meta_v1.FieldSelectorRequirement]
@@ -25,6 +51,11 @@ class LocalSubjectAccessReview(TypedDict, total=False):
     metadata: meta_v1.ObjectMeta
     spec: SubjectAccessReviewSpec
     status: SubjectAccessReviewStatus
+
+
+class NamedConditionsAwareDecision(TypedDict, total=False):
+    authorizerName: str
+    decision: ConditionsAwareDecision
 
 
 class NonResourceAttributes(TypedDict, total=False):
@@ -65,6 +96,7 @@ class SelfSubjectAccessReview(TypedDict, total=False):
 
 
 class SelfSubjectAccessReviewSpec(TypedDict, total=False):
+    authorizationOptions: AuthorizationOptions
     nonResourceAttributes: NonResourceAttributes
     resourceAttributes: ResourceAttributes
 
@@ -90,6 +122,7 @@ class SubjectAccessReview(TypedDict, total=False):
 
 
 class SubjectAccessReviewSpec(TypedDict, total=False):
+    authorizationOptions: AuthorizationOptions
     extra: dict[str, list[str]]
     groups: list[str]
     nonResourceAttributes: NonResourceAttributes
@@ -100,6 +133,7 @@ class SubjectAccessReviewSpec(TypedDict, total=False):
 
 class SubjectAccessReviewStatus(TypedDict, total=False):
     allowed: bool
+    conditionalDecision: ConditionsAwareDecision
     denied: bool
     evaluationError: str
     reason: str
@@ -110,3 +144,8 @@ class SubjectRulesReviewStatus(TypedDict, total=False):
     incomplete: bool
     nonResourceRules: list[NonResourceRule] | None
     resourceRules: list[ResourceRule] | None
+
+
+class UnconditionalDecision(TypedDict, total=False):
+    evaluationError: str
+    reason: str

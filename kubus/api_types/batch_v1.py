@@ -6,7 +6,7 @@ from __future__ import annotations
 
 from typing import TypedDict
 
-from kubus.api_types import core_v1, meta_v1, scheduling_v1alpha3
+from kubus.api_types import core_v1, meta_v1, scheduling_v1
 
 
 class CronJob(TypedDict, total=False):
@@ -52,10 +52,10 @@ class JobCondition(TypedDict, total=False):
 
 
 class JobSchedulingConfiguration(TypedDict, total=False):
-    disruptionMode: scheduling_v1alpha3.WorkloadPodGroupDisruptionMode
-    resourceClaims: list[scheduling_v1alpha3.WorkloadPodGroupResourceClaim]
-    schedulingConstraints: scheduling_v1alpha3.WorkloadPodGroupSchedulingConstraints
-    schedulingPolicy: scheduling_v1alpha3.WorkloadPodGroupSchedulingPolicy
+    disruptionMode: scheduling_v1.WorkloadPodGroupDisruptionMode
+    resourceClaims: list[scheduling_v1.WorkloadPodGroupResourceClaim]
+    schedulingConstraints: scheduling_v1.WorkloadPodGroupSchedulingConstraints
+    schedulingPolicy: scheduling_v1.WorkloadPodGroupSchedulingPolicy
 
 
 class JobSpec(TypedDict, total=False):
@@ -114,6 +114,7 @@ class PodFailurePolicyOnPodConditionsPattern(TypedDict, total=False):
 
 class PodFailurePolicyRule(TypedDict, total=False):
     action: str
+    name: str
     onExitCodes: PodFailurePolicyOnExitCodesRequirement
     onPodConditions: list[PodFailurePolicyOnPodConditionsPattern]
 

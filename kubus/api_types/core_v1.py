@@ -105,6 +105,10 @@ class CephFSVolumeSource(TypedDict, total=False):
     user: str
 
 
+class CgroupOptions(TypedDict, total=False):
+    mountMode: str
+
+
 class CinderPersistentVolumeSource(TypedDict, total=False):
     fsType: str
     readOnly: bool
@@ -193,6 +197,7 @@ class Container(TypedDict, total=False):
     command: list[str]
     env: list[EnvVar]
     envFrom: list[EnvFromSource]
+    hostCgroupNamespace: bool
     image: str
     imagePullPolicy: str
     lifecycle: Lifecycle
@@ -377,6 +382,7 @@ class EphemeralContainer(TypedDict, total=False):
     command: list[str]
     env: list[EnvVar]
     envFrom: list[EnvFromSource]
+    hostCgroupNamespace: bool
     image: str
     imagePullPolicy: str
     lifecycle: Lifecycle
@@ -442,6 +448,12 @@ class EvictionResponder(TypedDict, total=False):
 
 class ExecAction(TypedDict, total=False):
     command: list[str]
+
+
+class ExtraNodeAllocatableResource(TypedDict, total=False):
+    containerName: str
+    limits: dict[str, str]
+    requests: dict[str, str]
 
 
 class FCVolumeSource(TypedDict, total=False):
@@ -753,6 +765,7 @@ class NodeRuntimeHandler(TypedDict, total=False):
 
 
 class NodeRuntimeHandlerFeatures(TypedDict, total=False):
+    cgroupNamespaces: bool
     recursiveReadOnlyMounts: bool
     userNamespaces: bool
 
@@ -1073,6 +1086,7 @@ class PodSpec(TypedDict, total=False):
     nodeSelector: dict[str, str]
     os: PodOS
     overhead: dict[str, str]
+    podNetwork: str
     preemptionPolicy: str
     priority: int
     priorityClassName: str
@@ -1102,6 +1116,7 @@ class PodStatus(TypedDict, total=False):
     containerStatuses: list[ContainerStatus]
     ephemeralContainerStatuses: list[ContainerStatus]
     extendedResourceClaimStatus: PodExtendedResourceClaimStatus
+    extraNodeAllocatableResources: list[ExtraNodeAllocatableResource]
     hostIP: str
     hostIPs: list[HostIP]
     initContainerStatuses: list[ContainerStatus]
@@ -1119,6 +1134,7 @@ class PodStatus(TypedDict, total=False):
     resources: ResourceRequirements
     startTime: str
     volumeHealth: list[PodVolumeHealth]
+    volumeStatuses: list[PodVolumeStatus]
 
 
 class PodTemplate(TypedDict, total=False):
@@ -1136,6 +1152,12 @@ class PodTemplateSpec(TypedDict, total=False):
 class PodVolumeHealth(TypedDict, total=False):
     healthConditions: list[VolumeHealthCondition]
     lastTransitionTime: str | None
+    name: str
+
+
+class PodVolumeStatus(TypedDict, total=False):
+    healthStatus: VolumeHealthStatus
+    hostPhase: str
     name: str
 
 
@@ -1330,6 +1352,7 @@ class ScopedResourceSelectorRequirement(TypedDict, total=False):
 
 class SeccompProfile(TypedDict, total=False):
     localhostProfile: str
+    oci: SecurityProfileOCI
     type: str
 
 
@@ -1377,6 +1400,7 @@ class SecurityContext(TypedDict, total=False):
     allowPrivilegeEscalation: bool
     appArmorProfile: AppArmorProfile
     capabilities: Capabilities
+    cgroupOptions: CgroupOptions
     privileged: bool
     procMount: str
     readOnlyRootFilesystem: bool
@@ -1386,6 +1410,16 @@ class SecurityContext(TypedDict, total=False):
     seLinuxOptions: SELinuxOptions
     seccompProfile: SeccompProfile
     windowsOptions: WindowsSecurityContextOptions
+
+
+class SecurityProfileOCI(TypedDict, total=False):
+    baseProfile: SecurityProfileOCIBase
+    ref: str
+
+
+class SecurityProfileOCIBase(TypedDict, total=False):
+    localhostProfile: str
+    type: str
 
 
 class Service(TypedDict, total=False):

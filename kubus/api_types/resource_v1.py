@@ -46,12 +46,27 @@ class CapacityRequirements(TypedDict, total=False):
 
 
 class Counter(TypedDict, total=False):
+    consumptionPolicy: CapacityRequestPolicy
     value: str
+
+
+class CounterRequirement(TypedDict, total=False):
+    value: str
+    valueFrom: CounterValueFrom
 
 
 class CounterSet(TypedDict, total=False):
     counters: dict[str, Counter]
     name: str
+
+
+class CounterSetConsumption(TypedDict, total=False):
+    counterSet: str
+    counters: dict[str, str] | None
+
+
+class CounterValueFrom(TypedDict, total=False):
+    capacityName: str
 
 
 class Device(TypedDict, total=False):
@@ -122,6 +137,7 @@ class DeviceClassConfiguration(TypedDict, total=False):
 class DeviceClassSpec(TypedDict, total=False):
     config: list[DeviceClassConfiguration]
     extendedResourceName: str
+    extendedResourceRequest: ExtendedResourceRequest
     selectors: list[DeviceSelector]
 
 
@@ -134,7 +150,7 @@ class DeviceConstraint(TypedDict, total=False):
 class DeviceCounterConsumption(TypedDict, total=False):
     compatibilityGroups: list[str]
     counterSet: str
-    counters: dict[str, Counter]
+    counters: dict[str, CounterRequirement]
 
 
 class DeviceDerivedAttribute(TypedDict, total=False):
@@ -153,6 +169,7 @@ class DeviceRequestAllocationResult(TypedDict, total=False):
     bindingConditions: list[str]
     bindingFailureConditions: list[str]
     consumedCapacity: dict[str, str]
+    consumedCounters: list[CounterSetConsumption]
     device: str
     driver: str
     pool: str
@@ -202,6 +219,7 @@ class DeviceTaintRuleStatus(TypedDict, total=False):
 
 
 class DeviceTaintSelector(TypedDict, total=False):
+    all: bool
     device: str
     driver: str
     pool: str
@@ -224,6 +242,10 @@ class ExactDeviceRequest(TypedDict, total=False):
     deviceClassName: str
     selectors: list[DeviceSelector]
     tolerations: list[DeviceToleration]
+
+
+class ExtendedResourceRequest(TypedDict, total=False):
+    capacity: CapacityRequirements
 
 
 class NetworkDeviceData(TypedDict, total=False):

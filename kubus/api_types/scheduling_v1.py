@@ -4,7 +4,7 @@
 
 from __future__ import annotations
 
-from typing import TypedDict
+from typing import Any, TypedDict
 
 from kubus.api_types import meta_v1
 
@@ -17,3 +17,31 @@ class PriorityClass(TypedDict, total=False):
     metadata: meta_v1.ObjectMeta
     preemptionPolicy: str
     value: int
+
+
+class WorkloadPodGroupDisruptionMode(TypedDict, total=False):
+    all: Any
+    single: Any
+
+
+class WorkloadPodGroupGangSchedulingPolicy(TypedDict, total=False):
+    minCount: int
+
+
+class WorkloadPodGroupResourceClaim(TypedDict, total=False):
+    name: str
+    resourceClaimName: str
+    resourceClaimTemplateName: str
+
+
+class WorkloadPodGroupSchedulingConstraints(TypedDict, total=False):
+    topology: list[WorkloadTopologyConstraint]
+
+
+class WorkloadPodGroupSchedulingPolicy(TypedDict, total=False):
+    basic: Any
+    gang: WorkloadPodGroupGangSchedulingPolicy
+
+
+class WorkloadTopologyConstraint(TypedDict, total=False):
+    key: str

@@ -45,7 +45,13 @@ class CSINodeDriver(TypedDict, total=False):
     topologyKeys: list[str] | None
 
 
+class CSINodeDriverRegistration(TypedDict, total=False):
+    name: str
+    nodeID: str
+
+
 class CSINodeSpec(TypedDict, total=False):
+    driverRegistrations: list[CSINodeDriverRegistration]
     drivers: list[CSINodeDriver] | None
 
 

@@ -28,6 +28,7 @@ _LATER_LIBRARIES = {
     "CelOptionalListFunctions": re.compile(r"\. (first|last|unwrap|unwrapOpt) \("),
     "CelSemanticVersions": re.compile(r"\b(semver|isSemver) \("),
     "CelListFunctions": re.compile(r"\. (distinct|flatten|reverse|slice|sort|sortBy) \(|\b(lists) \. range \("),
+    "CelIncludes": re.compile(r"\. (includes) \("),
 }
 _PRIMITIVE_NAMES = {1: "bool", 2: "int", 3: "uint", 4: "double", 5: "string", 6: "bytes"}
 _FORMAT_SAMPLES = {"bool": True, "int": 1, "uint": Uint(1), "double": 1.0, "string": "NaN", "bytes": b"a"}

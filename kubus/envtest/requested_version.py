@@ -61,14 +61,18 @@ def _version_of_directory(path: str) -> str:
 
 
 def _newest_match(selector: str) -> str | None:
-    """Return the newest supported version that matches a selector of setup-envtest, such as 1.33.x or <1.35."""
+    """Return the newest version that matches a selector of setup-envtest, such as 1.33.x or <1.35.
+
+    A version after the default is chosen only if the default does not match.
+    """
     if selector.startswith("latest"):
         return DEFAULT_VERSION
     if not (match := _SELECTOR.fullmatch(selector)):
         return None
     operator, minor, has_patch = match[1], int(match[2]), (match[3] or "").isdecimal()
     includes_minor = {"<": has_patch and match[3] != "0", ">": has_patch}.get(operator, True)
-    for candidate in sorted((int(version.partition(".")[2]) for version in VERSIONS), reverse=True):
+    for version in (DEFAULT_VERSION, *reversed(VERSIONS)):
+        candidate = int(version.partition(".")[2])
         if includes_minor if candidate == minor else operator.startswith("<" if candidate < minor else ">"):
-            return f"1.{candidate}"
+            return version
     return None

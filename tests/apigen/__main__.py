@@ -4,11 +4,15 @@ import argparse
 import re
 import subprocess
 import sys
+from dataclasses import replace
+from itertools import pairwise
 from pathlib import Path
 
 from kubus.api.features.tables import read_gates
-from tests.apigen import decisions, inputs, outputs
+from tests.apigen import decisions, derived, inputs, outputs
 from tests.apigen.inputs import InputError, Release
+
+CONTROL_VERSION = "1.37"  # the newest that kubernetes-validate has
 
 
 def parse_release(text: str) -> str:
@@ -18,11 +22,25 @@ def parse_release(text: str) -> str:
 
 
 def load_releases(added: str | None) -> list[Release]:
-    versions = sorted({*inputs.pinned_versions(), *([added.rpartition(".")[0]] if added else ())})
-    definitions = inputs.download_definitions(versions)  # first, so that a version without schemas is not pinned
     if added:
         inputs.pin_release(added)
-    return [Release(version, definitions[version], inputs.reflect_structs(version)) for version in versions]
+    published = inputs.download_definitions(inputs.pinned_versions())
+    releases: list[Release] = []
+    for version in inputs.pinned_versions():
+        release = Release(version, published.get(version, {}), *inputs.reflect_types(version))
+        releases.append(release if version in published else derive(releases[-1], release))
+    return releases
+
+
+def derive(previous: Release, release: Release) -> Release:
+    return derived.derive_release(previous, replace(release, definitions=inputs.generate_openapi(release.version)))
+
+
+def check_derivation(releases: list[Release]) -> list[str]:
+    """Derive a version whose definitions are also published, and list those that differ."""
+    ((previous, release),) = (pair for pair in pairwise(releases) if pair[1].version == CONTROL_VERSION)
+    names = derived.differences(derive(previous, release).definitions, release.definitions)
+    return [f"derived differently from what {CONTROL_VERSION} published: {name}" for name in names]
 
 
 def main() -> int:
@@ -32,8 +50,6 @@ def main() -> int:
     mode.add_argument("--check", action="store_true", help="write nothing; fail if a file or a gate is out of date")
     parser.add_argument("--gates", type=Path, metavar="FILE", help="versioned_feature_list.yaml of the newest release")
     arguments = parser.parse_args()
-    if arguments.add and not arguments.gates:
-        parser.error("--add needs --gates")
     upstream_gates = inputs.read_gate_list(arguments.gates) if arguments.gates else {}
 
     *_, previous, newest = releases = load_releases(arguments.add)
@@ -42,6 +58,7 @@ def main() -> int:
     if arguments.check:
         inputs.check_go_programs()
         problems = [*(f"out of date: {path.relative_to(outputs.ROOT)}" for path in changed), *gates]
+        problems += check_derivation(releases)
         print("\n".join(problems) or "The generated files are up to date.")
         return int(bool(problems))
     outputs.write_files(changed)

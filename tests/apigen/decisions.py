@@ -4,7 +4,7 @@ from collections.abc import Iterator, Mapping
 from typing import Any
 
 from kubus.api.features.tables import Gate
-from tests.apigen.inputs import Release, is_stable, split_name
+from tests.apigen.inputs import Release, as_numbers, is_stable, split_name
 from tests.apigen.schemas import definitions_by_kind
 
 _META_GATES = ("AllAlpha", "AllBeta")
@@ -30,7 +30,7 @@ def outdated_gates(
 ) -> Iterator[str]:
     """Yield the gates whose last entry in `gates.txt` is not their state in `version`, with the entry to add."""
     for name, history in sorted(upstream.items()):
-        released = [entry for entry in history if _applies(entry, _as_numbers(version))]
+        released = [entry for entry in history if _applies(entry, as_numbers(version))]
         if name in _META_GATES or not released:
             continue
         entry = released[-1]
@@ -44,11 +44,7 @@ def outdated_gates(
 
 def _applies(entry: Mapping[str, Any], version: list[int]) -> bool:
     """By default, a version stays compatible with the one before it."""
-    return _as_numbers(entry["version"]) <= version and _as_numbers(entry.get("minCompatibilityVersion", "0")) < version
-
-
-def _as_numbers(version: str) -> list[int]:
-    return [int(part) for part in version.split(".")]
+    return as_numbers(entry["version"]) <= version and as_numbers(entry.get("minCompatibilityVersion", "0")) < version
 
 
 def _kinds(release: Release) -> set[str]:

@@ -3,7 +3,7 @@
 import gzip
 from pathlib import Path
 
-from kubus.actors.apiserver.resources.schema.definitions import COMPACT_FILE, KINDS_RECORD, OPENAPI_FILE
+from kubus.actors.apiserver.resources.schema.definitions import COMPACT_FILE, OPENAPI_FILE
 from tests.apigen.inputs import Release
 from tests.apigen.protos import render_protos
 from tests.apigen.schemas import compact_records, render_records
@@ -20,13 +20,12 @@ Files = dict[Path, bytes | None]  # the uncompressed content, or None for a file
 
 def render_files(releases: list[Release]) -> Files:
     compact = compact_records(releases)
-    newest = {name: record for name, record in compact[releases[-1].version].items() if name != KINDS_RECORD}
     return {
         **{path: None for path in (*PROTOS.glob("*.proto"), *TYPES.glob("*.py")) if MARKER in path.read_bytes()},
         SCHEMAS / OPENAPI_FILE.name: render_records({release.version: release.definitions for release in releases}),
         SCHEMAS / COMPACT_FILE.name: render_records(compact),
         **{PROTOS / f"{package}.proto": text.encode() for package, text in render_protos(releases).items()},
-        **{TYPES / f"{package}.py": text.encode() for package, text in render_modules(newest).items()},
+        **{TYPES / f"{package}.py": text.encode() for package, text in render_modules(compact).items()},
     }
 
 

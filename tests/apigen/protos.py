@@ -4,8 +4,6 @@ One set of descriptors has the fields of all versions, because Kubernetes does n
 the cluster's version then prunes a decoded object.
 """
 
-from collections.abc import Iterator
-
 from kubus.actors.apiserver.serializer.protobuf.catalog import SPECIAL_MESSAGES
 from tests.apigen.inputs import GoField, InputError, Release, split_name
 from tests.apigen.schemas import definitions_by_kind
@@ -22,15 +20,15 @@ PARTIAL_OBJECT_METADATA = "io.k8s.apimachinery.pkg.apis.meta.v1.PartialObjectMet
 def render_protos(releases: list[Release]) -> dict[str, str]:
     """Return the text of each package. Raises InputError if two versions give one number to different fields."""
     messages: dict[str, dict[int, GoField]] = {}
+    last_seen: dict[tuple[str, int], Release] = {}
     for release in releases:
         for name in _reachable_structs(release):
             fields = messages.setdefault(name, {})
-            for field in _numbered_fields(release, name):
-                number = int(field.protobuf.split(",")[1])
+            for number, field in _numbered_fields(release, name).items():
                 previous = fields.get(number, field)
-                if (previous.name, previous.element) != (field.name, field.element):
+                if not _is_compatible(last_seen.get((name, number), release), previous, release, field):
                     raise InputError(f"{release.version} changes field {number} of {name} from {previous} to {field}")
-                fields[number] = field
+                fields[number], last_seen[name, number] = field, release
     texts: dict[str, str] = {}
     for name, fields in sorted(messages.items()):
         package, message = split_name(name)
@@ -39,8 +37,20 @@ def render_protos(releases: list[Release]) -> dict[str, str]:
     return texts
 
 
-def _numbered_fields(release: Release, name: str) -> Iterator[GoField]:
-    return (field for field in release.structs[name] if field.protobuf not in ("", "-"))
+def _numbered_fields(release: Release, name: str) -> dict[int, GoField]:
+    fields = (field for field in release.structs[name] if field.protobuf not in ("", "-"))
+    return {int(field.protobuf.split(",")[1]): field for field in fields}
+
+
+def _is_compatible(old_release: Release, old: GoField, new_release: Release, new: GoField) -> bool:
+    """Return whether a field keeps its name, and either its type or all the fields of its message."""
+    if old.element == new.element or old.element not in old_release.structs or new.element not in new_release.structs:
+        return (old.name, old.element) == (new.name, new.element)
+    before, after = _numbered_fields(old_release, old.element), _numbered_fields(new_release, new.element)
+    return old.name == new.name and all(
+        number in after and _is_compatible(old_release, field, new_release, after[number])
+        for number, field in before.items()
+    )
 
 
 def _reachable_structs(release: Release) -> set[str]:
@@ -55,7 +65,7 @@ def _reachable_structs(release: Release) -> set[str]:
         name = waiting.pop()
         if name in release.structs and name not in reached and split_name(name)[1] not in SPECIAL_MESSAGES:
             reached.add(name)
-            waiting += [field.element for field in _numbered_fields(release, name)]
+            waiting += [field.element for field in _numbered_fields(release, name).values()]
     return reached
 
 

@@ -2,14 +2,15 @@
 
 import importlib
 import json
+from dataclasses import replace
 
 import pytest
 import yaml
 
-from kubus.actors.apiserver.resources.schema.definitions import COMPACT_FILE, KINDS_RECORD, read_definitions
+from kubus.actors.apiserver.resources.schema.definitions import COMPACT_FILE, read_definitions
 from kubus.api.features.tables import VERSIONS, Gate
-from tests.apigen import decisions, inputs, outputs, protos, schemas, typed_dicts
-from tests.apigen.inputs import GoField, InputError, Release, read_gate_list
+from tests.apigen import decisions, derived, inputs, outputs, protos, schemas, typed_dicts
+from tests.apigen.inputs import GoField, InputError, Kind, Registration, Release, read_gate_list
 
 BOX = "io.k8s.api.core.v1.Box"
 
@@ -28,10 +29,12 @@ def test_the_supported_versions_are_pinned():
     assert tuple(inputs.pinned_versions()) == VERSIONS
 
 
-def test_the_types_match_the_newest_schemas():
-    texts = read_definitions(COMPACT_FILE, VERSIONS[-1])
-    definitions = {name: json.loads(text) for name, text in texts.items() if name != KINDS_RECORD}
-    for package, source in typed_dicts.render_modules(definitions).items():
+def test_the_types_match_the_schemas():
+    records = {
+        version: {name: json.loads(text) for name, text in read_definitions(COMPACT_FILE, version).items()}
+        for version in VERSIONS[VERSIONS.index(typed_dicts.FIRST_VERSION) :]
+    }
+    for package, source in typed_dicts.render_modules(records).items():
         assert (outputs.TYPES / f"{package}.py").read_text() == source
         importlib.import_module(f"kubus.api_types.{package}")
 
@@ -45,6 +48,41 @@ def test_go_tags_decide_how_empty_fields_are_serialized():
 def test_a_reused_protobuf_number_is_an_error():
     with pytest.raises(InputError, match="1.37 changes field 1 of io.k8s.api.core.v1.Box"):
         protos.render_protos([release("1.36", ("int32", "a")), release("1.37", ("int32", "b"))])
+
+
+def test_a_field_can_change_to_a_message_that_keeps_its_fields():
+    def with_content(version: str, content: str, *fields: tuple[str, str]) -> Release:
+        box, inner = release(version, (f"k8s.io/api/core/v1.{content}", "a")), release(version, *fields).structs[BOX]
+        return replace(box, structs=box.structs | {f"io.k8s.api.core.v1.{content}": inner})
+
+    old = with_content("1.37", "Old", ("int32", "x"))
+    assert (
+        "New a = 1;"
+        in protos.render_protos([old, with_content("1.38", "New", ("int32", "x"), ("bool", "y"))])["core_v1"]
+    )
+    with pytest.raises(InputError, match="1.38 changes field 1"):
+        protos.render_protos([old, with_content("1.38", "New", ("string", "x"))])
+
+
+def test_a_kind_is_published_from_its_registration_to_the_end_of_its_lifecycle():
+    def registered(**removed_in: int) -> dict[Kind, Registration]:
+        return {
+            Kind("", "v1", kind): Registration(f"io.k8s.api.core.v1.{kind}", end) for kind, end in removed_in.items()
+        }
+
+    names = [f"io.k8s.api.core.v1.{kind}" for kind in ("Box", "Unserved", "New")]
+    schema = {
+        "type": "object",
+        "required": ["a"],
+        "properties": {"b": {"type": "string", "default": ""}, "a": {"type": "string"}},
+    }
+    generated = dict.fromkeys([*names, *derived.WITHOUT_KIND], schema)
+    previous = replace(release("1.37"), registered=registered(Box=39, Unserved=0))
+    kinds = registered(Box=39, Unserved=0, New=0)
+    current = derived.derive_release(previous, Release("1.38", generated, {}, kinds))
+    following = derived.derive_release(current, Release("1.39", generated, {}, kinds))
+    assert [[*schemas.definitions_by_kind(each)] for each in (current, following)] == [["v1/Box", "v1/New"], ["v1/New"]]
+    assert current.definitions[BOX]["properties"] == {"a": {"type": "string"}, "b": {"type": ["string", "null"]}}
 
 
 def test_changed_kinds_and_fields_are_listed():

@@ -32,6 +32,7 @@ def test_the_download_is_skipped_only_for_a_known_version_whose_path_is_not_kept
     [
         *[(selector, "1.33") for selector in ("1.33", "v1.33.2", "1.33.x!", "~1.33.1", "<1.34", "<=1.33", "<1.33.2")],
         *[(selector, DEFAULT_VERSION) for selector in ("", "latest", ">1.20")],
+        *[(selector, "1.38") for selector in ("1.38", "1.38.x", "v1.38.0", ">1.37")],
     ],
 )
 def test_a_selector_of_setup_envtest_selects_the_version(selector: str, version: str):

@@ -33,7 +33,7 @@ tested:
   StrictIPCIDRValidation:
   - limitations/test_api_limitations.py::test_cluster_ip_is_validated_strictly_without_the_gate
   Controllers and APIs:
-  - limitations/test_api_limitations.py::test_workload_api_cannot_be_enabled
+  - limitations/test_api_limitations.py::test_composite_pod_groups_cannot_be_enabled
   - limitations/test_cluster_limitations.py::test_nodes_have_no_ttl_annotation
   Protocols:
   - limitations/test_cluster_limitations.py::test_http2_is_not_spoken

@@ -43,9 +43,11 @@ def test_cluster_ip_is_validated_strictly_without_the_gate():
     assert code == 422 and "spec.clusterIP" in status["message"]
 
 
-def test_workload_api_cannot_be_enabled():
+def test_composite_pod_groups_cannot_be_enabled():
     with pytest.raises(features.FeatureError, match="cannot switch the API"):
-        features.FeatureSet.of("1.37", {}, {"scheduling.k8s.io/v1beta1": True})
+        features.FeatureSet.of(
+            "1.38", {"GenericWorkload": True}, {"scheduling.k8s.io/v1beta1/compositepodgroups": True}
+        )
 
 
 def test_openapi_has_no_zero_defaults():

@@ -10,6 +10,7 @@ from dataclasses import replace
 from functools import partial
 
 from kubus.actors.apiserver.resources.kinds.lease_candidates import LEASE_CANDIDATES
+from kubus.actors.apiserver.resources.kinds.pod_groups import POD_GROUPS, WORKLOADS
 from kubus.actors.apiserver.resources.resource import Conversion, Registry, Resource, Strategy
 from kubus.actors.apiserver.resources.schema.gated_fields import drop_disabled_fields
 from kubus.api import features
@@ -17,6 +18,7 @@ from kubus.api.errors import Cause
 from kubus.api.features import tables
 from kubus.api.meta import Object
 
+BETA_ONLY_RESOURCES = {resource.plural: resource for resource in (LEASE_CANDIDATES, POD_GROUPS, WORKLOADS)}
 _RESTRUCTURED_VERSION = "resource.k8s.io/v1beta1"
 _KINDS_WITH_NAMED_REPLACEMENT = (
     "ClusterTrustBundle",
@@ -41,8 +43,8 @@ def enabled_beta_versions(registry: Registry) -> Iterator[Resource]:
             continue
         if stable := registry.lookup(group, "v1", api.resource):
             yield _beta_version(stable, version, _deprecation_warning(api, stable))
-        elif api.resource == LEASE_CANDIDATES.plural:
-            yield replace(LEASE_CANDIDATES, warning=_deprecation_warning(api, LEASE_CANDIDATES))
+        elif beta := BETA_ONLY_RESOURCES.get(api.resource):
+            yield replace(beta, warning=_deprecation_warning(api, beta))
 
 
 def _deprecation_warning(api: tables.Api, stable: Resource) -> str:

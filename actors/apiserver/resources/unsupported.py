@@ -23,6 +23,18 @@ _VOLUME_PLUGINS = (
 )  # fmt: skip
 _NO_VOLUME_PLUGIN = "Pods with this volume do not start; use a CSI driver"
 _NO_SELINUX = "SELinux labels are not applied"
+_NO_FILE_OWNERS = "the files belong to root; use fsGroup"
+_NO_GANGS = "each Pod is scheduled on its own"
+_FILE_OWNER_PATHS = (
+    *(
+        f"{volume}.{path}"
+        for volume in ("configMap", "secret", "downwardAPI")
+        for path in ("defaultUser", "items.user")
+    ),
+    *(f"projected.sources.{source}.items.user" for source in ("configMap", "secret", "downwardAPI")),
+    *(f"projected.sources.{source}.user" for source in ("serviceAccountToken", "clusterTrustBundle", "podCertificate")),
+    "projected.defaultUser",
+)
 _ONLY_V1 = "the webhook receives v1 reviews; add v1 to this list"
 
 
@@ -59,6 +71,11 @@ UNSUPPORTED_FIELDS = (
         UnsupportedField(POD_SPEC, f"{owner}securityContext.seLinuxOptions", _NO_SELINUX)
         for owner in ("", "containers.", "initContainers.", "ephemeralContainers.")
     ),
+    *(UnsupportedField(POD_SPEC, f"volumes.{path}", _NO_FILE_OWNERS) for path in _FILE_OWNER_PATHS),
+    UnsupportedField(POD_SPEC, "schedulingGroup", _NO_GANGS),
+    UnsupportedField("podgroups.scheduling.k8s.io", "spec.schedulingPolicy", _NO_GANGS),
+    UnsupportedField("nodes", "spec.podPreemptionPolicy", "a deferred resize never preempts Pods"),
+    UnsupportedField("resourceslices.resource.k8s.io", "spec.skipNodeOperations", "the kubelet still calls the driver"),
     *(UnsupportedField("persistentvolumes", f"spec.{name}", _NO_VOLUME_PLUGIN) for name in _VOLUME_PLUGINS),
     UnsupportedField(
         "persistentvolumes", "spec.local.fsType", "a device is not formatted; the path must be a directory"

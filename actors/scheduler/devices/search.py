@@ -33,20 +33,20 @@ class AttributeConstraint:
         self._requests = frozenset(spec.get("requests") or ())
         self._is_distinct = spec.get("matchAttribute") is None
         self._name: str = spec["distinctAttribute"] if self._is_distinct else spec["matchAttribute"]
-        self._values: list[DeviceAttribute] = []
+        self._values: list[frozenset[tuple[str, object]]] = []
 
     def allows_device(self, wanted: DeviceRequest, device: Device) -> bool:
         """Return whether the device is compatible with the devices added so far."""
         if not self._applies_to_request(wanted):
             return True
-        value = _get_device_attribute(device, self._name)
-        if value is None:
-            return False
-        return value not in self._values if self._is_distinct else not self._values or value == self._values[0]
+        values = _attribute_values(device, self._name)
+        if self._is_distinct:
+            return bool(values) and all(map(values.isdisjoint, self._values))
+        return bool(values.intersection(*self._values))
 
     def add(self, wanted: DeviceRequest, device: Device) -> None:
         if self._applies_to_request(wanted):
-            self._values.append(_get_device_attribute(device, self._name) or {})
+            self._values.append(_attribute_values(device, self._name))
 
     def remove_last_device(self, wanted: DeviceRequest) -> None:
         """Forget the device that was added last."""
@@ -55,6 +55,15 @@ class AttributeConstraint:
 
     def _applies_to_request(self, wanted: DeviceRequest) -> bool:
         return not self._requests or not self._requests.isdisjoint((wanted.name, wanted.parent_request_name))
+
+
+def _attribute_values(device: Device, name: str) -> frozenset[tuple[str, object]]:
+    """Return the values of an attribute with their types. A single value is the same as a list of one."""
+    return frozenset(
+        (kind.removesuffix("s"), value)
+        for kind, part in (_get_device_attribute(device, name) or {}).items()
+        for value in (part if isinstance(part, list) else [part])
+    )
 
 
 def _get_device_attribute(device: Device, name: str) -> DeviceAttribute | None:

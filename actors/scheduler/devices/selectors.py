@@ -62,6 +62,8 @@ def _cel_device(device: Device) -> Object:
     for name, attribute in (device.spec.get("attributes") or {}).items():
         for kind, value in attribute.items():  # an attribute has exactly one value
             attributes[name] = semantic_versions.parse(attribute["version"]) if kind == "version" else value
+        if "versions" in attribute:
+            attributes[name] = [semantic_versions.parse(text) for text in attribute["versions"]]
     capacity = {name: quantities.parse(one["value"]) for name, one in (device.spec.get("capacity") or {}).items()}
     return {
         "driver": device.id.driver,

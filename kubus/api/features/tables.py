@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import NamedTuple
 
-VERSIONS = ("1.32", "1.33", "1.34", "1.35", "1.36", "1.37")
+VERSIONS = ("1.32", "1.33", "1.34", "1.35", "1.36", "1.37", "1.38")
 
 
 class Gate(NamedTuple):

@@ -11,6 +11,7 @@ def has_taint_rules() -> bool:
 
 
 def rule_selects(rule: ReadOnlyObject, driver: str, pool: str, device: str) -> bool:
-    """An empty selector selects all devices, and a missing one selects none."""
+    """An empty selector selects all devices, as one with `all` does, and a missing one selects none."""
     selector = rule["spec"].get("deviceSelector")
-    return selector is not None and selector.items() <= {("driver", driver), ("pool", pool), ("device", device)}
+    matching = {("all", True), ("driver", driver), ("pool", pool), ("device", device)}
+    return selector is not None and selector.items() <= matching

@@ -11,6 +11,7 @@ from collections.abc import Callable, Mapping, Sequence
 from math import ceil
 from typing import Any
 
+from kubus.api import features
 from kubus.cel import opaque
 from kubus.cel.values import size_of
 
@@ -58,6 +59,10 @@ def _first_arg_scan_cost(args: Sequence[Any], result: Any) -> int:
 
 def _first_arg_double_scan_cost(args: Sequence[Any], result: Any) -> int:
     return scan_cost(size_of(args[0]), 2)
+
+
+def _affix_cost(args: Sequence[Any], result: Any) -> int:
+    return scan_cost(size_of(args[1] if features.enabled("CelAffixCost") else args[0]))
 
 
 def _traversal_cost(args: Sequence[Any], result: Any) -> int:
@@ -183,12 +188,12 @@ _COSTS_BY_FUNCTION: Mapping[str, Charge] = {
     **dict.fromkeys(("slice", "reverse", "lists.range"), lambda args, result: _new_list_cost(size_of(result))),
     "_==_": _equality_cost,
     "_!=_": _smaller_arg_scan_cost,
-    "startsWith": _first_arg_scan_cost,
-    "endsWith": _first_arg_scan_cost,
+    "startsWith": _affix_cost,
+    "endsWith": _affix_cost,
     "matches": _regex_cost,
     "strings.quote": _first_arg_scan_cost,
     "format": _first_arg_scan_cost,
-    **dict.fromkeys(("isSorted", "sum", "max", "min", "indexOf", "lastIndexOf"), _traversal_cost),
+    **dict.fromkeys(("isSorted", "sum", "max", "min", "indexOf", "lastIndexOf", "includes"), _traversal_cost),
     **dict.fromkeys(
         ("url", "lowerAscii", "upperAscii", "substring", "trim", "jsonpatch.escapeKey"), _first_arg_scan_cost
     ),

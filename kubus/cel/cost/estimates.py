@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from math import ceil
 from typing import Protocol
 
+from kubus.api import features
 from kubus.cel import declared
 from kubus.cel.cost.charges import AUTHORIZATION_CHECK_COST, LIST, PER_CHARACTER, PER_REQUIREMENT, REGEX_FACTOR
 from kubus.cel.cost.ranges import MAX, ONE, Range, exactly
@@ -75,6 +76,21 @@ def _estimate_list_traversal(args: list[Argument]) -> Call:
     if element is not None and element.kind in (declared.STRING, declared.BYTES):
         each = each + (target.member_size or Range(0, MAX)).times(PER_CHARACTER)
     return Call(target.size * each)
+
+
+def _estimate_includes(args: list[Argument]) -> Call:
+    return _estimate_list_traversal(args) if args[0].type.kind == declared.LIST else Call(args[0].size)
+
+
+def _estimate_matches_function(args: list[Argument]) -> Call:
+    return Call(_estimate_regex_find(args).cost if features.enabled("CelMatchesFunctionCost") else ONE)
+
+
+def _url_part_estimator(growth: int) -> Estimate:
+    """Return the estimator for a part of a URL that can be `growth` times as long as the URL."""
+    return lambda args: Call(
+        ONE, args[0].size * Range(1, growth) if features.enabled("CelResultSizeEstimates") else None
+    )
 
 
 def _estimate_replace(args: list[Argument]) -> Call:
@@ -217,6 +233,9 @@ OF_FUNCTIONS: Mapping[str, Estimate] = {
     "check": _fixed_cost_estimator(AUTHORIZATION_CHECK_COST),
     "fieldSelector": _estimate_selector_parse,
     "labelSelector": _estimate_selector_parse,
+    "includes": _estimate_includes,
+    "getEscapedPath": _url_part_estimator(len("%20")),
+    **dict.fromkeys(("getScheme", "getHostname", "getHost", "getPort", "getQuery"), _url_part_estimator(1)),
     "replace": _estimate_replace,
     "split": _estimate_split,
     "join": _estimate_join,
@@ -255,7 +274,7 @@ OF_OVERLOADS: Mapping[str, Estimate] = {
     "starts_with_string": _string_traversal_estimator(1),
     "ends_with_string": _string_traversal_estimator(1),
     "in_list": lambda args: Call(args[1].size),
-    # As in Kubernetes, only the method has an estimate. The function `matches(text, pattern)` counts as one call.
+    "matches": _estimate_matches_function,
     "matches_string": lambda args: Call(_estimate_regex_find(args).cost),
     "contains_string": _estimate_contains,
     "add_string": _estimate_concatenation,

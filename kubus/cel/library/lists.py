@@ -1,4 +1,4 @@
-"""The Kubernetes CEL list library: `isSorted`, `sum`, `min`, `max`, `indexOf` and `lastIndexOf`.
+"""The Kubernetes CEL list library: `isSorted`, `sum`, `min`, `max`, `indexOf`, `lastIndexOf` and `includes`.
 
 The string overloads of `indexOf` and `lastIndexOf` are also declared here.
 """
@@ -62,6 +62,11 @@ def _last_index_of(values: list[Any], wanted: Any) -> int:
     return next((at for at in reversed(range(len(values))) if are_equal(values[at], wanted)), -1)
 
 
+def _includes(target: Any, wanted: Any) -> bool:
+    """A value that is not a list counts as a list of one."""
+    return _index_of(target if isinstance(target, list) else [target], wanted) >= 0
+
+
 def exact_signatures() -> dict[str, list[Implementation]]:
     """Return the signatures that Kubernetes checks. Those in `functions` are laxer, for stored expressions."""
     summable, element = (INT, Type.UINT, Type.DOUBLE, Type.DURATION), Type(VARIABLE)
@@ -70,7 +75,7 @@ def exact_signatures() -> dict[str, list[Implementation]]:
     for name, (*of_strings, of_lists) in functions():
         if of_strings:
             signatures[name] = [*of_strings, replace(of_lists, parameters=[Type.List(element), element])]
-        else:
+        elif name != "includes":
             signatures[name] = [
                 replace(of_lists, parameters=[Type.List(type_)], result=BOOL if name == "isSorted" else type_)
                 for type_ in (summable if name == "sum" else ordered)
@@ -93,6 +98,7 @@ def functions() -> list[Any]:
             method("string_last_index_of_string_int", INT, [*pair, INT], last_index_of),
             method("list_a_last_index_of_int", INT, anything, _last_index_of),
         ),
+        declare("includes", method("list_includes_dyn_dyn", BOOL, [DYN, DYN], _includes)),
         declare("isSorted", method("list_is_sorted", BOOL, [_DYN_LIST], _is_sorted)),
         declare("sum", method("list_sum", DYN, [_DYN_LIST], _sum_elements)),
         declare("min", method("list_min", DYN, [_DYN_LIST], _min_or_max_function("min", min))),

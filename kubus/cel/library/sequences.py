@@ -6,6 +6,7 @@ from typing import Any
 from google.protobuf.duration_pb2 import Duration
 from google.protobuf.timestamp_pb2 import Timestamp
 
+from kubus.api import features
 from kubus.cel.cost.limits import PER_CALL
 from kubus.cel.errors import EvaluationError, no_such_overload
 from kubus.cel.library.times import nanos_of
@@ -55,7 +56,7 @@ def _flatten(items: list[Any], depth: int = 1) -> list[Any]:
 def _range_list(size: Any) -> list[int]:
     if type(size) is not int:
         raise no_such_overload("lists.range", size)
-    if size < 0:
+    if size < 0 and features.enabled("CelBoundedRanges"):
         raise EvaluationError(f"lists.range: size must be non-negative, got {size}")
     if size > MAX_RANGE:
         raise EvaluationError(f"lists.range: size {size} exceeds maximum allowed ({MAX_RANGE})")

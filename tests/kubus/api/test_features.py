@@ -74,6 +74,7 @@ def test_only_a_new_cluster_gets_the_default_version(tmp_path):
         ("[1].all(i, v, i < v)", "1.33"),
         ("isSemver('1')", "1.34"),
         ("[1].sort() == []", "1.35"),
+        ("[1].includes(1)", "1.38"),
         ("'a.sort(' == ''", "1.32"),
     ],
 )

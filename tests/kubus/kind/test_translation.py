@@ -214,7 +214,7 @@ def test_registries_come_from_patches_and_hosts_files(tmp_path: Path):
         (containerd("[grpc]\naddress = '/run/a/b.sock'"), "does not listen on /run/containerd/containerd.sock"),
         (containerd("[grpc]\naddress = '/a/../b.sock'") + kubelet("containerRuntimeEndpoint: /a/../b.sock"), "a path"),
         (patches("{kind: ClusterConfiguration, kubernetesVersion: v1.33.1}"), "kubernetesVersion: .*node image"),
-        ("featureGates: {GenericWorkload: true}", "GenericWorkload cannot be enabled"),
+        ("featureGates: {CompositePodGroup: true}", "CompositePodGroup cannot be enabled"),
         (patches("{kind: ClusterConfiguration, apiServer: {extraEnvs: [{name: SSL_CERT_FILE}]}}"), "extraEnvs: "),
         (containerd(f"[{CRI}]\nenable_cdi = false"), "enable_cdi: "),
         ("featureGates: {AllAlpha: true}", "AllAlpha"),

@@ -146,9 +146,11 @@ def _compile_min_length(schema: dict[str, Any]) -> ValueCheck:
     limit = schema["minLength"]
 
     def check_min_length(value: Any, path: str) -> Cause | None:
-        if type(value) is str and len(value) < limit:
-            return invalid_value_cause(value, path, f"should be at least {limit} chars long")
-        return None
+        if type(value) is not str or len(value) >= limit:
+            return None
+        if features.enabled("CustomResourceTooFewErrors"):
+            return field.too_short(path, limit)
+        return invalid_value_cause(value, path, f"should be at least {limit} chars long")
 
     return check_min_length
 
@@ -216,9 +218,11 @@ def _compile_max_count(limit: int, kind: type[list] | type[dict]) -> ValueCheck:
 
 def _compile_min_count(limit: int, kind: type[list] | type[dict], noun: str) -> ValueCheck:
     def check_min_count(value: Any, path: str) -> Cause | None:
-        if type(value) is kind and len(value) < limit:
-            return invalid_value_cause(len(value), path, f"should have at least {limit} {noun}")
-        return None
+        if type(value) is not kind or len(value) >= limit:
+            return None
+        if features.enabled("CustomResourceTooFewErrors"):
+            return field.too_few(path, len(value), limit)
+        return invalid_value_cause(len(value), path, f"should have at least {limit} {noun}")
 
     return check_min_count
 

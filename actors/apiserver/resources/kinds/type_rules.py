@@ -59,6 +59,7 @@ TYPE_RULES: dict[str, field.ValidationRule] = {
     "core.ResourceQuotaSpec.hard": resource_lists.validate_quota_list,
     "core.ResourceQuotaStatus.hard": resource_lists.validate_quota_list,
     "core.ResourceQuotaStatus.used": resource_lists.validate_quota_list,
+    "resource.CounterRequirement": lambda counter, at: field.validate_union(counter, at, ("value", "valueFrom")),
     # Pods
     "core.AppArmorProfile": containers.validate_apparmor_profile,
     "core.SeccompProfile": containers.validate_seccomp_profile,

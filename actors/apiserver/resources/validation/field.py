@@ -3,7 +3,7 @@
 Paths use the Kubernetes notation, such as `spec.containers[0].image` or `data[key with.dot]`.
 """
 
-from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Hashable, Iterable, Iterator, Sequence
 from typing import Any
 
 import orjson
@@ -71,6 +71,14 @@ def too_long(path: str, limit_bytes: int) -> Cause:
 def too_many(path: str, actual: int, limit: int) -> Cause:
     detail = f"must have at most {_count(limit, 'item')}" if limit >= 0 else "has too many items"
     return Cause("FieldValueTooMany", f"Too many: {actual}: {detail}", path)
+
+
+def too_short(path: str, limit: int) -> Cause:
+    return Cause("FieldValueTooShort", f"Too short: must be at least {_count(limit, 'character')}", path)
+
+
+def too_few(path: str, actual: int, limit: int) -> Cause:
+    return Cause("FieldValueTooFew", f"Too few: {actual}: must have at least {_count(limit, 'item')}", path)
 
 
 def _count(number: int, noun: str) -> str:
@@ -205,6 +213,16 @@ def validate_unique_items(
         return causes
     keys = [key(item) for item in items]
     return causes + [duplicate(f"{path}[{i}]{key_path}", keys[i]) for i in duplicate_indexes(keys)]
+
+
+def validate_union(value: Collection[str], path: str, members: Sequence[str]) -> list[Cause]:
+    """Check that an object has exactly one of the fields in `members`."""
+    present, listed = [name for name in members if name in value], ", ".join(f"`{name}`" for name in members)
+    if not present:
+        return [invalid(path, "", f"must specify one of: {listed}")]
+    if len(present) > 1:
+        return [invalid(path, f"{{{', '.join(present)}}}", f"must specify exactly one of: {listed}")]
+    return []
 
 
 def to_causes(path: str, value: Any, details: Iterable[str]) -> list[Cause]:

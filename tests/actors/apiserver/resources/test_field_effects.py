@@ -15,6 +15,7 @@ import pytest
 import yaml
 
 from kubus.actors.apiserver.resources import schema
+from kubus.actors.apiserver.resources.kinds.pod_groups import POD_GROUPS
 from kubus.actors.apiserver.resources.registry import REGISTRY
 from kubus.actors.apiserver.resources.schema.gated_fields import drop_disabled_fields
 from kubus.actors.apiserver.resources.schema.shapes import CompiledSchema, ListSchema, MapSchema, ObjectSchema
@@ -54,7 +55,8 @@ EFFECT_IN_STRATEGY = {
     "JobSpec.manualSelector": "workloads/batch.py",
     "PodAffinityTerm.mismatchLabelKeys": "pods/placement.py",
 }
-READ_WITHOUT_NAME = ("DeviceAttribute.int",)  # the scheduler reads whichever value an attribute has
+# The scheduler reads whichever value an attribute has.
+READ_WITHOUT_NAME = [f"DeviceAttribute.{name}" for name in ("int", "ints", "bools", "strings")]
 DISABLED = "CustomResourceDefinitionSpec.preserveUnknownFields"  # Kubernetes rejects it too
 
 
@@ -71,7 +73,7 @@ def struct_of(shape: CompiledSchema | None) -> ObjectSchema | None:
 def kinds() -> dict[str, list[ObjectSchema]]:
     """Return the types of each resource's versions, and the type of a Pod spec."""
     found: dict[str, list[ObjectSchema]] = {}
-    for resource in REGISTRY:
+    for resource in (*REGISTRY, POD_GROUPS):
         if struct := struct_of(schema.schema_for_kind(resource.api_version, resource.kind)):
             found.setdefault(resource.group_resource, []).append(struct)
     return found | {POD_SPEC: [struct_of(found["pods"][0].fields["spec"].shape)]}

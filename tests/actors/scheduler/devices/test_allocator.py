@@ -44,6 +44,13 @@ PARTITIONS = (
     a_slice(sharedCounters=MEMORY, name="counters", of=2),
     a_slice(part("whole", "8Gi"), part("half", "4Gi"), part("other-half", "4Gi"), name="parts", of=2),
 )
+ROOTS = a_slice(
+    *(
+        device(name, attributes={"root": {"ints": roots}})
+        for name, roots in (("a", [1, 2]), ("b", [2, 3]), ("c", [3, 1]))
+    ),
+    device("d", attributes={"root": {"int": 2}}),
+)
 SMALL = selectors(f"{MODEL} == 'small'")
 
 
@@ -70,6 +77,13 @@ SMALL = selectors(f"{MODEL} == 'small'")
             ["a", "b"],
         ),
         ([FOUR], [claim(request(), constraints=[{"matchAttribute": "other.example.com/model"}])], []),
+        ([ROOTS], [claim(request(count=3), constraints=[{"matchAttribute": f"{DRIVER}/root"}])], ["a", "b", "d"]),
+        ([ROOTS], [claim(request(count=2), constraints=[{"distinctAttribute": f"{DRIVER}/root"}])], ["c", "d"]),
+        (
+            [ROOTS],
+            [claim(request(count=0, selectors=selectors(f"device.attributes['{DRIVER}'].root.includes(2)")))],
+            ["a", "b", "d"],
+        ),
         ([TAINTED], [claim(request())], ["odd"]),
         ([TAINTED], [claim(request(count=2))], []),
         ([TAINTED], [claim(request(count=2, tolerations=[{"key": "health", "operator": "Exists"}]))], ["sick", "odd"]),

@@ -1,4 +1,4 @@
-// Command structs prints the fields of the Kubernetes API types as JSON.
+// Command structs prints the registered kinds and the fields of the Kubernetes API types as JSON.
 //
 // OpenAPI omits three things that determine how an object is serialized: the Protobuf field numbers, the options of
 // the JSON tags, and which fields are pointers.
@@ -22,6 +22,14 @@ type field struct {
 	Embedded bool   `json:"embedded"`
 	JSON     string `json:"json"`
 	Protobuf string `json:"protobuf"`
+}
+
+type kind struct {
+	Group   string `json:"group"`
+	Version string `json:"version"`
+	Kind    string `json:"kind"`
+	Type    string `json:"type"`
+	Removed int    `json:"removed"` // the first minor version that no longer serves an alpha or beta kind, or 0
 }
 
 // catalog maps the qualified name of each struct to its exported fields.
@@ -71,11 +79,15 @@ func main() {
 	if err := others.AddToScheme(scheme.Scheme); err != nil {
 		log.Fatal(err)
 	}
-	structs := catalog{}
-	for _, t := range scheme.Scheme.AllKnownTypes() {
-		structs.add(t)
+	structs, kinds := catalog{}, []kind{}
+	for name, t := range scheme.Scheme.AllKnownTypes() {
+		registered := kind{Group: name.Group, Version: name.Version, Kind: name.Kind, Type: structs.add(t)}
+		if prerelease, ok := reflect.New(t).Interface().(interface{ APILifecycleRemoved() (int, int) }); ok {
+			_, registered.Removed = prerelease.APILifecycleRemoved()
+		}
+		kinds = append(kinds, registered)
 	}
-	if err := json.NewEncoder(os.Stdout).Encode(structs); err != nil {
+	if err := json.NewEncoder(os.Stdout).Encode(map[string]any{"structs": structs, "kinds": kinds}); err != nil {
 		log.Fatal(err)
 	}
 }

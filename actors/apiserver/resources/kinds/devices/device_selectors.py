@@ -49,7 +49,8 @@ def validate_expression(expression: str, path: str) -> list[Cause]:
         program = _cel_environment().compile(expression)
     except CompileError as error:
         return [field.invalid(path, expression, f"compilation failed: {error}")]
-    if wrong := literal_checks.find_error(expression, program.serialized(), allowed=("cel", "CelSemanticVersions")):
+    allowed = ["cel", "CelSemanticVersions", *(["CelIncludes"] if features.enabled("DRAListTypeAttributes") else [])]
+    if wrong := literal_checks.find_error(expression, program.serialized(), allowed):
         return [field.invalid(path, expression, f"compilation failed: {wrong}")]
     if program.result_type() not in ("BOOL", "DYN"):
         detail = f"must evaluate to bool or the unknown type, not {program.result_type().lower()}"

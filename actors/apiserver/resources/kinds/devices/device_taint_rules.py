@@ -8,6 +8,7 @@ from kubus.actors.apiserver.resources.kinds.devices.device_common import (
 from kubus.actors.apiserver.resources.kinds.status_strategy import StatusSubresourceStrategy, validate_conditions
 from kubus.actors.apiserver.resources.kinds.storage.volume_sources import validate_driver_name
 from kubus.actors.apiserver.resources.validation import field
+from kubus.api import features
 from kubus.api.errors import Cause
 from kubus.api.meta import Object, rfc3339
 from kubus.runtime import cluster_time
@@ -32,7 +33,16 @@ class DeviceTaintRuleStrategy(StatusSubresourceStrategy):
         for name, rule in _SELECTOR_RULES.items():
             if name in selector:
                 causes += rule(selector[name], f"spec.deviceSelector.{name}")
+                if "all" in selector:
+                    causes.append(field.forbidden(f"spec.deviceSelector.{name}", "may not be set when all is set"))
+        if selector.get("all") is False:
+            causes.append(field.invalid("spec.deviceSelector.all", False, "must not be equal to false"))
         return causes + validate_taint(obj["spec"]["taint"], "spec.taint")
+
+    def warnings(self, obj: Object) -> list[str]:
+        if obj["spec"].get("deviceSelector") == {} and features.enabled("ExplicitAllDevicesSelector"):
+            return ["spec.deviceSelector: an empty selector matches every device from every driver in the cluster"]
+        return []
 
     def validate_status_update(self, obj: Object, old: Object) -> list[Cause]:
         conditions = obj["status"].get("conditions") or []

@@ -1,0 +1,46 @@
+"""Kubus agrees with the Go libraries of each version, for a fresh seed."""
+
+import functools
+import random
+
+import pytest
+
+from tests.differential.api.comparison import MAX_RESULT_SHARE, MAX_VERDICT_SHARE, RESULT, VERDICT
+from tests.differential.api.schemas import describe
+from tests.libraries import servers
+from tests.libraries.__main__ import compare
+
+MIN_CASES = 10_000
+MIN_OUTCOME_SHARE = 0.05  # of each kind's cases, for both the accepted and the rejected ones
+
+pytestmark = pytest.mark.timeout(3600)
+
+
+@pytest.fixture(scope="module")
+def program_of(tmp_path_factory):
+    return functools.cache(functools.partial(servers.build, directory=tmp_path_factory.mktemp("programs")))
+
+
+@pytest.mark.parametrize("version", servers.VERSIONS)
+def test_kubus_agrees_with_the_libraries(version, program_of):
+    seed = random.SystemRandom().randrange(1_000, 1_000_000)
+    campaign = compare(version, program_of(version), seed)
+    print(f"\n{version}, seed {seed}", campaign.table(), campaign.summary(), sep="\n")
+    report = f"seed {seed}: {campaign.summary()}\n{describe(campaign)}"
+    assert campaign.total() >= MIN_CASES, report
+    for kind, counts in campaign.counts.items():
+        assert min(counts["accepted"], counts["rejected"]) >= MIN_OUTCOME_SHARE * counts["cases"], kind
+    assert campaign.total("c") == 0, report
+    assert campaign.total(VERDICT) <= MAX_VERDICT_SHARE * campaign.total(), report
+    assert campaign.total(RESULT) <= MAX_RESULT_SHARE * campaign.total(), report
+
+
+def test_the_libraries_of_another_version_disagree(program_of):
+    oldest, *_, newest = servers.VERSIONS
+    campaign = compare(oldest, program_of(newest), seed=1, parts=("rules", "managed-fields", "pod-security"), scale=0.5)
+    print(f"\n{oldest} beside the libraries of {newest}", campaign.table(), campaign.summary(), sep="\n")
+    assert campaign.total(VERDICT) > MAX_VERDICT_SHARE * MIN_CASES
+    assert all(
+        sum(campaign.counts[kind][letter] for letter in VERDICT + RESULT)
+        for kind in ("Rule", "Evaluation", "ManagedFields", "PodSecurity")
+    )
