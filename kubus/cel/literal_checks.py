@@ -31,6 +31,7 @@ _LATER_LIBRARIES = {
     "CelIncludes": re.compile(r"\. (includes) \("),
 }
 _PRIMITIVE_NAMES = {1: "bool", 2: "int", 3: "uint", 4: "double", 5: "string", 6: "bytes"}
+_PRINTABLE_TYPES = "strings, bools, bytes, ints, doubles, maps, lists, types, durations, and timestamps"
 _FORMAT_SAMPLES = {"bool": True, "int": 1, "uint": Uint(1), "double": 1.0, "string": "NaN", "bytes": b"a"}
 
 
@@ -100,11 +101,26 @@ def _conversion_and_format_errors(parsed: tree.Tree, calls: list[Any]) -> Iterat
                 kinds = [_type_name(parsed.types.get(one.id)) for one in call.args[0].list_expr.elements]
                 if (text := _string_literal_value(call.target)) is not None:
                     formatting.check_format(text, [_FORMAT_SAMPLES.get(kind, MISSING) for kind in kinds])
+                    for verb, argument in zip(
+                        formatting.clause_verbs(text), call.args[0].list_expr.elements, strict=True
+                    ):
+                        yield from _unprintable_value_errors(parsed, argument) if verb == "s" else ()
         except EvaluationError as error:
             if call.function == "format":
                 yield SourceError(parsed.offsets[node.id], str(error))
             else:
                 yield f"{INSTANTIATION_FAILURE}: {error}"
+
+
+def _unprintable_value_errors(parsed: tree.Tree, node: Any) -> Iterator[SourceError]:
+    """Yield an error for each optional or object in an argument of `%s`, even if a literal unwraps it with `?`."""
+    kind = parsed.types.get(node.id)
+    if node.HasField("list_expr") or node.HasField("struct_expr"):
+        for inner in (*node.list_expr.elements, *(entry.value for entry in node.struct_expr.entries)):
+            yield from _unprintable_value_errors(parsed, inner)
+    elif kind is not None and (name := kind.abstract_type.name or kind.message_type):
+        detail = f"string clause can only be used on {_PRINTABLE_TYPES}, was given {name}"
+        yield SourceError(parsed.offsets[node.id], f"error during formatting: {detail}")
 
 
 def _constant_value(node: Any) -> Any:

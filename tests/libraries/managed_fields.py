@@ -9,6 +9,7 @@ from tests.libraries.campaign import MATERIAL, LibraryCampaign
 
 SCHEMAS_PER_DEFINITION = 25
 WRITES_PER_OBJECT = 10
+MAX_REPLICAS = 1_000_000  # so that each scaling changes the count; otherwise Kubernetes duplicates its owner's entry
 MANAGERS = ("one", "two", "three")
 SCALARS = {"string": ["a", "b", "c"], "integer": [1, 2, 3], "boolean": [True, False]}
 
@@ -62,7 +63,11 @@ def generate_write(rng: random.Random, url: str, head: Json, field: str, schema:
         if rng.random() < chance:
             body[part] = {field: generate_content(rng, schema)} | rng.choice([{}, {}, {}, {"replicas": 1}])
     if subresource == "/scale":
-        body = head | {"apiVersion": "autoscaling/v1", "kind": "Scale", "spec": {"replicas": rng.randrange(1, 3)}}
+        body = head | {
+            "apiVersion": "autoscaling/v1",
+            "kind": "Scale",
+            "spec": {"replicas": rng.randrange(2, MAX_REPLICAS)},
+        }
     if rng.random() < 0.3:
         return Case("merge", "PATCH", url + subresource, [body] * 2, query, PATCHES["merge"])
     return Case(

@@ -16,6 +16,7 @@ from tests.libraries.campaign import MATERIAL, LibraryCampaign, as_response
 
 HOLE = re.compile(r"<(\w+)>")
 MAX_EXPANSIONS = 2  # of the additional alternatives, which have holes themselves
+MAX_SHOWN_ESTIMATE = 100 * rule_checks.RULE_COST_LIMIT + 1  # all higher ones get the same error
 MAP_ORDER_ATTEMPTS = 40  # Go begins to iterate a map of two entries at the second in one run of eight
 
 
@@ -39,8 +40,8 @@ def measure_in_kubus(source: Json, value: Json) -> Response:
     """Respond as `/costs` of the libraries does."""
     schema = StructuralSchema(source)
     checked = rule_checks._compile_rule(source[RULES][0], cel_type_for_schema(schema))
-    if "rule" in checked.errors:
-        return as_response(422, {"message": checked.errors["rule"]})
+    if checked.errors:
+        return as_response(422, {"message": "".join(checked.errors.values())})
     run = RuleEvaluation()
     SchemaRules(schema).evaluate_rules(value, "spec", UNSET, run)
     failures = [re.sub(r'^Invalid value: ("object": )?', "", cause.message) for cause in run.causes]
@@ -49,7 +50,9 @@ def measure_in_kubus(source: Json, value: Json) -> Response:
 
 
 def _compilation(response: Response) -> Response:
-    return as_response(200, {"estimate": response.json()["estimate"]}) if response.is_success else response
+    if not response.is_success:
+        return response
+    return as_response(200, {"estimate": min(response.json()["estimate"], MAX_SHOWN_ESTIMATE)})
 
 
 def _evaluation(response: Response) -> Response:

@@ -3,6 +3,7 @@
 from typing import Any
 
 from kubus.actors.apiserver.customresources.jsonpath import get_nested_field, parse_simple_path
+from kubus.actors.apiserver.resources.kinds.scale import UNSET_REPLICAS
 from kubus.actors.apiserver.resources.validation import field
 from kubus.api import errors
 from kubus.api.errors import Cause
@@ -27,12 +28,14 @@ class CustomScale:
         causes = _check_field(obj, self._spec, int) + _check_field(obj, self._status, int)
         return causes + _check_field(obj, self._selector, str) if self._selector else causes
 
-    def to_scale(self, obj: dict[str, Any]) -> dict[str, Any]:
-        """Return the autoscaling/v1 Scale of an object. Raises ApiError if the spec replicas field is missing."""
+    def to_scale(self, obj: dict[str, Any], default_replicas: int | None = None) -> dict[str, Any]:
+        """Return the autoscaling/v1 Scale of an object.
+
+        Raises ApiError if the spec replicas field is missing, unless there is a default for it.
+        """
         replicas = get_nested_field(obj, self._spec)
-        if replicas is None:
-            where = "." + ".".join(self._spec)
-            raise errors.internal(f"the spec replicas field {where!r} does not exist".replace("'", '"'))
+        if replicas is None and default_replicas is None:
+            raise errors.internal(f"{self._describe_spec_field()} does not exist")
         status: dict[str, Any] = {"replicas": _int_or_zero(get_nested_field(obj, self._status))}
         selector = get_nested_field(obj, self._selector) if self._selector else None
         if selector:
@@ -41,13 +44,18 @@ class CustomScale:
             "kind": "Scale",
             "apiVersion": "autoscaling/v1",
             "metadata": {name: obj["metadata"][name] for name in _SCALE_METADATA if name in obj["metadata"]},
-            "spec": {"replicas": _int_or_zero(replicas)},
+            "spec": {"replicas": default_replicas if replicas is None else _int_or_zero(replicas)},
             "status": status,
         }
+
+    def _describe_spec_field(self) -> str:
+        return f'the spec replicas field ".{".".join(self._spec)}"'
 
     def apply_scale(self, obj: dict[str, Any], scale: dict[str, Any]) -> dict[str, Any]:
         """Copy the replica count of a Scale into `obj` in place and return `obj`. Raises ApiError (Invalid)."""
         metadata, replicas = scale.get("metadata") or {}, (scale.get("spec") or {}).get("replicas", 0)
+        if replicas == UNSET_REPLICAS:
+            raise errors.bad_request(f"{self._describe_spec_field()} cannot be empty")
         causes = field.non_negative("spec.replicas", replicas)
         name = obj["metadata"]["name"]
         if metadata.get("name", name) != name:

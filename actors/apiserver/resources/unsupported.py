@@ -73,7 +73,7 @@ UNSUPPORTED_FIELDS = (
     ),
     *(UnsupportedField(POD_SPEC, f"volumes.{path}", _NO_FILE_OWNERS) for path in _FILE_OWNER_PATHS),
     UnsupportedField(POD_SPEC, "schedulingGroup", _NO_GANGS),
-    UnsupportedField("podgroups.scheduling.k8s.io", "spec.schedulingPolicy", _NO_GANGS),
+    *(UnsupportedField(f"{plural}.scheduling.k8s.io", "spec", _NO_GANGS) for plural in ("podgroups", "workloads")),
     UnsupportedField("nodes", "spec.podPreemptionPolicy", "a deferred resize never preempts Pods"),
     UnsupportedField("resourceslices.resource.k8s.io", "spec.skipNodeOperations", "the kubelet still calls the driver"),
     *(UnsupportedField("persistentvolumes", f"spec.{name}", _NO_VOLUME_PLUGIN) for name in _VOLUME_PLUGINS),

@@ -3,8 +3,7 @@
 The costs match Kubernetes (apiserver/pkg/cel/library) and cel-go. A call whose overload is not known statically, such
 as one on a dynamically typed value, costs 1. Custom resource rules are typed, so their calls are charged by value.
 
-The cost of `validate` depends on the length of the format's longest regex in Kubernetes. The lengths for uri, uuid,
-byte and datetime are approximate.
+The cost of `validate` depends on the length of the format's longest regex in Kubernetes.
 """
 
 from collections.abc import Callable, Mapping, Sequence
@@ -25,8 +24,8 @@ Charge = Callable[[Sequence[Any], Any], int]
 
 _FORMAT_REGEX_LENGTHS = {
     "dns1123Label": 30, "dns1123Subdomain": 60, "dns1035Label": 30, "qualifiedName": 60, "dns1123LabelPrefix": 30,
-    "dns1123SubdomainPrefix": 60, "dns1035LabelPrefix": 30, "labelValue": 40, "uri": 1_000, "uuid": 140, "byte": 80,
-    "date": 130, "datetime": 130,
+    "dns1123SubdomainPrefix": 60, "dns1035LabelPrefix": 30, "labelValue": 40, "uri": 1_103, "uuid": 70, "byte": 84,
+    "date": 71, "datetime": 71,
 }  # fmt: skip
 
 

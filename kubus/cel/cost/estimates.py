@@ -201,7 +201,7 @@ def _estimate_address_parse(args: list[Argument]) -> Call:
 
 
 def _int_literal_or_default(arg: Argument, otherwise: int) -> int:
-    return arg.literal if type(arg.literal) is int and arg.literal >= 0 else otherwise
+    return max(arg.literal, 0) if type(arg.literal) is int else otherwise
 
 
 def _estimate_new_list(size: Range, factor: float = 1) -> Call:
@@ -211,7 +211,7 @@ def _estimate_new_list(size: Range, factor: float = 1) -> Call:
 
 def _estimate_slice(args: list[Argument]) -> Call:
     start, end = _int_literal_or_default(args[1], 0), _int_literal_or_default(args[2], args[0].size.most)
-    return _estimate_new_list(exactly(max(end - start, 0)))
+    return _estimate_new_list(exactly((end - start) % (MAX + 1)))  # unsigned, as in cel-go
 
 
 def _estimate_flatten(args: list[Argument]) -> Call:

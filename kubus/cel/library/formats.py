@@ -34,7 +34,7 @@ def _validate_base64(text: str) -> list[str]:
         base64.b64decode(text, validate=True)
     except ValueError:
         return ["invalid base64"]
-    return []
+    return [] if text else ["invalid base64"]
 
 
 def _validate_date(text: str) -> list[str]:

@@ -43,6 +43,11 @@ def format_string(text: str, values: list[Any]) -> str:
     return "".join(made) + text[end:]
 
 
+def clause_verbs(text: str) -> list[str]:
+    """Return the letter of each clause that takes an argument, such as "s" for `%s`."""
+    return [found[4] for found in _CLAUSE_PATTERN.finditer(text) if not found[1]]
+
+
 def check_format(text: str, samples: list[Any]) -> None:
     """Check a CEL format string against sample values of its argument types. Raises EvaluationError.
 

@@ -33,6 +33,7 @@ from kubus.actors.apiserver.request.call import (
 )
 from kubus.actors.apiserver.request.handler import RequestHandler
 from kubus.actors.apiserver.request.server import Server
+from kubus.actors.apiserver.resources.beta_versions import enabled_beta_versions
 from kubus.actors.apiserver.resources.bootstrap.system_objects import ensure_system_objects
 from kubus.actors.apiserver.resources.registry import REGISTRY, build_registry
 from kubus.actors.apiserver.storage.cache.reflector import Reflector
@@ -80,7 +81,7 @@ class Api:
     def __init__(self, state: FaultyState, config: ClusterConfig, clock: Clock | None = None) -> None:
         self.state = state
         self.clock = clock or ManualClock()
-        self.cache = WatchCache(REGISTRY)
+        self.cache = WatchCache([*REGISTRY, *enabled_beta_versions(REGISTRY)])
         self.log = structlog.get_logger()
         self.feed = Reflector(state, self.cache, self.log)
         self.kubelets = FakeKubelets()

@@ -42,32 +42,29 @@ _SAFE_SYSCTLS = {
 }  # name -> first minor version that allows it
 _CONTAINER_ENGINE_TYPE_MIN_MINOR = 31  # first minor version that allows the SELinux type container_engine_t
 _PROBE_HOST_CHECK_MIN_MINOR = 34
-_USER_NAMESPACE_MIN_MINOR = 35
+USER_NAMESPACE_MIN_MINOR = 35
+SECCOMP_FIELD_MIN_MINOR = 19  # earlier versions of the standards check the annotations instead
+_POD_SECCOMP_ANNOTATION = "seccomp.security.alpha.kubernetes.io/pod"
+_CONTAINER_SECCOMP_ANNOTATION = "container.seccomp.security.alpha.kubernetes.io/"
 
 
 def check_app_armor(metadata: Object, spec: Object, minor: int) -> Finding | None:
-    messages: list[str] = []
     bad = [one["name"] for one in iter_containers(spec) if _app_armor_type(one) not in _APPARMOR_TYPES]
-    pod_is_bad = _app_armor_type(spec) not in _APPARMOR_TYPES
-    values = {_app_armor_type(part) for part in (spec, *iter_containers(spec))} - _APPARMOR_TYPES
-    if values:
-        messages.append(
-            f"{format_violators(pod_is_bad, bad)} must not set AppArmor profile type to {quote_names(sorted(values))}"
-        )
-    annotations = metadata.get("annotations") or {}
-    forbidden = sorted(
+    who = format_violators(_app_armor_type(spec) not in _APPARMOR_TYPES, bad)
+    values = sorted({_app_armor_type(part) for part in (spec, *iter_containers(spec))} - _APPARMOR_TYPES)
+    annotations = sorted(
         f'{key}="{value}"'
-        for key, value in annotations.items()
+        for key, value in (metadata.get("annotations") or {}).items()
         if key.startswith(_APPARMOR_ANNOTATION)
         and value not in ("", "runtime/default")
         and not value.startswith("localhost/")
     )
-    if forbidden:
-        messages.append(f"{pluralize('annotation', 'annotations', len(forbidden))} {', '.join(forbidden)}")
-    if not messages:
+    if annotations:
+        who += " and " * bool(who) + pluralize("annotation", "annotations", len(annotations))
+    if not who:
         return None
-    count = len(values) + len(forbidden)
-    return Finding(pluralize("forbidden AppArmor profile", "forbidden AppArmor profiles", count), "; ".join(messages))
+    reason = pluralize("forbidden AppArmor profile", "forbidden AppArmor profiles", len(values + annotations))
+    return Finding(reason, f"{who} must not set AppArmor profile type to {quote_names(values + annotations)}")
 
 
 def _app_armor_type(part: Object) -> str:
@@ -84,7 +81,7 @@ def format_added_capabilities(containers: list[str], added: list[str]) -> str:
 
 
 def check_host_namespaces(metadata: Object, spec: Object, minor: int) -> Finding | None:
-    used = [f"{name}=true" for name in ("hostIPC", "hostNetwork", "hostPID") if spec.get(name)]
+    used = [f"{name}=true" for name in ("hostNetwork", "hostPID", "hostIPC") if spec.get(name)]
     return Finding("host namespaces", ", ".join(used)) if used else None
 
 
@@ -132,7 +129,7 @@ def check_privileged(metadata: Object, spec: Object, minor: int) -> Finding | No
 
 
 def check_proc_mount(metadata: Object, spec: Object, minor: int) -> Finding | None:
-    if has_user_namespace(spec) and minor >= _USER_NAMESPACE_MIN_MINOR:
+    if has_user_namespace(spec) and minor >= USER_NAMESPACE_MIN_MINOR:
         return None
     return check_proc_mount_restricted(metadata, spec, minor)
 
@@ -175,6 +172,8 @@ def check_selinux(metadata: Object, spec: Object, minor: int) -> Finding | None:
 
 
 def check_seccomp(metadata: Object, spec: Object, minor: int) -> Finding | None:
+    if minor < SECCOMP_FIELD_MIN_MINOR:
+        return _check_seccomp_annotations(metadata.get("annotations") or {}, spec)
     of_pod = _forbidden_seccomp_types(spec)
     bad, of_containers = find_forbidden_values(spec, _forbidden_seccomp_types)
     if not of_pod and not bad:
@@ -182,6 +181,18 @@ def check_seccomp(metadata: Object, spec: Object, minor: int) -> Finding | None:
     who, values = format_violators(bool(of_pod), bad), of_pod.union(of_containers)
     detail = f"{who} must not set securityContext.seccompProfile.type to {quote_names(sorted(values))}"
     return Finding("seccompProfile", detail)
+
+
+def _check_seccomp_annotations(annotations: dict[str, str], spec: Object) -> Finding | None:
+    keys = {_POD_SECCOMP_ANNOTATION, *(_CONTAINER_SECCOMP_ANNOTATION + one["name"] for one in iter_containers(spec))}
+    bad = sorted(
+        f'{key}="{value}"'
+        for key, value in annotations.items()
+        if key in keys and value not in ("runtime/default", "docker/default") and not value.startswith("localhost/")
+    )
+    if not bad:
+        return None
+    return Finding("seccompProfile", f"forbidden {pluralize('annotation', 'annotations', len(bad))} {', '.join(bad)}")
 
 
 def _forbidden_seccomp_types(part: Object) -> set[str]:
@@ -209,6 +220,6 @@ def _is_host_process(part: Object) -> bool:
 
 BASELINE_CHECKS: tuple[PodSecurityCheck, ...] = (
     check_app_armor, check_capabilities, check_host_namespaces, check_host_path_volumes, check_host_ports,
-    check_probe_hosts, check_privileged, check_proc_mount, check_seccomp, check_selinux, check_sysctls,
+    check_probe_hosts, check_privileged, check_proc_mount, check_selinux, check_seccomp, check_sysctls,
     check_windows_host_process,
 )  # fmt: skip

@@ -54,10 +54,11 @@ def namespace_policy(
     """Return the Pod Security policy that a namespace's labels select, and (label, value, message) for invalid ones."""
     policy, label_errors = parse_policy_labels(labels, defaults)
     enforce, warn = policy.enforce, policy.warn
-    lacks_warn_label = LABEL_PREFIX + "enforce" in labels and LABEL_PREFIX + "warn" not in labels
+    lacks_warn_label = labels.get(LABEL_PREFIX + "enforce") in LEVELS and LABEL_PREFIX + "warn" not in labels
     if lacks_warn_label and LEVELS.index(enforce.level) > LEVELS.index(warn.level):
         # Without a warn label, warn at the enforce level, because workload resources are never enforced.
-        policy = replace(policy, warn=enforce)
+        minor = warn.minor if LABEL_PREFIX + "warn-version" in labels else enforce.minor
+        policy = replace(policy, warn=LevelVersion(enforce.level, minor))
     return policy, label_errors
 
 
@@ -71,12 +72,12 @@ def parse_policy_labels(
         key, default = LABEL_PREFIX + mode, getattr(defaults, mode)
         level, version = labels.get(key), labels.get(f"{key}-version")
         minor = default.minor if version is None else _parse_minor_version(version)
-        if minor is None:
-            label_errors.append((f"{key}-version", version or "", 'must be "latest" or "v1.x"'))
-            minor = LATEST_VERSION
         if level is not None and level not in LEVELS:
             label_errors.append((key, level, f"must be one of {', '.join(LEVELS)}"))
             level = RESTRICTED if mode == "enforce" else PRIVILEGED
+        if minor is None:
+            label_errors.append((f"{key}-version", version or "", 'must be "latest" or "v1.x"'))
+            minor = LATEST_VERSION
         found[mode] = LevelVersion(level or default.level, minor)
     return Policy(**found), label_errors
 

@@ -23,7 +23,6 @@ from kubus.api.meta import Object
 PODS_PREFIX = b"/registry/pods/"
 MAX_PODS_CHECKED = 3000  # when a namespace's labels change; the same limit as in Kubernetes
 _IGNORED_SUBRESOURCES = frozenset({"attach", "binding", "eviction", "exec", "log", "portforward", "proxy", "status"})
-_POD_SECCOMP_ANNOTATION = "seccomp.security.alpha.kubernetes.io/pod"
 _EXEMPT_ANNOTATION = "pod-security.kubernetes.io/exempt"
 
 # The path of the Pod template in each workload resource.
@@ -182,12 +181,6 @@ def _format_pod_warning(pods: list[str], reason: str) -> str:
 
 
 def _is_security_relevant_update(pod: Object, old: Object) -> bool:
-    """Return whether a Pod update needs a Pod Security check: it changes images, containers or seccomp annotations."""
-    if _get_annotation(pod, _POD_SECCOMP_ANNOTATION) != _get_annotation(old, _POD_SECCOMP_ANNOTATION):
-        return True
+    """Return whether a Pod update needs a Pod Security check, because it changes images or containers."""
     before = {one["name"]: one.get("image") for one in iter_containers(old["spec"])}
     return before != {one["name"]: one.get("image") for one in iter_containers(pod["spec"])}
-
-
-def _get_annotation(obj: Object, name: str) -> str | None:
-    return (obj["metadata"].get("annotations") or {}).get(name)

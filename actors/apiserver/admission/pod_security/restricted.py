@@ -1,5 +1,7 @@
 """The checks that the restricted Pod Security level adds or replaces, and the evaluation of a Pod at any level."""
 
+from functools import cache
+
 from kubus.actors.apiserver.admission.pod_security import baseline
 from kubus.actors.apiserver.admission.pod_security.findings import (
     Finding,
@@ -26,15 +28,11 @@ from kubus.api import features
 ALLOWED_VOLUMES = frozenset({
     "configMap", "csi", "downwardAPI", "emptyDir", "ephemeral", "image", "persistentVolumeClaim", "projected", "secret",
 })  # fmt: skip
-_ESCALATION_MIN_MINOR = 8
-_SECCOMP_MIN_MINOR = 19
-_CAPABILITIES_MIN_MINOR = 22
-_RUN_AS_USER_MIN_MINOR = 23
 _WINDOWS_EXEMPTION_MIN_MINOR = 25  # first minor version that exempts Windows Pods from Linux-only checks
 
 
-def _may_run_as_root(spec: Object) -> bool:
-    return has_user_namespace(spec) and features.enabled("PodSecurityUserNamespaces")
+def _may_run_as_root(spec: Object, minor: int) -> bool:
+    return has_user_namespace(spec) and minor >= baseline.USER_NAMESPACE_MIN_MINOR
 
 
 def _is_exempt_windows_pod(spec: Object, minor: int) -> bool:
@@ -42,7 +40,7 @@ def _is_exempt_windows_pod(spec: Object, minor: int) -> bool:
 
 
 def check_privilege_escalation(metadata: Object, spec: Object, minor: int) -> Finding | None:
-    if minor < _ESCALATION_MIN_MINOR or _is_exempt_windows_pod(spec, minor):
+    if _is_exempt_windows_pod(spec, minor):
         return None
     bad = [
         one["name"]
@@ -56,8 +54,6 @@ def check_privilege_escalation(metadata: Object, spec: Object, minor: int) -> Fi
 
 
 def check_capabilities(metadata: Object, spec: Object, minor: int) -> Finding | None:
-    if minor < _CAPABILITIES_MIN_MINOR:
-        return baseline.check_capabilities(metadata, spec, minor)
     if _is_exempt_windows_pod(spec, minor):
         return None
     keeping = [one["name"] for one in iter_containers(spec) if not _drops_all_capabilities(one)]
@@ -90,7 +86,7 @@ def check_volume_types(metadata: Object, spec: Object, minor: int) -> Finding | 
 
 
 def check_run_as_non_root(metadata: Object, spec: Object, minor: int) -> Finding | None:
-    if _may_run_as_root(spec):
+    if _may_run_as_root(spec, minor):
         return None
     of_pod = security_context(spec).get("runAsNonRoot")
     bad = [one["name"] for one in iter_containers(spec) if security_context(one).get("runAsNonRoot") is False]
@@ -105,7 +101,7 @@ def check_run_as_non_root(metadata: Object, spec: Object, minor: int) -> Finding
 
 
 def check_run_as_user(metadata: Object, spec: Object, minor: int) -> Finding | None:
-    if minor < _RUN_AS_USER_MIN_MINOR or _may_run_as_root(spec):
+    if _may_run_as_root(spec, minor):
         return None
     bad = [one["name"] for one in iter_containers(spec) if security_context(one).get("runAsUser") == 0]
     who = format_violators(security_context(spec).get("runAsUser") == 0, bad)
@@ -113,8 +109,6 @@ def check_run_as_user(metadata: Object, spec: Object, minor: int) -> Finding | N
 
 
 def check_seccomp(metadata: Object, spec: Object, minor: int) -> Finding | None:
-    if minor < _SECCOMP_MIN_MINOR:
-        return baseline.check_seccomp(metadata, spec, minor)
     if _is_exempt_windows_pod(spec, minor):
         return None
     problem = baseline.check_seccomp(metadata, spec, minor)
@@ -129,16 +123,22 @@ def check_seccomp(metadata: Object, spec: Object, minor: int) -> Finding | None:
     return Finding("seccompProfile", f"pod or {format_containers(unset)} {must}")
 
 
-CHECKS: tuple[PodSecurityCheck, ...] = (
-    check_privilege_escalation, check_capabilities, baseline.check_proc_mount_restricted, check_volume_types,
-    check_run_as_non_root, check_run_as_user, check_seccomp,
-)  # fmt: skip
-REPLACED_BASELINE_CHECKS: frozenset[PodSecurityCheck] = frozenset(
-    {baseline.check_capabilities, baseline.check_proc_mount, baseline.check_seccomp}
+# Each check with the first minor version of the standards that has it, and the baseline check that it then replaces.
+_CHECKS: tuple[tuple[PodSecurityCheck, int, PodSecurityCheck | None], ...] = (
+    (check_privilege_escalation, 8, None),
+    (check_capabilities, 22, baseline.check_capabilities),
+    (baseline.check_proc_mount_restricted, baseline.USER_NAMESPACE_MIN_MINOR, baseline.check_proc_mount),
+    (check_volume_types, 0, baseline.check_host_path_volumes),
+    (check_run_as_non_root, 0, None),
+    (check_run_as_user, 23, None),
+    (check_seccomp, baseline.SECCOMP_FIELD_MIN_MINOR, baseline.check_seccomp),
 )
 
 
-_RESTRICTED_CHECKS = (*(check for check in baseline.BASELINE_CHECKS if check not in REPLACED_BASELINE_CHECKS), *CHECKS)
+@cache
+def _restricted_checks(minor: int) -> list[PodSecurityCheck]:
+    added = {check: replaced for check, first_minor, replaced in _CHECKS if first_minor <= minor}
+    return [*(check for check in baseline.BASELINE_CHECKS if check not in added.values()), *added]
 
 
 def find_violations(policy: LevelVersion, metadata: Object, spec: Object) -> list[Finding]:
@@ -146,6 +146,6 @@ def find_violations(policy: LevelVersion, metadata: Object, spec: Object) -> lis
     if policy.level == PRIVILEGED:
         return []
     minor = min(policy.minor, features.current().minor)  # a cluster does not know later versions of the standards
-    checks = baseline.BASELINE_CHECKS if policy.level == BASELINE else _RESTRICTED_CHECKS
+    checks = baseline.BASELINE_CHECKS if policy.level == BASELINE else _restricted_checks(minor)
     found = (check(metadata, spec, minor) for check in checks)
     return [one for one in found if one is not None]

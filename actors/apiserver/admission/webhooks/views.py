@@ -83,7 +83,7 @@ async def _return_unchanged(obj: Object | None) -> Object | None:
 
 
 async def _to_scale_if_present(resource: Resource, obj: Object | None) -> Object | None:
-    return None if obj is None else to_scale(resource, obj)
+    return None if obj is None else to_scale(resource, obj, default_replicas=0)
 
 
 async def _apply_mutation(attrs: AdmissionAttributes, obj: Object, changed: Object, old: Object | None) -> None:

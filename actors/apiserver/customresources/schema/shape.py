@@ -7,17 +7,19 @@ of the wrong type therefore fails in validation with 422, whereas for a built-in
 import asyncio
 import hashlib
 import re
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from functools import cached_property
+from itertools import islice
 from typing import TYPE_CHECKING, Any
 
 import orjson
 
 from kubus.actors.apiserver.customresources.schema.embedded import decoding_error, object_meta_schema
-from kubus.actors.apiserver.customresources.schema.structural_schema import StructuralSchema
+from kubus.actors.apiserver.customresources.schema.structural_schema import MAX_CAUSES, StructuralSchema
 from kubus.actors.apiserver.resources.apply.kind_types import custom_merge_type
 from kubus.actors.apiserver.resources.apply.merge_types import GranularObject
 from kubus.actors.apiserver.resources.schema.shapes import DecodeReport, Field, TypeMismatchError
+from kubus.api.errors import Cause
 
 if TYPE_CHECKING:
     from kubus.actors.apiserver.customresources.schema.rules import SchemaRules
@@ -85,6 +87,15 @@ class CustomResourceSchema:
     def objects_without_schema(self, value: Any) -> dict[str, dict[str, Any]]:
         """Return the nested objects, keyed by path, below a boolean `additionalProperties`."""
         return dict(self.schema.objects_without_schema(value)) if self._has_untyped_properties else {}
+
+    def null_errors(self, value: Any) -> list[Cause]:
+        """Return an error for each field that is null, although it has a type and neither a default nor `nullable`."""
+        return [*islice(self.schema.null_errors(value, ""), MAX_CAUSES)]
+
+    def lists_with_keys(self, value: Any) -> Iterator[tuple[Mapping[str, Any], list[Any], str]]:
+        """Yield the schema, the items and the path of each set and each list of type map."""
+        parts = self.schema.parts_with_extensions(value, "")
+        return ((schema.source, part, path) for schema, part, path in parts if type(part) is list)
 
     def check_and_normalize(self, value: dict[str, Any], path: str, field: str, report: DecodeReport) -> dict[str, Any]:
         """Prune a custom object in place. Raises TypeMismatchError if a metadata field has the wrong type."""

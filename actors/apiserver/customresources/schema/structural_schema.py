@@ -305,6 +305,21 @@ class StructuralSchema:
                 elif not schema.nullable and not schema.default_bytes:
                     del value[name]
 
+    def null_errors(self, value: Any, path: str) -> Iterator[Cause]:
+        """Yield the type errors of the fields that `prune_nulls` would remove."""
+        if type(value) is list and self.items is not None:
+            for i, part in enumerate(value):
+                yield from self.items.null_errors(part, f"{path}[{i}]")
+        elif type(value) is dict:
+            for name, part in value.items():
+                schema = self.properties.get(name, self.additional)
+                if not isinstance(schema, StructuralSchema) or (self.embedded and name == "metadata"):
+                    continue
+                if type(part) in (dict, list):
+                    yield from schema.null_errors(part, f"{path}.{name}" if path else name)
+                elif part is None and schema.types and not schema.nullable and not schema.default_bytes:
+                    yield wrong_type_cause(None, schema.wanted, f"{path}.{name}" if path else name)
+
     def default(self, value: Any) -> None:
         """Fill in defaults, and remove nulls that the schema does not allow, in place."""
         if type(value) is list:

@@ -128,7 +128,7 @@ def _field_type_from_schema(structural: Mapping[str, Any]) -> MergeType:
     if structural.get("x-kubernetes-map-type") == "atomic":
         return None
     if structural.get("type") == "array":
-        return _list_type_from_schema(structural)
+        return list_type_from_schema(structural)
     if structural.get("type") != "object":
         return DEDUCED_TYPE if structural.get("x-kubernetes-preserve-unknown-fields") else None
     fields = {name: _field_type_from_schema(part) for name, part in (structural.get("properties") or {}).items()}
@@ -141,7 +141,7 @@ def _field_type_from_schema(structural: Mapping[str, Any]) -> MergeType:
     return GranularObject(fields, other=DEDUCED_TYPE if keeps_unknown else None, is_open=keeps_unknown)
 
 
-def _list_type_from_schema(structural: Mapping[str, Any]) -> AssociativeList | None:
+def list_type_from_schema(structural: Mapping[str, Any]) -> AssociativeList | None:
     topology, item = structural.get("x-kubernetes-list-type"), structural.get("items") or {}
     if topology == "map":
         keys = tuple(structural.get("x-kubernetes-list-map-keys") or ())

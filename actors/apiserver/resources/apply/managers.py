@@ -61,6 +61,8 @@ class FieldManager(NamedTuple):
         }
         if self.subresource:
             made["subresource"] = self.subresource
+        if self.subresource == "scale":  # Kubernetes loses the time when it copies the entry from the Scale
+            del made["time"]
         return made
 
 

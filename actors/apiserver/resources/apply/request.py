@@ -3,7 +3,6 @@
 Unknown fields are rejected regardless of `fieldValidation`, because no manager could own them.
 """
 
-from collections.abc import Iterator, Mapping
 from itertools import islice
 from typing import Any
 
@@ -12,14 +11,14 @@ import orjson
 from kubus.actors.apiserver.resources import schema
 from kubus.actors.apiserver.resources.apply import field_set, tracking
 from kubus.actors.apiserver.resources.apply.field_set import EMPTY_SET, Fields
-from kubus.actors.apiserver.resources.apply.kind_types import merge_type_for_kind
+from kubus.actors.apiserver.resources.apply.kind_types import list_type_from_schema, merge_type_for_kind
 from kubus.actors.apiserver.resources.apply.managers import FieldManager
 from kubus.actors.apiserver.resources.apply.merge_types import GranularObject
 from kubus.actors.apiserver.resources.apply.server_side import ApplyConflictError, apply_to_live_object
 from kubus.actors.apiserver.resources.apply.type_check import compile_structural_schema, type_errors
 from kubus.actors.apiserver.resources.apply.values import InvalidConfigurationError, check_list_keys, to_field_set
 from kubus.actors.apiserver.resources.resource import Resource
-from kubus.actors.apiserver.resources.schema.shapes import CompiledSchema, ObjectSchema
+from kubus.actors.apiserver.resources.schema.shapes import CompiledSchema, CustomKindSchema, ObjectSchema
 from kubus.actors.apiserver.resources.validation.metadata import validate_annotations
 from kubus.actors.apiserver.serializer import body as bodies
 from kubus.actors.apiserver.serializer import decode
@@ -29,6 +28,7 @@ from kubus.api.meta import Object
 
 LAST_APPLIED_ANNOTATION = "kubectl.kubernetes.io/last-applied-configuration"
 KUBECTL_MANAGER = "kubectl"
+_HEAD = ("apiVersion", "kind", "metadata")  # the fields that the schema of a CRD does not describe
 
 
 def client_side_applied_fields(merge_type: GranularObject, live: Object) -> Fields:
@@ -177,6 +177,8 @@ def apply_configuration(live: Object, config: Object, writer: FieldManager, forc
     """
     merge_type = merge_type_for_kind(live["apiVersion"], live["kind"])
     is_kubectl = writer.manager == KUBECTL_MANAGER
+    if custom := schema.custom_schemas().get((live["apiVersion"], live["kind"])):
+        _check_discarded_fields(custom, config, writer)
     try:
         made = apply_to_live_object(merge_type, live, config, writer, force)
     except ApplyConflictError as conflict:
@@ -184,9 +186,8 @@ def apply_configuration(live: Object, config: Object, writer: FieldManager, forc
         if rest.conflicts:
             raise rest.to_api_error() from conflict
         made = apply_to_live_object(merge_type, live, config, writer, True)
-    custom = schema.custom_schemas().get((live["apiVersion"], live["kind"]))
-    if custom is not None and (paths := [*_emptied_fields(config, made)]):
-        _reject_nulls(custom.structural, paths, live)
+    if custom:
+        _reject_nulls(custom, made, writer)
     made = tracking.copy_sharing_managed_fields(made)
     made, _ = decode.normalize_to_schema(made, live["apiVersion"], live["kind"], decode.IGNORE, [])
     if is_kubectl:
@@ -194,28 +195,32 @@ def apply_configuration(live: Object, config: Object, writer: FieldManager, forc
     return made
 
 
-def _emptied_fields(config: Object, applied: Object, path: tuple[str, ...] = ()) -> Iterator[tuple[str, ...]]:
-    """Yield the path of each object that became null, because it was applied as `{}` and lost its last field."""
-    for name, part in config.items():
-        if type(part) is dict and name in applied and (path or name != "metadata"):
-            if applied[name] is None:
-                yield (*path, name)
-            else:
-                yield from _emptied_fields(part, applied[name], (*path, name))
+def _is_discarded(name: str, writer: FieldManager) -> bool:
+    """Return whether the endpoint ignores a top-level field of a custom object."""
+    return name != "status" if writer.subresource == "status" else f"f:{name}" in writer.reset_fields
 
 
-def _reject_nulls(structural: Mapping[str, Any], paths: list[tuple[str, ...]], live: Object) -> None:
-    """Raise ApiError unless a CRD schema allows null at these paths. Kubernetes does not prune them after an apply."""
-    for path in paths:
-        declared = structural
-        for name in path:
-            inner = (declared.get("properties") or {}).get(name, declared.get("additionalProperties"))
-            declared = inner if isinstance(inner, dict) else {}
-        if declared.get("type") and not declared.get("nullable") and "default" not in declared:
-            at, group = ".".join(path), live["apiVersion"].partition("/")[0]
-            message = f'Invalid value: "null": {at} in body must be of type object: "null"'
-            cause = errors.Cause("FieldValueTypeInvalid", message, at)
-            raise errors.invalid(live["kind"], live["metadata"]["name"], [cause], group=group)
+def _check_discarded_fields(custom: CustomKindSchema, config: Object, writer: FieldManager) -> None:
+    """Raise ApiError for the wrong types and duplicate keys that validation would have reported in another field."""
+    discarded = {name: part for name, part in config.items() if name not in _HEAD and _is_discarded(name, writer)}
+    if not discarded:
+        return
+    shape, merge_type = compile_structural_schema(custom.structural), custom.merge_type
+    try:
+        for structural, items, path in custom.lists_with_keys(discarded):
+            check_list_keys(list_type_from_schema(structural), items, f".{path}")
+        if any(type_errors(shape, merge_type, discarded)):
+            raise InvalidConfigurationError()
+    except InvalidConfigurationError as error:
+        raise _type_mismatch_error(config, shape, merge_type, error) from error
+
+
+def _reject_nulls(custom: CustomKindSchema, applied: Object, writer: FieldManager) -> None:
+    """Raise ApiError for nulls that the schema forbids. Kubernetes drops them from every write but an apply."""
+    written = {name: part for name, part in applied.items() if name not in _HEAD and not _is_discarded(name, writer)}
+    if causes := custom.null_errors(written):
+        group = applied["apiVersion"].partition("/")[0]
+        raise errors.invalid(applied["kind"], applied["metadata"].get("name", ""), causes, group=group)
 
 
 def empty_object(resource: Resource) -> Object:

@@ -94,7 +94,7 @@ def apply_to_live_object(
     if conflicts:
         raise ApplyConflictError(conflicts)
     if not any(changes) and applied == live:  # the time is that of the manager's last change to the object
-        del mine["time"]
+        mine.pop("time", None)
         if previous is not None and (time := previous.get("time")):
             mine["time"] = time
     metadata = {name: part for name, part in applied["metadata"].items() if name != tracking.MANAGED_FIELDS}

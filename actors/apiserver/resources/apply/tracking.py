@@ -70,9 +70,17 @@ def track_update(obj: Object, old: Object, writer: FieldManager) -> None:
     )
     if entries:
         changes = changed_fields(merge_type_for_kind(obj["apiVersion"], obj["kind"]), old, obj, writer)
-        entries = _entries_after_write(entries, old, obj, changes, writer)
+        if not _scales_without_owner(entries, changes[0], writer):
+            entries = _entries_after_write(entries, old, obj, changes, writer)
     obj["metadata"].pop(MANAGED_FIELDS, None)  # so that the entries are the last field of the metadata
     set_managed_fields(obj, entries)
+
+
+def _scales_without_owner(entries: list[ManagedFieldsEntry], taken: Fields, writer: FieldManager) -> bool:
+    """The Scale of a custom object has only the entries that own the replica count. Without any, it is not tracked."""
+    if writer.subresource != "scale" or writer.versions is None or writer.versions.can_move_fields:
+        return False
+    return not any(field_set.intersection(entry["fieldsV1"], taken) for entry in entries)
 
 
 def _entries_after_write(

@@ -35,7 +35,11 @@ def check_list_keys(merge_type: MergeType, value: Any, path: str = "") -> None:
 def _check_list_item_keys(merge_type: AssociativeList, items: list, path: str) -> None:
     seen: set[str] = set()
     for i, (element, item) in enumerate(merge_type.with_path_elements(items)):
-        if element == field_set.EMPTY_KEY_ELEMENT:
+        if item is None:
+            problem = "with keys may not have a null element"
+            problem = problem if merge_type.keys else "without keys has an element that's an explicit null"
+            raise InvalidConfigurationError(f"{path}: element {i}: associative list {problem}")
+        if element == field_set.EMPTY_KEY_ELEMENT and not (type(item) is dict and item.keys() & merge_type.keys):
             names = ", ".join(f'"{key}"' for key in merge_type.keys)
             raise InvalidConfigurationError(
                 f"{path}: element {i}: associative list with keys has an element that omits all key fields [{names}] "
@@ -61,10 +65,10 @@ def to_field_set(merge_type: GranularObject, value: dict[str, Any]) -> Fields:
             found[element] = LEAF_MEMBER
             continue
         node = _field_set_of_children(inner, part)
-        if node is not None and name not in merge_type.fields:
-            node = {SELF_ELEMENT: LEAF_MEMBER, **node} if node else LEAF_MEMBER
         if node is None:
             found[element] = LEAF_MEMBER
+        elif name not in merge_type.fields:  # a map's entry is owned even if it has no children
+            found[element] = {SELF_ELEMENT: LEAF_MEMBER, **node} if node else LEAF_MEMBER
         elif node:
             found[element] = node
     return found

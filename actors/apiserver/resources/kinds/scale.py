@@ -8,11 +8,13 @@ from kubus.api.meta import Object
 
 _SELECTOR_OPERATOR_FORMATS = {"In": "in", "NotIn": "notin"}
 
+UNSET_REPLICAS = -(2**31)  # what a patch of the Scale sees in Kubernetes if a custom object has no replica count
 
-def to_scale(resource: Resource, obj: Object) -> Object:
-    """Return the autoscaling/v1 Scale of an object."""
+
+def to_scale(resource: Resource, obj: Object, default_replicas: int | None = None) -> Object:
+    """Return the autoscaling/v1 Scale of an object. Only a custom object can lack its replica count."""
     if resource.custom is not None and resource.custom.scale is not None:
-        return resource.custom.scale.to_scale(obj)
+        return resource.custom.scale.to_scale(obj, default_replicas)
     metadata, spec, status = obj["metadata"], obj.get("spec") or {}, obj.get("status") or {}
     kept = ("name", "namespace", "uid", "resourceVersion", "creationTimestamp")
     return {

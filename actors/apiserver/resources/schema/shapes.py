@@ -14,7 +14,7 @@ Decoding leaves out those that are null, so that defaulting and validation never
 Structs are compiled on first use.
 """
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from typing import Any, NoReturn, Protocol
 
 from kubus.actors.apiserver.resources.schema.leaves import SCALAR_TYPES, ScalarType, ScalarTypeError, scalar_type_error
@@ -88,6 +88,10 @@ class CustomKindSchema(Protocol):
 
     @property
     def merge_type(self) -> Any: ...
+
+    def null_errors(self, value: Any) -> list[Any]: ...
+
+    def lists_with_keys(self, value: Any) -> Iterable[tuple[Mapping[str, Any], list[Any], str]]: ...
 
     @property
     def fields(self) -> Mapping[str, Any]: ...

@@ -10,7 +10,7 @@ from kubus.actors.apiserver.request.resource_version import wait_for_version
 from kubus.actors.apiserver.request.server import Server
 from kubus.actors.apiserver.resources.apply.request import apply_configuration, empty_object, is_apply_content_type
 from kubus.actors.apiserver.resources.columns.cells import AGE_COLUMN, NAME_COLUMN, integer_column
-from kubus.actors.apiserver.resources.kinds.scale import apply_scale, to_scale
+from kubus.actors.apiserver.resources.kinds.scale import UNSET_REPLICAS, apply_scale, to_scale
 from kubus.actors.apiserver.resources.patch.patch import apply_patch_for_kind
 from kubus.actors.apiserver.resources.resource import Resource
 from kubus.actors.apiserver.resources.schema import fill_zero_values
@@ -67,7 +67,7 @@ async def patch_scale(server: Server, call: ApiCall, info: RequestInfo, resource
     warnings: list[str] = []
 
     def build_object(current: Object) -> Object:
-        seen = fill_zero_values(to_scale(resource, current))
+        seen = fill_zero_values(to_scale(resource, current, UNSET_REPLICAS))
         scale, warnings[:] = apply_patch_for_kind(
             f"{GROUP}/{VERSION}",
             KIND,

@@ -15,7 +15,7 @@ import pytest
 import yaml
 
 from kubus.actors.apiserver.resources import schema
-from kubus.actors.apiserver.resources.kinds.pod_groups import POD_GROUPS
+from kubus.actors.apiserver.resources.kinds.pod_groups import POD_GROUPS, WORKLOADS
 from kubus.actors.apiserver.resources.registry import REGISTRY
 from kubus.actors.apiserver.resources.schema.gated_fields import drop_disabled_fields
 from kubus.actors.apiserver.resources.schema.shapes import CompiledSchema, ListSchema, MapSchema, ObjectSchema
@@ -57,6 +57,7 @@ EFFECT_IN_STRATEGY = {
 }
 # The scheduler reads whichever value an attribute has.
 READ_WITHOUT_NAME = [f"DeviceAttribute.{name}" for name in ("int", "ints", "bools", "strings")]
+RECURSIVE_TYPES = ("JSONSchemaProps", "CompositePodGroupTemplate")
 DISABLED = "CustomResourceDefinitionSpec.preserveUnknownFields"  # Kubernetes rejects it too
 
 
@@ -73,7 +74,7 @@ def struct_of(shape: CompiledSchema | None) -> ObjectSchema | None:
 def kinds() -> dict[str, list[ObjectSchema]]:
     """Return the types of each resource's versions, and the type of a Pod spec."""
     found: dict[str, list[ObjectSchema]] = {}
-    for resource in (*REGISTRY, POD_GROUPS):
+    for resource in (*REGISTRY, POD_GROUPS, WORKLOADS):
         if struct := struct_of(schema.schema_for_kind(resource.api_version, resource.kind)):
             found.setdefault(resource.group_resource, []).append(struct)
     return found | {POD_SPEC: [struct_of(found["pods"][0].fields["spec"].shape)]}
@@ -112,7 +113,7 @@ def with_every_field(shape: CompiledSchema) -> Any:
         return [with_every_field(shape.item)]
     if isinstance(shape, MapSchema):
         return {"key": with_every_field(shape.value)}
-    if isinstance(shape, ObjectSchema) and shape.go_name != "JSONSchemaProps":  # which is recursive
+    if isinstance(shape, ObjectSchema) and shape.go_name not in RECURSIVE_TYPES:
         return {name: with_every_field(field.shape) for name, field in shape.resolve_fields().fields.items()}
     return "value"
 

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"net/http"
@@ -37,8 +38,8 @@ func measureCosts(sample ruleSample, _ http.Header) (int, any, error) {
 	if err != nil {
 		return 0, nil, err
 	}
-	if rules[0].Error != nil {
-		return http.StatusUnprocessableEntity, map[string]any{"message": rules[0].Error.Detail}, nil
+	if failure := cmp.Or(rules[0].Error, rules[0].MessageExpressionError); failure != nil {
+		return http.StatusUnprocessableEntity, map[string]any{"message": failure.Detail}, nil
 	}
 	var value any
 	if err := utiljson.Unmarshal(sample.Value, &value); err != nil { // keeps integers apart from floats

@@ -1,0 +1,170 @@
+"""The differences that the comparison with the libraries has found. The expected values are those of the libraries."""
+
+import pytest
+import yaml
+
+from kubus.actors.apiserver.admission.pod_security.levels import LABEL_PREFIX, namespace_policy
+from kubus.actors.apiserver.admission.pod_security.restricted import find_violations
+from kubus.api import features
+from tests.actors.apiserver.api_harness import Api, pod
+from tests.actors.apiserver.customresources.definitions import definition, established, version
+from tests.libraries.campaign import MATERIAL
+from tests.libraries.rules import RULES, measure_in_kubus
+from tests.upstream_changes.probes import changes_in, holds_in
+
+OBJECT = "/apis/stable.example.com/v1/namespaces/default/crontabs/a"
+HEAD = {"apiVersion": "stable.example.com/v1", "kind": "CronTab", "metadata": {"name": "a"}}
+PART = yaml.safe_load("""
+type: object
+properties:
+  replicas: {type: integer}
+  name: {type: string, minLength: 2}
+  sets: {type: object, additionalProperties: {type: array, x-kubernetes-list-type: set, items: {type: string}}}
+  lists: {type: array, minItems: 1, items: {type: array, x-kubernetes-list-type: set, items: {type: string}}}
+""")
+
+
+async def install(api: Api) -> None:
+    scale = {"specReplicasPath": ".spec.replicas", "statusReplicasPath": ".status.replicas"}
+    schema = {"openAPIV3Schema": {"type": "object", "properties": {"spec": PART, "status": PART}}}
+    await established(
+        api, definition(versions=[version() | {"schema": schema, "subresources": {"status": {}, "scale": scale}}])
+    )
+
+
+async def apply(api: Api, **parts: object) -> tuple[int, dict]:
+    return await api.call(
+        "PATCH", f"{OBJECT}?fieldManager=a", HEAD | parts, content_type="application/apply-patch+yaml"
+    )
+
+
+@holds_in("1.37", [422, 201])
+async def test_an_apply_keeps_null_unless_the_endpoint_discards_the_field(api: Api):
+    await install(api)
+    return [(await apply(api, **{part: {"name": None}}))[0] for part in ("spec", "status")]
+
+
+@holds_in("1.37", [400, 400, 400, 201])
+async def test_an_apply_checks_the_fields_that_the_endpoint_discards(api: Api):
+    await install(api)
+    statuses = [{"replicas": "a"}, {"lists": [["a", "a"]]}, {"sets": {"a": [None]}}, {"lists": [["a"], ["a"]]}]
+    return [(await apply(api, status=status))[0] for status in statuses]
+
+
+@holds_in("1.37", {"f:spec": {"f:sets": {"f:a": {}}}})
+async def test_an_apply_owns_an_empty_list_in_a_map(api: Api):
+    await install(api)
+    (entry,) = (await apply(api, spec={"sets": {"a": []}}))[1]["metadata"]["managedFields"]
+    return entry["fieldsV1"]
+
+
+@holds_in("1.37", (400, 200, 2, ["a"]))
+async def test_a_patch_of_the_scale_can_set_a_missing_count_that_nobody_then_owns(api: Api):
+    await install(api)
+    await apply(api, spec={"name": "ab"})
+    codes = [(await api.patch(f"{OBJECT}/scale", {"spec": spec}))[0] for spec in ({}, {"replicas": 2})]
+    stored = await api.must("GET", OBJECT)
+    return *codes, stored["spec"]["replicas"], [entry["manager"] for entry in stored["metadata"]["managedFields"]]
+
+
+@holds_in("1.37", [("scale", False)])
+async def test_the_entry_of_a_scaling_has_no_time(api: Api):
+    await install(api)
+    await apply(api, spec={"replicas": 1})
+    await api.patch(f"{OBJECT}/scale", {"spec": {"replicas": 2}})
+    return [
+        (each["subresource"], "time" in each) for each in (await api.must("GET", OBJECT))["metadata"]["managedFields"]
+    ]
+
+
+@changes_in("1.38", before={"FieldValueInvalid"}, after={"FieldValueTooFew", "FieldValueTooShort"})
+async def test_minimum_sizes_have_their_own_errors(api: Api):
+    await install(api)
+    _, status = await apply(api, spec={"name": "a", "lists": []})
+    return {cause["reason"] for cause in status["details"]["causes"]}
+
+
+def measure(rule: str, kubernetes_version: str) -> dict:
+    with features.using(features.FeatureSet(kubernetes_version)):
+        return measure_in_kubus(MATERIAL["self"] | {RULES: [{"rule": rule}]}, MATERIAL["selves"][0]).json()
+
+
+@pytest.mark.parametrize(
+    ("rule", "key", "expected"),
+    [
+        ("format.uri().validate('').hasValue()", "cost", {"1.38": 278}),
+        ("format.uuid().validate('a').hasValue()", "cost", {"1.38": 20}),
+        ("format.datetime().validate('a').hasValue()", "cost", {"1.38": 20}),
+        ("format.byte().validate('a').hasValue()", "cost", {"1.38": 23}),
+        ("format.byte().validate('').hasValue()", "failures", {"1.38": []}),
+        ("self.numbers.includes(2) && 'a'.includes('a') && !'ab'.includes('a')", "failures", {"1.38": []}),
+        ("[1, 2].slice(5, 1) == []", "estimate", {"1.38": 2**64 - 1}),
+        ("self.long.startsWith('T')", "cost", {"1.36": 7, "1.37": 3}),
+        ("matches(self.text, 'a')", "estimate", {"1.36": 3, "1.37": 43}),
+        ("lists.range(-1) == []", "failures", {"1.36": []}),
+        ("url(self.link).getEscapedPath().contains('a')", "estimate", {"1.38": 323}),
+    ],
+)
+def test_a_rule_has_the_outcome_and_the_costs_of_its_version(rule, key, expected):
+    assert {each: measure(rule, each)[key] for each in expected} == expected
+
+
+@pytest.mark.parametrize("argument", ["optional.of(1)", "[?optional.of(1)]", "{?'a': self.?count}", "quantity('1')"])
+def test_a_value_without_a_string_form_cannot_be_formatted(argument):
+    assert "string clause can only be used on" in measure(f"'%s'.format([{argument}]) == ''", "1.37")["message"]
+
+
+@pytest.mark.parametrize(
+    ("policy", "pod_text", "findings"),
+    [
+        (
+            "restricted:v1.7",
+            "spec: {securityContext: {runAsNonRoot: true}, volumes: [{name: a, hostPath: {}}]}",
+            ['restricted volume types (volume "a" uses restricted volume type "hostPath")'],
+        ),
+        (
+            "restricted:v1.7",
+            "spec: {hostUsers: false, securityContext: {runAsNonRoot: false}}",
+            ["runAsNonRoot != true (pod must not set securityContext.runAsNonRoot=false)"],
+        ),
+        ("baseline:v1.18", "spec: {securityContext: {seccompProfile: {type: Unconfined}}}", []),
+        (
+            "baseline:v1.18",
+            "metadata: {annotations: {seccomp.security.alpha.kubernetes.io/pod: unconfined}}",
+            ['seccompProfile (forbidden annotation seccomp.security.alpha.kubernetes.io/pod="unconfined")'],
+        ),
+        ("baseline:latest", "spec: {hostIPC: true, hostPID: true}", ["host namespaces (hostPID=true, hostIPC=true)"]),
+        (
+            "baseline:latest",
+            "metadata: {annotations: {container.apparmor.security.beta.kubernetes.io/c: unconfined}}",
+            [
+                "forbidden AppArmor profile (annotation must not set AppArmor profile type to "
+                '"container.apparmor.security.beta.kubernetes.io/c="unconfined"")'
+            ],
+        ),
+    ],
+)
+def test_a_level_has_the_checks_of_its_version(policy, pod_text, findings):
+    labels = dict(zip((f"{LABEL_PREFIX}enforce", f"{LABEL_PREFIX}enforce-version"), policy.split(":"), strict=True))
+    given = yaml.safe_load(pod_text)
+    spec = {"containers": [{"name": "c"}]} | given.get("spec", {})
+    assert [
+        *map(str, find_violations(namespace_policy(labels)[0].enforce, given.get("metadata", {}), spec))
+    ] == findings
+
+
+def test_warnings_take_the_enforced_level_but_keep_their_own_version():
+    labels = {"enforce": "baseline", "enforce-version": "v1.20", "warn-version": "v1.30"}
+    assert (
+        str(namespace_policy({LABEL_PREFIX + key: value for key, value in labels.items()})[0].warn) == "baseline:v1.30"
+    )
+
+
+@holds_in("1.37", [200, 403])
+async def test_only_an_update_of_containers_is_checked_again(api: Api):
+    url = "/api/v1/namespaces/default/pods"
+    await api.must("POST", url, pod("a"))
+    await api.patch("/api/v1/namespaces/default", {"metadata": {"labels": {f"{LABEL_PREFIX}enforce": "restricted"}}})
+    annotate = {"metadata": {"annotations": {"seccomp.security.alpha.kubernetes.io/pod": "runtime/default"}}}
+    new_image = [{"op": "replace", "path": "/spec/containers/0/image", "value": "other"}]
+    return [(await api.patch(f"{url}/a", annotate))[0], (await api.patch(f"{url}/a", new_image, "json"))[0]]
