@@ -99,6 +99,9 @@ def measure(rule: str, kubernetes_version: str) -> dict:
         ("format.byte().validate('').hasValue()", "failures", {"1.38": []}),
         ("self.numbers.includes(2) && 'a'.includes('a') && !'ab'.includes('a')", "failures", {"1.38": []}),
         ("[1, 2].slice(5, 1) == []", "estimate", {"1.38": 2**64 - 1}),
+        ("['a', 'b'].distinct() == []", "estimate", {"1.38": 39}),
+        ("[?optional.none(), 1].all(x, x > self.count)", "estimate", {"1.38": 19}),
+        ("'a'.split('b', -1).all(s, s == '')", "estimate", {"1.38": 2**64 - 1}),
         ("self.long.startsWith('T')", "cost", {"1.36": 7, "1.37": 3}),
         ("matches(self.text, 'a')", "estimate", {"1.36": 3, "1.37": 43}),
         ("lists.range(-1) == []", "failures", {"1.36": []}),
@@ -107,6 +110,11 @@ def measure(rule: str, kubernetes_version: str) -> dict:
 )
 def test_a_rule_has_the_outcome_and_the_costs_of_its_version(rule, key, expected):
     assert {each: measure(rule, each)[key] for each in expected} == expected
+
+
+def test_a_computed_quantity_can_be_only_on_the_left_of_an_equality():
+    assert measure("quantity('1').add(1) == quantity('2')", "1.37")["failures"] == []
+    assert "no such overload" in measure("quantity('2') == quantity('1').add(1)", "1.37")["failures"][0]
 
 
 @pytest.mark.parametrize("argument", ["optional.of(1)", "[?optional.of(1)]", "{?'a': self.?count}", "quantity('1')"])

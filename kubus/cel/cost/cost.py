@@ -365,7 +365,9 @@ def _literal_size(node: Any) -> Range | None:
         value = getattr(node.const_expr, tree.constant_kind(node))
         return exactly(len(value) if isinstance(value, str | bytes) else 1)
     if kind == "list_expr":
-        return exactly(len(node.list_expr.elements))
+        elements = node.list_expr.elements
+        absent = sum(elements[i].call_expr.function == "optional.none" for i in node.list_expr.optional_indices)
+        return exactly(len(elements) - (absent if absent and features.enabled("CelResultSizeEstimates") else 0))
     return exactly(len(node.struct_expr.entries)) if kind == "struct_expr" else None
 
 

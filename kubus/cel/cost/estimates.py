@@ -115,7 +115,7 @@ def _estimate_replace(args: list[Argument]) -> Call:
 def _estimate_split(args: list[Argument]) -> Call:
     size = args[0].size
     limit = args[2].literal if len(args) > 2 else None
-    return Call(size.times(2 * PER_CHARACTER), Range(0, limit if type(limit) is int and limit >= 0 else size.most))
+    return Call(size.times(2 * PER_CHARACTER), Range(0, limit % (MAX + 1) if type(limit) is int else size.most))
 
 
 def _estimate_join(args: list[Argument]) -> Call:
@@ -254,7 +254,7 @@ OF_FUNCTIONS: Mapping[str, Estimate] = {
     "flatten": _estimate_flatten,
     "reverse": lambda args: _estimate_new_list(args[0].size),
     "lists.range": lambda args: _estimate_new_list(exactly(_int_literal_or_default(args[0], MAX))),
-    "distinct": _all_pairs_comparison_estimator(0),
+    "distinct": lambda args: _estimate_new_list(args[0].size * args[0].size, 2),
     "sort": _all_pairs_comparison_estimator(0),
     "@sortByAssociatedKeys": _all_pairs_comparison_estimator(1),
     **dict.fromkeys(("isSorted", "sum", "max", "min", "indexOf", "lastIndexOf"), _estimate_list_traversal),

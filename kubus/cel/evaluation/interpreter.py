@@ -15,7 +15,7 @@ from typing import Any
 from kubus.cel import tree
 from kubus.cel.cost import charges
 from kubus.cel.cost.limits import Budget
-from kubus.cel.errors import EvaluationError
+from kubus.cel.errors import EvaluationError, no_such_overload
 from kubus.cel.evaluation import macros
 from kubus.cel.evaluation.calls import SPECIAL_FORMS, compile_call, set_membership
 from kubus.cel.evaluation.field_access import (
@@ -153,6 +153,8 @@ class _AstCompiler:
         call = node.call_expr
         name, is_member = call.function, call.HasField("target")
         steps = [self.step(one) for one in ([call.target] if is_member else []) + list(call.args)]
+        if name == "_==_" and call.args[1].call_expr.function in _QUANTITY_ARITHMETIC:
+            return Step(compile_call(_fail_to_compare, steps, None))
         if name in SPECIAL_FORMS:
             return SPECIAL_FORMS[name](steps)
         overloads = self._overloads.get(node.id, ())
@@ -165,7 +167,13 @@ class _AstCompiler:
         return made
 
 
+_QUANTITY_ARITHMETIC = ("add", "sub")
 _MAP_KEY_TYPES = (str, int, bool, Uint, float)  # as in cel-go, where a repeated key also takes the last value
+
+
+def _fail_to_compare(one: Any, other: Any) -> Any:
+    """Kubernetes cannot compare with a computed quantity on the right of `==`. A rule must not pass only in Kubus."""
+    raise no_such_overload("_==_", one, other)
 
 
 def _fold_constant(step: Step) -> Step:

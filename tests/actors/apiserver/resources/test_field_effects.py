@@ -57,7 +57,7 @@ EFFECT_IN_STRATEGY = {
 }
 # The scheduler reads whichever value an attribute has.
 READ_WITHOUT_NAME = [f"DeviceAttribute.{name}" for name in ("int", "ints", "bools", "strings")]
-RECURSIVE_TYPES = ("JSONSchemaProps", "CompositePodGroupTemplate")
+RECURSIVE_TYPES = ("JSONSchemaProps", "CompositePodGroupTemplate", "ConditionsAwareDecision")
 DISABLED = "CustomResourceDefinitionSpec.preserveUnknownFields"  # Kubernetes rejects it too
 
 
