@@ -77,6 +77,7 @@ async def test_pattern_can_repeat_unicode_classes(api):
     await api.must("POST", lamps(), lamp({"host": "é.рф"}))
 
 
+@features.using(features.FeatureSet("1.36"))  # the last version in which the function counts as one call
 @with_api()
 async def test_matches_as_a_function_accepts_a_text_of_unknown_length(api):
     rule = {"rule": "matches(url(self).getEscapedPath(), '^/docs/[a-z]+$')"}
