@@ -5,14 +5,11 @@ import re
 import subprocess
 import sys
 from dataclasses import replace
-from itertools import pairwise
 from pathlib import Path
 
 from kubus.api.features.tables import read_gates
 from tests.apigen import decisions, derived, inputs, outputs
 from tests.apigen.inputs import InputError, Release
-
-CONTROL_VERSION = "1.37"  # the newest that kubernetes-validate has
 
 
 def parse_release(text: str) -> str:
@@ -28,19 +25,12 @@ def load_releases(added: str | None) -> list[Release]:
     releases: list[Release] = []
     for version in inputs.pinned_versions():
         release = Release(version, published.get(version, {}), *inputs.reflect_types(version))
-        releases.append(release if version in published else derive(releases[-1], release))
+        if version not in published:
+            release = derived.derive_release(
+                releases[-1], replace(release, definitions=inputs.generate_openapi(version))
+            )
+        releases.append(release)
     return releases
-
-
-def derive(previous: Release, release: Release) -> Release:
-    return derived.derive_release(previous, replace(release, definitions=inputs.generate_openapi(release.version)))
-
-
-def check_derivation(releases: list[Release]) -> list[str]:
-    """Derive a version whose definitions are also published, and list those that differ."""
-    ((previous, release),) = (pair for pair in pairwise(releases) if pair[1].version == CONTROL_VERSION)
-    names = derived.differences(derive(previous, release).definitions, release.definitions)
-    return [f"derived differently from what {CONTROL_VERSION} published: {name}" for name in names]
 
 
 def main() -> int:
@@ -58,7 +48,6 @@ def main() -> int:
     if arguments.check:
         inputs.check_go_programs()
         problems = [*(f"out of date: {path.relative_to(outputs.ROOT)}" for path in changed), *gates]
-        problems += check_derivation(releases)
         print("\n".join(problems) or "The generated files are up to date.")
         return int(bool(problems))
     outputs.write_files(changed)

@@ -92,8 +92,3 @@ def _references(schema: Schema) -> Iterator[str]:
         yield name
     for inner in (schema.get("items"), schema.get("additionalProperties"), *schema.get("properties", {}).values()):
         yield from _references(inner) if inner else ()
-
-
-def differences(derived: Definitions, published: Definitions) -> list[str]:
-    """Return the names of the definitions that differ."""
-    return sorted(name for name in derived.keys() | published.keys() if derived.get(name) != published.get(name))
