@@ -1,4 +1,4 @@
-"""The differences that the comparison with the libraries has found. The expected values are those of the libraries."""
+"""The differences that the comparison with the libraries has found. Expected values are from their answers or source."""
 
 import pytest
 import yaml
@@ -19,6 +19,7 @@ type: object
 properties:
   replicas: {type: integer}
   name: {type: string, minLength: 2}
+  count: {type: integer, minimum: 1.5}
   sets: {type: object, additionalProperties: {type: array, x-kubernetes-list-type: set, items: {type: string}}}
   lists: {type: array, minItems: 1, items: {type: array, x-kubernetes-list-type: set, items: {type: string}}}
 """)
@@ -82,6 +83,12 @@ async def test_minimum_sizes_have_their_own_errors(api: Api):
     await install(api)
     _, status = await apply(api, spec={"name": "a", "lists": []})
     return {cause["reason"] for cause in status["details"]["causes"]}
+
+
+@changes_in("1.36", before=201, after=422)
+async def test_a_fractional_constraint_rejects_every_integer(api: Api):
+    await install(api)
+    return (await apply(api, spec={"count": 2}))[0]
 
 
 def measure(rule: str, kubernetes_version: str) -> dict:

@@ -43,7 +43,9 @@ class Device:
         self.selector_results: dict[str, bool] = {}
 
 
-def parse_counter_sets(sets: Iterable[tuple[str, Mapping[str, resource_v1.Counter] | None]]) -> Counters:
+def parse_counter_sets(
+    sets: Iterable[tuple[str, Mapping[str, resource_v1.Counter | resource_v1.CounterRequirement] | None]],
+) -> Counters:
     """Parse counter sets, each given by its name and its counters."""
     return {
         (name, counter): to_nano_units(amount["value"])

@@ -21,6 +21,7 @@ _STRING_KEYWORDS = ("maxLength", "minLength", "pattern")  # Kubernetes reports o
 _TYPE_NAMES = {str: "string", bool: "boolean", int: "integer", float: "number", dict: "object", list: "array"}
 _VALUE_FORMATS = {bool: "", dict: "", int: "int64", float: "float64"}
 _INTEGER_RANGES = {"int32": (-(2**31), 2**31 - 1), "int64": (-(2**63), 2**63 - 1)}
+_CONSTRAINT_NAMES = {"multipleOf": "MultipleOf", "minimum": "Minimum boundary", "maximum": "Maximum boundary"}
 _MAX_FLOAT32 = 3.4028234663852886e38
 
 
@@ -120,7 +121,8 @@ def _compile_multiple_of(schema: dict[str, Any]) -> ValueCheck:
 def _with_truncation(keyword: str, make: CheckFactory) -> CheckFactory:
     """Also check an integer against the truncated constraint, as Kubernetes does.
 
-    There, `multipleOf: 0.5` rejects 2, which is how Go clients send 2.0. A test must not pass with such an object.
+    There, `multipleOf: 0.5` rejects 2, which is how Go clients send 2.0. A test must not pass with such an object. Later
+    versions reject every number if the type is `integer` and the constraint is fractional.
     """
 
     def compile_check(schema: dict[str, Any]) -> ValueCheck:
@@ -128,7 +130,17 @@ def _with_truncation(keyword: str, make: CheckFactory) -> CheckFactory:
         if whole == schema[keyword]:
             return exact
         truncated = make({**schema, keyword: whole})
-        return lambda value, path: (truncated(value, path) if type(value) is int else None) or exact(value, path)
+        is_integer = schema.get("type") == "integer"
+        name = schema.get("format")
+        kind = f"with format {name}" if name in _INTEGER_RANGES else "(default format)"
+        detail = f"{_CONSTRAINT_NAMES[keyword]} value must be of type integer {kind}"
+
+        def check_fractional(value: Any, path: str) -> Cause | None:
+            if is_integer and type(value) in (int, float) and features.enabled("CustomResourceIntegerRanges"):
+                return field.invalid("<nil>", "", f"{detail} in {path}")
+            return (truncated(value, path) if type(value) is int else None) or exact(value, path)
+
+        return check_fractional
 
     return compile_check
 
