@@ -1,4 +1,4 @@
-"""The differences that the comparison with the libraries has found. Expected values are from their answers or source."""
+"""Former differences from the Go libraries. The expected values are from their responses or their source."""
 
 import pytest
 import yaml

@@ -121,8 +121,8 @@ def _compile_multiple_of(schema: dict[str, Any]) -> ValueCheck:
 def _with_truncation(keyword: str, make: CheckFactory) -> CheckFactory:
     """Also check an integer against the truncated constraint, as Kubernetes does.
 
-    There, `multipleOf: 0.5` rejects 2, which is how Go clients send 2.0. A test must not pass with such an object. Later
-    versions reject every number if the type is `integer` and the constraint is fractional.
+    There, `multipleOf: 0.5` rejects 2, which is how Go clients send 2.0. A test must not pass with such an object.
+    Later versions reject every number if the type is `integer` and the constraint is fractional.
     """
 
     def compile_check(schema: dict[str, Any]) -> ValueCheck:
