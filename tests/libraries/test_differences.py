@@ -91,6 +91,16 @@ async def test_a_fractional_constraint_rejects_every_integer(api: Api):
     return (await apply(api, spec={"count": 2}))[0]
 
 
+@changes_in("1.36", before=201, after=422)
+async def test_the_alternatives_of_an_int_or_string_have_no_documentation(api: Api):
+    spec = {
+        "x-kubernetes-int-or-string": True,
+        "anyOf": [{"type": "integer", "externalDocs": {"url": "a"}}, {"type": "string"}],
+    }
+    body = definition(versions=[version(spec=spec)])
+    return (await api.post("/apis/apiextensions.k8s.io/v1/customresourcedefinitions", body))[0]
+
+
 def measure(rule: str, kubernetes_version: str) -> dict:
     with features.using(features.FeatureSet(kubernetes_version)):
         return measure_in_kubus(MATERIAL["self"] | {RULES: [{"rule": rule}]}, MATERIAL["selves"][0]).json()

@@ -27,7 +27,7 @@ _SCOPES = ("Cluster", "Namespaced")
 
 MAX_FORMAT_WARNINGS = 20  # each is a response header
 MAX_VALID_SPECS = 4_096  # size of the cache of specs with valid versions; more than most clusters have
-_VALID_SPECS: set[bytes] = set()  # SHA-256 digests of those specs
+_VALID_SPECS: set[tuple[bytes, features.FeatureSet]] = set()  # their SHA-256 digests, and where they are valid
 # limits on spec size and on schemas with CEL rules for validating on the event loop (about 20 ms)
 QUICK_BYTES, QUICK_RULES = 50_000, 10
 
@@ -134,8 +134,8 @@ def _drop_empty_items(spec: Object) -> None:
 def _validate_versions(spec: Object) -> list[Cause]:
     """Validate a CRD's spec.versions. Valid specs are cached because GitOps tools apply the same CRD repeatedly."""
     body = orjson.dumps(spec)
-    digest = hashlib.sha256(body).digest()
-    if digest in _VALID_SPECS:
+    key = hashlib.sha256(body).digest(), features.current()
+    if key in _VALID_SPECS:
         return []
     if has_loop_budget() and _is_expensive_to_validate(body):
         raise LoopBudgetExceededError()
@@ -143,7 +143,7 @@ def _validate_versions(spec: Object) -> list[Cause]:
     if not causes:
         if len(_VALID_SPECS) >= MAX_VALID_SPECS:
             _VALID_SPECS.clear()
-        _VALID_SPECS.add(digest)
+        _VALID_SPECS.add(key)
     return causes
 
 

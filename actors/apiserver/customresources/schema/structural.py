@@ -9,6 +9,7 @@ from collections.abc import Iterator, Mapping
 from typing import Any
 
 from kubus.actors.apiserver.resources.validation import field
+from kubus.api import features
 from kubus.api.errors import Cause
 from kubus.api.patterns import BadPattern, compile_pattern
 
@@ -172,9 +173,8 @@ def _int_or_string_subschema_paths(schema: Schema) -> tuple[str, ...]:
 
 def _is_integer_or_string(schema: Schema) -> bool:
     choices = schema.get("anyOf") or ()
-    return [
-        {key: one[key] for key in one if key not in _DOCUMENTATION_KEYWORDS} for one in choices
-    ] == _INTEGER_OR_STRING
+    ignored = () if features.enabled("StructuralDocumentation") else _DOCUMENTATION_KEYWORDS
+    return [{key: one[key] for key in one if key not in ignored} for one in choices] == _INTEGER_OR_STRING
 
 
 def _check_junctor_subschemas(
