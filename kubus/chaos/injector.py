@@ -110,14 +110,14 @@ class FaultInjector:
             await self._processes.request(actor, FailpointRequest(name, "off"), REVERT_TIMEOUT_S)
 
     def _exited_actors(self, processes: dict[str, tuple[int, int]]) -> list[str]:
-        return [actor for actor, (pid, started) in processes.items() if self._processes.has_exited(pid, started)]
+        return [actor for actor, process in processes.items() if self._processes.has_exited(actor, *process)]
 
     async def _arm_failpoint(
         self, point: FailpointFault, processes: dict[str, tuple[int, int]], armed: set[str]
     ) -> None:
         for actor, pid in (await self._processes.fetch_pids()).items():
             if role_of(actor) == point.role and pid and actor not in armed:
-                processes.setdefault(actor, (pid, self._processes.start_time(pid)))
+                processes.setdefault(actor, (pid, self._processes.start_time(actor, pid)))
                 with contextlib.suppress(BusError):  # the actor is restarting or paused; retry in the next round
                     await self._processes.request(
                         actor, FailpointRequest(point.name, "crash", point.skip), REQUEST_TIMEOUT_S

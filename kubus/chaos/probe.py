@@ -57,6 +57,8 @@ def create_probe(probe: str, networks: Collection[str], environment: Mapping[str
     if not (address.is_loopback or any(address in ipaddress.ip_network(network) for network in networks)):
         raise InvalidProbeError(
             f"{probe} is neither on this machine nor in the cluster; use a command to probe other hosts"
+            if networks
+            else f"this machine has no route to {probe}; probe a published port, or a command with `kubus shell`"
         )
     path = (parts.path or "/") + (f"?{parts.query}" if parts.query else "")
     return lambda timeout_s: _probe_url(parts.scheme, host, port, path, timeout_s)

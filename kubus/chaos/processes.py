@@ -1,14 +1,14 @@
-"""Kills, pauses and restarts the processes of the Kubus components on this machine.
+"""Kills, pauses and restarts the processes of the Kubus components on this machine, or in its node containers.
 
 A process is identified by its PID and start time, so a reused PID is never signaled. A paused process is resumed with a
-direct SIGCONT, which works even if the supervisor does not respond.
+direct SIGCONT, which works even if the supervisor does not respond. A PID is valid only on the machine of its actor.
 """
 
 import asyncio
 import contextlib
 import signal
 from collections import Counter
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any, Protocol
@@ -16,7 +16,7 @@ from typing import Any, Protocol
 from kubus.bus import BusError, Client, ipc_endpoint
 from kubus.bus.record import Request
 from kubus.cluster.control_plane.rolling_restart import RESTART_TIMEOUT_S, SERVING, actors_in_restart_order
-from kubus.runtime.supervisor import messages, process
+from kubus.runtime.supervisor import messages
 from kubus.runtime.supervisor.messages import NOT_RUNNING, ChildStatus, KillRequest, RestartRequest, StatusRequest
 
 POLL_INTERVAL_S = 0.02
@@ -36,12 +36,15 @@ class ProcessOperations(Protocol):
 
 
 class ActorProcesses:
-    def __init__(self, client: Client, run_dir: Path, system: ProcessOperations = process) -> None:
+    """`machines` has the operating system of each supervisor, by its name in the run directory."""
+
+    def __init__(self, client: Client, run_dir: Path, machines: Mapping[str, ProcessOperations]) -> None:
         self._client = client
         self._run_dir = run_dir
-        self._system = system
+        self._machines = machines
+        self._supervisors: dict[str, str] = {}  # by actor, as of the last status
         self._targets: set[str] = set()  # actors that are being killed
-        self._killed: set[int] = set()  # PIDs that this run has killed
+        self._killed: set[tuple[str, int]] = set()  # the actors and PIDs that this run has killed
         self.kills: Counter[str] = Counter()  # by actor
 
     async def fetch_pids(self) -> dict[str, int]:
@@ -53,7 +56,7 @@ class ActorProcesses:
         rows = await self.fetch_statuses()
         for name in actors_in_restart_order(rows, list(dict.fromkeys(row.node for row in rows))):
             before, deadline = (await self.fetch_pids())[name], event_loop_time() + RESTART_TIMEOUT_S
-            await self.request(messages.SUPERVISOR_NAME, RestartRequest(name), SIGNAL_EFFECT_TIMEOUT_S)
+            await self.request(self._supervisor_of(name), RestartRequest(name), SIGNAL_EFFECT_TIMEOUT_S)
             while not any(
                 row.name == name and _is_serving_with_new_pid(row, before) for row in await self.fetch_statuses()
             ):
@@ -62,36 +65,40 @@ class ActorProcesses:
                 await asyncio.sleep(POLL_INTERVAL_S)
 
     async def fetch_statuses(self) -> list[ChildStatus]:
-        status: messages.Status = await self.request(
-            messages.SUPERVISOR_NAME, StatusRequest(memory=False), SIGNAL_EFFECT_TIMEOUT_S
-        )
-        return status.actors
+        actors: list[ChildStatus] = []
+        for supervisor in self._machines:
+            status: messages.Status = await self.request(
+                supervisor, StatusRequest(memory=False), SIGNAL_EFFECT_TIMEOUT_S
+            )
+            self._supervisors |= {actor.name: supervisor for actor in status.actors}
+            actors += status.actors
+        return actors
 
     async def request(self, name: str, request: Request, timeout_s: float, socket: str = "control") -> Any:
         """Send a message bus request to a Kubus component on this machine. Raises BusError."""
         return await self._client.request(ipc_endpoint(self._run_dir, name, socket), request, timeout_s=timeout_s)
 
-    def has_exited(self, pid: int, started: int) -> bool:
-        return self._system.start_time(pid) != started
+    def has_exited(self, actor: str, pid: int, started: int) -> bool:
+        return self.start_time(actor, pid) != started
 
-    def start_time(self, pid: int) -> int:
-        return self._system.start_time(pid)
+    def start_time(self, actor: str, pid: int) -> int:
+        return self._machines[self._supervisor_of(actor)].start_time(pid)
 
     def was_killed_by_test(self, actor: str, pid: int) -> bool:
         """Return whether this chaos test has killed, or is killing, the given process of an actor."""
-        return pid in self._killed or actor in self._targets
+        return (actor, pid) in self._killed or actor in self._targets
 
     async def kill_and_wait(self, actor: str) -> int:
         """Kill an actor and return its PID once it has exited. Raises NoEffectError or BusError."""
         self._targets.add(actor)
         try:
             pid = await self._send_signal(actor, signal.SIGKILL)
-            self._killed.add(pid)
+            self._killed.add((actor, pid))
             self.kills[actor] += 1
         finally:
             self._targets.discard(actor)
-        started, deadline = self._system.start_time(pid), event_loop_time() + SIGNAL_EFFECT_TIMEOUT_S
-        while started and self._system.start_time(pid) == started:
+        started, deadline = self.start_time(actor, pid), event_loop_time() + SIGNAL_EFFECT_TIMEOUT_S
+        while started and not self.has_exited(actor, pid, started):
             if event_loop_time() > deadline:
                 raise NoEffectError(f"{actor} did not exit after SIGKILL")
             await asyncio.sleep(POLL_INTERVAL_S)
@@ -101,16 +108,17 @@ class ActorProcesses:
     async def paused(self, actor: str) -> AsyncIterator[int]:
         """Pause an actor's process, and resume it when the context exits. Raises NoEffectError or BusError."""
         pid = await self._send_signal(actor, signal.SIGCONT)  # a harmless signal, to get the PID
-        started, deadline = self._system.start_time(pid), event_loop_time() + SIGNAL_EFFECT_TIMEOUT_S
+        system = self._machines[self._supervisor_of(actor)]
+        started, deadline = system.start_time(pid), event_loop_time() + SIGNAL_EFFECT_TIMEOUT_S
         try:
-            self._system.kill(pid, started, signal.SIGSTOP)
-            while not self._system.is_stopped(pid):
-                if event_loop_time() > deadline or self.has_exited(pid, started):
+            system.kill(pid, started, signal.SIGSTOP)
+            while not system.is_stopped(pid):
+                if event_loop_time() > deadline or self.has_exited(actor, pid, started):
                     raise NoEffectError(f"{actor} did not pause after SIGSTOP")
                 await asyncio.sleep(POLL_INTERVAL_S)
             yield pid
         finally:
-            self._system.kill(pid, started, signal.SIGCONT)
+            system.kill(pid, started, signal.SIGCONT)
 
     async def prevent_restart(self, actor: str, for_s: float) -> None:
         """Keep a killed component down for `for_s` seconds by pausing each new process of that component."""
@@ -121,12 +129,16 @@ class ActorProcesses:
                         async with self.paused(actor):
                             await asyncio.sleep(for_s)
 
+    def _supervisor_of(self, actor: str) -> str:
+        """The first supervisor reports an actor that is unknown."""
+        return self._supervisors.get(actor) or next(iter(self._machines))
+
     async def _send_signal(self, actor: str, number: int) -> int:
         """Wait until an actor has a running process, send that process a signal, and return its PID."""
         request, deadline = KillRequest(actor, number), event_loop_time() + SIGNAL_EFFECT_TIMEOUT_S
         while True:
             try:
-                response = await self.request(messages.SUPERVISOR_NAME, request, SIGNAL_EFFECT_TIMEOUT_S)
+                response = await self.request(self._supervisor_of(actor), request, SIGNAL_EFFECT_TIMEOUT_S)
                 return int(response.pid)
             except BusError as error:
                 if getattr(error, "kind", "") != NOT_RUNNING or event_loop_time() > deadline:

@@ -1,8 +1,8 @@
 """Coordinates a `kubus chaos` test: starts the workload, injects faults, waits for recovery, and records the events.
 
 Every fault is reverted and the test's namespace is deleted, even after an error or Ctrl-C. The test contacts only the
-local supervisor, actors and API servers, and the kubelets of selected Pods. This module uses only the event loop's
-clock, so it can run in a deterministic simulation.
+supervisors, actors and API servers of the run directory, and the kubelets of selected Pods. This module uses only the
+event loop's clock, so it can run in a deterministic simulation.
 """
 
 import asyncio
@@ -53,7 +53,7 @@ from kubus.chaos.pod_injector import PodInjector
 from kubus.chaos.pods import PodKiller, RecoveryCheck
 from kubus.chaos.probe import PROBE_TIMEOUT_S, InvalidProbeError, ProbeMonitor, create_probe
 from kubus.chaos.processes import ActorProcesses, NoEffectError
-from kubus.chaos.site import LocalClusterLayout, read_cluster_layout
+from kubus.chaos.site import LocalClusterLayout, open_cluster_layout
 from kubus.chaos.steady_state import BackgroundWorkload, NotSteady
 from kubus.chaos.timeline import Timeline, TimelineRecorder
 from kubus.chaos.verdict import evaluate_timeline
@@ -61,7 +61,6 @@ from kubus.cluster.client.method_calls import NON_ACTOR_ROLE, NotRunning
 from kubus.runtime.clock import Clock, SystemClock
 from kubus.runtime.messages import FailpointsRequest
 from kubus.runtime.supervisor import messages
-from kubus.runtime.supervisor.datadir import lock_holder_pid
 from kubus.runtime.system.command import CommandError
 from kubus.verdict import counted
 
@@ -94,9 +93,8 @@ class ChaosOptions(msgspec.Struct, frozen=True):
 
 async def record_lifecycle_events(layout: LocalClusterLayout, recorder: TimelineRecorder) -> None:
     """Record each start, crash and stop of a Kubus component in the chaos test's timeline, until canceled."""
-    subscriber = Subscriber(
-        [ipc_endpoint(layout.run_dir, messages.SUPERVISOR_NAME, "events")], [messages.LIFECYCLE_TOPIC]
-    )
+    endpoints = [ipc_endpoint(layout.run_dir, supervisor, "events") for supervisor in layout.machines]
+    subscriber = Subscriber(endpoints, [messages.LIFECYCLE_TOPIC])
     try:
         async for hint in subscriber:
             if hint.body is not None:
@@ -113,15 +111,14 @@ async def run_chaos(
 
     Raises InvalidFaultsError, InvalidProbeError, NotSteady or BusError, and NotRunning if the cluster is stopped.
     """
-    chaos = ChaosRunner(
-        client,
-        read_cluster_layout(data_dir, run_dir),
-        SystemClock(),
-        ActorProcesses(client, run_dir),
-        record_lifecycle_events,
-    )
-    work = asyncio.ensure_future(chaos.plan_and_run(options, on_event))
-    end = asyncio.ensure_future(_wait_until_cluster_stops(data_dir))
+    with open_cluster_layout(data_dir, run_dir) as layout:
+        processes = ActorProcesses(client, run_dir, layout.machines)
+        chaos = ChaosRunner(client, layout, SystemClock(), processes, record_lifecycle_events)
+        return await _while_cluster_runs(chaos.plan_and_run(options, on_event), layout)
+
+
+async def _while_cluster_runs(run: Coroutine[Any, Any, Timeline], layout: LocalClusterLayout) -> Timeline:
+    work, end = asyncio.ensure_future(run), asyncio.ensure_future(_wait_until_cluster_stops(layout))
     try:
         await asyncio.wait((work, end), return_when=asyncio.FIRST_COMPLETED)
         if not work.done():
@@ -137,10 +134,9 @@ async def run_chaos(
             await asyncio.wait((work,), timeout=revert_timeout_s)
 
 
-async def _wait_until_cluster_stops(data_dir: Path) -> None:
-    """Wait until the cluster has stopped, which means that no process holds the lock on its data directory."""
+async def _wait_until_cluster_stops(layout: LocalClusterLayout) -> None:
     while True:
-        if not lock_holder_pid(data_dir):
+        if not layout.is_running():
             return
         await asyncio.sleep(SUPERVISOR_POLL_S)
 
@@ -216,7 +212,7 @@ class ChaosRunner:
         recorder = TimelineRecorder(timeline, self._clock.monotonic, on_event)
         workload = BackgroundWorkload(self._api, recorder)
         monitor = ProbeMonitor(probe, options.probe_timeout_s, recorder) if probe is not None else None
-        with _hold_chaos_lock(self._layout.run_dir):
+        with _hold_chaos_lock(self._layout.lock_dir or self._layout.run_dir):
             await workload.delete_stale_namespace()
             try:
                 recorder.report_progress("for the first rollout")
@@ -382,9 +378,9 @@ def _has_test_failed(timeline: Timeline) -> bool:
 
 
 @contextmanager
-def _hold_chaos_lock(run_dir: Path) -> Iterator[None]:
+def _hold_chaos_lock(directory: Path) -> Iterator[None]:
     """Hold a file lock that prevents concurrent chaos tests on a cluster. The lock is released if the process exits."""
-    descriptor = os.open(run_dir, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
+    descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     try:
         try:
             fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)

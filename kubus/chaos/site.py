@@ -1,21 +1,26 @@
 """The endpoints and networks of the local cluster into which a chaos test injects faults."""
 
+import contextlib
 import os
 import sys
-from collections.abc import Callable, Collection, Mapping, Sequence
-from dataclasses import dataclass, field
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
 
 from kubus.api.config import ClusterConfig
 from kubus.api.simulated_nodes import kubelet_by_simulated_node
 from kubus.bus import Directory
+from kubus.chaos.processes import ProcessOperations
 from kubus.cluster.client.connection import load_actor_directory
+from kubus.cluster.client.method_calls import NotRunning
 from kubus.cluster.compose import actor_names, local_nodes
 from kubus.cluster.node_network.desired_state import NodeNetworks, node_networks
 from kubus.cluster.rootless import namespaces
 from kubus.cluster.up.records import recorded_config, recorded_local_nodes
-from kubus.runtime.supervisor.datadir import lock_holder_pid
+from kubus.runtime.supervisor import process
+from kubus.runtime.supervisor.datadir import has_provider, lock_holder_pid
+from kubus.runtime.supervisor.messages import SUPERVISOR_NAME
 from kubus.verdict import MAX_OUTPUT_LENGTH, last_lines
 
 
@@ -32,6 +37,34 @@ class LocalClusterLayout:
     custom_roles: Collection[str] = ()
     read_output: Callable[[str], str] = field(default=lambda actor: "")  # returns the end of an actor's log
     kubelets: Mapping[str, str] = field(default_factory=dict)  # endpoints on any machine, for the config's Nodes
+    # by the name of the supervisor; there are several only if the nodes are containers
+    machines: Mapping[str, ProcessOperations] = field(default_factory=lambda: {SUPERVISOR_NAME: process})
+    is_running: Callable[[], bool] = field(default=lambda: True)
+    lock_dir: Path | None = None  # what all runs on this cluster lock, if that is not the run directory
+
+
+@contextlib.contextmanager
+def open_cluster_layout(data_dir: Path, run_dir: Path) -> Iterator[LocalClusterLayout]:
+    """Provide the layout with access to the processes of all actors in `run_dir`. Raises NotRunning."""
+    layout = read_cluster_layout(data_dir, run_dir)
+    if not has_provider(data_dir):
+        yield layout
+        return
+    from kubus.cluster.provider.docker import ProviderError
+    from kubus.cluster.provider.processes import open_containers
+
+    try:
+        with open_containers(data_dir) as containers:
+            yield replace(
+                layout,
+                addresses=(),  # the host has no route to them
+                read_output=lambda actor: last_lines(containers.read_log(actor, MAX_OUTPUT_LENGTH)),
+                machines=containers.by_supervisor,
+                is_running=containers.are_running,
+                lock_dir=data_dir / "actors",  # each client has its own run directory
+            )
+    except ProviderError as error:
+        raise NotRunning(str(error)) from error
 
 
 def read_cluster_layout(data_dir: Path, run_dir: Path) -> LocalClusterLayout:
@@ -50,6 +83,7 @@ def read_cluster_layout(data_dir: Path, run_dir: Path) -> LocalClusterLayout:
         {role for node in config.nodes.values() for role in node.actors},
         partial(_read_log, data_dir),
         kubelet_endpoints(config, load_actor_directory(data_dir, run_dir)),
+        is_running=lambda: bool(lock_holder_pid(data_dir)),
     )
 
 

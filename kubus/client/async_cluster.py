@@ -319,8 +319,6 @@ class AsyncCluster(AsyncConnection):
         from kubus.chaos.probe import PROBE_TIMEOUT_S
         from kubus.chaos.run import ChaosOptions, run_chaos
 
-        if has_provider(self.data_dir):  # the evidence of a fault is in the container's /proc
-            raise ValueError("chaos() is not available for a cluster whose nodes are containers; run `kubus chaos`")
         kinds = None if faults is None else tuple(faults)
         timeout_s = PROBE_TIMEOUT_S if probe_timeout_s is None else probe_timeout_s
         names = (actors,) if isinstance(actors, str) else tuple(actors)

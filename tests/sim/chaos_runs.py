@@ -60,7 +60,7 @@ class ChaosHost:
             read_output=lambda actor: "\n".join(str(line) for line in cluster.world.log if line.process == actor),
             kubelets=kubelet_endpoints(cluster.config, cluster.directory),
         )
-        processes = ActorProcesses(cluster.bus, cluster.directory.run_dir, self)
+        processes = ActorProcesses(cluster.bus, cluster.directory.run_dir, {name: self})
         runner = ChaosRunner(cluster.bus, layout, SystemClock(), processes, self._listen)
         return await runner.plan_and_run(options, lambda event: None)
 

@@ -19,7 +19,6 @@ from kubus.cli.shared_options import (
     fail,
     in_cluster_namespaces,
     print_or_write,
-    require_running_cluster,
 )
 from kubus.cluster import exits
 from kubus.runtime.system.output_files import own_file_predicate_by_content
@@ -143,7 +142,8 @@ def command(
     from kubus.chaos.run import ChaosOptions, run_chaos
     from kubus.chaos.steady_state import NotSteady
     from kubus.cli.running_cluster import exit_on_bus_error
-    from kubus.cluster.client.connection import create_blocking_client
+    from kubus.cluster.client.connection import create_blocking_client, open_run_dir
+    from kubus.cluster.client.method_calls import NotRunning
 
     if values["replay"] is not None:
         names = ("replay", "run_recorded_probe", "probe", "gap", "probe_timeout")
@@ -154,12 +154,13 @@ def command(
     _install_signal_handlers()
     echo(f"seed {options.seed}")
     data_dir, on_event = Path(os.path.abspath(data_dir)), _print_event if verbose else _print_notable_event
-    run_dir, _ = require_running_cluster(data_dir)
     try:
-        with create_blocking_client(data_dir) as bus, exit_on_bus_error():
+        with open_run_dir(data_dir) as (run_dir, _), create_blocking_client(data_dir) as bus, exit_on_bus_error():
             found = bus.run(lambda client: run_chaos(client, data_dir, run_dir, options, on_event))
     except (InvalidFaultsError, InvalidProbeError) as error:
         fail(str(error), exits.USAGE)
+    except NotRunning as error:
+        fail(str(error), exits.NOT_RUNNING)
     except NotSteady as error:
         fail(f"no faults were injected: {error}", exits.NOT_READY)
     except KeyboardInterrupt:

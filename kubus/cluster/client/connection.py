@@ -53,7 +53,7 @@ class AsyncConnection:
     def __init__(self, data_dir: Path) -> None:
         self.data_dir = Path(os.path.abspath(data_dir))
         self._opened = ExitStack()
-        self._run_dir, self._supervisors = self._opened.enter_context(_open_run_dir(self.data_dir))
+        self._run_dir, self._supervisors = self._opened.enter_context(open_run_dir(self.data_dir))
         self._supervisor_client = self._opened.enter_context(closing(Client(default_sender_name())))
 
     async def call(
@@ -227,7 +227,7 @@ class AsyncConnection:
 
 
 @contextmanager
-def _open_run_dir(data_dir: Path) -> Iterator[tuple[Path, list[str]]]:
+def open_run_dir(data_dir: Path) -> Iterator[tuple[Path, list[str]]]:
     """Provide the directory with a running cluster's sockets, and the names of its supervisors. Raises NotRunning."""
     message = f"no cluster is running in {data_dir}; start one with `kubus up`"
     if has_provider(data_dir):

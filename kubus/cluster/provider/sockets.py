@@ -6,7 +6,7 @@ import socket
 import subprocess
 import tempfile
 import threading
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
@@ -58,6 +58,10 @@ def _serve(forwards: list[Forward], stopping: socket.socket) -> None:
         relay.wait()
 
 
+def supervisor_names(machines: Sequence[record.Machine]) -> list[str]:
+    return [SUPERVISOR_NAME if each is machines[0] else f"{SUPERVISOR_NAME}@{each.name}" for each in machines]
+
+
 @contextlib.contextmanager
 def forwarded_run_dir(data_dir: Path) -> Iterator[tuple[Path, list[str]]]:
     """Yield a run directory with the sockets of all running machines, and the names of their supervisors in it.
@@ -67,7 +71,7 @@ def forwarded_run_dir(data_dir: Path) -> Iterator[tuple[Path, list[str]]]:
     recorded = record.load(data_dir)
     config, containers = layout.config_for_clients(recorded), resources.running_containers(recorded)
     running = [each for each in recorded.machines if each.name in containers]
-    supervisors = [SUPERVISOR_NAME if each is running[0] else f"{SUPERVISOR_NAME}@{each.name}" for each in running]
+    supervisors = supervisor_names(running)
     with tempfile.TemporaryDirectory(prefix="kubus-", dir="/tmp") as run_dir:  # macOS' TMPDIR is too long for sockets
         forwards = []
         for machine, supervisor in zip(running, supervisors, strict=True):
