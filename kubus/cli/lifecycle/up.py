@@ -38,6 +38,7 @@ CONFIG_PARAMETERS = ("config", "nodes", "port", "kubernetes_version")
 )
 @data_dir_option
 @click.option("--detach", "-d", is_flag=True, help="Run in the background, and return when the cluster is ready.")
+@click.option("--quiet", "-q", is_flag=True, help="Print only warnings, errors and other notices.")
 @click.option(
     "--install-missing",
     is_flag=True,
@@ -87,7 +88,7 @@ CONFIG_PARAMETERS = ("config", "nodes", "port", "kubernetes_version")
     metavar="IMAGE",
     help="Image of the containers, from `kubus node image`. Default: $KUBUS_NODE_IMAGE.",
 )
-def command(data_dir: Path, provider: str | None, node_image: str | None, **options: Any) -> None:
+def command(data_dir: Path, provider: str | None, node_image: str | None, quiet: bool, **options: Any) -> None:
     """Start the cluster.
 
     Without --config, the command starts the cluster that last ran in the data directory. In a new data directory, it
@@ -106,6 +107,7 @@ def command(data_dir: Path, provider: str | None, node_image: str | None, **opti
     from kubus.cluster.up.plan import load_cluster
 
     report = create_console_report()
+    report.is_quiet = quiet
     data_dir = report.data_dir = data_dir.absolute()
     _add_named_context_after_startup(data_dir, report)
     load = functools.cache(load_cluster)  # the choice of the provider needs the config too, which may be a pipe
@@ -172,6 +174,8 @@ def _start_in_containers(
     if not has_provider(data_dir) or any(options[name] is not None for name in CONFIG_PARAMETERS):
         config, is_port_fixed = _config_for_containers(load, options)
         _provide_kubectl(report, version_of(config), install_missing=options["install_missing"], is_joining=False)
+    else:
+        report.progress("No --config given; using the config with which the cluster was created.")
     lifecycle.up(data_dir, config, report, begun, image=image, is_port_fixed=is_port_fixed)
     if not options["detach"]:
         lifecycle.stay_in_foreground(data_dir)
@@ -224,12 +228,12 @@ def _start_on_this_machine(
     if unsupported and not recorded_path and sys.platform == "linux" and shutil.which("docker"):
         report.note("For real nodes in Docker containers, create a new cluster with --provider docker.")
     if recorded_path:
-        report.note(f"No --config given; using the config of the last start, {recorded_path}.")
+        report.progress(f"No --config given; using the config of the last start, {recorded_path}.")
     bundle = bundle.absolute() if bundle is not None else None  # a detached process has a different working directory
     up_options = UpOptions(
         wanted, data_dir, begun, detached=detach, here=here, join=join, bundle=bundle, requested_config=unsupported
     )
-    enter_node_namespaces_and_cgroup(wanted, data_dir, report.note)
+    enter_node_namespaces_and_cgroup(wanted, data_dir, report)
     if detach:
         from kubus.cluster.up.detach import run_detached
 
@@ -283,17 +287,17 @@ def with_machine_defaults(
     return with_free_ports_and_cidrs(config, set_keys, data_dir, reservations, report.note)
 
 
-def enter_node_namespaces_and_cgroup(config: "ClusterConfig", data_dir: Path, report: Callable[[str], None]) -> None:
+def enter_node_namespaces_and_cgroup(config: "ClusterConfig", data_dir: Path, report: "ConsoleReport") -> None:
     """Enter the namespaces and cgroup in which the nodes will run, and report the features that Pods will lack."""
     from kubus.cluster.machine import confinement
     from kubus.cluster.machine.simulate import has_real_nodes
 
     join_cluster_namespaces(data_dir)
     if is_rootless():
-        report("Running without root. Pod and Service IPs are reachable only through `kubus shell`.")
+        report.note("Running without root. Pod and Service IPs are reachable only through `kubus shell`.")
     if has_real_nodes(config):
         try:
-            confinement.prepare_cgroups(report)
+            confinement.prepare_cgroups(report.note, report.progress)
         except OSError as error:
             fail(f"cannot enable the cgroup controllers of this container: {error}")
 

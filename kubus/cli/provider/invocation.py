@@ -11,7 +11,7 @@ import click
 
 from kubus.cli.main import ARGUMENTS_KEY
 from kubus.cli.parameter_types import PathType
-from kubus.cli.shared_options import NAME_KEY
+from kubus.cli.shared_options import NAME_KEY, echo
 from kubus.cluster import exits
 from kubus.cluster.provider import record, resources
 from kubus.cluster.provider.docker import ProviderError
@@ -69,6 +69,8 @@ class Invocation:
         self.name, self.command, self.data_dir = command_name(context), context.command, data_dir
         self.record, self.values = record.load(data_dir), typed_values(context)
         self.variables = {name: os.environ[name] for name in PASSED_VARIABLES if name in os.environ}
+        if warning := self.record.describe_release_mismatch():
+            echo(warning, err=True)
         self._running = resources.running_containers(self.record)
         if not self._running:
             message = f"no Kubus cluster is running in {data_dir}; run `kubus up` to start one"

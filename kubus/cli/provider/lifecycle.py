@@ -59,10 +59,12 @@ def up(
     with exit_on_provider_error():
         lifecycle.create(data_dir, config or record.load(data_dir).requested, image, report.note)
         with lifecycle.locked(data_dir, report.note) as cluster:
-            cluster.start(is_port_fixed=is_port_fixed)
+            if warning := cluster.record.describe_release_mismatch():
+                report.note(warning)
+            cluster.start(report.progress, is_port_fixed=is_port_fixed)
     for machine in cluster.record.machines:
         for line in describe_ports(machine):
-            report.note(line)
+            report.progress(line)
     clients = layout.config_for_clients(cluster.record)
     count = len(nodes_of_role(clients, "kubelet"))
     report.ready(

@@ -34,7 +34,7 @@ def read_only_kernel_directory() -> str:
     return str(CGROUP_ROOT) if is_read_only else ""
 
 
-def prepare_cgroups(report: Callable[[str], None]) -> None:
+def prepare_cgroups(report: Callable[[str], None], progress: Callable[[str], None]) -> None:
     """Make sure that Pods can get cgroups, or report that they run without. Raises OSError.
 
     With cgroup v2, the root cgroup of a container cannot enable controllers for its children while it has processes.
@@ -47,7 +47,7 @@ def prepare_cgroups(report: Callable[[str], None]) -> None:
         report(f"CPU and memory limits are not enforced, and Pods have no resource metrics: {reason}.")
     elif is_container and (CGROUP_ROOT / "cgroup.procs").read_text().strip():
         delegation.enable_controllers_for_children(CGROUP_ROOT)
-        report(
+        progress(
             f"Moved this container's processes to the cgroup /{delegation.PROCESSES_CGROUP}, so that Pods get limits."
         )
 

@@ -1,4 +1,4 @@
-"""The provider `docker`, which runs the nodes of a cluster as containers. Only clusters that use it import it.
+"""The provider `docker`, which runs the nodes of a cluster as containers.
 
 A container is a machine with an ordinary supervisor, and joins with a bundle. The host shares no files with it and has
 no route to it. Everything except the published ports therefore goes through `docker exec`.
@@ -9,10 +9,14 @@ a container, the same path is the machine's real data directory, so that message
 docker       runs the `docker` command
 node_image   builds the containers' image from the Dockerfile, whose entry point is kubus-node.sh
 layout       decides which containers a config gets, and what they run with
+bundles      generates the keys with which the containers of a new cluster join it
 record       the file in which the host keeps those decisions
 resources    creates and finds the network, the volumes and the containers
 lifecycle    starts, stops, extends and purges a cluster
 host_files   copies files of the host into a container
 session      runs a command in a container as if it ran on the host
-sockets      forwards connections into a container, for the Python client and the dashboard
+sockets      forwards connections into a container, for the Python client, chaos runs and the dashboard
+processes    inspects and signals the processes in containers, through `process_server`
+snapshots    keeps the snapshots of all containers in one file
+restoration  creates a cluster from such a file
 """

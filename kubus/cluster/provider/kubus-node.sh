@@ -3,12 +3,12 @@
 set -euo pipefail
 state=/run/kubus-node # on a tmpfs, so it is empty after each start of the container
 mkdir -p $state
+POLL_S=0.05     # a shell can only poll for another shell's process; this delays the end of a command unnoticeably
+START_POLLS=100 # 5 s for the host's second `docker exec`, after which the host is taken to have died before it
 
 # The container's main process. It does what a machine's init system would do.
 boot() {
   trap 'kubus down || true; exit' TERM
-  mount --make-rshared / # for volumes with mount propagation
-  touch $state/booted
   if has_joined; then kubus-node up & fi # if this fails, the host's `kubus up` tries again, and shows the error
   sleep infinity &
   wait $!
@@ -18,25 +18,18 @@ has_joined() {
   test -e "$KUBUS_DATA_DIR/cluster.json"
 }
 
-joined() {
-  if has_joined; then echo true; fi
-}
-
-# Starts the supervisor unless it is ready. For the first start, the arguments are those of `kubus up`, and the last one
-# is the option that takes the file on the standard input: a config or a bundle.
+# Starts the supervisor unless it is ready. The first start reads the machine's bundle from the standard input.
 up() {
-  until [ -e $state/booted ]; do sleep 0.02; done
   exec 3>$state/lock
   flock 3
   if [ -e $state/ready ] && ! flock --shared --nonblock "$KUBUS_DATA_DIR/lock" true; then return; fi
-  rm -f $state/ready $state/failed
-  if has_joined; then
-    set --
-  else
-    (umask 077 && cat >$state/input)
-    set -- "$@" $state/input
+  rm -f $state/ready
+  mount --make-rshared / # for volumes with mount propagation
+  if ! has_joined; then
+    (umask 077 && cat >$state/bundle)
+    set -- --bundle $state/bundle
   fi
-  kubus up --detach "$@" 3>&- || { status=$? && touch $state/failed && exit $status; }
+  kubus up --detach --quiet "$@" 3>&-
   link_paths
   touch $state/ready
 }
@@ -56,15 +49,6 @@ link_paths() {
   done
 }
 
-# Runs the command that prints another machine's bundle, as soon as this machine has generated the cluster's keys.
-bundle() {
-  until [ -e "$KUBUS_DATA_DIR/kubeconfig" ]; do
-    [ ! -e $state/failed ] || { echo "the first machine has no keys, because it did not start" >&2 && exit 1; }
-    sleep 0.05
-  done
-  kubus "$@"
-}
-
 # `docker exec` forwards no signals, and its process survives the client. So a command of the host is two processes.
 # `run` becomes the command. `watch` sends it the signals that the host writes, and SIGHUP when the host is gone.
 run() {
@@ -80,14 +64,14 @@ watch() {
   local session=$1 signal
   while read -r signal; do send "$session" "$signal" || true; done
   if send "$session" HUP; then
-    while send "$session" 0; do sleep 0.05; done
+    while send "$session" 0; do sleep $POLL_S; done
   fi
   rm -rf --one-file-system "$session"
 }
 
 # Fails if the command has exited.
 send() {
-  for _ in {1..100}; do [ -s "$1/pid" ] && break || sleep 0.05; done # `run` may start later than `watch`
+  for _ in $(seq $START_POLLS); do [ -s "$1/pid" ] && break || sleep $POLL_S; done # `run` may start later than `watch`
   [ -s "$1/pid" ] && kill -s "$2" "$(cat "$1/pid")" 2>/dev/null
 }
 

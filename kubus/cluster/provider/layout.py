@@ -51,10 +51,10 @@ def group_nodes(config: ClusterConfig) -> list[list[str]]:
     """Return the nodes of each machine, beginning with the machine that bootstraps the cluster.
 
     Each node is a machine. But as in kind, a control plane without a kubelet shares the machine of a Node that is
-    labelled as the control plane, or of the only other node. That Node is the last of its group.
+    labelled as the control plane, because the two stand for one node. That Node is the last of its group.
     """
     kubelets = [name for name in nodes_of_role(config, "kubelet") if MASTER_ROLES.isdisjoint(config.nodes[name].roles)]
-    hosts = [name for name in kubelets if len(config.nodes) == 2 or CONTROL_PLANE_LABEL in config.nodes[name].labels]
+    hosts = [name for name in kubelets if CONTROL_PLANE_LABEL in config.nodes[name].labels]
     guests = [name for name in nodes_of_role(config, "apiserver") if "kubelet" not in config.nodes[name].roles]
     shared = dict(zip(guests, hosts, strict=False))
     groups = [
@@ -80,7 +80,7 @@ def plan_machines(config: ClusterConfig, subnet: str, api: PortMappingConfig, ch
         mappings = [mapping for name in group for mapping in config.nodes[name].port_mappings or ()]
         ports = [replace(mapping, host_port=mapping.host_port or choose(0)) for mapping in mappings]
         ports += [api] if client_actor(config)[1] in group else []
-        machines.append(Machine(group[-1], number, nodes, ports, ["bundle", "create", *group] if machines else []))
+        machines.append(Machine(group[-1], number, nodes, ports))
     worker = next((machine for machine in machines if machine.has_role("kubelet")), None)
     if worker is not None and config.ingress_controller is not False:
         mapped = {port.node_port for port in worker.ports}
@@ -108,7 +108,7 @@ def _nodes_of_machine(config: ClusterConfig, group: Sequence[str], address: str)
 
 
 def config_for_containers(record: Record) -> ClusterConfig:
-    """Return the config with which the first machine starts."""
+    """Return the config of the machines with which the cluster is created."""
     config = record.requested
     has_balancer = client_actor(config)[0] == "balancer"
     published = [record.api.host] if record.api and record.api.host != ALL_ADDRESSES else []

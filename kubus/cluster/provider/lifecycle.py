@@ -11,11 +11,9 @@ import secrets
 import socket
 import subprocess
 import tarfile
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
-
-import msgspec
 
 from kubus.api.addresses import Address, connectable_address
 from kubus.api.config import ClusterConfig, PortMappingConfig
@@ -35,13 +33,13 @@ from kubus.runtime.system.files import atomic_write, write_if_changed
 
 FIRST_RELEASE = "0.7.0"  # earlier ones would take the host's directory for a cluster that has lost its data
 CLIENT_FILES = ("ca.crt", f"{ADMIN_RSA}.crt", f"{ADMIN_RSA}.key")  # in pki/; the kubeconfig is made from them
-# The lines of a machine's `kubus up` that would be wrong on the host, or that the host prints itself.
-ROUTINE_PREFIXES = (" ", "API ready", "Ready in", "No --config", "Still waiting", "Moved this container")
 
 Reporter = Callable[[str], None]
 
 
-def create(data_dir: Path, config: ClusterConfig, image: str | None, report: Reporter) -> None:
+def create(
+    data_dir: Path, config: ClusterConfig, image: str | None, report: Reporter, *, is_being_restored: bool = False
+) -> None:
     """Record a new cluster, or check that the recorded one is the same. Also raises DataDirError."""
     if not has_provider(data_dir):
         _check_has_no_cluster(data_dir)
@@ -52,6 +50,7 @@ def create(data_dir: Path, config: ClusterConfig, image: str | None, report: Rep
         if config.kind_name:
             resources.check_kind_name_is_free(config.kind_name)
         new = Record(secrets.token_hex(16), daemon, str(data_dir), node_image.provide(image, report), config)
+        new.is_being_restored = is_being_restored
         named_clusters.create_clusters_directory(data_dir)
         with contextlib.closing(DataDir(data_dir)), machine_lock(data_dir, report):
             if not has_provider(data_dir):
@@ -93,23 +92,31 @@ class Cluster:
         self.record = recorded
         self._data_dir, self._docker, self._report = data_dir, creator, report
 
-    def start(self, *, is_port_fixed: bool = False) -> None:
+    def start(self, progress: Reporter, *, is_port_fixed: bool = False) -> None:
         """Create and start what is missing, and wait until every machine is ready."""
         recorded = self.record
         if recorded.is_being_purged:
             raise ProviderError("a purge of this cluster has not finished; complete it with `kubus down --purge`")
+        if recorded.is_being_restored:
+            raise ProviderError("a restore of this cluster has not finished; repeat it, or run `kubus down --purge`")
         if not recorded.machines:
-            self._plan(is_port_fixed)
+            self.plan(is_port_fixed=is_port_fixed)
         elif not self._docker.existing("network"):  # `docker system prune` removes that of a stopped cluster
             self._docker.create_network(recorded.subnet)
-        containers = self._start_containers(recorded.machines)
         # The machines start together, because the first members of the datastore wait for each other.
-        with ThreadPoolExecutor(len(containers)) as threads:
-            list(threads.map(lambda machine: self._start_machine(machine, containers), recorded.machines))
-        for machine in recorded.machines:
-            machine.has_joined = True
-        self._save()
-        self._write_kubeconfig(containers[recorded.machines[0].name])
+        with ThreadPoolExecutor(len(recorded.machines) + 1) as threads:
+            bundling = threads.submit(self._provide_bundles)
+            existing = self.prepare_containers()
+
+            def start_machine(machine: Machine) -> None:
+                container = self.start_container(machine, existing)
+                bundling.result()
+                self._start_supervisor(machine, container, progress)
+                if machine is recorded.machines[0]:
+                    self._write_kubeconfig(container)
+
+            list(threads.map(start_machine, recorded.machines))
+        self.mark_joined(recorded.machines)
 
     def stop(self, timeout_s: float) -> bool:
         """Stop the containers, and return whether any ran."""
@@ -121,8 +128,8 @@ class Cluster:
     def objects(self) -> list[str]:
         return [f"{kind} {name}" for kind in DOCKER_KINDS for name in self._docker.existing(kind)]
 
-    def remove_objects(self) -> None:
-        self.record.is_being_purged = True
+    def remove_objects(self, *, is_purge: bool = True) -> None:
+        self.record.is_being_purged = is_purge
         record.save(self._data_dir, self.record)
         for kind in DOCKER_KINDS:
             self._docker.remove(kind)
@@ -138,69 +145,79 @@ class Cluster:
         if machine is None:
             address = layout.address_of(recorded.subnet, recorded.last_number + 1)
             words = ["node", "add", name, f"--address={address}", *([f"--like={like}"] if like else [])]
-            config = parse_bundle(_run_in(first, "kubus", *words)).config  # also checks the arguments
+            bundle = run_in(first, "kubus", *words)  # also checks the arguments
+            config = parse_bundle(bundle).config
             assert config is not None
             recorded.last_number += 1
-            recorded.machines.append(
-                machine := Machine(name, recorded.last_number, {name: config.nodes[name]}, [], words)
-            )
-            self._save()
-        self._start_machine(machine, {recorded.machines[0].name: first} | self._start_containers([machine]))
-        machine.has_joined = True
-        self._save()
+            machine = Machine(name, recorded.last_number, {name: config.nodes[name]}, bundle=bundle.decode())
+            recorded.machines.append(machine)
+            self.save()
+        self._start_supervisor(machine, self.start_container(machine, self.prepare_containers()), self._report)
+        self.mark_joined([machine])
+
+    def mark_joined(self, machines: Sequence[Machine]) -> None:
+        for machine in machines:
+            machine.has_joined, machine.bundle = True, ""
+        self.save()
 
     def remove_machine(self, machine: Machine) -> None:
         """Remove the container of a node that has left the cluster. Its volume stays until the purge."""
         self._docker.remove("container", machine.name)
         self.record.machines = [each for each in self.record.machines if each.name != machine.name]
-        self._save()
+        self.save()
 
-    def _save(self) -> None:
+    def save(self) -> None:
         record.save(self._data_dir, self.record)
         write_config_records(self._data_dir, layout.config_for_clients(self.record), (), None)
 
-    def _plan(self, is_port_fixed: bool) -> None:
+    def plan(self, *, is_port_fixed: bool = False, preferred_subnet: str = "") -> None:
+        """Create the network, and choose the addresses and ports of the machines."""
         recorded, config = self.record, self.record.requested
         wanted = getattr(config, layout.client_actor(config)[0])
+        recorded.machines = []  # the ports of an unfinished restore are free again
+        record.save(self._data_dir, recorded)
         chooser = _PortChooser(config, is_any=wanted.port == 0)
         port = wanted.port if wanted.port and is_port_fixed else chooser.choose(wanted.port)
         chooser.taken.add(port)
-        recorded.subnet, recorded.api = self._docker.create_first_network(), Address(wanted.bind, port)
+        recorded.subnet, recorded.api = self._docker.create_first_network(preferred_subnet), Address(wanted.bind, port)
         api = PortMappingConfig(layout.API_PORT, port, wanted.bind)
         recorded.machines = layout.plan_machines(config, recorded.subnet, api, chooser.choose)
         recorded.last_number = recorded.machines[-1].number
-        self._save()
+        self.save()
 
-    def _start_containers(self, machines: Sequence[Machine]) -> dict[str, str]:
-        """Return the IDs of the containers by machine."""
-        existing, started = resources.containers(self.record), {}
-        for machine in machines:
-            found = existing.get(machine.name)
-            started[machine.name] = container = found.id if found else self._docker.create_container(machine)
-            if self.record.requested.kind_name:
-                self._docker.connect_to_kind_network(container)
-            host_files.copy_config_files(container, self.record.requested)
-        with ThreadPoolExecutor(len(started)) as threads:
-            list(threads.map(lambda container: self._docker.run("start", container), started.values()))
-        return started
+    def prepare_containers(self) -> dict[str, resources.Container]:
+        """Create what the containers share with other clusters, and return those that exist."""
+        if self.record.requested.kind_name:
+            self._docker.create_kind_network()
+        return resources.containers(self.record)
 
-    def _start_machine(self, machine: Machine, containers: dict[str, str]) -> None:
-        container, first = containers[machine.name], containers[self.record.machines[0].name]
-        if not machine.bundle_command:
-            options = [*(f"--only={node}" for node in machine.nodes), "--config"]
-            content = b"" if machine.has_joined else msgspec.json.encode(layout.config_for_containers(self.record))
-        elif machine.has_joined or _run_in(container, "kubus-node", "joined"):  # a new bundle would revoke its keys
-            options, content = [], b""
-        else:
-            options, content = ["--bundle"], _run_in(first, "kubus-node", "bundle", *machine.bundle_command)
+    def start_container(self, machine: Machine, existing: Mapping[str, resources.Container]) -> str:
+        """Return the container's ID. Threads may call this for different machines."""
+        found = existing.get(machine.name)
+        container = found.id if found else self._docker.create_container(machine)
+        if self.record.requested.kind_name:
+            self._docker.connect_to_kind_network(container)
+        host_files.copy_config_files(container, self.record.requested)
+        self._docker.run("start", container)
+        return container
+
+    def _provide_bundles(self) -> None:
+        if not any(machine.bundle or machine.has_joined for machine in self.record.machines):
+            from kubus.cluster.provider.bundles import generate_bundles  # loads the cryptography library
+
+            bundles = generate_bundles(self.record, self._data_dir)
+            for machine in self.record.machines:
+                machine.bundle = bundles[machine.name]
+            self.save()
+
+    def _start_supervisor(self, machine: Machine, container: str, progress: Reporter) -> None:
         try:
-            output = _run_in(container, "kubus-node", "up", *options, stdin=content)
+            notes = run_in(container, "kubus-node", "up", stdin=machine.bundle.encode())
         except ProviderError as error:
             raise ProviderError(f"{machine.name} did not start: {error}", error.status) from error
-        for line in output.decode(errors="replace").splitlines():
-            if line and not line.startswith(ROUTINE_PREFIXES):
-                self._report(f"{machine.name}: {line}")
-        self._report(f"{machine.name} is ready in the container {self.record.container(machine)}.")
+        for line in notes.decode(errors="replace").splitlines():
+            self._report(f"{machine.name}: {line}")
+        progress(f"{machine.name} is ready in the container {self.record.container(machine)}.")
 
     def _write_kubeconfig(self, container: str) -> None:
         """Fetch the administrator's current certificate, and write the files from which a kubeconfig is rendered."""
@@ -210,7 +227,7 @@ class Cluster:
         for directory in (pki, actor):
             directory.mkdir(parents=True, exist_ok=True)
         write_if_changed(actor / "endpoint", str(connectable_address(self.record.api)))
-        content = _run_in(container, "tar", "--create", f"--directory={self.record.data_dir}/pki", *CLIENT_FILES)
+        content = run_in(container, "tar", "--create", f"--directory={self.record.data_dir}/pki", *CLIENT_FILES)
         with tarfile.open(fileobj=io.BytesIO(content)) as archive:
             for name in CLIENT_FILES:
                 file = archive.extractfile(name)
@@ -219,7 +236,7 @@ class Cluster:
         kubeconfig.write(self._data_dir, config)
 
 
-def _run_in(container: str, *words: str, stdin: bytes = b"") -> bytes:
+def run_in(container: str, *words: str, stdin: bytes = b"") -> bytes:
     """Return a command's output. The error of a failure has its messages and its exit status."""
     done = subprocess.run(docker.command("exec", "--interactive", container, *words), input=stdin, capture_output=True)
     if done.returncode:

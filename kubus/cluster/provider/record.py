@@ -8,6 +8,7 @@ import msgspec
 from kubus.api.addresses import MASTER_ROLES, Address
 from kubus.api.config import ClusterConfig, NodeConfig, PortMappingConfig
 from kubus.cluster.provider.docker import ProviderError
+from kubus.runtime.release import VERSION
 from kubus.runtime.supervisor.datadir import PROVIDER_RECORD
 from kubus.runtime.system.files import atomic_write
 from kubus.thread_safety import prepared
@@ -18,7 +19,7 @@ class Machine(msgspec.Struct, forbid_unknown_fields=True):
     number: int  # of its address in the subnet
     nodes: dict[str, NodeConfig]
     ports: list[PortMappingConfig] = []  # published on the host
-    bundle_command: list[str] = []  # the arguments of `kubus` that print its bundle; empty for the first machine
+    bundle: str = ""  # with its secret keys; kept until it has joined, so that a repeated start uses the same ones
     has_joined: bool = False  # from then on, its volume has data that must not be replaced
 
     def has_role(self, role: str) -> bool:
@@ -39,6 +40,8 @@ class Record(msgspec.Struct, forbid_unknown_fields=True):
     api: Address | None = None  # on the host
     machines: list[Machine] = []  # the first one bootstraps the cluster
     last_number: int = 0  # numbers are not reused, because the volume of a removed machine stays
+    release: str = VERSION  # of the image
+    is_being_restored: bool = False
     is_being_purged: bool = False
 
     @property
@@ -50,6 +53,15 @@ class Record(msgspec.Struct, forbid_unknown_fields=True):
 
     def volume(self, machine: Machine) -> str:
         return f"{self.network}-{machine.name}-{machine.number}"
+
+    def describe_release_mismatch(self) -> str:
+        """Return a warning if the containers run another release than this process, or else an empty string."""
+        if self.release == VERSION:
+            return ""
+        return (
+            f"Warning: this is Kubus {VERSION}, but the containers keep running Kubus {self.release}. To change that, "
+            "save a snapshot, purge the cluster and restore the snapshot."
+        )
 
     def machine_of(self, node: str) -> Machine:
         """Raises ProviderError."""

@@ -1,5 +1,6 @@
 """Creates and finds the Docker objects of a cluster. Each has the cluster's ID as a label from its creation."""
 
+import contextlib
 import csv
 import io
 import ipaddress
@@ -65,12 +66,16 @@ class Creator:
     def remove(self, kind: deletion.DockerKind, machine: str = "") -> None:
         deletion.remove_docker_objects(self.run, kind, self._record.cluster_id, machine)
 
-    def create_first_network(self) -> str:
+    def create_first_network(self, preferred_subnet: str) -> str:
         """Create the network, and return its subnet.
 
         Docker knows which subnets are free, but allows fixed addresses only in a subnet that the user has named. So a
         first network only serves to let it choose.
         """
+        if preferred_subnet:
+            with contextlib.suppress(ProviderError):  # it is taken; any other failure recurs below
+                self.create_network(preferred_subnet)
+                return preferred_subnet
         for attempts_left in reversed(range(NETWORK_ATTEMPTS)):
             self.remove("network")
             self.run("network", "create", f"--label={_label(self._record)}", self._record.network)
@@ -100,11 +105,13 @@ class Creator:
             )
         return self.run("create", *container_options(record, machine), record.image).decode().strip()
 
+    def create_kind_network(self) -> None:
+        if KIND_NETWORK not in docker.lines("network", "ls", "--format={{.Name}}"):
+            self.run("network", "create", KIND_NETWORK)
+
     def connect_to_kind_network(self, container: str) -> None:
         """The cluster's own traffic stays on its network, because kind's allows no fixed addresses."""
         if KIND_NETWORK not in docker.inspect("container", container)[0]["NetworkSettings"]["Networks"]:
-            if KIND_NETWORK not in docker.lines("network", "ls", "--format={{.Name}}"):
-                self.run("network", "create", KIND_NETWORK)
             self.run("network", "connect", KIND_NETWORK, container)
 
 

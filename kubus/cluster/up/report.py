@@ -30,9 +30,13 @@ ASCII_SYMBOLS = {"✓": "+", "✗": "x", "!": "!"}  # for terminals without Unic
 
 
 class ProgressReport(Protocol):
-    """A destination for progress reports. `facts` holds the named values of the final summary."""
+    """A destination for progress reports. `facts` holds the named values of the final summary.
+
+    A note is something that the user should know. Progress is a routine step, which a quiet report omits.
+    """
 
     def note(self, text: str) -> None: ...
+    def progress(self, text: str) -> None: ...
     def actor(self, name: str, what: str, detail: str) -> None: ...
     def ready(self, facts: dict[str, str]) -> None: ...
     def failed(self, message: str, status: int) -> None: ...
@@ -47,11 +51,16 @@ class ConsoleReport:
         self._unicode = "utf" in (getattr(self._out, "encoding", "") or "").lower()
         self.status = 0
         self.is_ready = False
+        self.is_quiet = False
         self.data_dir: Path | None = None  # the cluster that the commands in messages select
         self.on_running: Callable[[], None] = lambda: None  # called when startup ends with a running cluster
 
     def note(self, text: str) -> None:
         self._print(text)
+
+    def progress(self, text: str) -> None:
+        if not self.is_quiet:
+            self._print(text)
 
     def actor(self, name: str, what: str, detail: str) -> None:
         if what in UNPRINTED_STATES:
@@ -61,14 +70,14 @@ class ConsoleReport:
             mark = ASCII_SYMBOLS.get(mark, "-")
         if self._coloured:
             mark = f"\x1b[{colour}m{mark}\x1b[0m"
-        self._print(f"  {mark} {name:<24} {what:<10} {detail}".rstrip())
+        self.progress(f"  {mark} {name:<24} {what:<10} {detail}".rstrip())
 
     def ready(self, facts: dict[str, str]) -> None:
         self.is_ready = True
         self.on_running()
-        self._print(f"\nReady in {facts['seconds']} s: {facts['server']}, {facts['nodes']}.")
+        self.progress(f"\nReady in {facts['seconds']} s: {facts['server']}, {facts['nodes']}.")
         if facts["kubeconfig"]:
-            self._print(f"\n    export KUBECONFIG={shlex.quote(facts['kubeconfig'])}\n    kubectl get nodes\n")
+            self.progress(f"\n    export KUBECONFIG={shlex.quote(facts['kubeconfig'])}\n    kubectl get nodes\n")
 
     def failed(self, message: str, status: int) -> None:
         self.status = status
@@ -98,6 +107,9 @@ class PipeReport:
 
     def note(self, text: str) -> None:
         self._send("note", text)
+
+    def progress(self, text: str) -> None:
+        self._send("progress", text)
 
     def actor(self, name: str, what: str, detail: str) -> None:
         self._send("actor", name, what, detail)

@@ -296,7 +296,7 @@ async def _run_readiness_checks(
             client, cluster.directory.work_of_role("apiserver"), deadline, config.network.has_builtin_cni
         )
         reporter = asyncio.create_task(
-            other_machines.report_unreachable(client, cluster, report.note), name="who is missing"
+            other_machines.report_unreachable(client, cluster, report.progress), name="who is missing"
         )
         try:
             await _join_datastore(up_options, cluster, client, report)
@@ -310,7 +310,7 @@ async def _run_readiness_checks(
         )
         path = _write_kubeconfig(up_options, cluster)
         server = kubeconfig.server_url(cluster.data_dir, config, up_options.here)
-        report.note(f"API ready after {api_after_s:.2f} s at {server}")
+        report.progress(f"API ready after {api_after_s:.2f} s at {server}")
         names = node_names(without_pool_nodes(config), up_options.here)
         await _check_sandboxes(up_options, cluster, observer, deadline)
         await readiness.wait_for_nodes(names)

@@ -74,3 +74,17 @@ def test_a_cluster_that_is_not_ready_counts_as_running():
     console.failed("the port is taken", exits.FAILURE)
     console.failed("a node is not Ready", exits.NOT_READY)
     assert statuses == [exits.NOT_READY]
+
+
+def test_a_quiet_report_keeps_only_the_notes_of_a_detached_start():
+    reader, writer = os.pipe()
+    pipe, console = PipeReport(writer), ConsoleReport(out := io.StringIO())
+    console.is_quiet = True
+    pipe.actor("state@m1", "serving", "")
+    pipe.progress("API ready")
+    pipe.note("  an indented notice")
+    pipe.ready({"seconds": "1", "server": "https://here", "nodes": "1 node", "kubeconfig": "/kubeconfig"})
+    pipe.close()
+    with os.fdopen(reader) as lines:
+        assert relay_reports(lines, console)
+    assert out.getvalue() == "  an indented notice\n"
