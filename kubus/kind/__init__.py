@@ -9,6 +9,7 @@ settings      the Kubus key for each kubeadm setting and component flag
 unapplied     the settings and flags without such a key: accepted, reported in a warning, or rejected
 containerd    registry settings from containerd patches
 clusters      finds the clusters, reserves their names, and exports their logs
+real_kind     looks for the clusters of the real kind
 local_images  saves images from Docker, Podman or nerdctl
 """
 

@@ -93,11 +93,11 @@ def node_names(name: str) -> list[str]:
     return [node for node, section in config.nodes.items() if "kubelet" in section.roles] if config else []
 
 
-def export_logs(name: str, directory: Path, version: str) -> None:
+def export_logs(name: str, data_dir: Path, directory: Path, version: str) -> None:
     """Copy the logs into one directory per node. Only an earlier export is overwritten. Raises OSError."""
     is_export = (directory / EXPORT_MARKER).is_file()
     directory.mkdir(parents=True, exist_ok=True)
-    for source, target in _log_files(name):
+    for source, target in _log_files(name, data_dir):
         (directory / target).parent.mkdir(parents=True, exist_ok=True)
         with (
             contextlib.suppress(FileNotFoundError),  # the log was rotated, or its Pod was deleted
@@ -109,9 +109,8 @@ def export_logs(name: str, directory: Path, version: str) -> None:
         marker.write(f"{version}\n".encode())
 
 
-def _log_files(name: str) -> Iterator[tuple[Path, Path]]:
+def _log_files(name: str, data_dir: Path) -> Iterator[tuple[Path, Path]]:
     """Yield each log file with its path in the export."""
-    data_dir = data_dir_of(name)
     for path in filter(Path.is_file, sorted(data_dir.glob("logs/*"))):
         actor = re.fullmatch(r"(.+)@(.+?)(\.log(?:\.\d+)?)", path.name)
         yield path, Path(actor[2], actor[1] + actor[3]) if actor else Path(path.name)

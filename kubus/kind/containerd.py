@@ -8,7 +8,7 @@ from urllib.parse import urlsplit
 
 from kubus.api.registries import ANY_REGISTRY, LOOPBACK_HOSTS
 from kubus.kind import settings
-from kubus.kind.draft import Draft, Settings, host_file, leaves, mount_source
+from kubus.kind.draft import HOSTS_DIRECTORY, Draft, Settings, host_file, leaves, mount_source
 from kubus.runtime.user_files.files import MAX_SETTINGS_BYTES, read_text, shorten
 
 CRI_PLUGINS = ("io.containerd.grpc.v1.cri", "io.containerd.cri.v1.images", "io.containerd.cri.v1.runtime", "cri")
@@ -64,6 +64,8 @@ def translate_patches(draft: Draft, patches: Sequence[str], mounts: Mounts) -> s
                 case ("registry", "configs", host, "tls", "ca_file" | "cert_file" | "key_file" as key):
                     draft.spend(len(mounts))
                     _registry(draft, host)[key] = host_file(settings.text(value), mounts)
+                case ("registry", "config_path") if draft.has_containers and value == HOSTS_DIRECTORY:
+                    pass  # each container has that directory, into which a script can write
                 case ("registry", "config_path"):
                     if value and not translate_hosts_files(draft, settings.text(value), mounts):
                         draft.warn(name, f"extraMounts puts no hosts.toml there; to add a registry, {SETTINGS_ADVICE}")

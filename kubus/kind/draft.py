@@ -13,6 +13,7 @@ Settings = dict[str, Any]
 # Copies, aliases and the patches that every node inherits multiply a file's size. This bounds the bytes that a
 # translation handles, and still allows 100 nodes with 4 kB of patches each.
 MAX_EXPANDED_BYTES = 512 * 1024
+HOSTS_DIRECTORY = "/etc/containerd/certs.d"  # kind's containerd reads it without a patch
 
 
 @dataclass
@@ -21,6 +22,7 @@ class Draft:
     warnings: list[str] = field(default_factory=list)
     rejections: list[str] = field(default_factory=list)  # both lists can have repeated lines
     expanded_bytes: int = 0
+    has_containers: bool = False  # whether the nodes will be Docker containers
 
     def warn(self, setting: str, difference: str) -> None:
         self.warnings.append(f"{setting}: {difference}")

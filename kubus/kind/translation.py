@@ -16,7 +16,7 @@ from kubus.api.config import ClusterConfig
 from kubus.cluster.named_clusters import name_for_kind
 from kubus.cluster.up.plan import validated_cluster
 from kubus.kind import KindError, clusters, gates, kubeadm, schema, settings
-from kubus.kind.draft import Draft, Settings, assign, merged
+from kubus.kind.draft import HOSTS_DIRECTORY, Draft, Settings, assign, merged
 from kubus.node.standard_paths import STATIC_POD_DIR, runtime_socket
 from kubus.runtime.config import ConfigError, LoadedConfig, from_value
 from kubus.runtime.user_files.documents import KeyPath, read_settings
@@ -27,7 +27,6 @@ NOT_FOR_LOAD_BALANCERS = "node.kubernetes.io/exclude-from-external-load-balancer
 MAX_VALIDATION_ERRORS = 20  # each costs another validation; further ones are reported when these are fixed
 NODE_API_PORT = 6443  # of the API server inside a node of kind
 LOCAL_REGISTRY = "localhost:5001"  # the address in kind's guide to local registries
-HOSTS_DIRECTORY = "/etc/containerd/certs.d"  # kind's containerd reads it without a patch
 DUAL_STACK_CIDRS = {"pod_cidr": "10.244.0.0/16,fd00:10:244::/56", "service_cidr": "10.96.0.0/16,fd00:10:96::/112"}
 NODE_IMAGE = re.compile(r"(?:.+/)?kindest/node(?:-a\w+64)?:(v[0-9][-+.\w]*)(?:@sha256:\w+)?")
 NO_DOCKER_NETWORK = "the nodes are not containers on a network; unset it, and reach containers at their published ports"
@@ -47,13 +46,19 @@ class Translation:
 
 
 def translate(
-    cluster: schema.Cluster, name: str, image: str, variables: Mapping[str, str], problems: Sequence[str] = ()
+    cluster: schema.Cluster,
+    name: str,
+    image: str,
+    variables: Mapping[str, str],
+    problems: Sequence[str] = (),
+    *,
+    has_containers: bool = False,
 ) -> Translation:
     """Raises KindError with all rejected settings and the `problems` of parsing, or the errors of `read_settings`."""
     name = name or cluster.name or "kind"
     clusters.check_name(name)
     cluster = msgspec.structs.replace(cluster, nodes=cluster.nodes or [schema.Node()])
-    draft = Draft(_base_config(name, cluster), rejections=list(problems))
+    draft = Draft(_base_config(name, cluster), rejections=list(problems), has_containers=has_containers)
     if not any(node.role == "control-plane" for node in cluster.nodes):
         draft.reject("nodes", "must have at least one control-plane node")
         cluster = msgspec.structs.replace(cluster, nodes=[*cluster.nodes, schema.Node()])

@@ -106,6 +106,7 @@ def convert(name: str, config: str, image: str) -> None:
 
 
 def _translate(name: str, config: str, image: str) -> "Translation":
+    from kubus.cli.program.kind_lifecycle import uses_containers
     from kubus.kind import schema, translation
     from kubus.runtime.config import ConfigError
     from kubus.runtime.user_files.files import MAX_SETTINGS_BYTES, UserFileError, read_bytes
@@ -117,7 +118,7 @@ def _translate(name: str, config: str, image: str) -> "Translation":
         elif config:
             content = read_bytes(Path(config), MAX_SETTINGS_BYTES, allow_pipe=True)
             cluster, problems = schema.parse_cluster(content, config)
-        translated = translation.translate(cluster, name, image, os.environ, problems)
+        translated = translation.translate(cluster, name, image, os.environ, problems, has_containers=uses_containers())
     except (ConfigError, UserFileError) as error:
         raise KindError(str(error)) from error
     except OSError as error:
@@ -261,14 +262,19 @@ def export_logs(directory: Path | None, name: str) -> None:
 
     if not clusters.exists(name):
         raise KindError(f'unknown cluster "{name}"')
-    if has_provider(clusters.data_dir_of(name)):
-        raise KindError("the logs of nodes in containers cannot be exported; use `kubus logs` and `kubectl logs`")
     directory = directory or Path(tempfile.mkdtemp(prefix="kind-logs-"))
     directory.mkdir(parents=True, exist_ok=True)
     log(f'Exporting logs for cluster "{name}" to:')
     echo_data(str(directory))
-    join_cluster_namespaces(clusters.data_dir_of(name))
-    clusters.export_logs(name, directory, _version_line())
+    data_dir = clusters.data_dir_of(name)
+    if has_provider(data_dir):
+        from kubus.cli.provider.kind import fetched_logs
+
+        with fetched_logs(data_dir) as copy:
+            clusters.export_logs(name, copy, directory, _version_line())
+    else:
+        join_cluster_namespaces(data_dir)
+        clusters.export_logs(name, data_dir, directory, _version_line())
 
 
 @command.group("load")

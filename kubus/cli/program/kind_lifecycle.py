@@ -4,6 +4,7 @@ That code joins the namespaces of a rootless cluster, which a process cannot lea
 """
 
 import contextlib
+import functools
 import io
 import os
 import signal
@@ -21,7 +22,7 @@ from kubus.cli.shared_options import DATA_DIR_KEY, choose_runtime, fail
 from kubus.cluster import exits
 from kubus.cluster.keys import kubeconfig, user_kubeconfig
 from kubus.cluster.up.report import ConsoleReport, PipeReport
-from kubus.kind import KindError, clusters
+from kubus.kind import KindError, clusters, real_kind
 from kubus.runtime.config import ConfigError, LoadedConfig
 from kubus.runtime.supervisor.datadir import has_provider
 from kubus.runtime.system.ownership import is_being_purged
@@ -55,6 +56,7 @@ def create_cluster(name: str, loaded: LoadedConfig[ClusterConfig], output: str, 
 
         try:
             log(f'Creating cluster "{name}" ...')
+            _remove_stale_context(name, output)
             if not _succeeds_in_child(data_dir, start):
                 raise KindError(f"its files are in {data_dir}" if retain else "use --retain to keep its logs")
             export_kubeconfig(name, output)
@@ -74,7 +76,7 @@ def _sigterm_as_interrupt() -> Iterator[None]:
         signal.signal(signal.SIGTERM, previous)
 
 
-def _uses_containers() -> bool:
+def uses_containers() -> bool:
     from kubus.cli.lifecycle.up import DEFAULT_PROVIDER, PROVIDER_VARIABLE, PROVIDERS
 
     provider = os.environ.get(PROVIDER_VARIABLE) or DEFAULT_PROVIDER
@@ -95,7 +97,7 @@ def _start(loaded: LoadedConfig[ClusterConfig], data_dir: Path, wait_s: float) -
 
     report = _KindReport(sys.stderr)
     report.data_dir = data_dir
-    if _uses_containers():
+    if uses_containers():
         from kubus.cli.provider import kind
 
         kind.start(loaded, data_dir, report, begun)
@@ -111,7 +113,7 @@ def _start(loaded: LoadedConfig[ClusterConfig], data_dir: Path, wait_s: float) -
 
     if choose_runtime(config, data_dir, install_missing=False, report=report_obstacle) is not config:
         fail("this machine cannot run containers")  # a suite for kind must not pass on simulated nodes
-    up.enter_node_namespaces_and_cgroup(config, data_dir, report.note)
+    up.enter_node_namespaces_and_cgroup(config, data_dir, report)
     options = UpOptions(config, data_dir, begun, detached=True, min_ready_timeout_s=wait_s)
 
     def serve_with_log(pipe: PipeReport) -> int:
@@ -150,7 +152,12 @@ def delete_cluster(name: str, output: str) -> None:
 def delete_cluster_and_stale_context(name: str, output: str) -> None:
     """As in kind, a deletion frees the name in the kubeconfig, even if the cluster is already gone."""
     delete_cluster(name, output)
-    user_kubeconfig.remove_foreign_context(f"kind-{name}", _selected_kubeconfigs(output), log)
+    _remove_stale_context(name, output)
+
+
+def _remove_stale_context(name: str, output: str) -> None:
+    why_kept = functools.partial(real_kind.why_cluster_may_exist, name)
+    user_kubeconfig.remove_foreign_context(f"kind-{name}", _selected_kubeconfigs(output), log, why_kept)
 
 
 def _selected_kubeconfigs(output: str) -> list[str]:

@@ -1,7 +1,8 @@
 """The parts of `kubus kind` that differ for a cluster whose nodes are containers."""
 
+import contextlib
 import sys
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 import msgspec
@@ -10,11 +11,12 @@ from kubus.api.config import ClusterConfig, RegistryConfig
 from kubus.cli.provider import lifecycle
 from kubus.cluster.keys import kubeconfig
 from kubus.cluster.keys.pki_files import PkiPaths
-from kubus.cluster.provider import layout, record, resources
+from kubus.cluster.provider import host_files, layout, record, resources
 from kubus.cluster.provider.session import Session, forwarding_signals
 from kubus.cluster.up.kubernetes_version import with_version
 from kubus.cluster.up.plan import client_port_section, with_absolute_paths
 from kubus.cluster.up.report import ConsoleReport
+from kubus.images.stale_builds import scratch_directory
 from kubus.kind import KindError
 from kubus.kind.translation import LOCAL_REGISTRY
 from kubus.runtime.config import LoadedConfig
@@ -36,6 +38,28 @@ def render_internal_kubeconfig(data_dir: Path) -> str:
     machine = recorded.machine_of(layout.client_actor(recorded.requested)[1])
     server, context = f"https://{machine.name}:{layout.API_PORT}", kubeconfig.context_name(data_dir, recorded.requested)
     return kubeconfig.build_kubeconfig(PkiPaths(data_dir / "pki"), server, context, login=context)
+
+
+@contextlib.contextmanager
+def fetched_logs(data_dir: Path) -> Iterator[Path]:
+    """Provide a data directory with only the logs of all containers, whether or not they run."""
+    with lifecycle.exit_on_provider_error(), scratch_directory(data_dir) as copy:
+        recorded = record.load(data_dir)
+        containers = resources.containers(recorded)
+        for machine in recorded.machines:
+            if machine.name not in containers:
+                lifecycle.print_note(f"Warning: {machine.name} has no container, so its logs are left out.")
+                continue
+            container, logs = containers[machine.name].id, f"{recorded.data_dir}/logs"
+            for name, content in host_files.read_tree(container, logs):
+                # Each machine has a supervisor, so a log without a node in its name gets that of the machine.
+                own = name.name if "@" in name.name else name.name.replace(".", f"@{machine.name}.", 1)
+                host_files.write_copy(copy / "logs" / own, content)
+            for node in (name for name, section in machine.nodes.items() if "kubelet" in section.roles):
+                logs = f"nodes/{node}/logs"
+                for name, content in host_files.read_tree(container, f"{recorded.data_dir}/{logs}"):
+                    host_files.write_copy(copy / logs / name, content)
+        yield copy
 
 
 def import_archives(data_dir: Path, nodes: Sequence[str], archives: Sequence[Path]) -> None:

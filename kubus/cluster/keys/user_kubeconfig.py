@@ -93,8 +93,11 @@ def remove_named_cluster_context(data_dir: Path, report: Reporter, files: Sequen
             report(f"Warning: the cluster's context was not removed: {error}")
 
 
-def remove_foreign_context(name: str, files: Sequence[str], report: Reporter) -> None:
-    """Remove the context, cluster and user `name` that another program wrote. A failure is only reported."""
+def remove_foreign_context(name: str, files: Sequence[str], report: Reporter, why_kept: Callable[[], str]) -> None:
+    """Remove the context, cluster and user `name` that another program wrote. A failure is only reported.
+
+    `why_kept` is asked only if there are such entries, and returns an empty string if they are stale.
+    """
 
     def remove(output: Path, existing: str) -> str:
         if (edited := kubeconfig_merge.remove_foreign_entries(existing, name)) != existing:
@@ -103,9 +106,14 @@ def remove_foreign_context(name: str, files: Sequence[str], report: Reporter) ->
 
     for output in filter(Path.is_file, map(Path, files)):
         try:
-            if name in decode_text(read_bytes(output), output):  # other files need neither a lock nor a warning
+            text = decode_text(read_bytes(output), output)
+            if name not in text or kubeconfig_merge.remove_foreign_entries(text, name) == text:
+                continue  # other files need neither a lock nor a warning
+            if reason := why_kept():
+                report(f"Keeping the entries {name} in {output}, because {reason}")
+            else:
                 _update_file(output, functools.partial(remove, output), report)
-        except (KubeconfigUpdateError, UserFileError, OSError) as error:
+        except (KubeconfigUpdateError, MergeError, UserFileError, OSError) as error:
             report(f"Warning: the context {name} was not removed: {error}")
 
 

@@ -1,11 +1,13 @@
-"""Copies files of the host into a container, where they keep their absolute paths below some directory."""
+"""Copies files between the host and a container. The host's keep their absolute paths below some directory."""
 
 import contextlib
 import os
+import shutil
 import subprocess
 import tarfile
 from collections.abc import Iterable, Iterator
 from pathlib import Path
+from typing import IO
 
 from kubus.api.config import ClusterConfig
 from kubus.cluster.provider import docker
@@ -32,6 +34,25 @@ def copy_into(container: str, root: str, paths: Iterable[Path], *, is_public: bo
             raise ProviderError(f"cannot copy {error.filename} into the container: {error.strerror}") from error
     if copying.returncode:
         raise ProviderError(f"`docker cp` exited with status {copying.returncode}")
+
+
+def read_tree(container: str, directory: str) -> Iterator[tuple[Path, IO[bytes]]]:
+    """Yield the regular files below a directory of a container, with their relative paths. Raises ProviderError."""
+    with subprocess.Popen(docker.command("cp", f"{container}:{directory}", "-"), stdout=subprocess.PIPE) as copying:
+        try:
+            with tarfile.open(fileobj=copying.stdout, mode="r|") as archive:
+                for entry in archive:
+                    parts = Path(entry.name).parts[1:]
+                    if entry.isfile() and ".." not in parts and (content := archive.extractfile(entry)):
+                        yield Path(*parts), content
+        except tarfile.TarError as error:
+            raise ProviderError(f"cannot copy {directory} from the container: {error}") from error
+
+
+def write_copy(path: Path, content: IO[bytes]) -> None:
+    path.parent.mkdir(parents=True, exist_ok=True)
+    with path.open("wb") as file:
+        shutil.copyfileobj(content, file)
 
 
 def copy_config_files(container: str, config: ClusterConfig) -> None:

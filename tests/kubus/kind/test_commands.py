@@ -2,6 +2,7 @@
 
 import os
 import signal
+import subprocess
 import time
 from pathlib import Path
 
@@ -17,7 +18,7 @@ from kubus.cluster.keys.generation import prepare_keys
 from kubus.cluster.machine import kubectl, runtime_choice
 from kubus.cluster.up.plan import load_cluster
 from kubus.cluster.up.records import running_config, write_config_records
-from kubus.kind import KindError, clusters, schema, translation
+from kubus.kind import KindError, clusters, real_kind, schema, translation
 from kubus.runtime.config import ConfigError
 from kubus.runtime.supervisor.datadir import DataDir
 
@@ -35,6 +36,7 @@ def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("KUBUS_DATA_HOME", str(tmp_path))
     monkeypatch.setenv("KUBECONFIG", str(tmp_path / "config"))
     monkeypatch.delenv("KIND_CLUSTER_NAME", raising=False)
+    monkeypatch.setattr(real_kind, "find_program", lambda name: None)  # the machine's own engines are never asked
 
 
 def kind(line: str, status: int = 0, **options) -> Result:
@@ -186,6 +188,31 @@ def test_deletion_frees_the_name_of_a_cluster_that_kind_left_in_the_kubeconfig()
     assert "Removing the entries kind-a" in kind("delete cluster -n a").stderr
     assert yaml.safe_load(Path("config").read_text()) == document | {"current-context": ""}
     assert os.listdir() == ["config"]
+
+
+@pytest.mark.parametrize(("nodes", "is_kept"), [(b"", False), (b"0123abcd\n", True), (None, True)])
+def test_deletion_keeps_the_context_unless_the_engine_has_no_such_cluster(monkeypatch, nodes, is_kept):
+    def list_containers(words, **_):
+        assert words[0] == "podman" and "--filter=label=io.x-k8s.kind.cluster=a" in words and "--all" in words
+        if nodes is None:
+            raise subprocess.CalledProcessError(1, words)
+        return subprocess.CompletedProcess(words, 0, nodes)
+
+    monkeypatch.setattr(real_kind, "find_program", {"podman": "podman"}.get)
+    monkeypatch.setattr(subprocess, "run", list_containers)
+    Path("config").write_text(content := OTHER_KUBECONFIG.replace("work", "kind-a"))
+    assert ("Keeping the entries kind-a" in kind("delete cluster -n a").stderr) == is_kept
+    assert (Path("config").read_text() == content) == is_kept
+
+
+def test_the_directory_for_registries_gets_no_warning_if_the_nodes_are_containers():
+    patch = "[plugins.'io.containerd.grpc.v1.cri'.registry]\nconfig_path = '/etc/containerd/certs.d'"
+    config = yaml.safe_dump(
+        {"kind": "Cluster", "apiVersion": "kind.x-k8s.io/v1alpha4", "containerdConfigPatches": [patch]}
+    )
+    for provider, has_warning in (("native", True), ("docker", False)):
+        result = kind("convert --config -", input=config, env={"KUBUS_PROVIDER": provider})
+        assert ("config_path" in result.stderr) == has_warning
 
 
 def test_deletion_keeps_the_context_of_a_namesake_in_another_data_home():
