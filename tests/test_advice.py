@@ -45,17 +45,20 @@ FOLLOWED = {
     "e2e/long_docker.py::test_containerd_is_used_instead_of_an_unsupported_daemon": [
         "kubelet/docker/daemon.py:CONTAINERD_ADVICE"
     ],
-    "e2e/long_provider.py::test_one_container_serves_the_host_and_survives_restarts": [
+    "e2e/long_provider.py::test_a_default_cluster_serves_the_host_and_survives_restarts": [
         "cli/provider/invocation.py:__init__",
         "cluster/provider/lifecycle.py:create",
         "cluster/provider/resources.py:create_container",
     ],
     "e2e/long_provider.py::test_refusals_name_a_command_that_works": [
-        "cli/program/kind.py:export_logs",
-        "client/async_cluster.py:chaos",
+        "chaos/probe.py:create_probe",
         "cluster/provider/layout.py:unsupported_settings",
         "cluster/provider/lifecycle.py:start",
         "cluster/provider/resources.py:require_running",
+    ],
+    "e2e/long_provider.py::test_a_snapshot_restores_the_volumes_and_images_of_all_containers": [
+        "cli/provider/snapshot.py:restore",
+        "cluster/provider/restoration.py:check_is_unused",
     ],
     "e2e/long_provider.py::test_an_exported_image_starts_a_cluster_without_a_build": [
         "cluster/provider/node_image.py:_check_prebuilt"
@@ -150,7 +153,7 @@ FOLLOWED = {
         "api/objects/local_volumes.py:recovery_instructions"
     ],
     "e2e/test_backup_page.py::test_backup_and_restore_on_one_machine": [
-        "cli/lifecycle/snapshot.py:_print_contents",
+        "cli/lifecycle/snapshot.py:print_contents",
         "cli/lifecycle/down.py:confirm_deletion",
     ],
     "actors/state/snapshots/test_archive.py::test_killed_restore_does_not_start_and_can_be_repeated": [
@@ -216,7 +219,7 @@ NOT_FOLLOWED = [
     "images/bases.py:_pull_image",
     "images/image_commands.py:find_containerd_nodes",
     # Tests run the same command after a similar message.
-    "cluster/client/connection.py:_open_run_dir",
+    "cluster/client/connection.py:open_run_dir",
     "cli/keys/kubeconfig.py:_without_user_added_entries",
     "cli/nodes/bundle.py:introduce",
     "cluster/purge/purge.py:_check_is_stopped",

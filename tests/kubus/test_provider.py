@@ -10,7 +10,9 @@ from kubus.api.addresses import Address
 from kubus.api.config import ClusterConfig, PortMappingConfig
 from kubus.cli.main import ARGUMENTS_KEY, kubus
 from kubus.cli.provider import invocation, routes
-from kubus.cluster.provider import layout, record, resources
+from kubus.cluster.backup.snapshot_restore import RestoreError
+from kubus.cluster.keys.machine_bundle import parse_bundle
+from kubus.cluster.provider import bundles, layout, record, resources, snapshots
 from kubus.cluster.provider.docker import ProviderError
 from kubus.cluster.provider.record import Record
 from kubus.cluster.up.plan import load_cluster, validated_cluster, with_overrides
@@ -42,7 +44,7 @@ def planned(config: ClusterConfig, data_dir: str = "/data") -> Record:
 @pytest.mark.parametrize(
     ("make_config", "groups", "api"),
     [
-        (lambda: builtin("single"), ["m1 w1"], "w1"),
+        (lambda: builtin("single"), ["m1", "w1"], "m1"),
         (lambda: builtin("single", 2), ["m1", "w1", "w2"], "m1"),
         (lambda: builtin("ha"), ["m1", "m2", "m3", "w1", "w2"], "w1"),
         (lambda: of_kind("worker", "control-plane"), ["m1 kind-control-plane", "kind-worker"], "kind-control-plane"),
@@ -58,7 +60,6 @@ def test_a_config_becomes_valid_machines_with_a_proxy_each_and_one_published_api
     assert [" ".join(machine.nodes) for machine in recorded.machines] == groups
     assert [each.name for each in recorded.machines for port in each.ports if port.host_port == 7000] == [api]
     assert all(machine.has_role("proxy") for machine in recorded.machines)
-    assert [bool(machine.bundle_command) for machine in recorded.machines] == [False] + [True] * (len(groups) - 1)
     inside = validated_cluster(LoadedConfig(layout.config_for_containers(recorded), "inside"), Path()).value
     assert len({node.address for node in inside.nodes.values()}) == len(groups)
 
@@ -84,6 +85,36 @@ def test_a_volume_has_the_identity_and_its_path_may_contain_a_comma():
     recorded = planned(builtin("single"), "/a,b")
     (mount,) = (word for word in resources.container_options(recorded, recorded.machines[0]) if "--mount" in word)
     assert ',"target=/a,b",' in mount and f"volume-label=dev.kubus.cluster={CLUSTER_ID}" in mount
+
+
+def test_each_bundle_has_only_its_own_secrets_and_the_host_keeps_no_key_file(tmp_path):
+    recorded = planned(builtin("ha"))
+    found = {name: parse_bundle(text.encode()) for name, text in bundles.generate_bundles(recorded, tmp_path).items()}
+    assert [name for name, bundle in found.items() if "ca.key" in bundle.files] == ["m1", "m2", "m3"]
+    assert len({bundle.files["ca.crt"] for bundle in found.values()}) == 1
+    for name, bundle in found.items():
+        assert {actor.partition("@")[2] for actor in bundle.keys.secret} == {name}
+        assert bundle.keys.public == found["m1"].keys.public and bundle.config == layout.config_for_containers(recorded)
+    assert list(tmp_path.glob("*/*")) == []
+
+
+def test_a_snapshot_file_holds_every_machine_and_a_damaged_one_is_refused(tmp_path):
+    recorded, file = planned(builtin("single")), tmp_path / "saved"
+    parts = {name: tmp_path / name for name in ("m1", "w1")}
+    for name, path in parts.items():
+        path.write_text(name)
+    snapshots.pack(file, recorded, parts)
+    with snapshots.unpacked(file) as found:
+        assert found.record == recorded
+        assert {name: path.read_text() for name, path in found.files.items()} == {"m1": "m1", "w1": "w1"}
+
+    snapshots.pack(file, recorded, {"m1": parts["m1"]})
+    with pytest.raises(RestoreError, match=r"it lacks w1\.snapshot"), snapshots.unpacked(file):
+        pass
+    recorded.machines[1].name = "../w1"
+    snapshots.pack(file, recorded, {"m1": parts["m1"], "../w1": parts["w1"]})
+    with pytest.raises(RestoreError, match="not a valid snapshot"), snapshots.unpacked(file):
+        pass
 
 
 class Files:

@@ -73,17 +73,24 @@ def verify(file: Path) -> None:
     """
     from kubus.cluster.backup import inventory, verification
     from kubus.cluster.backup.snapshot_restore import RestoreError
+    from kubus.cluster.provider import snapshots
 
     with exit_on_error(RestoreError, OSError):
-        result = verification.verify(file)
-    if result.problems:
-        fail("\n  ".join([f"{file} is incomplete:", *result.problems]))
-    manifest, contents = result.archive.manifest, result.archive.manifest.inventory
+        if snapshots.is_snapshot_of_containers(file):
+            with snapshots.unpacked(file) as snapshot:
+                results = list(map(verification.verify, snapshot.files.values()))
+            contents = snapshots.merge_inventories([each.archive.manifest.inventory for each in results])
+        else:
+            results = [verification.verify(file)]
+            contents = results[0].archive.manifest.inventory
+    if problems := [problem for each in results for problem in each.problems]:
+        fail("\n  ".join([f"{file} is incomplete:", *problems]))
+    result, manifest = results[0], results[0].archive.manifest
     echo(f"Verified {file}: {manifest.cluster} as of {manifest.saved_at}, {len(result.objects)} API objects.")
     known = inventory.persistent_volumes_in_datastore(
         {key: value for key, value in result.objects.items() if key.startswith(inventory.PV_PREFIX)}
     )
-    _print_contents(contents, known, "Verified", "Not included", contents.has_images)
+    print_contents(contents, known, "Verified", "Not included", contents.has_images)
     for source in result.external_keys:
         echo(f"Warning: the objects were decrypted with {source}, which is not in the snapshot.", err=True)
 
@@ -227,7 +234,7 @@ def _print_save_summary(file: Path, data_dir: Path, saved: "SaveResult") -> None
     contents = saved.manifest.inventory
     state = f"revision {saved.manifest.revision}" if contents.has_state else "keys and config of this machine"
     echo(f"Saved {file}: {state}, {format_size(file.stat().st_size)}.")
-    _print_contents(contents, saved.persistent_volumes, "Included", "Not included", contents.has_images)
+    print_contents(contents, saved.persistent_volumes, "Included", "Not included", contents.has_images)
     if file.resolve().is_relative_to(data_dir.resolve()):
         saved.warnings.append(f"{file} is inside the data directory, so `kubus down --purge` deletes it")
     for warning in saved.warnings:
@@ -263,15 +270,21 @@ def restore(
     """
     from kubus.cluster.backup import snapshot_restore
     from kubus.cluster.backup.image_stores import ImageStoreError
+    from kubus.cluster.provider.snapshots import is_snapshot_of_containers
     from kubus.cluster.up.plan import load_cluster
     from kubus.runtime.config import ConfigError
-    from kubus.runtime.supervisor.datadir import DISK_FULL_REMEDY, DataDirError
+    from kubus.runtime.supervisor.datadir import DISK_FULL_REMEDY, DataDirError, has_provider
     from kubus.runtime.system.full_disk import explain_full_disk
 
     if volumes_only and state_from is not None:
         fail("--state-from has no effect with --volumes-only, which restores no API objects", exits.USAGE)
     signal.signal(signal.SIGTERM, signal.default_int_handler)  # so that a partial restore is removed
     data_dir = data_dir.absolute()
+    if has_provider(data_dir) or is_snapshot_of_containers(file):
+        from kubus.cli.provider import snapshot
+
+        snapshot.restore(file, data_dir, has_images=not no_images)
+        return
     try:
         loaded = load_cluster(config) if config is not None else None
         wanted, set_keys = (loaded.value, tuple(loaded.lines)) if loaded is not None else (None, ())
@@ -335,7 +348,7 @@ def _print_restore_summary(plan: "RestorePlan") -> None:
         contents = replace(
             contents, volumes={name: size for name, size in contents.volumes.items() if name not in kept}
         )
-    _print_contents(contents, known, "Restored", "Not restored", plan.has_images)
+    print_contents(contents, known, "Restored", "Not restored", plan.has_images)
     if not contents.has_volumes and (
         contents.volumes or any(volume.is_provisioned_by_kubus for volume in known.values())
     ):
@@ -347,7 +360,7 @@ def _print_restore_summary(plan: "RestorePlan") -> None:
     echo(f"Start it with `kubus up{joining}{where}`.")
 
 
-def _print_contents(
+def print_contents(
     contents: "BackupInventory",
     known: "Mapping[str, PersistentVolume]",
     done: str,

@@ -26,7 +26,7 @@ from kubus.node.images.image_names import with_default_tag
 
 Route = Callable[[Invocation], int]
 
-ON_HOST = ("up", "down", "kubeconfig")
+ON_HOST = ("up", "down", "kubeconfig", "chaos", "snapshot restore")
 # Parameters that need something of the host that a container cannot reach.
 REFUSED_PARAMETERS = {
     "down": ("only",),
@@ -43,7 +43,7 @@ def run_in_containers(context: click.Context, data_dir: Path) -> None:
     """Run the command and exit, or return if it runs on the host."""
     name = command_name(context)
     refuse_unsupported_parameters(context)
-    if name in ON_HOST or context.params.get("simulate"):
+    if name in ON_HOST:
         return
     if name not in ROUTES:
         fail(f"the command {name} is not available for a cluster whose nodes are containers", exits.USAGE)
@@ -131,17 +131,6 @@ def status(call: Invocation) -> int:
     return worst
 
 
-def chaos(call: Invocation) -> int:
-    machine = _machine_of(call, call.values.get("actors", ()))
-    if not machine.has_role("apiserver"):
-        raise ProviderError(
-            f"a chaos run needs an API server in its container, and {machine.name} has none", exits.USAGE
-        )
-    if len(call.record.machines) > 1:
-        print_note(f"Faults of actors affect only the container of {machine.name}.")
-    return call.run(machine)
-
-
 def restart(call: Invocation) -> int:
     names = call.values.get("names", ())
     if call.values.get("masters") and names:
@@ -152,6 +141,12 @@ def restart(call: Invocation) -> int:
         if failure := call.run(machine):
             return failure
     return exits.OK
+
+
+def save_snapshot(call: Invocation) -> int:
+    from kubus.cli.provider import snapshot  # loads the datastore
+
+    return snapshot.save(call)
 
 
 def shell(call: Invocation) -> int:
@@ -225,15 +220,15 @@ def remove_node(call: Invocation) -> int:
 
 
 ROUTES: dict[str, Route] = {
-    **dict.fromkeys(("history", "trace", "member list", "snapshot save"), on_control_plane),
+    **dict.fromkeys(("history", "trace", "member list"), on_control_plane),
     **dict.fromkeys(("node list", "node drain", "node cordon", "node uncordon"), on_control_plane),
     **dict.fromkeys(("logs", "call", "kill"), on_machine_of_actor),
     **dict.fromkeys(("image list", "image remove"), on_each_worker),
     **dict.fromkeys(("doctor", "certs check-expiration"), on_each),
     "tap": on_all_at_once,
     "status": status,
-    "chaos": chaos,
     "restart": restart,
+    "snapshot save": save_snapshot,
     "shell": shell,
     "ui": ui,
     "image import": import_image,

@@ -96,12 +96,16 @@ class RestorePlan:
         }
 
     def persistent_volumes(self) -> dict[str, PersistentVolume]:
-        if not self.state.manifest.inventory.has_state:
-            return {}
-        live = self.state.restored_state.machine.store.current_key_values()
-        return inventory.persistent_volumes_in_datastore(
-            {kv.key: kv.value for kv in live if kv.key.startswith(inventory.PV_PREFIX)}
-        )
+        return persistent_volumes_in(self.state)
+
+
+def persistent_volumes_in(snapshot: Archive) -> dict[str, PersistentVolume]:
+    if not snapshot.manifest.inventory.has_state:
+        return {}
+    live = snapshot.restored_state.machine.store.current_key_values()
+    return inventory.persistent_volumes_in_datastore(
+        {kv.key: kv.value for kv in live if kv.key.startswith(inventory.PV_PREFIX)}
+    )
 
 
 def plan_restore(file: Path, data_dir: Path, options: RestoreOptions) -> RestorePlan:
