@@ -47,6 +47,7 @@ OTHER_PARTS = {
     "scheduler": "bench_scheduler",
     "docker": "bench_docker",
     "rootless": "bench_rootless",
+    "provider": "bench_provider",
     "dns": "bench_dns",
     "network": "bench_network",
     "services": "bench_services",
