@@ -17,6 +17,7 @@ import selectors
 import shutil
 import socket
 import subprocess
+import sys
 import tempfile
 import threading
 from collections.abc import Iterator
@@ -179,9 +180,35 @@ class Laptop:
             node_image.IMAGE_VARIABLE: os.environ.get(node_image.IMAGE_VARIABLE, ""),
         }
 
-    def start(self, line: str) -> subprocess.Popen[str]:
+    def environment(self) -> dict[str, str]:
+        return dict(self.variables)
+
+    def inside(self, command: list[str]) -> list[str]:
         user = ["setpriv", f"--reuid={USER.pw_uid}", f"--regid={USER.pw_gid}", "--clear-groups"]
-        words = self.namespace.inside([*user, "bash", "-e", "-o", "pipefail", "-c", line])
+        return self.namespace.inside([*user, *command])
+
+    def publish_sources(self) -> str:
+        """Commit the sources to a git repository, fill a local package index, and return the requirement for Kubus."""
+        sources, index = self.home / "repository", self.home / "index"
+        shutil.copytree(installed.copy_sources(), sources, symlinks=True)
+        wanted = (*node_image.requirements(), "pip", "setuptools", "pytest")
+        installed.run(*installed.PIP, "wheel", "--quiet", "--wheel-dir", index, *wanted)
+        installed.run("chown", "--recursive", "--no-dereference", str(USER.pw_uid), sources, index)
+        identity = "-c user.name=test -c user.email=test@example.com"
+        self.type(f"cd repository; git init -q; git add .; git {identity} commit -qm Sources")
+        self.variables |= {"PIP_NO_INDEX": "1", "PIP_FIND_LINKS": str(index)}
+        return f"kubus[kubectl] @ git+file://{sources}"
+
+    def install_with_uv(self, requirement: str) -> None:
+        """Make that installation the only one on the PATH. Its environment also provides Python, pytest and kubectl."""
+        self.variables |= {"UV_TOOL_DIR": str(self.home / "uv"), "UV_PYTHON_DOWNLOADS": "never"}
+        options = f"--python {Path(sys.executable).resolve()} --no-index --find-links index --with pytest"
+        self.type(f"{sys.executable} -m uv tool install {options} '{requirement}'")
+        path = f"{self.home}/.local/bin:{self.home}/uv/kubus/bin:/usr/bin:/bin"
+        self.variables["PATH"] = self.docker.environment({"PATH": path})["PATH"]
+
+    def start(self, line: str) -> subprocess.Popen[str]:
+        words = self.inside(["bash", "-e", "-o", "pipefail", "-c", line])
         streams = {"stdin": subprocess.DEVNULL, "stdout": subprocess.PIPE, "stderr": subprocess.STDOUT}
         return subprocess.Popen(words, env=self.variables, cwd=self.home, text=True, start_new_session=True, **streams)
 

@@ -1,18 +1,26 @@
-"""`kubus up --provider docker` on an imitation of a laptop with Docker Desktop. Most tests follow the guide."""
+"""`kubus up --provider docker` on an imitation of a laptop with Docker Desktop. Most tests follow the guide.
+
+The user has installed Kubus from a git URL with `uv tool`.
+"""
 
 import json
 import os
 import random
 import signal
 import subprocess
+import sys
 import time
 from collections.abc import Iterator
+from pathlib import Path
 
 import pytest
 
+from kubus.chaos.observations import FAULT_VERIFIED
 from tests.docker_desktop import BASE_IMAGE, Laptop, laptop_with_docker_desktop
+from tests.e2e.readme import BLOCKS, run_blocks, runnable_part
 from tests.pages import examples
 from tests.polling import eventually
+from tests.terminal import Terminal
 
 pytestmark = [pytest.mark.real, pytest.mark.timeout(1800)]
 
@@ -39,7 +47,7 @@ nodes:
     port_mappings: [{node_port: 30080, host_port: 9080}]
 """
 CLIENT = """
-import kubus, pytest, urllib.request
+import kubus, urllib.request
 
 with kubus.connect() as cluster:
     assert {"state@m1", "kubelet@w1", "kubelet@w2"} <= cluster.status().keys()
@@ -53,9 +61,26 @@ with kubus.connect() as cluster:
     with cluster.pause_containers("run=hello"):
         pass
     assert cluster.run("hostname") == "w1\\n"
-    with pytest.raises(ValueError, match="kubus chaos"):
-        cluster.chaos()
+    timeline = cluster.chaos(seed=7, duration_s=3, faults=["kill"], actors="proxy@w2")
+    assert timeline.steps and timeline.verdict.outcome == "held", timeline.verdict
 """
+KEEPER = """
+apiVersion: v1
+kind: PersistentVolumeClaim
+metadata: {name: NODE}
+spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Mi}}}
+---
+apiVersion: v1
+kind: Pod
+metadata: {name: NODE}
+spec:
+  nodeSelector: {kubernetes.io/hostname: NODE}
+  containers: [{name: main, image: "site:1", command: [httpd, -f], volumeMounts: [{name: data, mountPath: /data}]}]
+  volumes: [{name: data, persistentVolumeClaim: {claimName: NODE}}]
+"""
+REAL_KIND_CONTEXT = (
+    "kubectl config set-cluster kind-{0} --server https://127.0.0.1:1; kubectl config set-context kind-{0}"
+)
 SUITE = """
 import pytest
 
@@ -73,6 +98,8 @@ def test_site(kubus_cluster, attempt):
 def desktop() -> Iterator[Laptop]:
     """The canaries have the names and labels that a careless purge would match."""
     with laptop_with_docker_desktop() as laptop:
+        laptop.variables["REQUIREMENT"] = laptop.publish_sources()
+        laptop.install_with_uv(laptop.variables["REQUIREMENT"])
         labels = f"--label dev.kubus.cluster={'0' * 32} --label dev.kubus.machine=w1"
         laptop.type(f"docker network create {labels} kubus-00000000; docker volume create {labels} kubus-00000000-w1-2")
         laptop.type(f"docker create {labels} --name kubus-00000000-w1 {BASE_IMAGE} true; docker network create kind")
@@ -105,7 +132,23 @@ def first_line_with(process: subprocess.Popen[str], text: str) -> str:
     return next(line for line in process.stdout if text in line)
 
 
-def test_one_container_serves_the_host_and_survives_restarts(laptop: Laptop):
+def test_one_command_gives_containers_on_which_the_readme_and_its_tour_work(laptop: Laptop):
+    start, *rest = BLOCKS
+    assert "w1 is ready in the container" in laptop.type(runnable_part(start.splitlines()[-1]))
+    assert sorted(laptop.type("""docker ps --format '{{.Label "dev.kubus.machine"}}'""").split()) == ["m1", "w1"]
+    laptop.type("mkdir project")
+    run_blocks(Terminal(laptop, laptop.home / "project"), rest)
+
+
+def test_an_installation_by_pipx_starts_a_cluster(laptop: Laptop):
+    variables = "PIPX_HOME=$PWD/pipx PIPX_BIN_DIR=$PWD/pipx/bin PIPX_MAN_DIR=$PWD/pipx/man PIPX_DEFAULT_BACKEND=pip"
+    python = Path(sys.executable).resolve()
+    laptop.type(f'{variables} {sys.executable} -m pipx install --python {python} "$REQUIREMENT"')
+    assert laptop.type("pipx/bin/kubus up --detach --quiet") == ""
+    assert "kubelet@w1" in laptop.type("pipx/bin/kubus status")
+
+
+def test_a_default_cluster_serves_the_host_and_survives_restarts(laptop: Laptop):
     (start,), (stop,) = (
         examples("docker-provider.md", "Start a cluster"),
         examples("docker-provider.md", "Stop and delete a cluster"),
@@ -125,12 +168,16 @@ def test_one_container_serves_the_host_and_survives_restarts(laptop: Laptop):
     assert "keeps the config" in laptop.type("kubus up --nodes 2", status=5)
     laptop.type(up)
     serves(laptop, "http://hello.localhost:8080/")
+    laptop.type("""sed -i 's/"release": .*/"release": "0.6.9",/' .local/share/kubus/docker.json""")
+    assert laptop.type(f"{up}; kubus node list").count("the containers keep running Kubus 0.6.9") == 2
 
     laptop.type("cp -a .local/share/kubus copy")
     assert "is a copy" in laptop.type("kubus down --purge --data-dir copy", status=1)
     laptop.type(f"rm -r copy; {down}")
-    volume = "$(docker volume ls --quiet | grep -v 00000000)"
-    laptop.type(f"docker rm $(docker ps --latest --quiet); docker volume rm {volume}")
+    container, volume = (
+        f"$(docker {kind} | grep w1 | grep -v 00000000)" for kind in ("ps -a --format {{.Names}}", "volume ls -q")
+    )
+    laptop.type(f"docker rm {container}; docker volume rm {volume}")
     assert "with the data of w1 is gone" in laptop.type(up, status=1)
     laptop.type(purge)
 
@@ -150,7 +197,7 @@ def test_commands_and_the_python_client_work_from_the_host(laptop: Laptop):
 
     laptop.type("kubus snapshot save saved.tar; kubus snapshot save $PWD/saved.tar; kubus snapshot verify saved.tar")
     assert (laptop.home / "saved.tar").stat().st_mode & 0o777 == 0o600
-    assert "not a Kubus snapshot" in laptop.type("kubus snapshot save cluster.yaml", status=1)
+    assert "did not write" in laptop.type("kubus snapshot save cluster.yaml", status=1)
     assert (laptop.home / "cluster.yaml").read_text() == CONFIG
     assert laptop.type("echo input | kubus shell sh -c 'cat; exit 9'", status=9) == "input\n"
     assert "kubelet@w1" in laptop.type("script -qec 'kubus status' /dev/null")  # on a terminal
@@ -162,9 +209,8 @@ def test_commands_and_the_python_client_work_from_the_host(laptop: Laptop):
         dashboard.communicate(timeout=WAIT_S)
         assert dashboard.returncode == (0 if number == signal.SIGINT else -number)
     eventually(lambda: "kubus ui" not in processes_in_nodes(laptop), "the command ends with the host's", WAIT_S)
-    eventually(
-        lambda: laptop.type("! docker exec $(docker ps -q) find /var/tmp -name files | grep .") == "", "no files"
-    )
+    find_files = "for node in $(docker ps --quiet); do docker exec $node find /var/tmp -name files; done"
+    eventually(lambda: laptop.type(find_files) == "", "no files")
 
     assert "no worker w9" in laptop.type("kubus node add w2 --like w9", status=1)
     laptop.type("kubus node add w2; kubus image build site site:1")
@@ -176,14 +222,61 @@ def test_commands_and_the_python_client_work_from_the_host(laptop: Laptop):
     assert "w2" not in laptop.type("docker ps --all; kubus node list")
 
 
+def test_a_snapshot_restores_the_volumes_and_images_of_all_containers(laptop: Laptop):
+    def keeps_data(*nodes: str) -> None:
+        laptop.type("kubus up --detach; kubus kubeconfig -o kubeconfig")
+        for node in nodes:
+            read = f"kubectl exec {node} -- cat /data/owner /built"
+            eventually(
+                lambda read=read, node=node: laptop.type(read) == f"{node}\nbuilt\n", f"{node} has its data", WAIT_S
+            )
+
+    def write_data(node: str) -> None:
+        laptop.write("keeper.yaml", KEEPER.replace("NODE", node))
+        laptop.type("kubus image build site site:1; kubectl apply -f keeper.yaml")
+        laptop.type(f"kubectl wait --for=condition=Ready pod/{node} --timeout=2m")
+        laptop.type(f"kubectl exec {node} -- sh -c 'echo {node} >/data/owner'")
+
+    (example,) = examples("docker-provider.md", "Snapshots")
+    save, purge, restore, _ = example.splitlines()
+    laptop.type("kubus up --provider docker --detach; kubus kubeconfig -o kubeconfig")
+    write_data("w1")
+    subnet = json.loads((laptop.home / ".local/share/kubus/docker.json").read_text())["subnet"]
+    assert "default/w1" in laptop.type("kubus snapshot save bare.snapshot").partition("Not included")[2]
+    laptop.type(f"{save}; mv cluster.snapshot one.snapshot; kubus node add w2")
+    write_data("w2")
+    included = laptop.type(save)
+    assert "default/w1" in included and "default/w2" in included and "Not included" not in included
+    assert "default/w2" in laptop.type("kubus snapshot verify cluster.snapshot")
+    assert "`kubus down --purge" in laptop.type(restore, status=1)
+
+    laptop.type(f"{purge}; head -c 100000 cluster.snapshot >cut.snapshot")
+    assert "not a valid snapshot" in laptop.type("kubus snapshot restore cut.snapshot", status=1)
+    laptop.type(f"docker network create --subnet {subnet} taken; kubus snapshot restore one.snapshot")
+    keeps_data("w1")  # at new addresses
+    laptop.type(purge)
+    assert f"has the subnet {subnet}" in laptop.type(restore, status=1)
+    assert "`kubus down --purge" in laptop.type("kubus up --detach", status=1)
+    laptop.type(f"docker network rm taken; {restore}")
+    keeps_data("w1", "w2")
+
+
 def test_three_control_plane_nodes_pass_a_chaos_run_and_survive_the_loss_of_one(laptop: Laptop):
     laptop.type("kubus up --provider docker --config ha --detach; kubus kubeconfig -o kubeconfig")
     status = json.loads(laptop.type("kubus status -o json"))
     assert {"state@m1", "state@m2", "state@m3", "kubelet@w2"} <= {actor["name"] for actor in status["actors"]}
 
     tap = laptop.start("exec kubus tap supervisor.lifecycle")
-    laptop.type("kubus chaos --actor state@m2 --faults kill --seed 7 --duration 5 --timeline run.json")
-    assert "state@m2" in (laptop.home / "run.json").read_text()
+    probe = "--probe 'kubectl get nodes' --gap 30"
+    print(
+        laptop.type(f"kubus chaos --actor state --faults kill,stop --seed 3 --duration 20 {probe} --timeline run.json")
+    )
+    events = json.loads((laptop.home / "run.json").read_text())["events"]
+    evidence = {" ".join(event["text"].split()[:2]) for event in events if event["what"] == FAULT_VERIFIED}
+    assert {f"state@m{number} {effect}" for number in (1, 2, 3) for effect in ("exited", "is")} == evidence
+    restarts = {actor["name"]: actor["restarts"] for actor in json.loads(laptop.type("kubus status -o json"))["actors"]}
+    assert all(restarts[f"state@m{number}"] for number in (1, 2, 3))
+    print(laptop.type("kubus chaos --seed 7 --duration 20"))  # all actors and the default faults
     first_line_with(tap, "state@m2")
     tap.send_signal(signal.SIGINT)
     tap.communicate(timeout=WAIT_S)
@@ -234,8 +327,10 @@ def test_up_and_purge_can_be_killed_at_any_point_and_repeated(laptop: Laptop):
 
 def test_kind_gets_its_containers_and_leaves_the_real_kind_alone(laptop: Laptop):
     (example,) = examples("docker-provider.md", "kind")
+    laptop.type(f"{REAL_KIND_CONTEXT.format('real')}; {REAL_KIND_CONTEXT.format('kind')}")  # the second is stale
     assert "already exist" in laptop.type("kubus kind create cluster --name real", status=1)
-    laptop.type("kubus kind delete cluster --name real")
+    assert "Keeping the entries" in laptop.type("kubus kind delete cluster --name real")
+    laptop.type("kubectl config get-contexts kind-real")
 
     output = laptop.type(example)
     assert "kubus.local/pause:1" in output and "server: https://kind-control-plane:6443" in output
@@ -250,6 +345,18 @@ def test_kind_gets_its_containers_and_leaves_the_real_kind_alone(laptop: Laptop)
     assert "files:1" in laptop.type("docker exec kind-control-plane ctr --namespace k8s.io images list")
     laptop.type(f"{HELLO}; kubectl wait --for=condition=Ready pod/hello --timeout=2m")
 
+    laptop.type("kubus kind export logs exported; kubus down --name kind-kind; kubus kind export logs exported")
+    node = laptop.home / "exported/kind-control-plane"
+    assert all(path.stat().st_size for path in (node / "kubelet.log", node / "supervisor.log"))
+    assert (node.parent / "m1/apiserver.log").exists() and list(node.glob("pods/default_hello_*/hello/0.log"))
+
+
+def test_a_linux_machine_without_real_nodes_suggests_containers(laptop: Laptop):
+    linux = "unset PYTHONPATH"  # this user has no subordinate IDs, which a rootless cluster needs
+    output = laptop.type(f"{linux}; kubus up --detach; kubus down --purge")
+    assert "simulated nodes" in output and "create a new cluster with --provider docker" in output
+    assert "w1 is ready in the container" in laptop.type(f"{linux}; kubus up --detach --provider docker")
+
 
 def test_refusals_name_a_command_that_works(laptop: Laptop):
     def kubus(line: str, status: int = 0) -> str:
@@ -258,11 +365,12 @@ def test_refusals_name_a_command_that_works(laptop: Laptop):
     laptop.write("pool.yaml", CONFIG + "pools: {web: {count: 1, node: {roles: [kubelet, proxy]}}}")
     assert "`kubus node add" in laptop.type("kubus up --provider docker --config pool.yaml", status=5)
     kubus("kubus kind create cluster; kubus node add w2")
-    for line in ("fork copy", "snapshot restore /etc/hostname", "ui --open", "kubeconfig --user jane"):
+    for line in ("fork copy", "ui --open", "kubeconfig --user jane"):
         assert "not available for a cluster whose nodes are containers" in kubus(f"kubus {line}", status=2)
-    assert "`kubus logs" in kubus("kubus kind export logs", status=1)
-    assert "`kubus chaos" in kubus("python -c 'import kubus; kubus.connect().chaos()'", status=1)
-    kubus("kubus chaos --faults kill --seed 7 --duration 3; docker kill w2")
+    assert "`kubus shell" in kubus("kubus chaos --probe https://10.96.0.1/healthz --gap 30", status=2)
+    probe = "kubus shell curl -fsk https://10.96.0.1/healthz"
+    kubus(f"kubus chaos --faults kill --actor proxy --seed 7 --duration 3 --probe '{probe}' --gap 30; docker kill w2")
+    assert "w2 is not running" in kubus("kubus chaos", status=1)
     assert "`kubus up" in kubus("kubus logs kubelet@w2", status=3)
     kubus("kubus up --detach; kubus logs kubelet@w2")
 
