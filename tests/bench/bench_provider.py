@@ -1,11 +1,12 @@
 """Start of a cluster in Docker containers, compared with a native one: python -m tests.bench.bench_provider
 
 Each round runs `kubus up --detach` for a new cluster natively, with one worker in a container, and with three. The
-containers run in the imitation of Docker Desktop, whose node image is built first. The CPU time is that of the whole
-machine, so that it includes the daemon. The exit status is 1 if a median misses its target. Needs root.
+containers run in the imitation of Docker Desktop, whose node image is built first. The CPU time includes the
+daemon, and hardly depends on the machine's load. The exit status is 1 if a median misses its target. Needs root.
 """
 
 import argparse
+import contextlib
 import statistics
 import sys
 import time
@@ -14,6 +15,7 @@ from typing import NamedTuple
 
 import psutil
 
+from kubus.runtime.linux import libc
 from tests.cluster import Cluster
 from tests.docker_desktop import Laptop, laptop_with_docker_desktop
 
@@ -26,8 +28,12 @@ class Cost(NamedTuple):
 
 
 def busy_s() -> float:
-    times = psutil.cpu_times()
-    return times.user + times.nice + times.system + times.irq + times.softirq
+    """Return the CPU time of this process and all its descendants, including those that have exited."""
+    total_s = 0.0
+    for process in (psutil.Process(), *psutil.Process().children(recursive=True)):
+        with contextlib.suppress(psutil.NoSuchProcess):
+            total_s += sum(process.cpu_times()[:4])
+    return total_s
 
 
 def cost_of(work: Callable[[], object]) -> Cost:
@@ -57,6 +63,7 @@ def median(costs: list[Cost]) -> Cost:
 
 
 def main(rounds: int) -> int:
+    libc.set_child_subreaper(True)  # so that daemons and containers remain descendants
     native, containers = [], {workers: [] for workers in TARGET_RATIOS}
     with laptop_with_docker_desktop() as laptop:
         del laptop.variables["PYTHONPATH"]  # hiding Linux's calls slows the client, and the native start does not

@@ -246,7 +246,7 @@ def test_a_snapshot_restores_the_volumes_and_images_of_all_containers(laptop: La
     laptop.type(f"{save}; mv cluster.snapshot one.snapshot; kubus node add w2")
     write_data("w2")
     included = laptop.type(save)
-    assert "default/w1" in included and "default/w2" in included and "Not included" not in included
+    assert "default/w1" in included and "default/w2" in included and "the data of these" not in included
     assert "default/w2" in laptop.type("kubus snapshot verify cluster.snapshot")
     assert "`kubus down --purge" in laptop.type(restore, status=1)
 
