@@ -19,6 +19,7 @@ from kubus.cluster.up.report import ConsoleReport
 from kubus.images.stale_builds import scratch_directory
 from kubus.kind import KindError
 from kubus.kind.translation import LOCAL_REGISTRY
+from kubus.node.standard_paths import LOG_DIR
 from kubus.runtime.config import LoadedConfig
 
 
@@ -56,8 +57,9 @@ def fetched_logs(data_dir: Path) -> Iterator[Path]:
                 own = name.name if "@" in name.name else name.name.replace(".", f"@{machine.name}.", 1)
                 host_files.write_copy(copy / "logs" / own, content)
             for node in (name for name, section in machine.nodes.items() if "kubelet" in section.roles):
-                logs = f"nodes/{node}/logs"
-                for name, content in host_files.read_tree(container, f"{recorded.data_dir}/{logs}"):
+                logs = f"nodes/{node}/logs"  # the node's /var/log, if it has its own namespaces for a CNI plugin
+                source = f"{recorded.data_dir}/{logs}" if not recorded.requested.network.has_builtin_cni else LOG_DIR
+                for name, content in host_files.read_tree(container, str(source)):
                     host_files.write_copy(copy / logs / name, content)
         yield copy
 

@@ -4,6 +4,7 @@ The command line is used instead of the Engine API, because only it knows the us
 connections, and the credential helpers for pulls. Decisions use exit statuses and formatted output, never messages.
 """
 
+import functools
 import json
 import shutil
 import subprocess
@@ -62,6 +63,7 @@ def inspect(kind: str, *names: str) -> list[dict[str, Any]]:
     return found
 
 
+@functools.cache  # a start asks three times, and `docker info` runs every plugin of the client
 def daemon_id() -> str:
     """Return the ID of the daemon of the current context. Raises ProviderError if it cannot run nodes."""
     try:
