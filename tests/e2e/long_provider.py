@@ -364,6 +364,10 @@ def test_refusals_name_a_command_that_works(laptop: Laptop):
 
     laptop.write("pool.yaml", CONFIG + "pools: {web: {count: 1, node: {roles: [kubelet, proxy]}}}")
     assert "`kubus node add" in laptop.type("kubus up --provider docker --config pool.yaml", status=5)
+    laptop.write("bad.yaml", "kind: [")
+    laptop.write("broken.yaml", CONFIG.replace('actors: {greeter: "greeter:Greeter"}', "") + "manifests: [bad.yaml]")
+    assert "m1 did not start" in laptop.type("kubus up --provider docker --config broken.yaml", status=5)
+    laptop.type("kubus down --purge")
     kubus("kubus kind create cluster; kubus node add w2")
     for line in ("fork copy", "ui --open", "kubeconfig --user jane"):
         assert "not available for a cluster whose nodes are containers" in kubus(f"kubus {line}", status=2)

@@ -5,6 +5,7 @@ raise ProviderError, LockError and OSError.
 """
 
 import contextlib
+import functools
 import io
 import itertools
 import secrets
@@ -12,7 +13,7 @@ import socket
 import subprocess
 import tarfile
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import ThreadPoolExecutor, as_completed
 from pathlib import Path
 
 from kubus.api.addresses import Address, connectable_address
@@ -103,20 +104,14 @@ class Cluster:
             self.plan(is_port_fixed=is_port_fixed)
         elif not self._docker.existing("network"):  # `docker system prune` removes that of a stopped cluster
             self._docker.create_network(recorded.subnet)
-        # The machines start together, because the first members of the datastore wait for each other.
         with ThreadPoolExecutor(len(recorded.machines) + 1) as threads:
             bundling = threads.submit(self._provide_bundles)
-            existing = self.prepare_containers()
-
-            def start_machine(machine: Machine) -> None:
-                container = self.start_container(machine, existing)
-                bundling.result()
-                self._start_supervisor(machine, container, progress)
-                if machine is recorded.machines[0]:
-                    self._write_kubeconfig(container)
-
-            list(threads.map(start_machine, recorded.machines))
+            start_container = functools.partial(self.start_container, existing=self.prepare_containers())
+            containers = list(threads.map(start_container, recorded.machines))
+            bundling.result()
+        self._start_supervisors(recorded.machines, containers, progress)
         self.mark_joined(recorded.machines)
+        self._write_kubeconfig(containers[0])
 
     def stop(self, timeout_s: float) -> bool:
         """Stop the containers, and return whether any ran."""
@@ -145,14 +140,14 @@ class Cluster:
         if machine is None:
             address = layout.address_of(recorded.subnet, recorded.last_number + 1)
             words = ["node", "add", name, f"--address={address}", *([f"--like={like}"] if like else [])]
-            bundle = run_in(first, "kubus", *words)  # also checks the arguments
+            bundle = _finish(_start_in(first, "kubus", *words))  # also checks the arguments
             config = parse_bundle(bundle).config
             assert config is not None
             recorded.last_number += 1
             machine = Machine(name, recorded.last_number, {name: config.nodes[name]}, bundle=bundle.decode())
             recorded.machines.append(machine)
             self.save()
-        self._start_supervisor(machine, self.start_container(machine, self.prepare_containers()), self._report)
+        self._start_supervisors([machine], [self.start_container(machine, self.prepare_containers())], self._report)
         self.mark_joined([machine])
 
     def mark_joined(self, machines: Sequence[Machine]) -> None:
@@ -210,14 +205,23 @@ class Cluster:
                 machine.bundle = bundles[machine.name]
             self.save()
 
-    def _start_supervisor(self, machine: Machine, container: str, progress: Reporter) -> None:
-        try:
-            notes = run_in(container, "kubus-node", "up", stdin=machine.bundle.encode())
-        except ProviderError as error:
-            raise ProviderError(f"{machine.name} did not start: {error}", error.status) from error
-        for line in notes.decode(errors="replace").splitlines():
-            self._report(f"{machine.name}: {line}")
-        progress(f"{machine.name} is ready in the container {self.record.container(machine)}.")
+    def _start_supervisors(self, machines: Sequence[Machine], containers: Sequence[str], progress: Reporter) -> None:
+        """The machines start together, because they wait for each other. So the first failure ends the wait."""
+        with ThreadPoolExecutor(len(machines)) as threads, contextlib.ExitStack() as clients:
+            starts = {}
+            for machine, container in zip(machines, containers, strict=True):
+                client = _start_in(container, "kubus-node", "up")
+                clients.callback(client.kill)  # the start in the container continues
+                starts[threads.submit(_finish, client, machine.bundle.encode())] = machine
+            for start in as_completed(starts):
+                machine = starts[start]
+                try:
+                    notes = start.result()
+                except ProviderError as error:
+                    raise ProviderError(f"{machine.name} did not start: {error}", error.status) from error
+                for line in notes.decode(errors="replace").splitlines():
+                    self._report(f"{machine.name}: {line}")
+                progress(f"{machine.name} is ready in the container {self.record.container(machine)}.")
 
     def _write_kubeconfig(self, container: str) -> None:
         """Fetch the administrator's current certificate, and write the files from which a kubeconfig is rendered."""
@@ -227,7 +231,8 @@ class Cluster:
         for directory in (pki, actor):
             directory.mkdir(parents=True, exist_ok=True)
         write_if_changed(actor / "endpoint", str(connectable_address(self.record.api)))
-        content = run_in(container, "tar", "--create", f"--directory={self.record.data_dir}/pki", *CLIENT_FILES)
+        words = ("tar", "--create", f"--directory={self.record.data_dir}/pki", *CLIENT_FILES)
+        content = _finish(_start_in(container, *words))
         with tarfile.open(fileobj=io.BytesIO(content)) as archive:
             for name in CLIENT_FILES:
                 file = archive.extractfile(name)
@@ -236,13 +241,20 @@ class Cluster:
         kubeconfig.write(self._data_dir, config)
 
 
-def run_in(container: str, *words: str, stdin: bytes = b"") -> bytes:
+def _start_in(container: str, *words: str) -> "subprocess.Popen[bytes]":
+    pipe = subprocess.PIPE
+    return subprocess.Popen(
+        docker.command("exec", "--interactive", container, *words), stdin=pipe, stdout=pipe, stderr=pipe
+    )
+
+
+def _finish(client: "subprocess.Popen[bytes]", stdin: bytes = b"") -> bytes:
     """Return a command's output. The error of a failure has its messages and its exit status."""
-    done = subprocess.run(docker.command("exec", "--interactive", container, *words), input=stdin, capture_output=True)
-    if done.returncode:
-        message = done.stderr.decode(errors="replace").strip().removeprefix("kubus: ")
-        raise ProviderError(message or f"`{' '.join(words)}` exited with status {done.returncode}", done.returncode)
-    return done.stdout
+    output, errors = client.communicate(stdin)
+    if client.returncode:
+        message = errors.decode(errors="replace").strip().removeprefix("kubus: ")
+        raise ProviderError(message or f"`docker exec` exited with status {client.returncode}", client.returncode)
+    return output
 
 
 class _PortChooser:
