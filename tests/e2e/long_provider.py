@@ -132,22 +132,6 @@ def first_line_with(process: subprocess.Popen[str], text: str) -> str:
     return next(line for line in process.stdout if text in line)
 
 
-def test_one_command_gives_containers_on_which_the_readme_and_its_tour_work(laptop: Laptop):
-    start, *rest = BLOCKS
-    assert "w1 is ready in the container" in laptop.type(runnable_part(start.splitlines()[-1]))
-    assert sorted(laptop.type("""docker ps --format '{{.Label "dev.kubus.machine"}}'""").split()) == ["m1", "w1"]
-    laptop.type("mkdir project")
-    run_blocks(Terminal(laptop, laptop.home / "project"), rest)
-
-
-def test_an_installation_by_pipx_starts_a_cluster(laptop: Laptop):
-    variables = "PIPX_HOME=$PWD/pipx PIPX_BIN_DIR=$PWD/pipx/bin PIPX_MAN_DIR=$PWD/pipx/man PIPX_DEFAULT_BACKEND=pip"
-    python = Path(sys.executable).resolve()
-    laptop.type(f'{variables} {sys.executable} -m pipx install --python {python} "$REQUIREMENT"')
-    assert laptop.type("pipx/bin/kubus up --detach --quiet") == ""
-    assert "kubelet@w1" in laptop.type("pipx/bin/kubus status")
-
-
 def test_a_default_cluster_serves_the_host_and_survives_restarts(laptop: Laptop):
     (start,), (stop,) = (
         examples("docker-provider.md", "Start a cluster"),
@@ -401,3 +385,19 @@ def test_an_exported_image_starts_a_cluster_without_a_build(laptop: Laptop):
     laptop.type("kubus doctor; kubus certs check-expiration; kubus image remove kubus.local/toolbox")
     foreground.send_signal(signal.SIGINT)
     assert "Stopped" in foreground.communicate(timeout=WAIT_S)[0] and laptop.type("docker ps --quiet") == ""
+
+
+def test_one_command_gives_containers_on_which_the_readme_and_its_tour_work(laptop: Laptop):
+    start, *rest = BLOCKS
+    assert "w1 is ready in the container" in laptop.type(runnable_part(start.splitlines()[-1]))
+    assert sorted(laptop.type("""docker ps --format '{{.Label "dev.kubus.machine"}}'""").split()) == ["m1", "w1"]
+    laptop.type("mkdir project")
+    run_blocks(Terminal(laptop, laptop.home / "project"), rest)
+
+
+def test_an_installation_by_pipx_starts_a_cluster(laptop: Laptop):
+    variables = "PIPX_HOME=$PWD/pipx PIPX_BIN_DIR=$PWD/pipx/bin PIPX_MAN_DIR=$PWD/pipx/man PIPX_DEFAULT_BACKEND=pip"
+    python = Path(sys.executable).resolve()
+    laptop.type(f'{variables} {sys.executable} -m pipx install --python {python} "$REQUIREMENT"')
+    assert laptop.type("pipx/bin/kubus up --detach --quiet") == ""
+    assert "kubelet@w1" in laptop.type("pipx/bin/kubus status")
