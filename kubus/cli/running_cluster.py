@@ -13,9 +13,10 @@ from kubus.cli.shared_options import exit_on_error, fail, require_running_cluste
 from kubus.cluster import exits
 from kubus.cluster.client import method_calls
 from kubus.cluster.client.connection import Cluster, create_async_client, default_sender_name, load_actor_directory
-from kubus.cluster.client.method_calls import InvalidCallError, UnknownActorError
+from kubus.cluster.client.method_calls import InvalidCallError, NotRunning, UnknownActorError
 from kubus.runtime.messages import InspectRequest
 from kubus.runtime.supervisor import messages
+from kubus.runtime.supervisor.datadir import has_provider
 
 REQUEST_TIMEOUT_S = 5.0
 PROXY_TIMEOUT_S = 2.0  # short, so that a paused proxy does not delay `kubus status` for long
@@ -32,8 +33,11 @@ def open_bus_client() -> Iterator[BlockingClient]:
 @contextmanager
 def connect_to_cluster(data_dir: Path) -> Iterator[Cluster]:
     """Connect to the cluster that runs on `data_dir`. Exit if none is running."""
-    require_running_cluster(data_dir)
-    with Cluster(data_dir) as cluster, exit_on_bus_error():
+    if not has_provider(data_dir):
+        require_running_cluster(data_dir)
+    with exit_on_error(NotRunning, status=exits.NOT_RUNNING):
+        cluster = Cluster(data_dir)
+    with cluster, exit_on_bus_error():
         yield cluster
 
 

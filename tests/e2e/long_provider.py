@@ -176,6 +176,7 @@ def test_commands_and_the_python_client_work_from_the_host(laptop: Laptop):
     assert "scheduler@m1" in laptop.type("kubus trace service/port; kubus history pod/hello; kubus logs scheduler")
 
     assert laptop.type("kubus call greeter greet") == '"hello"\n'
+    assert "kubelet@w1" in laptop.type("kubus call kubelet control.inspect")
     laptop.write("greeter.py", GREETER.replace("hello", "edited"))
     assert laptop.type("kubus restart greeter; kubus call greeter greet").endswith('"edited"\n')
 

@@ -26,7 +26,8 @@ from kubus.node.images.image_names import with_default_tag
 
 Route = Callable[[Invocation], int]
 
-ON_HOST = ("up", "down", "kubeconfig", "chaos", "snapshot restore")
+# `call` is among them, because a worker's container has only the permissions of its kubelet.
+ON_HOST = ("up", "down", "kubeconfig", "call", "chaos", "snapshot restore")
 # Parameters that need something of the host that a container cannot reach.
 REFUSED_PARAMETERS = {
     "down": ("only",),
@@ -222,7 +223,7 @@ def remove_node(call: Invocation) -> int:
 ROUTES: dict[str, Route] = {
     **dict.fromkeys(("history", "trace", "member list"), on_control_plane),
     **dict.fromkeys(("node list", "node drain", "node cordon", "node uncordon"), on_control_plane),
-    **dict.fromkeys(("logs", "call", "kill"), on_machine_of_actor),
+    **dict.fromkeys(("logs", "kill"), on_machine_of_actor),
     **dict.fromkeys(("image list", "image remove"), on_each_worker),
     **dict.fromkeys(("doctor", "certs check-expiration"), on_each),
     "tap": on_all_at_once,
