@@ -46,6 +46,10 @@ if TYPE_CHECKING:
 Parameters = ParamSpec("Parameters")
 Result = TypeVar("Result")
 
+# Each publisher in a container needs a `docker exec`, and they start one after the other. Only an actor that is down
+# makes a subscriber wait this long.
+FORWARDED_SUBSCRIBE_TIMEOUT_S = 15.0
+
 
 class AsyncConnection:
     """An asyncio connection to the actors of a running cluster. It connects to each actor on first use."""
@@ -113,7 +117,7 @@ class AsyncConnection:
         actors = (name for name, actor in (await self.status()).items() if actor.role != NON_ACTOR_ROLE)
         endpoints = [ipc_endpoint(self._run_dir, name, "events") for name in (*self._supervisors, *actors)]
         subscriber = self._opened.enter_context(closing(Subscriber(endpoints, [topic])))
-        await subscriber.joined(SUBSCRIBE_TIMEOUT_S)
+        await subscriber.joined(FORWARDED_SUBSCRIBE_TIMEOUT_S if has_provider(self.data_dir) else SUBSCRIBE_TIMEOUT_S)
 
         async def receive() -> AsyncIterator[Hint]:
             with closing(subscriber):
