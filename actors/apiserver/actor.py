@@ -98,7 +98,7 @@ from kubus.actors.apiserver.storage.encryption.keyring import Keyring
 from kubus.actors.apiserver.storage.object_leases import ObjectLeases
 from kubus.actors.apiserver.verbs.watch import BOOKMARK_PERIOD_S
 from kubus.api import features
-from kubus.api.addresses import Address, address_for_pods, apiserver_bind, processes_of
+from kubus.api.addresses import Address, address_for_pods, advertised_address, apiserver_bind, processes_of
 from kubus.api.config import ApiServerConfig, AuditConfig, ClusterConfig, cluster_config_from_settings
 from kubus.api.machine.added_nodes import AddedNodes
 from kubus.api.machine.free_port import free_port
@@ -186,6 +186,7 @@ class ApiServerActor(Actor):
         tls = create_server_tls_context(pki / "apiserver.crt", pki / "apiserver.key", pki / "ca.crt")
         self._https = HttpsServer(dispatcher, listener, tls)
         self._for_pods = address_for_pods(config, self.setup.node)
+        self._advertised = advertised_address(config, self.setup.node, Address(*self._https.address))
         self._https_for_pods = self._open_listener_for_pods(dispatcher, tls)
         self._register_metrics()
         await self._start_key_rotation_handler()
@@ -208,9 +209,9 @@ class ApiServerActor(Actor):
             self.spawn(issuer.run(), "OIDC key fetch")
 
     async def _ensure_initial_objects(self, pki: Path) -> None:
-        await ensure_system_objects(self._server, self._handler, self._for_pods or self._https.address)
-        await ensure_cluster_info(self._server, self._handler, self._for_pods or self._https.address, pki / "ca.crt")
-        addons = AddonSetup(self._server, self._for_pods or self._https.address, self._send_as_apiserver)
+        await ensure_system_objects(self._server, self._handler, self._advertised)
+        await ensure_cluster_info(self._server, self._handler, self._advertised, pki / "ca.crt")
+        addons = AddonSetup(self._server, self._advertised, self._send_as_apiserver)
         await asyncio.gather(  # concurrent writes share one sync of the disk
             self._extensions.ensure_extension_auth_config_map(partial(send_loopback_request, self._handler)),
             addons.run_once(),
@@ -252,7 +253,7 @@ class ApiServerActor(Actor):
         if self.name == self._first and features.enabled("APIServerIdentity"):
             identity = IdentityLease(self.setup.node, self.cache, self.clock, self._write_as_apiserver)
             self.spawn(identity.run(), "identity Lease")
-        own = self._for_pods or Address(host, port)
+        own = self._advertised
         self.spawn(recreate_deleted_objects(self._server, self._handler, own), "bootstrap objects")
         if is_reachable_from_pods(own.host):
             others = peer_api_servers(config, self.setup.node, own)

@@ -95,6 +95,13 @@ def address_for_pods(config: ClusterConfig, node: str) -> Address | None:
     return Address(str(last - 1 - servers.index(node)), PORT_FOR_PODS)
 
 
+def advertised_address(config: ClusterConfig, node: str, bound: Address) -> Address:
+    """Return the address that the API server of a node, which is bound to `bound`, publishes for Pods."""
+    if config.nodes[node].address:
+        return client_address(config, node, bound)
+    return address_for_pods(config, node) or bound
+
+
 def serves_remote_kubelets(config: ClusterConfig, address: str) -> bool:
     """Return whether the machine at `address` runs a control plane that has kubelets on worker-only machines."""
     masters = {other.address for other in config.nodes.values() if not MASTER_ROLES.isdisjoint(other.roles)}

@@ -142,6 +142,8 @@ def test_a_default_cluster_serves_the_host_and_survives_restarts(laptop: Laptop)
     laptop.type(f"{HELLO}; kubectl create ingress hello --rule='hello.localhost/*=hello:80'")
     serves(laptop, "http://hello.localhost:8080/")
 
+    assert laptop.type("kubus shell curl -fsk https://10.96.0.1/healthz") == "ok"  # the Service that Pods use
+
     laptop.restart_docker()
     serves(laptop, "http://hello.localhost:8080/")
 

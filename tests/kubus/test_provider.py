@@ -6,7 +6,7 @@ import click
 import msgspec
 import pytest
 
-from kubus.api.addresses import Address
+from kubus.api.addresses import Address, advertised_address, apiserver_bind
 from kubus.api.config import ClusterConfig, PortMappingConfig
 from kubus.cli.main import ARGUMENTS_KEY, kubus
 from kubus.cli.provider import invocation, routes
@@ -115,6 +115,12 @@ def test_a_snapshot_file_holds_every_machine_and_a_damaged_one_is_refused(tmp_pa
     snapshots.pack(file, recorded, {"m1": parts["m1"], "../w1": parts["w1"]})
     with pytest.raises(RestoreError, match="not a valid snapshot"), snapshots.unpacked(file):
         pass
+
+
+def test_pods_get_the_containers_address_although_the_api_server_listens_on_all():
+    inside = layout.config_for_containers(planned(builtin("single")))
+    assert apiserver_bind(inside, "m1").host == "0.0.0.0"
+    assert advertised_address(inside, "m1", apiserver_bind(inside, "m1")) == ("172.30.0.2", 6443)
 
 
 class Files:
