@@ -32,6 +32,7 @@ from kubus.actors.scheduler.decisions import (
 from kubus.actors.scheduler.filters import claim_conflicts
 from kubus.actors.scheduler.metrics import SchedulerMetrics
 from kubus.actors.scheduler.pod_info.cached_pod import CachedPod, compact_pod
+from kubus.actors.scheduler.preemption.pre_binding import PreBindingPods, PreemptedError
 from kubus.actors.scheduler.preemption.victim_deletion import VictimDeleter
 from kubus.actors.scheduler.queue import MAX_BACKOFF_S
 from kubus.api import features
@@ -129,8 +130,9 @@ class SchedulerActor(Actor):
         self._devices = ResourceClaimBinder(
             self.api, claims.get_claim, self._pods.get, handlers, self.elector.fence, self.clock
         )
+        self._pre_binding = PreBindingPods()
         self._victim_deleters = {
-            name: VictimDeleter(self.api, recorder, self.clock, self._pods.get, name)
+            name: VictimDeleter(self.api, recorder, self.clock, self._pods.get, name, self._pre_binding)
             for name, recorder in self._recorders.items()
         }
         self._scheduler_metrics = SchedulerMetrics(self.clock, self.core.queue.counts_by_state)
@@ -351,14 +353,17 @@ class SchedulerActor(Actor):
         nominates = features.enabled("NominatedNodeNameForExpectation")
         try:
             self.elector.fence()
-            if nominates:  # tells autoscalers and the next leader that the node is needed
-                await self._write_nomination(decision.pod, decision.node)
-            if decision.claims:
-                with self._scheduler_metrics.volumes_s.timed():
-                    await self._claims.bind(decision.key, decision.pod, decision.node, decision.claims)
-            plugin = device_claims.NAME
-            await self._reserve_devices(decision)
+            async with self._pre_binding.preemptible(decision.pod["metadata"]["uid"]):
+                if nominates:  # tells autoscalers and the next leader that the node is needed
+                    await self._write_nomination(decision.pod, decision.node)
+                if decision.claims:
+                    with self._scheduler_metrics.volumes_s.timed():
+                        await self._claims.bind(decision.key, decision.pod, decision.node, decision.claims)
+                plugin = device_claims.NAME
+                await self._reserve_devices(decision)
         except (BindingError, NotLeader, BusError) as error:
+            if isinstance(error, PreemptedError):
+                await self._release_devices(decision, deallocate=True)
             if nominates and self.elector.is_leader:
                 await self._write_nomination(decision.pod, None)
             self.core.drop_pending_device_allocations(decision.devices, self.clock.monotonic())

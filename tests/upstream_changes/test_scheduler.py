@@ -12,6 +12,7 @@ from kubus.actors.scheduler.queue import INITIAL_BACKOFF_S, SchedulingQueue
 from kubus.actors.scheduler.scores import image_locality
 from kubus.api.meta import get_condition
 from kubus.runtime.clock import ManualClock
+from tests.actors.scheduler.api_objects import a_pod, add_node, bound_to, events
 from tests.actors.scheduler.core_cluster import Cluster
 from tests.actors.scheduler.devices.offers import (
     DRIVER,
@@ -316,3 +317,51 @@ def test_result_has_the_tolerations_of_its_request_and_no_unset_admin_access():
     found = allocate(allocator(device_class(), devices(1)), claim(request(tolerations=[{"operator": "Exists"}])))
     (result,) = found.allocations["c"]["devices"]["results"]
     return [result["tolerations"], b"adminAccess" in orjson.dumps(result)]
+
+
+def waiting_for_a_volume(space, whole) -> Object:
+    storage = {"metadata": {"name": "late"}, "provisioner": "a.example/a", "volumeBindingMode": "WaitForFirstConsumer"}
+    whole.create("storage.k8s.io/v1/storageclasses", storage)
+    spec = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1"}}, "storageClassName": "late"}
+    space.create("persistentvolumeclaims", {"metadata": {"name": "data"}, "spec": spec})
+    return {"volumes": [{"name": "data", "persistentVolumeClaim": {"claimName": "data"}}]}
+
+
+def waiting_for_a_device(space, whole) -> Object:
+    whole.create("resource.k8s.io/v1/deviceclasses", {"metadata": {"name": "gpu"}})
+    slow = {"name": "a", "bindingConditions": ["Attached"], "bindingFailureConditions": ["Failed"]}
+    spec = {"driver": DRIVER, "nodeName": "n1", "pool": {"name": "n1", "resourceSliceCount": 1}, "devices": [slow]}
+    whole.create("resource.k8s.io/v1/resourceslices", {"metadata": {"name": "n1"}, "spec": spec})
+    requests = [{"name": "gpu", "exactly": {"deviceClassName": "gpu"}}]
+    space.create(RESOURCE_CLAIMS, {"metadata": {"name": "gpu"}, "spec": {"devices": {"requests": requests}}})
+    return {"resourceClaims": [{"name": "gpu", "resourceClaimName": "gpu"}]}
+
+
+RESOURCE_CLAIMS = "resource.k8s.io/v1/resourceclaims"
+
+
+@pytest.mark.parametrize(
+    ("version", "waiting", "survives"),
+    [("1.35", waiting_for_a_volume, False), ("1.36", waiting_for_a_volume, True), ("1.36", waiting_for_a_device, True)],
+)
+def test_victim_that_is_not_bound_yet_is_requeued(start_cluster: StartCluster, version, waiting, survives):
+    cluster = start_cluster(
+        f"{{kubernetes_version: '{version}', nodes: {{m1: {{roles: [state, apiserver, scheduler]}}}}}}"
+    )
+    space, whole = spaces_of(cluster)
+    space.create("serviceaccounts", {"metadata": {"name": "default"}})
+    add_node(whole, node("n1", cpu="1"))
+    whole.create("scheduling.k8s.io/v1/priorityclasses", {"metadata": {"name": "high"}, "value": 1})
+    needs = waiting(space, whole)
+    space.settle()
+    space.create("pods", a_pod("low", "1", **needs))
+    space.settle()
+    assert space.get("pods", "low")["status"]["nominatedNodeName"] == "n1"
+    space.create("pods", a_pod("high", "1", priorityClassName="high"))
+    cluster.advance(15)
+    assert bound_to(space, "high") == "n1"
+    (message,) = events(space, "Preempted")
+    assert message.endswith("on node n1 (in kube-scheduler memory)." if survives else "on node n1")
+    others = [obj["status"] for obj in space.list("pods") if obj["metadata"]["name"] == "low"]
+    assert [(len(status["conditions"]), status.get("nominatedNodeName")) for status in others] == [(1, None)] * survives
+    assert not any(obj.get("status") for obj in space.list(RESOURCE_CLAIMS))

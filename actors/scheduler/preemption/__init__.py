@@ -6,6 +6,7 @@
     candidates       the search for candidate nodes
     preemption       eligibility and the final choice
     victim_deletion  marking and deleting the victims
+    pre_binding      interrupting the victims that are not bound yet
 
 As in kube-scheduler, the node with the fewest PDB violations wins. Ties go to the lowest maximum victim priority, the
 smallest sum of priorities, the fewest victims, and finally the most recently started victims.

@@ -1,4 +1,4 @@
-"""Adds the DisruptionTarget condition to preemption victims and deletes them gracefully.
+"""Adds the DisruptionTarget condition to preemption victims and deletes them gracefully, unless they are not bound yet.
 
 Each step is idempotent, so an attempt can be repeated after a crash.
 """
@@ -10,6 +10,8 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from kubus.actors.scheduler.cache.cache import PREEMPTION_REASON, PlacedPod
+from kubus.actors.scheduler.preemption.pre_binding import PreBindingPods
+from kubus.api import features
 from kubus.api.client import ApiClient
 from kubus.api.client.events import EventRecorder
 from kubus.api.errors import ApiError
@@ -27,9 +29,16 @@ class VictimDeleter:
     """A helper that deletes the Pods chosen for preemption. The function `cached` looks up a Pod in the cache."""
 
     def __init__(
-        self, api: ApiClient, recorder: EventRecorder, clock: Clock, cached: Callable[[str], Pod | None], name: str
+        self,
+        api: ApiClient,
+        recorder: EventRecorder,
+        clock: Clock,
+        cached: Callable[[str], Pod | None],
+        name: str,
+        pre_binding: PreBindingPods,
     ) -> None:
         self._api = api
+        self._pre_binding = pre_binding
         self._recorder = recorder
         self._clock = clock
         self._cached = cached
@@ -52,6 +61,10 @@ class VictimDeleter:
         pod = self._cached(victim.key)
         if pod is None or pod["metadata"]["uid"] != victim.uid or is_terminating(pod):
             return
+        message = f"Preempted by pod {preemptor['metadata']['uid']} on node {node}"
+        if features.enabled("PreemptionCancelsBinding") and self._pre_binding.interrupt(victim.uid):
+            self._recorder.event(pod, "Normal", "Preempted", f"{message} (in kube-scheduler memory).")
+            return
         try:
             await self._set_disruption_target(pod)
             await self._api.delete("pods", victim.name, victim.namespace, uid=victim.uid)
@@ -59,7 +72,6 @@ class VictimDeleter:
             if error.reason not in ("NotFound", "Conflict"):  # already deleted, or replaced by a Pod with the same name
                 raise
             return
-        message = f"Preempted by pod {preemptor['metadata']['uid']} on node {node}"
         self._recorder.event(pod, "Normal", "Preempted", message)
 
     async def _set_disruption_target(self, pod: Pod) -> None:
