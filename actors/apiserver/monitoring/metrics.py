@@ -1,7 +1,7 @@
 """Request and server metrics for /metrics, with the upstream names.
 
-A request only increments counters, and formatting happens at scrape time. Requests for unknown resources share one
-series, so that clients cannot create new series.
+A request only increments counters, and formatting happens at scrape time. Requests for unknown resources are not
+counted, so that clients cannot create new series.
 """
 
 from bisect import bisect_left
@@ -15,6 +15,7 @@ from prometheus_client.registry import Collector
 
 from kubus.actors.apiserver.flowcontrol.limits import InFlightLimiter
 from kubus.actors.apiserver.monitoring.component_metrics import DeprecatedApiCollector
+from kubus.actors.apiserver.request.call import ApiCall
 from kubus.actors.apiserver.request.request_info import RequestInfo
 from kubus.actors.apiserver.storage.cache.watch_cache import REGISTRY_PREFIX, WatchCache
 from kubus.api import features
@@ -30,8 +31,11 @@ COMPONENT = "apiserver"
 
 _VERBS = {
     "get": "GET", "list": "LIST", "watch": "WATCH", "create": "POST", "update": "PUT", "patch": "PATCH",
-    "delete": "DELETE", "deletecollection": "DELETECOLLECTION", "head": "GET", "post": "POST", "put": "PUT",
+    "delete": "DELETE", "deletecollection": "DELETE", "head": "GET", "post": "POST", "put": "PUT",
 }  # fmt: skip
+_STREAMING_VERBS = ("WATCH", "CONNECT")  # their duration is the client's choice, so it is no service level
+# Kubernetes counts requests in the handlers of resources, so a request that is refused earlier is not counted.
+_REFUSALS = frozenset({401, 403, 404, 405})
 _CONNECT_SUBRESOURCES = frozenset({"exec", "attach", "portforward", "proxy", "log"})
 # The paths other than resources that Kubernetes counts, as values of the label `subresource`. If /metrics were one of
 # them, each slow scrape would count against the latency objective for reads.
@@ -52,6 +56,13 @@ class RequestSeries:
         self.time_buckets = [0] * (len(DURATION_BOUNDS_S) + 1)
         self.size_buckets = [0] * (len(SIZE_BOUNDS_BYTES) + 1)
 
+    def observe(self, seconds: float, size_bytes: int) -> None:
+        self.seconds += seconds
+        self.time_buckets[bisect_left(DURATION_BOUNDS_S, seconds)] += 1
+        if size_bytes:
+            self.bytes += size_bytes
+            self.size_buckets[bisect_left(SIZE_BOUNDS_BYTES, size_bytes)] += 1
+
 
 class RequestMetrics(Collector):
     def __init__(self, registry: CollectorRegistry) -> None:
@@ -63,34 +74,28 @@ class RequestMetrics(Collector):
         registry.register(self)
         registry.register(self.deprecated)
 
-    def record_response(self, info: RequestInfo | None, code: int, seconds: float, size_bytes: int | None) -> None:
-        """Count a response. For a stream, `size_bytes` is None and neither size nor duration is recorded."""
-        if info is not None and not info.is_resource and not _counted_path(info):
-            self._uncounted += 1
-            return
-        key = _series_key(info, code)
+    def count_request(self, call: ApiCall, info: RequestInfo | None, code: int) -> RequestSeries | None:
+        """Count a request, and return the series for its duration and size, or None if the metrics leave it out."""
+        if code in self.terminated:
+            self.terminated[code] += 1
+        if not _is_counted(call, info, code):
+            self._uncounted += code != 401
+            return None
+        key = _series_key(call, info)
         series = self._series.get(key)
         if series is None:
             if len(self._series) >= MAX_SERIES:
-                key = _series_key(None, code)
+                key = _series_key(call, None)
             series = self._series.setdefault(key, RequestSeries())
         series.codes[code] = series.codes.get(code, 0) + 1
-        if size_bytes is None:
-            return
-        series.seconds += seconds
-        series.time_buckets[bisect_left(DURATION_BOUNDS_S, seconds)] += 1
-        if size_bytes:
-            series.bytes += size_bytes
-            series.size_buckets[bisect_left(SIZE_BOUNDS_BYTES, size_bytes)] += 1
-        if code in self.terminated:
-            self.terminated[code] += 1
+        return series
 
     def collect(self) -> Iterator[Metric]:
         total = CounterMetricFamily("apiserver_request", "Requests by kind and HTTP code.", labels=[*LABELS, "code"])
         duration = HistogramMetricFamily("apiserver_request_duration_seconds", "Response latency.", labels=LABELS)
         sizes = HistogramMetricFamily("apiserver_response_sizes", "Response size in bytes.", labels=LABELS)
         for key, series in self._series.items():
-            labels = [*key, COMPONENT]
+            labels = list(key)
             for code, count in series.codes.items():
                 total.add_metric([*labels, str(code)], count)
             if any(series.time_buckets):
@@ -126,24 +131,32 @@ class RequestMetrics(Collector):
         skipped = len(DURATION_BOUNDS_S) - len(SERVICE_LEVEL_BOUNDS_S)
         sums: dict[SeriesKey, tuple[list[int], float]] = {}
         for (verb, dry_run, *others), series in self._series.items():
-            if dry_run and features.enabled("DryRunsOutsideServiceLevels"):
+            if verb in _STREAMING_VERBS or (dry_run and features.enabled("DryRunsOutsideServiceLevels")):
                 continue
             buckets = [sum(series.time_buckets[: skipped + 1]), *series.time_buckets[skipped + 1 :]]
             before, seconds = sums.get((verb, *others), ([0] * len(buckets), 0.0))
             sums[verb, *others] = [a + b for a, b in zip(before, buckets, strict=True)], seconds + series.seconds
         for key, (buckets, seconds) in sums.items():
             if any(buckets):
-                found.add_metric([*key, COMPONENT], _cumulative_buckets(SERVICE_LEVEL_BOUNDS_S, buckets), seconds)
+                found.add_metric(list(key), _cumulative_buckets(SERVICE_LEVEL_BOUNDS_S, buckets), seconds)
         return found
 
 
-def _series_key(info: RequestInfo | None, code: int) -> SeriesKey:
-    if info is None or not info.is_resource or code == 404:
-        verb = "" if info is None else _VERBS.get(info.verb, "OTHER")
-        return (verb, "", "", "", "", "" if info is None else _counted_path(info), "")
+def _is_counted(call: ApiCall, info: RequestInfo | None, code: int) -> bool:
+    if info is not None and not info.is_resource and not _counted_path(info):
+        return False
+    return code not in _REFUSALS or (call.was_routed and code != 405)  # Kubernetes has no handler for that method
+
+
+def _series_key(call: ApiCall, info: RequestInfo | None) -> SeriesKey:
+    if info is None:
+        return ("", "", "", "", "", "", "", COMPONENT)
+    if not info.is_resource:
+        return (_VERBS.get(info.verb, "OTHER"), "", "", "", "", _counted_path(info), "", "")
     if not info.series:
         info.series = _request_labels(info)
-    return info.series
+    is_apply = info.verb == "patch" and call.content_type.startswith("application/apply-patch")
+    return ("APPLY", *info.series[1:]) if is_apply else info.series
 
 
 def _counted_path(info: RequestInfo) -> str:
@@ -153,8 +166,8 @@ def _counted_path(info: RequestInfo) -> str:
 def _request_labels(info: RequestInfo) -> SeriesKey:
     verb = "CONNECT" if info.subresource in _CONNECT_SUBRESOURCES else _VERBS.get(info.verb, "OTHER")
     scope = "resource" if info.name or info.verb == "create" else "namespace" if info.namespace else "cluster"
-    dry_run = "All" if "dryRun" in info.query else ""
-    return (verb, dry_run, info.group, info.version, info.resource, info.subresource, scope)
+    dry_run = "" if "dryRun" not in info.query else "All" if info.query["dryRun"] == "All" else "invalid"
+    return (verb, dry_run, info.group, info.version, info.resource, info.subresource, scope, COMPONENT)
 
 
 def _cumulative_buckets(bounds: tuple[float, ...], counts: list[int]) -> list[tuple[str, float]]:

@@ -120,6 +120,7 @@ class _Batch:
     def _respond(self, index: int, response: ApiResponse) -> None:
         if self.responses[index] is None:
             self.responses[index] = response
+            self._calls[index].was_routed = True
             self._handler.record_metrics(self._calls[index], self._infos[index], response, self._began_s)
 
 

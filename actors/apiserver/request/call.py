@@ -107,6 +107,7 @@ class ApiCall:
         "upgrade",
         "user_agent",
         "was_protobuf",
+        "was_routed",
     )  # fmt: skip
 
     def __init__(
@@ -126,6 +127,7 @@ class ApiCall:
         self.identity = identity
         self.method = method
         self.raw_path = raw_path
+        self.was_routed = False  # whether the request was authorized and has reached the handler of a resource
         self.was_protobuf = False  # whether `body` has been converted from Protobuf to JSON
         self.query = query
         self.content_type = content_type

@@ -162,8 +162,11 @@ class RequestHandler:
         self, call: ApiCall, info: RequestInfo | None, response: ApiResponse | StreamResponse, began: float
     ) -> None:
         now = self.server.clock.monotonic()
-        size_bytes = response.size_bytes if isinstance(response, ApiResponse) else None
-        self.metrics.record_response(info, response.status, now - began, size_bytes)
+        series = self.metrics.count_request(call, info, response.status)
+        if series is not None and isinstance(response, ApiResponse):
+            series.observe(now - began, response.size_bytes)
+        elif series is not None and isinstance(response, StreamResponse):
+            response.add_close_callback(lambda: series.observe(self.server.clock.monotonic() - began, 0))
         if self._publish_sample is not None and now >= self._next_sample_at:
             self._next_sample_at = now + SAMPLE_PERIOD_S
             self._publish_sample(_build_request_sample(call, response))
@@ -362,7 +365,7 @@ class RequestHandler:
         self, verb: VerbHandler, call: ApiCall, info: RequestInfo, resource: Resource
     ) -> Awaitable[ApiResponse | StreamResponse]:
         """Return an awaitable that runs a verb handler. A write of a large object first waits for memory."""
-        server = self.server
+        server, call.was_routed = self.server, True
         if (
             call.method in _READ_METHODS
             or info.subresource in _STREAMING_SUBRESOURCES

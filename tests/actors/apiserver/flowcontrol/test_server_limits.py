@@ -8,6 +8,7 @@ from prometheus_client import generate_latest
 from kubus.actors.apiserver.monitoring import health
 from kubus.actors.apiserver.monitoring.component_metrics import ApiServiceCollector, BuildInfoCollector
 from kubus.actors.apiserver.monitoring.metrics import ServerGaugeCollector
+from kubus.actors.apiserver.request.call import ApiCall, Identity
 from kubus.actors.apiserver.request.deadlines import (
     REQUEST_TIMEOUT_S,
     RequestDeadlines,
@@ -137,7 +138,7 @@ async def test_metrics_have_kubernetes_names(api):
         f'apiserver_request_duration_seconds_bucket{{le="0.005",{list_}}} 1.0'.replace('{le="0.005",', "{") not in text
     )
     assert f"apiserver_request_duration_seconds_count{{{list_}}} 1.0" in text
-    assert 'code="404"' in text and 'resource="nothing"' not in text
+    assert 'code="404"' not in text and 'resource="nothing"' not in text
     assert 'apiserver_storage_objects{resource="configmaps"} 1.0' in text
     assert "apiserver_open_connections 7.0" in text
     assert 'apiserver_resource_objects{group="",resource="configmaps"} 1.0' in text
@@ -159,3 +160,31 @@ async def test_metrics_include_server_gauges(api):
     assert f"apiserver_requested_deprecated_apis{{{outdated}}} 1.0" in text
     levels = (await api.get("/metrics/slis"))[1].decode()
     assert 'kubernetes_healthcheck{name="ping",type="readyz"} 1.0' in levels and "apiserver_request" not in levels
+
+
+@with_api()
+async def test_metrics_count_the_requests_that_kubernetes_counts(api):
+    def counted(name: str, *labels: str) -> list[tuple[str, ...]]:
+        samples = (sample for family in api.metrics.collect() for sample in family.samples if sample.name == name)
+        own = (sample for sample in samples if sample.labels["resource"] in ("podtemplates", ""))
+        return [tuple(sample.labels[label] for label in labels) for sample in own]
+
+    path = "/api/v1/namespaces/default/podtemplates"
+    await api.get(f"{path}/a")
+    await api.call("POST", f"{path}/a", {})
+    await api.call("DELETE", f"{path}?dryRun=Some")
+    applied = {"apiVersion": "v1", "kind": "PodTemplate", "metadata": {"name": "a"}}
+    await api.call("PATCH", f"{path}/a?fieldManager=a", applied, content_type="application/apply-patch+yaml")
+    await api.get("/healthz")
+    for identity in (Identity("nobody", ()), Identity("admin", ("system:masters",))):
+        response = await api.handler.handle(ApiCall(identity, "GET", path, "watch=true"))
+    await response.close()
+    assert counted("apiserver_request_total", "verb", "code", "dry_run", "component") == [
+        ("GET", "404", "", "apiserver"),
+        ("DELETE", "422", "invalid", "apiserver"),
+        ("APPLY", "422", "", "apiserver"),
+        ("GET", "200", "", ""),
+        ("WATCH", "200", "", "apiserver"),
+    ]
+    assert ("WATCH",) in counted("apiserver_request_duration_seconds_count", "verb")
+    assert ("WATCH",) not in counted("apiserver_request_sli_duration_seconds_count", "verb")
