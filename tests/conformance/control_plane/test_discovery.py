@@ -53,6 +53,8 @@ def test_aggregated_discovery_interface(api: Api):
     all_are_in(found)
     pods, deployments = found["v1"]["pods"], found["apps/v1"]["deployments"]
     assert (pods["responseKind"]["kind"], pods["scope"], pods["shortNames"]) == ("Pod", "Namespaced", ["po"])
+    versions = {part["subresource"]: part["responseKind"]["version"] for part in pods["subresources"]}
+    assert (pods["responseKind"]["version"], versions["status"], versions["eviction"]) == ("", "", "v1")
     assert {"status", "scale"} <= {sub["subresource"] for sub in deployments["subresources"]}
 
     tag = api.send_request("GET", "/apis", headers={"Accept": V2}).headers["etag"]

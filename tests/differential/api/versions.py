@@ -11,16 +11,19 @@ OWN_GROUP = "metrics.k8s.io"  # an add-on in Kubernetes
 RBAC = "/apis/rbac.authorization.k8s.io/v1"
 
 
+def comparable(resource: Json, version: str) -> Json:
+    """Return an entry of a resource list. Kubus stores beta APIs as v1, so their storage version differs."""
+    has_beta = any(api.resource == resource["name"] for api in tables.optional_apis(version))
+    return resource | ({"storageVersionHash": ""} if has_beta else {}) | {"verbs": sorted(resource["verbs"])}
+
+
 def discovery(server: Server) -> Json:
-    """Return the groups and their resources. Kubus stores beta APIs as v1, so their storage version differs."""
+    """Return the groups and their resources."""
     groups = [group for group in server.get("/apis")["groups"] if group["name"] != OWN_GROUP]
     documents = {"groups": groups, "version": sorted(server.get("/version"))}
     for path in ("/api/v1", *(f"/apis/{entry['groupVersion']}" for group in groups for entry in group["versions"])):
         for resource in server.get(path)["resources"]:
-            has_beta = any(api.resource == resource["name"] for api in tables.optional_apis(features.current().version))
-            documents[f"{path}/{resource['name']}"] = (
-                resource | ({"storageVersionHash": ""} if has_beta else {}) | {"verbs": sorted(resource["verbs"])}
-            )
+            documents[f"{path}/{resource['name']}"] = comparable(resource, features.current().version)
     return documents
 
 

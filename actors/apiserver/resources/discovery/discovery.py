@@ -245,10 +245,17 @@ def _build_version_discovery(version: str, rows: list[Resource]) -> dict[str, An
     return {"version": version, "resources": resources, "freshness": "Current"}
 
 
+def _response_kind(resource: Resource, api_version: str, kind: str) -> dict[str, str]:
+    """As in Kubernetes, a built-in resource leaves the group and version empty if they are its own."""
+    is_implied = resource.custom is None and api_version == resource.api_version
+    group, _, version = ("" if is_implied else api_version).rpartition("/")
+    return {"group": group, "version": version, "kind": kind}
+
+
 def _build_resource_discovery(resource: Resource) -> dict[str, Any]:
     row: dict[str, Any] = {
         "resource": resource.plural,
-        "responseKind": {"group": resource.group, "version": resource.version, "kind": resource.kind},
+        "responseKind": _response_kind(resource, resource.api_version, resource.kind),
         "scope": "Namespaced" if resource.namespaced else "Cluster",
         "singularResource": resource.singular,
         "verbs": list(resource.verbs),
@@ -261,7 +268,7 @@ def _build_resource_discovery(resource: Resource) -> dict[str, Any]:
         row["subresources"] = [
             {
                 "subresource": part.name,
-                "responseKind": {"group": part.group, "version": part.version, "kind": part.kind},
+                "responseKind": _response_kind(resource, part.group_version, part.kind),
                 "verbs": list(part.verbs),
             }
             for part in sorted(resource.subresources.values(), key=lambda part: part.name)
