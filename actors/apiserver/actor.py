@@ -242,7 +242,8 @@ class ApiServerActor(Actor):
         self.spawn(
             DefaultConfigReconciler(self.cache, self.clock, self._write_as_apiserver).run(), "flow control objects"
         )
-        self.spawn(ServiceIPRepair(self.cache, self.clock, self._write_as_apiserver).run(), "Service IP repair")
+        addresses = ServiceIPRepair(self.cache, self.clock, self._write_as_apiserver, config.network.service_cidrs)
+        self.spawn(addresses.run(), "Service IP repair")
         span = node_port_range(config.network.node_ports)
         ports = NodePortRepair(self._server.state, self.cache, self.clock, span, self._write_as_apiserver, self.log)
         self.spawn(ports.run(), "node port repair")

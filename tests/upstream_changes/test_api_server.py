@@ -29,6 +29,7 @@ from tests.actors.apiserver.customresources.definitions import (
     version,
 )
 from tests.actors.apiserver.flowcontrol.objects import create_default_objects
+from tests.actors.apiserver.storage.test_addresses import looked_after
 from tests.upstream_changes.probes import changes_in, holds_in
 
 PODS, CMS = "/api/v1/namespaces/default/pods", "/api/v1/namespaces/default/configmaps"
@@ -309,3 +310,29 @@ async def test_object_metric_with_an_average_survives_an_update_in_v1(api):
     status, body = await api.patch(f"{path.format('v1')}/a", {"spec": {"maxReplicas": 3}})
     assert status == 200, body
     return (await api.must("GET", f"{path.format('v2')}/a"))["spec"]["metrics"][0]["object"]["target"]
+
+
+@changes_in(
+    "1.35",
+    before=[],
+    after=[
+        ("Broken", "Configuration matches, but it is broken"),
+        (
+            "KubernetesDefaultServiceCIDRInconsistent",
+            "The default ServiceCIDR [10.1.0.0/16] does not match the controller flag configurations [10.96.0.0/16]",
+        ),
+    ],
+)
+async def test_unusable_default_service_cidr_gets_events(api):
+    cidrs = "/apis/networking.k8s.io/v1/servicecidrs"
+    broken = {"type": "Ready", "status": "False", "reason": "Broken", "message": "it is broken"}
+    status = {"conditions": [broken | {"lastTransitionTime": "2026-01-01T00:00:00Z"}]}
+    for ranges in (list(api.server.config.network.service_cidrs), ["10.1.0.0/16"]):
+        await api.must("POST", cidrs, {"metadata": {"name": "kubernetes"}, "spec": {"cidrs": ranges}})
+        await api.patch(f"{cidrs}/kubernetes/status", {"status": status})
+        await looked_after(api)
+        await api.patch(f"{cidrs}/kubernetes", {"metadata": {"finalizers": None}})
+        await api.must("DELETE", f"{cidrs}/kubernetes")
+    events = (await api.must("GET", "/api/v1/namespaces/default/events"))["items"]
+    assert all(event["involvedObject"]["kind"] == "ServiceCIDR" for event in events)
+    return sorted((event["reason"], event["message"]) for event in events)

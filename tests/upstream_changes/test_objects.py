@@ -445,3 +445,26 @@ def test_addresses_of_a_device_are_validated_strictly():
 def test_cost_of_a_selector_assumes_the_length_of_an_attribute():
     selector = {"cel": {"expression": "device.attributes['a'].a.contains(device.attributes['a'].b)"}}
     return errors("DeviceClass", named({"selectors": [selector]}))
+
+
+@changes_in(
+    "1.37",
+    before=[{}, {}],
+    after=[{"min": "must be greater than or equal to 0"}, {"max": "must not be larger than 9223372036854775807"}],
+)
+def test_capacity_range_with_a_step_fits_in_63_bits():
+    def problems(**limits: str) -> dict[str, str]:
+        policy = {"default": "1", "validRange": {"min": "1", "step": "1"} | limits}
+        capacity = {"a": {"value": "1e20", "requestPolicy": policy}}
+        devices = [{"name": "a", "allowMultipleAllocations": True, "capacity": capacity}]
+        found = errors("ResourceSlice", device_slice(devices=devices))
+        return {path.rpartition(".")[2]: message.rpartition(": ")[2] for path, message in found.items()}
+
+    assert problems(max="9223372036854775807") == {}
+    return [problems(min="-1"), problems(max="9223372036854775808")]
+
+
+@changes_in("1.33", before=None, after="Recursive")
+def test_selinux_change_policy_is_stored():
+    stored = created("Pod", pod(securityContext={"seLinuxChangePolicy": "Recursive"}))
+    return stored["spec"]["securityContext"].get("seLinuxChangePolicy")

@@ -1,4 +1,4 @@
-"""Emits Warning Events, once each, about Services with inconsistent cluster IPs or node ports."""
+"""Emits Warning Events, once each, about inconsistent cluster IPs, node ports and ServiceCIDRs."""
 
 from collections.abc import Callable, Coroutine
 from typing import Any
@@ -8,9 +8,10 @@ from kubus.api.meta import Object, now_rfc3339
 from kubus.runtime.clock import Clock
 
 MAX_REMEMBERED_EVENTS = 1000  # Events remembered for deduplication
+SERVICE_CIDR_TYPE = {"kind": "ServiceCIDR", "apiVersion": "networking.k8s.io/v1"}
 
 SendRequest = Callable[[str, str, Object], Coroutine[Any, Any, int]]  # (method, path, body) -> status code
-ServiceWarning = tuple[Object, str, str]  # (the Service, reason, message)
+ServiceWarning = tuple[Object, str, str]  # (the Service or ServiceCIDR, reason, message)
 
 
 class ServiceEventRecorder:
@@ -31,12 +32,13 @@ class ServiceEventRecorder:
         if len(self._emitted) >= MAX_REMEMBERED_EVENTS:
             self._emitted.clear()
         now = now_rfc3339(self._clock)
-        about = {"kind": "Service", "apiVersion": "v1", "namespace": metadata["namespace"], "name": metadata["name"]}
+        namespace = metadata.get("namespace")
+        about = {"kind": "Service", "apiVersion": "v1", "namespace": namespace} if namespace else SERVICE_CIDR_TYPE
         event = {
             "kind": "Event", "apiVersion": "v1", "metadata": {"name": f"{metadata['name']}.{new_uid()}"},
-            "involvedObject": {**about, "uid": metadata["uid"]}, "type": "Warning", "reason": reason,
-            "message": message, "firstTimestamp": now, "lastTimestamp": now, "count": 1,
+            "involvedObject": {**about, "name": metadata["name"], "uid": metadata["uid"]}, "type": "Warning",
+            "reason": reason, "message": message, "firstTimestamp": now, "lastTimestamp": now, "count": 1,
             "source": {"component": self._component},
         }  # fmt: skip
-        if await self._send("POST", f"/api/v1/namespaces/{metadata['namespace']}/events", event) < 300:
+        if await self._send("POST", f"/api/v1/namespaces/{namespace or 'default'}/events", event) < 300:
             self._emitted[key] = None

@@ -8,15 +8,16 @@ After a change, only the related objects are checked. A full check runs in a thr
 """
 
 import asyncio
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 
 from kubus.actors.apiserver.request.offload import run_in_thread
-from kubus.actors.apiserver.resources.bootstrap.service_network import FINALIZER
+from kubus.actors.apiserver.resources.bootstrap.service_network import FINALIZER, SERVICE_CIDR_NAME
 from kubus.actors.apiserver.storage.allocation import ip_addresses, networks
 from kubus.actors.apiserver.storage.allocation.service_events import SendRequest, ServiceEventRecorder, ServiceWarning
 from kubus.actors.apiserver.storage.cache.entry import CacheEvent, Entry
 from kubus.actors.apiserver.storage.cache.resource_cache import ResourceCache
 from kubus.actors.apiserver.storage.cache.watch_cache import WatchCache
+from kubus.api import features
 from kubus.api.meta import Object, get_condition, now_rfc3339, parse_time
 from kubus.runtime.clock import Clock
 
@@ -62,6 +63,19 @@ def plan_cidr_updates(
             elif now_s - parse_time(deleted) >= DELETION_GRACE_S:
                 rest = [one for one in finalizers if one != FINALIZER]
                 yield "PUT", path, {**obj, "metadata": {**metadata, "finalizers": rest}}
+
+
+def find_default_cidr_problems(cidrs: list[Object], configured: Sequence[str]) -> Iterator[ServiceWarning]:
+    """Yield a warning if the default ServiceCIDR has other ranges than the config, or has been marked as not ready."""
+    for obj in cidrs:
+        if obj["metadata"]["name"] != SERVICE_CIDR_NAME or obj["metadata"].get("deletionTimestamp"):
+            continue
+        stored, ready = obj["spec"]["cidrs"], get_condition((obj.get("status") or {}).get("conditions"), networks.READY)
+        if stored != list(configured):
+            ranges = f"[{' '.join(stored)}] does not match the controller flag configurations [{' '.join(configured)}]"
+            yield obj, "KubernetesDefaultServiceCIDRInconsistent", f"The default ServiceCIDR {ranges}"
+        elif ready is not None and ready["status"] == "False":
+            yield obj, ready.get("reason", ""), f"Configuration matches, but {ready.get('message', '')}"
 
 
 def _with_ready_condition(obj: Object, status: str, reason: str, message: str, now: str) -> Object | None:
@@ -154,7 +168,9 @@ def _service_cluster_ips(service: Object) -> list[str]:
 
 
 class ServiceIPRepair:
-    def __init__(self, cache: WatchCache, clock: Clock, send: SendRequest) -> None:
+    def __init__(self, cache: WatchCache, clock: Clock, send: SendRequest, configured: Sequence[str]) -> None:
+        """`configured` has the Service IP ranges of the cluster config."""
+        self._configured = configured
         self._cidrs = cache.for_prefix(networks.SERVICE_CIDRS_PREFIX)
         self._addresses = cache.for_prefix(ip_addresses.IP_ADDRESSES_PREFIX)
         self._services = cache.for_prefix(SERVICES_PREFIX)
@@ -162,6 +178,7 @@ class ServiceIPRepair:
         self._clock = clock
         self._send = send
         self._events = ServiceEventRecorder(clock, send, "ipallocator-repair-controller")
+        self._cidr_events = ServiceEventRecorder(clock, send, "kubernetes-service-cidr-controller")
 
     async def run(self) -> None:
         """Repair IPAddresses and ServiceCIDRs after each change and at regular intervals, until cancelled."""
@@ -208,6 +225,9 @@ class ServiceIPRepair:
         entries = list(self._services.entries.values()), list(self._addresses.entries.values())
         writes, warnings = await run_in_thread(_plan_full_repair, *entries, cidrs, wall, now)
         await self._send_writes_and_events(writes, warnings)
+        if features.enabled("DefaultServiceCIDREvents"):
+            for warning in find_default_cidr_problems(cidrs, self._configured):
+                await self._cidr_events.record_warning(warning)
         return not writes and not any(obj["metadata"].get("deletionTimestamp") for obj in cidrs)
 
     async def _send_writes_and_events(self, writes: list[RepairRequest], warnings: list[ServiceWarning]) -> None:

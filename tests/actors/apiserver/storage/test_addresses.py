@@ -45,7 +45,7 @@ async def looked_after(api) -> ServiceIPRepair:
         return status
 
     await api.server.barrier.wait_until_fresh()
-    upkeep = ServiceIPRepair(api.cache, api.clock, send)
+    upkeep = ServiceIPRepair(api.cache, api.clock, send, api.server.config.network.service_cidrs)
     await upkeep.reconcile()
     await upkeep.reconcile()  # a finalizer first, and then the condition
     return upkeep
@@ -358,7 +358,7 @@ async def test_new_service_does_not_trigger_a_check_of_others(api):
     async def send(method: str, path: str, body: dict) -> int:
         raise AssertionError(f"nothing is to be put right: {method} {path}")
 
-    upkeep = ServiceIPRepair(api.cache, api.clock, send)
+    upkeep = ServiceIPRepair(api.cache, api.clock, send, api.server.config.network.service_cidrs)
     costs = []
     for count in (10, 100):
         await asyncio.gather(*(api.must("POST", SERVICES, service(f"s{count}-{n}")) for n in range(count)))

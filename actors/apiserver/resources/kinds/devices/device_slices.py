@@ -30,6 +30,7 @@ MAX_COUNTER_SETS = 8
 MAX_COUNTERS = 32  # per counter set
 MAX_CONSUMED_COUNTER_SETS = 2  # per device
 MAX_POLICY_VALUES = 10
+MAX_RANGE_VALUE = 2**63 - 1  # Kubernetes computes the steps of a range in int64
 _NODE_SELECTION_FIELDS = ("nodeName", "nodeSelector", "allNodes", "perDeviceNodeSelection")
 _SLICE_NODE_SELECTION_MESSAGE = (
     f"exactly one of {', '.join(f'`{name}`' for name in _NODE_SELECTION_FIELDS)} is required"
@@ -254,10 +255,21 @@ def _validate_request_policy_range(default: str, limits: Object, most: str, path
     if step is not None:
         positive = amount(step) > 0
         wrong.append(("step", step, not positive, "must be greater than zero"))
-        for value in (default, high) if positive else ():
+        values = {"default": default, "min": low, "max": high, "step": step}
+        out_of_range = list(_find_values_out_of_range(values)) if positive else []
+        wrong += [(name, values[name], True, detail) for name, detail in out_of_range]
+        for value in (default, high) if positive and not out_of_range else ():
             if value is not None and not _is_multiple_of_step(value, low, step):
                 wrong.append(("step", value, True, f"value is not a multiple of a given step ({step}) from ({low})"))
     return [field.invalid(f"{path}.{name}", value, detail) for name, value, holds, detail in wrong if holds]
+
+
+def _find_values_out_of_range(values: Object) -> Iterator[tuple[str, str]]:
+    for name, value in values.items() if features.enabled("CapacityRangeBounds") else ():
+        if value is not None and quantities.amount(value) < 0:
+            yield name, "must be greater than or equal to 0"
+        elif value is not None and quantities.amount(value) > MAX_RANGE_VALUE:
+            yield name, f"must not be larger than {MAX_RANGE_VALUE}"
 
 
 def _is_multiple_of_step(value: str, low: str, step: str) -> bool:
