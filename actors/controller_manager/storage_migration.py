@@ -10,12 +10,13 @@ migration succeeds at that generation, because otherwise objects can remain in a
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 from kubus.actors.controller_manager.control_loop.actions import Action, Failure, RequeueAfter, conditional_patch
 from kubus.actors.controller_manager.control_loop.controller import Controller
 from kubus.actors.controller_manager.control_loop.discovery import discover_resources
 from kubus.actors.controller_manager.objects.conditions import with_observed_condition
+from kubus.api import features
 from kubus.api.errors import ApiError
 from kubus.api.meta import get_condition, key_of, parse_time, split_key, true_conditions
 from kubus.runtime.objects import ResourceName
@@ -28,11 +29,19 @@ if TYPE_CHECKING:
 MIGRATIONS = "storageversionmigrations.storagemigration.k8s.io"
 CRDS = "customresourcedefinitions.apiextensions.k8s.io"
 RUNNING, SUCCEEDED, FAILED, MIGRATING = "Running", "Succeeded", "Failed", "StorageMigrating"
+RUNNING_MESSAGE = "The migration is running"
 DISCOVERY_GRACE_S = 60.0  # how long a migration waits for its resource to be served, as in Kubernetes
 DISCOVERY_POLL_S = 2.0
 MAX_ERROR_CHARS = 4096  # a webhook's message can exceed the limit of a condition
 LIST_PAGE = 100  # objects; even large ones then fit in memory
 PATCHES_PER_RECONCILE = 20  # sent concurrently; more would delay the requests of the other controllers
+
+
+class _Progress(NamedTuple):
+    uid: str  # of the running migration
+    resource: str  # with its version
+    remaining: list[str]  # the keys of the objects that are not rewritten yet
+    total: int
 
 
 def target_of(migration: StorageVersionMigration) -> str:
@@ -43,7 +52,7 @@ def target_of(migration: StorageVersionMigration) -> str:
 def start_migration(
     migration: StorageVersionMigration, crd: CustomResourceDefinition | None, resource_version: str, now_s: float
 ) -> list[Action]:
-    status = with_observed_condition(migration, RUNNING, "True", "MigrationRunning", "The migration is running", now_s)
+    status = with_observed_condition(migration, RUNNING, "True", "MigrationRunning", RUNNING_MESSAGE, now_s)
     started = conditional_patch(
         MIGRATIONS, migration, {"status": {"resourceVersion": resource_version} | status}, "status"
     )
@@ -61,7 +70,8 @@ def finish_migration(
     outcome = FAILED if error else SUCCEEDED
     status = with_observed_condition(migration, RUNNING, "False", "MigrationCompleted", "Migration completed", now_s)
     stopped = {**migration, "status": status}
-    status = with_observed_condition(stopped, outcome, "True", f"StorageVersionMigration{outcome}", error, now_s)
+    message = error or ("Migration completed" if features.enabled("MigrationProgress") else "")
+    status = with_observed_condition(stopped, outcome, "True", f"StorageVersionMigration{outcome}", message, now_s)
     return [*release_crd(crd, outcome, now_s), conditional_patch(MIGRATIONS, migration, {"status": status}, "status")]
 
 
@@ -90,8 +100,7 @@ class StorageVersionMigrator(Controller):
             ResourceName["StorageVersionMigration"](MIGRATIONS),
             lambda key, old, new: set(map(target_of, filter(None, (old, new)))),
         )
-        # key -> the running migration's UID, the resource with its version, and the objects that are not rewritten yet
-        self._progress: dict[str, tuple[str, str, list[str]]] = {}
+        self._progress: dict[str, _Progress] = {}
 
     def object_of_key(self, key: str) -> StorageVersionMigration | None:
         return self._current_migration(key)
@@ -107,17 +116,34 @@ class StorageVersionMigrator(Controller):
         if migration is None:  # a running migration may have been deleted
             self._progress.pop(key, None)
             return release_crd(await self._get_crd(key), FAILED, self.clock.wall())
-        if key not in self._progress or self._progress[key][0] != migration["metadata"]["uid"]:
+        if key not in self._progress or self._progress[key].uid != migration["metadata"]["uid"]:
             return await self._prepare(key, migration)
-        _, resource, remaining = self._progress[key]
-        rejections = await asyncio.gather(
-            *(self._rewrite(resource, name) for name in remaining[-PATCHES_PER_RECONCILE:])
-        )
-        error = next(filter(None, rejections), "")
-        if error or not remaining:
-            return finish_migration(migration, await self._get_crd(key), error, self.clock.wall())
-        del remaining[-PATCHES_PER_RECONCILE:]
+        _, resource, remaining, total = self._progress[key]
+        if not remaining:
+            return finish_migration(migration, await self._get_crd(key), "", self.clock.wall())
+        batch = remaining[-PATCHES_PER_RECONCILE:]
+        results = await asyncio.gather(*(self._rewrite(resource, name) for name in batch))
+        errors = {name: error for name, error in zip(batch, results, strict=True) if error is not None}
+        remaining[-PATCHES_PER_RECONCILE:] = errors
+        count = f"{len(remaining)}/{total}"
+        for name, error in errors.items():
+            if not _is_transient(error):
+                message = _failure_message(name, error, count)[:MAX_ERROR_CHARS]
+                return finish_migration(migration, await self._get_crd(key), message, self.clock.wall())
+        if transient := next(iter(errors.values()), None):
+            await self._report_transient_error(migration, transient, count)
+            raise transient  # for a retry with backoff
         return [RequeueAfter(0)]
+
+    async def _report_transient_error(self, migration: StorageVersionMigration, error: ApiError, count: str) -> None:
+        message = f"{RUNNING_MESSAGE}, {count} objects not yet migrated; transient error: {error.message}"
+        message, metadata = message[:MAX_ERROR_CHARS], migration["metadata"]
+        reported = get_condition(migration["status"].get("conditions"), RUNNING) or {}
+        # The write requeues the migration at once, so an error whose text keeps changing must not cause another.
+        if features.enabled("MigrationProgress") and f" {count} " not in reported.get("message", ""):
+            status = with_observed_condition(migration, RUNNING, "True", "MigrationRunning", message, self.clock.wall())
+            patch = {"metadata": {"resourceVersion": metadata["resourceVersion"]}, "status": status}
+            await self.context.api.patch(MIGRATIONS, metadata["name"], patch, subresource="status")
 
     async def _prepare(self, key: str, migration: StorageVersionMigration) -> list[Action]:
         """Mark a migration as running or, if it is, list the objects to rewrite."""
@@ -132,7 +158,8 @@ class StorageVersionMigrator(Controller):
         if RUNNING not in true_conditions(migration):
             version = (await api.list(resource, limit=1))["metadata"]["resourceVersion"]
             return start_migration(migration, crd, version, self.clock.wall())
-        self._progress[key] = metadata["uid"], resource, await self._list_keys(resource)
+        keys = await self._list_keys(resource)
+        self._progress[key] = _Progress(metadata["uid"], resource, keys, len(keys))
         return [RequeueAfter(0)]
 
     async def _list_keys(self, resource: str) -> list[str]:
@@ -144,17 +171,15 @@ class StorageVersionMigrator(Controller):
             if not (token := page["metadata"].get("continue", "")):
                 return keys
 
-    async def _rewrite(self, resource: str, key: str) -> str:
-        """Return why an object cannot be rewritten, or "". Raises ApiError or BusError if a retry can succeed."""
+    async def _rewrite(self, resource: str, key: str) -> ApiError | None:
+        """Return why an object was not rewritten, unless it is gone. Raises BusError."""
         namespace, name = split_key(key)
         self.context.fence()
         try:
             await self.context.api.patch(resource, name, {}, namespace)
         except ApiError as error:
-            if error.code in (409, 429) or error.code >= 500:
-                raise
-            return "" if error.code == 404 else f"failed to migrate {key}: {error.message}"[:MAX_ERROR_CHARS]
-        return ""
+            return None if error.code == 404 else error
+        return None
 
     async def _get_crd(self, name: str) -> CustomResourceDefinition | None:
         try:
@@ -163,6 +188,16 @@ class StorageVersionMigrator(Controller):
             if error.code != 404:
                 raise
             return None
+
+
+def _is_transient(error: ApiError) -> bool:
+    return error.code in (409, 429) or error.code >= 500
+
+
+def _failure_message(key: str, error: ApiError, count: str) -> str:
+    if features.enabled("MigrationProgress"):
+        return f"{count} not yet migrated. migration encountered unhandled error: {error.message}"
+    return f"failed to migrate {key}: {error.message}"
 
 
 def _queue_position(migration: StorageVersionMigration) -> tuple[bool, str, str]:

@@ -1,5 +1,7 @@
 """DeviceTaintRules, and the permissions for the parts of a ResourceClaim's status."""
 
+import re
+
 import pytest
 
 from tests.conformance.access import Refused
@@ -57,6 +59,10 @@ def test_rule_previews_then_evicts_and_blocks_its_devices(newest):
     pending = "1 pod needs to be evicted in 1 namespace. 1 pod evicted since starting the controller."
     assert progress_after(10) == (["patient"], "True", pending)
     assert progress_after(15) == ([], "False", "2 pods evicted since starting the controller.")
+    written = (change.new for change in space.api.cluster.feed.changes if change.key.endswith("/devicetaintrules/r"))
+    messages = [one["message"] for rule in written for one in (rule.get("status") or {}).get("conditions") or ()]
+    counts = [re.findall(r"(\d) pods? (?:need|evicted)", message) for message in messages if "would be" not in message]
+    assert counts and all(sum(map(int, found)) == 2 for found in counts), "each Pod is either pending or evicted"
     start_pod(space, "late")
     assert "nodeName" not in space.get("pods", "late")["spec"]
     whole.delete(RULES, "r")

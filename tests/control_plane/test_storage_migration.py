@@ -7,6 +7,7 @@ from kubus.api.meta import Object, true_conditions
 from tests.conformance.access import Refused
 from tests.conformance.pods import Space
 from tests.control_plane.support import condition
+from tests.upstream_changes.probes import changes_in
 
 CRDS, CRD = "apiextensions.k8s.io/v1/customresourcedefinitions", "widgets.example.com"
 MIGRATIONS = "storagemigration.k8s.io/v1/storageversionmigrations"
@@ -41,7 +42,9 @@ def migrate(whole: Space, plural: str = "widgets", group: str = "example.com") -
 
 
 def test_migration_rewrites_all_objects_and_prunes_the_stored_versions(whole: Space):
-    assert true_conditions(migrate(whole)) == {"Succeeded"}
+    migration = migrate(whole)
+    assert true_conditions(migration) == {"Succeeded"}
+    assert condition(migration, "Succeeded")["message"] == "Migration completed"
     stored = {change.key: change.new for change in whole.api.cluster.feed.changes if "/widgets/" in change.key}
     assert [widget["apiVersion"] for widget in stored.values()] == ["example.com/v2"] * 3
     crd = whole.get(CRDS, CRD)
@@ -61,12 +64,34 @@ def test_rejected_object_fails_the_migration_and_keeps_the_stored_versions(whole
         whole.create(
             f"admissionregistration.k8s.io/v1/validatingadmission{plural}", {"metadata": {"name": "p"}, "spec": spec}
         )
-    assert condition(migrate(whole), "Failed")["message"].startswith("failed to migrate default/a: ")
+    message = condition(migrate(whole), "Failed")["message"]
+    assert message.startswith('1/3 not yet migrated. migration encountered unhandled error: widgets.example.com "a"')
     crd = whole.get(CRDS, CRD)
     assert (crd["status"]["storedVersions"], condition(crd, "StorageMigrating")["reason"]) == (
         ["v1", "v2"],
         "MigrationFailed",
     )
+
+
+def test_transient_error_is_reported_with_the_progress_and_retried(whole: Space):
+    rule = {"apiGroups": ["example.com"], "apiVersions": ["*"], "resources": ["widgets"], "operations": ["UPDATE"]}
+    hook = {"name": "absent.example.com", "admissionReviewVersions": ["v1"], "sideEffects": "None", "rules": [rule]}
+    hook["clientConfig"] = {"service": {"namespace": "default", "name": "absent"}}
+    hook["matchConditions"] = [{"name": "a", "expression": "request.name == 'a'"}]
+    hooks = "admissionregistration.k8s.io/v1/validatingwebhookconfigurations"
+    whole.create(hooks, {"metadata": {"name": "absent"}, "webhooks": [hook]})
+    message = condition(migrate(whole), "Running")["message"]
+    assert message.startswith("The migration is running, 1/3 objects not yet migrated; transient error: Internal error")
+    whole.delete(hooks, "absent")
+    whole.api.cluster.advance(30)
+    assert true_conditions(whole.get(MIGRATIONS, "widgets")) == {"Succeeded"}
+
+
+@changes_in("1.37", before="", after="Migration completed")
+def test_message_of_a_successful_migration():
+    migration = {"metadata": {"name": "a", "uid": "u", "resourceVersion": "1", "generation": 1}}
+    (write,) = storage_migration.finish_migration(migration, None, "", 0)
+    return condition(write.patch, "Succeeded").get("message", "")
 
 
 def test_crd_that_changed_during_the_migration_keeps_its_stored_versions():

@@ -140,7 +140,8 @@ class NodeLifecycleController(Controller):
         marks = health.mark_pods_not_ready(self.pods.by_index(BY_NODE, key), now)
         if not marks:
             self._marked[key] = transition
-            return [health.not_ready_event(node)]
+            is_silent = (condition_of(node, "Ready") or {}).get("reason") == "NodeStatusUnknown"
+            return [health.not_ready_event(node)] if is_silent else []  # a kubelet that reports records its own Event
         return marks
 
     def _on_lease_changed(self, key: str, old: Lease | None, new: Lease | None) -> None:
