@@ -265,6 +265,8 @@ class KubeletConfig(msgspec.Struct, forbid_unknown_fields=True, frozen=True):
     preloaded_images_verification_allowlist: list[str] = []
     # Use the RuntimeDefault seccomp profile for containers that specify none. If false, they run unconfined.
     seccomp_default: bool = msgspec.field(default=False, name="seccompDefault")
+    # Serve the journal and log files by service, as in `/api/v1/nodes/NAME/proxy/logs/?query=SERVICE&tailLines=10`.
+    enable_system_log_query: bool = msgspec.field(default=False, name="enableSystemLogQuery")
     # Maximum number of processes and threads per Pod, to protect against fork bombs. -1 means the node's limit.
     pod_pids_limit: int = msgspec.field(default=-1, name="podPidsLimit")
     # Hide the cluster's keys and stored objects from hostPath volumes. Privileged Pods can still reach them.

@@ -12,6 +12,10 @@ class AlreadyExistsError(RuntimeRejectedError):
     """containerd already has the blob, snapshot or image that a call would create."""
 
 
+class UnimplementedError(RuntimeRejectedError):
+    """This release of containerd lacks the method."""
+
+
 def error_from_grpc_status(code: str, details: str) -> ContainerRuntimeError:
     """Return the exception for a gRPC status. `code` is the status name, such as NOT_FOUND."""
     if code == "NOT_FOUND":
@@ -24,6 +28,8 @@ def error_from_grpc_status(code: str, details: str) -> ContainerRuntimeError:
         return RuntimeUnreachableError(f"the call to containerd timed out: {details}")
     if code == "UNIMPLEMENTED" and "unknown service" in details:
         return RuntimeUnreachableError(f"containerd's CRI plugin is not running; see its log: {details}")
+    if code == "UNIMPLEMENTED" or (code == "UNKNOWN" and "not implemented" in details):  # the latter in containerd 2.2
+        return UnimplementedError(details.removeprefix("rpc error: code = Unknown desc = "))
     return RuntimeRejectedError(details.removeprefix("rpc error: code = Unknown desc = "))
 
 

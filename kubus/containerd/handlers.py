@@ -67,8 +67,8 @@ def choose_userns_handler(handler: str, wanted: str, features: Mapping[str, Hand
         return handler
     if supported and not wanted:
         return supported[0]
-    which = f'runtime handler "{wanted}"' if supported else "container runtime"
-    raise RuntimeRejectedError(f"the {which} does not support user namespaces (hostUsers: false)")
+    which = f'RuntimeClass handler "{wanted}"' if supported else "runtime"
+    raise RuntimeRejectedError(f"can't set `spec.hostUsers: false`, {which} does not support user namespaces")
 
 
 @dataclass(frozen=True, slots=True)

@@ -209,6 +209,7 @@ _KUBELET_SETTINGS: list[tuple[str, str, str, Callable[[Any], Any]]] = [
     ("imageGCLowThresholdPercent", "image-gc-low-threshold", "image_gc_low_threshold_percent", number),
     ("allowedUnsafeSysctls", "allowed-unsafe-sysctls", "allowed_unsafe_sysctls", items),
     ("seccompDefault", "seccomp-default", "seccompDefault", boolean),
+    ("enableSystemLogQuery", "", "enableSystemLogQuery", boolean),
     ("clusterDNS", "cluster-dns", "clusterDNS", items),
     ("clusterDomain", "cluster-domain", "clusterDomain", text),
     ("nodeStatusUpdateFrequency", "node-status-update-frequency", "status_period_s", seconds),

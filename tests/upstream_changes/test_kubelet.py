@@ -1,18 +1,29 @@
 """Changes in how the kubelet runs Pods and reports their status."""
 
 import asyncio
+import base64
 import dataclasses
+import tempfile
 from pathlib import Path
+from unittest import mock
 
-from kubus.actors.kubelet.environment.environment import expand_variables
+import pytest
+
+from kubus.actors.kubelet.environment.environment import PodEnvironment, environment, expand_variables
+from kubus.actors.kubelet.eviction.garbage_collection import insufficient_space_message
 from kubus.actors.kubelet.eviction.ranking import rank_for_eviction
 from kubus.actors.kubelet.pods.kuberuntime.backoff import Backoff
 from kubus.actors.kubelet.pods.kuberuntime.compute import ProbeHealth, compute_pod_actions
 from kubus.actors.kubelet.pods.qos import container_resources
-from kubus.actors.kubelet.stats.usage import PodUsage, Usage
+from kubus.actors.kubelet.runtime import runtime_specs
+from kubus.actors.kubelet.runtime.runtime import RuntimeRejectedError
+from kubus.actors.kubelet.stats.usage import DiskUsage, PodUsage, Usage
 from kubus.actors.kubelet.status.container_status import StatusInputs
 from kubus.actors.kubelet.status.pod_status import generate_pod_status
+from kubus.api import features
 from kubus.api.meta import get_condition
+from kubus.containerd.errors import UnimplementedError, error_from_grpc_status
+from kubus.containerd.proto import cri_pb2 as cri
 from tests.actors.kubelet.node.world import World, scenario
 from tests.actors.kubelet.sample_pods import NOW_S, container, instance, pod, runtime, sandbox
 from tests.upstream_changes.probes import changes_in
@@ -193,3 +204,109 @@ def test_rejected_pod_holds_no_resources(tmp_path: Path):
         assert world.status("rejected")["phase"] == "Failed"
 
     scenario(tmp_path, play)
+
+
+@changes_in("1.33", before=["Running", "Running"], after=["Pending", "Running"])
+def test_pod_is_pending_while_it_initializes_again_after_a_reboot():
+    def phase(init) -> str:
+        instances = instance(WEB, "exited", exit_code=255), instance(init, attempt=1, sandbox_id=sandbox(1).sandbox.id)
+        observed = runtime(*instances, sandboxes=(sandbox(ready=False), sandbox(1)))
+        return generate_pod_status(pod(WEB, inits=(init,)), observed, {"phase": "Running"}, StatusInputs(NOW_S))[
+            "phase"
+        ]
+
+    return [phase(INIT), phase(PROXY)]
+
+
+def resize(world: World, name: str, cpu: str, is_guaranteed: bool = False) -> None:
+    resized = {"name": "web", "resources": sized(cpu, is_guaranteed)}
+    world.api.edit("pods", f"default/{name}", {"spec": {"containers": [resized]}}, "resize", kind="strategic")
+
+
+def sized(cpu: str, is_guaranteed: bool = False) -> dict:
+    amounts = {"cpu": cpu, "memory": "1Mi"}
+    return {"requests": amounts} | ({"limits": amounts} if is_guaranteed else {})
+
+
+@pytest.mark.parametrize(
+    ("version", "advantage", "winner"),
+    [("1.33", "priority", "first"), ("1.34", "priority", "second"), ("1.34", "class", "second"),
+     ("1.34", "waiting time", "second"), ("1.34", "priority, but too large", "first")],
+)  # fmt: skip
+def test_deferred_resizes_are_allocated_in_order(tmp_path: Path, version: str, advantage: str, winner: str):
+    """The Pod `first` is the first to retry after the resources are free."""
+
+    async def play(world: World) -> None:
+        def is_allocated(name: str) -> bool:
+            return world.only(name)["allocatedResources"]["cpu"] != "1"
+
+        cpus = int(world.api.objects["nodes"]["w1"]["status"]["allocatable"]["cpu"])
+        is_guaranteed = advantage == "class"
+        world.add_priority_class("high", 1)
+        priority = {"priorityClassName": "high"} if "priority" in advantage else {}
+        world.create(container("web", resources=sized("1")), name="first")
+        world.create(container("web", resources=sized("1", is_guaranteed)), name="second", **priority)
+        world.create(container("web", resources=sized(str(cpus - 2))), name="filler")
+        await world.until(lambda: all(map(world.ready, ("first", "second", "filler"))))
+        sizes = {"first": cpus - 1, "second": cpus - ("too large" not in advantage)}
+        for name in ("second", "first") if advantage == "waiting time" else ("first", "second"):
+            resize(world, name, str(sizes[name]), is_guaranteed and name == "second")
+            await asyncio.sleep(6 if advantage == "waiting time" else 3)
+        world.api.request_deletion("filler", 1)
+        await asyncio.sleep(30)
+        assert list(filter(is_allocated, sizes)) == [winner]
+
+    with features.using(features.FeatureSet(version)):
+        scenario(tmp_path, play)
+
+
+@pytest.mark.parametrize(("version", "cpu", "error"), [("1.35", "2", None), ("1.36", "1", "not now")])
+def test_runtime_refuses_a_resize(tmp_path: Path, version: str, cpu: str, error: str | None):
+    async def play(world: World) -> None:
+        world.driver.request_pod_resize = mock.AsyncMock(side_effect=RuntimeRejectedError("not now"))
+        world.create(container("web", resources=sized("1")))
+        await world.until(world.ready)
+        resize(world, "p", "2")
+        await asyncio.sleep(5)
+        condition = get_condition(world.status()["conditions"], "PodResizeInProgress") or {}
+        assert (world.only()["resources"]["requests"]["cpu"], condition.get("message")) == (cpu, error)
+
+    with features.using(features.FeatureSet(version)):
+        scenario(tmp_path, play)
+
+
+def test_runtime_that_lacks_a_method_does_not_refuse():
+    statuses = [("UNIMPLEMENTED", "unknown method"), ("UNKNOWN", "not implemented yet"), ("UNKNOWN", "NRI plugin: no")]
+    assert [type(error_from_grpc_status(*status)) for status in statuses] == [
+        *[UnimplementedError] * 2,
+        RuntimeRejectedError,
+    ]
+
+
+@changes_in(
+    "1.35",
+    before="Failed to garbage collect required amount of images. Attempted to free 9 bytes, but only found 7 bytes "
+    "eligible to free.",
+    after="Insufficient free disk space on the node's image filesystem (96% of 10.5 GiB used). Failed to free "
+    "sufficient space by deleting unused images (freed 7 bytes). Investigate disk usage, as it could be used by active "
+    "images, logs, volumes, or other data.",
+)
+def test_failed_image_collection_states_the_disk_usage():
+    return insufficient_space_message(DiskUsage(capacity_bytes=21 << 29, available_bytes=1 << 29), 9, 7)
+
+
+@changes_in("1.34", before=[], after=["cpu1/thermal_throttle"])
+def test_thermal_counters_are_masked():
+    with tempfile.TemporaryDirectory() as cpus, mock.patch.object(runtime_specs, "CPUS_DIR", Path(cpus)):
+        for name in ("cpu0/cache", "cpu1/thermal_throttle"):
+            Path(cpus, name).mkdir(parents=True)
+        return [path.removeprefix(f"{cpus}/") for path in runtime_specs.default_masked_paths() if cpus in path]
+
+
+def test_binary_secret_in_a_variable_can_be_sent_to_the_runtime():
+    secret = {"metadata": {"name": "s"}, "data": {"A": base64.b64encode(b"a\xff").decode()}}
+    reference = {"name": "B", "valueFrom": {"secretKeyRef": {"name": "s", "key": "A"}}}
+    user = container("web", envFrom=[{"secretRef": {"name": "s"}}], env=[reference])
+    variables = environment(pod(user), user, PodEnvironment(lookup=lambda kind, name: secret))
+    sent = [cri.KeyValue(key=key, value=value) for key, value in variables if key in "AB"]
+    assert [cri.KeyValue.FromString(item.SerializeToString()).value for item in sent] == ["a\ufffd"] * 2

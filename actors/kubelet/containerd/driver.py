@@ -59,7 +59,7 @@ from kubus.actors.kubelet.runtime.runtime import (
 from kubus.api.config import NodeConfig, cluster_config_from_settings, node_config_from_settings
 from kubus.containerd import registry_logins
 from kubus.containerd.call import READ_TIMEOUT_S, Call
-from kubus.containerd.errors import conflicting_sandbox_id
+from kubus.containerd.errors import UnimplementedError, conflicting_sandbox_id
 from kubus.containerd.handlers import CRUN, OciRuntimes, choose_userns_handler, load_handlers
 from kubus.containerd.image_store import ImageStore
 from kubus.containerd.proto import cri_pb2 as cri
@@ -157,6 +157,7 @@ OPERATION_LABELS = {
     "ListContainers": "list_containers",
     "ContainerStatus": "container_status",
     "UpdateContainerResources": "update_container",
+    "UpdatePodSandboxResources": "update_podsandbox_resources",
     "ReopenContainerLog": "reopen_container_log",
     "ExecSync": "exec_sync",
     "Tasks.Exec": "exec",
@@ -435,6 +436,13 @@ class ContainerdDriver(LinuxDriver):
             container_id=container_id, linux=requests.linux_resources(resources)
         )
         await self._call("UpdateContainerResources", request, LONG_OPERATION_TIMEOUT_S)
+
+    async def request_pod_resize(self, sandbox_id: str, resources: Resources) -> None:
+        request = cri.UpdatePodSandboxResourcesRequest(
+            pod_sandbox_id=sandbox_id, resources=requests.linux_resources(resources)
+        )
+        with contextlib.suppress(UnimplementedError):  # such a release has no NRI hook that could object
+            await self._call("UpdatePodSandboxResources", request, LONG_OPERATION_TIMEOUT_S)
 
     async def reopen_log(self, container_id: str) -> None:
         await self._call("ReopenContainerLog", cri.ReopenContainerLogRequest(container_id=container_id), READ_TIMEOUT_S)

@@ -372,6 +372,9 @@ class DockerDriver(LinuxDriver):
         with self.operations.timed("remove_container"):
             await self._containers.remove(container_id)
 
+    async def request_pod_resize(self, sandbox_id: str, resources: Resources) -> None:
+        """Do nothing, because Docker does not know Pods."""
+
     async def update_resources(self, container_id: str, resources: Resources) -> None:
         with self.operations.timed("update_container"):
             _, metadata = await self._inspect_container(container_id)

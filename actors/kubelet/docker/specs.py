@@ -27,7 +27,7 @@ from kubus.actors.kubelet.runtime.runtime import (
     RuntimeRejectedError,
     SandboxSpec,
 )
-from kubus.actors.kubelet.runtime.runtime_specs import MASKED_PATHS, READONLY_PATHS
+from kubus.actors.kubelet.runtime.runtime_specs import READONLY_PATHS, default_masked_paths
 
 PAUSE_USER_ID = 65535  # the user of upstream's pause image
 PAUSE_OOM_SCORE_ADJ = -998  # as in Kubernetes, so that the kernel kills the pause process last
@@ -161,7 +161,9 @@ def _security_settings(security: ContainerSecurity) -> dict[str, Any]:
         "CapDrop": list(security.drop_capabilities),
     }
     if not security.privileged:
-        settings["MaskedPaths"] = list(MASKED_PATHS if security.masked_paths is None else security.masked_paths)
+        settings["MaskedPaths"] = list(
+            default_masked_paths() if security.masked_paths is None else security.masked_paths
+        )
         settings["ReadonlyPaths"] = list(READONLY_PATHS if security.readonly_paths is None else security.readonly_paths)
     return settings
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import functools
 import os
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -22,18 +23,19 @@ from kubus.actors.kubelet.environment.user_ids import UidRangeAllocator
 from kubus.actors.kubelet.logs.rotation import log_files
 from kubus.actors.kubelet.node.paths import KubeletPaths
 from kubus.actors.kubelet.pods import pod as pods
+from kubus.actors.kubelet.pods.admission import PodRejectedError, attach_limit_reason
 from kubus.actors.kubelet.pods.events import RecordEvent
 from kubus.actors.kubelet.pods.kuberuntime.container_spec import DEFAULT_TERMINATION_LOG_PATH, log_directory, log_path
 from kubus.actors.kubelet.resources import ENVIRONMENT_SOURCES, PERSISTENT_VOLUME_CLAIMS, SECRETS
 from kubus.actors.kubelet.runtime.runtime import ContainerStatus, Device, Dns, ImageAuth, Mount, RuntimeDriver
-from kubus.actors.kubelet.volumes import content
+from kubus.actors.kubelet.volumes import content, ownership
 from kubus.actors.kubelet.volumes.claims import PvcResolver, claim_volumes
 from kubus.actors.kubelet.volumes.cluster_keys import ClusterKeyMasker
 from kubus.actors.kubelet.volumes.csi.csi_volume import is_resize_pending
 from kubus.actors.kubelet.volumes.image_volumes import ImageVolumes
 from kubus.actors.kubelet.volumes.node_filesystem import NodeFilesystem
 from kubus.actors.kubelet.volumes.shared_host_paths import record_written_host_paths
-from kubus.actors.kubelet.volumes.volumes import VolumeError, Volumes
+from kubus.actors.kubelet.volumes.volumes import AttachLimitError, VolumeError, Volumes
 from kubus.api import features
 from kubus.api.cluster_dns import DNS_SERVICE_KEY as DNS_SERVICE
 from kubus.api.errors import ApiError
@@ -126,7 +128,10 @@ class PodFiles(PodFileManager):
         for location in self._claims.locations(uid):
             if location.csi is not None:
                 try:
-                    await self._csi.mount(pod, location.csi)
+                    await self._csi.mount(pod, location.csi, self._ownership_progress(pod))
+                except AttachLimitError as error:
+                    names = [name for name in claim_volumes(pod) if self._claims.location(uid, name) == location]
+                    raise PodRejectedError(attach_limit_reason(names)) from error
                 except VolumeError as error:
                     if not self._csi.is_published(uid, location.csi):
                         raise
@@ -153,7 +158,18 @@ class PodFiles(PodFileManager):
         is_slow = bool(claim_volumes(pod)) or self._has_large_data(pod, content.referenced_objects(pod))
         is_slow = is_slow or is_large_data(*self._objects.trust_bundles() or ())
         token = functools.partial(self._tokens.get, pod)
-        return await run_in_thread_if(is_slow, self._volumes.prepare, pod, self._pod_environment(pod, ()), token)
+        sources, progress = self._pod_environment(pod, ()), self._ownership_progress(pod)
+        return await run_in_thread_if(is_slow, self._volumes.prepare, pod, sources, token, progress)
+
+    def _ownership_progress(self, pod: Pod) -> ownership.Progress | None:
+        if self._record_event is None or not features.enabled("OwnershipProgressEvents"):
+            return None
+        loop, record = asyncio.get_running_loop(), self._record_event
+
+        def report(message: str) -> None:
+            loop.call_soon_threadsafe(record, pod, "Warning", "VolumePermissionChangeInProgress", message)
+
+        return ownership.Progress(pods.uid(pod), report)
 
     def _has_large_data(self, pod: Pod, references: Iterable[tuple[str, str]]) -> bool:
         """Return whether the Pod and its referenced objects are large enough to be processed in a thread."""

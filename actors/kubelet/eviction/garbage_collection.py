@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING
 from kubus.actors.kubelet.pods.kuberuntime.observed import PodRuntime, has_exited
 from kubus.actors.kubelet.runtime.runtime import ContainerRuntimeError, Image, ImagePullError, RuntimeDriver
 from kubus.actors.kubelet.stats.usage import DiskUsage
+from kubus.api import features
 from kubus.api.machine.state_inventory import BUILT_IN_IMAGES
 from kubus.node.images.image_names import with_default_tag
 from kubus.node.images.pull_records import PullRecords
@@ -47,6 +48,23 @@ def bytes_to_free(disk: DiskUsage, limits: ImageGCThresholds) -> int:
     if used * 100 < disk.capacity_bytes * limits.high_percent:
         return 0
     return max(0, used - disk.capacity_bytes * limits.low_percent // 100)
+
+
+def insufficient_space_message(disk: DiskUsage, wanted_bytes: int, freed_bytes: int) -> str:
+    """Return the message of the Event FreeDiskSpaceFailed."""
+    if not features.enabled("DiskUsageInImageGCEvent"):
+        return (
+            f"Failed to garbage collect required amount of images. Attempted to free {wanted_bytes} bytes, but only "
+            f"found {freed_bytes} bytes eligible to free."
+        )
+    percent = 100 - disk.available_bytes * 100 // disk.capacity_bytes
+    power = max((power for power in range(1, 5) if disk.capacity_bytes >= 1024**power), default=1)
+    capacity = f"{disk.capacity_bytes / 1024**power:.1f} {'KMGT'[power - 1]}iB"
+    return (
+        f"Insufficient free disk space on the node's image filesystem ({percent}% of {capacity} used). "
+        f"Failed to free sufficient space by deleting unused images (freed {freed_bytes} bytes). "
+        "Investigate disk usage, as it could be used by active images, logs, volumes, or other data."
+    )
 
 
 def is_image_removable(image: Image, in_use: Collection[str]) -> bool:
@@ -103,10 +121,7 @@ class ImageGC:
             await self._scan_images(now_s)
             return ""
         freed = await self.free_space(wanted, now_s)
-        if freed >= wanted:
-            return ""
-        return f"Failed to garbage collect required amount of images. Attempted to free {wanted} bytes, but only " \
-            f"found {freed} bytes eligible to free."  # fmt: skip
+        return "" if freed >= wanted else insufficient_space_message(disk, wanted, freed)
 
     async def free_space(self, wanted_bytes: int, now_s: float, min_age_s: float = MIN_IMAGE_AGE_S) -> int:
         """Remove least recently used images until `wanted_bytes` are freed. Return the number of bytes freed."""

@@ -66,9 +66,10 @@ def has_apparmor() -> bool:
 
 
 def system_info() -> dict[str, str]:
+    machine_id = read_text_or_empty(MACHINE_ID)
     return {
-        "machineID": read_text_or_empty(MACHINE_ID),
-        "systemUUID": read_text_or_empty(Path("/sys/class/dmi/id/product_uuid")),
+        "machineID": machine_id,
+        "systemUUID": read_text_or_empty(Path("/sys/class/dmi/id/product_uuid")) or machine_id,  # as in Kubernetes
         "bootID": read_text_or_empty(Path("/proc/sys/kernel/random/boot_id")),
         "kernelVersion": platform.release(),
         "osImage": _os_image(),

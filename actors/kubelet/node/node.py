@@ -27,6 +27,7 @@ DEFAULT_MAX_IMAGES = 50  # the Node status lists only the largest images, as in 
 MAX_NAMES_PER_IMAGE = 5
 NOT_READY_TAINT = "node.kubernetes.io/not-ready"
 CONTROL_PLANE_TAINT = "node-role.kubernetes.io/control-plane"
+MANAGED_ATTACHMENTS_ANNOTATION = "volumes.kubernetes.io/controller-managed-attach-detach"
 HEARTBEAT_FIELD: Final = "lastHeartbeatTime"
 
 NO_PRESSURE_CONDITIONS = (
@@ -98,7 +99,7 @@ def new_node(name: str, machine: Machine, labels: Mapping[str, str], taints: Seq
     return {
         "kind": "Node",
         "apiVersion": "v1",
-        "metadata": {"name": name, "labels": own},
+        "metadata": {"name": name, "labels": own, "annotations": {MANAGED_ATTACHMENTS_ANNOTATION: "true"}},
         "spec": {"taints": [*taints, {"key": NOT_READY_TAINT, "effect": "NoSchedule"}]},
     }
 

@@ -21,9 +21,10 @@ from kubus.actors.kubelet.pods.admission import (
 )
 from kubus.actors.kubelet.pods.node_pods import NodePods
 from kubus.actors.kubelet.pods.pod_workers.pod_worker import PodWorker
-from kubus.actors.kubelet.pods.resize import pending_resize_reason
+from kubus.actors.kubelet.pods.resize import pending_resize_reason, resize_rank
 from kubus.actors.kubelet.resources import NODES
 from kubus.actors.kubelet.status.container_status import TerminationReason
+from kubus.api import features
 
 if TYPE_CHECKING:
     from kubus.api_types.core_v1 import Node, Pod
@@ -82,9 +83,23 @@ class NodeAdmission:
         """Return the reason why a Pod's resize is deferred or infeasible, or None if it fits."""
         free = self._allocatable()
         others = NodeInfo(allocatable=free, others=self._node_pods().admitted_pods())
-        return pending_resize_reason(
-            pod, check_resources(pod, NodeInfo(allocatable=free)), check_resources(pod, others)
-        )
+        rejection = check_resources(pod, others)
+        if rejection is None and features.enabled("OrderedDeferredResizes"):
+            rejection = check_resources(pod, self._after_preceding_resizes(pod, others))
+        return pending_resize_reason(pod, check_resources(pod, NodeInfo(allocatable=free)), rejection)
+
+    def _after_preceding_resizes(self, pod: Pod, node: NodeInfo) -> NodeInfo:
+        """Return the node as it will be once the pending resizes that fit and rank above a Pod's are allocated.
+
+        Each worker retries its own resize, so the order of the retries must not decide who gets the free resources.
+        """
+        workers = (worker for worker in self._node_pods().workers() if worker.is_admitted and not worker.is_terminating)
+        pending = (worker for worker in workers if worker.pod_with_allocated_resources is not worker.pod)
+        for worker in sorted(pending, key=lambda worker: resize_rank(worker.pod)):
+            if resize_rank(worker.pod) < resize_rank(pod) and check_resources(worker.pod, node) is None:
+                node = replace(node, others=[worker.pod if pods.uid(one) == worker.uid else one for one in node.others])
+                worker.schedule_sync()
+        return node
 
     def _node(self) -> Node | None:
         return self._shared.nodes.get(self._name)

@@ -214,6 +214,9 @@ class NodeKubelet:
             self._shared.spawn(self.pods.run_orphan_cleanup(), f"orphans of {self.name}")
             self._shared.spawn(self._create_plugin_watcher().run(), f"drivers of {self.name}")
             self._shared.spawn(self._device_plugins.run(), f"device plugins of {self.name}")
+        if self._csi is not None:
+            creation = self._csi.drivers.csi_node.create(self.registration.registered, self._shared.log)
+            self._shared.spawn(creation, f"CSINode of {self.name}")
         if self._slices is not None:
             self._shared.spawn(self._slices.run(), f"ResourceSlices of {self.name}")
         if self._pod_resources is not None:

@@ -23,6 +23,7 @@ from kubus.actors.kubelet.node.node import (
     transition_events,
 )
 from kubus.actors.kubelet.resources import LEASES, NODES
+from kubus.api import features
 from kubus.api.client import ApiClient
 from kubus.api.config import KubeletConfig
 from kubus.api.errors import ApiError
@@ -89,6 +90,11 @@ class NodeRegistration:
         # Simulated nodes start together, and must not all rewrite their statuses together.
         self._report_interval_s = STATUS_REPORT_INTERVAL_S * (
             environment.random().uniform(0.8, 1) if simulated_runtime_synced else 1
+        )
+        # Real nodes that start together spread out once, so only their first periodic report has an offset.
+        has_offset = not simulated_runtime_synced and features.enabled("FirstNodeReportOffset")
+        self._report_offset_s = (
+            STATUS_REPORT_INTERVAL_S * environment.random().uniform(-0.5, 0.5) if has_offset else 0.0
         )
         self._record_event = record_event
         self._start_recorded = False
@@ -172,7 +178,7 @@ class NodeRegistration:
             await cluster_time.sleep(pause_s, cluster_time.Pace.HEARTBEAT)
 
     def _time_until_report_s(self) -> float:
-        return self._written_s + self._report_interval_s - self._clock.monotonic()
+        return self._written_s + self._report_interval_s + self._report_offset_s - self._clock.monotonic()
 
     async def _write_status(self) -> None:
         node = self.registered_node
@@ -194,6 +200,8 @@ class NodeRegistration:
             self._uncached_node = None  # the Node may have been deleted or replaced before the informer saw it
             raise
         self._record_condition_events(node.get("status") or {}, status)
+        if not has_status_changed(status, self._written):
+            self._report_offset_s = 0.0
         self._written, self._written_s = status, self._clock.monotonic()
         self._log.debug("node status written", node=self.name, version=response["metadata"]["resourceVersion"])
 
@@ -242,7 +250,7 @@ class NodeRegistration:
         """Create the Node, or update the labels of the existing one."""
         wanted = new_node(self.name, self.machine, self._labels | self._store_labels(), self._taints)
         if self._metrics_targets:
-            wanted["metadata"]["annotations"] = {NODE_ANNOTATION: self._metrics_targets}
+            wanted["metadata"]["annotations"][NODE_ANNOTATION] = self._metrics_targets
         try:
             node = await self._api.create(NODES, wanted)
         except ApiError as error:
@@ -261,8 +269,11 @@ class NodeRegistration:
         missing = {name: value for name, value in own.items() if labels.get(name) != value}
         if missing:
             node = await self._api.patch(NODES, self.name, {"metadata": {"labels": missing}})
-        if (node["metadata"].get("annotations") or {}).get(NODE_ANNOTATION, "") != self._metrics_targets:
-            annotations = {NODE_ANNOTATION: self._metrics_targets or None}
+        stored, annotations = (
+            node["metadata"].get("annotations") or {},
+            {NODE_ANNOTATION: None, **wanted["metadata"]["annotations"]},
+        )
+        if any(stored.get(name) != value for name, value in annotations.items()):
             node = await self._api.patch(NODES, self.name, {"metadata": {"annotations": annotations}})
         return node
 

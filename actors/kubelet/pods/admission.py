@@ -6,7 +6,7 @@ scheduled on stale data. A rejected Pod never starts. It enters the Failed phase
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING
 
 from msgspec import Struct
@@ -223,4 +223,22 @@ def _check_groups_policy(pod: Pod, node_info: NodeInfo) -> TerminationReason | N
         return None
     return _rejection(
         "SupplementalGroupsPolicyNotSupported", "SupplementalGroupsPolicy=Strict is not supported in this node"
+    )
+
+
+class PodRejectedError(Exception):
+    """An admitted Pod turns out to be unable to start on this node. It fails, so that its controller replaces it."""
+
+    def __init__(self, rejection: TerminationReason) -> None:
+        super().__init__(rejection.message)
+        self.rejection = rejection
+
+
+def attach_limit_reason(volumes: Sequence[str]) -> TerminationReason:
+    names = " ".join(sorted(volumes))
+    return TerminationReason(
+        "VolumeAttachmentLimitExceeded",
+        "Pod was rejected: Node has reached its volume attachment limit, rejecting pod. "
+        f"unmounted volumes=[{names}], unattached volumes=[{names}], failed to process volumes=[]: "
+        "context deadline exceeded",
     )

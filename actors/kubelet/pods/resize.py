@@ -7,6 +7,7 @@ Pod's conditions and container statuses, from which a restarted kubelet recovers
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
@@ -18,6 +19,7 @@ from kubus.actors.kubelet.runtime.runtime import ContainerStatus, Resources
 from kubus.actors.kubelet.status.container_status import TerminationReason, limits_and_requests
 from kubus.api import features
 from kubus.api.client.shared_values import share
+from kubus.api.meta import get_condition, parse_time
 from kubus.api.objects.effective_resources import integer_amount
 from kubus.api.objects.pods import all_containers, container_statuses, sidecars
 
@@ -257,6 +259,13 @@ class ResizeState:
             fields["resources"] = limits_and_requests(resources if actual is None else actual)
             found[name] = fields
         return found
+
+
+def resize_rank(pod: Pod) -> tuple[int, bool, float]:
+    """Return the sort key of a pending resize: higher priorities first, then Guaranteed Pods, then the longest wait."""
+    since = (get_condition((pod.get("status") or {}).get("conditions"), PENDING) or {}).get("lastTransitionTime")
+    priority = pod["spec"].get("priority") or 0
+    return -priority, qos.qos_class(pod) != "Guaranteed", parse_time(since) if since else math.inf
 
 
 def pending_resize_reason(

@@ -262,6 +262,9 @@ class RuntimeDriver(Protocol):
     async def update_resources(self, container_id: str, resources: Resources) -> None:
         """Resize a running container in place."""
 
+    async def request_pod_resize(self, sandbox_id: str, resources: Resources) -> None:
+        """Tell the runtime a Pod's new total before anything changes. Raises `RuntimeRejectedError` if it objects."""
+
     async def resize_pod(self, pod_uid: str, resources: Resources) -> None:
         """Set the resource limits of a running Pod's cgroup."""
 

@@ -3,7 +3,9 @@
 import enum
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
+from pathlib import Path
 
+from kubus.api import features
 from kubus.api.machine.resolver import Dns
 
 TEST_SANDBOX_UID = "00000000-0000-0000-0000-000000000001"  # of the sandbox with which a kubelet tests its runtime
@@ -24,6 +26,13 @@ MASKED_PATHS = (
     "/sys/devices/virtual/powercap",
 )
 READONLY_PATHS = ("/proc/bus", "/proc/fs", "/proc/irq", "/proc/sys", "/proc/sysrq-trigger")
+CPUS_DIR = Path("/sys/devices/system/cpu")
+
+
+def default_masked_paths() -> tuple[str, ...]:
+    """Return `MASKED_PATHS` with the CPUs' thermal counters, which reveal the load of other containers."""
+    counters = CPUS_DIR.glob("cpu[0-9]*/thermal_throttle") if features.enabled("ThermalFilesMasked") else ()
+    return (*MASKED_PATHS, *sorted(map(str, counters)))
 
 
 class NamespaceMode(enum.Enum):

@@ -93,11 +93,18 @@ def _compute_phase(
             return "Pending"
     if any("waiting" in item["state"] and not item["lastState"] for item in regular):
         return "Pending"
+    if inits and _is_initializing(pod, inits) and features.enabled("PendingDuringRepeatedInit"):
+        return "Pending"
     codes = [_exit_code(item) for item in regular]
     both = zip(pods.containers(pod), regular, strict=True)
     if None in codes or any(_will_restart(pod, container, item) for container, item in both):
         return "Running"
     return "Succeeded" if all(code == 0 for code in codes) else "Failed"
+
+
+def _is_initializing(pod: Pod, inits: list[ContainerStatus]) -> bool:
+    both = zip(pods.init_containers(pod), inits, strict=True)
+    return any("running" in status["state"] and not is_sidecar(container) for container, status in both)
 
 
 def _will_restart(pod: Pod, container: Container, status: ContainerStatus) -> bool:

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 
 import orjson
 
+from kubus.actors.kubelet.logs.node_log_query import serve_log_query
 from kubus.actors.kubelet.logs.node_logs import is_logs_path, serve_node_logs
 from kubus.actors.kubelet.messages import NOT_FOUND, NodeReply, NodeRequest
 from kubus.api.monitoring.zpages import ZPages
@@ -31,6 +32,7 @@ class NodeRouter:
         self._nodes = frozenset(nodes)
         self._pods = pods
         self.zpages: ZPages | None = None
+        self.serves_log_queries = False
         self._paths: dict[str, PathHandler] = {
             "/healthz": lambda node, query: NodeReply(200, TEXT, b"ok"),
             "/pods": self._serve_pod_list,
@@ -51,7 +53,11 @@ class NodeRouter:
             fault = f"checkpointing of {where} failed (this node's container runtime does not support checkpoints)"
             return NodeReply(501, TEXT, fault.encode())
         if is_logs_path(request.path):
-            return serve_node_logs(request.path)
+            return (
+                serve_log_query(request.path, request.query)
+                if self.serves_log_queries
+                else serve_node_logs(request.path)
+            )
         if self.zpages and (page := self.zpages.respond(request.path, request.accept)):
             return NodeReply(page.status, page.content_type, page.body)
         if found is None:

@@ -11,6 +11,7 @@ import time
 from pathlib import Path
 
 from kubus.actors.kubelet.volumes.content import VolumeFile, VolumePayload
+from kubus.api import features
 from kubus.runtime.system import deletion
 
 DATA_LINK_NAME = "..data"
@@ -83,6 +84,9 @@ def _update_top_level_symlinks(root: Path, payload: VolumePayload) -> None:
         link = root / name
         if not link.is_symlink():
             link.symlink_to(Path(DATA_LINK_NAME) / name)
+        owner = payload[name].owner if name in payload else None
+        if owner is not None and features.enabled("TokenLinkHasOwner"):
+            os.chown(link, owner, -1, follow_symlinks=False)
     for entry in root.iterdir():
         if entry.is_symlink() and entry.name not in wanted and not entry.name.startswith(".."):
             entry.unlink()

@@ -7,16 +7,55 @@ does not apply it while the first still uses the volume. Callers use a thread, b
 
 import os
 import stat
+import time
+from collections.abc import Callable
+from dataclasses import dataclass
 from pathlib import Path
 
 from kubus.actors.kubelet.node.paths import KubeletPaths
 
 READ_MODE_BITS, READ_WRITE_MODE_BITS, EXECUTE_MODE_BITS = 0o440, 0o660, 0o110  # for owner and group, as in Kubernetes
 ON_ROOT_MISMATCH = "OnRootMismatch"
+FIRST_REPORT_AFTER_S, REPORT_INTERVAL_S = 30.0, 60.0  # as in Kubernetes
+POLICY_DOCUMENTATION = (
+    "https://kubernetes.io/docs/tasks/configure-pod-container/security-context/"
+    "#configure-volume-permission-and-ownership-change-policy-for-pods"
+)
+
+
+@dataclass(frozen=True, slots=True)
+class Progress:
+    """Receives the messages about a slow change of ownership. `report` is called in the thread of the change."""
+
+    pod_uid: str
+    report: Callable[[str], None]
+    monotonic: Callable[[], float] = time.monotonic
+
+    def counter(self, root: Path) -> Callable[[], None]:
+        """Return a function to call after each file of a volume."""
+        _, uid, rest = str(root).partition(self.pod_uid)
+        subject = f"Setting volume ownership for {uid + rest or root}"
+        count, due_s, is_first = 0, self.monotonic() + FIRST_REPORT_AFTER_S, True
+
+        def count_file() -> None:
+            nonlocal count, due_s, is_first
+            count += 1
+            if (now_s := self.monotonic()) >= due_s:
+                slow = f" is taking longer than expected, consider using {ON_ROOT_MISMATCH} - {POLICY_DOCUMENTATION}"
+                self.report(subject + (slow if is_first else f", processed {count} files."))
+                due_s, is_first = now_s + REPORT_INTERVAL_S, False
+
+        return count_file
 
 
 def apply_fs_group_on_first_mount(
-    paths: KubeletPaths, uid: str, volume: str, root: Path, group: int | None, policy: str
+    paths: KubeletPaths,
+    uid: str,
+    volume: str,
+    root: Path,
+    group: int | None,
+    policy: str,
+    progress: Progress | None = None,
 ) -> str:
     """Record that a Pod uses a PersistentVolume, and apply its fsGroup if this is the first mount.
 
@@ -30,7 +69,7 @@ def apply_fs_group_on_first_mount(
         users = paths.volume_in_use_marker_files(volume)
         if not any(user.is_relative_to(paths.root) for user in users):
             # The record of another node on this machine can outlive that node, so it must not block a new group.
-            set_volume_ownership(root, group, ON_ROOT_MISMATCH if users else policy)
+            set_volume_ownership(root, group, ON_ROOT_MISMATCH if users else policy, progress=progress)
         elif (present := root.stat().st_gid) != group:
             warning = (
                 f"fsGroup {group} was not applied, because another Pod uses the volume, which has group {present}. "
@@ -41,13 +80,18 @@ def apply_fs_group_on_first_mount(
     return warning
 
 
-def set_volume_ownership(root: Path, group: int, policy: str = "Always", readonly: bool = False) -> None:
+def set_volume_ownership(
+    root: Path, group: int, policy: str = "Always", readonly: bool = False, progress: Progress | None = None
+) -> None:
     """Recursively set a directory tree's group and grant it read and write access. Symlinks are not followed."""
     if policy == ON_ROOT_MISMATCH and _has_group_access(root, group, readonly):
         return
+    count_file = progress and progress.counter(root)
     for directory, names, files in os.walk(root, topdown=False):
         for name in (*files, *names):
             _set_group(Path(directory) / name, group, readonly)
+            if count_file:
+                count_file()
     _set_group(root, group, readonly)  # last, so that OnRootMismatch repeats an interrupted run
 
 

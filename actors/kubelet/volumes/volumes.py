@@ -27,6 +27,7 @@ from kubus.actors.kubelet.volumes.claims import VolumeLocation
 from kubus.actors.kubelet.volumes.cluster_keys import ClusterKeyMasker
 from kubus.actors.kubelet.volumes.content import Tokens
 from kubus.actors.kubelet.volumes.node_filesystem import NodeFile, NodeFilesystem
+from kubus.api import features
 from kubus.api.objects.pods import all_containers
 from kubus.api.quantity import bytes_of
 from kubus.node import mounting
@@ -65,7 +66,7 @@ _MOUNT_PROPAGATION_MODES = {
 _HOST_PATH_TYPES: Mapping[str, tuple[Callable[[int], bool], str]] = {
     "Directory": (stat.S_ISDIR, "a directory"),
     "File": (stat.S_ISREG, "a file"),
-    "Socket": (stat.S_ISSOCK, "a socket"),
+    "Socket": (stat.S_ISSOCK, "a socket file"),
     "CharDevice": (stat.S_ISCHR, "a character device"),
     "BlockDevice": (stat.S_ISBLK, "a block device"),
 }
@@ -78,6 +79,10 @@ class VolumeError(Exception):
         """Describe a failed setup step of a volume. `retry_after_s` overrides the default retry delay."""
         super().__init__(f'MountVolume.{step} failed for volume "{volume}" : {message}')
         self.retry_after_s = retry_after_s
+
+
+class AttachLimitError(VolumeError):
+    """A CSI driver cannot attach a volume, because the node has as many as it can take."""
 
 
 VolumeLocator = Callable[[str, str], VolumeLocation | None]  # (Pod UID, volume name) -> location
@@ -102,7 +107,9 @@ class Volumes:
         self._set_up_volumes: dict[str, set[str]] = {}  # Pod UID -> volumes that this kubelet process has set up
         self.mounts_s = DurationHistograms(MOUNT_DURATION_BUCKETS_S)  # by plugin and outcome
 
-    def prepare(self, pod: Pod, sources: PodEnvironment, tokens: Tokens) -> list[VolumeError]:
+    def prepare(
+        self, pod: Pod, sources: PodEnvironment, tokens: Tokens, progress: ownership.Progress | None = None
+    ) -> list[VolumeError]:
         """Create or update all volumes of a Pod. Raises `VolumeError` for the first one that cannot be created.
 
         An existing volume keeps its content if the update fails, and the errors for such volumes are returned.
@@ -112,7 +119,7 @@ class Volumes:
             begun_s, status = time.perf_counter(), "fail-unknown"
             try:
                 self._prepare(pod, volume, sources, tokens)
-                if warning := self._apply_fs_group(pod, volume["name"]):
+                if warning := self._apply_fs_group(pod, volume["name"], progress):
                     outdated.append(VolumeError(volume["name"], warning))
                 status = "success"
             except (ConfigError, OSError, ValueError) as error:
@@ -352,7 +359,7 @@ class Volumes:
             _check_is_persistent(path)
         _check_host_path_type(path, kind)
 
-    def _apply_fs_group(self, pod: Pod, volume: str) -> str:
+    def _apply_fs_group(self, pod: Pod, volume: str, progress: ownership.Progress | None) -> str:
         """Apply fsGroup to a local PersistentVolume, and return a warning, if any."""
         location = self._location_of(pods.uid(pod), volume)
         if location is None or not location.is_owned:
@@ -362,7 +369,7 @@ class Volumes:
         group = None if location.readonly or (file and file.is_readonly()) else security.get("fsGroup")
         policy = security.get("fsGroupChangePolicy") or "Always"
         return ownership.apply_fs_group_on_first_mount(
-            self._paths, pods.uid(pod), location.name, (file or location).path, group, policy
+            self._paths, pods.uid(pod), location.name, (file or location).path, group, policy, progress
         )
 
     def _prepare_empty_dir(
@@ -502,7 +509,15 @@ def _check_host_path_type(path: Path, kind: str) -> None:
     expected = _HOST_PATH_TYPES.get(kind.removesuffix("OrCreate"))
     if expected is None:
         return
-    if not path.exists():
-        raise ConfigError(f"hostPath type check failed: {path} does not exist")
-    if not expected[0](path.stat().st_mode):
-        raise ConfigError(f"hostPath type check failed: {path} is not {expected[1]}")
+    mode = path.stat().st_mode if path.exists() else None
+    if mode is not None and expected[0](mode):
+        return
+    mismatch = f"{path} is not {expected[1]}"
+    if not features.enabled("HostPathErrorNamesType"):
+        raise ConfigError(f"hostPath type check failed: {mismatch}")
+    if mode is None:
+        raise ConfigError(f"hostPath {path} doesn't exist")
+    if actual := next((name for name, (matches, _) in _HOST_PATH_TYPES.items() if matches(mode)), ""):
+        raise ConfigError(f"hostPath type check failed: {mismatch}, it's a {actual}")
+    cause = "only recognise file, directory, socket, block device and character device"
+    raise ConfigError(f"hostPath type check failed, {mismatch}, unable to determine its type: {cause}")

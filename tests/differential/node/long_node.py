@@ -1,9 +1,11 @@
 """Tests with the kubelet of Kubernetes. Pods have fresh seeds, or those in `KUBUS_NODE_SEEDS=FIRST:END`."""
 
+import contextlib
 import os
 import random
 import re
 import subprocess
+from collections.abc import Iterator
 
 import pytest
 
@@ -13,6 +15,13 @@ from tests.differential.node.pods import IMAGE
 from tests.polling import eventually
 
 PODS = 300
+CSI_NODES = "/apis/storage.k8s.io/v1/csinodes"
+# The fields whose values depend on the time, the node's configuration or the program's version.
+MACHINE_VALUE = re.compile(
+    r"(\.(uid|resourceVersion|\w+Time|\w+Timestamp|Port|podCIDRs?(\[])?|kubeletVersion|allocatable\.eph\S+)) = .*"
+)
+# The differences that remain. kubernetes-agreement.md describes them.
+KNOWN = re.compile(r"kubus: .*volumes\.kubus\.dev/|reference: .*(migrated-plugins|CgroupV1|NodeAllocatableEnforced)")
 WEB_SERVER = "echo hello >/www/index.html; httpd -p 80 -h /www; echo one; echo two; read line; echo got $line; cat"
 
 
@@ -31,6 +40,42 @@ def cluster(nodes):
     eventually(lambda: nodes.api.json("POST", path, {"metadata": {"name": "web"}, "spec": spec}), "the Pod")
     eventually(lambda: b"two" in nodes.api.request("GET", f"{path}/web/log"), "the Pod's log", 120)
     return nodes.cluster
+
+
+def registered_objects(nodes, name: str) -> set[str]:
+    """Return a line for each field of what a kubelet has created for its node, and for each of the node's Events."""
+    paths = ("/api/v1/nodes", "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases", CSI_NODES)
+    objects = [nodes.api.json("GET", f"{path}/{name}") for path in paths]
+    lines = {f"{obj['kind']}{line}" for obj in objects for line in fields(obj)}
+    for event in nodes.api.json("GET", f"/api/v1/events?fieldSelector=involvedObject.name={name}")["items"]:
+        source = event["source"]["component"]
+        lines.add(
+            f"Event {event['metadata']['namespace']} {source} {event['type']} {event['reason']} {event['message']}"
+        )
+    return {MACHINE_VALUE.sub(r"\1", line.replace(name, "NODE")) for line in lines}
+
+
+def fields(value, path: str = "") -> Iterator[str]:
+    if isinstance(value, dict) and value:
+        for key in value.keys() - {"managedFields", "images"}:
+            yield from fields(value[key], f"{path}.{key}")
+    elif isinstance(value, list) and value:
+        for item in value:
+            yield from fields(item, f"{path}[{item.get('type', '') if isinstance(item, dict) else ''}]")
+    else:
+        yield f"{path} = {value}"
+
+
+def test_new_kubelets_create_the_same_objects(nodes):
+    def differences() -> list[str]:
+        own, expected = (registered_objects(nodes, f"node-{side}") for side in kubelets.SIDES)
+        lines = [f"registered: only in kubus: {line}" for line in own - expected]
+        lines += [f"registered: only in reference: {line}" for line in expected - own]
+        return sorted(line for line in lines if not KNOWN.search(line))
+
+    with contextlib.suppress(AssertionError):  # the assertion below shows what still differs
+        eventually(lambda: not differences(), "the same objects", 30)
+    assert not (found := differences()), "\n".join(found)
 
 
 def test_logs_and_proxies(cluster):

@@ -14,7 +14,7 @@ from kubus.actors.kubelet.runtime.runtime import (
     SandboxSpec,
     Seccomp,
 )
-from kubus.actors.kubelet.runtime.runtime_specs import MASKED_PATHS, READONLY_PATHS
+from kubus.actors.kubelet.runtime.runtime_specs import READONLY_PATHS, default_masked_paths
 from kubus.containerd.containers import REQUESTED_IMAGE_ANNOTATION
 from kubus.containerd.proto import cri_pb2 as cri
 
@@ -196,7 +196,7 @@ def _container_security(
         readonly_rootfs=security.readonly_rootfs,
         supplemental_groups=list(security.supplemental_groups),
         no_new_privs=security.no_new_privileges,
-        masked_paths=_masked_or_readonly_paths(security.masked_paths, MASKED_PATHS, security.privileged),
+        masked_paths=_masked_or_readonly_paths(security.masked_paths, default_masked_paths(), security.privileged),
         readonly_paths=_masked_or_readonly_paths(security.readonly_paths, READONLY_PATHS, security.privileged),
         seccomp=_to_cri_security_profile(security.seccomp),
     )

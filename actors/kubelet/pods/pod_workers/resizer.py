@@ -46,7 +46,7 @@ class PodResizer:
         changes = resizing.pending_container_resizes(self._state.pod, runtime)
         if changes or resizing.is_pod_level_resize_pending:
             self._report()
-            await self._apply(changes)
+            await self._apply(changes, runtime)
             resizing.pending_container_resizes(self._state.pod, runtime)
         self._record_completion()
         return deps.clock.wall() + RESIZE_RETRY_DELAY_S if resizing.needs_retry else None
@@ -68,11 +68,13 @@ class PodResizer:
             view = self._resizing.pod_with_allocated_resources(self._state.pod)
             self._deps.record_event(view, "Normal", "ResizeCompleted", resize_event_message(view, COMPLETED))
 
-    async def _apply(self, changes: list[ContainerResize]) -> None:
+    async def _apply(self, changes: list[ContainerResize], runtime: PodRuntime) -> None:
         """Resize a Pod's containers. The Pod's own limits are lifted meanwhile, so that a container can exceed them."""
         deps = self._deps
         pod_resources = qos.pod_resources(self._resizing.pod_with_allocated_resources(self._state.pod))
         try:
+            if runtime.ready_sandbox is not None and features.enabled("RuntimeRefusesResize"):
+                await deps.driver.request_pod_resize(runtime.ready_sandbox.sandbox.id, pod_resources)
             await deps.driver.resize_pod(self._state.uid, qos.without_limits(pod_resources))
             for change in changes:
                 if change.restarts:

@@ -9,6 +9,7 @@ import asyncio
 from collections.abc import Callable
 
 from kubus.actors.kubelet.pods import pod as pods
+from kubus.actors.kubelet.pods.admission import PodRejectedError
 from kubus.actors.kubelet.pods.kuberuntime.compute import PodActions, backoff_key, exit_time_s
 from kubus.actors.kubelet.pods.kuberuntime.observed import has_exited
 from kubus.actors.kubelet.pods.kuberuntime.restart_rules import should_restart_after_exit
@@ -115,6 +116,10 @@ class PodSync:
             self.refresh_at_s = self._deps.clock.wall() + VOLUME_UPDATE_RETRY_DELAY_S if outdated else None
             for failure in outdated or ():
                 self._deps.record_event(self._state.pod, "Warning", "FailedMount", str(failure))
+        except PodRejectedError as error:
+            self._state.ending = error.rejection
+            self._deps.record_event(self._state.pod, "Warning", error.rejection.reason, error.rejection.message)
+            self._schedule_sync()
         except RootlessLimitError as error:
             self._deps.record_event(self._state.pod, "Warning", "UnsupportedWithoutRoot", str(error))
         except ClaimNotReadyError as error:

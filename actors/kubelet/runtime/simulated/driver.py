@@ -255,6 +255,9 @@ class SimulatedDriver:
     async def update_resources(self, container_id: str, resources: Resources) -> None:
         self._container(container_id)
 
+    async def request_pod_resize(self, sandbox_id: str, resources: Resources) -> None:
+        return None
+
     async def resize_pod(self, pod_uid: str, resources: Resources) -> None:
         return None
 

@@ -23,6 +23,7 @@ if TYPE_CHECKING:
     from kubus.api_types.core_v1 import Node
 
 ATTACH_TIMEOUT_S = 123.0  # the attach timeout, after which an Event is recorded, as in Kubernetes
+RESOURCE_EXHAUSTED = 8  # the gRPC code with which a driver reports that the node can take no more volumes
 
 
 class NotAttachedError(Exception):
@@ -49,6 +50,16 @@ class VolumeAttachmentWaiter:
             reason = f"unattached volumes=[{volume.name}]: timed out waiting for the condition"
             raise NotAttachedError(reason) from error
         return await self._publish_context(volume)
+
+    async def has_exceeded_limit(self, volume: CsiVolume) -> bool:
+        """Return whether attaching a volume has failed for the node's limit. Raises `ApiError` or `BusError`."""
+        try:
+            found = await self._api.get(VOLUME_ATTACHMENTS, attachment_name(volume.source, self._name))
+        except ApiError as error:
+            if error.reason not in ("NotFound", "Forbidden"):  # a node may read only its attachments that exist
+                raise
+            return False
+        return ((found.get("status") or {}).get("attachError") or {}).get("errorCode") == RESOURCE_EXHAUSTED
 
     def _is_attached(self, name: str) -> bool:
         status = (self._node() or {}).get("status") or {}

@@ -14,13 +14,17 @@ from kubus.api.client import ApiClient
 from kubus.api.errors import ApiError
 from kubus.bus import BusError
 from kubus.runtime.objects import Object
+from kubus.runtime.retry_log import RetryLog
 
 if TYPE_CHECKING:
+    from structlog.typing import FilteringBoundLogger
+
     from kubus.api_types.core_v1 import Node
     from kubus.api_types.meta_v1 import ObjectMeta, OwnerReference
     from kubus.api_types.storage_v1 import CSINode, CSINodeDriver
 
 NODE_ID_ANNOTATION = "csi.volume.kubernetes.io/nodeid"  # a Node annotation with a JSON map from driver to node ID
+CREATE_RETRY_DELAY_S = 5.0  # nothing waits for it, because a driver's registration also creates the CSINode
 MAX_VOLUMES = 2**31 - 1
 
 
@@ -97,6 +101,21 @@ class CsiNode:
     def __init__(self, api: ApiClient, name: str):
         self._api, self._name = api, name
         self._lock = asyncio.Lock()
+
+    async def create(self, registered: asyncio.Event, log: FilteringBoundLogger) -> None:
+        """Create the CSINode as soon as the Node exists. As in Kubernetes, a node without drivers has one too."""
+        await registered.wait()
+        retries = RetryLog(log, "could not create the CSINode")
+        while True:
+            try:
+                async with self._lock:
+                    await self._ensure_csi_node(await self._api.get(NODES, self._name))
+            except (ApiError, BusError) as error:
+                retries.record_failure(error, node=self._name)
+                await asyncio.sleep(CREATE_RETRY_DELAY_S)
+            else:
+                retries.record_success()
+                return
 
     async def install(self, info: NodeInfo) -> None:
         """Add a driver to the CSINode and Node objects. Raises `PluginRejectedError` on failure."""

@@ -30,7 +30,8 @@ from kubus.actors.kubelet.volumes.csi.csi_volume import CsiVolume, InvalidVolume
 from kubus.actors.kubelet.volumes.csi.drivers import CsiDrivers, Driver
 from kubus.actors.kubelet.volumes.csi.records import MountRecord
 from kubus.actors.kubelet.volumes.csi.requests import Capability
-from kubus.actors.kubelet.volumes.volumes import VolumeError
+from kubus.actors.kubelet.volumes.volumes import AttachLimitError, VolumeError
+from kubus.api import features
 from kubus.api.client import ApiClient
 from kubus.api.errors import ApiError
 from kubus.api.quantity import bytes_of
@@ -125,6 +126,7 @@ class _MountRequest:
     driver: Driver
     csi_driver: CSIDriver | None
     context: dict[str, str]
+    progress: ownership.Progress | None
 
     @property
     def key(self) -> tuple[str, str]:
@@ -177,7 +179,7 @@ class CsiVolumes:
         due = (due_s for (owner, _), due_s in self._published.items() if owner == uid and due_s < NEVER_REPUBLISH)
         return min(due, default=None)
 
-    async def mount(self, pod: Pod, volume: CsiVolume) -> None:
+    async def mount(self, pod: Pod, volume: CsiVolume, progress: ownership.Progress | None = None) -> None:
         """Stage and publish a volume for a Pod. Raises `VolumeError` on failure."""
         key = (pods.uid(pod), volume.name)
         if self._published.get(key, 0.0) > self._clock.wall():
@@ -188,9 +190,8 @@ class CsiVolumes:
             csi_volume.check_lifecycle_mode(volume, csi_driver)
             state = self._volumes.setdefault(volume.unique_name, _VolumeState())
             state.users.add(pods.uid(pod))
-            mount = _MountRequest(
-                pod, volume, driver, csi_driver, await self._wait_for_attach(state, volume, csi_driver)
-            )
+            context = await self._wait_for_attach(state, volume, csi_driver)
+            mount = _MountRequest(pod, volume, driver, csi_driver, context, progress)
             async with state.lock:
                 if driver.has_capability(Capability.STAGE_UNSTAGE_VOLUME) and not volume.is_inline:
                     step = "MountDevice"
@@ -309,7 +310,27 @@ class CsiVolumes:
         if not state.is_attachable:
             state.is_attachable = True
             self._report()
-        return await self._attachments.wait_until_attached(volume)
+        try:
+            return await self._attachments.wait_until_attached(volume)
+        except NotAttachedError as error:
+            if await self._has_reached_changing_limit(volume, csi_driver):
+                raise AttachLimitError(volume.name, str(error)) from error
+            raise
+
+    async def _has_reached_changing_limit(self, volume: CsiVolume, csi_driver: CSIDriver | None) -> bool:
+        """Return whether the node is full. Its limit is then updated, so that the scheduler chooses another node."""
+        has_changing_limit = csi_driver is not None and csi_driver["spec"].get("nodeAllocatableUpdatePeriodSeconds")
+        if not has_changing_limit or not features.enabled("MutableCSINodeAllocatableCount"):
+            return False
+        if not await self._attachments.has_exceeded_limit(volume):
+            return False
+        try:
+            await self.drivers.update_node_info(self.drivers.find(volume.driver))
+        except (PluginCallError, PluginRejectedError) as error:
+            self._log.warning(
+                "could not update the volume limit of a CSI driver", driver=volume.driver, error=str(error)
+            )
+        return True
 
     async def _stage_volume(self, state: _VolumeState, mount: _MountRequest) -> None:
         if state.is_staged:
@@ -366,7 +387,7 @@ class CsiVolumes:
             return
         if csi_volume.supports_fs_group(mount.volume, mount.csi_driver):
             policy = mount.pod["spec"]["securityContext"].get("fsGroupChangePolicy") or "Always"
-            await run_in_thread(ownership.set_volume_ownership, record.path, group, policy)
+            await run_in_thread(ownership.set_volume_ownership, record.path, group, policy, False, mount.progress)
 
     async def _unpublish_volume(self, record: MountRecord) -> None:
         driver = self.drivers.find(record.driver)

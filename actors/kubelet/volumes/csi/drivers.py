@@ -50,7 +50,8 @@ class DriverNotRegisteredError(PluginCallError):
 class CsiDrivers:
     def __init__(self, paths: KubeletPaths, node: CsiNode, changed: Callable[[str], None]):
         """Create an empty CSI driver registry. `changed` is called with the name of each newly registered driver."""
-        self._paths, self._node, self._changed = paths, node, changed
+        self.csi_node = node
+        self._paths, self._changed = paths, changed
         self._drivers: dict[str, Driver] = {}
 
     def find(self, name: str) -> Driver:
@@ -63,7 +64,7 @@ class CsiDrivers:
     async def register(self, plugin: Plugin) -> None:
         validate_plugin(plugin)
         response = await _call_node_service(plugin, "NodeGetCapabilities", csi.NodeGetCapabilitiesRequest())
-        await self._node.install(await _get_node_info(plugin))
+        await self.csi_node.install(await _get_node_info(plugin))
         capabilities = frozenset(item.rpc.type for item in response.capabilities)
         self._drivers[plugin.name] = Driver(plugin, capabilities, self._paths)
         self._changed(plugin.name)
@@ -76,14 +77,14 @@ class CsiDrivers:
         """Publish a driver's current volume limit. Raises `PluginCallError` or `PluginRejectedError`."""
         info = await _get_node_info(driver.plugin)
         if self.is_current(driver):
-            await self._node.install(info)
+            await self.csi_node.install(info)
 
     async def deregister(self, plugin: Plugin) -> None:
         driver = self._drivers.get(plugin.name)
         if driver is not None and driver.plugin is not plugin:
             return  # a newer instance has already registered
         self._drivers.pop(plugin.name, None)
-        await self._node.uninstall(plugin.name)
+        await self.csi_node.uninstall(plugin.name)
 
 
 def validate_plugin(plugin: Plugin) -> None:

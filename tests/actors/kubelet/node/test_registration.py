@@ -3,13 +3,17 @@
 import asyncio
 import dataclasses
 from typing import Any
+from unittest import mock
 
+import pytest
 import structlog
 
 from kubus.actors.kubelet.node.node import Machine, NodeObservation
 from kubus.actors.kubelet.node.registration import NodeRegistration
 from kubus.actors.kubelet.resources import LEASES
+from kubus.api import features
 from kubus.api.config import KubeletConfig
+from kubus.runtime import environment
 from tests.actors.kubelet.api_server import RecordingApiServer
 from tests.polling import until
 from tests.sim.virtual_time import VirtualClock, run
@@ -133,3 +137,28 @@ async def test_reboot_emits_one_event_although_status_writes_fail(life):
     await life.sync_status()
     await life.sync_status()
     assert [reason for _, reason, _ in life.events].count("Rebooted") == 1
+
+
+@pytest.mark.parametrize(("version", "minutes"), [("1.33", [5, 10]), ("1.34", [2, 7])])
+def test_first_periodic_report_has_an_offset(version: str, minutes: list[int]):
+    @live
+    async def observe(life):
+        life.seen.get = lambda name: life.api.objects["nodes"][name]
+        loop = asyncio.get_running_loop()
+        begun_s, reported = loop.time(), []
+        for count in (2, 3):
+            await until(lambda count=count: life.writes("patch", "nodes") == count, limit_s=600, interval_s=1)
+            reported.append((loop.time() - begun_s) // 60)
+        assert reported == minutes
+
+    lowest = mock.patch.object(environment.random(), "uniform", min)
+    with features.using(features.FeatureSet(version)), lowest:
+        observe()
+
+
+@live
+async def test_node_declares_that_the_controller_attaches_its_volumes(life):
+    expected = {"volumes.kubernetes.io/controller-managed-attach-detach": "true"}
+    assert life.api.objects["nodes"]["w1"]["metadata"]["annotations"] == expected
+    life.api.edit("nodes", "w1", {"metadata": {"annotations": None}})  # as an earlier release has registered it
+    assert (await life.registration._register())["metadata"]["annotations"] == expected

@@ -16,11 +16,11 @@ from kubus.actors.kubelet.messages import Accepted, ExecReply, Exited, InputEnd,
 from kubus.actors.kubelet.server import server as door
 from kubus.actors.kubelet.server.access import AccessControl
 from kubus.actors.kubelet.server.handlers import HttpHandlers
-from kubus.actors.kubelet.server.port import listen, preferred_port
+from kubus.actors.kubelet.server.port import listen, preferred_port, serving_cert_paths
 from kubus.actors.kubelet.server.server import HttpsServer
 from kubus.actors.kubelet.streaming.node_router import NodeRouter
 from kubus.api.config import ClusterConfig
-from kubus.cluster.keys.pki import ensure_pki
+from kubus.cluster.keys.pki import ensure_pki, issue_kubelet_certificate
 from kubus.runtime import https_server
 from kubus.runtime.clock import SystemClock
 from kubus.runtime.http_server import LazyListener
@@ -240,3 +240,23 @@ def test_kubelets_on_one_machine_get_different_ports() -> None:
 def test_port_in_use_falls_back_to_a_free_port() -> None:
     with listen(0, "127.0.0.1") as first, listen(first.getsockname()[1], "127.0.0.1") as second:
         assert second.getsockname()[1] not in (0, first.getsockname()[1])
+
+
+def test_changed_certificate_is_served_to_a_client_that_uses_the_address(tmp_path: Path, monkeypatch) -> None:
+    own = ensure_pki(tmp_path, ClusterConfig(nodes={}))
+
+    async def served_certificate(world: World) -> bytes:
+        _, writer = await world.connected()
+        certificate = writer.get_extra_info("ssl_object").getpeercert(binary_form=True)
+        writer.close()
+        return certificate
+
+    async def play(world: World) -> None:
+        await served_certificate(world)
+        certificate, key = issue_kubelet_certificate(own, ["127.0.0.1"])
+        for path, content in zip(serving_cert_paths(own.directory), (certificate, key), strict=True):
+            path.write_bytes(content)
+        assert await served_certificate(world) == ssl.PEM_cert_to_DER_cert(certificate.decode())
+
+    monkeypatch.setattr("kubus.runtime.tls.CHECK_INTERVAL_S", 0)
+    played(own.directory, play)

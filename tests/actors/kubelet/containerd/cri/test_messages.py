@@ -343,6 +343,6 @@ def test_runtime_features_are_parsed():
     assert found == RuntimeFeatures(True, {"runc": HandlerFeatures(False, True), "old": HandlerFeatures()})
     assert replies.parse_runtime_features(cri.StatusResponse()) == RuntimeFeatures(), "as containerd 1 does"
     assert choose_userns_handler("old", "", found.handlers) == "runc"
-    for wanted, features, why in (("old", found.handlers, 'handler "old"'), ("", {}, "container runtime")):
-        with pytest.raises(RuntimeRejectedError, match=f"the .*{why} does not support user namespaces"):
+    for wanted, features, why in (("old", found.handlers, 'RuntimeClass handler "old"'), ("", {}, "runtime")):
+        with pytest.raises(RuntimeRejectedError, match=f"hostUsers: false`, {why} does not support user namespaces"):
             choose_userns_handler("old", wanted, features)

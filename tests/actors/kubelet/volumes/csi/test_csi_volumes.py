@@ -381,3 +381,14 @@ def test_driver_receives_service_account_tokens(tmp_path: Path) -> None:
         assert status["user"]["username"] == "system:serviceaccount:default:default"
 
     asyncio.run(scenario())
+
+
+def test_node_without_drivers_has_a_csinode(tmp_path: Path) -> None:
+    async def scenario() -> None:
+        world, registered = World(tmp_path), asyncio.Event()
+        registered.set()
+        await world.drivers.csi_node.create(registered, structlog.get_logger())
+        (owner,) = world.api.objects[CSI_NODES.name]["w1"]["metadata"]["ownerReferences"]
+        assert owner["uid"] == world.node()["metadata"]["uid"]
+
+    asyncio.run(scenario())
