@@ -19,8 +19,9 @@ IMPLEMENTED, NOT_APPLICABLE, MISSING = "implemented", "not applicable", "missing
 HEADINGS = {
     "default": "On by default",
     "unverified": "Not verified",
+    "invisible": "On by default, but not visible in API objects",
     "metrics": "Metrics and component settings",
-    "optional": "Off by default",
+    "optional": "Off by default, or in effect only if configured",
 }
 PAGE = """\
 # Missing Kubernetes changes
@@ -28,8 +29,7 @@ PAGE = """\
 This page lists the changes in the release notes of Kubernetes {versions} that Kubus lacks. It is generated from the
 ledger in `tests/upstream_changes/ledger/`, which is model-labelled and names a test for each implemented change.
 
-Numbers refer to pull requests of [kubernetes/kubernetes](https://github.com/kubernetes/kubernetes/pulls). A change that
-is *not verified* may work, but no test checks it.
+Numbers refer to pull requests of [kubernetes/kubernetes](https://github.com/kubernetes/kubernetes/pulls).
 
 | Version | Implemented | Not applicable | Missing |
 |---|---|---|---|
@@ -63,7 +63,7 @@ def reference_page() -> str:
         counts = [str(statuses.count(status)) for status in (IMPLEMENTED, NOT_APPLICABLE, MISSING)]
         text += f"| {version} | {' | '.join(counts)} |\n"
     for detail, heading in HEADINGS.items():
-        text += f"\n## {heading}\n\n| Version | Number | Change |\n|---|---|---|\n"
-        missing = (row for row in rows if (row.status, row.detail) == (MISSING, detail))
-        text += "".join(f"| {row.version} | {row.number} | {row.summary} |\n" for row in missing)
+        if missing := [row for row in rows if (row.status, row.detail) == (MISSING, detail)]:
+            text += f"\n## {heading}\n\n| Version | Number | Change |\n|---|---|---|\n"
+            text += "".join(f"| {row.version} | {row.number} | {row.summary} |\n" for row in missing)
     return text
