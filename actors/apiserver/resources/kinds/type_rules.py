@@ -74,6 +74,7 @@ TYPE_RULES: dict[str, field.ValidationRule] = {
     "core.PodSecurityContext.fsGroupChangePolicy": field.enum_rule("Always", "OnRootMismatch"),
     "core.PodSecurityContext.supplementalGroupsPolicy": field.enum_rule("Merge", "Strict"),
     "core.PodSecurityContext.seLinuxChangePolicy": _validate_selinux_change_policy,
+    "core.PodSchedulingGroup.podGroupName": _SUBDOMAIN,
     "core.PodSpec.nodeName": _SUBDOMAIN,
     "core.PodSpec.preemptionPolicy": placement.validate_preemption_policy,
     "core.PodSpec.priorityClassName": _SUBDOMAIN,

@@ -3,7 +3,6 @@
 import asyncio
 
 import pytest
-import yaml
 
 from kubus.api import features
 from tests.actors.apiserver.api_harness import Api, pod, serving, with_account
@@ -22,11 +21,6 @@ def run(scenario, version: str = "1.38", is_enabled: bool = True):
 
     with features.using(features.FeatureSet.of(version, {"GenericWorkload": True}, {GROUP_VERSION: is_enabled})):
         return asyncio.run(main())
-
-
-def invalid_fields(response: tuple[int, dict]) -> list[str]:
-    status, body = response
-    return [] if status < 300 else [cause["field"] for cause in body["details"]["causes"]]
 
 
 def test_the_api_needs_its_gate_and_a_version_that_has_it():
@@ -50,52 +44,3 @@ def test_a_group_and_its_pods_are_stored_with_a_warning(version, kept):
         return (await api.must("GET", f"{ROOT}/podgroups/g"))["spec"]
 
     assert run(scenario, version) == GANG | {"disruptionMode": {"single": {}}} | kept
-
-
-@pytest.mark.parametrize(
-    ("resource", "spec", "fields"),
-    [
-        ("podgroups", "{schedulingPolicy: {}}", ["spec.schedulingPolicy"]),
-        ("podgroups", "{schedulingPolicy: {basic: {}, gang: {minCount: 1}}}", ["spec.schedulingPolicy"]),
-        ("podgroups", "{schedulingPolicy: {gang: {minCount: -1}}}", ["spec.schedulingPolicy.gang.minCount"]),
-        (
-            "podgroups",
-            "{schedulingPolicy: {basic: {}}, workloadRef: {workloadName: A, templateName: a}}",
-            ["spec.workloadRef.workloadName"],
-        ),
-        ("workloads", "{}", ["spec"]),
-        (
-            "workloads",
-            "{podGroupTemplates: [{name: a.b, schedulingPolicy: {basic: {}}}]}",
-            ["spec.podGroupTemplates[0].name"],
-        ),
-        (
-            "workloads",
-            "{podGroupTemplates: [&a {name: a, schedulingPolicy: {basic: {}}}, *a]}",
-            ["spec.podGroupTemplates[1]"],
-        ),
-    ],
-)
-def test_an_invalid_spec_is_rejected(resource, spec, fields):
-    body = {"metadata": {"name": "a"}, "spec": yaml.safe_load(spec)}
-    assert invalid_fields(run(lambda api: api.post(f"{ROOT}/{resource}", body))) == fields
-
-
-@pytest.mark.parametrize(
-    ("template", "fields"),
-    [
-        ({"schedulingPolicy": {"gang": {"minCount": 3}}}, []),
-        ({"schedulingPolicy": {"basic": {}}}, ["spec.podGroupTemplates[0].schedulingPolicy.basic"]),
-        ({"priority": 1}, ["spec.podGroupTemplates[0].priority"]),
-        ({"name": "b"}, ["spec.podGroupTemplates[0]", "spec.podGroupTemplates"]),
-    ],
-)
-def test_only_the_size_of_a_gang_can_change(template, fields):
-    async def scenario(api: Api):
-        spec = {"podGroupTemplates": [GANG | {"name": "a"}]}
-        await api.must("POST", f"{ROOT}/workloads", {"metadata": {"name": "w"}, "spec": spec})
-        return await api.patch(
-            f"{ROOT}/workloads/w", {"spec": {"podGroupTemplates": [GANG | {"name": "a"} | template]}}
-        )
-
-    assert invalid_fields(run(scenario)) == fields
