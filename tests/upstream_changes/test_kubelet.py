@@ -22,6 +22,7 @@ from kubus.actors.kubelet.status.container_status import StatusInputs
 from kubus.actors.kubelet.status.pod_status import generate_pod_status
 from kubus.api import features
 from kubus.api.meta import get_condition
+from kubus.api.objects.declared_features import kubelet_features
 from kubus.containerd.errors import UnimplementedError, error_from_grpc_status
 from kubus.containerd.proto import cri_pb2 as cri
 from tests.actors.kubelet.node.world import World, scenario
@@ -310,3 +311,8 @@ def test_binary_secret_in_a_variable_can_be_sent_to_the_runtime():
     variables = environment(pod(user), user, PodEnvironment(lookup=lambda kind, name: secret))
     sent = [cri.KeyValue(key=key, value=value) for key, value in variables if key in "AB"]
     assert [cri.KeyValue.FromString(item.SerializeToString()).value for item in sent] == ["a\ufffd"] * 2
+
+
+@changes_in("1.36", before=False, after=True)
+def test_node_declares_websocket_streams():
+    return "ExtendWebSocketsToKubelet" in kubelet_features()

@@ -200,6 +200,8 @@ async def test_create_by_update_or_apply_replaces_system_metadata(api):
         lease = {"apiVersion": "coordination.k8s.io/v1", "kind": "Lease", "metadata": metadata}
         stored = await api.must(method, f"{leases}/{method.lower()}?fieldManager=a", lease, content_type=content_type)
         keeps_time.append(past in stored["metadata"].values())
+    status, refusal = await api.call("PUT", f"{leases}/absent", {"metadata": {"name": "absent", "uid": "u"}})
+    assert status == 409 and refusal["message"].endswith("UID in precondition: u, UID in object meta: ")
     return keeps_time
 
 

@@ -100,8 +100,8 @@ async def _create_by_update(server: Server, call: ApiCall, info: RequestInfo, re
     obj, warnings = await read_object(call, info, resource)
     check_name(resource, info, obj)
     check_version_syntax(obj["metadata"])
-    if obj["metadata"].get("uid"):
-        raise errors.not_found(resource.group_resource, info.name)  # the client expects an existing object
+    if obj["metadata"].get("uid"):  # the client expects an existing object
+        raise _uid_conflict(resource, obj["metadata"], resource.key(info.namespace, info.name), "", is_dry_run(info))
     entry = await create_object(server, call, info, resource, obj, is_dry_run(info), warnings)
     return write_response(server, call, info, resource, entry, 201, warnings)
 
@@ -300,6 +300,18 @@ def check_version_syntax(metadata: Object) -> None:
         raise errors.bad_request(integer_error_message("ParseUint", version))
 
 
+def _uid_conflict(resource: Resource, metadata: Object, key: bytes, stored_uid: str, dry_run: bool) -> errors.ApiError:
+    path = key.decode().removeprefix("/registry" if dry_run else "")
+    if resource.group and resource.custom is None:  # Kubernetes stores built-in kinds without their group
+        path = path.replace(f"/{resource.group}/", "/", 1)
+    return errors.conflict(
+        resource.group_resource,
+        metadata["name"],
+        f"StorageError: invalid object, Code: 4, Key: {path}, ResourceVersion: 0, AdditionalErrorMsg: "
+        f"Precondition failed: UID in precondition: {metadata['uid']}, UID in object meta: {stored_uid}",
+    )
+
+
 def check_preconditions(
     resource: Resource, obj: Object, entry: Entry, old: Object, *, check_uid: bool = True, dry_run: bool = False
 ) -> None:
@@ -307,15 +319,7 @@ def check_preconditions(
     metadata = obj["metadata"]
     uid = metadata.get("uid")
     if check_uid and uid and uid != old["metadata"].get("uid"):
-        key = entry.key.decode().removeprefix("/registry" if dry_run else "")
-        if resource.group and resource.custom is None:  # Kubernetes stores built-in kinds without their group
-            key = key.replace(f"/{resource.group}/", "/", 1)
-        raise errors.conflict(
-            resource.group_resource,
-            metadata["name"],
-            f"StorageError: invalid object, Code: 4, Key: {key}, ResourceVersion: 0, AdditionalErrorMsg: "
-            f"Precondition failed: UID in precondition: {uid}, UID in object meta: {old['metadata'].get('uid', '')}",
-        )
+        raise _uid_conflict(resource, metadata, entry.key, old["metadata"].get("uid", ""), dry_run)
     version = resource_version_of(metadata)
     if version and version != str(entry.revision):
         check_version_syntax(metadata)

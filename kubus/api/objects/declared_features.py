@@ -19,11 +19,14 @@ GATE = "NodeDeclaredFeatures"
 RESIZE_POD = "InPlacePodLevelResourcesVerticalScaling"
 RESIZE_INIT_CONTAINERS = "InPlacePodVerticalScalingInitContainers"
 RESTART_ALL_CONTAINERS = "RestartAllContainersOnContainerExits"
+WEBSOCKETS = "ExtendWebSocketsToKubelet"  # no Pod needs it; the API server serves these streams for every node of Kubus
 
 
 def kubelet_features() -> list[str]:
     """Return the features that Kubus' kubelet declares, in alphabetical order."""
-    supported = (RESIZE_POD, RESIZE_INIT_CONTAINERS, RESTART_ALL_CONTAINERS) if features.enabled(GATE) else ()
+    supported = (
+        (RESIZE_POD, RESIZE_INIT_CONTAINERS, RESTART_ALL_CONTAINERS, WEBSOCKETS) if features.enabled(GATE) else ()
+    )
     return sorted(filter(features.enabled, supported))
 
 

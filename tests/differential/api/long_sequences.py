@@ -57,6 +57,7 @@ def test_the_life_of_each_kind_has_the_same_responses_and_events(both: Sequences
         if kind == "Namespace":
             both.send(f"{kind} update finalize", "PUT", f"{own}/finalize", named(name))
         both.send(f"{kind} get deleted", "GET", own)
+        both.send(f"{kind} update deleted", "PUT", own, obj | {"metadata": obj["metadata"] | {"uid": "gone"}})
         for target, query in ((own, {}), (url, {"fieldSelector": f"metadata.name={name}"})):
             both.send(f"{kind} create anew", "POST", url, obj)
             both.send(f"{kind} merge no finalizers", "PATCH", own, NO_FINALIZERS)
