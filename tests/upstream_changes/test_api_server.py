@@ -29,7 +29,7 @@ from tests.actors.apiserver.customresources.definitions import (
     version,
 )
 from tests.actors.apiserver.flowcontrol.objects import create_default_objects
-from tests.actors.apiserver.storage.test_addresses import looked_after
+from tests.actors.apiserver.storage.address_repair import looked_after
 from tests.upstream_changes.probes import changes_in, holds_in
 
 PODS, CMS = "/api/v1/namespaces/default/pods", "/api/v1/namespaces/default/configmaps"

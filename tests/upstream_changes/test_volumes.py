@@ -14,6 +14,7 @@ from unittest import mock
 import pytest
 import structlog
 
+from kubus.actors.kubelet.environment.environment import PodEnvironment
 from kubus.actors.kubelet.environment.objects import ObjectCache
 from kubus.actors.kubelet.environment.pod_files import PodFiles
 from kubus.actors.kubelet.environment.tokens import TokenCache
@@ -31,8 +32,7 @@ from kubus.runtime.informer import Informer
 from tests.actors.kubelet.node import world as kubelet
 from tests.actors.kubelet.sample_pods import container, pod
 from tests.actors.kubelet.volumes.csi.csi_driver import NAME
-from tests.actors.kubelet.volumes.csi.test_csi_volumes import World
-from tests.actors.kubelet.volumes.test_volumes import AROUND
+from tests.actors.kubelet.volumes.csi.world import World
 from tests.upstream_changes.probes import changes_in
 
 SOURCE = {"driver": NAME, "volumeHandle": "vol-1", "fsType": "ext4"}
@@ -166,7 +166,11 @@ def test_host_path_error_names_the_actual_type():
     volumes, messages = Volumes(KubeletPaths(Path("/absent")), lambda *_: None, structlog.get_logger()), []
     for path, kind in (("/dev/null", "Socket"), ("/dev/absent", "Directory")):
         with pytest.raises(VolumeError) as raised:
-            volumes.prepare(pod(volumes=[{"name": "a", "hostPath": {"path": path, "type": kind}}]), AROUND, str)
+            volumes.prepare(
+                pod(volumes=[{"name": "a", "hostPath": {"path": path, "type": kind}}]),
+                PodEnvironment(lookup=lambda kind, name: None),
+                str,
+            )
         messages.append(str(raised.value).partition(" : ")[2])
     return messages
 

@@ -7,12 +7,12 @@ does not apply it while the first still uses the volume. Callers use a thread, b
 
 import os
 import stat
-import time
 from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 
 from kubus.actors.kubelet.node.paths import KubeletPaths
+from kubus.runtime import environment
 
 READ_MODE_BITS, READ_WRITE_MODE_BITS, EXECUTE_MODE_BITS = 0o440, 0o660, 0o110  # for owner and group, as in Kubernetes
 ON_ROOT_MISMATCH = "OnRootMismatch"
@@ -29,7 +29,7 @@ class Progress:
 
     pod_uid: str
     report: Callable[[str], None]
-    monotonic: Callable[[], float] = time.monotonic
+    monotonic: Callable[[], float] = environment.monotonic
 
     def counter(self, root: Path) -> Callable[[], None]:
         """Return a function to call after each file of a volume."""

@@ -26,6 +26,7 @@ from kubus.actors.apiserver.storage.allocation.service_ip_repair import (
 from kubus.actors.apiserver.storage.cache.entry import Entry
 from kubus.actors.state.messages import DeleteRange, KeyValue, Put, Range, Txn
 from tests.actors.apiserver.api_harness import with_api
+from tests.actors.apiserver.storage.address_repair import looked_after
 from tests.counting import counted
 
 SERVICES = "/api/v1/namespaces/default/services"
@@ -36,19 +37,6 @@ NOW = "2026-05-01T12:00:00Z"
 
 def service(name: str, **spec) -> dict:
     return {"metadata": {"name": name}, "spec": {"ports": [{"port": 80}], "selector": {"a": "b"}, **spec}}
-
-
-async def looked_after(api) -> ServiceIPRepair:
-    async def send(method: str, path: str, body: dict) -> int:
-        status, _ = await send_loopback_request(api.handler, method, path, body)
-        await api.server.barrier.wait_until_fresh()
-        return status
-
-    await api.server.barrier.wait_until_fresh()
-    upkeep = ServiceIPRepair(api.cache, api.clock, send, api.server.config.network.service_cidrs)
-    await upkeep.reconcile()
-    await upkeep.reconcile()  # a finalizer first, and then the condition
-    return upkeep
 
 
 async def named(api) -> dict[str, str]:

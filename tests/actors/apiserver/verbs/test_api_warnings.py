@@ -63,7 +63,7 @@ async def test_some_kinds_can_be_created_by_put(api):
     assert (await api.put(f"{LEASES}/l", answer))[0] == 200
     assert (await api.put(f"{LEASES}/other", lease))[0] == 400
     assert (await api.put(f"{CMS}/a", config_map("a")))[0] == 404
-    for metadata, status in (({"uid": "1"}, 404), ({"resourceVersion": "x"}, 400), ({"resourceVersion": "1"}, 201)):
+    for metadata, status in (({"uid": "1"}, 409), ({"resourceVersion": "x"}, 400), ({"resourceVersion": "1"}, 201)):
         assert (await api.put(f"{LEASES}/m", {"metadata": {"name": "m", **metadata}, "spec": {}}))[0] == status
 
 

@@ -74,7 +74,7 @@ def test_volumes_are_created_and_owned_on_the_node(node: NodeFilesystem, tmp_pat
     outside = tmp_path / "outside"
     outside.mkdir(mode=0o700)
     inside, local = Path(f"{node.root}{outside}"), VolumeLocation(outside, "Directory", is_owned=True, name="pv")
-    with pytest.raises(VolumeError, match="does not exist"):
+    with pytest.raises(VolumeError, match="doesn't exist"):
         mounts_of(node, local)
     for source in (str(outside), VolumeLocation(outside), local):
         assert mounts_of(node, source, "DirectoryOrCreate") == [Mount(str(inside), "/v")]

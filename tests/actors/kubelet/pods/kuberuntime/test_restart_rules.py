@@ -89,6 +89,7 @@ def made(of: dict[str, Any], state: str, ago_s: float, attempt: int = 0, ended_a
 
 OLD_INIT, OLD_PROXY, OLD_SIDE = made(INIT, "exited", 300), made(PROXY, "running", 250), made(SIDE, "running", 200)
 ENDED_PROXY, ENDED_SIDE = made(PROXY, "exited", 250), made(SIDE, "exited", 200)
+RUNNING_INIT = made(INIT, "running", 50, 1)
 NEW_INIT, NEW_PROXY = made(INIT, "exited", 50, 1), made(PROXY, "running", 40, 1)
 
 
@@ -98,7 +99,7 @@ NEW_INIT, NEW_PROXY = made(INIT, "exited", 50, 1), made(PROXY, "running", 40, 1)
         ((OLD_INIT, OLD_PROXY, OLD_SIDE), ["proxy", "side"], []),
         ((OLD_INIT, ENDED_PROXY, OLD_SIDE), ["side"], []),
         ((OLD_INIT, ENDED_PROXY, ENDED_SIDE), [], ["init/1"]),
-        ((made(INIT, "running", 50, 1), ENDED_PROXY, ENDED_SIDE), [], []),
+        ((RUNNING_INIT, ENDED_PROXY, ENDED_SIDE), [], []),
         ((NEW_INIT, ENDED_PROXY, ENDED_SIDE), [], ["proxy/1"]),
         ((NEW_INIT, NEW_PROXY, ENDED_SIDE), [], ["source/1", "side/1"]),
         ((NEW_INIT, NEW_PROXY, made(SIDE, "running", 30, 1), made(SOURCE, "running", 30, 1)), [], []),
@@ -113,7 +114,8 @@ def test_a_rule_restarts_all_containers(
     assert sorted(item.name for item in actions.kill) == killed
     assert [f"{item.name}/{item.restart_count}" for item in actions.start] == started
     assert not actions.finished
-    assert generate_pod_status(POD, state, {"phase": "Running"}, StatusInputs(NOW_S))["phase"] == "Running"
+    phase = "Pending" if there[0] is RUNNING_INIT else "Running"
+    assert generate_pod_status(POD, state, {"phase": "Running"}, StatusInputs(NOW_S))["phase"] == phase
 
 
 @pytest.mark.parametrize(
@@ -122,7 +124,7 @@ def test_a_rule_restarts_all_containers(
         ((OLD_INIT, OLD_PROXY, OLD_SIDE), ("False", "")),
         ((ENDED, OLD_INIT, OLD_PROXY, OLD_SIDE), ("True", "RestartAllContainersStarted")),
         ((ENDED, OLD_INIT, ENDED_PROXY, ENDED_SIDE), ("True", "RestartAllContainersStarted")),
-        ((ENDED, made(INIT, "running", 50, 1), ENDED_PROXY, ENDED_SIDE), ("False", "")),
+        ((ENDED, RUNNING_INIT, ENDED_PROXY, ENDED_SIDE), ("False", "")),
     ],
 )
 def test_restart_all_sets_a_condition_until_containers_restart(
