@@ -63,6 +63,28 @@ def test_a_denied_write_of_a_controller_is_reported(space: Space, whole: Space):
     assert ("web", "ReconcileFailed") in reported_denials(space)
 
 
+def test_denied_writes_have_the_messages_of_kubernetes(space: Space, whole: Space):
+    claim = {"spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1"}}}}
+    space.create(DEPLOYMENTS, deployment("web", 1))
+    space.settle()
+    rule = {"apiGroups": ["*"], "apiVersions": ["*"], "operations": ["*"]}
+    rule["resources"] = ["pods", "persistentvolumeclaims", "endpointslices", "endpoints"]
+    validations = [{"expression": "request.resource.resource == 'pods' && request.operation != 'DELETE'"}]
+    whole.create(f"{REGISTRATION}/validatingadmissionpolicies", policy(rule=rule, validations=validations))
+    whole.create(f"{REGISTRATION}/validatingadmissionpolicybindings", binding())
+    space.create(
+        "pods", pod(container(None), name="p", volumes=[{"name": "v", "ephemeral": {"volumeClaimTemplate": claim}}])
+    )
+    space.create("services", {"metadata": {"name": "s"}, "spec": {"selector": {"a": "b"}, "ports": [{"port": 1}]}})
+    space.patch(DEPLOYMENTS, "web", {"spec": {"replicas": 0}})
+    space.api.cluster.advance(5)
+    messages = {event["reason"]: event["message"] for event in space.list("events")}
+    assert messages["FailedBinding"].startswith("ephemeral volume v: create PVC p-v: ")
+    assert messages["FailedToCreateEndpoint"].startswith("Failed to create endpoint for service default/s: ")
+    assert ": failed to create EndpointSlice for Service default/s: " in messages["FailedToUpdateEndpointSlices"]
+    assert condition(space.get(DEPLOYMENTS, "web"), "ReplicaFailure")["message"].startswith("unable to delete pods: ")
+
+
 def test_a_denied_pod_status_is_reported(space: Space, whole: Space):
     deny(whole, "UPDATE", "pods/status")
     space.create("pods", pod(container(None), name="p"))

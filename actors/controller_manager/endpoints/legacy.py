@@ -66,7 +66,8 @@ def reconcile(service: Service, pods: Iterable[Pod], current: Endpoints | None) 
         "metadata": {**metadata, "labels": labels, "annotations": annotations},
         "subsets": subsets,
     }
-    return [Update(ENDPOINTS, wanted, failed=_failure_event(service, "FailedToUpdateEndpoint"))]
+    message = f"Failed to update endpoint {key_of(service)}: {{error}}"
+    return [Update(ENDPOINTS, wanted, failed=EmitEvent(current, "Warning", "FailedToUpdateEndpoint", message))]
 
 
 def _build_subsets(service: Service, pods: Iterable[Pod]) -> tuple[list[EndpointSubset], bool]:
@@ -141,8 +142,5 @@ def _create_endpoints(
     if annotations:
         metadata["annotations"] = annotations
     obj: Endpoints = {"apiVersion": "v1", "kind": "Endpoints", "metadata": metadata, "subsets": subsets}
-    return Create(ENDPOINTS, obj, failed=_failure_event(service, "FailedToCreateEndpoint"))
-
-
-def _failure_event(service: Service, reason: str) -> EmitEvent:
-    return EmitEvent(service, "Warning", reason, f"Failed to update endpoint {key_of(service)}: {{error}}")
+    message = f"Failed to create endpoint for service {key_of(service)}: {{error}}"
+    return Create(ENDPOINTS, obj, failed=EmitEvent(service, "Warning", "FailedToCreateEndpoint", message))

@@ -226,7 +226,7 @@ class _DesiredSlices:
         return Update(
             ENDPOINT_SLICES,
             {**found, "metadata": metadata, "endpoints": entries, "ports": port_objects(ports)},
-            failed=self._failure_event(),
+            failed=self._failure_event(f"update {metadata['name']}"),
         )
 
     def _create_slice_action(self, entries: list[Endpoint], ports: Ports, trigger_time: str | None) -> Create:
@@ -246,10 +246,11 @@ class _DesiredSlices:
         }
         if trigger_time:
             obj["metadata"]["annotations"] = {TRIGGER_TIME_ANNOTATION: trigger_time}
-        return Create(ENDPOINT_SLICES, obj, failed=self._failure_event())
+        return Create(ENDPOINT_SLICES, obj, failed=self._failure_event("create"))
 
-    def _failure_event(self) -> EmitEvent:
-        message = f"Error updating Endpoint Slices for Service {key_of(self._service)}: {{error}}"
+    def _failure_event(self, write: str) -> EmitEvent:
+        service = f"for Service {key_of(self._service)}"
+        message = f"Error updating Endpoint Slices {service}: failed to {write} EndpointSlice {service}: {{error}}"
         return EmitEvent(self._service, "Warning", "FailedToUpdateEndpointSlices", message)
 
 

@@ -14,7 +14,14 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from kubus.actors.controller_manager.control_loop.actions import Action, Create, EmitEvent, Patch, conditional_patch
+from kubus.actors.controller_manager.control_loop.actions import (
+    ERROR_PLACEHOLDER,
+    Action,
+    Create,
+    EmitEvent,
+    Patch,
+    conditional_patch,
+)
 from kubus.actors.controller_manager.volumes.persistent_volume import provisioner
 from kubus.api.meta import Object, is_controlled_by, is_terminating, owner_reference
 from kubus.api.objects.local_volumes import PROVISIONED_BY, PROVISIONER
@@ -80,9 +87,9 @@ def create_ephemeral_claims(pod: Pod, claims: dict[str, PersistentVolumeClaim]) 
             continue
         existing = claims.get(name)
         if existing is None:
-            actions.append(
-                Create(CLAIMS, _build_ephemeral_claim(pod, name, volume["ephemeral"]["volumeClaimTemplate"]))
-            )
+            claim = _build_ephemeral_claim(pod, name, volume["ephemeral"]["volumeClaimTemplate"])
+            message = f"ephemeral volume {volume['name']}: create PVC {name}: {ERROR_PLACEHOLDER}"
+            actions.append(Create(CLAIMS, claim, failed=EmitEvent(pod, "Warning", "FailedBinding", message)))
         elif not is_controlled_by(existing, pod):
             message = f"PVC {pod['metadata']['namespace']}/{name} was not created for the pod"
             actions.append(EmitEvent(pod, "Warning", "FailedBinding", f"ephemeral volume {volume['name']}: {message}"))

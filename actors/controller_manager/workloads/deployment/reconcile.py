@@ -26,7 +26,7 @@ from kubus.actors.controller_manager.workloads.deployment.revisions import DEPLO
 from kubus.actors.controller_manager.workloads.deployment.rollout import Rollout
 from kubus.actors.controller_manager.workloads.deployment.status import calculate_status, copy_replica_failure
 from kubus.actors.controller_manager.workloads.deployment.strategy import is_rolling
-from kubus.api.meta import is_terminating
+from kubus.api.meta import deep_copy, is_terminating
 from kubus.api.objects.rollout import is_deployment_complete
 
 if TYPE_CHECKING:
@@ -107,6 +107,7 @@ def _create_new_replica_set(
         return _status_update_actions(deployment, status)
     failure = observed.failure
     if failure is not None and failure.verb == "create":
+        status = deep_copy(deployment.get("status") or {})  # as in Kubernetes, the generation is not observed yet
         progress.record_create_error(deployment, status, name, failure.message, now)
         return [*_status_update_actions(deployment, status), _build_create_action(rollout, name)]
     progress.record_replica_set_created(deployment, status, name, now)

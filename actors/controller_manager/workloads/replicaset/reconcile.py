@@ -84,7 +84,8 @@ def _set_replica_failure_condition(
         remove_condition(status, "ReplicaFailure")
     elif get_condition(status.get("conditions"), "ReplicaFailure") is None:
         # Keep the first error. Each error names a different Pod, so updating it would requeue the key immediately.
-        set_condition(status, "ReplicaFailure", "True", FAILURE_REASONS[failure.verb], failure.message, now)
+        message = f"unable to delete pods: {failure.message}" if failure.verb == "delete" else failure.message
+        set_condition(status, "ReplicaFailure", "True", FAILURE_REASONS[failure.verb], message, now)
 
 
 DELETION_COST_ANNOTATION = "controller.kubernetes.io/pod-deletion-cost"

@@ -108,12 +108,15 @@ def _create_claim_action(stateful_set: StatefulSet, ordinal: int, template: Pers
             claim["metadata"][field] = deep_copy(metadata[field])
     if policy.get("whenDeleted") == DELETE_POLICY:
         claim["metadata"]["ownerReferences"] = [owner_reference(stateful_set)]
-    about = f"Claim {NAME_PLACEHOLDER} Pod {pod_name(stateful_set, ordinal)} in StatefulSet {owner['name']}"
+    about = f"create Claim {NAME_PLACEHOLDER}"
+    user = f"Pod {pod_name(stateful_set, ordinal)} in StatefulSet {owner['name']}"
     return Create(
         CLAIMS,
         claim,
-        done=EmitEvent(stateful_set, "Normal", "SuccessfulCreate", f"create {about} success"),
-        failed=EmitEvent(stateful_set, "Warning", "FailedCreate", f"create {about} failed error: {ERROR_PLACEHOLDER}"),
+        done=EmitEvent(stateful_set, "Normal", "SuccessfulCreate", f"{about} {user} success"),
+        failed=EmitEvent(
+            stateful_set, "Warning", "FailedCreate", f"{about} for {user} failed error: {ERROR_PLACEHOLDER}"
+        ),
     )
 
 

@@ -103,6 +103,7 @@ def test_rejected_creation_is_reported_and_retried():
     actions = decide(found, failure=Failure("create", "replicasets.apps", "Forbidden", "quota"))
     progressing = condition_of({"status": status_of(actions)}, "Progressing")
     assert (progressing["status"], progressing["reason"]) == ("False", "ReplicaSetCreateError")
+    assert status_of(actions) == {**found.get("status", {}), "conditions": [progressing]}
     assert [type(action) for action in actions] == [Update, Create]
 
 
