@@ -6,6 +6,7 @@ expected.yaml has the records of the real etcd and kube-apiserver. tests/differe
 import base64
 import contextlib
 import json
+import socket
 import ssl
 import threading
 from collections.abc import Callable, Iterator, Mapping
@@ -229,7 +230,8 @@ def webhook_server(directory: Path, respond: Callable[[str, Record], Record] | N
     tls.load_cert_chain(directory / "tls.crt", directory / "tls.key")
     with ThreadingHTTPServer(("127.0.0.1", 0), _WebhookHandler) as server:
         server.respond = respond
-        server.socket = tls.wrap_socket(server.socket, server_side=True)
+        server.socket = tls.wrap_socket(server.socket, server_side=True, do_handshake_on_connect=False)
+        server.socket.listen(socket.SOMAXCONN)  # controllers call at the same time
         threading.Thread(target=server.serve_forever, args=(0.05,), daemon=True).start()
         try:
             bundle = base64.b64encode((directory / "tls.crt").read_bytes()).decode()

@@ -113,7 +113,7 @@ class ControlPlane:
         self.views: dict[str, View] = {}
         self.rounds = 0
         self.revisions = dict.fromkeys(RESOURCES, 0)  # the last resourceVersion that each watch has reported
-        self._session = session
+        self.session = session
         self._probed = 0
         self._event_arrivals: dict[int, float] = {}  # for each second, when the last of its Events arrived
 
@@ -123,7 +123,7 @@ class ControlPlane:
         data = None if body is None else orjson.dumps(body)
         async with asyncio.timeout(RESPONSE_TIMEOUT_S):
             while True:
-                async with self._session.request(method, path, data=data, headers=headers) as response:
+                async with self.session.request(method, path, data=data, headers=headers) as response:
                     content = await response.read()
                 is_status = content.startswith(b"{")
                 is_throttled = response.status == 429 and b"disruption budget" not in content
@@ -158,7 +158,7 @@ class ControlPlane:
         version = (await self.require("GET", f"{resource.path()}?limit=1"))["metadata"]["resourceVersion"]
         while True:
             query = {"watch": "true", "resourceVersion": version, "allowWatchBookmarks": "true"}
-            async with self._session.get(resource.path(), params=query, raise_for_status=True) as response:
+            async with self.session.get(resource.path(), params=query, raise_for_status=True) as response:
                 async for line in response.content:
                     event = orjson.loads(line)
                     assert event["type"] != "ERROR", f"{self.name}: the watch of {resource.plural} failed: {event}"

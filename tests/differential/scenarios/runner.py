@@ -9,7 +9,7 @@ import asyncio
 import itertools
 import re
 import time
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 
@@ -54,8 +54,14 @@ class Outcome:
 class Runner:
     """Runs up to `concurrency` scenarios at a time on Kubus and the reference, which `planes` has in this order."""
 
-    def __init__(self, planes: Sequence[ControlPlane], concurrency: int, patience_s: float = PATIENCE_S) -> None:
-        self._planes = planes
+    def __init__(
+        self,
+        planes: Sequence[ControlPlane],
+        concurrency: int,
+        patience_s: float = PATIENCE_S,
+        event_differences: Callable[[View, View], list[str]] = snapshot.event_differences,
+    ) -> None:
+        self._planes, self._event_differences = planes, event_differences
         self._slots = asyncio.Semaphore(concurrency)
         self._patience_s = patience_s
 
@@ -138,7 +144,7 @@ class Runner:
                 return found
 
     async def _compare_events(self, sides: list["Side"], patience_s: float, outcome: Outcome) -> list[str]:
-        while found := _unintended(snapshot.event_differences(*(side.view for side in sides)), outcome):
+        while found := _unintended(self._event_differences(*(side.view for side in sides)), outcome):
             if all(side.is_quiet(patience_s) and side.plane.has_sent_events(side.view, patience_s) for side in sides):
                 break
             await asyncio.sleep(POLL_S)

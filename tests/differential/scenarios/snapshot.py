@@ -24,6 +24,7 @@ PLACEHOLDERS = {
     "ip": r"\b10\.(?:96|244)\.\d+\.\d+",
     "suffix": r"(?<=kube-api-access-)\w{5}",
     "pod": r'(?<=pods \\")[^\\]+(?=\\" is forbidden)',
+    "replica_set": r'(?<=Failed to create new replica set \\")[^\\]+',
     "version": r'(?<="resourceVersion":")\d+',
     "port": r'(?<="nodePort":)\d+',
 }
