@@ -56,7 +56,7 @@ def create_cluster(name: str, loaded: LoadedConfig[ClusterConfig], output: str, 
 
         try:
             log(f'Creating cluster "{name}" ...')
-            _remove_stale_context(name, output)
+            _remove_stale_context(name, output, is_deletion=False)
             if not _succeeds_in_child(data_dir, start):
                 raise KindError(f"its files are in {data_dir}" if retain else "use --retain to keep its logs")
             export_kubeconfig(name, output)
@@ -152,11 +152,12 @@ def delete_cluster(name: str, output: str) -> None:
 def delete_cluster_and_stale_context(name: str, output: str) -> None:
     """As in kind, a deletion frees the name in the kubeconfig, even if the cluster is already gone."""
     delete_cluster(name, output)
-    _remove_stale_context(name, output)
+    _remove_stale_context(name, output, is_deletion=True)
 
 
-def _remove_stale_context(name: str, output: str) -> None:
-    why_kept = functools.partial(real_kind.why_cluster_may_exist, name)
+def _remove_stale_context(name: str, output: str, *, is_deletion: bool) -> None:
+    """A deletion must free the name for a user who has stopped Docker. `kind export kubeconfig` can restore it."""
+    why_kept = functools.partial(real_kind.why_cluster_may_exist, name, is_silence_enough=is_deletion)
     user_kubeconfig.remove_foreign_context(f"kind-{name}", _selected_kubeconfigs(output), log, why_kept)
 
 

@@ -190,8 +190,8 @@ def test_deletion_frees_the_name_of_a_cluster_that_kind_left_in_the_kubeconfig()
     assert os.listdir() == ["config"]
 
 
-@pytest.mark.parametrize(("nodes", "is_kept"), [(b"", False), (b"0123abcd\n", True), (None, True)])
-def test_deletion_keeps_the_context_unless_the_engine_has_no_such_cluster(monkeypatch, nodes, is_kept):
+@pytest.mark.parametrize(("nodes", "is_kept"), [(b"", False), (b"0123abcd\n", True), (None, False)])
+def test_deletion_keeps_the_context_of_a_cluster_that_an_engine_has(monkeypatch, nodes, is_kept):
     def list_containers(words, **_):
         assert words[0] == "podman" and "--filter=label=io.x-k8s.kind.cluster=a" in words and "--all" in words
         if nodes is None:
@@ -203,6 +203,7 @@ def test_deletion_keeps_the_context_unless_the_engine_has_no_such_cluster(monkey
     Path("config").write_text(content := OTHER_KUBECONFIG.replace("work", "kind-a"))
     assert ("Keeping the entries kind-a" in kind("delete cluster -n a").stderr) == is_kept
     assert (Path("config").read_text() == content) == is_kept
+    assert bool(real_kind.why_cluster_may_exist("a", is_silence_enough=False)) == (nodes != b"")  # as `create` asks
 
 
 def test_the_directory_for_registries_gets_no_warning_if_the_nodes_are_containers():
