@@ -26,6 +26,7 @@ from pathlib import Path
 from typing import Any
 
 from kubus.cluster.provider import node_image
+from kubus.cluster.provider.resources import KERNEL_MODULES
 from kubus.harness import network
 from kubus.harness.network import Namespace
 from kubus.runtime.linux import libc
@@ -246,6 +247,9 @@ def laptop_with_docker_desktop() -> Iterator[Laptop]:
         machine, laptop = (network.plain(f"kubus-{name}-{os.getpid()}") for name in ("desktop", "laptop"))
         stack.callback(machine.remove)
         stack.callback(laptop.remove)
+        if not os.path.exists(KERNEL_MODULES):  # Docker creates the source of a mount
+            os.mkdir(KERNEL_MODULES)
+            stack.callback(os.rmdir, KERNEL_MODULES)
         docker = DesktopDaemon(machine, cache, hidden=home)
         stack.callback(docker.remove)
         docker.start()

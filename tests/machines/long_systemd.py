@@ -319,8 +319,6 @@ class TestProvider(NodeTests):
     """The nodes are containers with Docker's real `--privileged` and cgroup v2, as in Docker Desktop."""
 
     user = "alice"
-    setup_script = """
-        systemctl start docker; usermod --append --groups docker alice; loginctl terminate-user alice || true
-        docker tag "$(docker load --quiet --input /root/node.tar | cut -d ' ' -f 3)" node-image"""
+    setup_script = "systemctl start docker; chown alice /run/docker.sock"
     start_command = "up --detach --provider docker --node-image node-image"
     cgroup_pattern = r"system.slice/docker-\w+.scope/.*/kubepods/pod[\w-]+/\w+"

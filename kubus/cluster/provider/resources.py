@@ -20,6 +20,7 @@ from kubus.runtime.system.deletion import DOCKER_CLUSTER_LABEL, DOCKER_MACHINE_L
 
 KIND_NETWORK = "kind"  # shared by all clusters of kind, and never removed
 KIND_CLUSTER_LABEL, KIND_ROLE_LABEL = "io.x-k8s.kind.cluster", "io.x-k8s.kind.role"
+KERNEL_MODULES = "/lib/modules"  # of the daemon's machine; a node loads br_netfilter, which Docker no longer does
 NETWORK_ATTEMPTS = 3  # another program can take the subnet between the probe and the creation
 STOP_TIMEOUT_S = 60  # the default of `kubus down`; the daemon also allows this long when it stops
 
@@ -133,6 +134,7 @@ def container_options(record: Record, machine: Machine) -> list[str]:
         f"--network={record.network}",
         f"--ip={layout.address_of(record.subnet, machine.number)}",
         f"--mount={_csv_row(volume)}",
+        f"--volume={KERNEL_MODULES}:{KERNEL_MODULES}:ro",
         *("--privileged", "--cgroupns=private", "--tmpfs=/run:exec", "--pull=never"),
         *("--restart=unless-stopped", f"--stop-timeout={STOP_TIMEOUT_S}"),
         *(f"--label={label}" for label in labels),
