@@ -25,7 +25,7 @@ REPOSITORY = "kubus.local/node"  # no registry has this name, so Docker never pu
 RELEASE_LABEL = "dev.kubus.release"
 IMAGE_VARIABLE = "KUBUS_NODE_IMAGE"
 BASE_IMAGE_VARIABLE = "KUBUS_NODE_BASE_IMAGE"
-PACKAGES = (*packages_of(PREREQUISITES), "python3-venv", "ca-certificates", "curl", "procps", "socat", "tini")
+PACKAGES = (*packages_of(PREREQUISITES), "python3-venv", "ca-certificates", "curl", "kmod", "procps", "socat", "tini")
 
 
 def requirements() -> list[str]:
@@ -48,11 +48,14 @@ def build(report: Callable[[str], None]) -> str:
     arguments = [f"--build-arg=PACKAGES={' '.join(PACKAGES)}", f"--label={RELEASE_LABEL}={VERSION}"]
     if base := os.environ.get(BASE_IMAGE_VARIABLE):
         arguments.append(f"--build-arg=BASE_IMAGE={base}")
-    context = _build_context()
-    name = f"{REPOSITORY}:{VERSION}-{hashlib.sha256(repr(arguments).encode() + context).hexdigest()[:12]}"
+    files = dict(_context_files())
+    digest = hashlib.sha256(repr((arguments, [(path, len(content)) for path, content in files.items()])).encode())
+    for content in files.values():
+        digest.update(content)
+    name = f"{REPOSITORY}:{VERSION}-{digest.hexdigest()[:12]}"
     if not docker.lines("image", "ls", "--quiet", name):
         report(f"Building the node image {name}. This takes a few minutes, once for each release.")
-        _run_with_progress("build", "--force-rm", f"--tag={name}", *arguments, "-", stdin=context)
+        _run_with_progress("build", "--force-rm", f"--tag={name}", *arguments, "-", stdin=_build_context(files))
     return name
 
 
@@ -93,11 +96,11 @@ def _run_with_progress(*words: str, stdin: bytes = b"") -> None:
         raise ProviderError(f"cannot get the node image: `docker {words[0]}` exited with status {status}")
 
 
-def _build_context() -> bytes:
+def _build_context(files: dict[str, bytes]) -> bytes:
     """Return a tar archive that depends only on the content of the files."""
     buffer = io.BytesIO()
     with tarfile.open(fileobj=buffer, mode="w") as archive:
-        for name, content in _context_files():
+        for name, content in files.items():
             entry = tarfile.TarInfo(name)
             entry.size = len(content)
             archive.addfile(entry, io.BytesIO(content))
@@ -107,8 +110,9 @@ def _build_context() -> bytes:
 def _context_files() -> Iterator[tuple[str, bytes]]:
     yield "Dockerfile", Path(__file__).with_name("Dockerfile").read_bytes()
     yield "requirements.txt", "\n".join(requirements()).encode()
-    package = Path(kubus.__file__).parent
+    package = os.path.dirname(kubus.__file__)  # each new cluster reads 2,000 files, for which pathlib is too slow
     for directory, directories, names in os.walk(package, followlinks=True):  # a checkout has links
         directories[:] = sorted(set(directories) - {"__pycache__"})
-        for path in sorted(Path(directory, name) for name in names):
-            yield str(path.relative_to(package.parent)), path.read_bytes()
+        for name in sorted(names):
+            with open(f"{directory}/{name}", "rb", buffering=0) as file:
+                yield f"kubus{directory.removeprefix(package)}/{name}", file.readall()
