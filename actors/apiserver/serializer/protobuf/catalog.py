@@ -29,7 +29,7 @@ SPECIAL_MESSAGES = frozenset(
 # Messages whose values usually repeat in many objects, such as the Pods of a Deployment. The encoder and the decoder
 # cache their results. A recursive message must be in this set.
 SHARED_MESSAGES = frozenset(
-    {"apiextensions_v1.JSONSchemaProps", "meta_v1.OwnerReference"}
+    {"apiextensions_v1.JSONSchemaProps", "authorization_v1.ConditionsAwareDecision", "meta_v1.OwnerReference"}
     | {
         f"core_v1.{name}"
         for name in (
