@@ -5,7 +5,7 @@ Nothing is cached, because an operator may connect as soon as it has seen a Pod 
 
 import threading
 from collections.abc import Iterable, Sequence
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, cast
 
 from kubus.actors.dns import slow_path, wire
 from kubus.actors.dns.records import NAME_NOT_FOUND, ClusterRecords, cluster_ips
@@ -53,7 +53,8 @@ class PodNetwork:
         return message[: wire.MESSAGE_ID_BYTES] + slow_path.answer(query, found, ttl_s=0)
 
     def destinations(self, address: str, port: int) -> list[tuple["Pod", int]]:
-        return find_destinations(address, port, *map(self._objects, ("pods", "services", SLICES)))
+        pods = cast("list[Pod]", self._objects("pods"))
+        return find_destinations(address, port, pods, self._objects("services"), self._objects(SLICES))
 
     def _objects(self, resource: str) -> list[Object]:
         with self._lock:
