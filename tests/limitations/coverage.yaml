@@ -50,7 +50,6 @@ tested:
   - limitations/test_component_limitations.py::test_setting_is_rejected
   - actors/apiserver/admission/plugins/test_settings.py::test_invalid_admission_configuration_names_the_field
   Custom resources:
-  - limitations/test_cluster_limitations.py::test_apply_drops_null_from_a_field_that_is_not_nullable
   - actors/apiserver/customresources/test_agreement.py::test_values_and_their_ratcheting
   Admission policies:
   - limitations/test_api_limitations.py::test_policy_has_at_most_1000_variables

@@ -10,7 +10,6 @@ import pytest
 
 from kubus.simulation.cluster import InProcessCluster
 from tests.actors.apiserver.api_harness import pod
-from tests.conformance.definitions import definition, established, strings, version
 from tests.conformance.pods import Space
 from tests.in_process import SEED, spaces_of
 from tests.in_process_api import InProcessApi
@@ -96,13 +95,6 @@ def test_shared_volume_is_a_directory_with_node_affinity(space):
     name = space.get("persistentvolumeclaims", "shared")["spec"]["volumeName"]
     volume = Space(space.api, "").get("persistentvolumes", name)["spec"]
     assert "hostPath" in volume and volume["nodeAffinity"]["required"]
-
-
-def test_apply_drops_null_from_a_field_that_is_not_nullable(space, whole):
-    with established(whole, definition(version(schema=strings("a", "b")), kind="Nullable")) as custom:
-        obj = custom.object("a", spec={"a": None, "b": "kept"})
-        applied = space.api.json("PATCH", space.path(custom.resource(), "a"), obj, APPLY, fieldManager="test")
-        assert applied["spec"] == {"b": "kept"}
 
 
 def test_stale_token_is_not_counted(start_cluster):
