@@ -271,7 +271,7 @@ class KubeletActor(Actor):
         debug_handlers = debug_endpoints.debug_handlers_by_path(self._cluster, self._config, plegs)
         for path, handler in (stats.handlers_by_path() | metrics.handlers_by_path() | debug_handlers).items():
             router.add_handler(path, handler)
-        router.serves_log_queries = self._config.kubelet.enable_system_log_query
+        router.serves_log_queries = bool(self._config.kubelet.enable_system_log_query)
         router.zpages = ZPages("kubelet", ("/configz", "/healthz", "/metrics"), self._config.kubelet)
         return router
 

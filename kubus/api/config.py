@@ -265,8 +265,6 @@ class KubeletConfig(msgspec.Struct, forbid_unknown_fields=True, frozen=True):
     preloaded_images_verification_allowlist: list[str] = []
     # Use the RuntimeDefault seccomp profile for containers that specify none. If false, they run unconfined.
     seccomp_default: bool = msgspec.field(default=False, name="seccompDefault")
-    # Serve the journal and log files by service, as in `/api/v1/nodes/NAME/proxy/logs/?query=SERVICE&tailLines=10`.
-    enable_system_log_query: bool = msgspec.field(default=False, name="enableSystemLogQuery")
     # Maximum number of processes and threads per Pod, to protect against fork bombs. -1 means the node's limit.
     pod_pids_limit: int = msgspec.field(default=-1, name="podPidsLimit")
     # Hide the cluster's keys and stored objects from hostPath volumes. Privileged Pods can still reach them.
@@ -302,6 +300,11 @@ class KubeletConfig(msgspec.Struct, forbid_unknown_fields=True, frozen=True):
     # Path of containerd's socket inside a node with `private_host_paths`. Its directory must contain nothing else. If
     # not set, /run/containerd/containerd.sock.
     container_runtime_endpoint: str | msgspec.UnsetType = msgspec.UNSET
+    # Serve the journal and log files by service, as in `/api/v1/nodes/NAME/proxy/logs/?query=SERVICE&tailLines=10`.
+    # If not set, false.
+    enable_system_log_query: bool | msgspec.UnsetType = msgspec.field(
+        default=msgspec.UNSET, name="enableSystemLogQuery"
+    )
 
     @property
     def shutdown_groups(self) -> list[PriorityGrace]:

@@ -57,6 +57,18 @@ def test_released_signatures_are_still_accepted(release, current):
     assert broken == {}
 
 
+def test_a_new_config_key_is_saved_only_if_it_is_set():
+    """Otherwise no cluster could be rolled back, because the previous release rejects keys that it does not know."""
+    released = interface.load(max(RELEASES))
+    new = {
+        f"{section}.{field.encode_name}": field.default_factory if field.default is msgspec.NODEFAULT else field.default
+        for section, kind in interface._structs("config", msgspec.inspect.type_info(ClusterConfig))
+        for field in msgspec.structs.fields(kind.cls)
+        if section in released and field.encode_name not in [key.rstrip("=") for key in released[section]]
+    }
+    assert {key: default for key, default in new.items() if default is not msgspec.UNSET} == {}
+
+
 def test_every_earlier_release_has_a_record():
     recorded = [path.stem for path in RELEASES]
     assert sorted(["0.1.0-55727b9", *map("-".join, releases.COMMITS.items())]) == recorded
