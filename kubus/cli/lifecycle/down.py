@@ -41,7 +41,8 @@ def confirm_deletion(data_dir: Path, *, yes: bool) -> None:
         return
     try:
         has_volumes, has_files = has_provider(data_dir) or _print_volumes(data_dir), _print_users_files(data_dir)
-        has_node_volumes = sum(_print_volumes_of_node(data_dir, at.name) for at in sorted(data_dir.glob("nodes/*"))) > 0
+        nodes = [] if yes else sorted(data_dir.glob("nodes/*"))  # `kubus kind delete` would list every node
+        has_node_volumes = sum(_print_volumes_of_node(data_dir, node.name) for node in nodes) > 0
     except OSError as error:
         fail(f"cannot list the data in {error.filename or data_dir}: {error.strerror}")
     if (has_volumes or has_files or has_node_volumes) and not yes:
