@@ -402,5 +402,6 @@ def test_an_installation_by_pipx_starts_a_cluster(laptop: Laptop):
     variables = "PIPX_HOME=$PWD/pipx PIPX_BIN_DIR=$PWD/pipx/bin PIPX_MAN_DIR=$PWD/pipx/man PIPX_DEFAULT_BACKEND=pip"
     python = Path(sys.executable).resolve()
     laptop.type(f'{variables} {sys.executable} -m pipx install --python {python} "$REQUIREMENT"')
-    assert laptop.type("pipx/bin/kubus up --detach --quiet") == ""
+    # pipx starts Python with -E, which hides the imitation of macOS, and with it the default provider.
+    assert laptop.type("pipx/bin/kubus up --provider docker --detach --quiet") == ""
     assert "kubelet@w1" in laptop.type("pipx/bin/kubus status")
