@@ -9,6 +9,7 @@ import subprocess
 import sys
 
 import pytest
+import yaml
 from click.testing import CliRunner
 
 from kubus.actors.apiserver.fault_injection.messages import RecordedRequest
@@ -25,7 +26,7 @@ from kubus.explore.stand_in.sandbox import Sandbox, why_unavailable
 from kubus.explore.states import Expectations, Normalizer
 from kubus.explore.testbed import split_definitions
 from kubus.explore.updates import comparable_faults, find_refusal, is_unusable
-from tests.pages import ROOT
+from tests.pages import ROOT, examples
 
 PROJECT = ROOT / "tests/operators/installed"
 TEXT = {"type": "string"}
@@ -136,7 +137,8 @@ def test_an_invalid_server_is_refused(entry):
 
 
 def test_servers_are_refused_without_a_sandbox():
-    scenario = build_scenario(PROJECT, servers=[{"run": "ls", "port": 1}])
+    (example,) = examples("fault-exploration.md", "Run a server for Pods")
+    scenario = build_scenario(PROJECT, **yaml.safe_load(example))
     with pytest.raises(ExplorationError, match="needs --install"):
         complete_scenario(scenario, OperatorSpec(["true"]), (), 0)
 
