@@ -98,9 +98,7 @@ def fields(covered: set[str]) -> Iterator[str]:
 
 def warned_fields() -> Iterator[str]:
     """Yield Type.field for each entry of the table. Raises KeyError for a path that is not in the schema."""
-    types = kinds() | {
-        "podgroups.scheduling.k8s.io": [struct_of(schema.schema_for_kind("scheduling.k8s.io/v1beta1", "PodGroup"))]
-    }
+    types = kinds()
     for each in UNSUPPORTED_FIELDS:
         *parents, name = each.path.split(".")
         struct = types[each.resource][0]
