@@ -35,19 +35,19 @@ MAX_LISTED_FILES = 20  # so that the volumes stay on the screen with the prompt
 NODE_VOLUMES_ADVICE = "Snapshots omit the hostPath and local volumes. To keep one, copy its directory first."
 
 
-def confirm_deletion(data_dir: Path, *, yes: bool) -> None:
+def confirm_deletion(data_dir: Path, *, yes: bool, lists_nodes: bool = True) -> None:
     """List the user's data that a purge deletes. On a terminal, exit unless the user confirms or `yes` is set."""
     if not is_data_dir(data_dir):
         return
     try:
         has_volumes, has_files = has_provider(data_dir) or _print_volumes(data_dir), _print_users_files(data_dir)
-        nodes = [] if yes else sorted(data_dir.glob("nodes/*"))  # `kubus kind delete` would list every node
+        nodes = sorted(data_dir.glob("nodes/*")) if lists_nodes else []
         has_node_volumes = sum(_print_volumes_of_node(data_dir, node.name) for node in nodes) > 0
     except OSError as error:
         fail(f"cannot list the data in {error.filename or data_dir}: {error.strerror}")
     if (has_volumes or has_files or has_node_volumes) and not yes:
         advice = ["`kubus snapshot save FILE --volumes` saves the volumes."] * has_volumes
-        _prompt_on_terminal(" ".join(advice + [NODE_VOLUMES_ADVICE] * has_node_volumes))
+        _prompt_on_terminal(" ".join(advice + [NODE_VOLUMES_ADVICE] * (has_node_volumes or has_provider(data_dir))))
 
 
 def _confirm_deletion_of_node(data_dir: Path, node: NodeName, *, yes: bool) -> None:
@@ -213,7 +213,8 @@ def _print_plan(data_dir: Path, node: NodeName | None) -> None:
     echo("Nothing was changed.")
 
 
-def purge_cluster(data_dir: Path, timeout_s: float, *, yes: bool) -> None:
+def purge_cluster(data_dir: Path, timeout_s: float, *, yes: bool, lists_nodes: bool = True) -> None:
+    """`lists_nodes` is False for a caller that itself says which nodes it has deleted."""
     if has_provider(data_dir):
         from kubus.cli.provider import lifecycle
 
@@ -221,7 +222,7 @@ def purge_cluster(data_dir: Path, timeout_s: float, *, yes: bool) -> None:
         return
     is_ordinary_user = not is_root()  # joining a user namespace changes the user ID to 0
     join_cluster_namespaces(data_dir, files_only=True)
-    confirm_deletion(data_dir, yes=yes)
+    confirm_deletion(data_dir, yes=yes, lists_nodes=lists_nodes)
     _remove_systemd_service(data_dir)
     if pid := lock_holder_pid(data_dir):
         _stop_supervisor(data_dir, pid, timeout_s)

@@ -118,6 +118,7 @@ def purge(data_dir: Path, confirm: Callable[[], None]) -> None:
 
     with exit_on_provider_error(), lifecycle.locked(data_dir, print_note) as cluster:
         if volumes := [name.removeprefix("volume ") for name in cluster.objects() if name.startswith("volume ")]:
+            print_note("This deletes the nodes' containers, with their hostPath and local volumes.")
             print_note(
                 f"This deletes these Docker volumes, with the data of all PersistentVolumes: {' '.join(volumes)}"
             )

@@ -237,12 +237,13 @@ def test_images_that_wait_for_the_next_node_of_a_pool_are_included(stopped, kubu
     assert not Path("without/nodes").exists()
 
 
-def test_a_purge_in_a_script_lists_the_volumes_and_does_not_prompt(stopped, kubus, tmp_path):
+@pytest.mark.parametrize("flags", ["", " --yes"])
+def test_a_purge_in_a_script_lists_the_volumes_and_does_not_prompt(stopped, kubus, tmp_path, flags):
     data_dir = stopped()
     (tmp_path / "disk").mkdir()
     (data_dir / "volumes" / "pv-linked").symlink_to(tmp_path / "disk")
     (data_dir / "nodes/w1/rootfs").mkdir(parents=True)
-    output = kubus("down --purge")
+    output = kubus(f"down --purge{flags}")
     assert f"This deletes the hostPath and local volumes of w1 in {data_dir}/nodes/w1/rootfs." in output
     assert f"This deletes the data of 1 volume in {data_dir / 'volumes'}:\n{VOLUME_LINE}" in output
     assert f"The data of volume pv-linked stays in {tmp_path / 'disk'}" in output
