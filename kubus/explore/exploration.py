@@ -193,6 +193,8 @@ class Exploration:
         runs = self._pool.run(lambda worker: self._run_without_fault(worker, self._scenario, self._quiet_s), 2)
         main = _Case(self._scenario, self._quiet_s, _build_reference(runs))
         self._cases = {"": main}
+        for warning in self._pool.workers[0].testbed.operator.warnings():
+            self._on_progress(f"Warning: {warning}")
         if not any(run.differences for run in runs):
             self._pool.run(self._examine_operator, 1)
             if not self.report.doubts and not self._cancelled.is_set():

@@ -80,6 +80,10 @@ class Operator:
         """Create the objects that all runs share, and return notes for the user."""
         return []
 
+    def warnings(self) -> list[str]:
+        """Return what the runs so far suggest to be a mistake in the scenario."""
+        return []
+
     def observe(self, resource: str, obj: Object) -> None:
         """Take note of a new or changed object."""
         if self.proxy is not None and resource in ("pods", "services"):

@@ -115,6 +115,9 @@ class StandIn(Command):
         if self._servers is not None:
             self._servers.end_run()
 
+    def warnings(self) -> list[str]:
+        return self._servers.warnings() if self._servers else []
+
     def pids(self) -> list[int]:
         return super().pids() + (self._servers.pids() if self._servers else [])
 
@@ -182,7 +185,7 @@ class StandIn(Command):
         for name, text in servers.network.resolver_files(self._installation.namespace).items():
             (self._directory / name).write_text(text)
             mounts[f"/etc/{name}"] = str(self._directory / name)
-        return ClusterAccess(servers.network.cidrs, sorted(servers.ports), servers.connect, servers.network.answer)
+        return ClusterAccess(servers.network.cidrs, sorted(servers.ports), servers.connect, servers.answer)
 
     def _write_hosts(self) -> Path:
         """Write a hosts file in which the names of the API server's Service lead to the sandbox's own address."""

@@ -11,12 +11,15 @@ import socket
 import subprocess
 import threading
 import time
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from fnmatch import fnmatchcase
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from kubus.api.errors import ApiError
 from kubus.api.meta import key_of
+from kubus.bus import BusError
+from kubus.explore.operators import LOG_LINES
 from kubus.explore.scenario import ExplorationError, Server
 from kubus.explore.stand_in.pod_network import PodNetwork
 from kubus.explore.stand_in.sandbox import LISTEN_POLL_S, LOOPBACK
@@ -28,7 +31,6 @@ if TYPE_CHECKING:
     from kubus.api_types.core_v1 import Pod
 
 START_TIMEOUT_S = 60.0  # until a server listens; allows for a JVM on a busy machine
-LOG_LINES = 15
 
 
 class _Process:
@@ -96,22 +98,53 @@ class PodServers:
         self._processes: dict[tuple[str, int], _Process] = {}  # by the Pod's UID and port
         self._is_open = False  # a connection that outlives its run must not start a server in the next one
         self._lock = threading.Lock()
+        self._used: set[Server] = set()
+        self._unmatched: set[tuple[str, int]] = set()  # Pods and ports
+        self._lookup_failure = ""
 
     def open(self) -> None:
         self._is_open = True
 
     def connect(self, address: str, port: int) -> socket.socket:
         """Connect to the server behind an address of a Pod or Service. Raises ConnectionRefusedError."""
-        for pod, pod_port in self.network.destinations(address, port):
+        destinations = []
+        with self._noting_failure(f"{address}:{port}"):
+            destinations = self.network.destinations(address, port)
+        for pod, pod_port in destinations:
             for server in self._servers:
                 if server.port == pod_port and fnmatchcase(pod["metadata"]["name"], server.pod):
                     return self._process_of(server, pod).connect()
+        with self._lock:
+            self._unmatched.update((key_of(pod), pod_port) for pod, pod_port in destinations)
         raise ConnectionRefusedError(f"no server stands in for {address}:{port}")
+
+    def answer(self, query: bytes) -> bytes | None:
+        """Return the response to a DNS query, or None if there is none."""
+        with self._noting_failure("a name"):
+            return self.network.answer(query)
+        return None
+
+    @contextlib.contextmanager
+    def _noting_failure(self, subject: str) -> Iterator[None]:
+        """Leave an error for `check`, because nobody waits for the sandbox's threads."""
+        try:
+            yield
+        except (ApiError, BusError) as error:
+            self._lookup_failure = f"cannot look up {subject} for the operator: {error}"
+
+    def warnings(self) -> list[str]:
+        with self._lock:
+            unused = [server for server in self._servers if server not in self._used]
+            return [
+                *(f"No entry of `servers` matches port {port} of Pod {pod}." for pod, port in sorted(self._unmatched)),
+                *(f"The operator did not connect to port {each.port} of a Pod `{each.pod}`." for each in unused),
+            ]
 
     def _process_of(self, server: Server, pod: "Pod") -> _Process:
         with self._lock:
             if not self._is_open:
                 raise ConnectionRefusedError("the run has ended")
+            self._used.add(server)
             if (key := (pod["metadata"]["uid"], server.port)) not in self._processes:
                 self._processes[key] = _Process(server, pod, self._directory)
             return self._processes[key]
@@ -126,6 +159,8 @@ class PodServers:
 
     def check(self) -> None:
         """Raises ExplorationError if a server has failed, because the results would then blame the operator."""
+        if self._lookup_failure:
+            raise ExplorationError(self._lookup_failure)
         with self._lock:
             for process in self._processes.values():
                 if problem := process.problem():
