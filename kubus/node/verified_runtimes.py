@@ -34,8 +34,12 @@ def record_path(node: NodeConfig, data_dir: Path) -> Path:
     file_system = next(path for path in (data_dir, *data_dir.absolute().parents) if os.path.exists(path)).stat().st_dev
     kernel = (os.uname().release, read_text_or_empty(Path("/proc/cmdline")))
     facts = (node.runtime, node.runtime_handler, is_root(), kernel, file_system, [*map(_file_version, files)])
+    return records_directory() / hashlib.sha256(repr(facts).encode()).hexdigest()
+
+
+def records_directory() -> Path:
     cache = os.environ.get("XDG_CACHE_HOME") or ("/var/cache" if is_root() else os.path.expanduser("~/.cache"))
-    return Path(cache, "kubus", "verified-runtimes", hashlib.sha256(repr(facts).encode()).hexdigest())
+    return Path(cache, "kubus", "verified-runtimes")
 
 
 def _file_version(path: str | None) -> tuple[int, int] | None:

@@ -68,7 +68,8 @@ def main(rounds: int) -> int:
     with laptop_with_docker_desktop() as laptop:
         del laptop.variables["PYTHONPATH"]  # hiding Linux's calls slows the client, and the native start does not
         laptop.type("kubus node image")
-        measure_native()  # only the first start on a machine checks its runtime
+        measure_native()  # only the first start on a machine or a daemon checks its runtime
+        first = measure_containers(laptop, max(TARGET_RATIOS))
         for _ in range(rounds):
             native.append(measure_native())
             for workers, costs in containers.items():
@@ -84,6 +85,9 @@ def main(rounds: int) -> int:
             f"CPU {cost.cpu_s:.2f} s, {cost.cpu_s / base.cpu_s:.2f} times"
         )
         status |= ratio > target
+    print(
+        f"  the first start in containers, --nodes {max(TARGET_RATIOS)}: {first.wall_s / base.wall_s:.2f} times native"
+    )
     return status
 
 

@@ -338,6 +338,17 @@ def test_kind_gets_its_containers_and_leaves_the_real_kind_alone(laptop: Laptop)
     assert (node.parent / "m1/apiserver.log").exists() and list(node.glob("pods/default_hello_*/hello/0.log"))
 
 
+def test_only_the_first_cluster_in_a_daemon_tests_its_container_runtime(laptop: Laptop):
+    def starts_test_sandbox() -> bool:
+        log = laptop.type("kubus up --provider docker --detach --quiet; kubus logs kubelet@w1; kubus down --purge")
+        return "a test sandbox has started" in log
+
+    laptop.type("rm -rf .cache/kubus")
+    assert starts_test_sandbox() and not starts_test_sandbox()
+    laptop.type("echo 0123abcd | tee .cache/kubus/verified-runtimes/docker-*")  # as after a change of the kernel
+    assert starts_test_sandbox()
+
+
 def test_a_linux_machine_without_real_nodes_suggests_containers(laptop: Laptop):
     linux = "unset PYTHONPATH"  # this user has no subordinate IDs, which a rootless cluster needs
     output = laptop.type(f"{linux}; kubus up --detach; kubus down --purge")

@@ -13,6 +13,7 @@ bundles      generates the keys with which the containers of a new cluster join 
 record       the file in which the host keeps those decisions
 resources    creates and finds the network, the volumes and the containers
 lifecycle    starts, stops, extends and purges a cluster
+verification remembers that the containers of a daemon can start Pods
 host_files   copies files of the host into a container
 session      runs a command in a container as if it ran on the host
 sockets      forwards connections into a container, for the Python client, chaos runs and the dashboard

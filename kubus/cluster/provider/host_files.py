@@ -56,9 +56,14 @@ def write_copy(path: Path, content: IO[bytes]) -> None:
 
 
 def copy_config_files(container: str, config: ClusterConfig) -> None:
-    """Copy the manifests, and the code of custom actors and plugins, which run as other users. Raises ProviderError."""
-    if paths := [*map(Path, config.manifests or ()), *_modules(config)]:
+    """Copy the `config_files` for processes that run as other users. Raises ProviderError."""
+    if paths := config_files(config):
         copy_into(container, HOST_FILES, paths, is_public=True)
+
+
+def config_files(config: ClusterConfig) -> list[Path]:
+    """Return the manifests, and the code of custom actors and plugins."""
+    return [*map(Path, config.manifests or ()), *_modules(config)]
 
 
 def _modules(config: ClusterConfig) -> Iterator[Path]:

@@ -2,7 +2,8 @@
 # `kubus-node`, the part of the provider that runs inside a node container. $KUBUS_DATA_DIR is the container's volume.
 set -euo pipefail
 state=/run/kubus-node # on a tmpfs, so it is empty after each start of the container
-mkdir -p $state
+verified=/var/cache/kubus/verified-runtimes # see verification.py
+mkdir -p $state $verified
 POLL_S=0.05     # a shell can only poll for another shell's process; this delays the end of a command unnoticeably
 START_POLLS=100 # 5 s for the host's second `docker exec`, after which the host is taken to have died before it
 
@@ -29,7 +30,10 @@ up() {
     (umask 077 && cat >$state/bundle)
     set -- --bundle $state/bundle
   fi
+  local name
+  for name in ${KUBUS_VERIFIED_RUNTIMES-}; do : >"$verified/$name"; done
   kubus up --detach --quiet "$@" 3>&-
+  for name in $verified/*; do [ ! -e "$name" ] || echo "verified runtime ${name##*/}"; done
   link_paths
   touch $state/ready
 }

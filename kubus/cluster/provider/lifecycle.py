@@ -6,6 +6,7 @@ raise ProviderError, LockError and OSError.
 
 import contextlib
 import functools
+import importlib
 import io
 import itertools
 import secrets
@@ -22,7 +23,7 @@ from kubus.cluster import exits, named_clusters
 from kubus.cluster.keys import kubeconfig
 from kubus.cluster.keys.pki_files import ADMIN_RSA
 from kubus.cluster.locking.machine_lock import machine_lock
-from kubus.cluster.provider import docker, host_files, layout, node_image, record, resources
+from kubus.cluster.provider import docker, host_files, layout, node_image, record, resources, verification
 from kubus.cluster.provider.docker import ProviderError
 from kubus.cluster.provider.record import Machine, Record
 from kubus.cluster.up.free_settings import probe_port
@@ -47,7 +48,8 @@ def create(
         if settings := layout.unsupported_settings(config, data_dir):
             message = "\n  ".join(["the provider docker does not support these settings:", *settings])
             raise ProviderError(message, exits.BAD_CONFIG)
-        daemon = docker.daemon_id()
+        with _meanwhile(node_image.build_inputs):
+            daemon = docker.daemon_id()
         if config.kind_name:
             resources.check_kind_name_is_free(config.kind_name)
         new = Record(secrets.token_hex(16), daemon, str(data_dir), node_image.provide(image, report), config)
@@ -65,6 +67,15 @@ def create(
             "delete it with `kubus down --purge`",
             exits.BAD_CONFIG,
         )
+
+
+@contextlib.contextmanager
+def _meanwhile(preparation: Callable[[], object]) -> Iterator[None]:
+    """Use the time in which the block only waits for Docker."""
+    with ThreadPoolExecutor(1) as thread:
+        preparing = thread.submit(preparation)
+        yield
+        preparing.result()
 
 
 def _check_has_no_cluster(data_dir: Path) -> None:
@@ -100,18 +111,20 @@ class Cluster:
             raise ProviderError("a purge of this cluster has not finished; complete it with `kubus down --purge`")
         if recorded.is_being_restored:
             raise ProviderError("a restore of this cluster has not finished; repeat it, or run `kubus down --purge`")
-        if not recorded.machines:
-            self.plan(is_port_fixed=is_port_fixed)
+        if is_new := not recorded.machines:
+            with _meanwhile(lambda: importlib.import_module("kubus.cluster.provider.bundles")):
+                self.plan(is_port_fixed=is_port_fixed)
         elif not self._docker.existing("network"):  # `docker system prune` removes that of a stopped cluster
             self._docker.create_network(recorded.subnet)
         with ThreadPoolExecutor(len(recorded.machines) + 1) as threads:
             bundling = threads.submit(self._provide_bundles)
-            start_container = functools.partial(self.start_container, existing=self.prepare_containers())
+            start_container = functools.partial(self.start_container, existing=self.prepare_containers(is_new=is_new))
             containers = list(threads.map(start_container, recorded.machines))
             bundling.result()
-        self._start_supervisors(recorded.machines, containers, progress)
+        for machine in self._start_supervisors(recorded.machines, containers, progress):
+            if machine is recorded.machines[0]:
+                self._write_kubeconfig(containers[0])
         self.mark_joined(recorded.machines)
-        self._write_kubeconfig(containers[0])
 
     def stop(self, timeout_s: float) -> bool:
         """Stop the containers, and return whether any ran."""
@@ -147,8 +160,8 @@ class Cluster:
             machine = Machine(name, recorded.last_number, {name: config.nodes[name]}, bundle=bundle.decode())
             recorded.machines.append(machine)
             self.save()
-        self._start_supervisors([machine], [self.start_container(machine, self.prepare_containers())], self._report)
-        self.mark_joined([machine])
+        container = self.start_container(machine, self.prepare_containers())
+        self.mark_joined([*self._start_supervisors([machine], [container], self._report)])
 
     def mark_joined(self, machines: Sequence[Machine]) -> None:
         for machine in machines:
@@ -180,19 +193,21 @@ class Cluster:
         recorded.last_number = recorded.machines[-1].number
         self.save()
 
-    def prepare_containers(self) -> dict[str, resources.Container]:
+    def prepare_containers(self, *, is_new: bool = False) -> dict[str, resources.Container]:
         """Create what the containers share with other clusters, and return those that exist."""
         if self.record.requested.kind_name:
             self._docker.create_kind_network()
-        return resources.containers(self.record)
+        return {} if is_new else resources.containers(self.record)
 
     def start_container(self, machine: Machine, existing: Mapping[str, resources.Container]) -> str:
         """Return the container's ID. Threads may call this for different machines."""
-        found = existing.get(machine.name)
+        found, config = existing.get(machine.name), self.record.requested
+        if not found and not config.kind_name and not host_files.config_files(config):
+            return self._docker.create_container(machine, starts=True)  # a call costs a twentieth of a second
         container = found.id if found else self._docker.create_container(machine)
-        if self.record.requested.kind_name:
+        if config.kind_name:
             self._docker.connect_to_kind_network(container)
-        host_files.copy_config_files(container, self.record.requested)
+        host_files.copy_config_files(container, config)
         self._docker.run("start", container)
         return container
 
@@ -205,12 +220,20 @@ class Cluster:
                 machine.bundle = bundles[machine.name]
             self.save()
 
-    def _start_supervisors(self, machines: Sequence[Machine], containers: Sequence[str], progress: Reporter) -> None:
-        """The machines start together, because they wait for each other. So the first failure ends the wait."""
+    def _start_supervisors(
+        self, machines: Sequence[Machine], containers: Sequence[str], progress: Reporter
+    ) -> Iterator[Machine]:
+        """Yield each machine when it is ready.
+
+        The machines start together, because they wait for each other. So the first failure ends the wait.
+        """
+        known, verified = set[str](), set[str]()
+        with self._without_failing_for_cache():
+            known.update(verification.load(self.record.daemon_id))
         with ThreadPoolExecutor(len(machines)) as threads, contextlib.ExitStack() as clients:
             starts = {}
             for machine, container in zip(machines, containers, strict=True):
-                client = _start_in(container, "kubus-node", "up")
+                client = _start_in(f"--env={verification.VARIABLE}={' '.join(known)}", container, "kubus-node", "up")
                 clients.callback(client.kill)  # the start in the container continues
                 starts[threads.submit(_finish, client, machine.bundle.encode())] = machine
             for start in as_completed(starts):
@@ -220,8 +243,22 @@ class Cluster:
                 except ProviderError as error:
                     raise ProviderError(f"{machine.name} did not start: {error}", error.status) from error
                 for line in notes.decode(errors="replace").splitlines():
-                    self._report(f"{machine.name}: {line}")
+                    if line.startswith(verification.LINE_PREFIX):
+                        verified.add(line.removeprefix(verification.LINE_PREFIX))
+                    else:
+                        self._report(f"{machine.name}: {line}")
                 progress(f"{machine.name} is ready in the container {self.record.container(machine)}.")
+                yield machine
+        if new := verified - known:  # they replace those of an earlier image or kernel
+            with self._without_failing_for_cache():
+                verification.save(self.record.daemon_id, new)
+
+    @contextlib.contextmanager
+    def _without_failing_for_cache(self) -> Iterator[None]:
+        try:
+            yield
+        except OSError as error:
+            self._report(f"Each new node tests its container runtime, because {error.filename}: {error.strerror}")
 
     def _write_kubeconfig(self, container: str) -> None:
         """Fetch the administrator's current certificate, and write the files from which a kubeconfig is rendered."""
@@ -241,11 +278,10 @@ class Cluster:
         kubeconfig.write(self._data_dir, config)
 
 
-def _start_in(container: str, *words: str) -> "subprocess.Popen[bytes]":
+def _start_in(*words: str) -> "subprocess.Popen[bytes]":
+    """`words` are the options of `docker exec`, the container and the command."""
     pipe = subprocess.PIPE
-    return subprocess.Popen(
-        docker.command("exec", "--interactive", container, *words), stdin=pipe, stdout=pipe, stderr=pipe
-    )
+    return subprocess.Popen(docker.command("exec", "--interactive", *words), stdin=pipe, stdout=pipe, stderr=pipe)
 
 
 def _finish(client: "subprocess.Popen[bytes]", stdin: bytes = b"") -> bytes:

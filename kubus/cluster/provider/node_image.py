@@ -3,6 +3,7 @@
 The tag contains a hash of the build's inputs, so an image is reused until the installation changes.
 """
 
+import functools
 import hashlib
 import importlib.metadata
 import io
@@ -45,6 +46,16 @@ def provide(prebuilt: str | None, report: Callable[[str], None]) -> str:
 
 def build(report: Callable[[str], None]) -> str:
     """Return the name of this installation's image, and build it if the daemon lacks it. Raises ProviderError."""
+    name, arguments, files = build_inputs()
+    if not docker.lines("image", "ls", "--quiet", name):
+        report(f"Building the node image {name}. This takes a few minutes, once for each release.")
+        _run_with_progress("build", "--force-rm", f"--tag={name}", *arguments, "-", stdin=_build_context(files))
+    return name
+
+
+@functools.cache
+def build_inputs() -> tuple[str, list[str], dict[str, bytes]]:
+    """Return the name of this installation's image, and the arguments and files of its build. Raises OSError."""
     arguments = [f"--build-arg=PACKAGES={' '.join(PACKAGES)}", f"--label={RELEASE_LABEL}={VERSION}"]
     if base := os.environ.get(BASE_IMAGE_VARIABLE):
         arguments.append(f"--build-arg=BASE_IMAGE={base}")
@@ -52,11 +63,7 @@ def build(report: Callable[[str], None]) -> str:
     digest = hashlib.sha256(repr((arguments, [(path, len(content)) for path, content in files.items()])).encode())
     for content in files.values():
         digest.update(content)
-    name = f"{REPOSITORY}:{VERSION}-{digest.hexdigest()[:12]}"
-    if not docker.lines("image", "ls", "--quiet", name):
-        report(f"Building the node image {name}. This takes a few minutes, once for each release.")
-        _run_with_progress("build", "--force-rm", f"--tag={name}", *arguments, "-", stdin=_build_context(files))
-    return name
+    return f"{REPOSITORY}:{VERSION}-{digest.hexdigest()[:12]}", arguments, files
 
 
 def export(name: str, output: Path) -> None:

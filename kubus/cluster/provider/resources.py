@@ -21,7 +21,7 @@ from kubus.runtime.system.deletion import DOCKER_CLUSTER_LABEL, DOCKER_MACHINE_L
 KIND_NETWORK = "kind"  # shared by all clusters of kind, and never removed
 KIND_CLUSTER_LABEL, KIND_ROLE_LABEL = "io.x-k8s.kind.cluster", "io.x-k8s.kind.role"
 KERNEL_MODULES = "/lib/modules"  # of the daemon's machine; a node loads br_netfilter, which Docker no longer does
-NETWORK_ATTEMPTS = 3  # another program can take the subnet between the probe and the creation
+NETWORK_ATTEMPTS = 4  # one can meet a leftover, and another program can take the subnet after the probe
 STOP_TIMEOUT_S = 60  # the default of `kubus down`; the daemon also allows this long when it stops
 
 
@@ -78,25 +78,28 @@ class Creator:
                 self.create_network(preferred_subnet)
                 return preferred_subnet
         for attempts_left in reversed(range(NETWORK_ATTEMPTS)):
-            self.remove("network")
-            self.run("network", "create", f"--label={_label(self._record)}", self._record.network)
-            (network,) = docker.inspect("network", self._record.network)
-            subnet: str = next(pool["Subnet"] for pool in network["IPAM"]["Config"] if ":" not in pool["Subnet"])
-            self.remove("network")
             try:
-                self.create_network(subnet)
+                self.create_network(subnet := self._probe_free_subnet())
                 break
             except ProviderError:
                 if not attempts_left:
                     raise
+                self.remove("network")  # a killed command may have left it
         return subnet
+
+    def _probe_free_subnet(self) -> str:
+        """The network is internal, because Docker then writes fewer firewall rules."""
+        self.run("network", "create", "--internal", f"--label={_label(self._record)}", self._record.network)
+        (network,) = docker.inspect("network", self._record.network)
+        self.remove("network")
+        return str(next(pool["Subnet"] for pool in network["IPAM"]["Config"] if ":" not in pool["Subnet"]))
 
     def create_network(self, subnet: str) -> None:
         _, upper_half = ipaddress.IPv4Network(subnet).subnets()  # for the user's containers, such as a registry
         options = (f"--label={_label(self._record)}", f"--subnet={subnet}", f"--ip-range={upper_half}")
         self.run("network", "create", *options, self._record.network)
 
-    def create_container(self, machine: Machine) -> str:
+    def create_container(self, machine: Machine, *, starts: bool = False) -> str:
         """Create a container, and its volume unless that exists. Return the container's ID."""
         record = self._record
         if machine.has_joined and record.volume(machine) not in self.existing("volume"):
@@ -104,7 +107,8 @@ class Creator:
                 f"the Docker volume {record.volume(machine)} with the data of {machine.name} is gone; restore it, or "
                 "delete the cluster with `kubus down --purge`"
             )
-        return self.run("create", *container_options(record, machine), record.image).decode().strip()
+        command = ("run", "--detach") if starts else ("create",)
+        return self.run(*command, *container_options(record, machine), record.image).decode().strip()
 
     def create_kind_network(self) -> None:
         if KIND_NETWORK not in docker.lines("network", "ls", "--format={{.Name}}"):
