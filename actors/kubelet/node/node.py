@@ -15,6 +15,7 @@ from kubus.api.config import ClusterConfig, KubeletConfig, NodeConfig
 from kubus.api.meta import get_condition, rfc3339, rfc3339_micro
 from kubus.api.objects import declared_features
 from kubus.api.objects.effective_resources import is_extended_resource
+from kubus.api.objects.nodes import MANAGED_ATTACHMENTS_ANNOTATION
 from kubus.api.quantity import bytes_of, cpu_millis, format_quantity, parse_quantity
 from kubus.runtime.objects import ReadOnlyObject
 
@@ -27,7 +28,6 @@ DEFAULT_MAX_IMAGES = 50  # the Node status lists only the largest images, as in 
 MAX_NAMES_PER_IMAGE = 5
 NOT_READY_TAINT = "node.kubernetes.io/not-ready"
 CONTROL_PLANE_TAINT = "node-role.kubernetes.io/control-plane"
-MANAGED_ATTACHMENTS_ANNOTATION = "volumes.kubernetes.io/controller-managed-attach-detach"
 HEARTBEAT_FIELD: Final = "lastHeartbeatTime"
 
 NO_PRESSURE_CONDITIONS = (

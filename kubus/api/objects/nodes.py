@@ -1,4 +1,4 @@
-"""The addresses and Pod CIDRs of a Node."""
+"""The addresses and Pod CIDRs of a Node, and who registered it."""
 
 from __future__ import annotations
 
@@ -9,6 +9,12 @@ from kubus.api.names import unambiguous_cidr
 if TYPE_CHECKING:
     from kubus.api_types.core_v1 import Node
     from kubus.runtime.objects import Object
+
+MANAGED_ATTACHMENTS_ANNOTATION = "volumes.kubernetes.io/controller-managed-attach-detach"
+
+
+def is_registered_by_kubelet(node: Node | Object) -> bool:
+    return MANAGED_ATTACHMENTS_ANNOTATION in (node["metadata"].get("annotations") or ())
 
 
 def internal_ips(node: Node | Object) -> list[str]:

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 from kubus.actors.controller_manager.control_loop.actions import Action, conditional_patch
 from kubus.actors.controller_manager.nodes.node_lifecycle.health import NODES, ready_status
 from kubus.api.meta import rfc3339
+from kubus.api.objects.nodes import is_registered_by_kubelet
 
 if TYPE_CHECKING:
     from kubus.api_types.core_v1 import Node, Taint
@@ -71,6 +72,9 @@ def _desired_taints(node: Node, current: list[Taint], eviction: EvictionDecision
     conditions = (node.get("status") or {}).get("conditions") or ()
     keys = [_NO_SCHEDULE_TAINT_BY_CONDITION.get((entry["type"], entry["status"])) for entry in conditions]
     wanted = {(key, "NoSchedule") for key in keys if key is not None}
+    if ready_status(node) is None and is_registered_by_kubelet(node):
+        # The kubelet of Kubernetes registers with Ready=False. That of Kubus reports its first status later.
+        wanted |= {(NOT_READY, "NoSchedule")}.intersection(map(_taint_key_and_effect, current))
     if node["spec"].get("unschedulable"):
         wanted.add((UNSCHEDULABLE, "NoSchedule"))
     no_execute = _NO_EXECUTE_TAINT_BY_READY_STATUS.get(ready_status(node) or "")

@@ -105,6 +105,15 @@ def test_taints_follow_the_conditions():
     assert taints_after(pressed) == [("memory-pressure", "NoSchedule")]
 
 
+def test_a_node_of_a_kubelet_stays_tainted_until_its_first_status():
+    new = node(spec={"taints": [{"key": taints.NOT_READY, "effect": "NoSchedule"}]}) | {"status": {}}
+    assert taints_after(new) == []  # as Kubernetes treats a Node without conditions
+    new["metadata"]["annotations"] = {"volumes.kubernetes.io/controller-managed-attach-detach": "true"}
+    assert taints_after(new) is None
+    assert taints_after(new | {"spec": {}}) is None
+    assert taints_after(new | {"status": node()["status"]}) == []
+
+
 def test_recovery_removes_only_managed_taints():
     theirs = {"key": "dedicated", "value": "db", "effect": "NoExecute"}
     ours = {"key": taints.UNREACHABLE, "effect": "NoExecute", "timeAdded": rfc3339(NOW)}
