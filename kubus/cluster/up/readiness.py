@@ -1,6 +1,7 @@
 """Waits until the API is ready and all Nodes of this machine are registered and Ready."""
 
 import asyncio
+import contextlib
 import time
 from collections.abc import Collection
 from dataclasses import dataclass
@@ -74,15 +75,19 @@ class ReadinessWaiter:
 
     async def wait_for_nodes(self, names: Collection[str]) -> None:
         """Wait until all the named Nodes are Ready. Raises NotReadyError at the deadline."""
-        missing = set(names)
+        missing = list(names)
         while missing and time.monotonic() < self.deadline:
-            try:
-                missing -= await self._fetch_ready_nodes(missing)
-            except BusError:
-                await asyncio.sleep(POLL_INTERVAL_S)
-                continue
+            with contextlib.suppress(BusError):  # `_explain` reports it, if it lasts
+                # A list of thousands of Nodes costs as much as a hundred registrations, and they register in order.
+                if await self._is_node_ready(missing[-1]):
+                    ready = {missing[-1], *await self._fetch_ready_nodes(missing[:-1])}
+                    missing = [name for name in missing if name not in ready]
             if missing:
-                await asyncio.sleep(POLL_INTERVAL_S * (1 + len(names) // 200))  # poll less often when the list is large
+                await asyncio.sleep(POLL_INTERVAL_S)
+        if missing:
+            with contextlib.suppress(BusError):
+                ready = await self._fetch_ready_nodes(missing)
+                missing = [name for name in missing if name not in ready]
         if missing:
             some = ", ".join(sorted(missing)[:5])
             raise NotReadyError(
@@ -102,14 +107,18 @@ class ReadinessWaiter:
 
     async def _fetch_ready_nodes(self, names: Collection[str]) -> set[str]:
         """Return the named Nodes that are Ready. A worker is not allowed to list Nodes, so it fetches each one."""
+        if not names:
+            return set()
         reply = await self._get("/api/v1/nodes")
         if reply.status == 200:
             return ready_nodes(reply.body, needs_cni=self.needs_cni)
         if reply.status != FORBIDDEN:
             return set()
-        found = [await self._get(f"/api/v1/nodes/{name}") for name in names]
-        nodes = (_node_decoder.decode(each.body) for each in found if each.status == 200)
-        return {node.metadata.name for node in nodes if _is_ready(node, self.needs_cni)}
+        return {name for name in names if await self._is_node_ready(name)}
+
+    async def _is_node_ready(self, name: str) -> bool:
+        reply = await self._get(f"/api/v1/nodes/{name}")
+        return reply.status == 200 and _is_ready(_node_decoder.decode(reply.body), self.needs_cni)
 
     async def _get(self, path: str) -> ApiReply:
         request = ApiRequest("GET", path)

@@ -1,6 +1,7 @@
 """A command that waits reports a failure as soon as it is known."""
 
 import asyncio
+import math
 from unittest.mock import AsyncMock, Mock
 
 import msgspec
@@ -91,6 +92,22 @@ def test_a_start_that_times_out_gives_the_reason_of_a_node():
     client = Mock(request=AsyncMock(return_value=Mock(ApiReply, status=200, body=body)))
     with pytest.raises(NotReadyError, match=r"not Ready: w1 \(w1: the runtime is down\)"):
         asyncio.run(ReadinessWaiter(client, [], deadline=0.0).wait_for_nodes(["w1"]))
+
+
+def test_a_start_lists_the_nodes_only_when_the_last_one_is_ready():
+    names, paths = [f"w{number}" for number in range(10)], []
+
+    def node(name):
+        is_ready = len(paths) > (30 if name == "w3" else 20)
+        return {"metadata": {"name": name}, "status": {"conditions": [{"type": "Ready", "status": str(is_ready)}]}}
+
+    async def respond(endpoints, request, timeout_s):
+        paths.append(last := request.path.rpartition("/")[2])
+        body = {"items": [*map(node, names)]} if last == "nodes" else node(last)
+        return Mock(ApiReply, status=200, body=orjson.dumps(body))
+
+    virtual_time.run(ReadinessWaiter(Mock(request=respond), [], deadline=math.inf).wait_for_nodes(names))
+    assert paths == ["w9"] * 21 + ["nodes"] + ["w3"] * 9
 
 
 def test_a_denied_certificate_request_is_not_awaited():
