@@ -20,6 +20,7 @@ testbed      a cluster that is prepared for many runs
 run          one run of the scenario, with or without a fault
 observer     follows the API server's recording, and measures for how long the cluster has been quiet
 faults       the names of faults, and the choice of faults from fault-free runs
+equivalence  finds the faults that would only repeat another one
 states       normalizes and compares the objects of a cluster
 causes       guesses which findings are the same bug
 report       the result, its verdict and its text

@@ -20,11 +20,13 @@ from typing import Any
 from kubus.api.errors import ApiError
 from kubus.explore import causes, health
 from kubus.explore.conduct import conduct_report, stuck_requests
+from kubus.explore.equivalence import ThrottlingRetries, without_repeated_step
 from kubus.explore.faults import (
     CHANGE_STEP,
     CREATION_STEP,
     DEPENDENT_FAULT_TYPES,
     FAULT_TYPES,
+    RECREATION_STEP,
     REVERSAL_STEP,
     SCENARIO_FAULT_TYPES,
     Fault,
@@ -76,6 +78,7 @@ class _Case:
     quiet_s: float
     reference: Reference
     lock: threading.Lock = field(default_factory=threading.Lock)  # held while the reference grows
+    has_hidden_state: bool = False  # a resumed run has differed, and its replay from the start has not
 
 
 class _FieldSelection:
@@ -135,6 +138,7 @@ class Exploration:
             raise ExplorationError("without a sandbox, several jobs would share the operator's ports; use one job")
         default_types = SCENARIO_FAULT_TYPES if scenario.variants is None else FAULT_TYPES
         self._types = default_types if options.faults is None else options.faults
+        self._skips_equivalents, self._retries = options.faults is None and not options.replay, ThrottlingRetries()
         self._variants = _select_variants(scenario, self._replayed)
         self._cases: dict[str, _Case] = {}  # by changed field, which is "" for the main scenario
         self._quiet_s = options.quiet_s
@@ -290,11 +294,14 @@ class Exploration:
     def _schedule_faults(self, schedule: Schedule, changed_field: str) -> int:
         """Return the number of faults. The scenarios take turns."""
         if self._replayed:
-            faults = [self._replayed] if self._replayed.changed_field == changed_field else []
+            planned = faults = [self._replayed] if self._replayed.changed_field == changed_field else []
         else:
-            faults = list(filter(self._options.is_in_shard, self._faults_of(changed_field)))
+            planned = self._faults_of(changed_field)
+            faults = list(filter(self._options.is_in_shard, self._without_repetitions(planned, changed_field)))
+            planned = list(filter(self._options.is_in_shard, planned))
         with self._report_lock:
-            self.report.planned += len(faults)
+            self.report.planned += len(planned)
+            self.report.equivalent += len(planned) - len(faults)
         for turn, fault in enumerate(faults):
             group = KILLS if fault.type == "kill" and self._variants else OTHER_FAULTS
             schedule.add_fault((group, turn), partial(self._try_fault, fault))
@@ -308,6 +315,13 @@ class Exploration:
         if changed_field:
             faults = comparable_faults(faults, runs[0], reference.expectations)
         return [replace(fault, changed_field=changed_field) for fault in faults if fault.step >= first_step]
+
+    def _without_repetitions(self, faults: list[Fault], changed_field: str) -> list[Fault]:
+        if not self._skips_equivalents or self._scenario.variants is None:
+            return faults
+        reference = self._cases[changed_field].reference
+        steps = (CHANGE_STEP, REVERSAL_STEP) if changed_field else (CREATION_STEP, RECREATION_STEP)
+        return without_repeated_step(faults, reference.runs[0].steps, reference.expectations.normalizer, *steps)
 
     def _run_without_fault(self, worker: Worker, scenario: Scenario, quiet_s: float) -> RunResult:
         run_type = MainRun if scenario is self._scenario else Run
@@ -380,14 +394,22 @@ class Exploration:
 
     def _try_fault(self, fault: Fault, worker: Worker) -> None:
         case = self._cases[fault.changed_field]
-        first = self._run_with_fault(worker, case, fault, self._first_patience_s(case))
+        if fault.type == "429" and self._skips_equivalents and self._retries.are_automatic:
+            with self._report_lock:
+                self.report.equivalent += 1
+            return
+        may_resume = case.scenario.is_resumable and not case.has_hidden_state and not self._replayed
+        first = self._run_with_fault(worker, case, fault, self._first_patience_s(case), may_resume=may_resume)
+        self._retries.note(first.steps, has_passed=not first.differences)
         struck_during_work = first.fired and case.reference.has_work_during(fault)
         if not first.differences:
             verdict: FaultVerdict = "passed" if first.fired else "not triggered"
             self._add(Outcome(str(fault), fault.describe(), verdict, struck_during_work=struck_during_work))
             return
         with self._confirming:
-            self._add(replace(self._confirm(worker, case, fault, first), struck_during_work=struck_during_work))
+            outcome = self._confirm(worker, case, fault, first)
+            case.has_hidden_state |= first.is_resumed and outcome.verdict == "not reproduced"
+            self._add(replace(outcome, struck_during_work=struck_during_work))
 
     def _first_patience_s(self, case: _Case) -> float:
         finalization_s = max(run.finalization_s for run in case.reference.runs)
@@ -424,12 +446,17 @@ class Exploration:
         if self._cancelled.is_set():
             raise CancelledError
 
-    def _run_with_fault(self, worker: Worker, case: _Case, fault: Fault, patience_s: float) -> RunResult:
+    def _run_with_fault(
+        self, worker: Worker, case: _Case, fault: Fault, patience_s: float, *, may_resume: bool = False
+    ) -> RunResult:
         if self._cancelled.is_set():
             raise CancelledError
         run_type = DependentRun if fault.type in DEPENDENT_FAULT_TYPES else FaultRun
         timing = self._options.timing(case.quiet_s, patience_s)
-        result = run_type(worker.testbed, case.scenario, self._cancelled, timing, case.reference, fault).execute()
+        run = run_type(
+            worker.testbed, case.scenario, self._cancelled, timing, case.reference, fault, may_resume=may_resume
+        )
+        result = run.execute()
         self._faulted.append(replace(result, settled=None, steps=[replace(step, snapshot={}) for step in result.steps]))
         return result
 

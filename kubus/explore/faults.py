@@ -4,7 +4,6 @@ A write is identified by its step, verb and object, and by how often the same wr
 order of the operator's concurrent writes therefore does not matter.
 """
 
-import itertools
 import re
 from collections import Counter
 from collections.abc import Collection, Iterator, Sequence
@@ -48,6 +47,9 @@ _WRITE_OUTCOMES = {
     "read-error": "{} fails (500)",
 }
 CREATION_STEP, CHANGE_STEP, REVERSAL_STEP = 1, 2, 3  # in the scenario of a changed field
+RECREATION_STEP = 3  # in the main scenario with generated steps
+# These types have found the bugs of docs/reference/real-projects.md, so each of their turns has this many faults.
+FAULTS_PER_TURN = {"kill": 3, "500": 3, "stale-restart": 2, "edited": 2}
 AFTER_WRITE = ":after-write"
 MAX_HEARTBEAT_WRITES = 3  # in each step; faults in the later repeats of a heartbeat show nothing new
 
@@ -172,16 +174,21 @@ def written_objects(run: Sequence[StepTrace], normalizer: Normalizer) -> set[Ide
 
 
 def reaction_to_change(run: Sequence[StepTrace], normalizer: Normalizer) -> frozenset[str]:
-    """Return the distinct writes with which the operator handles the change of a field and its reversal.
+    """Return the distinct writes with which the operator handles the change of a field and its reversal."""
+    return frozenset[str]().union(*writes_by_step(run, normalizer)[CHANGE_STEP:])
+
+
+def writes_by_step(run: Sequence[StepTrace], normalizer: Normalizer) -> list[set[str]]:
+    """Return the distinct writes of each step.
 
     A second write to an object counts, because a fault can separate the two. The number of further writes, and that
     of status writes, depends on timing.
     """
-    return frozenset(
-        target
-        for (step, target), write in _named_writes(run, normalizer)
-        if step >= CHANGE_STEP and target.endswith(":1" if write.subresource == "status" else (":1", ":2"))
-    )
+    found: list[set[str]] = [set() for _ in run]
+    for (step, target), write in _named_writes(run, normalizer):
+        if target.endswith(":1" if write.subresource == "status" else (":1", ":2")):
+            found[step].add(target)
+    return found
 
 
 def transient_actions(trace: StepTrace, normalizer: Normalizer) -> set[tuple[str, str, str]]:
@@ -215,8 +222,13 @@ def plan_faults(
     """
     faults = [fault for fault in _write_faults(runs, normalizer) if not _is_late_heartbeat(fault.write(), heartbeats)]
     faults += [*_view_faults(runs[0]), *_read_faults(runs, normalizer), *_dependent_faults(runs[0], normalizer)]
-    groups = [[fault for fault in faults if fault.type == name] for name in FAULT_TYPES if name in types]
-    return [fault for turn in itertools.zip_longest(*groups) for fault in turn if fault is not None]
+    turns = [
+        (number // FAULTS_PER_TURN.get(name, 1), fault)
+        for name in FAULT_TYPES
+        if name in types
+        for number, fault in enumerate(fault for fault in faults if fault.type == name)
+    ]
+    return [fault for _, fault in sorted(turns, key=lambda turn: turn[0])]
 
 
 def _is_late_heartbeat(write: WriteFault, heartbeats: Collection[Identity]) -> bool:

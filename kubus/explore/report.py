@@ -110,6 +110,11 @@ class Report:
     work: tuple[str, ...] = ()  # of the operator in a fault-free run
     doubts: list[str] = field(default_factory=list)  # the causes of an inconclusive result
     log: str = ""  # the operator's last output in a fault-free run
+    equivalent: int = 0  # planned faults that were skipped, because they would only repeat another one
+
+    @property
+    def untried(self) -> int:
+        return max(self.planned - len(self.outcomes) - self.equivalent, 0)
 
     @property
     def findings(self) -> list[Outcome]:
@@ -160,8 +165,10 @@ class Report:
         counts = Counter(each.verdict for each in self.outcomes if each.verdict != "finding")
         parts = [counted(len(self.findings), "finding")]
         parts += [f"{count} {verdict}" for verdict, count in counts.most_common()]
-        if self.planned > len(self.outcomes):
-            parts.append(f"{self.planned - len(self.outcomes)} not tried")
+        if self.equivalent:
+            parts.append(f"{self.equivalent} skipped as equivalent")
+        if self.untried:
+            parts.append(f"{self.untried} not tried")
         result = f"{counted(self.planned, 'fault')}: {', '.join(parts)}"
         if self.unstable_counts:
             result += f" (warning: the number of {', '.join(self.unstable_counts)} varies even without a fault)"
@@ -182,6 +189,7 @@ class Report:
         ]
         return {
             "planned": self.planned,
+            "equivalent": self.equivalent,
             "verdict": msgspec.to_builtins(self.verdict),
             "bugs": [group.as_json() for group in self.bugs],
             "to_confirm": [group.as_json() for group in self.to_confirm],

@@ -41,8 +41,10 @@ def render_junit(report: Report) -> str:
             add_case(outcome.fault or "no fault", "failure", outcome.description, outcome.details() + acceptance)
         else:
             add_case(outcome.fault, "" if outcome.verdict == "passed" else "skipped", outcome.verdict)
-    if report.planned > len(report.outcomes):
-        add_case("remaining faults", "skipped", f"{report.planned - len(report.outcomes)} not tried")
+    if report.equivalent:
+        add_case("equivalent faults", "skipped", f"{report.equivalent} skipped as equivalent")
+    if report.untried:
+        add_case("remaining faults", "skipped", f"{report.untried} not tried")
     if not report.findings:
         verdict = report.verdict
         add_case("verdict", "system-out" if verdict.passed else "error", "; ".join(verdict.reasons), str(verdict))

@@ -2,6 +2,9 @@
 
 A run with a fault goes on as soon as the state is as expected and briefly quiet. It waits much longer before it
 concludes that the state differs, because the operator may be in a back-off.
+
+Generated steps usually end in the state after their first one. A run with a later fault then resumes from there, with
+the operator of the job's previous run. That saves a reset, a start and a creation, and a replay never does so.
 """
 
 import threading
@@ -14,7 +17,7 @@ from kubus.actors.apiserver.fault_injection.messages import ALL_RESOURCES, Injec
 from kubus.api.meta import Object
 from kubus.explore.conduct import stuck_requests
 from kubus.explore.dependents import edit_of
-from kubus.explore.faults import AFTER_WRITE, REQUEST_FAULT_TYPES, Fault, StepTrace, transient_actions
+from kubus.explore.faults import AFTER_WRITE, CREATION_STEP, REQUEST_FAULT_TYPES, Fault, StepTrace, transient_actions
 from kubus.explore.observer import MAX_ANNOUNCED_DELAY_S, RETRY_GRACE_S, Observer
 from kubus.explore.scenario import (
     Action,
@@ -64,6 +67,7 @@ class RunResult:
     duration_s: float = 0.0
     distant_retry_s: float = 0.0  # the time until an announced retry that was too far away to wait for
     settled: tuple[int, Snapshot] | None = None  # the last step and state that were as expected
+    is_resumed: bool = False  # if so, the first steps are those of a fault-free run
 
     @property
     def requests(self) -> list[RecordedRequest]:
@@ -125,11 +129,14 @@ class Run:
     def execute(self) -> RunResult:
         """Raises ExplorationError if the scenario cannot run, and CancelledError."""
         began = time.monotonic()
-        self._testbed.begin_run(self._cancelled, self._timing.command_timeout_s)
+        if not self._resume():
+            self._testbed.begin_run(self._cancelled, self._timing.command_timeout_s)
+        self._testbed.is_resumable = False
         try:
             self._operator.crashes.clear()
-            self._observer = self._create_observer()
-            for step in range(len(self._scenario.steps) + 1):
+            if not self._result.is_resumed:
+                self._observer = self._create_observer()
+            for step in range(len(self._result.steps), len(self._scenario.steps) + 1):
                 self._observer.trace = trace = StepTrace()
                 self._result.steps.append(trace)
                 should_continue = self._run_step(step)
@@ -142,11 +149,20 @@ class Run:
             self._result.crash = next(iter(self._operator.crashes), "")
             self._result.differences += self._unexpected_crashes()
             self._result.log = self._crash_log or self._operator.log()
+            self._testbed.is_resumable = self._scenario.is_resumable and self._has_ended_well()
         finally:
-            self._testbed.end_run()
+            if not self._testbed.is_resumable:
+                self._testbed.end_run()
         self._result.longest_pause_s, self._result.periodic = self._observer.longest_pause_s, self._observer.periodic
         self._result.duration_s = time.monotonic() - began
         return self._result
+
+    def _resume(self) -> bool:
+        """Take over the operator and the objects of the previous run, if that is possible."""
+        return False
+
+    def _has_ended_well(self) -> bool:
+        return not (self._result.differences or self._result.crash or self._is_down)
 
     def _new_output(self) -> str:
         earlier, self._earlier_output = self._earlier_output, self._operator.output()
@@ -314,11 +330,35 @@ class FaultRun(Run):
         timing: Timing,
         reference: Reference,
         fault: Fault,
+        *,
+        may_resume: bool = False,
     ) -> None:
         super().__init__(testbed, scenario, cancelled, timing)
         self._reference = reference
         self._fault = fault
+        self._may_resume = may_resume
         self._is_active = False  # whether the operator is down, or its watch is delayed
+
+    def _resume(self) -> bool:
+        first_step = self._first_resumed_step()
+        if not (self._may_resume and self._testbed.is_resumable and self._fault.step >= first_step):
+            return False
+        self._testbed.request(InjectRequest(begins_run=True))
+        observer = self._create_observer()
+        if self._scenario.without_ignored(self._reference.expectations.compare(CREATION_STEP, observer.objects)):
+            return False
+        self._observer, observer.has_operator_started = observer, True
+        self._is_down, self._started_at = False, time.monotonic()
+        self._result.steps = self._reference.runs[0].steps[:first_step]
+        self._result.settled, self._result.is_resumed = (CREATION_STEP, dict(observer.objects)), True
+        return True
+
+    def _first_resumed_step(self) -> int:
+        return CREATION_STEP + 1
+
+    def _has_ended_well(self) -> bool:
+        settled = self._result.settled
+        return super()._has_ended_well() and settled is not None and settled[0] == len(self._result.steps) - 1
 
     def _create_observer(self) -> Observer:
         expectations = self._reference.expectations
@@ -495,6 +535,9 @@ class DependentRun(FaultRun):
 
     Other objects are not compared, because the operator may rightly restart Pods or record the repair.
     """
+
+    def _first_resumed_step(self) -> int:
+        return CREATION_STEP  # applying the samples again changes nothing, and the fault follows it
 
     def _run_step(self, step: int) -> bool:
         should_continue = super()._run_step(step)

@@ -40,11 +40,13 @@ def with_generated_steps(
     prerequisites = [*missing_namespaces([*existing, *samples]), *(obj for obj in samples if obj not in subjects)]
     prerequisites.sort(key=lambda obj: obj["kind"] != "Namespace")
     base = replace(scenario, setup=[*scenario.setup, apply_action(prerequisites)], checks=[])
+    base = replace(base, is_resumable=not scenario.servers)
     create = apply_action(subjects)
     delete = Action(create.description.replace("apply", "delete", 1), partial(_delete, subjects))
     chosen = [choice for turn in itertools.zip_longest(*choices) for choice in turn if choice]
     variants = [_variant(base, subjects, sample, change) for sample, change in chosen[:max_changes]]
-    return replace(base, steps=[create, delete, create, *scenario.steps], checks=scenario.checks, variants=variants)
+    main = replace(base, steps=[create, delete, create, *scenario.steps], checks=scenario.checks, variants=variants)
+    return replace(main, is_resumable=False) if scenario.steps or scenario.checks else main
 
 
 def _find_schema(sample: Object, objects: Sequence[Object]) -> Object | None:

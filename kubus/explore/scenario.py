@@ -152,6 +152,8 @@ class Scenario:
     responses: Sequence[ExecResponse | HttpResponse] = ()
     servers: Sequence[Server] = ()
     variants: "Sequence[Variant] | None" = None  # set if the steps are generated
+    # Whether the API objects are all the state that the steps leave, and the first step creates the samples.
+    is_resumable: bool = False
 
     def without_ignored(self, differences: Iterable[Difference]) -> list[Difference]:
         return [difference for difference in differences if not any(rule.matches(difference) for rule in self.ignore)]

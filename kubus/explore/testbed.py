@@ -91,6 +91,7 @@ class Testbed:
         self._clean: CleanState | None = None
         self._setup = scenario.setup  # the part that each run repeats
         self._is_used = False
+        self.is_resumable = False  # whether the previous run has left its operator running, and the cluster quiet
 
     def request(self, request: Request) -> Any:
         return self.operator.cluster._actor_client.request(self._server, request, timeout_s=REQUEST_TIMEOUT_S)
@@ -110,6 +111,8 @@ class Testbed:
 
     def begin_run(self, cancelled: threading.Event, command_timeout_s: float = COMMAND_TIMEOUT_S) -> None:
         """Reset the cluster, run the setup, and begin a recording. The operator is not running afterwards."""
+        if self.is_resumable:
+            self.end_run()
         if not self._is_used:
             self.operator.kill()
             self.operator.release()
@@ -138,6 +141,7 @@ class Testbed:
         return True
 
     def end_run(self) -> None:
+        self.is_resumable = False
         self.operator.kill()
         self.request(RecordRequest())
         self.operator.release()

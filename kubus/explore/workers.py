@@ -29,12 +29,16 @@ class Worker:
         return self.created
 
     def close(self) -> None:
-        if self.created is not None:
-            self.created.operator.close()
-        if self.cluster is not None:
-            self.cluster.end()
-        elif self.created is not None:
-            self.created.restore()
+        try:
+            if self.created is not None and self.created.is_resumable:
+                self.created.end_run()
+        finally:
+            if self.created is not None:
+                self.created.operator.close()
+            if self.cluster is not None:
+                self.cluster.end()
+            elif self.created is not None:
+                self.created.restore()
 
 
 class WorkerPool:

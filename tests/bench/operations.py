@@ -27,6 +27,7 @@ class Operation(NamedTuple):
     requests: list[tuple[str, Object | None]]  # paths and bodies
     content_type: str = JSON
     accept: str = JSON
+    reconnects: bool = False  # whether each request includes a TCP and a TLS handshake
 
 
 def pod_spec(image: str) -> Object:
@@ -94,6 +95,7 @@ def operations(namespace: str, distinct: bool) -> Iterator[Operation]:
     patches = [(f"{pods}/p{n}/status", {"status": {"message": "x"}}) for n in some]
     yield Operation("Patch a Pod's status", "PATCH", patches, STRATEGIC_PATCH)
     yield Operation("Get a Pod as Protobuf", "GET", [(f"{pods}/p{n}", None) for n in some], accept=PROTOBUF)
+    yield Operation("Get a Pod on a new connection", "GET", [(f"{pods}/p{n}", None) for n in some], reconnects=True)
     for form, accept in (("JSON", JSON), ("Protobuf", PROTOBUF), ("a table", TABLE), ("metadata", METADATA)):
         yield Operation(f"List {PODS:,} Pods as {form}", "GET", [(pods, None)] * LISTS, accept=accept)
     by_label = [(f"{pods}?labelSelector=app%3Da{n}", None) for n in range(SELECTED_APPS)]
@@ -118,8 +120,12 @@ def median_latencies_ms(target: Target, *, distinct: bool) -> dict[str, float]:
     time.sleep(NEW_CRD_DELAY_S)
     connection.call("GET", "/apis/bench.example/v1/widgets")
     found = {}
-    for name, method, requests, content_type, accept in operations("operations", distinct):
-        seconds = [connection.timed(method, *each, content_type=content_type, accept=accept)[0] for each in requests]
+    for name, method, requests, content_type, accept, reconnects in operations("operations", distinct):
+        seconds = []
+        for request in requests:
+            if reconnects:
+                connection.close()
+            seconds.append(connection.timed(method, *request, content_type=content_type, accept=accept)[0])
         if len(requests) == LISTS:
             found[f"{name}, first time"] = seconds[0] * 1000
         found[name] = statistics.median(seconds) * 1000

@@ -45,6 +45,7 @@ OTHER_PARTS = {
     "state-group": "bench_state_group",
     "beside": "bench_beside_etcd",
     "scheduler": "bench_scheduler",
+    "kubelet": "bench_kubelet",
     "docker": "bench_docker",
     "rootless": "bench_rootless",
     "provider": "bench_provider",

@@ -57,6 +57,8 @@ class FaultInjector:
 
     def inject(self, request: InjectRequest) -> None:
         self._fault, self._earlier_changes = request.write, 0
+        if request.begins_run:
+            self._has_fired = self._watches.has_fired = False
         if request.blocked:
             self._block()
         elif not self._unblocked.is_set():

@@ -92,6 +92,7 @@ class InjectRequest(Request, frozen=True, array_like=True, gc=False):
     write: WriteFault | None = None
     watch: WatchFault | None = None
     blocked: bool = False
+    begins_run: bool = False  # resets `fired`, for a run that continues the recording of the previous one
 
 
 class ObjectChange(Record, frozen=True, gc=False):

@@ -34,15 +34,16 @@ class FakeTestbed(Operator):
         self.operator, self.scenario, self._script = self, scenario, script
         self.now, self.watched = 0.0, ["configmaps"]
         self.cluster, self._is_in_step = self, False
+        self.is_resumable = False
 
     def begin_run(self, cancelled, command_timeout_s) -> None:
         self._running, self._wakes_at, self._revision = iter(()), 0.0, 1
         self._requests, self._changes, self._has_fault, self._has_fired = [], [], "", False
         self.is_blocked, self.is_requested, self.written = False, False, threading.Event()
-        self.spec_value, self.stored, self._output = "", {}, ""
+        self.spec_value, self.stored, self._output, self._latest = "", {}, "", {}
 
     def end_run(self) -> None:
-        self._running = iter(())
+        self._running, self.is_resumable = iter(()), False
 
     def install_definitions(self) -> None:
         assert not self.scenario.setup
@@ -82,8 +83,11 @@ class FakeTestbed(Operator):
     def request(self, request) -> RecordingReply | None:
         if isinstance(request, InjectRequest):
             self._has_fault, self.is_blocked = request.write.type if request.write else "", request.blocked
+            self._has_fired &= not request.begins_run
             return None
         requests, changes, self._requests, self._changes = self._requests, self._changes, [], []
+        self._latest |= {change.key: change for change in changes}
+        changes = changes if request.revision else list(self._latest.values())
         return RecordingReply(self._revision, requests, changes, self.watched, 0, self.is_blocked, self._has_fired)
 
     def send(self, verb: str, name: str = "a", subresource: str = "", **outcome) -> None:

@@ -539,3 +539,51 @@ def test_a_fault_is_not_compared_with_fault_free_runs_that_ended_too_early(explo
 
     fault = "500:2:patch:configmaps:default/a:1@large"
     assert explore_variants(explore, on_each_spec(handle), "large", replay=fault) == {fault: "finding"}
+
+
+def explore_resumable(explore, render, **options):
+    """Return the verdicts of errors in the steps that change a field, and how often the operator has started."""
+    starts = []
+
+    def script(api):
+        starts.append(api.now)
+        api.send("list")
+        seen = []
+        while True:
+            if api.spec_value not in ("", *seen[-1:]):
+                seen.append(api.spec_value)
+                while not api.write(render(seen)) and "forgetful" not in seen:
+                    yield 0.1
+            yield 0.1
+
+    create, value = set_spec("small"), options.pop("value", "large")
+    updated = Scenario([], [create, set_spec(value), create], [], is_resumable=options.pop("is_resumable", True))
+    variants = [Variant(value, updated, Scenario([], [set_spec(value)], []))]
+    report = explore(script, step=create.work, variants=variants, **options)
+    return {each.fault: each.verdict for each in report.outcomes if "@" in each.fault}, len(starts)
+
+
+def test_a_run_resumes_from_the_end_of_the_previous_one(explore):
+    expected = {f"500:{step}:patch:configmaps:default/a:1@large": "passed" for step in (2, 3)}
+    verdicts, starts = explore_resumable(explore, latest, is_resumable=False)
+    assert verdicts == expected
+    assert explore_resumable(explore, latest) == (expected, starts - 2)
+
+
+def test_a_run_does_not_resume_from_another_state(explore):
+    def counting(seen):
+        return latest(seen) | {"changes": str(len(seen))}
+
+    assert explore_resumable(explore, counting) == explore_resumable(explore, counting, is_resumable=False)
+
+
+def test_a_resumed_run_finds_a_bug(explore):
+    verdicts, _ = explore_resumable(explore, latest, value="forgetful")
+    assert list(verdicts.values()) == ["finding", "finding"]
+
+
+def test_state_in_the_operators_memory_causes_no_finding_and_ends_the_resumptions(explore):
+    def tiring(seen):
+        return latest(seen) | ({"is": "tired"} if len(seen) > 3 else {})
+
+    assert list(explore_resumable(explore, tiring)[0].values()) == ["not reproduced", "passed"]

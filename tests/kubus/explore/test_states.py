@@ -125,8 +125,8 @@ def test_faults_do_not_depend_on_the_order_of_writes():
     faults = plan_faults(runs, Normalizer(), ["kill", "409"])
     assert [str(each) for each in faults] == [
         "kill:1:create:secrets:default/a-*:1",
-        "409:1:update:deployments.apps/status:default/b:1",
         "kill:1:update:deployments.apps/status:default/b:1",
+        "409:1:update:deployments.apps/status:default/b:1",
     ]
     assert all(parse_fault(str(each), 1) == each for each in plan_faults(runs, Normalizer(), FAULT_TYPES))
 

@@ -1,0 +1,46 @@
+"""The faults that an exploration skips."""
+
+import pytest
+
+from kubus.actors.apiserver.fault_injection.messages import RecordedRequest
+from kubus.explore.equivalence import ThrottlingRetries, without_repeated_step
+from kubus.explore.faults import Fault, StepTrace, plan_faults
+from kubus.explore.states import Normalizer
+
+
+def write(resource: str, time: float = 0.0, **outcome) -> RecordedRequest:
+    return RecordedRequest(time, "create", "", resource, "", "default", "a", **(outcome or {"changed": True}))
+
+
+@pytest.mark.parametrize(
+    ("third_step", "steps"), [(["secrets"], [1]), (["secrets", "services"], [1, 3, 3]), (["services"], [1, 3])]
+)
+def test_only_a_step_with_the_same_writes_loses_its_faults(third_step, steps):
+    run = [StepTrace(), StepTrace([write("secrets")]), StepTrace(), StepTrace([*map(write, third_step)])]
+    faults = [*plan_faults([run], Normalizer(), ["kill"]), Fault("down", 1, 1), Fault("down", 3, 3)]
+    kept = without_repeated_step(faults, run, Normalizer(), 1, 3)
+    assert sorted(fault.step for fault in kept if fault.type == "kill") == steps
+    assert kept[-2:] == faults[-2:]
+
+
+def throttle(retries: ThrottlingRetries, resource: str, delay_s: float | None = 1.01, has_passed: bool = True) -> None:
+    later = [] if delay_s is None else [write(resource, 5 + delay_s)]
+    retries.note([StepTrace([write(resource, 5, code=429, fault="429"), *later])], has_passed=has_passed)
+
+
+def test_retries_are_automatic_after_three_different_writes():
+    retries = ThrottlingRetries()
+    for resource in ("secrets", "secrets", "services"):
+        throttle(retries, resource)
+    assert not retries.are_automatic
+    throttle(retries, "pods")
+    assert retries.are_automatic
+
+
+@pytest.mark.parametrize(("delay_s", "has_passed"), [(None, True), (0.005, True), (10, True), (1.01, False)])
+def test_one_write_that_the_library_does_not_repeat_keeps_all_faults(delay_s, has_passed):
+    retries = ThrottlingRetries()
+    throttle(retries, "configmaps", delay_s, has_passed)
+    for resource in ("secrets", "services", "pods"):
+        throttle(retries, resource)
+    assert not retries.are_automatic
