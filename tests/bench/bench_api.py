@@ -42,6 +42,7 @@ class Target:
             self.headers["Authorization"] = f"Bearer {user['token']}"
             self.tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
             self.tls.check_hostname, self.tls.verify_mode = False, ssl.CERT_NONE
+            self.tls.set_ecdh_curve("prime256v1")  # about as fast as the X25519 of Go clients; OpenSSL may prefer P-384
             return
         self.tls = ssl.create_default_context(cadata=base64.b64decode(cluster["certificate-authority-data"]).decode())
         with tempfile.NamedTemporaryFile() as pem:
