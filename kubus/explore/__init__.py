@@ -18,6 +18,8 @@ operators    starts and kills the operator under test
 processes    finds the processes of an operator, and whether they are working
 testbed      a cluster that is prepared for many runs
 run          one run of the scenario, with or without a fault
+reference    the result of a run, and the expectations from fault-free runs
+timers       recognizes an operator that finishes its work in a periodic reconcile
 observer     follows the API server's recording, and measures for how long the cluster has been quiet
 faults       the names of faults, and the choice of faults from fault-free runs
 equivalence  finds the faults that would only repeat another one

@@ -15,10 +15,9 @@ from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass, field, replace
 from functools import partial
-from typing import Any
 
 from kubus.api.errors import ApiError
-from kubus.explore import causes, health
+from kubus.explore import causes, health, timers
 from kubus.explore.conduct import conduct_report, stuck_requests
 from kubus.explore.equivalence import ThrottlingRetries, without_repeated_step
 from kubus.explore.faults import (
@@ -30,18 +29,17 @@ from kubus.explore.faults import (
     REVERSAL_STEP,
     SCENARIO_FAULT_TYPES,
     Fault,
-    generated_prefixes,
     parse_fault,
     plan_faults,
     reaction_to_change,
-    written_name,
     written_objects,
 )
 from kubus.explore.operators import OperatorSpec
 from kubus.explore.options import Options
 from kubus.explore.progress import Phase, format_duration
+from kubus.explore.reference import Reference, RunResult, build_reference, remaining_differences
 from kubus.explore.report import FaultVerdict, Outcome, Report, describe_writes, timeline_of
-from kubus.explore.run import DependentRun, FaultRun, MainRun, Reference, RestartRun, Run, RunResult, UpdateRun
+from kubus.explore.run import DependentRun, FaultRun, MainRun, RestartRun, Run, UpdateRun
 from kubus.explore.scenario import (
     CancelledError,
     ExplorationError,
@@ -52,7 +50,7 @@ from kubus.explore.scenario import (
     describe_problem,
 )
 from kubus.explore.schedule import Schedule
-from kubus.explore.states import Difference, Expectations, Normalizer, learn_names
+from kubus.explore.states import Difference, places_of
 from kubus.explore.testbed import Testbed
 from kubus.explore.updates import DirectCreation, comparable_faults, find_refusal, has_invalid_write, is_unusable
 from kubus.explore.workers import Worker, WorkerPool
@@ -78,6 +76,7 @@ class _Case:
     quiet_s: float
     reference: Reference
     lock: threading.Lock = field(default_factory=threading.Lock)  # held while the reference grows
+    has_run_ahead: bool = False  # whether the effect of a timer has been examined
     has_hidden_state: bool = False  # a resumed run has differed, and its replay from the start has not
 
 
@@ -143,6 +142,7 @@ class Exploration:
         self._cases: dict[str, _Case] = {}  # by changed field, which is "" for the main scenario
         self._quiet_s = options.quiet_s
         self._cancelled = threading.Event()
+        self._timers = timers.TimerDetection(self._cancelled)
         self._pool = WorkerPool(options.jobs, self._create_testbed, self._cancelled, lambda: on_status(self._status()))
         self._report_lock = threading.Lock()
         # With fail_fast, other jobs leave the CPUs to the replay that will probably end the exploration.
@@ -195,7 +195,7 @@ class Exploration:
         self._cancelled.clear()
         self.report, self._phase = Report(), Phase("running the scenario without faults", time.monotonic())
         runs = self._pool.run(lambda worker: self._run_without_fault(worker, self._scenario, self._quiet_s), 2)
-        main = _Case(self._scenario, self._quiet_s, _build_reference(runs))
+        main = _Case(self._scenario, self._quiet_s, build_reference(runs))
         self._cases = {"": main}
         for warning in self._pool.workers[0].testbed.operator.warnings():
             self._on_progress(f"Warning: {warning}")
@@ -368,9 +368,10 @@ class Exploration:
         if not differences or str(fault) in self._accepted:
             verdict: FaultVerdict = "accepted" if differences else "passed"
             return Outcome(str(fault), fault.describe(), verdict, differences=tuple(differences))
+        self._allow_for_timer(worker, self._cases[""], differences)
         if fault.step == CHANGE_STEP:  # the new value may add random names and fields
             direct.append(self._run_without_fault(worker, variant.direct, FIRST_PATIENCE_FACTOR * case.quiet_s))
-            creation = DirectCreation([run.steps for run in direct], main.expectations)
+        creation = DirectCreation([run.steps for run in direct], self._cases[""].reference.expectations)
         scenario = replace(case.scenario, steps=case.scenario.steps[: fault.step])
         timing = self._options.timing(case.quiet_s)
         replay = UpdateRun(worker.testbed, scenario, self._cancelled, timing, creation).execute()
@@ -417,7 +418,7 @@ class Exploration:
 
     def _reference_of(self, runs: Sequence[RunResult]) -> Reference:
         """Only the main scenario is sure to run on two clusters, which shows the values that differ, such as the CA."""
-        reference = _build_reference(runs)
+        reference = build_reference(runs)
         reference.expectations.varying |= self._cases[""].reference.expectations.varying
         return reference
 
@@ -432,7 +433,7 @@ class Exploration:
         with case.lock:
             if len(case.reference.runs) < 3 and not self._cancelled.is_set():
                 run = self._run_without_fault(worker, case.scenario, FIRST_PATIENCE_FACTOR * case.quiet_s)
-                differs = any(case.reference.expectations.compare(*step) for step in enumerate(_snapshots(run)))
+                differs = any(case.reference.expectations.compare(*step) for step in enumerate(run.snapshots))
                 longer_s = round(run.longest_pause_s * PAUSE_MARGIN + 0.1, 1)
                 is_main = case is self._cases[""]  # which needs a difference, because a restart discards all results
                 if (is_main and not differs) or run.longest_pause_s * PAUSE_MARGIN <= case.quiet_s:
@@ -445,6 +446,20 @@ class Exploration:
                     case.reference, case.quiet_s = self._reference_of([*runs, run]), longer_s
         if self._cancelled.is_set():
             raise CancelledError
+
+    def _allow_for_timer(self, worker: Worker, case: _Case, differences: Sequence[Difference]) -> None:
+        """Add a fault-free run in which the operator gets as far as with its timer, if that can be the cause."""
+        if case.has_run_ahead or not timers.may_be_progress(differences):
+            return
+        self._complete_reference(worker, case)
+        with case.lock:
+            if not case.has_run_ahead:
+                timing, was_known = self._options.timing(case.quiet_s), self._timers.warning
+                if run := self._timers.run_ahead(worker.testbed, case.scenario, timing, case.reference):
+                    case.reference = self._reference_of([*case.reference.runs, run])
+                case.has_run_ahead = True
+                if self._timers.warning and not was_known:
+                    self._on_progress(self._timers.warning)
 
     def _run_with_fault(
         self, worker: Worker, case: _Case, fault: Fault, patience_s: float, *, may_resume: bool = False
@@ -470,14 +485,16 @@ class Exploration:
         for _ in range(REPLAYS):
             reference = case.reference
             replay = self._run_with_fault(worker, case, fault, max(self._options.patience_s, first_patience_s))
-            if replay.fired and not replay.differences and replay.longest_pause_s >= first_patience_s:
+            was_slow = replay.longest_pause_s >= first_patience_s or self._timers.warning
+            if replay.fired and not replay.differences and was_slow:
                 return Outcome(str(fault), fault.describe(), "passed")  # the operator was only slow
             if replay.fired and replay.distant_retry_s > 0:
                 reason = f"the operator will retry in {replay.distant_retry_s:.0f} s; raise --patience to wait for that"
                 return Outcome(str(fault), fault.describe(), "slow", reason=reason)
-            if replay.fired and _places(replay.differences) & _places(first.differences):
+            if replay.fired and places_of(replay.differences) & places_of(first.differences):
                 self._complete_reference(worker, case)
-                if differences := _remaining_differences(replay, reference, case.reference):
+                self._allow_for_timer(worker, case, replay.differences)
+                if differences := remaining_differences(replay, reference, case.reference):
                     return self._finding(case, fault, replay, differences)
         return Outcome(str(fault), fault.describe(), "not reproduced", differences=tuple(first.differences))
 
@@ -531,30 +548,3 @@ def _select_variants(scenario: Scenario, replayed: Fault | None) -> list[Variant
     if replayed and replayed.changed_field and not variants:
         raise ExplorationError(f"there is no fault {replayed}: no generated step changes {replayed.changed_field}")
     return variants
-
-
-def _remaining_differences(run: RunResult, used: Reference, current: Reference) -> list[Difference]:
-    """Return a run's differences without those that a later fault-free run has shown too."""
-    step, snapshot = len(run.steps) - 1, run.steps[-1].snapshot
-    before, after = (reference.compare(step, run, snapshot) for reference in (used, current))
-    explained = _places(before) - _places(after)
-    return [difference for difference in run.differences if not _places([difference]) & explained]
-
-
-def _places(differences: Sequence[Difference]) -> set[tuple[str, str, str]]:
-    return {(each.resource, each.name, each.path) for each in differences}
-
-
-def _snapshots(run: RunResult) -> list[Any]:
-    return [step.snapshot for step in run.steps]
-
-
-def _build_reference(runs: Sequence[RunResult]) -> Reference:
-    written = []
-    for run in runs:
-        generated = generated_prefixes(run.steps)
-        writes = [write for step in run.steps for write in step.writes]
-        written.append({(write.group_resource, written_name(write, Normalizer(), generated)) for write in writes})
-    snapshots = [_snapshots(run) for run in runs]
-    periodic = {field for run in runs for field in run.periodic}
-    return Reference(runs, Expectations(snapshots, learn_names(snapshots, written), periodic))

@@ -13,7 +13,7 @@ from collections.abc import Iterable, Sequence
 
 from kubus.explore.conduct import stuck_requests
 from kubus.explore.faults import StepTrace, written_objects
-from kubus.explore.run import Reference, RunResult
+from kubus.explore.reference import Reference, RunResult
 from kubus.explore.scenario import OUTPUT, Scenario, output_pattern
 from kubus.explore.states import Difference, conditions_of
 from kubus.verdict import counted

@@ -12,7 +12,7 @@ import msgspec
 from kubus.actors.apiserver.fault_injection.messages import BACKGROUND_RESOURCES, RecordedRequest
 from kubus.explore import causes
 from kubus.explore.conduct import ROUTINE_ERRORS, ConductReport
-from kubus.explore.run import RunResult
+from kubus.explore.reference import RunResult
 from kubus.explore.states import Difference, Identity
 from kubus.verdict import Evidence, Verdict, counted, decide
 

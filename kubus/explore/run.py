@@ -11,14 +11,15 @@ import threading
 import time
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor, wait
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, replace
 
-from kubus.actors.apiserver.fault_injection.messages import ALL_RESOURCES, InjectRequest, RecordedRequest, WatchFault
+from kubus.actors.apiserver.fault_injection.messages import ALL_RESOURCES, InjectRequest, WatchFault
 from kubus.api.meta import Object
 from kubus.explore.conduct import stuck_requests
 from kubus.explore.dependents import edit_of
-from kubus.explore.faults import AFTER_WRITE, CREATION_STEP, REQUEST_FAULT_TYPES, Fault, StepTrace, transient_actions
+from kubus.explore.faults import AFTER_WRITE, CREATION_STEP, REQUEST_FAULT_TYPES, Fault, StepTrace
 from kubus.explore.observer import MAX_ANNOUNCED_DELAY_S, RETRY_GRACE_S, Observer
+from kubus.explore.reference import Reference, RunResult
 from kubus.explore.scenario import (
     Action,
     ActionError,
@@ -28,7 +29,7 @@ from kubus.explore.scenario import (
     StepFailedError,
     describe_problem,
 )
-from kubus.explore.states import Difference, Expectations, Identity, Normalizer, Snapshot
+from kubus.explore.states import Difference, Normalizer
 from kubus.explore.testbed import Testbed
 from kubus.explore.updates import DirectCreation, records_history
 
@@ -52,60 +53,6 @@ class Timing:
     startup_timeout_s: float
     step_timeout_s: float
     command_timeout_s: float
-
-
-@dataclass
-class RunResult:
-    steps: list[StepTrace] = field(default_factory=list)
-    differences: list[Difference] = field(default_factory=list)  # after the last of `steps`
-    fired: bool = False
-    longest_pause_s: float = 0.0  # between two changes within a step
-    finalization_s: float = 0.0  # the longest quiet time while a deletion waited for a finalizer
-    periodic: set[tuple[Identity, str]] = field(default_factory=set)
-    log: str = ""
-    crash: str = ""  # how the first process ended that failed by itself
-    duration_s: float = 0.0
-    distant_retry_s: float = 0.0  # the time until an announced retry that was too far away to wait for
-    settled: tuple[int, Snapshot] | None = None  # the last step and state that were as expected
-    is_resumed: bool = False  # if so, the first steps are those of a fault-free run
-
-    @property
-    def requests(self) -> list[RecordedRequest]:
-        return [request for step in self.steps for request in step.requests]
-
-
-@dataclass(frozen=True)
-class Reference:
-    """What the fault-free runs have shown."""
-
-    runs: Sequence[RunResult]
-    expectations: Expectations
-
-    def watched(self, step: int) -> frozenset[str]:
-        return frozenset.intersection(*(run.steps[step].watched for run in self.runs))
-
-    def has_work_during(self, fault: Fault) -> bool:
-        return any(trace.actions for run in self.runs for trace in run.steps[fault.step : fault.last + 1])
-
-    def compare(self, step: int, run: RunResult, snapshot: Snapshot) -> list[Difference]:
-        """Return how the state and the actions of a run's step differ from those of all fault-free runs."""
-        differences = self.expectations.compare(step, snapshot, run.settled)
-        if (run.settled[0] + 1 if run.settled else 0) != step:  # the operator has missed a step, or repeats one
-            return differences
-        normalizer = self.expectations.normalizer
-        expected = set.intersection(*(transient_actions(other.steps[step], normalizer) for other in self.runs))
-        if expected:
-            since_step = StepTrace(
-                [request for trace in run.steps[step:] for request in trace.requests], snapshot=snapshot
-            )
-            differing = {(difference.resource, difference.name) for difference in differences}
-            missing = sorted(
-                action for action in expected - transient_actions(since_step, normalizer) if action[:2] not in differing
-            )
-            has_words = {action[:2] for action in missing if action[2].startswith("exec ")}
-            missing = [action for action in missing if action[2] != "exec" or action[:2] not in has_words]
-            differences += [Difference(*action, "happens only without the fault") for action in missing]
-        return differences
 
 
 class Run:
@@ -254,6 +201,11 @@ class Run:
         self._operator.kill()
         self._is_down = True
 
+    def _restart_operator(self) -> None:
+        self._take_operator_down()
+        self._exits = 0
+        self._start_operator()
+
     def _poll(self, needed_quiet_s: float = 0.0) -> None:
         if self._cancelled.is_set():
             raise CancelledError
@@ -316,9 +268,7 @@ class RestartRun(Run):
         if step < len(self._scenario.steps):
             super()._perform(step, faults)
         else:
-            self._take_operator_down()
-            self._exits = 0
-            self._start_operator()
+            self._restart_operator()
 
 
 class FaultRun(Run):

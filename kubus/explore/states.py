@@ -67,6 +67,10 @@ class Difference:
         return ": ".join(filter(None, (f"{self.resource} {self.name}".strip(), self.path, self.message)))
 
 
+def places_of(differences: Sequence[Difference]) -> set[tuple[str, str, str]]:
+    return {(each.resource, each.name, each.path) for each in differences}
+
+
 class _NormalizedObject:
     """The fields of an object. They stay valid while the names and UIDs that it mentions keep their replacements."""
 

@@ -587,3 +587,21 @@ def test_state_in_the_operators_memory_causes_no_finding_and_ends_the_resumption
         return latest(seen) | ({"is": "tired"} if len(seen) > 3 else {})
 
     assert list(explore_resumable(explore, tiring)[0].values()) == ["not reproduced", "passed"]
+
+
+@pytest.mark.parametrize(("timer_s", "verdict"), [(30.0, "passed"), (600.0, "finding")])
+def test_progress_that_the_operators_timer_would_bring_is_no_finding(explore, timer_s, verdict):
+    def script(api):
+        api.send("list")
+        if api.stored:  # it has been restarted
+            yield 0.1
+        else:
+            while not api.is_requested:
+                yield 0.1
+            api.store({"size": "1"}, status={"phase": "Starting"})
+            api.write({"state": "created"})
+            yield timer_s
+        api.store({"size": "1"}, status={"phase": "Ready"})
+        api.write({"state": "created"})
+
+    assert [each.verdict for each in explore(script, step=request_work, fault="kill").outcomes] == [verdict]
