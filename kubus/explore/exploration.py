@@ -373,8 +373,9 @@ class Exploration:
             direct.append(self._run_without_fault(worker, variant.direct, FIRST_PATIENCE_FACTOR * case.quiet_s))
         creation = DirectCreation([run.steps for run in direct], self._cases[""].reference.expectations)
         scenario = replace(case.scenario, steps=case.scenario.steps[: fault.step])
-        timing = self._options.timing(case.quiet_s)
+        timing = self._options.timing(case.quiet_s, self._replay_patience_s(differences))
         replay = UpdateRun(worker.testbed, scenario, self._cancelled, timing, creation).execute()
+        self._timers.note_replay(replay, self._options.patience_s, timing.patience_s)
         if not replay.differences:  # the operator was only slow, or the values are random
             return Outcome(str(fault), fault.describe(), "passed")
         if refusal := find_refusal(replay.steps, direct[0].steps):
@@ -415,6 +416,11 @@ class Exploration:
     def _first_patience_s(self, case: _Case) -> float:
         finalization_s = max(run.finalization_s for run in case.reference.runs)
         return min(FIRST_PATIENCE_FACTOR * case.quiet_s + finalization_s, max(self._options.patience_s, case.quiet_s))
+
+    def _replay_patience_s(self, differences: Sequence[Difference]) -> float:
+        if self._options.patience_s != Options.patience_s:  # the user knows how slow the operator is
+            return self._options.patience_s
+        return max(self._options.patience_s, self._timers.patience_s(differences))
 
     def _reference_of(self, runs: Sequence[RunResult]) -> Reference:
         """Only the main scenario is sure to run on two clusters, which shows the values that differ, such as the CA."""
@@ -484,7 +490,9 @@ class Exploration:
             return finding
         for _ in range(REPLAYS):
             reference = case.reference
-            replay = self._run_with_fault(worker, case, fault, max(self._options.patience_s, first_patience_s))
+            patience_s = max(self._replay_patience_s(first.differences), first_patience_s)
+            replay = self._run_with_fault(worker, case, fault, patience_s)
+            self._timers.note_replay(replay, self._options.patience_s, patience_s)
             was_slow = replay.longest_pause_s >= first_patience_s or self._timers.warning
             if replay.fired and not replay.differences and was_slow:
                 return Outcome(str(fault), fault.describe(), "passed")  # the operator was only slow

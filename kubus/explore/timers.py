@@ -3,6 +3,8 @@
 Its fault-free runs become quiet too early. A fault that causes one more reconcile then brings it further than they got,
 which is no bug. Waiting for the timer in each step would make the exploration ten times slower. So one run restarts the
 operator after each step instead, and another one checks that waiting has the same effect as a restart.
+
+A fault can also leave such an operator behind until its timer fires. The replays of such differences wait that long.
 """
 
 import threading
@@ -17,6 +19,8 @@ from kubus.explore.states import Difference, Expectations, places_of
 from kubus.explore.testbed import Testbed
 
 LONGEST_TIMER_S = 65.0  # most operators requeue within a minute
+MAX_FRUITLESS_WAITS = 2  # replays that wait that long in vain, after which the operator is taken to have no timer
+TIMER_MARGIN = 1.5  # for jitter, and for a timer that was partly over when its measurement began
 WARNING = (
     "Warning: the operator finishes step {step} only after a pause of {pause_s:.0f} s, so Kubus does not compare the "
     "fields that change then. To compare them, pass --quiet and --patience above that time."
@@ -36,6 +40,20 @@ class TimerDetection:
         self._cancelled = cancelled
         self._has_waited = False
         self._lock = threading.Lock()
+        self._period_s = 0.0
+        self._fruitless_waits = 0
+
+    def patience_s(self, differences: Sequence[Difference]) -> float:
+        """Return for how long a replay should wait for a timer to remove these differences, or 0."""
+        if self._period_s:
+            return self._period_s * TIMER_MARGIN
+        return LONGEST_TIMER_S if may_be_progress(differences) and self._fruitless_waits < MAX_FRUITLESS_WAITS else 0.0
+
+    def note_replay(self, replay: RunResult, usual_patience_s: float, patience_s: float) -> None:
+        if replay.differences:
+            self._fruitless_waits += patience_s >= LONGEST_TIMER_S
+        elif replay.longest_pause_s > usual_patience_s:
+            self._period_s = max(self._period_s, replay.longest_pause_s)
 
     def run_ahead(self, testbed: Testbed, scenario: Scenario, timing: Timing, reference: Reference) -> RunResult | None:
         """Return a fault-free run with the states that the operator's timer leads to, if those differ."""
@@ -53,6 +71,7 @@ class TimerDetection:
                 shortened = replace(scenario, steps=scenario.steps[:step])
                 run = _WaitingRun(testbed, shortened, self._cancelled, timing, expected, changes[step])
                 if not run.execute().differences:
+                    self._period_s = max(self._period_s, run.pause_s)
                     self.warning = WARNING.format(step=step, pause_s=run.pause_s)
                 self._has_waited = True
         return ahead if self.warning else None

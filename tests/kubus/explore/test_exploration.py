@@ -605,3 +605,18 @@ def test_progress_that_the_operators_timer_would_bring_is_no_finding(explore, ti
         api.write({"state": "created"})
 
     assert [each.verdict for each in explore(script, step=request_work, fault="kill").outcomes] == [verdict]
+
+
+@pytest.mark.parametrize(
+    ("timer_s", "options", "verdict"),
+    [(30.0, {}, "passed"), (90.0, {}, "finding"), (30.0, {"patience_s": 5}, "finding")],
+)
+def test_a_status_that_catches_up_at_the_operators_timer_is_no_finding(explore, timer_s, options, verdict):
+    def script(api):
+        api.send("list")
+        api.store({"size": "1"}, status={"phase": "Starting"})
+        while not api.write({"state": "created"}):
+            yield timer_s
+        api.store({"size": "1"}, status={"phase": "Ready"})
+
+    assert [each.verdict for each in explore(script, **options).outcomes] == [verdict]
