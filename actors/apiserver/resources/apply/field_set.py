@@ -29,11 +29,10 @@ def keyed_item_path_element(item: Any, keys: tuple[str, ...], defaults: dict[str
             return f'k:{{"{keys[0]}":"{value}"}}'
     found = {}
     for key in keys:
-        value = item.get(key)
-        if value is None:
-            value = defaults.get(key)
-        if value is not None:
-            found[key] = _without_zero_fraction(value)
+        if key in item:  # an explicit null is a key of its own, even if defaulting replaces it later
+            found[key] = _without_zero_fraction(item[key])
+        elif (default := defaults.get(key)) is not None:
+            found[key] = _without_zero_fraction(default)
     return KEY_PREFIX + orjson.dumps(found, option=orjson.OPT_SORT_KEYS).decode()
 
 

@@ -39,7 +39,7 @@ def _check_list_item_keys(merge_type: AssociativeList, items: list, path: str) -
             problem = "with keys may not have a null element"
             problem = problem if merge_type.keys else "without keys has an element that's an explicit null"
             raise InvalidConfigurationError(f"{path}: element {i}: associative list {problem}")
-        if element == field_set.EMPTY_KEY_ELEMENT and not (type(item) is dict and item.keys() & merge_type.keys):
+        if element == field_set.EMPTY_KEY_ELEMENT:
             names = ", ".join(f'"{key}"' for key in merge_type.keys)
             raise InvalidConfigurationError(
                 f"{path}: element {i}: associative list with keys has an element that omits all key fields [{names}] "
