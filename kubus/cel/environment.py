@@ -33,7 +33,7 @@ class Environment:
         self, variables: Mapping[str, Type], pool: Any = None, is_typed: bool = False, is_new: bool = False
     ) -> None:
         self._interpreter = Interpreter(frozenset(variables), is_typed)
-        self._checker = Checker(variables, pool, is_new)
+        self._checker = Checker(variables, pool, is_new, is_prechecked=is_typed)
         self.compile = lru_cache(maxsize=CACHED_PROGRAMS)(self._compile)
 
     def _compile(self, expression: str) -> Program:

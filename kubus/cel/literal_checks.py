@@ -152,8 +152,11 @@ def _mixed_type_literal_errors(parsed: tree.Tree, calls: list[Any], literals: li
             [entry.value for entry in entries if not entry.optional_entry],
         ):
             kinds = [_type_name(parsed.types.get(one.id)) for one in group]
-            if not any("dyn" in kind for kind in kinds):  # the parameter of an optional is not always inferred
-                kinds = [_abstract_type_name(parsed.types.get(one.id)) or kinds[i] for i, one in enumerate(group)]
+            if not any("dyn" in kind for kind in kinds):
+                optionals = [_abstract_type_name(parsed.types.get(one.id)) for one in group]
+                if any("dyn" in name or "?" in name for name in optionals):  # the parameter is not always inferred
+                    optionals = [name.partition("(")[0] for name in optionals]
+                kinds = [optional or kind for optional, kind in zip(optionals, kinds, strict=True)]
             known = [kind for kind in dict.fromkeys(kinds) if "?" not in kind]
             if len(known) > 1:
                 offset = parsed.offsets[group[kinds.index(known[1])].id]
@@ -161,7 +164,9 @@ def _mixed_type_literal_errors(parsed: tree.Tree, calls: list[Any], literals: li
 
 
 def _abstract_type_name(kind: Any) -> str:
-    return "" if kind is None else kind.abstract_type.name
+    if kind is None or not kind.abstract_type.name:
+        return ""
+    return f"{kind.abstract_type.name}({', '.join(map(_type_name, kind.abstract_type.parameter_types))})"
 
 
 def _type_name(kind: Any) -> str:

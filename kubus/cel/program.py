@@ -18,13 +18,15 @@ class Checker:
     `pool` is accepted for compatibility. The fields of an object come from its type, not from Protobuf descriptors.
     """
 
-    def __init__(self, variables: Mapping[str, Type], pool: Any = None, is_new: bool = False) -> None:
-        self._is_new = is_new
+    def __init__(
+        self, variables: Mapping[str, Type], pool: Any = None, is_new: bool = False, is_prechecked: bool = False
+    ) -> None:
+        self._is_new, self._is_prechecked = is_new, is_prechecked
         self._variables = dict(variables)
 
     def compile(self, expression: str) -> CheckedExpression:
         """Parse and type-check an expression. Raises CompileError if it is invalid."""
-        return check(expression, self._variables, self._is_new)
+        return check(expression, self._variables, self._is_new, self._is_prechecked)
 
 
 class Program:

@@ -57,9 +57,15 @@ class CheckedExpression(NamedTuple):
     result_type: Type
 
 
-def check(source: str, variables: Mapping[str, Type], is_new: bool = False) -> CheckedExpression:
-    """Parse and type-check an expression. Raises CompileError if it is invalid."""
-    checker = _TypeChecker(variables, is_new)
+def check(
+    source: str, variables: Mapping[str, Type], is_new: bool = False, is_prechecked: bool = False
+) -> CheckedExpression:
+    """Parse and type-check an expression. Raises CompileError if it is invalid.
+
+    Set `is_prechecked` if the expression has passed a check with more exact types. Calls then infer no types of their
+    arguments, because with `dyn` variables another overload could match first, and contradict the rest.
+    """
+    checker = _TypeChecker(variables, is_new, is_prechecked)
     try:
         checked = checker.check(parse(source))
     except SourceError as error:
@@ -77,8 +83,9 @@ def _functions(is_new: bool) -> dict[str, Sequence[Implementation]]:
 
 
 class _TypeChecker:
-    def __init__(self, variables: Mapping[str, Type], is_new: bool = False) -> None:
+    def __init__(self, variables: Mapping[str, Type], is_new: bool = False, is_prechecked: bool = False) -> None:
         self.errors: list[SourceError] = []
+        self._is_prechecked = is_prechecked
         self._globals = {**_PREDECLARED, **variables}
         self._functions = _functions(is_new)
         self._locals: dict[str, Type] = {}
@@ -173,6 +180,8 @@ class _TypeChecker:
             for overload in self._functions[name]
             if overload.is_member == is_member and len(overload.parameters) == len(arguments)
         ]
+        if self._is_prechecked:
+            arguments = [*map(self._final, arguments)]
         overloads, result = self._inference.resolve_call(candidates, arguments)
         if not overloads:
             names = [str(self._final(argument)) for argument in arguments]

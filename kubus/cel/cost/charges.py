@@ -80,6 +80,10 @@ def _regex_cost(args: Sequence[Any], result: Any) -> int:
     return regex_match_cost(size_of(args[0]), size_of(args[1]))
 
 
+def _matches_function_cost(args: Sequence[Any], result: Any) -> int:
+    return _regex_cost(args, result) if features.enabled("CelMatchesFunctionCost") else 1
+
+
 def _substring_search_cost(args: Sequence[Any], result: Any) -> int:
     return scan_cost(size_of(args[0])) * scan_cost(size_of(args[1]))
 
@@ -214,6 +218,8 @@ def find_cost_function(function: str, overloads: tuple[str, ...], is_typed: bool
 
     If `is_typed` is set, the cost also depends on the arguments for calls whose overload is unknown at compile time.
     """
+    if overloads == ("matches",):
+        return _matches_function_cost
     fixed = _COSTS_BY_FUNCTION.get(function)
     if fixed is not None:
         return fixed

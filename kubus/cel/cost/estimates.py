@@ -223,8 +223,8 @@ def _all_pairs_comparison_estimator(index: int) -> Estimate:
 
     def estimate(args: list[Argument]) -> Call:
         size, element = args[index].size, args[index].type.element
-        is_text = element is not None and element.kind in (declared.STRING, declared.BYTES)
-        return _estimate_new_list(size * size, 2 + (PER_CHARACTER if is_text else 0))
+        may_be_text = element is None or element.kind in (declared.STRING, declared.BYTES, declared.DYN)
+        return _estimate_new_list(size * size, 2 + (PER_CHARACTER if may_be_text else 0))
 
     return estimate
 

@@ -71,7 +71,13 @@ def exact_signatures() -> dict[str, list[Implementation]]:
     """Return the signatures that Kubernetes checks. Those in `functions` are laxer, for stored expressions."""
     summable, element = (INT, Type.UINT, Type.DOUBLE, Type.DURATION), Type(VARIABLE)
     ordered = (*summable, BOOL, Type.TIMESTAMP, STRING, Type.BYTES)
-    signatures = {}
+    flat = Type.List(element)
+    signatures = {
+        "flatten": [
+            method("flatten", flat, [Type.List(flat)], None),
+            method("flatten", _DYN_LIST, [_DYN_LIST, INT], None),
+        ]
+    }
     for name, (*of_strings, of_lists) in functions():
         if of_strings:
             signatures[name] = [*of_strings, replace(of_lists, parameters=[Type.List(element), element])]

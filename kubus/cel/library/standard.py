@@ -2,6 +2,9 @@
 
 `evaluation.functions` finds their implementations, which check the types of their arguments themselves. The cost
 estimator refers to some overloads by ID.
+
+The first overload that matches decides the type of an argument that has none yet, such as an element of `[]`. The
+order of the overloads is therefore chosen to infer the same types as cel-go.
 """
 
 from collections.abc import Iterator
@@ -29,14 +32,14 @@ from kubus.cel.library.times import DURATION_ACCESSOR_UNITS, GETTERS
 _K, _V = Type(VARIABLE), Type(VARIABLE)
 _LIST, _MAP, _OPTIONAL = Type.List(_V), Type.Map(_K, _V), Type.Optional(_V)
 _NUMBERS = (INT, UINT, DOUBLE)
-_ORDERED = (*_NUMBERS, BOOL, STRING, BYTES, TIMESTAMP, DURATION)
+_ORDERED = (BOOL, *_NUMBERS, STRING, BYTES, TIMESTAMP, DURATION)
 _COMPARISONS = {"_<_": "less", "_<=_": "less_equals", "_>_": "greater", "_>=_": "greater_equals"}
 _CONVERSION_SOURCES = {
     BOOL: (BOOL, STRING),
     INT: (*_NUMBERS, STRING, TIMESTAMP, DURATION),
-    UINT: (*_NUMBERS, STRING),
-    DOUBLE: (*_NUMBERS, STRING),
-    STRING: (*_ORDERED, IP, CIDR),
+    UINT: (UINT, INT, DOUBLE, STRING),
+    DOUBLE: (DOUBLE, INT, UINT, STRING),
+    STRING: (STRING, BOOL, *_NUMBERS, BYTES, TIMESTAMP, DURATION, IP, CIDR),
     BYTES: (BYTES, STRING),
     TIMESTAMP: (TIMESTAMP, INT, STRING),
     DURATION: (DURATION, INT, STRING),
@@ -68,18 +71,19 @@ def _operators() -> Iterator[_Signature]:
     yield _function("_==_", [_V, _V], BOOL)
     yield _function("_!=_", [_V, _V], BOOL, "not_equals")
     for (name, overload), left in product(_COMPARISONS.items(), _ORDERED):
-        for right in _NUMBERS if left in _NUMBERS else (left,):
+        for right in dict.fromkeys((left, *_NUMBERS)) if left in _NUMBERS else (left,):
             yield _function(name, [left, right], BOOL, f"{overload}_{left}")
-    for operand in (*_NUMBERS, STRING, BYTES, _LIST, DURATION):
+    for operand in (BYTES, DOUBLE, DURATION, INT, _LIST, STRING, UINT):
         yield _function("_+_", [operand, operand], operand, f"add_{operand.kind}")
-    for name, operand in (*product(("_-_", "_*_", "_/_"), _NUMBERS), ("_-_", DURATION), ("_%_", INT), ("_%_", UINT)):
+    arithmetic = product(("_-_", "_*_", "_/_"), (DOUBLE, INT, UINT))
+    for name, operand in (*arithmetic, ("_-_", DURATION), ("_%_", INT), ("_%_", UINT)):
         yield _function(name, [operand, operand], operand)
     yield _function("_+_", [TIMESTAMP, DURATION], TIMESTAMP)
     yield _function("_+_", [DURATION, TIMESTAMP], TIMESTAMP)
     yield _function("_-_", [TIMESTAMP, DURATION], TIMESTAMP)
     yield _function("_-_", [TIMESTAMP, TIMESTAMP], DURATION)
-    yield _function("-_", [INT], INT)
     yield _function("-_", [DOUBLE], DOUBLE)
+    yield _function("-_", [INT], INT)
     yield _function("_[_]", [_LIST, INT], _V)
     yield _function("_[_]", [_MAP, _K], _V)
     yield _function("@in", [_V, _LIST], BOOL, "in_list")
@@ -92,7 +96,7 @@ def _standard_functions() -> Iterator[_Signature]:
             yield _function(target.kind, [source], target, f"{source}_to_{target}")
     yield _function("dyn", [_V], DYN)
     yield _function("type", [_V], Type(TYPE, _V))
-    for operand in (STRING, BYTES, _LIST, _MAP):
+    for operand in (BYTES, _LIST, _MAP, STRING):
         yield _function("size", [operand], INT)
         yield _method("size", [operand], INT)
     yield _function("matches", [STRING, STRING], BOOL)
@@ -134,7 +138,7 @@ def _collections() -> Iterator[_Signature]:
     yield _method("flatten", [Type.List(DYN), INT], Type.List(DYN))
     yield _method("distinct", [_LIST], _LIST)
     yield _method("reverse", [_LIST], _LIST)
-    for sortable in map(Type.List, _ORDERED):
+    for sortable in map(Type.List, (*_NUMBERS, BOOL, DURATION, TIMESTAMP, STRING, BYTES)):
         yield _method("sort", [sortable], sortable)
         yield _method("@sortByAssociatedKeys", [_LIST, sortable], _LIST)
     for name in ("contains", "equivalent", "intersects"):
