@@ -244,7 +244,7 @@ def prepare_for_update(
             metadata.setdefault(name, before[name])
     if resource.group_resource in _GENERATION_COUNTS_DROPPED_FIELDS:
         resource.strategy.prepare_for_update(obj, old)
-    if (resource.group_resource, subresource) != ("pods", "status") or features.enabled("PodStatusDropsGatedFields"):
+    if subresource != "status" or _status_update_drops_gated_fields(resource):
         gated_fields.drop_disabled_fields(resource.group_resource, obj, old)
     if subresource == "status":
         resource.strategy.prepare_for_status_update(obj, old)
@@ -253,3 +253,9 @@ def prepare_for_update(
     else:
         resource.strategy.prepare_for_update(obj, old)
     return old
+
+
+def _status_update_drops_gated_fields(resource: Resource) -> bool:
+    if resource.group_resource == "pods":
+        return features.enabled("PodStatusDropsGatedFields")
+    return resource.group_resource != "customresourcedefinitions.apiextensions.k8s.io"

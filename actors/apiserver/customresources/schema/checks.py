@@ -22,6 +22,7 @@ _TYPE_NAMES = {str: "string", bool: "boolean", int: "integer", float: "number", 
 _VALUE_FORMATS = {bool: "", dict: "", int: "int64", float: "float64"}
 _INTEGER_RANGES = {"int32": (-(2**31), 2**31 - 1), "int64": (-(2**63), 2**63 - 1)}
 _CONSTRAINT_NAMES = {"multipleOf": "MultipleOf", "minimum": "Minimum boundary", "maximum": "Maximum boundary"}
+_MIN_HUGE_CONSTRAINT = 2**63 - 512  # constraints are floats in Kubernetes, and this one rounds to 2**63
 _MAX_FLOAT32 = 3.4028234663852886e38
 
 
@@ -122,25 +123,28 @@ def _with_truncation(keyword: str, make: CheckFactory) -> CheckFactory:
     """Also check an integer against the truncated constraint, as Kubernetes does.
 
     There, `multipleOf: 0.5` rejects 2, which is how Go clients send 2.0. A test must not pass with such an object.
-    Later versions reject every number if the type is `integer` and the constraint is fractional.
+    On x86-64, a constraint beyond 64 bits becomes the lowest integer. Later versions reject every number if the type is
+    `integer` and the constraint is fractional or does not fit the format.
     """
 
     def compile_check(schema: dict[str, Any]) -> ValueCheck:
-        exact, whole = make(schema), int(schema[keyword])
-        if whole == schema[keyword]:
+        exact, limit, name = make(schema), schema[keyword], schema.get("format", "")
+        is_integer = schema.get("type") == "integer"
+        low, high = _INTEGER_RANGES["int32" if is_integer and name == "int32" else "int64"]
+        is_huge = abs(limit) >= _MIN_HUGE_CONSTRAINT
+        whole = _INTEGER_RANGES["int64"][0] if is_huge else int(limit)
+        if whole == limit and low <= whole <= high and not is_huge:
             return exact
         truncated = make({**schema, keyword: whole})
-        is_integer = schema.get("type") == "integer"
-        name = schema.get("format")
         kind = f"with format {name}" if name in _INTEGER_RANGES else "(default format)"
         detail = f"{_CONSTRAINT_NAMES[keyword]} value must be of type integer {kind}"
 
-        def check_fractional(value: Any, path: str) -> Cause | None:
+        def check_unrepresentable(value: Any, path: str) -> Cause | None:
             if is_integer and type(value) in (int, float) and features.enabled("CustomResourceIntegerRanges"):
                 return field.invalid("<nil>", "", f"{detail} in {path}")
             return (truncated(value, path) if type(value) is int else None) or exact(value, path)
 
-        return check_fractional
+        return check_unrepresentable
 
     return compile_check
 

@@ -30,17 +30,17 @@ def keyed_item_path_element(item: Any, keys: tuple[str, ...], defaults: dict[str
     found = {}
     for key in keys:
         if key in item:  # an explicit null is a key of its own, even if defaulting replaces it later
-            found[key] = _without_zero_fraction(item[key])
+            found[key] = without_zero_fraction(item[key])
         elif (default := defaults.get(key)) is not None:
-            found[key] = _without_zero_fraction(default)
+            found[key] = without_zero_fraction(default)
     return KEY_PREFIX + orjson.dumps(found, option=orjson.OPT_SORT_KEYS).decode()
 
 
 def set_item_path_element(item: Any) -> str:
-    return VALUE_PREFIX + orjson.dumps(_without_zero_fraction(item), option=orjson.OPT_SORT_KEYS).decode()
+    return VALUE_PREFIX + orjson.dumps(without_zero_fraction(item), option=orjson.OPT_SORT_KEYS).decode()
 
 
-def _without_zero_fraction(value: Any) -> Any:
+def without_zero_fraction(value: Any) -> Any:
     """Return 2 for 2.0, because both identify the same item."""
     return int(value) if type(value) is float and value.is_integer() and abs(value) < 2**63 else value
 

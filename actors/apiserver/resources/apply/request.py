@@ -3,6 +3,7 @@
 Unknown fields are rejected regardless of `fieldValidation`, because no manager could own them.
 """
 
+import re
 from itertools import islice
 from typing import Any
 
@@ -72,6 +73,7 @@ def update_last_applied_annotation(obj: Object, config: Object) -> None:
 APPLY_MEDIA_TYPE = "application/apply-patch+yaml"
 
 _UNKNOWN_FIELD_PREFIX = 'unknown field "'
+_WHOLE_FLOAT = re.compile(rb"\.0[,}\]]")  # searching the JSON is much faster than a traversal
 
 
 def is_apply_content_type(content_type: str) -> bool:
@@ -90,6 +92,8 @@ def decode_configuration(
     if duplicates and field_validation == decode.STRICT:
         raise errors.bad_request(f"error strict decoding YAML: {', '.join(duplicates)}")
     _check_type_meta(data, api_version, kind)
+    if (api_version, kind) in schema.custom_schemas() and _WHOLE_FLOAT.search(orjson.dumps(data)):
+        data = _with_whole_floats_as_integers(data)
     shape, merge_type = schema.schema_for_kind(api_version, kind), merge_type_for_kind(api_version, kind)
     try:
         config, unknown = decode.normalize_to_schema(data, api_version, kind, decode.WARN, [], keeps_empty=True)
@@ -103,6 +107,15 @@ def decode_configuration(
         ) from error
     config["metadata"] = config.get("metadata") or {}
     return config, duplicates if field_validation == decode.WARN else []
+
+
+def _with_whole_floats_as_integers(value: Any) -> Any:
+    """Return a copy with 2 for 2.0. Kubernetes converts every applied body from YAML to JSON, which has this effect."""
+    if type(value) is dict:
+        return {name: _with_whole_floats_as_integers(part) for name, part in value.items()}
+    if type(value) is list:
+        return [*map(_with_whole_floats_as_integers, value)]
+    return field_set.without_zero_fraction(value)
 
 
 def _parse_apply_body(body: bytes) -> tuple[Any, list[str]]:

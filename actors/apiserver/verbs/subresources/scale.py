@@ -91,6 +91,7 @@ async def _apply_scale(server: Server, call: ApiCall, info: RequestInfo, resourc
     scale, warnings = await read_apply_configuration(call, info, f"{GROUP}/{VERSION}", KIND)
     has_replicas = "replicas" in (scale.get("spec") or {})
     config: Object = {**empty_object(resource), "metadata": {"name": info.name}}
+    given = {part: dict(scale.get(part) or {}) for part in ("metadata", "status")}
     scale["metadata"].setdefault("name", info.name)
     scale, _ = normalize_to_schema(scale, f"{GROUP}/{VERSION}", KIND, IGNORE, [])
     check_name(resource, info, scale)
@@ -103,13 +104,20 @@ async def _apply_scale(server: Server, call: ApiCall, info: RequestInfo, resourc
 
     def build_object(current: Object) -> Object:
         applied = apply_configuration(current, config, writer, force)
-        if resource.custom is not None and applied.get("spec") != current.get("spec"):
+        if resource.custom is not None and (
+            applied.get("spec") != current.get("spec") or _would_change(to_scale(resource, current, 0), given)
+        ):
             raise _custom_scale_error(info)
         return applied
 
     update = ObjectUpdate(server, call, info, resource, is_tracked=True)
     entry = await update.run(build_object)
     return _scale_response(server, call, info, resource, entry, warnings + update.warnings)
+
+
+def _would_change(scale: Object, parts: dict[str, Object]) -> bool:
+    """Return whether applying these parts, such as `metadata`, would change a Scale."""
+    return any(scale[name] | part != scale[name] for name, part in parts.items())
 
 
 def _custom_scale_error(info: RequestInfo) -> errors.ApiError:
