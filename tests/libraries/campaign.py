@@ -10,7 +10,7 @@ import yaml
 
 from tests.differential.api.campaign import NAMESPACE
 from tests.differential.api.cases import PROTOBUF, Case, Json
-from tests.differential.api.comparison import Response
+from tests.differential.api.comparison import VERDICT, Response
 from tests.differential.api.schemas import DEFINITIONS, SchemaCampaign
 from tests.libraries.servers import Kubus, Libraries, Side
 from tests.polling import eventually
@@ -27,6 +27,14 @@ class LibraryCampaign(SchemaCampaign):
         self.plan["protobuf"] = 0
         self.plan["verbs"] = {verb: share for verb, share in self.plan["verbs"].items() if verb not in UNSERVED_VERBS}
         self._given: Sequence[Response] = ()
+        self.undecided: list[str] = []  # uncounted cases, for which the libraries have several answers
+
+    def summary(self) -> str:
+        on_purpose = sum(each["class"] == "v" and each["details"][0].letter in VERDICT for each in self.records)
+        return (
+            f"{super().summary()}; {on_purpose} more verdicts differ on purpose; "
+            f"{len(self.undecided)} cases are not counted, because the answer of the libraries varies"
+        )
 
     def run_seeds(self, seed: int, count: int) -> None:
         """Send `count` random changes of a CRD and of a custom object, with every verb that writes."""

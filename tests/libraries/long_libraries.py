@@ -11,6 +11,7 @@ from tests.libraries import servers
 from tests.libraries.__main__ import compare
 
 MIN_CASES = 10_000
+MAX_UNDECIDED_SHARE = 0.002  # of all cases; only the iteration of a map with several keys has a random outcome
 MIN_OUTCOME_SHARE = 0.05  # of each kind's cases, for both the accepted and the rejected ones
 
 pytestmark = pytest.mark.timeout(3600)
@@ -28,6 +29,7 @@ def test_kubus_agrees_with_the_libraries(version, program_of):
     print(f"\n{version}, seed {seed}", campaign.table(), campaign.summary(), sep="\n")
     report = f"seed {seed}: {campaign.summary()}\n{describe(campaign)}"
     assert campaign.total() >= MIN_CASES, report
+    assert len(campaign.undecided) <= MAX_UNDECIDED_SHARE * campaign.total(), campaign.undecided
     for kind, counts in campaign.counts.items():
         assert min(counts["accepted"], counts["rejected"]) >= MIN_OUTCOME_SHARE * counts["cases"], kind
     assert campaign.total("c") == 0, report

@@ -2,6 +2,7 @@
 
 import random
 import re
+from collections.abc import Callable
 from functools import partial
 
 from kubus.actors.apiserver.customresources.schema import rule_checks
@@ -17,7 +18,7 @@ from tests.libraries.campaign import MATERIAL, LibraryCampaign, as_response
 HOLE = re.compile(r"<(\w+)>")
 MAX_EXPANSIONS = 2  # of the additional alternatives, which have holes themselves
 MAX_SHOWN_ESTIMATE = 100 * rule_checks.RULE_COST_LIMIT + 1  # all higher ones get the same error
-MAP_ORDER_ATTEMPTS = 40  # Go begins to iterate a map of two entries at the second in one run of eight
+REPETITIONS = 40  # Go begins to iterate a map of two entries at the second in one run of eight
 
 
 def generate_rule(rng: random.Random) -> Json:
@@ -72,16 +73,22 @@ def run_rules(campaign: LibraryCampaign, seed: int, count: int) -> None:
     for _ in range(count):
         rule, value = generate_rule(rng), rng.choice(MATERIAL["selves"])
         sample = {"schema": MATERIAL["self"] | {RULES: [rule]}, "value": value}
-        ours = measure_in_kubus(sample["schema"], value)
-        for _ in range(MAP_ORDER_ATTEMPTS):
-            theirs = campaign.libraries.ask(Case("measure", "POST", "/costs"), sample)
-            if not (ours.is_success and theirs.is_success and _may_differ_by_order(rule["rule"], ours, theirs)):
-                break
+        ask_libraries = partial(campaign.libraries.ask, Case("measure", "POST", "/costs"), sample)
+        ours, theirs = measure_in_kubus(sample["schema"], value), ask_libraries()
         campaign.compare_responses("Rule", [_compilation(ours), _compilation(theirs)], rule["rule"])
-        if ours.is_success and theirs.is_success:
-            change = f"{rule['rule']} on self {MATERIAL['selves'].index(value)}"
+        if not (ours.is_success and theirs.is_success):
+            continue
+        change = f"{rule['rule']} on self {MATERIAL['selves'].index(value)}"
+        if differs_only_by_chance(ours, theirs, ask_libraries):
+            campaign.undecided.append(change)
+        else:
             campaign.compare_responses("Evaluation", [_evaluation(ours), _evaluation(theirs)], change)
 
 
-def _may_differ_by_order(rule: str, ours: Response, theirs: Response) -> bool:
-    return "(k, " in rule and _evaluation(ours) != _evaluation(theirs)
+def differs_only_by_chance(ours: Response, theirs: Response, ask_again: Callable[[], Response]) -> bool:
+    """Return whether the libraries contradict their first answer with that of Kubus, as the order of a map can cause.
+
+    Such a case counts neither as an agreement nor as a difference.
+    """
+    outcome = _evaluation(ours)
+    return outcome != _evaluation(theirs) and any(outcome == _evaluation(ask_again()) for _ in range(REPETITIONS))

@@ -1,5 +1,7 @@
 """Former differences from the Go libraries. The expected values are from their responses or their source."""
 
+import itertools
+
 import pytest
 import yaml
 
@@ -8,10 +10,12 @@ from kubus.actors.apiserver.admission.pod_security.restricted import find_violat
 from kubus.api import features
 from tests.actors.apiserver.api_harness import Api, pod
 from tests.actors.apiserver.customresources.definitions import definition, established, version
-from tests.libraries.campaign import MATERIAL
-from tests.libraries.rules import RULES, measure_in_kubus
+from tests.libraries.campaign import MATERIAL, as_response
+from tests.libraries.rules import RULES, differs_only_by_chance, measure_in_kubus
 from tests.upstream_changes.probes import changes_in, holds_in
 
+APPLY = "application/apply-patch+yaml"
+DEFINITIONS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
 OBJECT = "/apis/stable.example.com/v1/namespaces/default/crontabs/a"
 HEAD = {"apiVersion": "stable.example.com/v1", "kind": "CronTab", "metadata": {"name": "a"}}
 PART = yaml.safe_load("""
@@ -20,7 +24,13 @@ properties:
   replicas: {type: integer}
   name: {type: string, minLength: 2}
   count: {type: integer, minimum: 1.5}
+  ratio: {type: number, multipleOf: 0.5}
   sets: {type: object, additionalProperties: {type: array, x-kubernetes-list-type: set, items: {type: string}}}
+  ports:
+    type: array
+    x-kubernetes-list-type: map
+    x-kubernetes-list-map-keys: [port]
+    items: {type: object, properties: {port: {type: integer, default: 1}}}
   lists: {type: array, minItems: 1, items: {type: array, x-kubernetes-list-type: set, items: {type: string}}}
 """)
 
@@ -34,9 +44,7 @@ async def install(api: Api) -> None:
 
 
 async def apply(api: Api, **parts: object) -> tuple[int, dict]:
-    return await api.call(
-        "PATCH", f"{OBJECT}?fieldManager=a", HEAD | parts, content_type="application/apply-patch+yaml"
-    )
+    return await api.call("PATCH", f"{OBJECT}?fieldManager=a", HEAD | parts, content_type=APPLY)
 
 
 @holds_in("1.37", [422, 201])
@@ -57,6 +65,15 @@ async def test_an_apply_owns_an_empty_list_in_a_map(api: Api):
     await install(api)
     (entry,) = (await apply(api, spec={"sets": {"a": []}}))[1]["metadata"]["managedFields"]
     return entry["fieldsV1"]
+
+
+@holds_in("1.37", (['k:{"port":null}'], [{"port": 1}], 422))
+async def test_an_applied_null_is_another_key_than_its_default(api: Api):
+    await install(api)
+    _, created = await apply(api, spec={"ports": [{"port": None}]})
+    (entry,) = created["metadata"]["managedFields"]
+    code, _ = await apply(api, spec={"ports": [{"port": None}]})  # adds a second item, which gets the same default
+    return [*entry["fieldsV1"]["f:spec"]["f:ports"]], created["spec"]["ports"], code
 
 
 @holds_in("1.37", (400, 200, 2, ["a"]))
@@ -91,6 +108,36 @@ async def test_a_fractional_constraint_rejects_every_integer(api: Api):
     return (await apply(api, spec={"count": 2}))[0]
 
 
+@changes_in("1.36", before=[201, 422, 422], after=[422, 422, 422])
+async def test_a_constraint_beyond_the_range_of_its_integer_rejects_zero(api: Api):
+    limits = [{"format": "int32", "maximum": 2**31}, {"maximum": 2**63 - 1}, {"multipleOf": 1e30}]
+    bodies = [definition(versions=[version(spec={"type": "integer", "default": 0} | each)]) for each in limits]
+    return [(await api.post(f"{DEFINITIONS}?dryRun=All", body))[0] for body in bodies]
+
+
+@holds_in("1.35", 7)
+async def test_the_status_of_a_definition_keeps_its_observed_generation_while_the_gate_is_off(api: Api):
+    await install(api)
+    patch = {"status": {"observedGeneration": 7}}
+    _, written = await api.patch(f"{DEFINITIONS}/crontabs.stable.example.com/status", patch)
+    return written["status"].get("observedGeneration")
+
+
+@holds_in("1.37", [422, 201])
+async def test_an_apply_turns_a_whole_float_into_an_integer(api: Api):
+    await install(api)
+    return [(await apply(api, spec={"ratio": ratio}))[0] for ratio in (1.0, 1.5)]
+
+
+@holds_in("1.37", [200, 500, 500])
+async def test_an_apply_cannot_change_any_part_of_a_scale(api: Api):
+    await install(api)
+    await apply(api, spec={"replicas": 1})
+    head, url = HEAD | {"apiVersion": "autoscaling/v1", "kind": "Scale"}, f"{OBJECT}/scale?fieldManager=b"
+    changes = [{"status": {"replicas": 0}}, {"status": {"replicas": 1}}, {"metadata": {"labels": {"a": "b"}}}]
+    return [(await api.call("PATCH", url, head | each, content_type=APPLY))[0] for each in changes]
+
+
 @changes_in("1.36", before=201, after=422)
 async def test_the_alternatives_of_an_int_or_string_have_no_documentation(api: Api):
     spec = {
@@ -98,12 +145,14 @@ async def test_the_alternatives_of_an_int_or_string_have_no_documentation(api: A
         "anyOf": [{"type": "integer", "externalDocs": {"url": "a"}}, {"type": "string"}],
     }
     body = definition(versions=[version(spec=spec)])
-    return (await api.post("/apis/apiextensions.k8s.io/v1/customresourcedefinitions", body))[0]
+    return (await api.post(DEFINITIONS, body))[0]
 
 
 def measure(rule: str, kubernetes_version: str) -> dict:
     with features.using(features.FeatureSet(kubernetes_version)):
-        return measure_in_kubus(MATERIAL["self"] | {RULES: [{"rule": rule}]}, MATERIAL["selves"][0]).json()
+        return measure_in_kubus(
+            MATERIAL["self"] | {RULES: [{"rule": rule, "message": "failed"}]}, MATERIAL["selves"][0]
+        ).json()
 
 
 @pytest.mark.parametrize(
@@ -121,12 +170,55 @@ def measure(rule: str, kubernetes_version: str) -> dict:
         ("'a'.split('b', -1).all(s, s == '')", "estimate", {"1.38": 2**64 - 1}),
         ("self.long.startsWith('T')", "cost", {"1.36": 7, "1.37": 3}),
         ("matches(self.text, 'a')", "estimate", {"1.36": 3, "1.37": 43}),
+        ("matches('', '')", "cost", {"1.36": 1, "1.37": 0}),
+        ("[[[]]].flatten(2).sort().size() == 0", "estimate", {"1.36": 59}),
+        ("[1] + [].map(x, x * self.count) == [1]", "failures", {"1.38": []}),
+        ("[1.0] + [].map(x, x * self.ratio) == [1.0]", "failures", {"1.38": []}),
+        ("quantity('9223372036854775807').isInteger()", "failures", {"1.37": ["failed"], "1.38": []}),
+        ("quantity('99Ti').isInteger() && !quantity('100Ti').isInteger()", "failures", {"1.35": [], "1.38": []}),
+        ("quantity('700m').asApproximateFloat() == 0.7000000000000001", "failures", {"1.35": [], "1.38": []}),
+        ("[[1], [[2]].flatten()].flatten().sum() == 3", "failures", {"1.35": [], "1.38": []}),
         ("lists.range(-1) == []", "failures", {"1.36": []}),
         ("url(self.link).getEscapedPath().contains('a')", "estimate", {"1.38": 323}),
     ],
 )
 def test_a_rule_has_the_outcome_and_the_costs_of_its_version(rule, key, expected):
     assert {each: measure(rule, each)[key] for each in expected} == expected
+
+
+@pytest.mark.parametrize(
+    ("costs", "is_uncounted"), [([1, 2], False), ([2, 2, 1], True), ([2, 2], False), ([2, 3], False)]
+)
+def test_a_case_is_uncounted_only_if_the_libraries_change_their_answer_to_that_of_kubus(costs, is_uncounted):
+    ours, *theirs = (as_response(200, {"cost": cost, "failures": []}) for cost in [1, *costs])
+    answers = itertools.cycle(theirs)
+    assert differs_only_by_chance(ours, next(answers), answers.__next__) is is_uncounted
+
+
+@pytest.mark.parametrize(
+    ("elements", "inferred"),
+    [
+        ("sortBy(x, -x)", "double"),
+        ("map(x, x + x)", "bytes"),
+        ("filter(x, 1.0 < x)", "double"),
+        ("filter(x, x < x)", "bool"),
+        ("filter(x, size(x) > 0)", "bytes"),
+        ("filter(x, string(x) == '')", "string"),
+    ],
+)
+def test_the_first_overload_decides_the_type_of_an_empty_list(elements, inferred):
+    assert f"applied to '(list({inferred}), list(int))'" in measure(f"[].{elements} == [1]", "1.37")["message"]
+
+
+@pytest.mark.parametrize(
+    ("rule", "error"),
+    [
+        ("[1].flatten() == []", "found no matching overload for 'flatten' applied to 'list(int).()'"),
+        ("[self.?count, self.?text] == []", "expected type 'optional_type(int)' but found 'optional_type(string)'"),
+    ],
+)
+def test_a_rule_with_wrong_types_is_rejected(rule, error):
+    assert error in measure(rule, "1.37")["message"]
 
 
 def test_a_computed_quantity_can_be_only_on_the_left_of_an_equality():
