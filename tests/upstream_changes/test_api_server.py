@@ -174,7 +174,7 @@ async def test_status_of_a_custom_resource_is_ratcheted(api):
     return [(await api.patch(f"{TABS}/one/status", {"status": change}))[0] for change in changes]
 
 
-@changes_in("1.36", before=None, after=1)
+@changes_in("1.35", before=None, after=1)
 async def test_condition_of_a_crd_can_have_a_generation(api):
     """As in Kubernetes, the API server's own conditions have none."""
     crd = await established(api, definition())
