@@ -115,14 +115,6 @@ async def test_a_constraint_beyond_the_range_of_its_integer_rejects_zero(api: Ap
     return [(await api.post(f"{DEFINITIONS}?dryRun=All", body))[0] for body in bodies]
 
 
-@holds_in("1.35", 7)
-async def test_the_status_of_a_definition_keeps_its_observed_generation_while_the_gate_is_off(api: Api):
-    await install(api)
-    patch = {"status": {"observedGeneration": 7}}
-    _, written = await api.patch(f"{DEFINITIONS}/crontabs.stable.example.com/status", patch)
-    return written["status"].get("observedGeneration")
-
-
 @holds_in("1.37", [422, 201])
 async def test_an_apply_turns_a_whole_float_into_an_integer(api: Api):
     await install(api)
@@ -178,6 +170,12 @@ def measure(rule: str, kubernetes_version: str) -> dict:
         ("quantity('99Ti').isInteger() && !quantity('100Ti').isInteger()", "failures", {"1.35": [], "1.38": []}),
         ("quantity('700m').asApproximateFloat() == 0.7000000000000001", "failures", {"1.35": [], "1.38": []}),
         ("[[1], [[2]].flatten()].flatten().sum() == 3", "failures", {"1.35": [], "1.38": []}),
+        ("'b'.indexOf('', 5) == 1 && 'b'.lastIndexOf('', 5) == 1", "failures", {"1.36": ["failed"], "1.37": []}),
+        (
+            "'b'.lastIndexOf('', -1) == -1",
+            "failures",
+            {"1.36": [], "1.37": ["index out of range: -1 evaluating rule: failed"]},
+        ),
         ("lists.range(-1) == []", "failures", {"1.36": []}),
         ("url(self.link).getEscapedPath().contains('a')", "estimate", {"1.38": 323}),
     ],

@@ -2,6 +2,7 @@
 
 from typing import Any
 
+from kubus.api import features
 from kubus.cel.errors import EvaluationError
 from kubus.cel.library.declarations import INT, STRING, Type, declare, function, method
 from kubus.cel.library.formatting import CHARACTER_ESCAPES, format_string
@@ -48,9 +49,17 @@ def _replace(text: str, old: str, new: str, limit: int = -1) -> str:
     return text.replace(old, new, max(limit, -1))
 
 
+def _index_of_nothing(text: str, start: int) -> int:
+    if not features.enabled("CelEmptySearchOffset"):
+        return start
+    if start < 0:
+        raise EvaluationError(f"index out of range: {start}")
+    return min(start, len(text))
+
+
 def index_of(text: str, part: str, start: int = 0) -> int:
     if not part:
-        return start
+        return _index_of_nothing(text, start)
     if start < 0:
         raise EvaluationError(f"index out of range: {start}")
     return text.find(part, start)
@@ -58,7 +67,7 @@ def index_of(text: str, part: str, start: int = 0) -> int:
 
 def last_index_of(text: str, part: str, start: int | None = None) -> int:
     if not part:
-        return len(text) if start is None else start
+        return len(text) if start is None else _index_of_nothing(text, start)
     if start is None:
         return text.rfind(part)
     if start < 0:
