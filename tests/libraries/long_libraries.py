@@ -26,7 +26,7 @@ def program_of(tmp_path_factory):
 def test_kubus_agrees_with_the_libraries(version, program_of):
     seed = random.SystemRandom().randrange(1_000, 1_000_000)
     campaign = compare(version, program_of(version), seed)
-    print(f"\n{version}, seed {seed}", campaign.table(), campaign.summary(), sep="\n")
+    print(f"\n{version}, seed {seed}", describe(campaign), campaign.table(), campaign.summary(), sep="\n")
     report = f"seed {seed}: {campaign.summary()}\n{describe(campaign)}"
     assert campaign.total() >= MIN_CASES, report
     assert len(campaign.undecided) <= MAX_UNDECIDED_SHARE * campaign.total(), campaign.undecided
