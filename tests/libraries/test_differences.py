@@ -47,6 +47,15 @@ async def apply(api: Api, **parts: object) -> tuple[int, dict]:
     return await api.call("PATCH", f"{OBJECT}?fieldManager=a", HEAD | parts, content_type=APPLY)
 
 
+@holds_in("1.37", [2, 3])
+async def test_the_generation_tells_true_from_one(api: Api):
+    schema = {"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": True}}
+    await established(api, definition(versions=[version() | {"schema": schema}]))
+    await apply(api, spec={"a": [True]})
+    changed = [await api.patch(OBJECT, {"spec": {"a": [value]}}) for value in (1, True)]
+    return [obj["metadata"]["generation"] for _, obj in changed]
+
+
 @holds_in("1.37", [422, 201])
 async def test_an_apply_keeps_null_unless_the_endpoint_discards_the_field(api: Api):
     await install(api)

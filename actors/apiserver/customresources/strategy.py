@@ -3,6 +3,8 @@
 from dataclasses import replace
 from typing import Any
 
+import orjson
+
 from kubus.actors.apiserver.customresources.scale import CustomScale
 from kubus.actors.apiserver.customresources.schema.checks import shown_value
 from kubus.actors.apiserver.customresources.schema.shape import CustomResourceSchema
@@ -68,7 +70,9 @@ class CustomResourceStrategy(StatusSubresourceStrategy):
     def generation_tracked_fields(self, obj: dict[str, Any]) -> Any:
         """Return the fields that affect the generation: all except metadata and a status that is a subresource."""
         left_out = _NON_SPEC_FIELDS | {"status"} if self._has_status else _NON_SPEC_FIELDS
-        return {name: part for name, part in obj.items() if name not in left_out}
+        fields = {name: part for name, part in obj.items() if name not in left_out}
+        # In Python, true equals 1, which the JSON tells apart. But 2.0 stays 2, which is how Go clients send it back.
+        return fields, orjson.dumps(fields, option=orjson.OPT_SORT_KEYS).replace(b".0", b"")
 
     def prepare_for_status_update(self, obj: dict[str, Any], old: dict[str, Any]) -> None:
         status = obj.pop("status", UNSET)  # of any type, because it has not been validated yet
