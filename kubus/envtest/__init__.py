@@ -22,6 +22,7 @@ over HTTP, and then uses the message bus. All sockets and files of both programs
     options         the translation of its flags to a cluster config
     credentials     its certificates and keys
     server          its API server actor
+    new_crds        its requests that wait until a new CRD is established
     control_api     its paths for the Go module kubustest
     api_faults      the errors that this module injects
     controllers     its child processes for `--controllers`

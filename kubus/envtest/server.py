@@ -20,6 +20,7 @@ from kubus.api.machine.own_address import routed_address
 from kubus.api.meta import Object, has_true_condition
 from kubus.envtest import components, process, report
 from kubus.envtest.controllers import Child
+from kubus.envtest.new_crds import CrdAwaitingHandler
 from kubus.envtest.options import WORKER, WORKER_COUNT, Options
 from kubus.envtest.unserved import UnservedApis
 from kubus.runtime.actor import CannotServe, Setup
@@ -38,7 +39,7 @@ _COLLECTION_PATHS = {
 }
 
 
-class ControlledHandler(RequestHandler):
+class ControlledHandler(CrdAwaitingHandler):
     """A request handler that also serves the control API, whose code is loaded at its first use."""
 
     def __init__(self, actor: ApiServerActor, *arguments: Any) -> None:

@@ -48,6 +48,10 @@ class ServedResources(Registry):
         self._indexed = -1
         cache.observe(crd_resource(), self._on_cache_reloaded, self._on_crd_event, self._decode_crds_before_reload)
 
+    def crds(self) -> list[Object]:
+        """Return all CRDs, without their schemas."""
+        return list(self._definitions.values())
+
     def crds_in_group(self, group: str) -> list[Object]:
         """Return the CRDs of a group, without their schemas."""
         return list(self._by_group.get(group, {}).values())
