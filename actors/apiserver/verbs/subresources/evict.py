@@ -126,7 +126,8 @@ def _is_pending_and_not_terminating(pod: Object) -> bool:
 
 
 def _pod_phase(pod: Object) -> str:
-    return (pod.get("status") or {}).get("phase") or "Pending"
+    """Return the phase, which is empty and not Pending after a status update that omits it."""
+    return (pod.get("status") or {}).get("phase", "")
 
 
 def _find_pdb(server: Server, namespace: str, pod: Object) -> Object | None:

@@ -127,6 +127,17 @@ async def test_an_eviction_is_charged_to_the_budget(api):
 
 
 @with_api()
+async def test_a_budget_protects_a_pod_without_a_phase_but_not_a_pending_one(api):
+    await with_budget(api, {"disruptionsAllowed": 0})
+    body = await running(api, "p", "False")
+    status, stored = await api.patch(f"{PODS}/p/status", {"status": {"phase": None}})
+    assert (status, stored["status"].get("phase")) == (200, None)
+    assert (await api.post(f"{PODS}/p/eviction", body))[0] == 429
+    await api.patch(f"{PODS}/p/status", {"status": {"phase": "Pending"}})
+    assert (await api.post(f"{PODS}/p/eviction", body))[0] == 201
+
+
+@with_api()
 async def test_a_pod_that_is_not_ready_is_evicted_where_its_budget_does_not_need_it(api):
     await with_budget(api, {"disruptionsAllowed": 0, "currentHealthy": 1, "desiredHealthy": 2})
     body = await running(api, "p", "False")
