@@ -47,6 +47,13 @@ async def apply(api: Api, **parts: object) -> tuple[int, dict]:
     return await api.call("PATCH", f"{OBJECT}?fieldManager=a", HEAD | parts, content_type=APPLY)
 
 
+@holds_in("1.37", [400, 400, 201])
+async def test_a_custom_object_must_name_its_type(api: Api):
+    await install(api)
+    bodies = [{key: value for key, value in HEAD.items() if key != left_out} for left_out in ("kind", "apiVersion", "")]
+    return [(await api.post(OBJECT.removesuffix("/a"), body))[0] for body in bodies]
+
+
 @holds_in("1.37", [2, 3])
 async def test_the_generation_tells_true_from_one(api: Api):
     schema = {"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": True}}

@@ -33,17 +33,27 @@ def decode(
 
 
 def decode_as_kind(
-    group: str, version: str, kind: str, body: bytes, content_type: str, field_validation: str = WARN, older: str = ""
+    group: str,
+    version: str,
+    kind: str,
+    body: bytes,
+    content_type: str,
+    field_validation: str = WARN,
+    older: str = "",
+    over_bus: bool = True,
 ) -> tuple[dict[str, Any], list[str]]:
     """Decode a body that must contain the given kind, such as Scale or Eviction, and return (object, warnings).
 
-    `older` is an earlier API version with the same schema, which is also accepted.
+    `older` is an earlier API version with the same schema, which is also accepted. Over HTTP, a custom object must name
+    its type, as in Kubernetes. Actors may omit it.
     """
     check_field_validation(field_validation)
     data, duplicates = parse_body(kind, body, content_type, field_validation != IGNORE)
     api_version = f"{group}/{version}" if group else version
     if older and type(data) is dict and data.get("apiVersion") == older:
         data["apiVersion"] = api_version
+    if not over_bus and type(data) is dict and (api_version, kind) in schema.custom_schemas():
+        data["kind"], data["apiVersion"] = data.get("kind", ""), data.get("apiVersion", "")
     _check_type_meta(data, api_version, kind, body)
     return normalize_to_schema(data, api_version, kind, field_validation, duplicates)
 

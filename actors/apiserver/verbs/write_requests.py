@@ -140,7 +140,7 @@ async def read_body_as_kind(
     """Decode the request body as a kind, also accepting its `older` API version. Raises ApiError if it is invalid."""
     body, media = call.body, call.content_type
     obj, warnings = await offload_if_large(
-        len(body), decode_as_kind, group, version, kind, body, media, field_validation(call, info), older
+        len(body), decode_as_kind, group, version, kind, body, media, field_validation(call, info), older, call.over_bus
     )
     call.add_error_warnings(warnings)
     return obj, warnings
