@@ -1,4 +1,7 @@
-"""Finds the faults that would only repeat another one. Both rules are guesses, so `--faults` turns them off."""
+"""Finds the faults that would only repeat another one.
+
+Both rules are guesses, so they apply only if Kubus chooses the steps and the types of faults.
+"""
 
 import threading
 from collections.abc import Sequence

@@ -137,7 +137,8 @@ class Exploration:
             raise ExplorationError("without a sandbox, several jobs would share the operator's ports; use one job")
         default_types = SCENARIO_FAULT_TYPES if scenario.variants is None else FAULT_TYPES
         self._types = default_types if options.faults is None else options.faults
-        self._skips_equivalents, self._retries = options.faults is None and not options.replay, ThrottlingRetries()
+        self._skips_equivalents = scenario.variants is not None and options.faults is None and not options.replay
+        self._retries = ThrottlingRetries()
         self._variants = _select_variants(scenario, self._replayed)
         self._cases: dict[str, _Case] = {}  # by changed field, which is "" for the main scenario
         self._quiet_s = options.quiet_s
@@ -317,7 +318,7 @@ class Exploration:
         return [replace(fault, changed_field=changed_field) for fault in faults if fault.step >= first_step]
 
     def _without_repetitions(self, faults: list[Fault], changed_field: str) -> list[Fault]:
-        if not self._skips_equivalents or self._scenario.variants is None:
+        if not self._skips_equivalents:
             return faults
         reference = self._cases[changed_field].reference
         steps = (CHANGE_STEP, REVERSAL_STEP) if changed_field else (CREATION_STEP, RECREATION_STEP)

@@ -146,7 +146,7 @@ def explore_script(
         monkeypatch.setattr(module, "time", SimpleNamespace(sleep=testbed.sleep, monotonic=lambda: testbed.now))
     calendar = SimpleNamespace(now=lambda zone: testbed.date(), fromisoformat=datetime.fromisoformat)
     monkeypatch.setattr(observer, "datetime", calendar)
-    chosen = Options(faults=fault.split(), **options)
+    chosen = Options(faults=fault.split() or None, **options)
     return Exploration(scenario, SPEC, lambda: SimpleNamespace(end=list), chosen, str).run()
 
 

@@ -13,6 +13,7 @@ from kubus.explore import run
 from kubus.explore.exploration import Exploration
 from kubus.explore.options import Options
 from kubus.explore.progress import Phase
+from kubus.explore.report import Report
 from kubus.explore.report_files import render_html, render_junit
 from kubus.explore.scenario import Action, ExplorationError, IgnoreRule, Scenario, Variant
 from kubus.explore.schedule import Schedule
@@ -620,3 +621,12 @@ def test_a_status_that_catches_up_at_the_operators_timer_is_no_finding(explore, 
         api.store({"size": "1"}, status={"phase": "Ready"})
 
     assert [each.verdict for each in explore(script, **options).outcomes] == [verdict]
+
+
+def test_the_reversal_of_a_change_is_skipped_and_counted_unless_the_faults_are_named(explore):
+    assert "500:3:patch:configmaps:default/a:1@large" in explore_resumable(explore, latest, fault="500")[0]
+    tried = explore_resumable(explore, latest, fault="")[0]
+    assert [name for name in tried if name.startswith("500")] == ["500:2:patch:configmaps:default/a:1@large"]
+    report = Report(planned=5, equivalent=3)
+    assert report.summary() == "5 faults: 0 findings, 3 skipped as equivalent, 2 not tried"
+    assert "3 skipped as equivalent" in str(render_junit(report))
