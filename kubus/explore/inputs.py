@@ -118,7 +118,8 @@ def explore_in_test(
     )
     if scenario is not None:
         loaded = load_scenario(Path(scenario))
-        actions = Scenario(**{name: [*getattr(loaded, name), *getattr(actions, name)] for name in SECTIONS})
+        sections = {name: [*getattr(loaded, name), *getattr(actions, name)] for name in SECTIONS}
+        actions = Scenario(**sections, is_resumable=False)
     operator = choose_operator(
         install,
         warnings.warn,

@@ -244,7 +244,7 @@ def build_scenario(directory: Path, **sections: Sequence[Function | Mapping[str,
                     parsed[section].append(_parse_entry(entry, directory))
             except (OSError, ValueError) as error:
                 raise _InvalidEntryError(section, index, str(error)) from error
-    return Scenario(**parsed)
+    return Scenario(**parsed, is_resumable=False)
 
 
 def apply_action(objects: Sequence[Object]) -> Action:
