@@ -54,8 +54,8 @@ class TinyApi(Actor):
             return ApiReply(200, "text/plain", b"ok")
         ready = {"conditions": [{"type": "Ready", "status": "True"}]}
         names = node_names(cluster_config_from_settings(self.setup.settings))
-        nodes = [{"metadata": {"name": name}, "status": ready} for name in names]
-        return ApiReply(200, "application/json", orjson.dumps({"items": nodes}))
+        nodes = {f"/api/v1/nodes/{name}": {"metadata": {"name": name}, "status": ready} for name in names}
+        return ApiReply(200, "application/json", orjson.dumps(nodes.get(request.path, {"items": [*nodes.values()]})))
 
 
 class TinyLeader(Actor):
