@@ -376,7 +376,7 @@ class Exploration:
         scenario = replace(case.scenario, steps=case.scenario.steps[: fault.step])
         timing = self._options.timing(case.quiet_s, self._replay_patience_s(differences))
         replay = UpdateRun(worker.testbed, scenario, self._cancelled, timing, creation).execute()
-        self._timers.note_replay(replay, self._options.patience_s, timing.patience_s)
+        self._timers.note_replay(replay, self._options.least_patience_s, timing.patience_s)
         if not replay.differences:  # the operator was only slow, or the values are random
             return Outcome(str(fault), fault.describe(), "passed")
         if refusal := find_refusal(replay.steps, direct[0].steps):
@@ -402,6 +402,7 @@ class Exploration:
                 self.report.equivalent += 1
             return
         may_resume = case.scenario.is_resumable and not case.has_hidden_state and not self._replayed
+        used = case.reference
         first = self._run_with_fault(worker, case, fault, self._first_patience_s(case), may_resume=may_resume)
         self._retries.note(first.steps, has_passed=not first.differences)
         struck_during_work = first.fired and case.reference.has_work_during(fault)
@@ -410,18 +411,18 @@ class Exploration:
             self._add(Outcome(str(fault), fault.describe(), verdict, struck_during_work=struck_during_work))
             return
         with self._confirming:
-            outcome = self._confirm(worker, case, fault, first)
+            outcome = self._confirm(worker, case, fault, first, used)
             case.has_hidden_state |= first.is_resumed and outcome.verdict == "not reproduced"
             self._add(replace(outcome, struck_during_work=struck_during_work))
 
     def _first_patience_s(self, case: _Case) -> float:
         finalization_s = max(run.finalization_s for run in case.reference.runs)
-        return min(FIRST_PATIENCE_FACTOR * case.quiet_s + finalization_s, max(self._options.patience_s, case.quiet_s))
+        limit_s = max(self._options.least_patience_s, case.quiet_s)
+        return min(FIRST_PATIENCE_FACTOR * case.quiet_s + finalization_s, limit_s)
 
     def _replay_patience_s(self, differences: Sequence[Difference]) -> float:
-        if self._options.patience_s != Options.patience_s:  # the user knows how slow the operator is
-            return self._options.patience_s
-        return max(self._options.patience_s, self._timers.patience_s(differences))
+        """A user who sets the patience knows how slow the operator is."""
+        return self._options.patience_s or max(self._options.least_patience_s, self._timers.patience_s(differences))
 
     def _reference_of(self, runs: Sequence[RunResult]) -> Reference:
         """Only the main scenario is sure to run on two clusters, which shows the values that differ, such as the CA."""
@@ -482,8 +483,8 @@ class Exploration:
         self._faulted.append(replace(result, settled=None, steps=[replace(step, snapshot={}) for step in result.steps]))
         return result
 
-    def _confirm(self, worker: Worker, case: _Case, fault: Fault, first: RunResult) -> Outcome:
-        """Replay a fault whose first run has differed, unless the result is accepted or has been confirmed before."""
+    def _confirm(self, worker: Worker, case: _Case, fault: Fault, first: RunResult, used: Reference) -> Outcome:
+        """Replay a fault whose first run has differed from `used`, unless the result is accepted or known."""
         first_patience_s = self._first_patience_s(case)
         finding = self._finding(case, fault, first, first.differences)
         effects = [(known.after, known.differences) for known in self.report.findings]
@@ -493,10 +494,11 @@ class Exploration:
             reference = case.reference
             patience_s = max(self._replay_patience_s(first.differences), first_patience_s)
             replay = self._run_with_fault(worker, case, fault, patience_s)
-            self._timers.note_replay(replay, self._options.patience_s, patience_s)
-            was_slow = replay.longest_pause_s >= first_patience_s or self._timers.warning
-            if replay.fired and not replay.differences and was_slow:
-                return Outcome(str(fault), fault.describe(), "passed")  # the operator was only slow
+            self._timers.note_replay(replay, self._options.least_patience_s, patience_s)
+            was_slow = replay.longest_pause_s >= first_patience_s
+            is_explained = not remaining_differences(first, used, case.reference)  # by a later fault-free run
+            if replay.fired and not replay.differences and (was_slow or is_explained):
+                return Outcome(str(fault), fault.describe(), "passed")
             if replay.fired and replay.distant_retry_s > 0:
                 reason = f"the operator will retry in {replay.distant_retry_s:.0f} s; raise --patience to wait for that"
                 return Outcome(str(fault), fault.describe(), "slow", reason=reason)

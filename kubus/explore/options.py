@@ -10,6 +10,8 @@ from kubus.explore.faults import FAULT_TYPES, Fault
 from kubus.explore.run import MAX_ACTIVE_S, STARTUP_TIMEOUT_S, Timing
 from kubus.explore.scenario import COMMAND_TIMEOUT_S, ExplorationError
 
+PATIENCE_S = 12.0  # the default; longer than the first eleven retry delays of controller-runtime
+
 
 @dataclass(frozen=True)
 class Options:
@@ -18,7 +20,7 @@ class Options:
     replay: str = ""
     fail_fast: bool = False
     quiet_s: float = 1.0
-    patience_s: float = 12.0
+    patience_s: float | None = None  # by default PATIENCE_S, which a replay extends for the operator's timer
     budget_s: float = math.inf  # after which no further fault starts
     shard: int = 1
     shards: int = 1
@@ -30,16 +32,20 @@ class Options:
     def __post_init__(self) -> None:
         if unknown := [each for each in self.faults or () if each not in FAULT_TYPES]:
             raise ExplorationError(f"unknown fault type {unknown[0]!r}; expected some of {', '.join(FAULT_TYPES)}")
-        if self.jobs < 1 or not 0 < self.quiet_s <= self.patience_s:
+        if self.jobs < 1 or not 0 < self.quiet_s <= self.least_patience_s:
             raise ExplorationError("jobs and the quiet period must be positive, and the patience at least as long")
         if not all(limit > 0 for limit in (self.startup_timeout_s, self.step_timeout_s, self.command_timeout_s)):
             raise ExplorationError("timeouts must be positive")
         if not 1 <= self.shard <= self.shards:
             raise ExplorationError(f"the shard must be between 1 and the number of shards, which is {self.shards}")
 
+    @property
+    def least_patience_s(self) -> float:
+        return PATIENCE_S if self.patience_s is None else self.patience_s
+
     def timing(self, quiet_s: float, patience_s: float = 0.0) -> Timing:
         timeouts = self.startup_timeout_s, self.step_timeout_s, self.command_timeout_s
-        return Timing(quiet_s, patience_s or self.patience_s, *timeouts)
+        return Timing(quiet_s, patience_s or self.least_patience_s, *timeouts)
 
     def is_in_shard(self, fault: Fault) -> bool:
         """Decide by name and not by position, because timing makes the plans of two shards differ slightly."""

@@ -100,9 +100,7 @@ class _ExploreCommand(click.Command):
 @click.option(
     "--patience",
     type=_SECONDS,
-    default=12.0,
-    show_default=True,
-    help="Seconds without changes after which a different state is a finding.",
+    help="Seconds without changes after which a different state is a finding. Default: 12, or up to 65 for a status.",
 )
 @click.option("--startup-timeout", type=_SECONDS, help="Seconds until the operator's first request. Default: 90.")
 @click.option("--step-timeout", type=_SECONDS, help="Seconds for which a step may keep changing objects. Default: 30.")

@@ -9,7 +9,7 @@ from xml.etree import ElementTree
 
 import pytest
 
-from kubus.explore import run
+from kubus.explore import run, timers
 from kubus.explore.exploration import Exploration
 from kubus.explore.options import Options
 from kubus.explore.progress import Phase
@@ -608,9 +608,23 @@ def test_progress_that_the_operators_timer_would_bring_is_no_finding(explore, ti
     assert [each.verdict for each in explore(script, step=request_work, fault="kill").outcomes] == [verdict]
 
 
+def test_a_known_timer_does_not_excuse_another_difference(explore, monkeypatch):
+    monkeypatch.setattr(timers.TimerDetection, "warning", property(lambda _: "timer", lambda *_: None), raising=False)
+    faults = []
+
+    def script(api):
+        api.send("list")
+        while not api.write({"state": "created"}):
+            faults.append(api.now)
+            api.store({"raced": "once"} if len(faults) == 1 else None)
+            yield 0.1
+
+    assert [each.verdict for each in explore(script).outcomes] == ["not reproduced"]
+
+
 @pytest.mark.parametrize(
     ("timer_s", "options", "verdict"),
-    [(30.0, {}, "passed"), (90.0, {}, "finding"), (30.0, {"patience_s": 5}, "finding")],
+    [(30.0, {}, "passed"), (90.0, {}, "finding"), (30.0, {"patience_s": 12}, "finding")],
 )
 def test_a_status_that_catches_up_at_the_operators_timer_is_no_finding(explore, timer_s, options, verdict):
     def script(api):
