@@ -1,7 +1,8 @@
 """Chooses changes of single fields from a sample and its CRD's schema. The choice is pure and deterministic.
 
 Fields that the sample sets come first, also those in the first item of a list, and then the schema's other fields by
-depth. The API server and the operator's webhooks may still reject a value.
+depth. An optional object is also removed, or added without fields, because operators tend to assume that its fields
+exist. The API server and the operator's webhooks may still reject a value.
 """
 
 import copy
@@ -27,6 +28,8 @@ _CONFIG_TEXT, _NEW_SETTING = re.compile(r"(?i)(conf|config|configuration|propert
 _NUMBER = re.compile(r"\d{1,100}")  # int() rejects thousands of digits, so a longer number counts as several
 _BASE64 = re.compile(r"(?:[A-Za-z0-9+/]{4})*(?:[A-Za-z0-9+/]{2}==|[A-Za-z0-9+/]{3}=)")
 _NEW_BASE64 = "a3VidXM="
+
+_Rank = tuple[bool, float]  # whether the sample lacks the field, and its depth
 
 
 @dataclass(frozen=True)
@@ -60,7 +63,7 @@ def choose_changes(sample: Object, schema: Object) -> list[Change]:
     return list(by_patch.values())
 
 
-def _ranked_changes(path: tuple[str, ...], value: Any, schema: Object) -> Iterator[tuple[tuple[bool, int], Change]]:
+def _ranked_changes(path: tuple[str, ...], value: Any, schema: Object) -> Iterator[tuple[_Rank, Change]]:
     """`value` is None for a field that the sample does not set."""
     if path and (path[0] in _NOT_DESIRED_STATE or _PAUSE.search(path[-1])):
         return
@@ -72,9 +75,13 @@ def _ranked_changes(path: tuple[str, ...], value: Any, schema: Object) -> Iterat
     if isinstance(value, dict) or (value is None and schema.get("type") == "object"):
         properties, others = schema.get("properties") or {}, schema.get("additionalProperties")
         others = others if isinstance(others, dict) else {}
+        required = set(schema.get("required") or ())
         for key in dict.fromkeys([*(value or ()), *properties]):
-            if value is not None or set(schema.get("required") or ()) <= {key}:
-                yield from _ranked_changes((*path, key), (value or {}).get(key), properties.get(key, others))
+            if value is not None or required <= {key}:
+                field = (*path, key), (value or {}).get(key), properties.get(key, others)
+                yield from _ranked_changes(*field)
+                if key not in required and (change := _other_presence(*field)):
+                    yield (change.value is not None, len(change.path) + 1.5), change  # after its own fields
         if others.get("type") == "string" and NEW_TEXT not in (value or ()) and not _REFERENCE.search("".join(path)):
             yield rank, Change((*path, NEW_TEXT), _other_text("", others) or NEW_TEXT, is_guess=True)
         return
@@ -84,6 +91,15 @@ def _ranked_changes(path: tuple[str, ...], value: Any, schema: Object) -> Iterat
         if other == NEW_TEXT and _CONFIG_TEXT.search(path[-1]):
             other = _NEW_SETTING[: schema.get("maxLength")]
         yield rank, Change(path, other, is_guess or (isinstance(other, list) and len(other) >= len(current or ())))
+
+
+def _other_presence(path: tuple[str, ...], value: Any, schema: Object) -> Change | None:
+    """Return the removal of an optional object with declared fields, or its addition if none of them is required."""
+    if not 1 < len(path) <= MAX_UNSET_DEPTH or not schema.get("properties") or _PAUSE.search(path[-1]):
+        return None
+    if value is not None:
+        return Change(path, None)
+    return None if schema.get("required") or "default" in schema else Change(path, {})
 
 
 def _other_value(value: Any, schema: Object) -> Any:

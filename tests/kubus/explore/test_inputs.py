@@ -167,6 +167,8 @@ def test_the_containers_arguments_and_paths_reach_the_command():
         ("ports", [{"name": "a", "port": 80}], {}, [[{"name": "a", "port": 81}]]),
         ("labels", None, {"type": "object", "additionalProperties": TEXT}, ["kubus"]),
         ("backup", None, {"type": "object", "required": ["a", "b"], "properties": {"a": TEXT, "b": TEXT}}, []),
+        ("backup", {"days": 1}, {"properties": {"days": {}}}, [2, None]),
+        ("passwordSecret", None, {"type": "object", "properties": {"name": TEXT}}, [{}]),
         ("extraConfig", None, TEXT | {"maxLength": 1000}, ["kubus=1"]),
         ("secretName", "a", TEXT, []),
         ("paused", False, {}, []),
@@ -175,6 +177,17 @@ def test_the_containers_arguments_and_paths_reach_the_command():
 def test_a_field_gets_another_valid_value(name, value, schema, expected):
     changes = choose_changes({"spec": {name: value}}, {"properties": {"spec": {"properties": {name: schema}}}})
     assert [change.value for change in changes] == expected
+
+
+def test_only_an_optional_object_is_removed_and_changing_back_restores_it():
+    part = {"properties": {"name": TEXT}}
+    sample = {"spec": {"a": {"name": "a"}, "b": {"name": "b"}}}
+    schema = {"properties": {"spec": {"required": ["a"], "properties": {"a": part, "b": part}}}}
+    (change,) = choose_changes(sample, schema)
+    assert (change.patch(sample), change.reverse_patch(sample)) == (
+        {"spec": {"b": None}},
+        {"spec": {"b": {"name": "b"}}},
+    )
 
 
 def test_fields_inside_list_items_are_changed_before_unset_fields():
