@@ -1,13 +1,14 @@
-"""Finds the faults that would only repeat another one.
+"""Finds the faults, and the parts of runs, that would only repeat others.
 
-Both rules are guesses, so they apply only if Kubus chooses the steps and the types of faults.
+All rules are guesses, so they apply only if Kubus chooses the steps and the types of faults.
 """
 
 import threading
 from collections.abc import Sequence
 from dataclasses import replace
 
-from kubus.explore.faults import REQUEST_FAULT_TYPES, Fault, StepTrace, writes_by_step
+from kubus.explore.faults import CREATION_STEP, REQUEST_FAULT_TYPES, Fault, StepTrace, writes_by_step
+from kubus.explore.reference import RunResult
 from kubus.explore.states import Normalizer
 
 RETRY_AFTER_S = 1.0  # that the API server sends with status 429
@@ -31,6 +32,25 @@ def without_repeated_step(
         if fault.step == original and fault.type in REQUEST_FAULT_TYPES
     }
     return [fault for fault in faults if fault not in skipped]
+
+
+class LaterSteps:
+    """Learns after which types of fault in the creation the later steps can be omitted. Jobs share an instance.
+
+    Once the objects are as expected, only the operator's memory can make a later step differ, as after a restart. That
+    depends on the type of the fault rather than on its place.
+    """
+
+    def __init__(self) -> None:
+        self._passed: set[str] = set()
+        self._failed: set[str] = set()
+
+    def are_covered(self, fault: Fault) -> bool:
+        return fault.type in self._passed and fault.type not in self._failed
+
+    def note(self, fault: Fault, run: RunResult) -> None:
+        if run.fired and fault.last == CREATION_STEP < len(run.steps) - 1:
+            (self._failed if run.differences else self._passed).add(fault.type)
 
 
 class ThrottlingRetries:

@@ -19,7 +19,7 @@ from functools import partial
 from kubus.api.errors import ApiError
 from kubus.explore import causes, health, timers
 from kubus.explore.conduct import conduct_report, stuck_requests
-from kubus.explore.equivalence import ThrottlingRetries, without_repeated_step
+from kubus.explore.equivalence import LaterSteps, ThrottlingRetries, without_repeated_step
 from kubus.explore.faults import (
     CHANGE_STEP,
     CREATION_STEP,
@@ -39,7 +39,7 @@ from kubus.explore.options import Options
 from kubus.explore.progress import Phase, format_duration
 from kubus.explore.reference import Reference, RunResult, build_reference, remaining_differences
 from kubus.explore.report import FaultVerdict, Outcome, Report, describe_writes, timeline_of
-from kubus.explore.run import DependentRun, FaultRun, MainRun, RestartRun, Run, UpdateRun
+from kubus.explore.run import NO_SHORTCUTS, DependentRun, FaultRun, MainRun, RestartRun, Run, Shortcuts, UpdateRun
 from kubus.explore.scenario import (
     CancelledError,
     ExplorationError,
@@ -138,13 +138,14 @@ class Exploration:
         default_types = SCENARIO_FAULT_TYPES if scenario.variants is None else FAULT_TYPES
         self._types = default_types if options.faults is None else options.faults
         self._skips_equivalents = scenario.variants is not None and options.faults is None and not options.replay
-        self._retries = ThrottlingRetries()
+        self._retries, self._later_steps = ThrottlingRetries(), LaterSteps()
         self._variants = _select_variants(scenario, self._replayed)
         self._cases: dict[str, _Case] = {}  # by changed field, which is "" for the main scenario
         self._quiet_s = options.quiet_s
         self._cancelled = threading.Event()
         self._timers = timers.TimerDetection(self._cancelled)
-        self._pool = WorkerPool(options.jobs, self._create_testbed, self._cancelled, lambda: on_status(self._status()))
+        size = options.jobs + options.spare_jobs
+        self._pool = WorkerPool(size, self._create_testbed, self._cancelled, lambda: on_status(self._status()))
         self._report_lock = threading.Lock()
         # With fail_fast, other jobs leave the CPUs to the replay that will probably end the exploration.
         self._confirming: AbstractContextManager[object] = threading.Lock() if options.fail_fast else nullcontext()
@@ -236,7 +237,7 @@ class Exploration:
         for objects in self.report.unstable_counts:
             self._on_progress(UNSTABLE_COUNT_WARNING.format(objects))
         workers, deadline = self._pool.workers, self._began + self._options.budget_s
-        task_s = reference.runs[0].duration_s / len(workers)
+        task_s = reference.runs[0].duration_s / self._options.jobs
         self._phase = Phase("trying faults", time.monotonic(), task_s=task_s, deadline=deadline)
         schedule = Schedule(self._phase, self._cancelled, self._confirming)
         self._schedule_changes(schedule)
@@ -244,9 +245,10 @@ class Exploration:
         self._on_progress(f"Writes of the operator without faults: {writes}. Faults to try: {count}.")
 
         def work(worker: Worker) -> None:
-            if worker in workers[1:2]:
+            regular = workers[: self._options.jobs]
+            if worker in regular[1:2]:
                 self._complete_reference(worker, self._cases[""])
-            schedule.work(worker)
+            (schedule.work if worker in regular else schedule.work_as_spare)(worker)
 
         self._pool.run(work, len(workers))
         if schedule.changes and not self._cancelled.is_set():
@@ -402,8 +404,10 @@ class Exploration:
                 self.report.equivalent += 1
             return
         may_resume = case.scenario.is_resumable and not case.has_hidden_state and not self._replayed
-        used = case.reference
-        first = self._run_with_fault(worker, case, fault, self._first_patience_s(case), may_resume=may_resume)
+        may_end_early = may_resume and self._skips_equivalents and self._later_steps.are_covered(fault)
+        used, shortcuts = case.reference, Shortcuts(may_resume, may_end_early)
+        first = self._run_with_fault(worker, case, fault, self._first_patience_s(case), shortcuts)
+        self._later_steps.note(fault, first)
         self._retries.note(first.steps, has_passed=not first.differences)
         struck_during_work = first.fired and case.reference.has_work_during(fault)
         if not first.differences:
@@ -470,15 +474,13 @@ class Exploration:
                     self._on_progress(self._timers.warning)
 
     def _run_with_fault(
-        self, worker: Worker, case: _Case, fault: Fault, patience_s: float, *, may_resume: bool = False
+        self, worker: Worker, case: _Case, fault: Fault, patience_s: float, shortcuts: Shortcuts = NO_SHORTCUTS
     ) -> RunResult:
         if self._cancelled.is_set():
             raise CancelledError
         run_type = DependentRun if fault.type in DEPENDENT_FAULT_TYPES else FaultRun
         timing = self._options.timing(case.quiet_s, patience_s)
-        run = run_type(
-            worker.testbed, case.scenario, self._cancelled, timing, case.reference, fault, may_resume=may_resume
-        )
+        run = run_type(worker.testbed, case.scenario, self._cancelled, timing, case.reference, fault, shortcuts)
         result = run.execute()
         self._faulted.append(replace(result, settled=None, steps=[replace(step, snapshot={}) for step in result.steps]))
         return result

@@ -16,6 +16,7 @@ PATIENCE_S = 12.0  # the default; longer than the first eleven retry delays of c
 @dataclass(frozen=True)
 class Options:
     jobs: int = 1
+    spare_jobs: int = 0  # further ones, which start only while the machine has capacity left
     faults: Sequence[str] | None = None  # by default, the types depend on whether the steps are generated
     replay: str = ""
     fail_fast: bool = False
@@ -53,5 +54,5 @@ class Options:
 
 
 def default_jobs() -> int:
-    """Return a number of clusters that keeps the CPUs busy, because a run mostly waits."""
+    """Return a number of clusters that the CPUs can serve with any operator, because a run mostly waits."""
     return min(2 * (os.cpu_count() or 1), 8)

@@ -4,7 +4,8 @@ A run with a fault goes on as soon as the state is as expected and briefly quiet
 concludes that the state differs, because the operator may be in a back-off.
 
 Generated steps usually end in the state after their first one. A run with a later fault then resumes from there, with
-the operator of the job's previous run. That saves a reset, a start and a creation, and a replay never does so.
+the operator of the job's previous run. That saves a reset, a start and a creation. A run whose fault is over
+by then can end there. A replay takes neither shortcut.
 """
 
 import threading
@@ -53,6 +54,15 @@ class Timing:
     startup_timeout_s: float
     step_timeout_s: float
     command_timeout_s: float
+
+
+@dataclass(frozen=True)
+class Shortcuts:
+    may_resume: bool = False  # from the state after the creation, if the previous run has left it
+    may_end_early: bool = False  # once the state after the creation is as expected
+
+
+NO_SHORTCUTS = Shortcuts()
 
 
 class Run:
@@ -280,18 +290,17 @@ class FaultRun(Run):
         timing: Timing,
         reference: Reference,
         fault: Fault,
-        *,
-        may_resume: bool = False,
+        shortcuts: Shortcuts = NO_SHORTCUTS,
     ) -> None:
         super().__init__(testbed, scenario, cancelled, timing)
         self._reference = reference
         self._fault = fault
-        self._may_resume = may_resume
+        self._shortcuts = shortcuts
         self._is_active = False  # whether the operator is down, or its watch is delayed
 
     def _resume(self) -> bool:
         first_step = self._first_resumed_step()
-        if not (self._may_resume and self._testbed.is_resumable and self._fault.step >= first_step):
+        if not (self._shortcuts.may_resume and self._testbed.is_resumable and self._fault.step >= first_step):
             return False
         self._testbed.request(InjectRequest(begins_run=True))
         observer = self._create_observer()
@@ -350,6 +359,8 @@ class FaultRun(Run):
             self._restart_with_older_state()
             if not self._settle(step):
                 return False
+        if self._shortcuts.may_end_early and step == CREATION_STEP >= fault.last:
+            return False
         return self._result.fired or step < fault.last
 
     def _perform_with_fault(self, step: int) -> None:

@@ -11,10 +11,16 @@ from collections import deque
 from collections.abc import Callable
 from contextlib import AbstractContextManager
 
+import psutil
+
 from kubus.explore.progress import Phase
 from kubus.explore.workers import Worker
 
 FAULTS_PER_CHANGE = 2  # a change needs two runs, so it costs about as much as this many faults
+SAMPLE_S = 3.0  # over which the use of the CPUs is measured; about one run
+# A spare job starts only with this much capacity and work left. Its cluster takes seconds to start, and about 300 MB.
+MIN_IDLE_CPUS, MIN_FREE_BYTES = 0.3, 2 << 30
+MIN_TASKS_PER_JOB, MIN_REMAINING_S = 4, 30.0
 
 Task = Callable[[Worker], None]
 
@@ -29,6 +35,7 @@ class Schedule:
         self._cancelled = cancelled
         self._gate = gate
         self._changed = threading.Condition()
+        self._admission = threading.Lock()  # spare jobs start one at a time, so that each sample includes the last
         self._numbers = itertools.count()
         self._running = self._faults_since_change = 0
 
@@ -42,7 +49,7 @@ class Schedule:
         with self._changed:
             heapq.heappush(self._faults, (rank, next(self._numbers), task))
             self.phase.total += 1
-            self._changed.notify()
+            self._changed.notify_all()  # a spare job may be among those that wait
 
     def work(self, worker: Worker) -> None:
         """Run tasks until none is left and no running one can add any."""
@@ -57,6 +64,25 @@ class Schedule:
                     self._running -= 1
                     self.phase.done += 1
                     self._changed.notify_all()
+
+    def work_as_spare(self, worker: Worker) -> None:
+        """Like `work`, but begin only when a further job would shorten the exploration."""
+        with self._admission:
+            while True:
+                idle_s = psutil.cpu_times().idle
+                with self._changed:
+                    if self._changed.wait_for(self._is_ending, SAMPLE_S):
+                        return
+                    has_backlog = len(self._faults) + len(self.changes) >= MIN_TASKS_PER_JOB * self._running
+                has_idle_cpus = psutil.cpu_times().idle - idle_s >= MIN_IDLE_CPUS * SAMPLE_S
+                if has_backlog and has_idle_cpus and psutil.virtual_memory().available >= MIN_FREE_BYTES:
+                    break
+            worker.prepare()
+        self.work(worker)
+
+    def _is_ending(self) -> bool:
+        has_tasks = self._faults or self.changes or self._running
+        return not has_tasks or self._cancelled.is_set() or time.monotonic() > self.phase.deadline - MIN_REMAINING_S
 
     def _take(self) -> Task | None:
         while True:

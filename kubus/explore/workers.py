@@ -24,6 +24,9 @@ class Worker:
 
     @property
     def testbed(self) -> Testbed:
+        return self.prepare()
+
+    def prepare(self) -> Testbed:
         if self.created is None:
             self.created = self._create(self)
         return self.created

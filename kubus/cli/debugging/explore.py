@@ -92,7 +92,10 @@ class _ExploreCommand(click.Command):
 @click.option("--replay", default="", metavar="FAULT", help="Try only this fault, as a report names it.")
 @click.option("--fail-fast", "-x", is_flag=True, help="Stop at the first finding.")
 @click.option(
-    "--jobs", "-j", type=click.IntRange(1, 64), help="Number of clusters. Default: two for each CPU, and at most 8."
+    "--jobs",
+    "-j",
+    type=click.IntRange(1, 64),
+    help="Number of clusters. Default: two for each CPU and at most 8, and up to twice as many while CPUs are idle.",
 )
 @click.option(
     "--quiet", type=_SECONDS, default=1.0, show_default=True, help="Seconds without changes after which a step is over."
@@ -217,8 +220,10 @@ def _create_exploration(scenario: Path | None, words: tuple[str, ...], **given: 
     operator = choose_operator(given["install"], _print, command=words, sandbox=not given["no_sandbox"], **fields)
     has_fixed_ports = operator.installation is not None and not operator.sandbox
     real = given["real_nodes"] or bool(operator.deployment)
+    jobs = given["jobs"] or (1 if real or has_fixed_ports else 0)
     options = Options(
-        jobs=given["jobs"] or (1 if real or has_fixed_ports else default_jobs()),
+        jobs=jobs or default_jobs(),
+        spare_jobs=0 if jobs else default_jobs(),
         faults=_split(given["faults"]) or None,
         replay=given["replay"],
         fail_fast=given["fail_fast"],

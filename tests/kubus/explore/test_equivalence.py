@@ -3,9 +3,10 @@
 import pytest
 
 from kubus.actors.apiserver.fault_injection.messages import RecordedRequest
-from kubus.explore.equivalence import ThrottlingRetries, without_repeated_step
+from kubus.explore.equivalence import LaterSteps, ThrottlingRetries, without_repeated_step
 from kubus.explore.faults import Fault, StepTrace, plan_faults
-from kubus.explore.states import Normalizer
+from kubus.explore.reference import RunResult
+from kubus.explore.states import Difference, Normalizer
 
 
 def write(resource: str, time: float = 0.0, **outcome) -> RecordedRequest:
@@ -44,3 +45,22 @@ def test_one_write_that_the_library_does_not_repeat_keeps_all_faults(delay_s, ha
     for resource in ("secrets", "services", "pods"):
         throttle(retries, resource)
     assert not retries.are_automatic
+
+
+@pytest.mark.parametrize(
+    ("runs", "is_covered"),
+    [
+        ([], False),
+        ([("kill", 4, False)], True),
+        ([("500", 4, False)], False),
+        ([("kill", 2, False)], False),
+        ([("kill", 2, True), ("kill", 4, False)], True),
+        ([("kill", 4, False), ("kill", 3, True)], False),
+    ],
+)
+def test_later_steps_are_omitted_once_they_have_passed_and_never_failed_after_such_a_fault(runs, is_covered):
+    later_steps = LaterSteps()
+    for fault_type, steps, differs in runs:
+        differences = [Difference("configmaps", "default/a", "", "is missing")] * differs
+        later_steps.note(Fault(fault_type, 1, 1), RunResult([StepTrace()] * steps, differences, fired=True))
+    assert later_steps.are_covered(Fault("kill", 1, 1)) == is_covered

@@ -10,6 +10,7 @@ from xml.etree import ElementTree
 import pytest
 
 from kubus.explore import run, timers
+from kubus.explore import schedule as schedule_module
 from kubus.explore.exploration import Exploration
 from kubus.explore.options import Options
 from kubus.explore.progress import Phase
@@ -446,6 +447,37 @@ def test_a_free_job_waits_for_the_tasks_that_a_running_one_adds():
     with ThreadPoolExecutor(2) as jobs:
         list(jobs.map(schedule.work, [None, None]))
     assert (schedule.phase.done, schedule.phase.total) == (3, 3)
+
+
+@pytest.mark.parametrize(
+    ("idle_cpus", "free_bytes", "tasks", "works"),
+    [(1.0, 8 << 30, 9, True), (0.1, 8 << 30, 9, False), (1.0, 1 << 30, 9, False), (1.0, 8 << 30, 2, False)],
+)
+def test_a_spare_job_starts_only_with_capacity_and_a_backlog(monkeypatch, idle_cpus, free_bytes, tasks, works):
+    monkeypatch.setattr(schedule_module, "SAMPLE_S", 0.001)
+    samples, is_busy, is_decided, used = itertools.count(), threading.Event(), threading.Event(), set()
+
+    def cpu_times():
+        if (sample := next(samples)) == 4:
+            is_decided.set()
+        return SimpleNamespace(idle=sample * idle_cpus * 0.001)
+
+    def task(worker):
+        used.add(worker is spare)
+        (is_decided if worker is spare else is_busy).set()
+        assert is_decided.wait(60)
+
+    machine = SimpleNamespace(cpu_times=cpu_times, virtual_memory=lambda: SimpleNamespace(available=free_bytes))
+    monkeypatch.setattr(schedule_module, "psutil", machine)
+    schedule, spare = Schedule(Phase("", 0.0), threading.Event(), threading.Lock()), SimpleNamespace(prepare=list)
+    for _ in range(tasks):
+        schedule.add_fault((0, 0), task)
+    with ThreadPoolExecutor(1) as jobs:
+        regular = jobs.submit(schedule.work, None)
+        assert is_busy.wait(60)
+        schedule.work_as_spare(spare)
+        regular.result()
+    assert (True in used, schedule.phase.done) == (works, tasks)
 
 
 def on_each_spec(handle):
