@@ -51,7 +51,8 @@ class Change:
         value: Any = sample
         for depth, key in enumerate(path, 1):
             if (value := value.get(key)) is None:
-                return Change(path[:depth], None).patch(sample)
+                # Not all of `spec`, because a sample without one would lose the defaults that the operator has written.
+                return Change(path[: max(depth, 2)], None).patch(sample)
         return Change(path, value).patch(sample)
 
 

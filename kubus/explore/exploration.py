@@ -32,6 +32,7 @@ from kubus.explore.faults import (
     parse_fault,
     plan_faults,
     reaction_to_change,
+    with_ranks,
     written_objects,
 )
 from kubus.explore.operators import OperatorSpec
@@ -59,8 +60,8 @@ from kubus.harness.cluster import Cluster
 FIRST_PATIENCE_FACTOR = 3.0  # times the quiet period; only the replay of a difference waits for the full patience
 REPLAYS = 2  # a bug may need a race that the fault does not always provoke
 PAUSE_MARGIN = 1.5  # the quiet period, relative to the operator's longest pause
-# The order of tasks with changed fields, whose faults a budget rarely covers. Kills have found the most bugs.
-KILLS, PLANS, OTHER_FAULTS = range(3)
+MAIN_WEIGHT = 3  # the main scenario has most of the writes, so it gets this many faults for each one of a changed field
+PLAN_RANK = 0.5  # of the further fault-free runs of a changed field; the best faults of the main scenario come first
 UNSTABLE_COUNT_WARNING = (
     "Warning: the number of {} differs between fault-free runs, so Kubus can miss duplicates that a fault causes. "
     "Check whether the operator creates such an object again because its cache is stale."
@@ -288,7 +289,7 @@ class Exploration:
             selected = [variant.field] if self._replayed and case else selection.add(variant.field, reaction)
             if set([self._replayed.type] if self._replayed else self._types) - {"update"}:
                 for name in selected:
-                    schedule.add_fault((PLANS, 0), partial(plan, name))
+                    schedule.add_fault(PLAN_RANK, partial(plan, name))
 
         for variant in self._variants:
             self.report.planned += len(self._comparisons(variant))
@@ -305,9 +306,8 @@ class Exploration:
         with self._report_lock:
             self.report.planned += len(planned)
             self.report.equivalent += len(planned) - len(faults)
-        for turn, fault in enumerate(faults):
-            group = KILLS if fault.type == "kill" and self._variants else OTHER_FAULTS
-            schedule.add_fault((group, turn), partial(self._try_fault, fault))
+        for rank, fault in with_ranks(faults):
+            schedule.add_fault(rank if changed_field else rank / MAIN_WEIGHT, partial(self._try_fault, fault))
         return len(faults)
 
     def _faults_of(self, changed_field: str) -> list[Fault]:
@@ -344,7 +344,7 @@ class Exploration:
                 run = self._run_without_fault(worker, scenario, self._quiet_s)
                 case = self._cases[variant.field] = _Case(scenario, self._quiet_s, self._reference_of([run]))
             except StepFailedError as error:
-                scenario, reason = replace(scenario, steps=scenario.steps[: max(error.step - 1, 0)]), str(error)
+                scenario, reason = scenario.until(max(error.step - 1, 0)), str(error)
         for fault in self._comparisons(variant):
             try:
                 if case is None or fault.step > len(scenario.steps):
@@ -357,11 +357,14 @@ class Exploration:
     def _compare_update(self, worker: Worker, case: _Case, variant: Variant, fault: Fault) -> Outcome:
         """Raises StepFailedError if the changed sample cannot be created, or the operator refuses the update."""
         main, updated = self._cases[""].reference, case.reference.runs[0].steps[: fault.step + 1]
-        if fault.step == len(case.scenario.steps) and (crash := self._confirm_crash(worker, case, fault)):
+        is_first_crash = updated[-1].has_crashed and (fault.step == CHANGE_STEP or not updated[-2].has_crashed)
+        if is_first_crash and (crash := self._confirm_crash(worker, case, fault, case.scenario.until(fault.step))):
             return crash
         direct = list(main.runs)
         if fault.step == CHANGE_STEP:
             direct = [self._run_without_fault(worker, variant.direct, case.quiet_s)]
+            if direct[0].crash and (crash := self._confirm_crash(worker, case, fault, variant.direct)):
+                return crash
             if is_unusable(direct[0].steps[CREATION_STEP], updated[CREATION_STEP], is_guess=variant.is_guess):
                 raise StepFailedError(CREATION_STEP, "the operator cannot use the generated value")
         creation = DirectCreation([run.steps for run in direct], main.expectations)
@@ -375,7 +378,7 @@ class Exploration:
         if fault.step == CHANGE_STEP:  # the new value may add random names and fields
             direct.append(self._run_without_fault(worker, variant.direct, FIRST_PATIENCE_FACTOR * case.quiet_s))
         creation = DirectCreation([run.steps for run in direct], self._cases[""].reference.expectations)
-        scenario = replace(case.scenario, steps=case.scenario.steps[: fault.step])
+        scenario = case.scenario.until(fault.step)
         timing = self._options.timing(case.quiet_s, self._replay_patience_s(differences))
         replay = UpdateRun(worker.testbed, scenario, self._cancelled, timing, creation).execute()
         self._timers.note_replay(replay, self._options.least_patience_s, timing.patience_s)
@@ -386,16 +389,16 @@ class Exploration:
         finding = self._finding(case, fault, replay, replay.differences)
         return replace(finding, fault_free_timeline=timeline_of(direct[0])[: CREATION_STEP + 1])
 
-    def _confirm_crash(self, worker: Worker, case: _Case, fault: Fault) -> Outcome | None:
-        """Return a finding if the operator crashes in two runs with a changed field."""
-        crash = case.scenario.without_ignored([Difference("operator", "", "", "crashed")])
-        if not crash or not case.reference.runs[0].crash:
+    def _confirm_crash(self, worker: Worker, case: _Case, fault: Fault, scenario: Scenario) -> Outcome | None:
+        """Return a finding if the operator crashes again in this scenario of a changed field."""
+        crash = scenario.without_ignored([Difference("operator", "", "", "crashed")])
+        if not crash or not (replay := self._run_without_fault(worker, scenario, case.quiet_s)).crash:
             return None
-        self._repeat_fault_free_run(case, worker)
-        if not (replay := case.reference.runs[1]).crash:
-            return None
-        description = f"{fault.changed_field} changes, without any fault"
-        return replace(self._finding(case, fault, replay, crash), description=description)
+        description, after = (
+            f"{fault.changed_field} changes, without any fault",
+            scenario.describe_step(len(scenario.steps)),
+        )
+        return replace(self._finding(case, fault, replay, crash), description=description, after=after)
 
     def _try_fault(self, fault: Fault, worker: Worker) -> None:
         case = self._cases[fault.changed_field]

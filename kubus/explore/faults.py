@@ -48,8 +48,8 @@ _WRITE_OUTCOMES = {
 }
 CREATION_STEP, CHANGE_STEP, REVERSAL_STEP = 1, 2, 3  # in the scenario of a changed field
 RECREATION_STEP = 3  # in the main scenario with generated steps
-# These types have found the bugs of docs/reference/real-projects.md, so each of their turns has this many faults.
-FAULTS_PER_TURN = {"kill": 3, "500": 3, "stale-restart": 2, "edited": 2}
+# These types have found the bugs of docs/reference/real-projects.md, so they are tried this much more often.
+TYPE_WEIGHTS = {"kill": 8, "500": 4, "stale-restart": 4, "edited": 2}
 AFTER_WRITE = ":after-write"
 MAX_HEARTBEAT_WRITES = 3  # in each step; faults in the later repeats of a heartbeat show nothing new
 
@@ -63,6 +63,7 @@ class StepTrace:
     watched: frozenset[str] = frozenset()
     snapshot: Snapshot = field(default_factory=dict)
     output: str = ""  # only in a run without faults
+    has_crashed: bool = False  # whether the operator has crashed in this step or an earlier one
 
     @property
     def writes(self) -> list[RecordedRequest]:
@@ -222,13 +223,16 @@ def plan_faults(
     """
     faults = [fault for fault in _write_faults(runs, normalizer) if not _is_late_heartbeat(fault.write(), heartbeats)]
     faults += [*_view_faults(runs[0]), *_read_faults(runs, normalizer), *_dependent_faults(runs[0], normalizer)]
-    turns = [
-        (number // FAULTS_PER_TURN.get(name, 1), fault)
-        for name in FAULT_TYPES
-        if name in types
-        for number, fault in enumerate(fault for fault in faults if fault.type == name)
-    ]
-    return [fault for _, fault in sorted(turns, key=lambda turn: turn[0])]
+    by_type = [fault for name in FAULT_TYPES if name in types for fault in faults if fault.type == name]
+    return [fault for _, fault in sorted(with_ranks(by_type), key=lambda ranked: ranked[0])]
+
+
+def with_ranks(faults: Sequence[Fault]) -> Iterator[tuple[float, Fault]]:
+    """Yield each fault with a rank, which is lower if it is more promising. Ranks compare across scenarios."""
+    counts: Counter[str] = Counter()
+    for fault in faults:
+        counts[fault.type] += 1
+        yield counts[fault.type] / TYPE_WEIGHTS.get(fault.type, 1), fault
 
 
 def _is_late_heartbeat(write: WriteFault, heartbeats: Collection[Identity]) -> bool:

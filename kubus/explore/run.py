@@ -98,7 +98,7 @@ class Run:
                 self._result.steps.append(trace)
                 should_continue = self._run_step(step)
                 trace.snapshot, trace.watched = dict(self._observer.objects), frozenset(self._observer.reply.watched)
-                trace.output = self._new_output()
+                trace.output, trace.has_crashed = self._new_output(), bool(self._operator.crashes)
                 if not should_continue:
                     break
             else:

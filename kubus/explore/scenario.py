@@ -158,6 +158,9 @@ class Scenario:
     def without_ignored(self, differences: Iterable[Difference]) -> list[Difference]:
         return [difference for difference in differences if not any(rule.matches(difference) for rule in self.ignore)]
 
+    def until(self, step: int) -> "Scenario":
+        return replace(self, steps=self.steps[:step])
+
     def describe_step(self, step: int) -> str:
         return f"step {step} ({self.steps[step - 1].description})" if step else "the start of the operator"
 

@@ -31,7 +31,7 @@ class Schedule:
     def __init__(self, phase: Phase, cancelled: threading.Event, gate: AbstractContextManager[object]) -> None:
         self.phase = phase
         self.changes: deque[Task] = deque()
-        self._faults: list[tuple[tuple[int, int], int, Task]] = []  # a heap
+        self._faults: list[tuple[float, int, Task]] = []  # a heap
         self._cancelled = cancelled
         self._gate = gate
         self._changed = threading.Condition()
@@ -44,7 +44,7 @@ class Schedule:
             self.changes.append(task)
             self.phase.total += 1
 
-    def add_fault(self, rank: tuple[int, int], task: Task) -> None:
+    def add_fault(self, rank: float, task: Task) -> None:
         """Add a task that runs or plans faults. The lowest rank comes first."""
         with self._changed:
             heapq.heappush(self._faults, (rank, next(self._numbers), task))

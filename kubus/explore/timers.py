@@ -68,7 +68,7 @@ class TimerDetection:
             return None
         with self._lock:
             if not self._has_waited:
-                shortened = replace(scenario, steps=scenario.steps[:step])
+                shortened = scenario.until(step)
                 run = _WaitingRun(testbed, shortened, self._cancelled, timing, expected, changes[step])
                 if not run.execute().differences:
                     self._period_s = max(self._period_s, run.pause_s)

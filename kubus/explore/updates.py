@@ -1,12 +1,14 @@
 """Compares the state after an update with the state after creating the same spec directly.
 
 The two states have different histories, so whatever records a history is left out: times, revisions, retained claims,
-status fields that only one state has, and the objects of built-in controllers.
+status fields that only one state has, and the objects of built-in controllers. So is the spec of the samples, which an
+operator may respell when it writes one back.
 """
 
 import re
 from collections.abc import Sequence
 
+from kubus.api.meta import Object
 from kubus.explore.faults import CREATION_STEP, Fault, StepTrace, written_objects
 from kubus.explore.states import MISSING, UNSET, Difference, Expectations, Snapshot, conditions_of, learn_names
 
@@ -27,6 +29,14 @@ class DirectCreation:
         snapshots = [[trace.snapshot] for trace in self._traces]
         self._normalizer = learn_names(snapshots, [()] * len(runs)) if len(runs) > 1 else main.normalizer
         self._expectations = Expectations(snapshots, self._normalizer, main.varying)
+        trace, before = self._traces[0], runs[0][CREATION_STEP - 1].snapshot
+        created = {write.uid for write in trace.writes if write.code == 201}
+        self._samples = {
+            self._normalizer.identity(key[0], obj)
+            for key, obj in trace.snapshot.items()
+            if key not in before and key[0] not in _RETAINED_RESOURCES  # a StatefulSet's claims have no owner
+            if obj["metadata"].get("uid") not in created and not _has_owner(obj)
+        }
 
     def compare(self, run: Sequence[StepTrace], snapshot: Snapshot) -> list[Difference]:
         """Return how `snapshot`, which `run` has reached by an update, differs."""
@@ -34,7 +44,9 @@ class DirectCreation:
         return [
             difference
             for difference in self._expectations.compare(0, snapshot)
-            if (difference.resource, difference.name) in written and not records_history(difference)
+            if (identity := (difference.resource, difference.name)) in written
+            and not records_history(difference)
+            and not (identity in self._samples and difference.path.startswith("spec."))
         ]
 
 
@@ -95,10 +107,14 @@ def _false_conditions(trace: StepTrace) -> set[tuple[str, str]]:
     return {
         (str(condition.get("reason", "")), str(condition.get("message", "")))
         for obj in trace.snapshot.values()
-        if not obj["metadata"].get("ownerReferences")
+        if not _has_owner(obj)
         for condition in conditions_of(obj)
         if condition.get("status") == "False"
     }
+
+
+def _has_owner(obj: Object) -> bool:
+    return bool(obj["metadata"].get("ownerReferences"))
 
 
 def records_history(difference: Difference) -> bool:

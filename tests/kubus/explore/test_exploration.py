@@ -319,7 +319,7 @@ def test_a_deleted_or_edited_dependent_must_be_restored(explore, needs_write, ve
                 api.send("create", "b", code=201, changed=True, uid="b")
             yield 0.1
 
-    outcomes = explore(script, fault="deleted edited").outcomes
+    outcomes = sorted(explore(script, fault="deleted edited").outcomes, key=lambda outcome: outcome.fault)
     assert [outcome.fault for outcome in outcomes] == [
         "deleted:0:configmaps:default/b",
         "edited:0:configmaps:default/b",
@@ -407,7 +407,7 @@ def latest(seen):
         (lambda seen: latest(seen) | dict.fromkeys(seen[1:], "2026-01-01T00:00:00Z"), "large", ["passed", "passed"]),
         (lambda seen: {"revision": str(len(seen))}, "large", ["passed", "passed"]),
         (latest, "rejected", ["not triggered", "not triggered"]),
-        (latest, "fatal", ["passed", "finding"]),
+        (latest, "fatal", ["finding", "passed"]),
         (latest, "final", ["passed", "not triggered"]),
     ],
 )
@@ -443,7 +443,7 @@ def test_faults_begin_before_the_fields_are_changed_and_a_field_is_repeated_only
 
 def test_a_free_job_waits_for_the_tasks_that_a_running_one_adds():
     schedule, both = Schedule(Phase("", 0.0), threading.Event(), threading.Lock()), threading.Barrier(2, timeout=60)
-    schedule.add_change(lambda worker: [schedule.add_fault((0, 0), lambda worker: both.wait()) for _ in range(2)])
+    schedule.add_change(lambda worker: [schedule.add_fault(0, lambda worker: both.wait()) for _ in range(2)])
     with ThreadPoolExecutor(2) as jobs:
         list(jobs.map(schedule.work, [None, None]))
     assert (schedule.phase.done, schedule.phase.total) == (3, 3)
@@ -471,7 +471,7 @@ def test_a_spare_job_starts_only_with_capacity_and_a_backlog(monkeypatch, idle_c
     monkeypatch.setattr(schedule_module, "psutil", machine)
     schedule, spare = Schedule(Phase("", 0.0), threading.Event(), threading.Lock()), SimpleNamespace(prepare=list)
     for _ in range(tasks):
-        schedule.add_fault((0, 0), task)
+        schedule.add_fault(0, task)
     with ThreadPoolExecutor(1) as jobs:
         regular = jobs.submit(schedule.work, None)
         assert is_busy.wait(60)
@@ -504,10 +504,17 @@ def test_updates_without_effect_are_one_behaviour_to_confirm_but_a_crash_or_an_i
             api.send("patch", code=422)
 
     report = report_of_variants(explore, on_each_spec(handle), "large", "huge", "fatal", "immutable").as_json()
-    assert [group["faults"] for group in report["to_confirm"]] == [
-        ["update:2@large", "update:2@huge", "update:2@fatal"]
-    ]
-    assert [group["faults"] for group in report["bugs"]] == [["update:2@immutable"], ["update:3@fatal"]]
+    assert [group["faults"] for group in report["to_confirm"]] == [["update:2@large", "update:2@huge"]]
+    assert sorted(group["faults"] for group in report["bugs"]) == [["update:2@fatal"], ["update:2@immutable"]]
+
+
+def test_a_crash_that_needs_a_direct_creation_is_a_bug(explore):
+    def handle(api, previous):
+        api.crashes += ["exited with status 2"] * (api.spec_value == "fatal" and not previous)
+        api.write({"size": api.spec_value})
+
+    (bug,) = report_of_variants(explore, on_each_spec(handle), "fatal").bugs
+    assert bug.accepting_lines == ["cause:crash:update"]
 
 
 def report_condition(api, reason: str) -> None:

@@ -25,7 +25,7 @@ from kubus.explore.stand_in.operator import relocate, with_arguments
 from kubus.explore.stand_in.sandbox import Sandbox, why_unavailable
 from kubus.explore.states import Expectations, Normalizer
 from kubus.explore.testbed import split_definitions
-from kubus.explore.updates import comparable_faults, find_refusal, is_unusable
+from kubus.explore.updates import DirectCreation, comparable_faults, find_refusal, is_unusable
 from tests.pages import ROOT, examples
 
 PROJECT = ROOT / "tests/operators/installed"
@@ -213,7 +213,7 @@ def test_runs_repeat_a_crd_only_if_the_setup_may_have_changed_it():
 
 def test_changing_back_removes_the_parents_that_the_change_has_added():
     change = Change(("spec", "server", "config"), "new")
-    assert change.reverse_patch({"spec": {}}) == {"spec": {"server": None}}
+    assert change.reverse_patch({"spec": {}}) == change.reverse_patch({}) == {"spec": {"server": None}}
     assert change.reverse_patch({"spec": {"server": {"config": ""}}}) == {"spec": {"server": {"config": ""}}}
 
 
@@ -299,3 +299,24 @@ def test_an_irreversible_change_is_not_hidden_from_the_operator_together_with_it
     assert kept(small, large, small) == faults
     assert kept(small, large, large) == faults[:2]
     assert kept(small, large, small | {"restartedAt": "2026-01-01T00:00:00Z"}) == faults[:2]
+
+
+@pytest.mark.parametrize(
+    ("resource", "code", "is_compared"),
+    [
+        ("databases.example.com", 200, False),
+        ("databases.example.com", 201, True),
+        ("persistentvolumeclaims", 200, True),
+    ],
+)
+def test_an_update_does_not_compare_the_spec_of_a_sample(resource, code, is_compared):
+    def snapshot(spec):
+        return {
+            (resource, "default/db"): {"metadata": {"name": "db", "namespace": "default", "uid": "1"}, "spec": spec}
+        }
+
+    plural, _, group = resource.partition(".")
+    write = RecordedRequest(0.0, "update", group, plural, "", "default", "db", code, changed=True, uid="1")
+    run = [StepTrace(), StepTrace([write], snapshot=snapshot({}))]
+    creation = DirectCreation([run], Expectations([], Normalizer()))
+    assert bool(creation.compare(run, snapshot({"isEnabled": False}))) == is_compared
