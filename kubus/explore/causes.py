@@ -6,7 +6,7 @@ so it also covers the faults that a budget or a shard has left out.
 """
 
 import re
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 
 from kubus.explore.faults import REQUEST_FAULT_TYPES, Fault
 from kubus.explore.scenario import ExplorationError
@@ -15,6 +15,8 @@ from kubus.verdict import counted
 
 PREFIX = "cause:"
 CRASH, REJECTED_UPDATE = "crash", "rejected-update"
+# A write can be unsafe against both kills and errors. More causes of one effect suggest a race that any delay provokes.
+MIN_CAUSES_OF_RACE = 3
 # The faults of one type of cause reach the same code in an operator, such as its error handling.
 _TYPES_BY_FAULT = {
     "kill": "interruption",
@@ -62,6 +64,16 @@ def parse_cause(name: str) -> str:
 def question_about(cause: str) -> str:
     """Return what the author has to confirm, or "" if the cause is a bug in any case."""
     return _QUESTIONS.get(cause.removeprefix(PREFIX).partition(":")[0], "")
+
+
+def find_races(findings: Iterable[tuple[str, tuple[Difference, ...]]]) -> dict[str, str]:
+    """Map causes to the first of those with the same differences, if they are too many to be separate bugs."""
+    by_effect: dict[tuple[Difference, ...], dict[str, None]] = {}
+    for cause, differences in findings:
+        if differences[0].name and not question_about(cause):  # unlike a crash or a failed check
+            by_effect.setdefault(differences, {})[cause] = None
+    races = [[*causes] for causes in by_effect.values() if len(causes) >= MIN_CAUSES_OF_RACE]
+    return {cause: race[0] for race in races for cause in race}
 
 
 def as_write_error(cause: str) -> str:

@@ -283,13 +283,14 @@ class Exploration:
             self._on_progress(f"Further faults to try for {name}: {self._schedule_faults(schedule, name)}.")
 
         def change(variant: Variant, worker: Worker) -> None:
-            self._try_change(variant, worker)
-            case, normalizer = self._cases.get(variant.field), self._cases[""].reference.expectations.normalizer
+            case, rejection = self._run_change(variant, worker)
+            normalizer = self._cases[""].reference.expectations.normalizer
             reaction = reaction_to_change(case.reference.runs[0].steps, normalizer) if case else frozenset()
             selected = [variant.field] if self._replayed and case else selection.add(variant.field, reaction)
             if set([self._replayed.type] if self._replayed else self._types) - {"update"}:
                 for name in selected:
                     schedule.add_fault(PLAN_RANK, partial(plan, name))
+            self._compare_updates(worker, case, variant, rejection)
 
         for variant in self._variants:
             self.report.planned += len(self._comparisons(variant))
@@ -336,8 +337,8 @@ class Exploration:
             return [fault for fault in faults if fault == self._replayed]
         return list(filter(self._options.is_in_shard, faults)) if "update" in self._types else []
 
-    def _try_change(self, variant: Variant, worker: Worker) -> None:
-        """Run the steps of a changed field as far as they are accepted, and compare them with direct creations."""
+    def _run_change(self, variant: Variant, worker: Worker) -> tuple[_Case | None, str]:
+        """Run the steps of a changed field as far as they are accepted. Also return why the next one is not."""
         scenario, case, reason = variant.updated, None, ""
         while case is None and len(scenario.steps) >= CHANGE_STEP:
             try:
@@ -345,9 +346,12 @@ class Exploration:
                 case = self._cases[variant.field] = _Case(scenario, self._quiet_s, self._reference_of([run]))
             except StepFailedError as error:
                 scenario, reason = scenario.until(max(error.step - 1, 0)), str(error)
+        return case, reason
+
+    def _compare_updates(self, worker: Worker, case: _Case | None, variant: Variant, reason: str) -> None:
         for fault in self._comparisons(variant):
             try:
-                if case is None or fault.step > len(scenario.steps):
+                if case is None or fault.step > len(case.scenario.steps):
                     raise StepFailedError(fault.step, reason)
                 outcome = self._compare_update(worker, case, variant, fault)
                 self._add(replace(outcome, struck_during_work=case.reference.has_work_during(fault)))

@@ -8,6 +8,7 @@ import re
 from collections import Counter
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, field
+from operator import itemgetter
 from typing import cast, get_args
 
 from kubus.actors.apiserver.fault_injection.messages import (
@@ -116,7 +117,8 @@ class Fault:
             )
             return f"in {steps}, {_WRITE_OUTCOMES[self.type].format(text)}"
         if self.type == "stale-restart":
-            return f"after step {self.last}, the operator restarts and first sees the state of step {self.step}"
+            seen = f"the {self.target or 'state'} of step {self.step}"
+            return f"after step {self.last}, the operator restarts and first sees {seen}"
         if self.type == "down":
             return f"the operator is down during {steps}"
         if self.type == "missed-events":
@@ -142,7 +144,7 @@ def parse_fault(name: str, step_count: int) -> Fault:
         elif fault.type in REQUEST_FAULT_TYPES:
             if fault.step == fault.last and _WRITE_TARGET.fullmatch(fault.target):
                 return fault
-        elif bool(fault.target) == (fault.type in ("stale-cache", "missed-events")):
+        elif fault.type == "stale-restart" or bool(fault.target) == (fault.type in ("stale-cache", "missed-events")):
             return fault
     raise ExplorationError(f"{name} is not the name of a fault; copy the name from the report of an exploration")
 
@@ -306,7 +308,15 @@ def _view_faults(run: Sequence[StepTrace]) -> Iterator[Fault]:
     for step, trace in enumerate(run):
         writes, has_next = trace.writes, step < final
         if writes and reads_stale:
-            yield from (Fault("stale-restart", step, last) for last in sorted({final, min(step + 1, final)}))
+            lasts = sorted({final, min(step + 1, final)})
+            # Each resource has its own cache in the API server. If only the cause of the writes is stale, the
+            # resourceVersions of their targets are current, and so do not protect them.
+            causes = [
+                key[0] for key, revision in sorted(trace.changes, key=itemgetter(1)) if revision <= writes[0].revision
+            ]
+            for resource in [each for each in causes if step and each in trace.watched][:1]:
+                yield from (Fault("stale-restart", step, last, resource) for last in lasts if last > step)
+            yield from (Fault("stale-restart", step, last) for last in lasts)
             longer += [Fault("stale-restart", step, step)] * has_next
         if step:
             yield from [Fault("down", step, step + 1)] * has_next

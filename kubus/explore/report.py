@@ -135,10 +135,14 @@ class Report:
     def _group_findings(self) -> list[FindingGroup]:
         """If a kill in the same place does no harm, a lost response belongs to the other errors."""
         certain = {finding.cause for finding in self.findings if not finding.fault.startswith("lost-response")}
-        groups: dict[str, list[Outcome]] = {}
+        caused = []
         for finding in sorted(self.findings, key=lambda each: (len(each.timeline), sum(map(len, each.timeline)))):
             candidates = (cause for cause in (finding.cause, causes.as_write_error(finding.cause)) if cause in certain)
-            groups.setdefault(next(candidates, finding.cause), []).append(finding)
+            caused.append((next(candidates, finding.cause), finding))
+        races = causes.find_races((cause, finding.differences) for cause, finding in caused)
+        groups: dict[str, list[Outcome]] = {}
+        for cause, finding in caused:
+            groups.setdefault(races.get(cause, cause), []).append(finding)
         return [FindingGroup(tuple(findings)) for findings in groups.values()]
 
     @property

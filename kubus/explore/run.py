@@ -18,7 +18,7 @@ from kubus.actors.apiserver.fault_injection.messages import ALL_RESOURCES, Injec
 from kubus.api.meta import Object
 from kubus.explore.conduct import stuck_requests
 from kubus.explore.dependents import edit_of
-from kubus.explore.faults import AFTER_WRITE, CREATION_STEP, REQUEST_FAULT_TYPES, Fault, StepTrace
+from kubus.explore.faults import AFTER_WRITE, CREATION_STEP, REQUEST_FAULT_TYPES, Fault, StepTrace, written_objects
 from kubus.explore.observer import MAX_ANNOUNCED_DELAY_S, RETRY_GRACE_S, Observer
 from kubus.explore.reference import Reference, RunResult
 from kubus.explore.scenario import (
@@ -30,7 +30,7 @@ from kubus.explore.scenario import (
     StepFailedError,
     describe_problem,
 )
-from kubus.explore.states import Difference, Normalizer
+from kubus.explore.states import REPLACED, Difference, Normalizer
 from kubus.explore.testbed import Testbed
 from kubus.explore.updates import DirectCreation, records_history
 
@@ -420,7 +420,8 @@ class FaultRun(Run):
         writes = self._result.steps[self._fault.step].writes
         if writes:
             self._take_operator_down()
-            self._start_operator(InjectRequest(watch=WatchFault(ALL_RESOURCES, stale_revision=writes[0].revision)))
+            watch = WatchFault(self._fault.target or ALL_RESOURCES, stale_revision=writes[0].revision)
+            self._start_operator(InjectRequest(watch=watch))
             self._wait_during_fault()
             self._end_fault()
 
@@ -475,6 +476,11 @@ class FaultRun(Run):
         has_skipped_step = fault.step < fault.last <= step and fault.type != "stale-restart"
         if has_skipped_step:
             differences = expectations.without_retained_claims(step, differences)
+        if fault.type == "stale-restart" and fault.changed_field:  # applying an older spec briefly replaces the Pods
+            written = written_objects(self._result.steps, expectations.normalizer)
+            differences = [
+                each for each in differences if each.message != REPLACED or (each.resource, each.name) in written
+            ]
         return self._scenario.without_ignored(differences)
 
     def _needed_quiet_s(self, step: int) -> float:

@@ -33,6 +33,7 @@ MAX_SHOWN_CHARS = 100
 # Successive states share most objects, and all runs share most texts. Beyond these limits, work is repeated.
 MAX_CACHED_OBJECTS, MAX_CACHED_TEXTS = 1024, 16_384
 MISSING, UNSET = "is missing", "not set"
+REPLACED = "was deleted and created again, but survives without the fault"
 _IGNORED_PATH = re.compile(
     r"metadata\.(uid|resourceVersion|generation|managedFields|creationTimestamp|deletionGracePeriodSeconds)$"
     r"|metadata\.annotations\.(deployment\.kubernetes\.io/|.*/touch-dummy$)|status\.kopf\.dummy$"
@@ -356,13 +357,13 @@ class Expectations:
 
     def _replaced(self, step: int, snapshot: Snapshot, earlier_step: int, earlier: Snapshot) -> Iterator[Difference]:
         """Yield the objects and Secret values that last from one step to the other only with or without the fault."""
-        kept = self._kept(earlier, snapshot)
+        kept, existed = self._kept(earlier, snapshot), self._kept(earlier, earlier)
         expected = [self._kept(run[earlier_step], run[step]) for run in self._runs]
         for identity, path in sorted(expected[0]):
-            if kept[identity, path] >= min(each[identity, path] for each in expected):
+            if kept[identity, path] >= min(each[identity, path] for each in (existed, *expected)):
                 continue
             if not path:
-                yield Difference(*identity, "", "was deleted and created again, but survives without the fault")
+                yield Difference(*identity, "", REPLACED)
             elif kept[identity, ""]:
                 yield Difference(*identity, path, "has changed, but keeps its value without the fault")
         if step != earlier_step + 1:  # the steps that an operator has missed may cancel each other

@@ -233,8 +233,11 @@ def test_an_unconditional_write_never_conflicts(cluster, client):
 def test_only_reads_that_accept_any_version_are_stale(cluster, client):
     revision = int(apply_config_map(cluster, "old")["metadata"]["resourceVersion"])
     apply_config_map(cluster, "new")
-    client.bed.request(InjectRequest(watch=WatchFault("*", stale_revision=revision)))
     only = "?fieldSelector=metadata.name%3Da"
+    for resource, value in (("secrets", "new"), ("configmaps", "old")):
+        client.bed.request(InjectRequest(watch=WatchFault(resource, stale_revision=revision)))
+        assert json.load(client.send("GET", f"{only}&resourceVersion=0"))["items"][0]["data"] == {"v": value}
+    client.bed.request(InjectRequest(watch=WatchFault("*", stale_revision=revision)))
     assert json.load(client.send("GET", only))["items"][0]["data"] == {"v": "new"}
     assert json.load(client.send("GET", "/a"))["data"] == {"v": "new"}
     assert json.load(client.send("GET", f"{only}&resourceVersion=0&limit=500"))["items"][0]["data"] == {"v": "old"}

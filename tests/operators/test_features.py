@@ -120,7 +120,7 @@ def test_a_restart_with_an_older_state_is_found_replayed_and_fixed(tmp_path):
     output = explore(tmp_path, scenario, "--faults stale-restart --fail-fast --patience 3", "buggy", status=1)
     assert "FINDING: after step 3, the operator restarts and first sees the state of step" in output
     assert "configmaps default/data: was deleted and created again" in output
-    (fault,) = set(re.findall(r"--replay (stale-restart:[12]-3) --", output))  # the conclusion repeats it
+    (fault,) = set(re.findall(r"--replay (stale-restart:[12]-3\S*) --", output))  # the conclusion repeats it
     explore(tmp_path, scenario, f"--replay {fault} --patience 3", "buggy", status=1)
     explore(tmp_path, scenario, f"--replay {fault}")
 

@@ -65,7 +65,7 @@ class WatchFault(Record, frozen=True, gc=False):
     resource: str  # or ALL_RESOURCES
     after_write: bool = False  # begin with the user's next write instead of immediately
     expire: bool = False  # end the delayed watches with status 410, so that the events are never delivered
-    stale_revision: int = 0  # if set, lists and watches that accept any resourceVersion see this one
+    stale_revision: int = 0  # if set, its lists and watches that accept any resourceVersion see this one
 
 
 class RecordRequest(Request, frozen=True, array_like=True, gc=False):

@@ -53,7 +53,8 @@ class WatchFaults:
         return sorted(+self._open)
 
     async def read(self, call: ApiCall, info: RequestInfo, dispatch: Dispatch) -> ApiResponse | StreamResponse:
-        stale = self._fault.stale_revision if self._fault is not None else 0
+        fault = self._fault
+        stale = fault.stale_revision if fault and fault.resource in (info.group_resource, ALL_RESOURCES) else 0
         is_stale = bool(stale) and info.query.get("resourceVersion") == "0" and "continue" not in info.query
         if info.verb == "list" and is_stale:
             self.has_fired = True

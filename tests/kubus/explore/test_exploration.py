@@ -14,10 +14,11 @@ from kubus.explore import schedule as schedule_module
 from kubus.explore.exploration import Exploration
 from kubus.explore.options import Options
 from kubus.explore.progress import Phase
-from kubus.explore.report import Report
+from kubus.explore.report import Outcome, Report
 from kubus.explore.report_files import render_html, render_junit
 from kubus.explore.scenario import Action, ExplorationError, IgnoreRule, Scenario, Variant
 from kubus.explore.schedule import Schedule
+from kubus.explore.states import Difference
 from tests.kubus.explore.fake_testbed import SPEC, request_work
 
 
@@ -683,3 +684,12 @@ def test_the_reversal_of_a_change_is_skipped_and_counted_unless_the_faults_are_n
     report = Report(planned=5, equivalent=3)
     assert report.summary() == "5 faults: 0 findings, 3 skipped as equivalent, 2 not tried"
     assert "3 skipped as equivalent" in str(render_junit(report))
+
+
+@pytest.mark.parametrize(("resources", "bugs"), [("a b", 2), ("a b c", 1)])
+def test_many_causes_of_the_same_differences_are_one_bug(resources, bugs):
+    lost = (Difference("pods", "default/db", "exec", "happens only without the fault"),)
+    causes = [f"cause:interruption:{resource}" for resource in resources.split()]
+    report = Report([Outcome("kill", "", "finding", differences=lost, cause=cause) for cause in causes])
+    assert len(report.bugs) == bugs
+    assert [line for bug in report.bugs for line in bug.accepting_lines] == causes

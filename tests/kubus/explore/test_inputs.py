@@ -15,7 +15,7 @@ from click.testing import CliRunner
 from kubus.actors.apiserver.fault_injection.messages import RecordedRequest
 from kubus.cli.debugging import explore
 from kubus.explore.changes import Change, choose_changes
-from kubus.explore.faults import Fault, StepTrace, plan_faults
+from kubus.explore.faults import Fault, StepTrace, parse_fault, plan_faults
 from kubus.explore.inputs import complete_scenario, read_manifests, read_samples
 from kubus.explore.operators import OperatorSpec
 from kubus.explore.samples import with_generated_steps
@@ -320,3 +320,13 @@ def test_an_update_does_not_compare_the_spec_of_a_sample(resource, code, is_comp
     run = [StepTrace(), StepTrace([write], snapshot=snapshot({}))]
     creation = DirectCreation([run], Expectations([], Normalizer()))
     assert bool(creation.compare(run, snapshot({"isEnabled": False}))) == is_compared
+
+
+def test_a_stale_restart_first_shows_only_the_resource_that_the_step_has_changed():
+    listing = RecordedRequest(0.0, "list", "", "widgets", allows_stale=True)
+    write = RecordedRequest(0.0, "delete", "", "pods", changed=True, revision=5)
+    changes, watched = [(("pods", "a"), 6), (("widgets", "a"), 5)], frozenset({"pods", "widgets"})
+    run = [StepTrace([listing]), StepTrace([write], changes, watched), StepTrace()]
+    faults = [str(fault) for fault in plan_faults([run], Normalizer(), ["stale-restart"])]
+    assert faults == ["stale-restart:1-2:widgets", "stale-restart:1-2", "stale-restart:1"]
+    assert parse_fault(faults[0], 2) == Fault("stale-restart", 1, 2, "widgets")

@@ -91,6 +91,12 @@ def test_a_recreated_object_and_a_new_password_are_differences():
     assert "data.password: has changed" in differences(run, [snapshot(first), snapshot(rotated)])[0]
 
 
+def test_an_object_that_an_operator_has_never_created_before_is_not_replaced():
+    claim = config_map("retained")
+    expectations = Expectations([[snapshot(claim), snapshot(claim)]], Normalizer())
+    assert expectations.compare(1, snapshot(claim), (0, snapshot())) == []
+
+
 def test_a_missed_replacement_and_a_missed_rotation_are_differences():
     first = secret("db")
 
