@@ -9,6 +9,7 @@ system/                    atomic file writes, guarded deletion, full disks, sub
 informer, workqueue        building blocks for controllers
 tracing                    recording the steps of an actor, and their causes
 objects                    the static types of API objects
+packing                    many similar JSON documents in little memory
 clock                      injectable clocks
 cluster_time, quiescence   timers that follow an advance of time; reporting whether an actor is idle
 background, offload        background tasks; running slow work in a thread

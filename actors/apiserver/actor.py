@@ -116,6 +116,7 @@ from kubus.runtime.user_files.files import UserFileError
 
 EVENTS_STORAGE_PREFIX = b"/registry/events/"  # shared by the core and events.k8s.io groups
 LEASES_STORAGE_PREFIX = b"/registry/coordination.k8s.io/leases/"
+PACKING_TICK_S = 10.0  # between two searches for old Pods in the cache
 BOOKMARK_TICK_S = 5.0  # granularity of the bookmark period
 
 
@@ -238,6 +239,7 @@ class ApiServerActor(Actor):
         self.spawn(self._https.close_idle_connections(), "connection sweep")
         self.spawn(self._handler.deadlines.run_sweep_loop(), "request timeouts")
         self.spawn(self._send_bookmarks(), "bookmarks")
+        self.spawn(self._pack_old_pods(), "packing")
         self.spawn(self._extensions.run(), "custom resources")
         self.spawn(
             DefaultConfigReconciler(self.cache, self.clock, self._write_as_apiserver).run(), "flow control objects"
@@ -502,6 +504,13 @@ class ApiServerActor(Actor):
                 self.log.warning("waiting for the datastore", error=str(error))
             else:
                 return
+
+    async def _pack_old_pods(self) -> None:
+        """Only Pods are numerous and similar enough."""
+        while True:
+            await asyncio.sleep(PACKING_TICK_S)
+            for _ in self.cache.for_prefix(PODS_PREFIX).pack_old_entries():
+                await asyncio.sleep(0)
 
     async def _send_bookmarks(self) -> None:
         while True:

@@ -115,10 +115,13 @@ class Housekeeping:
                 self._log.info("history compacted", revision=wanted)
 
     async def free_compacted_history(self) -> None:
-        """Free the memory of compacted revisions, in small steps so that requests are not delayed."""
+        """Free the compacted revisions and pack the old values, in small steps so that requests are not delayed."""
         while True:
             await self._compacted.wait()
             self._compacted.clear()
             if self._store.history.prune(PRUNE_BATCH_SIZE):
                 self._compacted.set()
                 await asyncio.sleep(0)
+            else:
+                for _ in self._store.pack_old_values():
+                    await asyncio.sleep(0)

@@ -12,7 +12,7 @@ import msgspec
 from crc32c import crc32c
 
 from kubus.actors.state.messages import KeyValue
-from kubus.actors.state.mvcc.store import Store
+from kubus.actors.state.mvcc.store import Store, StoredVersion, unpacked
 
 
 @dataclass(frozen=True, slots=True)
@@ -21,13 +21,13 @@ class KeyVersionsToHash:
 
     revision: int
     compact_revision: int
-    base: list[KeyValue]
+    base: list[StoredVersion]
     changes: list[KeyValue]
 
     def hash(self) -> int:
         """Return the CRC32C of the versions. This is slow for a large store, so call it in a thread."""
         checksum = 0
-        for kv in chain(sorted(self.base, key=attrgetter("key")), self.changes):
+        for kv in chain(map(unpacked, sorted(self.base, key=attrgetter("key"))), self.changes):
             checksum = crc32c(msgspec.msgpack.encode(kv), checksum)
         return checksum
 

@@ -5,16 +5,22 @@ not been compacted. The cost of a put is logarithmic in the number of keys and i
 
 The store never reads a clock or blocks. Only `txn` and `machine` write to it, in log order, with any number of `put`
 and `delete` calls followed by `commit`. These methods do not validate, because `txn` checks a whole transaction first.
+
+A large store packs the values that have not changed since the last compaction. That affects only its memory, so each
+member does it at its own time.
 """
 
+from collections.abc import Iterator
 from itertools import islice
 
+import msgspec
 from sortedcontainers import SortedList
 
 from kubus.actors.state import errors
 from kubus.actors.state.messages import KeyValue, Range, RangeResult
 from kubus.actors.state.mvcc.history import RevisionHistory
 from kubus.actors.state.mvcc.lease import LeaseTable
+from kubus.runtime import packing
 
 FIRST_REVISION = 1  # of an empty store, as in etcd; 0 means "now" in requests and "does not exist" in compares
 RANGE_END_ALL_KEYS = b"\0"  # as a range_end: everything from the key on
@@ -44,6 +50,28 @@ class InconsistentSnapshotError(Exception):
     """The keys, changes and leases of a snapshot contradict each other."""
 
 
+class PackedKeyValue(msgspec.Struct, frozen=True, gc=False):
+    """A KeyValue whose value is packed. Only snapshots and hashes see it, and unpack one at a time."""
+
+    key: bytes
+    template: bytes
+    parts: bytes
+    create_revision: int
+    mod_revision: int
+    version: int
+    lease: int
+
+
+StoredVersion = KeyValue | PackedKeyValue
+
+
+def unpacked(kv: StoredVersion) -> KeyValue:
+    if isinstance(kv, KeyValue):
+        return kv
+    value = packing.unpack(kv.template, kv.parts)
+    return KeyValue(kv.key, value, kv.create_revision, kv.mod_revision, kv.version, kv.lease)
+
+
 class Store:
     """The in-memory MVCC key-value store, with the revision history and the leases of its keys."""
 
@@ -52,8 +80,9 @@ class Store:
         self.leases = LeaseTable()
         self.history = RevisionHistory()
         self.live_bytes = 0  # size of the current keys and values
-        self._live: dict[bytes, KeyValue] = {}
+        self._live: dict[bytes, StoredVersion] = {}
         self._keys: SortedList = SortedList()  # of _live
+        self._packed_revision = 0  # older versions have been packed, unless they are unlike the others
 
     def __len__(self) -> int:
         return len(self._live)
@@ -66,7 +95,8 @@ class Store:
 
     def get(self, key: bytes) -> KeyValue | None:
         """Return the latest version of a key, or None."""
-        return self._live.get(key)
+        kv = self._live.get(key)
+        return None if kv is None else unpacked(kv)
 
     def keys_in(self, key: bytes, range_end: bytes) -> list[bytes]:
         """Return the keys that exist now in a range, in order."""
@@ -76,7 +106,7 @@ class Store:
 
     def current_key_values(self) -> list[KeyValue]:
         """Return the latest version of every key, in key order."""
-        return [self._live[key] for key in self._keys]
+        return [unpacked(self._live[key]) for key in self._keys]
 
     def range(self, wanted: Range) -> RangeResult:
         """Read a key range. Raises COMPACTED or FUTURE_REVISION if the revision is not readable."""
@@ -106,7 +136,7 @@ class Store:
 
     def _range_at_current_revision(self, wanted: Range) -> tuple[list[KeyValue], int]:
         if not wanted.range_end:
-            kv = self._live.get(wanted.key)
+            kv = self.get(wanted.key)
             return ([kv], 1) if kv is not None else ([], 0)
         bounds = key_bounds(wanted.key, wanted.range_end)
         count = self._count_keys(bounds)
@@ -114,9 +144,9 @@ class Store:
             return [], count
         live = self._live
         if wanted.sort_target != "key":
-            return [live[key] for key in self._keys_in_bounds(bounds)], count
+            return [unpacked(live[key]) for key in self._keys_in_bounds(bounds)], count
         keys = self._keys_in_bounds(bounds, wanted.descending)
-        return [live[key] for key in (islice(keys, wanted.limit) if wanted.limit else keys)], count
+        return [unpacked(live[key]) for key in (islice(keys, wanted.limit) if wanted.limit else keys)], count
 
     def _count_keys(self, bounds: KeyBounds) -> int:
         start, end = bounds
@@ -158,7 +188,7 @@ class Store:
         """Return a key's version at a revision that is not compacted, or None."""
         kv = self._live.get(key)
         if kv is not None and kv.mod_revision <= revision:
-            return kv
+            return unpacked(kv)
         return self.history.version_at(key, revision)
 
     def previous_version(self, kv: KeyValue) -> KeyValue | None:
@@ -189,7 +219,7 @@ class Store:
 
     def _write_version(self, key: bytes, value: bytes, lease: int) -> KeyValue | None:
         revision = self.revision + 1
-        old = self._live.get(key)
+        old = self.get(key)
         if old is None:
             kv = KeyValue(key, value, revision, revision, 1, lease)
             self._keys.add(key)
@@ -204,7 +234,7 @@ class Store:
         return old
 
     def _remove_live_key(self, key: bytes) -> KeyValue:
-        old = self._live.pop(key)
+        old = unpacked(self._live.pop(key))
         self._keys.remove(key)
         self.live_bytes -= len(key) + len(old.value)
         self.history.record_replaced_version(old)
@@ -232,14 +262,32 @@ class Store:
         self.revision = revision
         self.history.compact(revision)
 
+    def pack_old_values(self) -> Iterator[None]:
+        """Pack the values from before the compaction revision. The store may change whenever this yields."""
+        if self.live_bytes < packing.MIN_COLLECTION_BYTES:
+            return
+        revisions, self._packed_revision = range(self._packed_revision, self.compact_revision), self.compact_revision
+
+        def is_due(key: bytes) -> bool:
+            return key in self._live and self._live[key].mod_revision in revisions
+
+        def pack(key: bytes, packer: packing.Packer) -> None:
+            kv = unpacked(self._live[key])
+            if packed := packer.pack(kv.value):
+                self._live[key] = PackedKeyValue(
+                    key, *packed, kv.create_revision, kv.mod_revision, kv.version, kv.lease
+                )
+
+        yield from packing.pack_in_steps(self._keys, is_due, pack)
+
     # Snapshots
 
-    def versions_at_compaction(self) -> list[KeyValue]:
+    def versions_at_compaction(self) -> list[StoredVersion]:
         """Free compacted history, then return the key versions that were current at the compaction revision."""
         compact_revision = self.compact_revision
         return [kv for kv in self.latest_and_oldest_versions() if was_current_at_compaction(kv, compact_revision)]
 
-    def latest_and_oldest_versions(self) -> list[KeyValue]:
+    def latest_and_oldest_versions(self) -> list[StoredVersion]:
         """Free compacted history, then return the latest and the oldest retained version of each key.
 
         The result includes all versions that were current at the compaction revision. The caller can filter it in a
@@ -269,17 +317,17 @@ class Store:
             if kv.mod_revision > compact_revision:
                 self._replay_change(kv)
         self.revision = revision
-        for kv in self._live.values():
-            if kv.lease:
-                if kv.lease not in self.leases:
-                    raise InconsistentSnapshotError(f"{kv.key!r} is attached to lease {kv.lease}, which does not exist")
-                self.leases.attach(kv.lease, kv.key)
+        for key, latest in self._live.items():
+            if lease := latest.lease:
+                if lease not in self.leases:
+                    raise InconsistentSnapshotError(f"{key!r} is attached to lease {lease}, which does not exist")
+                self.leases.attach(lease, key)
 
     def replace_content(self, other: "Store") -> None:
         """Replace this store's content with that of `other`, which must not be used afterwards."""
         self.revision, self.live_bytes = other.revision, other.live_bytes
         self.leases, self.history = other.leases, other.history
-        self._live, self._keys = other._live, other._keys
+        self._live, self._keys, self._packed_revision = other._live, other._keys, other._packed_revision
 
     def _replay_change(self, change: KeyValue) -> None:
         """Reapply one change from a snapshot's history and verify the result."""
@@ -294,7 +342,7 @@ class Store:
             raise InconsistentSnapshotError(f"a version of {change.key!r} does not follow the version before it")
 
 
-def was_current_at_compaction(kv: KeyValue, compact_revision: int) -> bool:
+def was_current_at_compaction(kv: StoredVersion, compact_revision: int) -> bool:
     """Return whether a key version is not a tombstone and was written at or before the compaction revision."""
     return kv.version > 0 and kv.mod_revision <= compact_revision
 

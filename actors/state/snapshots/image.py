@@ -13,7 +13,13 @@ from itertools import islice
 import msgspec
 
 from kubus.actors.state.messages import KeyValue
-from kubus.actors.state.mvcc.store import InconsistentSnapshotError, Store, was_current_at_compaction
+from kubus.actors.state.mvcc.store import (
+    InconsistentSnapshotError,
+    Store,
+    StoredVersion,
+    unpacked,
+    was_current_at_compaction,
+)
 from kubus.actors.state.state_machine.machine import StateMachine
 from kubus.actors.state.state_machine.response_cache import CachedResponse
 from kubus.bus.record import Record
@@ -66,13 +72,13 @@ class StateSnapshot:
     """The content of the state machine at one log index."""
 
     head: SnapshotHeader  # `base_count` is filled in during encoding
-    oldest: list[KeyValue]  # versions of all keys; the base is among them
+    oldest: list[StoredVersion]  # versions of all keys; the base is among them
     changes: list[KeyValue]
     answers: CachedResponsesChunk
 
     def chunks(self, rest: Callable[[], None] = lambda: None) -> Iterator[bytes]:
         """Yield the snapshot as encoded chunks. The callback `rest` runs after each step and may sleep to throttle."""
-        base: list[KeyValue] = []
+        base: list[StoredVersion] = []
         for at in range(0, len(self.oldest), VERSIONS_PER_FILTER_STEP):
             some = self.oldest[at : at + VERSIONS_PER_FILTER_STEP]
             base += [kv for kv in some if was_current_at_compaction(kv, self.head.compact_revision)]
@@ -81,9 +87,9 @@ class StateSnapshot:
             yield chunk
             rest()
 
-    def _encode_chunks(self, base: list[KeyValue]) -> Iterator[bytes]:
+    def _encode_chunks(self, base: list[StoredVersion]) -> Iterator[bytes]:
         yield _encoder.encode(msgspec.structs.replace(self.head, base_count=len(base)))
-        for kvs in _split_by_size(base):
+        for kvs in _split_by_size(map(unpacked, base)):
             yield _encoder.encode(OldestKeyVersionsChunk(kvs))
         for kvs in _split_by_size(self.changes):
             yield _encoder.encode(KeyChangesChunk(kvs))
@@ -182,8 +188,8 @@ def _decode_chunk(chunk: bytes) -> Chunk:
         raise InvalidImageError(f"the snapshot is corrupt: a chunk cannot be decoded: {error}") from error
 
 
-def _split_by_size(kvs: list[KeyValue]) -> Iterator[list[KeyValue]]:
-    """Split a list of key-value pairs into lists of about CHUNK_BYTES each."""
+def _split_by_size(kvs: Iterable[KeyValue]) -> Iterator[list[KeyValue]]:
+    """Split key-value pairs into lists of about CHUNK_BYTES each."""
     rest = iter(kvs)
     while first := list(islice(rest, 1)):
         size_bytes = len(first[0].value)

@@ -13,6 +13,7 @@ import orjson
 
 from kubus.actors.apiserver.resources.selectable import POD_FIELDS
 from kubus.api import errors
+from kubus.runtime import packing
 from kubus.thread_safety import prepared
 
 JSON_OBJECT_PREFIX = b'{"kind":"'  # prefix of every stored object
@@ -83,9 +84,10 @@ class Entry(msgspec.Struct, gc=False, eq=False):
 
     def content(self) -> dict[str, Any]:
         """Decode the object for read-only use. For a large object, managedFields are left out to save time."""
-        if len(self.body) <= SMALL_OBJECT_BYTES or MANAGED_FIELDS not in self.body:
-            return orjson.loads(self.body)
-        parts = _RAW_FIELDS_DECODER.decode(self.body)
+        body = self.body
+        if len(body) <= SMALL_OBJECT_BYTES or MANAGED_FIELDS not in body:
+            return orjson.loads(body)
+        parts = _RAW_FIELDS_DECODER.decode(body)
         metadata = _RAW_FIELDS_DECODER.decode(parts.pop("metadata"))
         metadata.pop("managedFields", None)
         return {**_decode_raw_fields(parts), "metadata": _decode_raw_fields(metadata)}
@@ -95,6 +97,11 @@ class Entry(msgspec.Struct, gc=False, eq=False):
         later = Entry(self.key, with_resource_version(self.body, revision), revision)
         later._traits = self._traits
         return later
+
+    def packed(self, packer: packing.Packer) -> "Entry":
+        """Return an equal entry that needs less memory, or this one."""
+        packed = packer.pack(self.body)
+        return PackedEntry(self.key, b"", self.revision, self._traits, *packed) if packed else self
 
     def traits(self, fields: Fields) -> Traits:
         """Return the selectable fields and the labels for read-only use, computing them on first use."""
@@ -107,6 +114,17 @@ class Entry(msgspec.Struct, gc=False, eq=False):
         """Return (labels, selectable fields by name) for read-only use."""
         traits = self.traits(fields)
         return traits[-1], dict(zip(fields, traits, strict=False))
+
+
+class PackedEntry(Entry, gc=False, eq=False):
+    """An entry of a large collection that has not changed for some time. Each use of `body` unpacks it again."""
+
+    template: bytes = b""
+    parts: bytes = b""
+
+    @property  # type: ignore[misc]
+    def body(self) -> bytes:  # type: ignore[override]
+        return packing.unpack(self.template, self.parts)
 
 
 def trait_index(fields: Fields, name: str) -> int:

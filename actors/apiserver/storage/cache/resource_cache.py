@@ -28,12 +28,14 @@ from kubus.actors.apiserver.storage.cache.node_index import NodeIndex
 from kubus.actors.apiserver.storage.cache.revision_view import RevisionView
 from kubus.actors.apiserver.storage.cache.selection import Selection
 from kubus.actors.apiserver.storage.cache.watcher import Watcher
+from kubus.runtime import packing
 
 WINDOW_EVENTS = 200_000  # maximum events in the window, which bounds the time to find the events after a revision
 MIN_WINDOW_BYTES = 16 << 20  # memory that the window of any resource may use; enough for a briefly disconnected client
 MAX_WINDOW_BYTES = 160 << 20  # about 30,000 changes of Pods, which is half a minute at the highest write rate
 EVENT_OVERHEAD_BYTES = 500  # memory of an event and its entry, apart from the JSON
 WINDOW_S = 300.0  # maximum age of an event, matching the etcd compaction interval in Kubernetes
+OBJECTS_PER_UNPACKED_REVISION = 32  # packing examines all objects, so it waits for a proportional number of revisions
 MAX_REVISION_VIEWS = 16  # about the number of lists in progress; a view that was dropped is rebuilt from the window
 NAME_FIELD = "metadata.name"
 NODE_FIELD = "spec.nodeName"
@@ -64,6 +66,7 @@ class ResourceCache:
         self._pinned: dict[str, dict[str, dict[tuple, WatchChannel]]] = {}  # field -> value -> channels
         self._views: dict[int, RevisionView] = {}  # by revision, least recently used first
         self._node_index: NodeIndex | None = None
+        self._packed_revision = 0  # entries up to this revision have been packed, unless they are unlike the others
 
     def replace(self, entries: Iterable[Entry], revision: int) -> None:
         """Replace the contents with a snapshot at `revision`."""
@@ -75,7 +78,7 @@ class ResourceCache:
         self._ages.clear()
         self._pending.clear()
         self._views.clear()
-        self._node_index = None
+        self._node_index, self._packed_revision = None, 0
         self.horizon = self.changed_revision = revision
 
     def put(self, entry: Entry) -> CacheEvent:
@@ -197,6 +200,22 @@ class ResourceCache:
                 self._drop_oldest_event()
         for revision in [each for each in self._views if each < self.horizon]:
             del self._views[revision]
+
+    def pack_old_entries(self) -> Iterator[None]:
+        """Pack the entries of a large cache that have left the window. The cache may change whenever this yields."""
+        revisions, entries = range(self._packed_revision + 1, self.horizon + 1), self.entries
+        has_enough_changes = len(revisions) * OBJECTS_PER_UNPACKED_REVISION >= len(entries)
+        if self._object_bytes < packing.MIN_COLLECTION_BYTES or not has_enough_changes:
+            return
+        self._packed_revision = self.horizon
+
+        def is_due(key: bytes) -> bool:
+            return key in entries and entries[key].revision in revisions
+
+        def pack(key: bytes, packer: packing.Packer) -> None:
+            entries[key] = entries[key].packed(packer)
+
+        yield from packing.pack_in_steps(entries, is_due, pack)
 
     def restore_history(self, events: Iterable[CacheEvent]) -> None:
         """Add earlier events to a rebuilt cache, so that watches can resume from before the rebuild."""

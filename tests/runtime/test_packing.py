@@ -1,0 +1,114 @@
+"""Packed documents are unchanged for every reader, in the datastore and in the API server's cache."""
+
+import random
+
+import orjson
+import pytest
+
+from kubus.actors.apiserver.storage.cache.entry import Entry, PackedEntry
+from kubus.actors.apiserver.storage.cache.resource_cache import WINDOW_S, ResourceCache
+from kubus.actors.state.messages import Range
+from kubus.actors.state.mvcc.keyspace_hash import collect_versions_to_hash
+from kubus.actors.state.mvcc.store import PackedKeyValue
+from kubus.actors.state.snapshots import image
+from kubus.actors.state.state_machine.machine import StateMachine
+from kubus.runtime import packing
+
+PREFIX = b"/registry/pods/"
+
+
+@pytest.fixture
+def every_collection_is_large(monkeypatch):
+    monkeypatch.setattr(packing, "MIN_COLLECTION_BYTES", 0)
+    monkeypatch.setattr(packing, "DOCUMENTS_PER_STEP", 3)
+
+
+def replica(number: int, phase: str = "Running") -> bytes:
+    metadata = {"resourceVersion": "", "name": f"pod-{number}", "annotations": {"note": '100% "%b" ' * 150}}
+    return orjson.dumps({"kind": "Pod", "metadata": metadata, "status": {"phase": phase}})
+
+
+@pytest.mark.parametrize("seed", range(20))
+def test_any_bytes_are_restored(seed):
+    rng, packer, count = random.Random(seed), packing.Packer(), 0
+    pieces = [b'"', b"%", b"%b", b"%%", b"\\", b"\0", b"\xff", b"", b"x" * 50]
+    original = rng.choices(pieces, k=600)
+    changing = rng.sample(range(len(original)), 2)
+    for _ in range(200):
+        others = pieces if rng.random() < 0.1 else pieces[1:]  # a quote shifts all later tokens
+        document = b"".join(rng.choice(others) if at in changing else piece for at, piece in enumerate(original))
+        if packed := packer.pack(document):
+            assert packing.unpack(*packed) == document
+            count += 1
+    assert count > 50
+
+
+def test_replicas_share_one_template_and_keep_only_their_own_strings():
+    packer = packing.Packer()
+    packed = [packer.pack(replica(number)) for number in range(100)][2:]
+    assert len({id(template) for template, _ in packed}) == 1
+    assert packed[-1][1] == b'{"pod-99'
+
+
+def test_unlike_documents_stay_unpacked():
+    rng, packer = random.Random(1), packing.Packer()
+    assert not any(packer.pack(orjson.dumps({"data": rng.randbytes(1000).hex()})) for _ in range(20))
+
+
+@pytest.mark.parametrize("seed", range(5))
+def test_a_store_that_packs_answers_like_one_that_does_not(every_collection_is_large, seed):
+    rng, machines = random.Random(seed), [StateMachine(), StateMachine()]
+    packs, plain = stores = [machine.store for machine in machines]
+    steps, most_packed = iter(()), 0
+    for turn in range(400):
+        number = rng.randrange(40)
+        key = b"/%d" % number
+        if plain.get(key) and rng.random() < 0.2:
+            assert packs.delete(key) == plain.delete(key)
+        else:
+            value = replica(number, rng.choice(["Pending", "Running"]))
+            assert packs.put(key, value) == plain.put(key, value)
+        changes = [store.commit() for store in stores]
+        assert packs.previous_version(changes[0][0]) == plain.previous_version(changes[1][0])
+        if turn % 30 == 29:
+            for store in stores:
+                store.compact(store.revision - 5)
+            steps = packs.pack_old_values()
+        next(steps, None)  # so writes also happen during the packing
+        revision, target = rng.randint(plain.compact_revision, plain.revision), rng.choice(["key", "value"])
+        for wanted in (Range(key, revision=revision), Range(b"/", b"0", revision=revision, sort_target=target)):
+            assert packs.range(wanted) == plain.range(wanted)
+        most_packed = max(most_packed, sum(isinstance(kv, PackedKeyValue) for kv in packs._live.values()))
+    assert most_packed >= 15 and any(isinstance(kv, PackedKeyValue) for kv in packs._live.values())
+    assert (packs.live_bytes, packs.current_key_values()) == (plain.live_bytes, plain.current_key_values())
+    assert collect_versions_to_hash(packs).hash() == collect_versions_to_hash(plain).hash()
+    assert list(image.capture_state(machines[0], 1).chunks()) == list(image.capture_state(machines[1], 1).chunks())
+
+
+def old_cache() -> tuple[ResourceCache, list[Entry]]:
+    cache, entries = ResourceCache(PREFIX, {}), []
+    for number in range(20):
+        entries.append(Entry.from_stored(PREFIX + b"%02d" % number, replica(number), number + 1))
+        cache.put(entries[-1])
+    for now in (0.0, WINDOW_S):
+        cache.drop_expired_events(now)
+    return cache, entries
+
+
+def test_a_cache_serves_and_deletes_packed_entries(every_collection_is_large):
+    cache, entries = old_cache()
+    steps = cache.pack_old_entries()
+    next(steps)
+    cache.put(changed := Entry.from_stored(entries[10].key, replica(10, "Failed"), 21))
+    cache.delete(entries[11].key, 22)
+    list(steps)
+    expected = [*entries[:10], changed, *entries[12:]]
+    assert [(each.body, each.revision) for each in cache.entries.values()] == [(e.body, e.revision) for e in expected]
+    assert sum(isinstance(each, PackedEntry) for each in cache.entries.values()) == 16
+    assert cache.delete(entries[19].key, 23).entry.body == entries[19].at_revision(23).body
+
+
+def test_a_small_cache_is_not_packed():
+    cache, entries = old_cache()
+    list(cache.pack_old_entries())
+    assert list(cache.entries.values()) == entries
