@@ -7,10 +7,11 @@ so it also covers the faults that a budget or a shard has left out.
 
 import re
 from collections.abc import Iterable, Sequence
+from typing import NamedTuple
 
 from kubus.explore.faults import REQUEST_FAULT_TYPES, Fault
 from kubus.explore.scenario import ExplorationError
-from kubus.explore.states import Difference
+from kubus.explore.states import REPLACED, SKIPPED, Difference
 from kubus.verdict import counted
 
 PREFIX = "cause:"
@@ -41,6 +42,13 @@ _QUESTIONS = {
 }
 
 
+class Suspect(NamedTuple):
+    """What the findings of one bug have in common."""
+
+    cause: str
+    damage: str
+
+
 def cause_of(fault: Fault, differences: Sequence[Difference], *, has_invalid_write: bool) -> str:
     """The first difference is the most significant. `has_invalid_write` refers to the last step of the run."""
     cause_type, resource = _TYPES_BY_FAULT[fault.type], differences[0].resource or "check"
@@ -66,14 +74,23 @@ def question_about(cause: str) -> str:
     return _QUESTIONS.get(cause.removeprefix(PREFIX).partition(":")[0], "")
 
 
-def find_races(findings: Iterable[tuple[str, tuple[Difference, ...]]]) -> dict[str, str]:
-    """Map causes to the first of those with the same differences, if they are too many to be separate bugs."""
-    by_effect: dict[tuple[Difference, ...], dict[str, None]] = {}
-    for cause, differences in findings:
-        if differences[0].name and not question_about(cause):  # unlike a crash or a failed check
-            by_effect.setdefault(differences, {})[cause] = None
-    races = [[*causes] for causes in by_effect.values() if len(causes) >= MIN_CAUSES_OF_RACE]
-    return {cause: race[0] for race in races for cause in race}
+def suspect_of(cause: str, fault: str, first: Difference) -> Suspect:
+    """Separate the bugs that share a cause by the kind of damage. A pattern to confirm is reported once."""
+    if question_about(cause):
+        return Suspect(cause, "")
+    if first.resource == "operator":  # each field has its own code, whereas all faults can reach the same
+        return Suspect(cause, fault.partition("@")[2] if fault.startswith("update:") else "")
+    return Suspect(cause, f"{first.resource} {first.message if first.message in (REPLACED, SKIPPED) else ''}")
+
+
+def find_races(findings: Iterable[tuple[Suspect, tuple[Difference, ...]]]) -> dict[Suspect, Suspect]:
+    """Map suspects to the first of those with the same differences, if they are too many to be separate bugs."""
+    by_effect: dict[tuple[Difference, ...], dict[Suspect, None]] = {}
+    for suspect, differences in findings:
+        if differences[0].name and not question_about(suspect.cause):  # unlike a crash or a failed check
+            by_effect.setdefault(differences, {})[suspect] = None
+    races = [[*suspects] for suspects in by_effect.values() if len(suspects) >= MIN_CAUSES_OF_RACE]
+    return {suspect: race[0] for race in races for suspect in race}
 
 
 def as_write_error(cause: str) -> str:

@@ -553,8 +553,7 @@ class Exploration:
             if outcome.verdict == "finding" and self._is_accepted(outcome):
                 outcome = replace(outcome, verdict="accepted")
             elif outcome.verdict == "finding":
-                earlier = (known.fault for known in self.report.findings if known.cause == outcome.cause)
-                outcome = replace(outcome, same_as=next(earlier, ""))
+                outcome = replace(outcome, same_as=self.report.first_of_same_bug(outcome))
             self.report.outcomes.append(outcome)
             self._on_progress(outcome)
             if outcome.verdict == "finding" and self._options.fail_fast:

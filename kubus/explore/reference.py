@@ -5,7 +5,16 @@ from dataclasses import dataclass, field
 
 from kubus.actors.apiserver.fault_injection.messages import RecordedRequest
 from kubus.explore.faults import Fault, StepTrace, generated_prefixes, transient_actions, written_name
-from kubus.explore.states import Difference, Expectations, Identity, Normalizer, Snapshot, learn_names, places_of
+from kubus.explore.states import (
+    SKIPPED,
+    Difference,
+    Expectations,
+    Identity,
+    Normalizer,
+    Snapshot,
+    learn_names,
+    places_of,
+)
 
 
 @dataclass
@@ -62,7 +71,7 @@ class Reference:
             )
             has_words = {action[:2] for action in missing if action[2].startswith("exec ")}
             missing = [action for action in missing if action[2] != "exec" or action[:2] not in has_words]
-            differences += [Difference(*action, "happens only without the fault") for action in missing]
+            differences += [Difference(*action, SKIPPED) for action in missing]
         return differences
 
 

@@ -42,6 +42,10 @@ class Outcome:
     reason: str = ""  # why the state could not be compared
     struck_during_work: bool = False  # whether the fault took effect in a step in which the operator has work to do
 
+    @property
+    def suspect(self) -> causes.Suspect:
+        return causes.suspect_of(self.cause, self.fault, self.differences[0])
+
     def __str__(self) -> str:
         if self.verdict != "finding":
             return f"{self.verdict}: {self.fault}" + (self.reason and f" ({self.reason})")
@@ -132,17 +136,21 @@ class Report:
         sections = {"Bug": self.bugs, "Behaviour to confirm": self.to_confirm}
         return {f"{name} {number}": group for name in sections for number, group in enumerate(sections[name], 1)}
 
+    def first_of_same_bug(self, finding: Outcome) -> str:
+        """Return the fault of an earlier finding that probably shows the same bug, or ""."""
+        return next((known.fault for known in self.findings if known.suspect == finding.suspect), "")
+
     def _group_findings(self) -> list[FindingGroup]:
         """If a kill in the same place does no harm, a lost response belongs to the other errors."""
         certain = {finding.cause for finding in self.findings if not finding.fault.startswith("lost-response")}
-        caused = []
+        suspected = []
         for finding in sorted(self.findings, key=lambda each: (len(each.timeline), sum(map(len, each.timeline)))):
             candidates = (cause for cause in (finding.cause, causes.as_write_error(finding.cause)) if cause in certain)
-            caused.append((next(candidates, finding.cause), finding))
-        races = causes.find_races((cause, finding.differences) for cause, finding in caused)
-        groups: dict[str, list[Outcome]] = {}
-        for cause, finding in caused:
-            groups.setdefault(races.get(cause, cause), []).append(finding)
+            suspected.append((finding.suspect._replace(cause=next(candidates, finding.cause)), finding))
+        races = causes.find_races((suspect, finding.differences) for suspect, finding in suspected)
+        groups: dict[causes.Suspect, list[Outcome]] = {}
+        for suspect, finding in suspected:
+            groups.setdefault(races.get(suspect, suspect), []).append(finding)
         return [FindingGroup(tuple(findings)) for findings in groups.values()]
 
     @property

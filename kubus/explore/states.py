@@ -34,6 +34,7 @@ MAX_SHOWN_CHARS = 100
 MAX_CACHED_OBJECTS, MAX_CACHED_TEXTS = 1024, 16_384
 MISSING, UNSET = "is missing", "not set"
 REPLACED = "was deleted and created again, but survives without the fault"
+SKIPPED = "happens only without the fault"
 _IGNORED_PATH = re.compile(
     r"metadata\.(uid|resourceVersion|generation|managedFields|creationTimestamp|deletionGracePeriodSeconds)$"
     r"|metadata\.annotations\.(deployment\.kubernetes\.io/|.*/touch-dummy$)|status\.kopf\.dummy$"

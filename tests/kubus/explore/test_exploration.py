@@ -18,7 +18,7 @@ from kubus.explore.report import Outcome, Report
 from kubus.explore.report_files import render_html, render_junit
 from kubus.explore.scenario import Action, ExplorationError, IgnoreRule, Scenario, Variant
 from kubus.explore.schedule import Schedule
-from kubus.explore.states import Difference
+from kubus.explore.states import REPLACED, SKIPPED, Difference
 from tests.kubus.explore.fake_testbed import SPEC, request_work
 
 
@@ -693,3 +693,24 @@ def test_many_causes_of_the_same_differences_are_one_bug(resources, bugs):
     report = Report([Outcome("kill", "", "finding", differences=lost, cause=cause) for cause in causes])
     assert len(report.bugs) == bugs
     assert [line for bug in report.bugs for line in bug.accepting_lines] == causes
+
+
+def test_one_cause_is_several_bugs_if_the_damage_differs():
+    def bugs(cause, differences_by_fault):
+        report = Report()
+        for fault, difference in differences_by_fault.items():
+            finding = Outcome(fault, "", "finding", differences=(difference,), cause=cause)
+            report.outcomes.append(replace(finding, same_as=report.first_of_same_bug(finding)))
+        groups = [[finding.fault for finding in bug.findings] for bug in report.bugs]
+        assert [each.fault for each in report.findings if not each.same_as] == [group[0] for group in groups]
+        return groups
+
+    damages = {
+        "kill:1": Difference("persistentvolumeclaims", "default/data", "spec.resources", "is 1, expected 2"),
+        "kill:2": Difference("pods", "default/db", "exec", SKIPPED),
+        "kill:3": Difference("pods", "default/db", "", REPLACED),
+        "kill:4": Difference("persistentvolumeclaims", "default/logs", "", "is missing"),
+    }
+    assert bugs("cause:interruption:statefulsets.apps", damages) == [["kill:1", "kill:4"], ["kill:2"], ["kill:3"]]
+    crashes = dict.fromkeys(["update:2@a", "update:3@a", "update:2@b"], Difference("operator", "", "", "crashed"))
+    assert bugs("cause:crash:update", crashes) == [["update:2@a", "update:3@a"], ["update:2@b"]]
