@@ -136,7 +136,7 @@ class FakeTestbed(Operator):
 def explore_script(
     monkeypatch, script, checks=(), *, step=None, ignore=(), fault="500", watches=True, variants=None, **options
 ) -> Report:
-    scenario = Scenario([], [Action("step", step)] if step else [], checks, ignore)
+    scenario = options.pop("scenario", None) or Scenario([], [Action("step", step)] if step else [], checks, ignore)
     if variants:
         scenario = replace(scenario, steps=[*scenario.steps] * 3, variants=variants)
     testbed = FakeTestbed(script, scenario)

@@ -6,6 +6,7 @@ from kubus.actors.apiserver.fault_injection.messages import RecordedRequest
 from kubus.explore.equivalence import LaterSteps, ThrottlingRetries, without_repeated_step
 from kubus.explore.faults import Fault, StepTrace, plan_faults
 from kubus.explore.reference import RunResult
+from kubus.explore.scenario import Action, Scenario
 from kubus.explore.states import Difference, Normalizer
 
 
@@ -64,3 +65,33 @@ def test_later_steps_are_omitted_once_they_have_passed_and_never_failed_after_su
         differences = [Difference("configmaps", "default/a", "", "is missing")] * differs
         later_steps.note(Fault(fault_type, 1, 1), RunResult([StepTrace()] * steps, differences, fired=True))
     assert later_steps.are_covered(Fault("kill", 1, 1)) == is_covered
+
+
+@pytest.mark.parametrize(
+    ("fault", "is_hurt", "verdict", "whole_runs"),
+    [("", False, "passed", 1), ("500", False, "passed", 3), ("", True, "finding", 4)],
+)
+def test_runs_end_after_the_creation_unless_a_fault_has_a_later_effect(explore, fault, is_hurt, verdict, whole_runs):
+    runs = []  # in which step 2 has followed an error; the first finding also has a replay
+
+    def set_spec(value):
+        return Action(f"set {value}", lambda api: setattr(api, "spec_value", value))
+
+    def script(api):
+        api.send("list")
+        while not api.spec_value:
+            yield 0.1
+        has_failed = api._has_fault == "500"
+        for number in range(3):
+            while not api.write({"created": str(number)}):
+                yield 0.1
+        while api.spec_value == "small":
+            yield 0.1
+        runs.extend([api.now] * has_failed)
+        if not (is_hurt and has_failed):
+            api.store({"size": "large"})
+
+    scenario = Scenario([], [set_spec("small"), set_spec("large")], [], variants=[], is_resumable=True)
+    outcomes = explore(script, scenario=scenario, fault=fault).outcomes
+    assert [each.verdict for each in outcomes if each.fault.startswith("500:1")] == [verdict] * 3
+    assert len(runs) == whole_runs
