@@ -21,11 +21,14 @@ def is_restorable(resource: str, obj: Object) -> bool:
 def has_finished_owner(obj: Object, objects: Iterable[Object]) -> bool:
     """Return whether an owner has run to completion, and so no longer needs the object."""
     uids = {owner.get("uid") for owner in obj["metadata"].get("ownerReferences") or ()}
-    return any(
+    return any(_is_finished(owner) for owner in objects if owner["metadata"].get("uid") in uids)
+
+
+def _is_finished(obj: Object) -> bool:
+    status = obj.get("status")
+    return (isinstance(status, dict) and bool(status.get("completionTime"))) or any(
         condition.get("type") in _FINAL_CONDITIONS and condition.get("status") == "True"
-        for owner in objects
-        if owner["metadata"].get("uid") in uids
-        for condition in conditions_of(owner)
+        for condition in conditions_of(obj)
     )
 
 

@@ -176,6 +176,19 @@ def written_objects(run: Sequence[StepTrace], normalizer: Normalizer) -> set[Ide
     }
 
 
+def abandoned_objects(trace: StepTrace, normalizer: Normalizer) -> set[Identity]:
+    """Return the objects that the operator has kept up to date only until their owner finished.
+
+    Their content depends on how far the operator had got by then, and simulated work finishes at once.
+    """
+    updated = {write.uid for write in trace.writes if write.verb in ("update", "patch") and write.code != 201}
+    return {
+        normalizer.identity(resource, obj)
+        for (resource, _), obj in trace.snapshot.items()
+        if obj["metadata"].get("uid") in updated and has_finished_owner(obj, trace.snapshot.values())
+    }
+
+
 def reaction_to_change(run: Sequence[StepTrace], normalizer: Normalizer) -> frozenset[str]:
     """Return the distinct writes with which the operator handles the change of a field and its reversal."""
     return frozenset[str]().union(*writes_by_step(run, normalizer)[CHANGE_STEP:])

@@ -4,7 +4,14 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 
 from kubus.actors.apiserver.fault_injection.messages import RecordedRequest
-from kubus.explore.faults import Fault, StepTrace, generated_prefixes, transient_actions, written_name
+from kubus.explore.faults import (
+    Fault,
+    StepTrace,
+    abandoned_objects,
+    generated_prefixes,
+    transient_actions,
+    written_name,
+)
 from kubus.explore.states import (
     SKIPPED,
     Difference,
@@ -56,10 +63,14 @@ class Reference:
 
     def compare(self, step: int, run: RunResult, snapshot: Snapshot) -> list[Difference]:
         """Return how the state and the actions of a run's step differ from those of all fault-free runs."""
+        normalizer = self.expectations.normalizer
         differences = self.expectations.compare(step, snapshot, run.settled)
+        if differences:
+            traces = (trace for other in self.runs for trace in other.steps[: step + 1])
+            abandoned = set[Identity]().union(*(abandoned_objects(trace, normalizer) for trace in traces))
+            differences = [each for each in differences if not (each.path and (each.resource, each.name) in abandoned)]
         if (run.settled[0] + 1 if run.settled else 0) != step:  # the operator has missed a step, or repeats one
             return differences
-        normalizer = self.expectations.normalizer
         expected = set.intersection(*(transient_actions(other.steps[step], normalizer) for other in self.runs))
         if expected:
             since_step = StepTrace(
