@@ -23,6 +23,7 @@ from kubus.explore.equivalence import LaterSteps, ThrottlingRetries, without_rep
 from kubus.explore.faults import (
     CHANGE_STEP,
     CREATION_STEP,
+    DELETION_STEP,
     DEPENDENT_FAULT_TYPES,
     FAULT_TYPES,
     RECREATION_STEP,
@@ -316,8 +317,9 @@ class Exploration:
         heartbeats = {identity for identity, _ in reference.expectations.periodic}
         runs, first_step = [run.steps for run in reference.runs], CHANGE_STEP if changed_field else 0
         faults = plan_faults(runs, reference.expectations.normalizer, self._types, heartbeats)
-        if changed_field:
-            faults = comparable_faults(faults, runs[0], reference.expectations)
+        if changed_field or self._scenario.variants is not None:
+            reversal = REVERSAL_STEP if changed_field else DELETION_STEP
+            faults = comparable_faults(faults, runs[0], reference.expectations, reversal)
         return [replace(fault, changed_field=changed_field) for fault in faults if fault.step >= first_step]
 
     def _without_repetitions(self, faults: list[Fault], changed_field: str) -> list[Fault]:

@@ -48,7 +48,7 @@ _WRITE_OUTCOMES = {
     "read-error": "{} fails (500)",
 }
 CREATION_STEP, CHANGE_STEP, REVERSAL_STEP = 1, 2, 3  # in the scenario of a changed field
-RECREATION_STEP = 3  # in the main scenario with generated steps
+DELETION_STEP, RECREATION_STEP = 2, 3  # in the main scenario with generated steps
 # These types have found the bugs of docs/reference/real-projects.md, so they are tried this much more often.
 TYPE_WEIGHTS = {"kill": 8, "500": 4, "stale-restart": 4, "edited": 2}
 AFTER_WRITE = ":after-write"

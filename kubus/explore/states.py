@@ -41,7 +41,8 @@ _IGNORED_PATH = re.compile(
     r"|.*\.conditions\[[^]]*\]\.(message|observedGeneration|last\w+Time)$"
 )
 _IGNORED_PATH_BY_RESOURCE = {
-    "pods": re.compile(r"spec\.nodeName$|status\.(?!phase$|conditions)"),
+    "pods": re.compile(r"spec\.nodeName$|status\.(?!phase$|conditions)|metadata\.labels\.pod-template-generation$"),
+    "daemonsets.apps": re.compile(r"metadata\.annotations\.deprecated\.daemonset\.template\.generation$"),
     "nodes": re.compile(r"status$|spec\.podCIDR"),
     "services": re.compile(r".*\.(nodePort|healthCheckNodePort)$"),
     "persistentvolumeclaims": re.compile(r".*/selected-node$"),

@@ -50,15 +50,22 @@ class DirectCreation:
         ]
 
 
-def comparable_faults(faults: Sequence[Fault], run: Sequence[StepTrace], expected: Expectations) -> list[Fault]:
-    """Return the faults of a changed field after which the operator must reach the states of `run`.
+def comparable_faults(
+    faults: Sequence[Fault], run: Sequence[StepTrace], expected: Expectations, reversal: int
+) -> list[Fault]:
+    """Return the faults after which the operator must reach the states of `run`. `reversal` undoes the previous step.
 
     An operator that misses a change together with its reversal rightly keeps the original state. The fault-free run
     does not return to it if the change is irreversible, as the growth of a volume is, or leaves a trace.
     """
-    last = len(run) - 1
-    is_reversible = not expected.without_retained_claims(last, expected.compare(last, run[CREATION_STEP].snapshot))
-    return [fault for fault in faults if is_reversible or fault.step == fault.last or fault.type == "stale-restart"]
+    if reversal >= len(run):  # it was rejected
+        return list(faults)
+    traces = expected.without_retained_claims(reversal, expected.compare(reversal, run[reversal - 2].snapshot))
+    return [
+        fault
+        for fault in faults
+        if not (traces and fault.step < fault.last == reversal) or fault.type == "stale-restart"
+    ]
 
 
 def is_unusable(changed: StepTrace, original: StepTrace, *, is_guess: bool) -> bool:

@@ -311,12 +311,22 @@ def test_an_irreversible_change_is_not_hidden_from_the_operator_together_with_it
         objects = [{"metadata": {"name": "a", "annotations": values}} for values in annotations]
         snapshots = [{}, *({("configmaps", "a"): obj} for obj in objects)]
         run = [StepTrace(snapshot=snapshot) for snapshot in snapshots]
-        return comparable_faults(faults, run, Expectations([snapshots], Normalizer()))
+        return comparable_faults(faults, run, Expectations([snapshots], Normalizer()), 3)
 
     small, large = {"size": "1"}, {"size": "2"}
     assert kept(small, large, small) == faults
     assert kept(small, large, large) == faults[:2]
     assert kept(small, large, small | {"restartedAt": "2026-01-01T00:00:00Z"}) == faults[:2]
+    assert kept(small, large) == faults
+
+
+@pytest.mark.parametrize("is_leaked", [False, True])
+def test_an_operator_that_misses_a_whole_life_need_not_create_what_it_would_leak(is_leaked):
+    faults = [Fault("down", 2, 3), Fault("down", 1, 2)]
+    created = {("configmaps", "a"): {"metadata": {"name": "a"}}}
+    snapshots = [{}, created, created if is_leaked else {}, created]
+    run = [StepTrace(snapshot=snapshot) for snapshot in snapshots]
+    assert comparable_faults(faults, run, Expectations([snapshots], Normalizer()), 2) == faults[: 2 - is_leaked]
 
 
 @pytest.mark.parametrize(

@@ -143,6 +143,20 @@ def test_an_invalid_fault_name_is_refused(name):
         parse_fault(name, 1)
 
 
+def test_the_number_of_a_daemon_sets_rollouts_is_no_difference():
+    def state(generation):
+        annotations, labels = (
+            {"deprecated.daemonset.template.generation": generation},
+            {"pod-template-generation": generation},
+        )
+        return {
+            ("daemonsets.apps", "a/agent"): {"metadata": {"name": "agent", "annotations": annotations}},
+            ("pods", "a/agent-1"): {"metadata": {"name": "agent-1", "labels": labels}},
+        }
+
+    assert Expectations([[state("3")]] * 2, Normalizer()).compare(0, state("5")) == []
+
+
 def test_only_an_unused_claim_may_be_missing_after_a_skipped_step():
     def claim(name: str) -> dict:
         return {"kind": "PersistentVolumeClaim", "metadata": {"name": name, "namespace": "a"}}
