@@ -11,6 +11,7 @@ from kubus.explore.run import MAX_ACTIVE_S, STARTUP_TIMEOUT_S, Timing
 from kubus.explore.scenario import COMMAND_TIMEOUT_S, ExplorationError
 
 PATIENCE_S = 12.0  # the default; longer than the first eleven retry delays of controller-runtime
+MAX_DEFAULT_JOBS = 24  # with the spare ones; an operator that retries after a minute leaves the CPUs almost idle
 
 
 @dataclass(frozen=True)

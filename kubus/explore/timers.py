@@ -38,7 +38,7 @@ class TimerDetection:
     def __init__(self, cancelled: threading.Event) -> None:
         self.warning = ""  # set if the operator has a timer
         self._cancelled = cancelled
-        self._has_waited = False
+        self._has_waited = self._needs_no_restart = False
         self._lock = threading.Lock()
         self._period_s = 0.0
         self._fruitless_waits = 0
@@ -70,11 +70,12 @@ class TimerDetection:
             if not self._has_waited:
                 shortened = scenario.until(step)
                 run = _WaitingRun(testbed, shortened, self._cancelled, timing, expected, changes[step])
-                if not run.execute().differences:
+                self._needs_no_restart = not run.execute().differences
+                if self._needs_no_restart and run.pause_s > 2 * timing.quiet_s:  # otherwise the result only varies
                     self._period_s = max(self._period_s, run.pause_s)
                     self.warning = WARNING.format(step=step, pause_s=run.pause_s)
                 self._has_waited = True
-        return ahead if self.warning else None
+        return ahead if self._needs_no_restart else None
 
 
 class _RestartingRun(Run):

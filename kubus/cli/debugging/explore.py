@@ -95,7 +95,7 @@ class _ExploreCommand(click.Command):
     "--jobs",
     "-j",
     type=click.IntRange(1, 64),
-    help="Number of clusters. Default: two for each CPU and at most 8, and up to twice as many while CPUs are idle.",
+    help="Number of clusters. Default: two for each CPU and at most 8, and up to 24 while CPUs are idle.",
 )
 @click.option(
     "--quiet", type=_SECONDS, default=1.0, show_default=True, help="Seconds without changes after which a step is over."
@@ -204,7 +204,7 @@ def _interrupt(number: int, frame: object) -> None:
 def _create_exploration(scenario: Path | None, words: tuple[str, ...], **given: Any) -> "Exploration":
     from kubus.explore.exploration import Exploration
     from kubus.explore.inputs import choose_operator, complete_scenario
-    from kubus.explore.options import Options, default_jobs
+    from kubus.explore.options import MAX_DEFAULT_JOBS, Options, default_jobs
     from kubus.explore.samples import DEFAULT_CHANGES
     from kubus.explore.scenario import ExplorationError, Scenario, load_fault_names, load_scenario
     from kubus.explore.testbed import adapt_config, start_cluster
@@ -223,7 +223,7 @@ def _create_exploration(scenario: Path | None, words: tuple[str, ...], **given: 
     jobs = given["jobs"] or (1 if real or has_fixed_ports else 0)
     options = Options(
         jobs=jobs or default_jobs(),
-        spare_jobs=0 if jobs else default_jobs(),
+        spare_jobs=0 if jobs else MAX_DEFAULT_JOBS - default_jobs(),
         faults=_split(given["faults"]) or None,
         replay=given["replay"],
         fail_fast=given["fail_fast"],

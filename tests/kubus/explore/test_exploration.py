@@ -648,6 +648,26 @@ def test_progress_that_the_operators_timer_would_bring_is_no_finding(explore, ti
     assert [each.verdict for each in explore(script, step=request_work, fault="kill").outcomes] == [verdict]
 
 
+@pytest.mark.parametrize(("pause_s", "warnings"), [(0.1, 0), (30.0, 1)])
+def test_progress_that_only_varies_between_runs_is_no_timer(explore, monkeypatch, pause_s, warnings):
+    detection, creations = timers.TimerDetection(threading.Event()), itertools.count(1)
+    monkeypatch.setattr(timers, "TimerDetection", lambda cancelled: detection)
+
+    def script(api):
+        api.send("list")
+        if not api.stored:
+            while not api.is_requested:
+                yield 0.1
+            api.store({"size": "1"}, status={"phase": "Starting"})
+            api.write({"state": "created"})
+            yield pause_s if next(creations) > 3 else 600.0
+        api.store({"size": "1"}, status={"phase": "Ready"})
+        api.write({"state": "created"})
+
+    assert [each.verdict for each in explore(script, step=request_work, fault="kill").outcomes] == ["passed"]
+    assert detection.warning.count("only after a pause") == warnings
+
+
 def test_a_known_timer_does_not_excuse_another_difference(explore, monkeypatch):
     monkeypatch.setattr(timers.TimerDetection, "warning", property(lambda _: "timer", lambda *_: None), raising=False)
     faults = []
