@@ -6,13 +6,15 @@ operation that holds the GIL. A thread can therefore unpack all documents withou
 """
 
 from collections.abc import Callable, Iterable, Iterator
+from functools import cached_property
 from itertools import compress
 from operator import and_, eq, not_
 
 MIN_COLLECTION_BYTES = 64 << 20  # a smaller collection stays unpacked, because packing would save little
 DOCUMENT_BYTES = range(1024, 64 << 10)  # smaller ones save too little, and larger ones are rarely replicas
 MAX_OWN_FRACTION = 0.25  # of a document; if more of it differs, it begins a new template
-MAX_PATTERNS = 256  # a packer forgets all of them at this number
+MAX_LENGTHS = 64  # different numbers of tokens, at which a packer forgets all its patterns
+MAX_VARIANTS = 4  # patterns of one length; the managedFields of replicas, for example, come in several orders
 KEYS_PER_STEP, DOCUMENTS_PER_STEP = 4096, 100  # to examine and to pack without yielding; each takes a few milliseconds
 _SEPARATOR = b'"'
 
@@ -41,40 +43,50 @@ class _Pattern:
     def __init__(self, tokens: list[bytes], is_shared: list[bool]) -> None:
         self.tokens, self.is_shared, self.is_own = tokens, is_shared, list(map(not_, is_shared))
         self.shared = list(compress(tokens, is_shared))
-        self.template = b""  # built on first use
+
+    @cached_property
+    def template(self) -> bytes:
+        pieces = zip(self.tokens, self.is_own, strict=True)
+        return _SEPARATOR.join(b"%b" if own else token.replace(b"%", b"%%") for token, own in pieces)
+
+    def fits(self, tokens: list[bytes]) -> bool:
+        return list(compress(tokens, self.is_shared)) == self.shared
+
+    def parts_of(self, tokens: list[bytes]) -> bytes:
+        return _SEPARATOR.join(compress(tokens, self.is_own))
+
+    def narrowed(self, tokens: list[bytes]) -> "_Pattern":
+        """Return the pattern that these tokens fit too."""
+        return _Pattern(tokens, list(map(and_, self.is_shared, map(eq, tokens, self.tokens))))
 
 
 class Packer:
     """Packs documents losslessly, whatever their content. It works best if similar ones follow each other."""
 
     def __init__(self) -> None:
-        self._patterns: dict[int, _Pattern] = {}  # by the number of tokens
+        self._patterns: dict[int, list[_Pattern]] = {}  # by the number of tokens; the most recently learned is first
 
     def pack(self, document: bytes) -> tuple[bytes, bytes] | None:
         """Return the arguments of `unpack`, or None if the document does not fit the template of earlier ones."""
         if len(document) not in DOCUMENT_BYTES:
             return None
-        tokens = document.split(_SEPARATOR)
-        pattern = self._patterns.get(len(tokens))
-        if pattern is None or list(compress(tokens, pattern.is_shared)) != pattern.shared:
-            self._learn(tokens, pattern, len(document))
-            return None
-        parts = _SEPARATOR.join(compress(tokens, pattern.is_own))
-        if len(parts) > MAX_OWN_FRACTION * len(document):
-            self._learn(tokens, None, len(document))
-            return None
-        if not pattern.template:
-            pieces = zip(tokens, pattern.is_own, strict=True)
-            pattern.template = _SEPARATOR.join(b"%b" if own else token.replace(b"%", b"%%") for token, own in pieces)
-        return pattern.template, parts
+        tokens, limit_bytes = document.split(_SEPARATOR), MAX_OWN_FRACTION * len(document)
+        for pattern in self._patterns.get(len(tokens), ()):
+            if pattern.fits(tokens) and len(parts := pattern.parts_of(tokens)) <= limit_bytes:
+                return pattern.template, parts
+        self._learn(tokens, limit_bytes)
+        return None
 
-    def _learn(self, tokens: list[bytes], pattern: _Pattern | None, size_bytes: int) -> None:
-        """Narrow the pattern to what it has in common with these tokens, or replace it if that is too little."""
-        is_shared = [False] + [True] * (len(tokens) - 1)  # `unpack` needs at least one part
-        if pattern is not None:
-            common = list(map(and_, pattern.is_shared, map(eq, tokens, pattern.tokens)))
-            if sum(map(len, compress(tokens, map(not_, common)))) <= MAX_OWN_FRACTION * size_bytes:
-                is_shared = common
-        if len(self._patterns) >= MAX_PATTERNS:
+    def _learn(self, tokens: list[bytes], limit_bytes: float) -> None:
+        """Narrow the closest pattern to what it has in common with these tokens, or add one if that is too little."""
+        if len(self._patterns) >= MAX_LENGTHS:
             self._patterns.clear()
-        self._patterns[len(tokens)] = _Pattern(tokens, is_shared)
+        patterns = self._patterns.setdefault(len(tokens), [])
+        narrowed = [pattern.narrowed(tokens) for pattern in patterns]
+        sizes = [len(pattern.parts_of(tokens)) for pattern in narrowed]
+        if sizes and min(sizes) <= limit_bytes:
+            closest = sizes.index(min(sizes))
+            patterns[: closest + 1] = [narrowed[closest], *patterns[:closest]]
+        else:
+            added = _Pattern(tokens, [False] + [True] * (len(tokens) - 1))  # `unpack` needs at least one part
+            patterns[:] = [added, *patterns[: MAX_VARIANTS - 1]]

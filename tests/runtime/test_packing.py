@@ -50,6 +50,14 @@ def test_replicas_share_one_template_and_keep_only_their_own_strings():
     assert packed[-1][1] == b'{"pod-99'
 
 
+def test_alternating_variants_of_the_same_length_each_get_a_template():
+    packer, managers = packing.Packer(), ["kubelet" * 100, "controller" * 100]
+    documents = [orjson.dumps([f"pod-{number}", *managers[:: (-1) ** number]]) for number in range(100)]
+    packed = [packer.pack(document) for document in documents][4:]
+    assert [packing.unpack(*each) for each in packed] == documents[4:]
+    assert len({template for template, _ in packed}) == 2
+
+
 def test_unlike_documents_stay_unpacked():
     rng, packer = random.Random(1), packing.Packer()
     assert not any(packer.pack(orjson.dumps({"data": rng.randbytes(1000).hex()})) for _ in range(20))
