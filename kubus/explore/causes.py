@@ -15,7 +15,8 @@ from kubus.explore.states import REPLACED, SKIPPED, Difference
 from kubus.verdict import counted
 
 PREFIX = "cause:"
-CRASH, REJECTED_UPDATE = "crash", "rejected-update"
+CRASH, REJECTED_UPDATE, EXIT_AT_START = "crash", "rejected-update", "exit-at-start"
+_DELIBERATE_EXIT = "exited with status 1"  # a panic in Go has status 2
 # A write can be unsafe against both kills and errors. More causes of one effect suggest a race that any delay provokes.
 MIN_CAUSES_OF_RACE = 3
 # The faults of one type of cause reach the same code in an operator, such as its error handling.
@@ -34,8 +35,9 @@ _TYPES_BY_FAULT = {
     "edited": "edited",
     "update": "update",
 }
-# Nothing has failed in such a run. Many operators deliberately leave existing objects alone.
+# Many operators deliberately leave existing objects alone, or give up on any error until they have started.
 _QUESTIONS = {
+    EXIT_AT_START: "Is it intended that the operator exits after an error during its start, and relies on a restart?",
     "update": "Is it intended that these updates end differently than a direct creation?",
     "deleted": "Is it intended that the operator does not create such an object again?",
     "edited": "Is it intended that the operator does not revert such an edit?",
@@ -53,6 +55,8 @@ def cause_of(fault: Fault, differences: Sequence[Difference], *, has_invalid_wri
     """The first difference is the most significant. `has_invalid_write` refers to the last step of the run."""
     cause_type, resource = _TYPES_BY_FAULT[fault.type], differences[0].resource or "check"
     if resource == "operator":
+        if fault.last == 0 and [each.message for each in differences] == [_DELIBERATE_EXIT]:
+            return f"{PREFIX}{EXIT_AT_START}:{resource}"
         return f"{PREFIX}{CRASH}:{cause_type}"
     if fault.type in REQUEST_FAULT_TYPES:
         resource = f"{fault.write().resource}/{fault.write().subresource}".strip("/")
@@ -64,7 +68,7 @@ def cause_of(fault: Fault, differences: Sequence[Difference], *, has_invalid_wri
 def parse_cause(name: str) -> str:
     """Return the name if it is valid. Raises ExplorationError."""
     found = re.fullmatch(rf"{PREFIX}([\w-]+):[\w./-]+", name)
-    if found is None or found[1] not in (*_TYPES_BY_FAULT.values(), CRASH, REJECTED_UPDATE):
+    if found is None or found[1] not in (*_TYPES_BY_FAULT.values(), CRASH, REJECTED_UPDATE, EXIT_AT_START):
         raise ExplorationError(f"{name} is not the name of a cause; copy the name from the report of an exploration")
     return name
 

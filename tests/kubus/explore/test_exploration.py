@@ -509,6 +509,23 @@ def test_updates_without_effect_are_one_behaviour_to_confirm_but_a_crash_or_an_i
     assert sorted(group["faults"] for group in report["bugs"]) == [["update:2@fatal"], ["update:2@immutable"]]
 
 
+@pytest.mark.parametrize(("status", "has_step", "bugs"), [(1, False, 0), (2, False, 1), (1, True, 1)])
+def test_only_a_deliberate_exit_during_the_start_may_be_intended(explore, status, has_step, bugs):
+    def script(api):
+        api.send("list")
+        while has_step and not api.is_requested:
+            yield 0.1
+        while not api.write({"state": "done"}):
+            api.crashes.append(f"exited with status {status}")
+            yield 0.1
+
+    step = request_work if has_step else None
+    report = explore(script, step=step)
+    assert (len(report.bugs), len(report.to_confirm)) == (bugs, 1 - bugs)
+    (group,) = report.titled_groups().values()
+    assert explore(script, step=step, accepted=group.accepting_lines).verdict.passed
+
+
 def test_a_crash_that_needs_a_direct_creation_is_a_bug(explore):
     def handle(api, previous):
         api.crashes += ["exited with status 2"] * (api.spec_value == "fatal" and not previous)
