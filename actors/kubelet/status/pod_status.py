@@ -17,7 +17,11 @@ from kubus.actors.kubelet.pods.kuberuntime.restart_rules import (
     is_restarting_all_containers,
     should_restart_after_exit,
 )
-from kubus.actors.kubelet.status.container_status import StatusInputs, container_statuses
+from kubus.actors.kubelet.status.container_status import (
+    CONTAINER_STATUS_UNKNOWN_STATE,
+    StatusInputs,
+    container_statuses,
+)
 from kubus.api import features
 from kubus.api.features.fields import drop_disabled
 from kubus.api.meta import is_terminating, rfc3339
@@ -225,9 +229,15 @@ def _initialized_condition(
         for container, item in both
         if not (item.get("started") if is_sidecar(container) else _exit_code(item) == 0)
     ]
-    if not missing or any(item.get("containerID") or item.get("lastState") for item in regular):
+    if not missing or any(_is_running_or_has_exited(item) for item in regular):
         return True, "", ""
     return False, "ContainersNotInitialized", f"containers with incomplete status: [{' '.join(missing)}]"
+
+
+def _is_running_or_has_exited(status: ContainerStatus) -> bool:
+    """As in Kubernetes, a container that waits for a restart does not count, even if the Pod fails meanwhile."""
+    state = status["state"]
+    return "waiting" not in state and state.get("terminated") != CONTAINER_STATUS_UNKNOWN_STATE
 
 
 def _containers_ready_condition(

@@ -324,3 +324,13 @@ def test_pod_whose_sidecar_only_failed_to_start_is_not_initialized(started_ns, s
     sidecar = dataclasses.replace(exited(PROXY, 128), started_ns=started_ns)
     made = status(pod(WEB, inits=(PROXY,)), runtime(sidecar), finished=True)
     assert list(made["containerStatuses"][0]["state"]) == [state]
+
+
+@pytest.mark.parametrize(
+    ("waiting", "initialized"), [({}, "True"), ({"web": WaitingReason("CrashLoopBackOff")}, "False")]
+)
+def test_stopped_sidecar_makes_a_pod_uninitialized_only_if_its_container_waits(waiting, initialized) -> None:
+    ending = TerminationReason("DeadlineExceeded", "too late")
+    observed = runtime(exited(PROXY), exited(WEB, 9))
+    made = status(pod(WEB, inits=(PROXY,)), observed, waiting=waiting, ending=ending, finished=True)
+    assert by_type(made)["Initialized"]["status"] == initialized
