@@ -14,7 +14,7 @@ MIN_COLLECTION_BYTES = 64 << 20  # a smaller collection stays unpacked, because 
 DOCUMENT_BYTES = range(1024, 64 << 10)  # smaller ones save too little, and larger ones are rarely replicas
 MAX_OWN_FRACTION = 0.25  # of a document; if more of it differs, it begins a new template
 MAX_LENGTHS = 64  # different numbers of tokens, at which a packer forgets all its patterns
-MAX_VARIANTS = 4  # patterns of one length; the managedFields of replicas, for example, come in several orders
+MAX_VARIANTS = 4  # patterns of one length; equally long replicas can still be too unlike for one template
 KEYS_PER_STEP, DOCUMENTS_PER_STEP = 4096, 100  # to examine and to pack without yielding; each takes a few milliseconds
 _SEPARATOR = b'"'
 

@@ -19,7 +19,7 @@ from kubus.runtime import cluster_time
 from kubus.runtime.clock import Clock
 
 # Above this size of superseded versions, only the last SHORT_HISTORY_RETENTION_S are retained. The history also keeps
-# the recent current versions from being packed, so it needs about twice as much memory.
+# the recent current versions from being packed, so it costs more memory than its own size.
 HISTORY_SOFT_LIMIT_BYTES = 128 << 20
 SHORT_HISTORY_RETENTION_S = 30.0  # longer than the lag of a healthy reader
 HISTORY_HARD_LIMIT_BYTES = 512 << 20  # above this size, no history is retained

@@ -16,7 +16,7 @@ from kubus.verdict import counted
 
 PREFIX = "cause:"
 CRASH, REJECTED_UPDATE, EXIT_AT_START = "crash", "rejected-update", "exit-at-start"
-_DELIBERATE_EXIT = "exited with status 1"  # a panic in Go has status 2
+_ERROR_EXIT = "exited with status 1"  # also after an uncaught exception in Python or Java; a panic in Go has status 2
 # A write can be unsafe against both kills and errors. More causes of one effect suggest a race that any delay provokes.
 MIN_CAUSES_OF_RACE = 3
 # The faults of one type of cause reach the same code in an operator, such as its error handling.
@@ -55,7 +55,7 @@ def cause_of(fault: Fault, differences: Sequence[Difference], *, has_invalid_wri
     """The first difference is the most significant. `has_invalid_write` refers to the last step of the run."""
     cause_type, resource = _TYPES_BY_FAULT[fault.type], differences[0].resource or "check"
     if resource == "operator":
-        if fault.last == 0 and [each.message for each in differences] == [_DELIBERATE_EXIT]:
+        if fault.last == 0 and [each.message for each in differences] == [_ERROR_EXIT]:
             return f"{PREFIX}{EXIT_AT_START}:{resource}"
         return f"{PREFIX}{CRASH}:{cause_type}"
     if fault.type in REQUEST_FAULT_TYPES:

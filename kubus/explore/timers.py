@@ -21,6 +21,7 @@ from kubus.explore.testbed import Testbed
 LONGEST_TIMER_S = 65.0  # most operators requeue within a minute
 MAX_FRUITLESS_WAITS = 2  # replays that wait that long in vain, after which the operator is taken to have no timer
 TIMER_MARGIN = 1.5  # for jitter, and for a timer that was partly over when its measurement began
+MIN_PAUSE_IN_QUIET_TIMES = 2  # a change that comes sooner is a result that varies, and no timer
 WARNING = (
     "Warning: the operator finishes step {step} only after a pause of {pause_s:.0f} s, so Kubus does not compare the "
     "fields that change then. To compare them, pass --quiet and --patience above that time."
@@ -71,7 +72,7 @@ class TimerDetection:
                 shortened = scenario.until(step)
                 run = _WaitingRun(testbed, shortened, self._cancelled, timing, expected, changes[step])
                 self._needs_no_restart = not run.execute().differences
-                if self._needs_no_restart and run.pause_s > 2 * timing.quiet_s:  # otherwise the result only varies
+                if self._needs_no_restart and run.pause_s > MIN_PAUSE_IN_QUIET_TIMES * timing.quiet_s:
                     self._period_s = max(self._period_s, run.pause_s)
                     self.warning = WARNING.format(step=step, pause_s=run.pause_s)
                 self._has_waited = True
