@@ -25,7 +25,7 @@ from kubus.cluster.node_network.desired_state import namespace_path
 from kubus.containerd.paths import containerd_paths
 from kubus.runtime.forkserver.messages import PrivilegeDropSpec, SandboxSpec
 from kubus.runtime.supervisor.spec import ActorLaunchSpec, ChildSpec, CommandLaunchSpec
-from kubus.runtime.system.cpu_cores import usable_cores
+from kubus.runtime.system.capacity import usable_cores
 
 
 def assign_network_namespaces(specs: Sequence[ChildSpec], config: ClusterConfig, data_dir: Path) -> list[ChildSpec]:

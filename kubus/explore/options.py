@@ -1,7 +1,6 @@
 """The options of an exploration, which the command line and pytest share."""
 
 import math
-import os
 import zlib
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
@@ -9,6 +8,7 @@ from dataclasses import dataclass
 from kubus.explore.faults import FAULT_TYPES, Fault
 from kubus.explore.run import MAX_ACTIVE_S, STARTUP_TIMEOUT_S, Timing
 from kubus.explore.scenario import COMMAND_TIMEOUT_S, ExplorationError
+from kubus.runtime.system.capacity import usable_cores
 
 PATIENCE_S = 12.0  # the default; longer than the first eleven retry delays of controller-runtime
 MAX_DEFAULT_JOBS = 24  # with the spare ones; an operator that retries after a minute leaves the CPUs almost idle
@@ -56,4 +56,4 @@ class Options:
 
 def default_jobs() -> int:
     """Return a number of clusters that the CPUs can serve with any operator, because a run mostly waits."""
-    return min(2 * (os.cpu_count() or 1), 8)
+    return min(2 * usable_cores(), 8)

@@ -15,6 +15,7 @@ import psutil
 
 from kubus.explore.progress import Phase
 from kubus.explore.workers import Worker
+from kubus.runtime.system.capacity import available_memory_bytes, usable_cores
 
 FAULTS_PER_CHANGE = 2  # a change needs two runs, so it costs about as much as this many faults
 SAMPLE_S = 3.0  # over which the use of the CPUs is measured; about one run
@@ -67,6 +68,7 @@ class Schedule:
 
     def work_as_spare(self, worker: Worker) -> None:
         """Like `work`, but begin only when a further job would shorten the exploration."""
+        withheld_cpus = max(0, (psutil.cpu_count() or 1) - usable_cores())  # by a container's limit or an affinity
         with self._admission:
             while True:
                 idle_s = psutil.cpu_times().idle
@@ -74,8 +76,8 @@ class Schedule:
                     if self._changed.wait_for(self._is_ending, SAMPLE_S):
                         return
                     has_backlog = len(self._faults) + len(self.changes) >= MIN_TASKS_PER_JOB * self._running
-                has_idle_cpus = psutil.cpu_times().idle - idle_s >= MIN_IDLE_CPUS * SAMPLE_S
-                if has_backlog and has_idle_cpus and psutil.virtual_memory().available >= MIN_FREE_BYTES:
+                idle_cpus = (psutil.cpu_times().idle - idle_s) / SAMPLE_S - withheld_cpus
+                if has_backlog and idle_cpus >= MIN_IDLE_CPUS and available_memory_bytes() >= MIN_FREE_BYTES:
                     break
             worker.prepare()
         self.work(worker)

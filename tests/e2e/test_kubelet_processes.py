@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from kubus.runtime.system.cpu_cores import CORES_VARIABLE
+from kubus.runtime.system.capacity import CORES_VARIABLE
 from tests.cluster import Cluster
 from tests.polling import eventually
 

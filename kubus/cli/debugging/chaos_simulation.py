@@ -122,7 +122,7 @@ def refuse_given(names: Collection[str | None], reason: str) -> None:
 def _simulate(values: dict[str, Any]) -> None:
     import asyncio
 
-    from kubus.runtime.system.cpu_cores import usable_cores
+    from kubus.runtime.system.capacity import usable_cores
     from kubus.simulation.campaign.workers import run_seeds
     from kubus.verdict import overall_outcome
 

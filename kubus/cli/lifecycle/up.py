@@ -277,7 +277,7 @@ def with_machine_defaults(
     from kubus.cluster.up.free_settings import PortAndCidrReservations, with_free_ports_and_cidrs
     from kubus.cluster.up.plan import client_port_section, with_overrides
     from kubus.cluster.up.pool_nodes import node_names
-    from kubus.runtime.system.cpu_cores import usable_cores
+    from kubus.runtime.system.capacity import usable_cores
 
     config = with_overrides(loaded.value, port=port)
     if ("apiserver", "processes") not in loaded.lines:

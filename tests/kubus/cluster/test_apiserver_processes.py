@@ -12,7 +12,7 @@ from kubus.cluster.compose import compose
 from kubus.cluster.up import free_settings
 from kubus.cluster.up.plan import load_cluster
 from kubus.cluster.up.records import CONFIG_RECORD, write_config_records
-from kubus.runtime.system.cpu_cores import CORES_VARIABLE
+from kubus.runtime.system.capacity import CORES_VARIABLE
 
 WORKERS = "w1: {roles: [kubelet], runtime: simulated, count: 600}"
 LARGE = f"network: {{pod_cidr: 10.128.0.0/9}}\nnodes: {{m1: {{roles: [state, apiserver]}}, {WORKERS}}}"

@@ -13,7 +13,7 @@ from kubus.api.config import ClusterConfig, NodeConfig
 from kubus.api.machine.added_nodes import AddedNodes
 from kubus.bus import Directory
 from kubus.cluster.compose import compose
-from kubus.runtime.system.cpu_cores import CORES_VARIABLE
+from kubus.runtime.system.capacity import CORES_VARIABLE
 
 
 def cluster(count: int, address: str = "", **others: NodeConfig) -> ClusterConfig:

@@ -452,7 +452,7 @@ def test_a_free_job_waits_for_the_tasks_that_a_running_one_adds():
 
 @pytest.mark.parametrize(
     ("idle_cpus", "free_bytes", "tasks", "works"),
-    [(1.0, 8 << 30, 9, True), (0.1, 8 << 30, 9, False), (1.0, 1 << 30, 9, False), (1.0, 8 << 30, 2, False)],
+    [(7.0, 8 << 30, 9, True), (6.1, 8 << 30, 9, False), (7.0, 1 << 30, 9, False), (7.0, 8 << 30, 2, False)],
 )
 def test_a_spare_job_starts_only_with_capacity_and_a_backlog(monkeypatch, idle_cpus, free_bytes, tasks, works):
     monkeypatch.setattr(schedule_module, "SAMPLE_S", 0.001)
@@ -468,8 +468,9 @@ def test_a_spare_job_starts_only_with_capacity_and_a_backlog(monkeypatch, idle_c
         (is_decided if worker is spare else is_busy).set()
         assert is_decided.wait(60)
 
-    machine = SimpleNamespace(cpu_times=cpu_times, virtual_memory=lambda: SimpleNamespace(available=free_bytes))
-    monkeypatch.setattr(schedule_module, "psutil", machine)
+    monkeypatch.setattr(schedule_module, "psutil", SimpleNamespace(cpu_times=cpu_times, cpu_count=lambda: 8))
+    monkeypatch.setattr(schedule_module, "usable_cores", lambda: 2)
+    monkeypatch.setattr(schedule_module, "available_memory_bytes", lambda: free_bytes)
     schedule, spare = Schedule(Phase("", 0.0), threading.Event(), threading.Lock()), SimpleNamespace(prepare=list)
     for _ in range(tasks):
         schedule.add_fault(0, task)
