@@ -22,6 +22,7 @@ CONTROLLERS = ("deployment", "statefulset", "job")
 MISSED_SUSPENSION = r"\S+:1-2\S* jobs.batch default/report: status.conditions\[Suspended\].\w+: is not set"
 STILL_SUSPENDED = r'\S+ jobs.batch default/report: status.conditions\[Suspended\].\w+: is "(True|JobSuspended)"'
 SECOND_POD = r"stale-restart:\S+ pods default/report-\*: 2 objects, expected 1"
+STALE_SCALE_DOWN = r"stale-restart:1-2\S* pods default/(web-\S+|db-1): was deleted and created again"
 
 pytestmark = pytest.mark.timeout(1800)
 
@@ -45,7 +46,8 @@ def test_kubernetes_controller(controller, tmp_path):
     (example,) = examples("exploration.md", "Results for the workload controllers")
     words = words_of(example.replace("job", controller))[2:]  # after the scenario
     words[words.index("kube-controller-manager")] = need("kube-controller-manager")
-    explore(controller, tmp_path / "results.json", f"{MISSED_SUSPENSION}|{STILL_SUSPENDED}|{SECOND_POD}", *words)
+    explained = f"{MISSED_SUSPENSION}|{STILL_SUSPENDED}|{SECOND_POD}" if controller == "job" else STALE_SCALE_DOWN
+    explore(controller, tmp_path / "results.json", explained, *words)
 
 
 @pytest.mark.parametrize("controller", CONTROLLERS)
