@@ -2,6 +2,7 @@
 
 faults         the fault types
 plan           generates a fault schedule from a seed, and minimizes a failing schedule
+history        the operations of a workload, and their checks
 observations   the data that a run records
 timeline       the result of a run, and its recorder
 report         renders a timeline as a summary or an HTML report

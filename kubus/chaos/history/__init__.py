@@ -1,0 +1,7 @@
+"""The history of what a workload's clients did and saw, and the checks of such a history. All of it is pure.
+
+operations       the record of one operation, and the history
+checks           judges a history: lost, invented and duplicated writes, agreement, and the user's checks
+linearizability  decides whether the operations on a register are linearizable
+export           renders a history for other checkers
+"""
