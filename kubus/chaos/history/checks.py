@@ -251,7 +251,7 @@ def _run_function(check: Callable[[History], object], history: History) -> Itera
             result = list(result)  # a generator has not run yet
     except AssertionError as error:
         result = str(error) or False
-    except Exception as error:
+    except Exception as error:  # noqa: BLE001 - the user's code can raise anything
         yield f"the check {name} raised {type(error).__name__}: {error}"
         return
     match result:
