@@ -1,6 +1,7 @@
 """`kubus chaos`: injects faults into a running cluster and checks that it survives them.
 
 faults         the fault types
+fault_names    the aliases of faults
 plan           generates a fault schedule from a seed, and minimizes a failing schedule
 history        the operations of a workload, and their checks
 observations   the data that a run records

@@ -162,8 +162,10 @@ class PodSelection(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unkno
     nodes: tuple[str, ...] = ()
     node_labels: str = ""  # a label selector
     count: Annotated[int, msgspec.Meta(ge=1)] | None = None
-    percent: Percent | None = None  # rounded down
+    percent: Percent | None = None  # rounded up
     seed: int = 0
+    # A run puts the "leader" into `names` when the fault begins. Peers can be the "others" that it has not chosen.
+    part: Literal["", "minority", "majority", "leader", "others"] = ""
 
     def __post_init__(self) -> None:
         for namespace in self.namespaces:
@@ -174,6 +176,8 @@ class PodSelection(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unkno
 
     def __str__(self) -> str:
         part = "the Pods" if self.count is None else "a Pod" if self.count == 1 else f"{self.count} Pods"
+        parts = {"leader": "the leader of the Pods", "others": "the other Pods", "": part}
+        part = parts.get(self.part, f"a {self.part} of the Pods")
         annotations = ",".join(f"{key}={value}" for key, value in self.annotations.items())
         phrases = {
             "named": ", ".join(self.names),
@@ -207,6 +211,7 @@ class PodFault(msgspec.Struct, frozen=True, omit_defaults=True, tag_field="fault
     tcp_hosts: tuple[tuple[str, Port], ...] = ()  # further hosts, each for one TCP port
     direction: Literal["to", "from", "both"] = "to"
     name: str = ""  # of its manifest; faults with different names can overlap
+    after: tuple[str, ...] = ()  # the names of earlier faults that must end first, even if they are late
 
     def __post_init__(self) -> None:
         if not isinstance(self.effect, PacketEffect) and (self.peers or self.hosts or self.tcp_hosts):

@@ -55,16 +55,21 @@ SLOW_REQUEST_TIMEOUT_S = 20.0  # for a check or a release, which waits for progr
 MAX_LISTED_PODS = 3
 
 
-class FaultProof(NamedTuple):
-    """The Pods in which a fault has taken effect, as NAMESPACE/NAME, and what their kubelets have observed."""
-
+class _Proof(NamedTuple):
     pods: list[str]
     evidence: str
+
+
+class FaultProof(_Proof):
+    """The Pods in which a fault has taken effect, as NAMESPACE/NAME, and what their kubelets have observed."""
+
+    struck: Sequence[str] = ()  # the chosen Pods without their peers; not a field, because callers unpack the pair
 
 
 class PodInjector:
     def __init__(self, client: Client, api: ApiClient, kubelets: Mapping[str, str], run_dir: Path) -> None:
         self._client, self.api, self._kubelets, self._run_dir = client, api, dict(kubelets), run_dir
+        self._ended: dict[str, asyncio.Event] = {}  # by the names of the faults that have been due
 
     async def validate(self, faults: Sequence[PodFault]) -> None:
         """Raise InvalidFaultsError unless each fault can work in every Pod that it may choose. Raises BusError."""
@@ -101,7 +106,11 @@ class PodInjector:
         Raises NoEffectError if it cannot be proved, and on exit if it did not hold throughout or cannot be reverted.
         """
         held = _HeldFault(self, fault)
+        earlier = [self._ended[name] for name in fault.after if name in self._ended]
+        ended = self._ended[fault.name] = asyncio.Event()
         try:
+            for event in earlier:
+                await event.wait()
             proof = await held.prove()
             renewing = asyncio.ensure_future(held.keep_renewing())
             try:
@@ -112,7 +121,10 @@ class PodInjector:
             if not renewing.cancelled():
                 renewing.result()
         finally:
-            await held.release()
+            try:
+                await held.release()
+            finally:
+                ended.set()
         if held.problems:
             raise NoEffectError(held.problems[0])
 
@@ -153,6 +165,8 @@ class _HeldFault:
         self.problems: list[str] = []
 
     async def prove(self) -> FaultProof:
+        if self._fault.pods.part == "leader" and not self._fault.pods.names:
+            raise NoEffectError("the leader is unknown")
         began_s = event_loop_time()
         try:
             self._hosts = await _resolve_hosts(self._fault)
@@ -189,16 +203,22 @@ class _HeldFault:
                 if assignment.destinations or not assignment.sources:
                     return None
         evidence = {key_of(each.pod): status.evidence for each, status in statuses if status.evidence}
-        return _summarize([key_of(each.pod) for each in self._assignments], evidence) if evidence else None
+        return self._summarize(evidence) if evidence else None
+
+    def _summarize(self, evidence: Mapping[str, str]) -> FaultProof:
+        listed = [f"{pod}: {text}" for pod, text in evidence.items()]
+        more = [f"and {len(listed) - MAX_LISTED_PODS} more Pods"] * (len(listed) > MAX_LISTED_PODS)
+        proof = FaultProof([key_of(each.pod) for each in self._assignments], "; ".join(listed[:MAX_LISTED_PODS] + more))
+        proof.struck = list(map(key_of, self._sides[0].pods))
+        return proof
 
     async def _delete(self, pods: Sequence[Object], effect: DeletePods) -> FaultProof:
         try:
             async with asyncio.timeout(PROOF_TIMEOUT_S):
-                for pod in pods:
-                    await delete_pod(self._api, pod, effect.grace_period_s)
+                await asyncio.gather(*(delete_pod(self._api, pod, effect.grace_period_s) for pod in pods))
         except TimeoutError:
             raise NoEffectError(f"the Pods could not be deleted within {PROOF_TIMEOUT_S:g} s") from None
-        return _summarize(list(map(key_of, pods)), dict.fromkeys(map(key_of, pods), "deleted"))
+        return self._summarize(dict.fromkeys(map(key_of, pods), "deleted"))
 
     async def _refresh_assignments(self, timeout_s: float) -> None:
         """Follow the Pods. While the API server is unavailable, the fault stays as it is."""
@@ -217,7 +237,7 @@ class _HeldFault:
                 self._sides.append(Members(self._fault.peers, matching[1], pods, opposite=self._sides[0].pods))
         if self._sides:
             for side, found in zip(self._sides, matching, strict=True):
-                side.update(found, pods)
+                side.update(found, pods, opposite=self._sides[0].pods)
             own, peers = self._sides[0].pods, self._sides[1].pods if self._fault.peers else []
             if isinstance(self._fault.effect, PacketEffect):  # such Pods can only have started during the fault
                 own, peers = ([pod for pod in side if not pod["spec"].get("hostNetwork")] for side in (own, peers))
@@ -290,12 +310,6 @@ def _is_temporary(error: BusError) -> bool:
 def _describe(pod: Object, error: BusError) -> str:
     advice = "; faults of Pods need a current kubelet and a control-plane machine" * isinstance(error, Refused)
     return f"Pod {key_of(pod)} on {pod['spec']['nodeName']}: {error.message}{advice}"
-
-
-def _summarize(pods: list[str], evidence: Mapping[str, str]) -> FaultProof:
-    listed = [f"{pod}: {text}" for pod, text in evidence.items()]
-    more = [f"and {len(listed) - MAX_LISTED_PODS} more Pods"] * (len(listed) > MAX_LISTED_PODS)
-    return FaultProof(pods, "; ".join(listed[:MAX_LISTED_PODS] + more))
 
 
 async def _resolve_hosts(fault: PodFault) -> tuple[list[str], list[tuple[str, int]]]:

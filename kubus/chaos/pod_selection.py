@@ -4,6 +4,7 @@ A fault stays with the Pods that it has chosen, even if their labels change: a p
 to the new primary. A matching Pod that starts during the fault joins it, so that a replacement does not escape.
 """
 
+import math
 import random
 from collections.abc import Iterable, Sequence
 from typing import Any, NamedTuple
@@ -78,14 +79,13 @@ class Members:
         opposite: Sequence[Object] = (),
     ) -> None:
         """`pods` are all Pods of the namespaces when the fault begins. Those of the `opposite` side are chosen last."""
-        self._limit = selection.count
-        if selection.percent is not None:
-            self._limit = int(len(matching) * selection.percent / 100)
+        self._limit, self._is_rest = _size(selection, len(matching)), selection.part == "others"
         shuffled, taken = random.Random(selection.seed).sample(matching, len(matching)), set(map(uid_of, opposite))
+        shuffled = [pod for pod in shuffled if not (self._is_rest and uid_of(pod) in taken)]
         self.pods = sorted(sorted(shuffled, key=lambda pod: uid_of(pod) in taken)[: self._limit], key=key_of)
         self._known = {uid_of(pod) for pod in pods if _is_running(pod)}
 
-    def update(self, matching: Sequence[Object], pods: Sequence[Object]) -> None:
+    def update(self, matching: Sequence[Object], pods: Sequence[Object], opposite: Sequence[Object] = ()) -> None:
         """Drop the Pods that are gone, and add new ones. A terminating Pod stays, because it can still send packets."""
         members = set(map(uid_of, self.pods))
         self.pods = [pod for pod in pods if uid_of(pod) in members and not is_terminal(pod)]
@@ -94,6 +94,16 @@ class Members:
             if has_vacancy and uid_of(pod) not in self._known:
                 self._known.add(uid_of(pod))
                 self.pods.append(pod)
+        if self._is_rest:
+            taken = set(map(uid_of, opposite))
+            self.pods = [pod for pod in self.pods if uid_of(pod) not in taken]
+
+
+def _size(selection: PodSelection, matching: int) -> int | None:
+    """Return how many of the matching Pods a selection chooses, or None for all of them."""
+    if selection.percent is not None:
+        return math.ceil(matching * selection.percent / 100)
+    return {"minority": max(1, (matching - 1) // 2), "majority": matching // 2 + 1}.get(selection.part, selection.count)
 
 
 class Assignment(NamedTuple):

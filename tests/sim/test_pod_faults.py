@@ -82,7 +82,7 @@ def test_faults_that_cannot_work_are_refused(cluster: InProcessCluster):
     assert "no container 'side'" in cluster.run(refusal(PodFault(APP, KillContainers(("side",)))))
     for selection, reason in (
         (PodSelection(("default",), "app=none"), "selects no running Pod"),
-        (PodSelection(("default",), percent=49), "selects no running Pod"),
+        (PodSelection(("default",), percent=0), "selects no running Pod"),
         (PodSelection(("default",), "app in"), "cannot select"),
         (PodSelection(("default",), fields="spec.image=x"), "'spec.image'"),
     ):

@@ -151,6 +151,7 @@ def _simulate(values: dict[str, Any]) -> None:
 
 
 def _read_options(values: dict[str, Any]) -> "RunOptions":
+    from kubus.chaos.fault_names import list_names, simulated_kinds
     from kubus.cluster.up.manifests import ManifestError, read_manifests
     from kubus.runtime.config import ConfigError
     from kubus.simulation.campaign.configs import built_in_config, load_config
@@ -161,10 +162,10 @@ def _read_options(values: dict[str, Any]) -> "RunOptions":
         echo(f"warning: {message}", err=True)
 
     known, scope = (AIMED_FAULT_KINDS, " with --actor") if values["actors"] else (FAULT_KINDS, "")
-    kinds = list(known) if values["faults"] is None else [word.strip() for word in values["faults"].split(",")]
+    kinds = list(known) if values["faults"] is None else simulated_kinds(map(str.strip, values["faults"].split(",")))
     if unknown := [kind for kind in kinds if kind not in known]:
         raise click.UsageError(
-            f"--faults: a simulation{scope} has no fault {unknown[0]!r}; choose from {', '.join(known)}"
+            f"--faults: a simulation{scope} has no fault {unknown[0]!r}; choose from {list_names(known)}"
         )
     for name in ("duration", "check_timeout"):
         if values[name] is not None and not values[name] > 0:  # click's range accepts nan

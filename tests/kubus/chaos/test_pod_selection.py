@@ -37,12 +37,25 @@ def test_one_peer_is_not_the_pod_itself():
         assert Members(PodSelection(("default",), count=1, seed=seed), [A1, A2], (), opposite=[A1]).pods == [A2]
 
 
-def test_the_seed_chooses_the_pods_and_a_percentage_is_rounded_down():
+def test_the_seed_chooses_the_pods_and_a_percentage_is_rounded_up():
     def choose(seed: int) -> tuple[str, ...]:
-        return tuple(map(uid_of, Members(PodSelection(("default",), percent=66, seed=seed), [A1, A2, A3], ()).pods))
+        return tuple(map(uid_of, Members(PodSelection(("default",), percent=34, seed=seed), [A1, A2, A3], ()).pods))
 
     assert list(map(choose, range(20))) == list(map(choose, range(20)))
-    assert set(map(choose, range(20))) == {("a1",), ("a2",), ("a3",)}
+    assert set(map(choose, range(20))) == {("a1", "a2"), ("a1", "a3"), ("a2", "a3")}
+
+
+@pytest.mark.parametrize(("part", "sizes"), [("minority", [1, 1, 1, 1, 2]), ("majority", [1, 2, 2, 3, 3])])
+def test_a_part_and_the_others_divide_the_pods(part, sizes):
+    for count, size in enumerate(sizes, 1):
+        pods = [A1, A2, A3, B1, B2][:count]
+        own = Members(PodSelection(("default",), part=part), pods, pods)
+        others = Members(PodSelection(("default",), part="others"), pods, pods, own.pods)
+        assert len(own.pods) == size and sorted(own.pods + others.pods, key=uid_of) == pods
+        pods[pods.index(own.pods[0])] = replacement = pod("c1")
+        own.update(pods, pods)
+        others.update(pods, pods, own.pods)
+        assert replacement in own.pods and replacement not in others.pods
 
 
 @pytest.mark.parametrize(
