@@ -4,8 +4,9 @@ If containerd is killed between starting a shim and recording its task, it later
 which keeps running and holds a cgroup. The driver therefore checks for a leftover bundle after each removal. Because
 the kubelet can die too, it also scans all bundles and shims when containerd is back.
 
-Only items that are older than the running containerd and unknown to it are removed, because newer ones may still be in
-creation. containerd may delete the same directories concurrently, which is harmless.
+containerd records a container before it creates the bundle, so a bundle that it does not know is left over. Other items
+must also be older than the running containerd, because newer ones may still be in creation. containerd may delete the
+same directories concurrently, which is harmless.
 """
 
 import asyncio
@@ -118,9 +119,14 @@ class OrphanedShimCleaner:
         self._records = {name: paths.runtime_state_dir(name) / "k8s.io" for name in handlers.HANDLER_NAMES}
 
     async def clean_up_container(self, owner_id: str) -> None:
-        """Remove the shim and OCI bundle that remain of a deleted container, if any. Raises ContainerRuntimeError."""
-        if self._predates_containerd(self._bundles / owner_id) and not await self._is_known_to_containerd(owner_id):
-            await self._kill_shim_and_delete_state(owner_id)
+        """Remove the shim and OCI bundle that remain of a deleted container, if any. Raises ContainerRuntimeError.
+
+        This includes all bundles that never reached the OCI runtime. An interrupted start can leave one with its root
+        mounted, for a sandbox whose ID no caller has learned.
+        """
+        for name in sorted(self._bundle_ids() - (self._recorded_ids() - {owner_id})):
+            if not await self._is_known_to_containerd(name):
+                await self._kill_shim_and_delete_state(name)
         address = shim_socket(self._paths.socket, owner_id)
         _remove_dead_socket(address)  # left by a killed shim
         # containerd 2 never shuts down the shim of a Pod whose pause container has exited before the other containers.
@@ -143,8 +149,7 @@ class OrphanedShimCleaner:
         After the death of a shim, containerd can delete a container's bundle and report its exit without killing it.
         Only the OCI runtime then knows the container, which would run beside its replacement.
         """
-        recorded = {name for records in self._records.values() for name in _entry_names(records)}
-        if lost := recorded.difference(_entry_names(self._bundles)):
+        if lost := self._recorded_ids() - self._bundle_ids():
             request = cri.ListContainersRequest(filter=cri.ContainerFilter(pod_sandbox_id=sandbox_id))
             listed = await self._call("ListContainers", request, READ_TIMEOUT_S)
             for owner_id in sorted(lost & {sandbox_id, *(item.id for item in listed.containers)}):
@@ -155,7 +160,7 @@ class OrphanedShimCleaner:
         ContainerRuntimeError.
         """
         try:
-            found = await asyncio.to_thread(self._container_ids_older_than_containerd)
+            found = await asyncio.to_thread(self._ids_of_bundles_and_earlier_shims)
         except OSError as error:
             raise RuntimeUnreachableError(
                 f"containerd is not listening at {self._paths.socket}: {error.strerror}"
@@ -186,24 +191,17 @@ class OrphanedShimCleaner:
                 raise RuntimeRejectedError(f"cannot clean up container {owner_id}: {error}") from error
         await asyncio.to_thread(self._remove_container_files, owner_id)
 
-    def _container_ids_older_than_containerd(self) -> set[str]:
-        """Return the container IDs of the OCI bundles and shims that are older than the running containerd."""
+    def _ids_of_bundles_and_earlier_shims(self) -> set[str]:
         begun = _process_start_ticks(listener_pid(self._paths.socket))
-        found = {owner_id for pid, owner_id in self._find_shim_processes() if _process_start_ticks(pid) < begun}
-        if self._bundles.is_dir():
-            found |= {path.name for path in self._bundles.iterdir() if self._predates_containerd(path)}
-        return found
+        earlier = {owner_id for pid, owner_id in self._find_shim_processes() if _process_start_ticks(pid) < begun}
+        return earlier | self._bundle_ids()
 
-    def _predates_containerd(self, bundle: Path) -> bool:
-        """Return whether an OCI bundle was created before the running containerd process started."""
-        try:
-            begun_ns = self._paths.socket.stat().st_mtime_ns
-        except FileNotFoundError:  # containerd is not running
-            return False
-        for path in (bundle / "config.json", bundle):
-            with contextlib.suppress(FileNotFoundError):
-                return path.stat().st_mtime_ns < begun_ns
-        return False
+    def _bundle_ids(self) -> set[str]:
+        return set(_entry_names(self._bundles))
+
+    def _recorded_ids(self) -> set[str]:
+        """Return the IDs of the containers that an OCI runtime knows."""
+        return {name for records in self._records.values() for name in _entry_names(records)}
 
     def _find_shim_processes(self, wanted: str = "") -> list[tuple[int, str]]:
         """Return (PID, container ID) for this containerd's shims, optionally only for one container."""

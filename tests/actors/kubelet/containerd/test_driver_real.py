@@ -734,6 +734,21 @@ def test_leftovers_of_a_killed_containerd_are_removed_for_each_handler(node):
     asyncio.run(scenario())
 
 
+def test_the_mounted_bundle_of_an_interrupted_start_is_removed_although_containerd_kept_running(node):
+    async def scenario():
+        async with node.driver() as driver:
+            kept, removed = [await driver.run_sandbox(sandbox(node, name)) for name in ("kept", "removed")]
+            root = driver.paths.bundles_dir / "interrupted/rootfs"
+            root.mkdir(parents=True)
+            await asyncio.to_thread(subprocess.check_call, ["mount", "-t", "tmpfs", "none", root])
+            await gone(driver, removed)
+            assert not root.parent.exists()
+            assert processes_of(kept)
+            await gone(driver, kept)
+
+    asyncio.run(scenario())
+
+
 @pytest.mark.parametrize("handler", HANDLER_NAMES)
 def test_the_exit_code_of_a_container_that_exits_while_containerd_is_down_is_kept(node, handler):
     """Otherwise a Job that completes while the cluster is stopped would run again."""
