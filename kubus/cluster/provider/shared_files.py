@@ -5,8 +5,10 @@ container gets a symbolic link to each file that only the node has. A file that 
 node when a Pod's volume names it. A file that both have, such as /etc/hosts, stays separate.
 """
 
+import contextlib
 import fcntl
 import os
+import stat
 import subprocess
 import sys
 from dataclasses import dataclass
@@ -27,6 +29,7 @@ MOUNTED_PATHS = (
 LINKED_DIRECTORIES = (Path("/mnt"), Path("/srv"))  # the container has no use for its own
 # These are empty in the image, so a volume that names one of them takes all its entries.
 PLAIN_DIRECTORIES = (*LINKED_DIRECTORIES, *map(Path, ("/home", "/tmp", "/usr/local/bin", "/var/local")))
+MOVING_PREFIX = ".kubus-moving-"
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,32 +61,37 @@ class FileTrees:
             outer, inner = self._in_container(path), self._in_node(path)
             if self._is_separate(path):
                 return
+            if path != ROOT and os.path.lexists(_set_aside(outer)):
+                _finish_move(outer, inner)
             if outer.exists() and not os.path.lexists(inner) and not self._contains_separate(path):
                 self._move(outer, inner)
             if not self._are_directories(path):
                 return
         for name in os.listdir(self._in_container(wanted)) if wanted in PLAIN_DIRECTORIES else ():
-            self.move_into_node(wanted / name)
+            self.move_into_node(wanted / name.removeprefix(MOVING_PREFIX))
 
     def _move(self, outer: Path, inner: Path) -> None:
-        """The node gets the whole tree or nothing, and the original stays until the copy is on the disk."""
-        from kubus.cluster.backup.file_trees import fingerprint  # most calls move nothing
-        from kubus.runtime.system import deletion
+        """The node gets the whole tree or nothing, and the original stays until the copy is on the disk.
+
+        The original is renamed before it is compared with the copy. From then on, only a process that has it open can
+        write to it. The move takes effect when the copy gets its name.
+        """
+        from kubus.runtime.system import deletion  # most calls move nothing
         from kubus.runtime.system.files import sync_directory
 
-        partial, original = self.node_dir / "namespaces" / "incoming", self._in_container(CACHE / "moved")
-        for leftover in (partial, original):
-            deletion.remove_tree(leftover, inside=leftover.parent)
-        before = fingerprint(outer.parent, outer.name)
+        partial, original = self.node_dir / "namespaces" / "incoming", _set_aside(outer)
+        deletion.remove_tree(partial, inside=partial.parent)
         _run("cp", "--archive", outer, partial)
         _run("sync", "--file-system", self.node_dir)
-        if fingerprint(outer.parent, outer.name) != before:
-            raise OSError(f"{outer} is still being written")
-        partial.rename(inner)
-        sync_directory(inner.parent)
-        _run("mv", outer, original)  # overlayfs cannot rename a directory of the image
-        outer.symlink_to(inner)
-        deletion.remove_tree(original, inside=original.parent)
+        _require_complete(partial, outer)  # so that a running writer is rarely disturbed
+        _run("mv", "--no-target-directory", outer, original)  # overlayfs cannot rename a directory of the image
+        try:
+            _require_complete(partial, original)
+            outer.symlink_to(inner)
+            partial.rename(inner)
+            sync_directory(inner.parent)
+        finally:
+            _finish_move(outer, inner)
 
     def _in_container(self, path: Path) -> Path:
         return self.container_root / path.relative_to(ROOT)
@@ -103,6 +111,48 @@ class FileTrees:
 
     def _contains_separate(self, path: Path) -> bool:
         return any(path in other.parents for other in (*MOUNTED_PATHS, self.node_dir.parents[1]))
+
+
+def _set_aside(outer: Path) -> Path:
+    return outer.parent / (MOVING_PREFIX + outer.name)
+
+
+def _finish_move(outer: Path, inner: Path) -> None:
+    """Delete the original if its move has taken effect, and otherwise give it its name back."""
+    from kubus.runtime.system import deletion
+
+    original = _set_aside(outer)
+    if outer.is_symlink() and outer.readlink() == inner:
+        if os.path.lexists(inner):
+            deletion.remove_tree(original, inside=original.parent)
+            return
+        outer.unlink()
+    if os.path.lexists(outer):
+        raise OSError(f"the move of {outer} was interrupted; in the node's container, merge {original} into it")
+    original.rename(outer)
+
+
+def _require_complete(copy: Path, original: Path) -> None:
+    if _is_open_for_writing(original) or _listing(copy) != _listing(original):
+        raise OSError(f"{original.parent / original.name.removeprefix(MOVING_PREFIX)} is still being written")
+
+
+def _listing(path: Path) -> object:
+    """Return what a write changes in a tree, and `cp --archive` does not."""
+    status = path.lstat()
+    if stat.S_ISDIR(status.st_mode):
+        return {entry.name: _listing(entry) for entry in path.iterdir()}
+    return status.st_size, status.st_mtime_ns
+
+
+def _is_open_for_writing(tree: Path) -> bool:
+    import psutil
+
+    for process in psutil.process_iter():
+        with contextlib.suppress(psutil.Error):  # it has exited, or is outside the container
+            if any(file.mode != "r" and Path(file.path).is_relative_to(tree) for file in process.open_files()):
+                return True
+    return False
 
 
 def _run(*words: str | Path) -> None:

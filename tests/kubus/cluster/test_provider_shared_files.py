@@ -79,3 +79,34 @@ def test_a_tree_that_changes_during_its_copy_stays_until_the_next_attempt(trees:
     assert not (node / "seed").exists()
     trees.move_into_node(Path("/seed"))
     assert sorted(path.name for path in (node / "seed").iterdir()) == ["first", "second"]
+
+
+def test_a_file_that_is_open_for_writing_stays(trees: FileTrees):
+    container, node = roots(trees)
+    write(container / "seed/log")
+    with open(container / "seed/log", "a") as log:
+        with pytest.raises(OSError, match="still being written"):
+            trees.move_into_node(Path("/seed"))
+        log.write(" and more")
+    trees.move_into_node(Path("/seed"))
+    assert (node / "seed/log").read_text() == "data and more"
+
+
+@pytest.mark.parametrize("is_killed", [False, True])
+def test_a_write_just_before_the_rename_is_kept(trees: FileTrees, monkeypatch, is_killed: bool):
+    (container, node), run = roots(trees), shared_files._run
+    write(container / "home/me/first")
+
+    def write_and_rename(*words: str | Path) -> None:
+        if words[0] == "mv":
+            write(container / "home/me/second")
+        run(*words)
+        if words[0] == "mv" and is_killed:
+            raise SystemExit
+
+    with monkeypatch.context() as patch, pytest.raises(SystemExit if is_killed else OSError):
+        patch.setattr(shared_files, "_run", write_and_rename)
+        trees.move_into_node(Path("/home"))
+    trees.move_into_node(Path("/home"))
+    assert sorted(path.name for path in (node / "home/me").iterdir()) == ["first", "second"]
+    assert [path.name for path in (container / "home").iterdir()] == ["me"]
