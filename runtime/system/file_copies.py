@@ -40,7 +40,8 @@ class FileCopies:
         self._copies = copies
         return sorted(lost)
 
-    def recreate(self, path: str) -> None:
+    def recreate(self, path: str) -> bool:
+        """Return whether there was a copy."""
         copy = self._copies[path]
         if stat.S_ISLNK(copy.mode):
             with contextlib.suppress(FileNotFoundError):  # or else an empty file has taken its place
@@ -61,6 +62,9 @@ class FileCopies:
                 file.write(copy.content)
                 _set_permissions(file.fileno(), copy)
             os.replace(partial, path)
+        else:
+            return False
+        return True
 
 
 def _read(path: str, before: _Copy | None) -> _Copy | None:

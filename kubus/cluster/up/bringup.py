@@ -279,7 +279,7 @@ def _prepare_data_dir(data_dir: Path, up_options: UpOptions, report: Callable[[s
     config = _without_dns_role_if_no_bus_key(config, data_dir, here, report)
     run_dir = _prepare_run_dir(data_dir, config, here)  # before the nodes mount it
     _restart_nodes_with_another_root(data_dir, before, config, here, report)
-    _kill_unrecorded_containers(data_dir, config, here)
+    _kill_unrecorded_containers(data_dir, config, here, report)
     make_pki = functools.partial(prepare_keys, data_dir, config, here)
     makers: list[Callable[[], object]] = [make_pki, *setup_steps(config, data_dir, here)]
     if not (data_dir / CONFIG_RECORD).exists():
@@ -345,13 +345,16 @@ def _restart_nodes_with_another_root(
         paths.init_record.unlink(missing_ok=True)
 
 
-def _kill_unrecorded_containers(data_dir: Path, config: ClusterConfig, here: Collection[str]) -> None:
+def _kill_unrecorded_containers(
+    data_dir: Path, config: ClusterConfig, here: Collection[str], report: Callable[[str], None]
+) -> None:
     """A containerd without its state would start the running containers a second time. Raises StartupError."""
     for name, node in local_nodes(config, here).items():
         paths = containerd_paths(data_dir, name)
         if needs_containerd(node) and paths.root.exists() and not paths.state_dir.exists():
             from kubus.cluster.purge.purge import kill_node_processes  # rarely needed
 
+            report(f"{paths.state_dir} is missing, so any containers of {name} that still run are restarted.")
             if failures := kill_node_processes(data_dir, parse_node_name(name)):
                 raise StartupError(f"cannot stop node {name}: {'; '.join(failures)}")
 

@@ -92,8 +92,8 @@ class FileRepair:
         try:
             paths = self._paths()
             for path in self._copies.find_lost(paths) if self._may_repair() else ():
-                self._copies.recreate(path)
-                self._supervisor.log_event("files", f"recreated {path}")
+                outcome = "recreated" if self._copies.recreate(path) else "lost"
+                self._supervisor.log_event("files", f"{outcome} {path}")
                 for node, repair in paths[path].items():
                     self._pending[node] = max(repair, self._pending.get(node, repair))
         except OSError as error:
