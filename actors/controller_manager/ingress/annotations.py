@@ -69,13 +69,13 @@ class ParsedAnnotations:
         self.app_root = self._read_matching("app-root", APP_ROOT, "a path")
         self._redirects_tls_hosts = self._read_flag("ssl-redirect")
         protocol = self._read_choice("backend-protocol", BACKEND_PROTOCOLS) or "HTTP"
-        # A backend that speaks TLS still checks client certificates itself, and the proxy presents none.
-        self._ignored = [name for name in self._unread if name.endswith("/ssl-passthrough") and protocol.endswith("S")]
+        is_passthrough = self._read_passthrough()
         self.options = RouteOptions(
             rewrite_target=rewrite_target,
             redirect=self._read_redirect("temporal", "302") or self._read_redirect("permanent", "301"),
             redirects_to_https=self._read_flag("force-ssl-redirect"),
-            protocol=protocol,
+            protocol=protocol.removesuffix("S") + "S" if is_passthrough else protocol,
+            detects_grpc=is_passthrough,
             access=self._read_access_rules(),  # last, because it examines the annotations that remain
         )
         if self._unread:
@@ -132,6 +132,22 @@ class ParsedAnnotations:
             self._ignore(name, "true or false")
         return value in TRUE_VALUES
 
+    def _read_passthrough(self) -> bool:
+        """Read whether the backend expects the client's own TLS connection.
+
+        The proxy connects with TLS instead, so that the access rules of the host still apply. That opens nothing: a
+        backend that requires a client certificate checks it itself, and the proxy presents none.
+        """
+        names = [name for name in self._unread if name.endswith("/ssl-passthrough")]
+        enabled = [name for name in names if self._unread[name] in TRUE_VALUES]
+        for name in enabled:
+            del self._unread[name]
+            self.warnings.append(
+                f"{name} is approximated: Kubus terminates TLS and connects to the backend with TLS, so the client "
+                "and the backend do not see each other's certificates"
+            )
+        return bool(enabled)
+
     def _read_redirect(self, kind: str, default_code: str) -> tuple[int, str] | None:
         url = self._read_target(f"{kind}-redirect", REDIRECT_URL, "an HTTP or HTTPS URL")
         return (int(self._read_choice(f"{kind}-redirect-code", REDIRECT_CODES) or default_code), url) if url else None
@@ -152,7 +168,7 @@ class ParsedAnnotations:
 
     def _refuse_unapplied_annotations(self) -> None:
         for name, value in sorted(self._unread.items()):
-            if name in self._ignored or unapplied.is_harmless(name, value):
+            if unapplied.is_harmless(name, value):
                 continue
             del self._unread[name]
             self.refuses_hosts |= bool(unapplied.HOST_WIDE_NAME.search(name))

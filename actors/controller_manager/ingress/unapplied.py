@@ -26,6 +26,7 @@ _HARMLESS_NAMES = (
     "affinity* session-cookie-* cookie-persistence service.sticky.* load-balance lb-method upstream-hash-by* canary-*",
     "service-upstream upstream-vhost preserve-host proxy-http-version connection-proxy-header proxy-ssl-* fastcgi-*",
     "secure-backends grpc-backend *-services service.serversscheme backend-protocol* healthcheck-* success-codes",
+    "ssl-passthrough-http-port",
     # Responses
     "enable-cors cors-* custom-headers custom-http-errors default-backend disable-proxy-intercept-errors hsts*",
     "proxy-cookie-* proxy-redirect-* http2-push-preload server-tokens add-base-url base-url-scheme",

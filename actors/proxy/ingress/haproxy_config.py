@@ -40,6 +40,7 @@ SERVER_OPTIONS = {
     "GRPC": " proto h2",
     "GRPCS": " ssl verify none sni var(txn.name) alpn h2",
 }
+IS_GRPC = "{ req.fhdr(content-type) -m reg ^application/grpc([+;]|$) }"  # but not gRPC-Web, which works over HTTP/1.1
 # A backend may read /%61dmin, //admin and /x/../admin as /admin. On a host with access rules, the first two therefore
 # match the rules of /admin, and the third is refused.
 PATH_NORMALIZATION = (
@@ -102,6 +103,8 @@ frontend ingress
   http-request set-var(txn.wildcard) var(txn.name),regsub(^[a-z0-9_-]+,*),hex
   http-request unset-var(txn.wildcard) if {{ var(txn.name) -m beg * }}
   http-request set-var(txn.path) path,bytes(0,{MAX_PATH_BYTES + 1}),hex
+  http-after-response set-header Server kubus unless {{ res.fhdr(server) -m found }}
+  http-after-response set-header Date %[date,http_date] unless {{ res.fhdr(date) -m found }}
   acl is_routed var(txn.route) -m found
 """
 
@@ -301,6 +304,12 @@ def _backend_section(name: str, route: Route) -> list[str]:
         f"server s{number} {_backend_server_address(*address)}{SERVER_OPTIONS.get(options.protocol, '')}"
         for number, address in enumerate(addresses)
     ]
+    if options.detects_grpc and addresses:
+        rules.append(f"use-server grpc%[rand({len(addresses)})] if {IS_GRPC}")
+        rules += [  # without a weight, these servers receive no other requests
+            f"server grpc{number} {_backend_server_address(*address)}{SERVER_OPTIONS['GRPCS']} weight 0"
+            for number, address in enumerate(addresses)
+        ]
     return [f"backend {name}", *(f"  {rule}" for rule in rules)]
 
 

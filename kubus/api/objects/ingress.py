@@ -52,6 +52,7 @@ class RouteOptions(msgspec.Struct, frozen=True, omit_defaults=True):
     redirect: tuple[int, str] | None = None  # the status, and a URL that may contain $request_uri
     rewrite_target: str = ""  # the new path or a URL, in which $1 to $9 stand for the groups of the route's path
     protocol: str = "HTTP"  # one of BACKEND_PROTOCOLS
+    detects_grpc: bool = False  # gRPC requests use GRPCS instead of `protocol`
 
 
 class HostRank(enum.IntEnum):

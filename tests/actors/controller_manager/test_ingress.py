@@ -143,7 +143,7 @@ def test_annotations_that_are_not_applied_get_a_warning(annotations: Object):
         nginx(auth_tls_secret="none"),
         nginx(an_unknown_name="x"),
         nginx(enable_modsecurity="true"),
-        nginx(ssl_passthrough="true"),
+        nginx(ssl_passthrough="maybe"),
         nginx(rewrite_target="/$host"),
         nginx(permanent_redirect="https://a.test/\r\nSet-Cookie: x"),
         nginx(configuration_snippet="if ($http_x_key != 1) { rewrite ^ /login; }"),
@@ -158,9 +158,21 @@ def test_access_rules_that_cannot_be_enforced_refuse_all_requests(annotations: O
     assert merged.warnings["shop/a"][0].startswith("all requests") and "refused" in merged.warnings["shop/a"][0]
 
 
-def test_passthrough_to_a_backend_that_speaks_tls_is_served():
-    merged = merge(ingress("a", rule("a.test"), annotations=nginx(ssl_passthrough="true", backend_protocol="HTTPS")))
+@pytest.mark.parametrize(
+    ("annotations", "protocol"),
+    [
+        (nginx(ssl_passthrough="true", force_ssl_redirect="true"), "HTTPS"),  # as Argo CD documents it
+        (nginx(ssl_passthrough="true", backend_protocol="HTTPS"), "HTTPS"),
+        (nginx(ssl_passthrough="true", backend_protocol="GRPC"), "GRPCS"),
+        ({"haproxy.org/ssl-passthrough": "true"}, "HTTPS"),
+        (nginx(ssl_passthrough="false"), "HTTP"),
+    ],
+)
+def test_passthrough_means_that_the_backend_speaks_tls(annotations: Object, protocol: str):
+    merged = merge(ingress("a", rule("a.test"), annotations=annotations))
     assert merged.guards == [] and merged.routes[0].options.access is None
+    assert merged.routes[0].options.protocol == protocol
+    assert ("terminates TLS" in merged.warnings["shop/a"][0]) == (protocol != "HTTP")
 
 
 @pytest.mark.parametrize(

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import grpc
 
-SERVICES = ("grpc", "grpcs")
+SERVICES = ("grpc", "grpcs", "passthrough")
 OPTIONS = [
     ("grpc.default_authority", "a.localhost"),
     ("grpc.ssl_target_name_override", "a.localhost"),

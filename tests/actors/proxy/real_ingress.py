@@ -46,7 +46,7 @@ SERVICES = {
 class Echo(http.server.BaseHTTPRequestHandler):
     def do_GET(self):
         body = json.dumps({"path": self.requestline.split()[1], "headers": dict(self.headers)}).encode()
-        self.send_response(200)
+        (self.send_response_only if self.path == "/bare" else self.send_response)(200)  # the latter adds headers
         self.send_header("Content-Length", str(len(body)))
         self.end_headers()
         self.wfile.write(body)

@@ -257,12 +257,29 @@ def test_grpc_streams_and_statuses_pass_with_and_without_tls(proxy, tmp_path):
                 name, rule("a.localhost", f"/{name}", to=backend(number=port)), annotations=nginx(backend_protocol=name)
             )
             for name, port in (("grpc", 81), ("grpcs", 444))
-        )
+        ),
+        ingress("p", rule("a.localhost", to=backend(number=444)), annotations=nginx(ssl_passthrough="true")),
     )
     (tmp_path / "ca").write_bytes(base64.b64decode(CA["data"]["tls.crt"]))
     targets = [f"{ADDRESS}:{proxy.processes.ports[name]}" for name in ("http", "https")]
     output = subprocess.check_output([sys.executable, "-P", GRPC_PROGRAM, *targets], cwd=tmp_path, text=True)
-    assert output.splitlines() == ["[1, 1000000, 0] NOT_FOUND no more"] * 4
+    assert output.splitlines() == ["[1, 1000000, 0] NOT_FOUND no more"] * 6
+
+
+def test_passthrough_reaches_a_backend_without_http2_and_keeps_the_access_rules(proxy):
+    passthrough = ingress("a", rule("a.test", to=backend(number=443)), annotations=nginx(ssl_passthrough="true"))
+    proxy.serve(passthrough, ingress("b", rule("a.test", "/admin"), annotations=nginx(auth_url="http://login.test/")))
+    with contextlib.closing(proxy.connect(server_name="a.test")) as connection:
+        assert request(connection, **{"Content-Type": "application/grpc-web+proto"}).status == 200
+        assert [request(connection, path).status for path in ("/", "/", "/admin")] == [200, 200, 403]
+
+
+def test_every_response_has_one_server_and_one_date(proxy):
+    proxy.serve(ingress("a", rule("a.test")))
+    for path, host, server in (("/bare", "a.test", "kubus"), ("/", "unknown", "kubus"), ("/", "a.test", "BaseHTTP")):
+        headers = proxy.get(path, host).headers
+        assert [value.split("/")[0] for value in headers.get_all("Server")] == [server]
+        assert [value[-3:] for value in headers.get_all("Date")] == ["GMT"]
 
 
 def test_32_kb_of_headers_pass(proxy):
