@@ -84,7 +84,7 @@ def partition(
     Pods send, and `"from"` only those that they receive.
     """
     effect = {"type": "partition"}
-    return _inject(cluster, effect, pods, namespace, count, timeout_s, peers, peer_namespace, direction)
+    return inject_effect(cluster, effect, pods, namespace, count, timeout_s, peers, peer_namespace, direction)
 
 
 def lose_packets(
@@ -99,7 +99,7 @@ def lose_packets(
     timeout_s: float | None = None,
 ) -> AbstractContextManager[FaultProof]:
     """Lose a random part of the packets that the Pods send, or of those that they send to `peers`."""
-    return _inject(
+    return inject_effect(
         cluster, {"type": "netem", "loss_percent": percent}, pods, namespace, count, timeout_s, peers, peer_namespace
     )
 
@@ -118,7 +118,7 @@ def delay_packets(
 ) -> AbstractContextManager[FaultProof]:
     """Delay the packets that the Pods send, or those that they send to `peers`. The nodes' kernels need netem."""
     effect = {"type": "netem", "delay_ms": delay_ms, "jitter_ms": jitter_ms}
-    return _inject(cluster, effect, pods, namespace, count, timeout_s, peers, peer_namespace)
+    return inject_effect(cluster, effect, pods, namespace, count, timeout_s, peers, peer_namespace)
 
 
 def limit_bandwidth(
@@ -134,7 +134,7 @@ def limit_bandwidth(
 ) -> AbstractContextManager[FaultProof]:
     """Limit the rate at which each of the Pods sends, or at which it sends to `peers`."""
     effect = {"type": "bandwidth", "bit_s": round(kbit_s * 1000)}
-    return _inject(cluster, effect, pods, namespace, count, timeout_s, peers, peer_namespace)
+    return inject_effect(cluster, effect, pods, namespace, count, timeout_s, peers, peer_namespace)
 
 
 def fail_dns(
@@ -147,7 +147,7 @@ def fail_dns(
     timeout_s: float | None = None,
 ) -> AbstractContextManager[FaultProof]:
     """Answer the Pods' DNS queries with SERVFAIL, or only those for `names`, which can contain `*` and `?`."""
-    return _inject(cluster, {"type": "dns", "patterns": _as_list(names)}, pods, namespace, count, timeout_s)
+    return inject_effect(cluster, {"type": "dns", "patterns": as_list(names)}, pods, namespace, count, timeout_s)
 
 
 def stress(
@@ -166,7 +166,7 @@ def stress(
         from kubus.api.quantity import to_integer
 
     effect = {"type": "stress", "cpu_workers": cpus, "memory_bytes": to_integer(memory)}
-    return _inject(cluster, effect | {"containers": _as_list(containers)}, pods, namespace, count, timeout_s)
+    return inject_effect(cluster, effect | {"containers": as_list(containers)}, pods, namespace, count, timeout_s)
 
 
 def pause_containers(
@@ -179,7 +179,9 @@ def pause_containers(
     timeout_s: float | None = None,
 ) -> AbstractContextManager[FaultProof]:
     """Freeze all processes of the Pods' containers, or of the named ones."""
-    return _inject(cluster, {"type": "pause", "containers": _as_list(containers)}, pods, namespace, count, timeout_s)
+    return inject_effect(
+        cluster, {"type": "pause", "containers": as_list(containers)}, pods, namespace, count, timeout_s
+    )
 
 
 def kill_containers(
@@ -192,20 +194,20 @@ def kill_containers(
     timeout_s: float | None = None,
 ) -> FaultProof:
     """Kill the Pods' containers, or the named ones, and return when they have exited. The restart policy applies."""
-    with _inject(
-        cluster, {"type": "kill-container", "containers": _as_list(containers)}, pods, namespace, count, timeout_s
+    with inject_effect(
+        cluster, {"type": "kill-container", "containers": as_list(containers)}, pods, namespace, count, timeout_s
     ) as proof:
         return proof
 
 
-def _as_list(names: str | Sequence[str]) -> list[str]:
+def as_list(names: str | Sequence[str]) -> list[str]:
     listed = [names] if isinstance(names, str) else list(names)
     if not all(listed):
         raise ValueError(f"a name is empty in {names!r}")
     return listed
 
 
-def _inject(
+def inject_effect(
     cluster: Cluster,
     effect: dict[str, Any],
     pods: str,

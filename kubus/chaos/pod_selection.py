@@ -49,6 +49,7 @@ async def matching_pods(api: ApiClient, selection: PodSelection, pods: Sequence[
         metadata = pod["metadata"]
         return (
             metadata["namespace"] in selection.namespaces
+            and not (selection.part == "others" and pod["spec"].get("hostNetwork"))
             and labels.matches(metadata.get("labels"))
             and fields_match(fields, lambda path: _read_field(pod, path))
             and selection.annotations.items() <= (metadata.get("annotations") or {}).items()

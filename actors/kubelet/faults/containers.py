@@ -68,13 +68,13 @@ def require_cgroups(target: Target) -> None:
 async def pause(target: Target, effect: PauseContainers) -> AsyncIterator[Observer]:
     """Use the cgroup freezer, because a container can notice and undo SIGSTOP."""
     containers = target.running_containers(effect.containers)
-    name, frozen, thawed = ("cgroup.freeze", "1", "0") if _is_unified() else ("freezer.state", "FROZEN", "THAWED")
-    controls = [_cgroup(target, container, "freezer") / name for container in containers]
+    name, frozen, thawed = ("cgroup.freeze", "1", "0") if is_unified() else ("freezer.state", "FROZEN", "THAWED")
+    controls = [container_cgroup(target, container, "freezer") / name for container in containers]
     if any(control.read_text().strip() != thawed for control in controls):
         raise RemoteError("a container is already paused", kind=FAILED)
 
     async def observe(request: HoldFaultRequest) -> str:
-        if _is_unified():
+        if is_unified():
             is_frozen = all("frozen 1" in read_text_or_empty(path.with_name("cgroup.events")) for path in controls)
         else:
             is_frozen = all(read_text_or_empty(path) == frozen for path in controls)
@@ -97,7 +97,7 @@ def check_stress(target: Target, effect: Stress) -> None:
     require_cgroups(target)
     names = _stressed_names(target, effect)
     running = [item.container for item in target.runtime.running_containers()]
-    cgroups = [_cgroup(target, item, "memory") for item in running if item.name in names]
+    cgroups = [container_cgroup(target, item, "memory") for item in running if item.name in names]
     needed_bytes = sum(min(effect.memory_bytes, _memory_limit(cgroup)) for cgroup in cgroups)
     if shortage := stress_worker.memory_shortage(needed_bytes):
         raise RemoteError(shortage, kind=UNSUPPORTED)
@@ -122,7 +122,7 @@ async def stress(target: Target, effect: Stress) -> AsyncIterator[Observer]:
 @asynccontextmanager
 async def _run_worker(target: Target, container: Container, effect: Stress) -> AsyncIterator[asyncio.Task[str]]:
     """Start the process that stresses a container, and yield a task that returns its evidence."""
-    cgroups = list(dict.fromkeys(_cgroup(target, container, name) for name in STRESSED_V1_CONTROLLERS))
+    cgroups = list(dict.fromkeys(container_cgroup(target, container, name) for name in STRESSED_V1_CONTROLLERS))
     limit_bytes = _memory_limit(cgroups[0])
     orders = stress_worker.Orders(
         list(map(str, cgroups)),
@@ -159,22 +159,22 @@ async def _run_worker(target: Target, container: Container, effect: Stress) -> A
 
 
 def _has_hit_memory_limit(cgroup: Path) -> bool:
-    lines = read_text_or_empty(cgroup / ("memory.events" if _is_unified() else "memory.oom_control")).splitlines()
+    lines = read_text_or_empty(cgroup / ("memory.events" if is_unified() else "memory.oom_control")).splitlines()
     return any(line.startswith("oom_kill ") and line != "oom_kill 0" for line in lines)
 
 
 def _memory_limit(cgroup: Path) -> int:
-    text = read_text_or_empty(cgroup / ("memory.max" if _is_unified() else "memory.limit_in_bytes"))
+    text = read_text_or_empty(cgroup / ("memory.max" if is_unified() else "memory.limit_in_bytes"))
     return int(text) if text.isdigit() else sys.maxsize
 
 
-def _is_unified() -> bool:
+def is_unified() -> bool:
     return (CGROUP_ROOT / "cgroup.controllers").exists()
 
 
-def _cgroup(target: Target, container: Container, v1_controller: str) -> Path:
+def container_cgroup(target: Target, container: Container, v1_controller: str) -> Path:
     path = target.node.driver.cgroup_of(pods.uid(target.pod), container.id).lstrip("/")
-    return (CGROUP_ROOT if _is_unified() else (CGROUP_ROOT / v1_controller).resolve()) / path
+    return (CGROUP_ROOT if is_unified() else (CGROUP_ROOT / v1_controller).resolve()) / path
 
 
 def _names(containers: Sequence[Container]) -> str:
