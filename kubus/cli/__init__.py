@@ -11,4 +11,9 @@ shared_options    shared options, output and error exits
 parameter_types   validated names and paths
 admin_lock        the lock that administrative commands take
 running_cluster   connections to the running cluster
+snapshot_contents  the output about a snapshot's volumes and images
 """
+
+# The keys of what `main` passes to the commands in click's `Context.meta`
+ARGUMENTS_KEY = "arguments"  # the command line after `kubus`
+ROUTER_KEY = "router"  # runs a command in a cluster's containers; it depends on the commands, so they cannot import it

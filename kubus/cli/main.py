@@ -6,9 +6,11 @@ Keep imports to a minimum here and at the top of command modules, so that `kubus
 import importlib
 import os
 import sys
+from pathlib import Path
 
 import click
 
+from kubus.cli import ARGUMENTS_KEY, ROUTER_KEY
 from kubus.cli.parameter_types import refuse_empty_values
 from kubus.cluster import exits
 from kubus.runtime.process import python_gc
@@ -30,7 +32,6 @@ COMMANDS = {name: folder for folder, (_, names) in COMMAND_GROUPS.items() for na
 # Commands that users know from kind, k3d and minikube. An alias runs its equivalent, and a suggestion only names it.
 ALIASES = {"start": ("up", "--detach"), "stop": ("down",)}
 SUGGESTIONS = {"create": "up", "delete": "down --purge", "get": "list", "load": "image import", "ls": "list"}
-ARGUMENTS_KEY = "arguments"  # in click's `Context.meta`; the command line after `kubus`
 
 
 class LazyCommandGroup(click.Group):
@@ -60,7 +61,7 @@ class LazyCommandGroup(click.Group):
         self, ctx: click.Context, args: list[str]
     ) -> tuple[str | None, click.Command | None, list[str]]:
         args = [*ALIASES.get(args[0], args[:1]), *args[1:]]
-        ctx.meta[ARGUMENTS_KEY] = args
+        ctx.meta[ARGUMENTS_KEY], ctx.meta[ROUTER_KEY] = args, _run_in_containers
         try:
             return super().resolve_command(ctx, args)
         except click.UsageError as error:
@@ -72,6 +73,12 @@ class LazyCommandGroup(click.Group):
             if close:
                 raise click.UsageError(f"No such command '{args[0]}'; did you mean {close[0]}?", ctx) from error
             raise
+
+
+def _run_in_containers(ctx: click.Context, data_dir: Path) -> None:
+    from kubus.cli.provider.routes import run_in_containers
+
+    run_in_containers(ctx, data_dir)
 
 
 def _print_version(ctx: click.Context, _: click.Parameter, is_requested: bool) -> None:

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, NoReturn, TypeVar, cast
 import click
 from click.core import ParameterSource
 
+from kubus.cli import ROUTER_KEY
 from kubus.cli.parameter_types import PathType
 from kubus.cluster import exits, named_clusters
 from kubus.runtime import release
@@ -59,9 +60,8 @@ def _in_containers_if_any(function: Function) -> Function:
     @functools.wraps(function)
     def route_and_run(*arguments: Any, **options: Any) -> Any:
         if has_provider(options["data_dir"]):
-            from kubus.cli.provider.routes import run_in_containers
-
-            run_in_containers(click.get_current_context(), options["data_dir"])
+            context = click.get_current_context()
+            context.meta[ROUTER_KEY](context, options["data_dir"])
         try:
             return function(*arguments, **options)
         except Exception as error:

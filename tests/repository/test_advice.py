@@ -170,7 +170,7 @@ FOLLOWED = {
         "api/objects/local_volumes.py:recovery_instructions"
     ],
     "e2e/test_backup_page.py::test_backup_and_restore_on_one_machine": [
-        "cli/lifecycle/snapshot.py:print_contents",
+        "cli/snapshot_contents.py:print_contents",
         "cli/lifecycle/down.py:confirm_deletion",
     ],
     "actors/state/snapshots/test_archive.py::test_killed_restore_does_not_start_and_can_be_repeated": [

@@ -3,6 +3,7 @@
 import ast
 import functools
 import gc
+import graphlib
 import re
 from collections.abc import Iterator
 from pathlib import Path
@@ -78,6 +79,18 @@ def trees() -> dict[Path, ast.Module]:
 def test_the_source_does_not_import_tests(trees):
     """import-linter checks the layers within the source (setup.cfg)."""
     assert [path for path, tree in trees.items() if any(name.startswith("tests") for _, name in imports(tree))] == []
+
+
+def test_the_command_line_has_no_import_cycle():
+    """Imports inside functions count too."""
+    graph: dict[str, set[str]] = {}
+    for path in (ROOT / "kubus/cli").rglob("*.py"):
+        imported = graph[".".join(path.relative_to(ROOT).with_suffix("").parts)] = set()
+        for module, enclosed, inline in IMPORTED.findall(path.read_text()):
+            names = re.findall(r"\w+", enclosed or inline.partition("#")[0])
+            imported |= {module, *(f"{module}.{name}" for name in names)}
+    assert "kubus.cli.program.version" in graph["kubus.cli.main"]
+    graphlib.TopologicalSorter(graph).prepare()
 
 
 def test_test_files_are_not_imported():

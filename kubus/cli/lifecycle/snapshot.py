@@ -3,7 +3,6 @@
 import os
 import signal
 import time
-from collections.abc import Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -21,12 +20,11 @@ from kubus.cli.shared_options import (
     in_cluster_namespaces,
     join_cluster_namespaces,
 )
+from kubus.cli.snapshot_contents import print_contents
 from kubus.cluster import exits
 
 if TYPE_CHECKING:
-    from kubus.actors.state.snapshots.archive import BackupInventory
     from kubus.api.config import ClusterConfig
-    from kubus.cluster.backup.inventory import PersistentVolume
     from kubus.cluster.backup.snapshot_restore import RestorePlan
     from kubus.cluster.backup.snapshot_writer import SaveResult
 
@@ -370,47 +368,3 @@ def _print_restore_summary(plan: "RestorePlan") -> None:
     is_member = any(f"state@{node}" in plan.members for node in plan.nodes)
     joining = f" --bundle FILE{' --join' if is_member else ''}" if plan.volumes_only else ""
     echo(f"Start it with `kubus up{joining}{where}`.")
-
-
-def print_contents(
-    contents: "BackupInventory",
-    known: "Mapping[str, PersistentVolume]",
-    done: str,
-    omitted: str,
-    has_images: bool,
-) -> None:
-    """Print the volumes and images that a save or restore included, and everything that it omitted."""
-    from kubus.cluster.backup.inventory import format_capacity_lines, format_size_lines
-
-    claims = contents.claims | {name: volume.claim for name, volume in known.items()}
-    absent = {name: volume for name, volume in known.items() if name not in contents.volumes}
-    provisioned = {name: volume for name, volume in absent.items() if volume.is_provisioned_by_kubus}
-    external = {
-        name: volume
-        for name, volume in absent.items()
-        if name not in provisioned and not volume.is_among(contents.node_files)
-    }
-    no_volumes = f"{omitted}: the data of these volumes (`kubus snapshot save --volumes` includes it)"
-    no_node_files = f"{omitted}: these files of nodes (`kubus snapshot save --volumes` includes them)"
-    images_hint = "" if contents.has_images else " (`kubus snapshot save --images` includes them)"
-    no_data = "volumes on other machines; each machine saves and restores its own" if contents.nodes else "volumes"
-    sections = [
-        (f"{done} volumes" if contents.has_volumes else no_volumes, format_size_lines(contents.volumes, claims)),
-        (
-            f"{done} files of nodes" if contents.has_volumes else no_node_files,
-            format_size_lines(contents.node_files, {}),
-        ),
-        (f"{omitted}: the data of these {no_data}", format_capacity_lines(provisioned)),
-        (f"{omitted}: the data of these volumes, which Kubus does not manage", format_capacity_lines(external)),
-        (
-            f"{done} images" if has_images else f"{omitted}: these images{images_hint}",
-            format_size_lines(contents.images, {}),
-        ),
-        (
-            f"{omitted}: these files, which cannot be recreated",
-            [f"  {path}  ({description})" for path, description in contents.left_out.items()],
-        ),
-    ]
-    for heading, lines in sections:
-        if lines:
-            echo("\n".join([f"{heading}:", *lines]))

@@ -3,13 +3,13 @@
 import contextlib
 import os
 import sys
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import IO, Any
 
 import click
 
-from kubus.cli.main import ARGUMENTS_KEY
+from kubus.cli import ARGUMENTS_KEY
 from kubus.cli.parameter_types import PathType
 from kubus.cli.shared_options import NAME_KEY, echo
 from kubus.cluster import exits
@@ -104,6 +104,18 @@ class Invocation:
                 session.start(words, self.variables, has_terminal=has_terminal, reads_input=reads_input, output=output)
             with forwarding_signals(sessions):
                 return max([session.finish() for session in sessions])
+
+    def run_on_each(self, role: str = "", describe: Callable[[Machine], list[str]] = lambda _: []) -> int:
+        """Run on one machine after the other, also if one fails, with headings on the standard error."""
+        machines, status = self.machines(role), exits.OK
+        for machine in machines:
+            is_running = self.is_running(machine)
+            if len(machines) > 1:
+                echo(f"== {self.record.container(machine)}{'' if is_running else ' is not running'}", err=True)
+            status = max(status, self.run(machine) if is_running else exits.FAILURE)
+            for line in describe(machine):
+                echo(line, err=True)
+        return status
 
     @contextlib.contextmanager
     def _sessions(self, machines: Sequence[Machine]) -> Iterator[list[Session]]:

@@ -5,8 +5,6 @@ containers. Each route returns the exit status, and raises ProviderError.
 """
 
 import json
-import os
-import shutil
 import socket
 import tempfile
 from collections.abc import Callable, Iterable
@@ -15,14 +13,14 @@ from pathlib import Path
 import click
 
 from kubus.bus.address import node_of
+from kubus.cli.provider.images import build_image, import_image, on_each_worker
 from kubus.cli.provider.invocation import NODE_VARIABLE, Invocation, command_name
 from kubus.cli.provider.lifecycle import describe_ports, exit_on_provider_error, print_data_of, print_note
 from kubus.cli.shared_options import echo, echo_data, fail
 from kubus.cluster import exits
-from kubus.cluster.provider import FORWARDED_VARIABLE, docker, host_files, lifecycle, sockets
+from kubus.cluster.provider import FORWARDED_VARIABLE, host_files, lifecycle, sockets
 from kubus.cluster.provider.docker import ProviderError
 from kubus.cluster.provider.record import Machine
-from kubus.node.images.image_names import with_default_tag
 
 Route = Callable[[Invocation], int]
 
@@ -71,23 +69,6 @@ def on_all_at_once(call: Invocation) -> int:
     return call.run(*filter(call.is_running, call.machines()))
 
 
-def on_each(call: Invocation, role: str = "", describe: Callable[[Machine], list[str]] = lambda _: []) -> int:
-    """Run on one machine after the other, also if one fails, with headings on the standard error."""
-    machines, status = call.machines(role), exits.OK
-    for machine in machines:
-        is_running = call.is_running(machine)
-        if len(machines) > 1:
-            print_note(f"== {call.record.container(machine)}{'' if is_running else ' is not running'}")
-        status = max(status, call.run(machine) if is_running else exits.FAILURE)
-        for line in describe(machine):
-            print_note(line)
-    return status
-
-
-def on_each_worker(call: Invocation) -> int:
-    return on_each(call, "kubelet")
-
-
 def on_machine_of_actor(call: Invocation) -> int:
     return call.run(_machine_of(call, [call.values["actor"]]))
 
@@ -118,7 +99,7 @@ def _machine_of(call: Invocation, names: Iterable[str]) -> Machine:
 
 def status(call: Invocation) -> int:
     if call.values.get("output") != "json":
-        return on_each(call, describe=describe_ports)
+        return call.run_on_each(describe=describe_ports)
     merged: dict[str, object] = {}
     worst = exits.OK
     for machine in call.machines():
@@ -167,40 +148,6 @@ def ui(call: Invocation) -> int:
         return call.run(machine)
 
 
-def import_image(call: Invocation) -> int:
-    """Every worker reads the archive, so a pipe or an image of Docker becomes a file first."""
-    source = call.values["archive"]
-    if source != "-" and os.path.isfile(source):
-        return on_each_worker(call)
-    with tempfile.NamedTemporaryFile(prefix="kubus-", suffix=".tar") as archive:
-        if source == "-" or os.path.exists(source):
-            with click.open_file(source, "rb") as stream:
-                shutil.copyfileobj(stream, archive)
-            archive.flush()
-        else:
-            docker.run("save", f"--output={archive.name}", "--", with_default_tag(source))
-        call.values["archive"] = archive.name
-        return on_each_worker(call)
-
-
-def build_image(call: Invocation) -> int:
-    """Build on the first worker. With several workers, pass the image to each as an archive."""
-    from kubus.cli.nodes.image import import_archive
-
-    call.variables |= {name: os.environ[name] for name in call.values.get("arguments", ()) if name in os.environ}
-    builder, *others = call.machines("kubelet")
-    if not others or "output" in call.values:
-        return call.run(builder)
-    if call.values.get("restart"):
-        raise ProviderError("--restart is not available with several workers in containers", exits.USAGE)
-    with tempfile.NamedTemporaryFile(prefix="kubus-", suffix=".tar") as archive:
-        call.values["output"] = archive.name
-        if failure := call.run(builder):
-            return failure
-        call.name, call.command, call.values = "image import", import_archive, {"archive": archive.name}
-        return on_each_worker(call)
-
-
 def add_node(call: Invocation) -> int:
     with lifecycle.locked(call.data_dir, echo) as cluster:
         cluster.add_worker(call.values["name"], call.values.get("like"))
@@ -228,7 +175,7 @@ ROUTES: dict[str, Route] = {
     **dict.fromkeys(("node list", "node drain", "node cordon", "node uncordon"), on_control_plane),
     **dict.fromkeys(("logs", "kill"), on_machine_of_actor),
     **dict.fromkeys(("image list", "image remove"), on_each_worker),
-    **dict.fromkeys(("doctor", "certs check-expiration"), on_each),
+    **dict.fromkeys(("doctor", "certs check-expiration"), Invocation.run_on_each),
     "tap": on_all_at_once,
     "status": status,
     "restart": restart,

@@ -6,10 +6,10 @@ from pathlib import Path
 import click
 
 from kubus.actors.state.snapshots.archive import Archive
-from kubus.cli.lifecycle.snapshot import print_contents
 from kubus.cli.provider.invocation import Invocation
 from kubus.cli.provider.lifecycle import exit_on_provider_error, print_note
 from kubus.cli.shared_options import check_output_path, echo, exit_on_error, fail
+from kubus.cli.snapshot_contents import print_contents
 from kubus.cluster import exits
 from kubus.cluster.backup import inventory
 from kubus.cluster.backup.snapshot_restore import RestoreError, persistent_volumes_in, read_snapshot
