@@ -10,8 +10,12 @@ from kubus.bus.errors import Overloaded as Overloaded
 from kubus.bus.errors import RemoteError as RemoteError
 from kubus.bus.errors import Unavailable as Unavailable
 from kubus.bus.pubsub import Hint as Hint
+from kubus.chaos.history.operations import History as History
+from kubus.chaos.history.operations import Operation as Operation
 from kubus.chaos.processes import NoEffectError as NoEffectError
 from kubus.chaos.steady_state import NotSteady as NotSteady
+from kubus.chaos.workload.definition import Member as Member
+from kubus.chaos.workload.definition import Workload as Workload
 from kubus.client.api import ApiWarning as ApiWarning
 from kubus.client.async_cluster import AsyncCluster as AsyncCluster
 from kubus.client.async_cluster import connect_async as connect_async

@@ -21,5 +21,8 @@ pod_faults     the faults of Pods as context managers
 chaos_mesh     translates the manifests of Chaos Mesh into faults of Pods
 links          partitions and throttles the links of nodes with `own_network`
 site           the local cluster's endpoints and networks
+options        the options of a run
+schedule       injects each fault when it is due
+workload       runs the user's writes and reads against an application
 run            coordinates a run
 """

@@ -6,6 +6,8 @@ import msgspec
 
 from kubus.bus.address import role_of
 from kubus.chaos.faults import fault_targets
+from kubus.chaos.history.checks import Judgement
+from kubus.chaos.history.operations import Operation
 from kubus.chaos.plan import ScheduledFault
 from kubus.verdict import Verdict
 
@@ -16,6 +18,9 @@ CLEANUP_FAILED_EVENT = "left"  # cleanup failed
 ACTOR_EVENT = "actor"  # a lifecycle event from the supervisor
 PROBE_EVENT = "probe"  # the probe has begun to fail, or succeeds again
 WAITING_EVENT = "waiting"  # a phase begins that can take long; shown as progress, and not recorded
+OPERATIONS_EVENT = "clients"  # the counts of the workload's operations; also only progress
+REPETITION_EVENT = "repeated"  # one of several runs of a schedule has ended; also only progress
+RESTART_EVENT = "restart"  # a member of the application has restarted, or was replaced
 
 RECENT_WORK_S = 1.0  # an actor is still considered to be working for this long after a write or a call
 
@@ -27,10 +32,11 @@ class Event(msgspec.Struct, frozen=True, omit_defaults=True):
     what: str
     text: str
     step: int = -1
+    pods: tuple[str, ...] = ()  # the names of the Pods in which a fault was proved, or that have restarted
 
 
 class Outage(msgspec.Struct):
-    """An interval in which every attempt of the probe failed. `error` describes the last attempt, with its output."""
+    """An interval in which the probe got no answer. `error` describes the last attempt, with its output."""
 
     start_s: float
     end_s: float
@@ -61,6 +67,17 @@ class CustomActorRecord(msgspec.Struct):
         return role_of(self.name)
 
 
+class WorkloadRecord(msgspec.Struct):
+    """The workload of a test, and the result of its checks."""
+
+    model: str
+    namespace: str = ""
+    selector: str = ""  # of its members; empty for Kubus' own datastore
+    members: tuple[str, ...] = ()  # at the end
+    check: Judgement = Judgement()
+    unavailable: str = ""  # why the application did not accept writes again
+
+
 class Outcome(StrEnum):
     """The names of the outcomes in `Observations.verdict`."""
 
@@ -75,6 +92,9 @@ class VerdictSummary(msgspec.Struct, frozen=True):
     outcome: Outcome
     reasons: tuple[str, ...]
 
+    def __bool__(self) -> bool:
+        return self.outcome == Outcome.HELD
+
     def __str__(self) -> str:
         return f"{self.outcome}: {'; '.join(self.reasons)}"
 
@@ -85,7 +105,7 @@ class Observations(msgspec.Struct):
     seed: int
     duration_s: float
     steps: list[ScheduledFault]
-    probe: str = ""  # the user's probe command or URL
+    probe: str = ""  # the user's probe command or URL, or the name of a function with "()"
     gap_s: float = 0.0  # the longest allowed outage of the probe
     began: str = ""
     events: list[Event] = []
@@ -102,9 +122,14 @@ class Observations(msgspec.Struct):
     unreplaced: str = ""  # describes Pods that were not replaced, or did not become ready again
     probe_timeout_s: float | None = None  # None in the timelines of earlier releases
     actors: list[str] = []  # the names or roles that the user has selected
-    omitted_probe: str = ""  # the recorded shell command that a replay did not run
+    omitted_probe: str = ""  # the recorded command or function that a replay did not run
     custom_actors: list[CustomActorRecord] = []
     result: Verdict | None = None
+    applications: list[str] = []  # the owners of the Pods under test, such as "StatefulSet default/db"
+    leader: str = ""  # its label selector; a function cannot be recorded
+    repeats: list[str] = []  # the outcome of each run, if the schedule has run several times
+    workload: WorkloadRecord | None = None
+    history: list[Operation] = []
 
     def conclude(self, result: Verdict) -> None:
         outcome = {"passed": Outcome.HELD, "failed": Outcome.BROKEN, "inconclusive": Outcome.UNPROVED}[result.outcome]

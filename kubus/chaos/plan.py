@@ -5,9 +5,10 @@ The same random seed gives the same schedule for the same cluster.
 
 import random
 from collections.abc import Callable, Generator, Sequence
-from typing import TypeVar
+from typing import Any, NamedTuple, TypeVar
 
 import msgspec
+from msgspec.structs import replace
 
 from kubus.actors.kubelet.messages import (
     DropPackets,
@@ -20,9 +21,11 @@ from kubus.actors.kubelet.messages import (
     Stress,
 )
 from kubus.bus.address import role_of
+from kubus.chaos.fault_names import list_names
 from kubus.chaos.faults import (
     ClockSkewFault,
     ContainerdDownFault,
+    DeletePods,
     DiskFullFault,
     FailpointFault,
     Fault,
@@ -49,6 +52,17 @@ CRASH_RECOVERY_TIME_S = 6.0  # recovery time after a crash; the supervisor backs
 POD_INDEXES = 60  # divisible by small numbers of replicas, so that each of their Pods is equally likely
 CONTAINER_RECOVERY_TIME_S = 10.0  # the kubelet's first back-off for a container that keeps exiting
 MAX_SKIPPED_FAILPOINT_HITS = 2  # maximum number of hits that a failpoint skips before it fires
+FAILOVER_DURATION_RANGE_S = (10.0, 20.0)  # of a fault of an application, which must notice it and elect a leader
+MIN_WORK_TIME_S = 2.0  # an application works for this long before a fault, so that it has something to lose
+
+# The parts of the selected Pods that a fault can strike, as fields of `PodSelection`.
+TARGETS: dict[str, dict[str, Any]] = {
+    "one": {"count": 1},
+    "leader": {"part": "leader"},
+    "minority": {"part": "minority"},
+    "majority": {"part": "majority"},
+    "all": {},
+}
 
 FAILPOINTS_FAULT_KIND = "failpoints"
 DEFAULT_FAULT_KINDS = ("kill", "stop", FAILPOINTS_FAULT_KIND)
@@ -65,6 +79,13 @@ ROLLOUT_FAILPOINTS = (
 )  # fmt: skip
 
 
+class Aim(NamedTuple):
+    """The targets and the durations from which each fault chooses, in place of those of its kind."""
+
+    targets: tuple[str, ...] = ()
+    duration_range_s: tuple[float, float] | None = None
+
+
 class FaultTargets(msgspec.Struct, frozen=True):
     """The actors, failpoints and nodes of a cluster into which faults can be injected, in the order of the config."""
 
@@ -74,6 +95,8 @@ class FaultTargets(msgspec.Struct, frozen=True):
     pods: tuple[str, str] | None = None  # the namespace and label selector of the user's Pods
     is_restricted: bool = False  # whether the user has selected the targets
     peers: str = ""  # a label selector in the namespace of `pods`, for the other end of their packets
+    aim: Aim = Aim()
+    pod_count: int = 0  # of the selected Pods or the workload's members; a single one has nothing to be split from
 
     @property
     def bus_actors(self) -> list[str]:
@@ -85,9 +108,15 @@ class FaultTargets(msgspec.Struct, frozen=True):
         return [actor for actor in self.actors if role_of(actor) == "state"]
 
 
-class ScheduledFault(msgspec.Struct, frozen=True):
+class ScheduledFault(msgspec.Struct, frozen=True, omit_defaults=True):
     at_s: float
     fault: Fault
+    # Whether the fault waits until the application works again. Otherwise, two minorities could add up to a majority.
+    after_recovery: bool = False
+
+    @property
+    def strikes_leader(self) -> bool:
+        return isinstance(self.fault, PodFault) and self.fault.pods.part == "leader"
 
 
 class InvalidFaultsError(ValueError):
@@ -122,6 +151,8 @@ def default_fault_kinds(targets: FaultTargets) -> Sequence[str]:
         return DEFAULT_FAULT_KINDS
     if targets.peers:
         return ["partition"]
+    if targets.aim.targets:
+        return ["kill", "partition"]
     return [kind for kind in DEFAULT_FAULT_KINDS if _can_affect(kind, targets)]
 
 
@@ -153,21 +184,46 @@ def generate_schedule(
     rng = Rng(seed)
     steps: list[ScheduledFault] = []
     recovers_at: dict[str, float] = {}
-    at_s = _random_in_range(rng, FIRST_FAULT_DELAY_RANGE_S)
+    work_s = MIN_WORK_TIME_S if targets.aim.targets else 0.0
+    at_s = round(work_s + _random_in_range(rng, FIRST_FAULT_DELAY_RANGE_S), 1)
+    # An aimed run has only a few faults, so it uses every kind before it repeats one.
+    unused: list[FaultGenerator] = []
     while at_s < duration_s or not steps:
-        fault = rng.choice(kinds)(rng)
+        unused = unused or list(kinds)
+        generate = rng.choice(unused)
+        fault = _apply_aim(rng, generate(rng), targets)
         affected = fault_targets(fault, targets.actors)
         if at_s >= max(recovers_at.get(name, 0.0) for name in affected):
-            steps.append(ScheduledFault(at_s, fault))
-            recovers_at |= dict.fromkeys(affected, at_s + fault.for_s + _recovery_time_s(fault))
+            steps.append(ScheduledFault(at_s, fault, bool(targets.aim.targets) and isinstance(fault, PodFault)))
+            recovers_at |= dict.fromkeys(affected, at_s + fault.for_s + _recovery_time_s(fault) + work_s)
+            if targets.aim.targets:
+                unused.remove(generate)
         at_s = round(at_s + _random_in_range(rng, FAULT_INTERVAL_RANGE_S), 1)
     return steps
+
+
+def _apply_aim(rng: Rng, fault: Fault, targets: FaultTargets) -> Fault:
+    aim = targets.aim
+    if aim.duration_range_s and fault.for_s:
+        fault = replace(fault, for_s=_random_in_range(rng, aim.duration_range_s))
+    if not (aim.targets and targets.pods and isinstance(fault, PodFault | PodKillFault)):
+        return fault
+    (namespace, selector), target = targets.pods, rng.choice(aim.targets)
+    pods = PodSelection((namespace,), selector, seed=rng.getrandbits(32), **TARGETS[target])
+    if isinstance(fault, PodKillFault):
+        return PodFault(pods, DeletePods())
+    if isinstance(fault.effect, DropPackets) and fault.peers is None and targets.pod_count > 1:
+        # Clients are not Pods, so they reach both sides. Unselected Pods can be arbiters, and stay with the others.
+        peers = PodSelection((namespace,), selector) if target == "all" else PodSelection((namespace,), part="others")
+        return replace(fault, pods=pods, peers=peers)
+    return replace(fault, pods=pods)
 
 
 def _recovery_time_s(fault: Fault) -> float:
     if isinstance(fault, PodFault) and isinstance(fault.effect, KillContainers):
         return CONTAINER_RECOVERY_TIME_S
-    return CRASH_RECOVERY_TIME_S if isinstance(fault, FailpointFault | PodKillFault) else RECOVERY_TIME_S
+    is_crash = isinstance(fault, FailpointFault | PodKillFault) or (isinstance(fault, PodFault) and not fault.for_s)
+    return CRASH_RECOVERY_TIME_S if is_crash else RECOVERY_TIME_S
 
 
 def validate_schedule(steps: Sequence[ScheduledFault], targets: FaultTargets) -> None:
@@ -196,7 +252,9 @@ def _fault_generator_for_kind(kind_name: str, targets: FaultTargets) -> FaultGen
     """Return a function that generates a random fault of the named kind."""
     if targets.is_restricted and not _can_affect(kind_name, targets):
         possible = [kind for kind in FAULT_KINDS if _can_affect(kind, targets)]
-        raise InvalidFaultsError(f"{kind_name!r} cannot affect the selected targets; choose from {', '.join(possible)}")
+        raise InvalidFaultsError(
+            f"{kind_name!r} cannot affect the selected targets; choose from {list_names(possible)}"
+        )
     if kind_name == "kill" and (pods := targets.pods) is not None:
         return lambda rng: _random_kill(rng, targets.actors, pods)
     if kind_name in POD_EFFECTS:
@@ -214,7 +272,7 @@ def _fault_generator_for_kind(kind_name: str, targets: FaultTargets) -> FaultGen
             )
         return lambda rng: _random_failpoint(rng, rng.choice(passed), roles)
     if kind_name not in FAULT_GENERATORS:
-        known = f"{', '.join(FAULT_KINDS)}, and the failpoints {', '.join(roles)}"
+        known = f"{list_names(FAULT_KINDS)}, and the failpoints {', '.join(roles)}"
         raise InvalidFaultsError(f"unknown fault {kind_name!r}; valid faults are {known}")
     generate, candidates = FAULT_GENERATORS[kind_name], _candidate_targets(kind_name, targets)
     return lambda rng: generate(rng, rng.choice(candidates))
@@ -318,4 +376,4 @@ def minimize_failing_schedule(steps: Sequence[StepT]) -> Generator[list[StepT], 
 def shift_schedule_earlier(steps: Sequence[ScheduledFault], first_s: float) -> list[ScheduledFault]:
     """Move all scheduled faults earlier by the same amount, so that the first starts no later than `first_s`."""
     earlier_s = max(0.0, steps[0].at_s - first_s) if steps else 0.0
-    return [ScheduledFault(round(step.at_s - earlier_s, 3), step.fault) for step in steps]
+    return [replace(step, at_s=round(step.at_s - earlier_s, 3)) for step in steps]

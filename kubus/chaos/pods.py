@@ -14,6 +14,7 @@ from kubus.chaos.faults import DeletePods, Fault, PodFault, PodKillFault, PodSel
 from kubus.chaos.plan import InvalidFaultsError
 from kubus.chaos.pod_selection import list_pods, matching_pods
 from kubus.chaos.processes import NoEffectError, event_loop_time
+from kubus.chaos.steady_state import NotSteady
 from kubus.diagnosis.model import subject_of
 from kubus.diagnosis.reader import Diagnostician, list_workloads
 from kubus.diagnosis.rules import diagnose, pod_labels, without_dependents
@@ -21,6 +22,7 @@ from kubus.diagnosis.rules import diagnose, pod_labels, without_dependents
 POLL_INTERVAL_S = 0.2
 KILL_TIMEOUT_S = 30.0  # to find and delete a Pod, while another fault may affect the API server
 REPLACEMENT_TIMEOUT_S = 90.0  # as for the last rollout
+STEADY_TIMEOUT_S = 60.0  # as for the first rollout
 # After the faults. A program that finds a stale lock or damaged data often retries for some seconds before it exits.
 RECOVERED_UPTIME_S = 10.0
 FIRST_BACK_OFF_S, MAX_BACK_OFF_S = 10.0, 300.0  # the kubelet's delay before it restarts a container
@@ -124,30 +126,51 @@ async def _working_pods(diagnostician: Diagnostician, pods: Sequence[Object]) ->
 
 
 class RecoveryCheck:
-    """Checks that each workload that faults can affect has as many working Pods afterwards as it had ready ones."""
+    """Checks that each workload that faults can affect works before them, and has as many working Pods afterwards."""
 
-    def __init__(self, api: ApiClient, scheduled: Sequence[Fault]) -> None:
+    def __init__(self, api: ApiClient, scheduled: Sequence[Fault], members: PodSelection | None = None) -> None:
         self._api = api
         faults = [fault for fault in scheduled if isinstance(fault, PodFault)]
         kills = {(fault.namespace, fault.selector) for fault in scheduled if isinstance(fault, PodKillFault)}
         faults += [PodFault(PodSelection((namespace,), labels), DeletePods()) for namespace, labels in sorted(kills)]
-        self._selections = [side for fault in faults for side in (fault.pods, fault.peers) if side is not None]
+        sides = [members, *(side for fault in faults for side in (fault.pods, fault.peers))]
+        self._selections = [side for side in sides if side is not None and side.part != "others"]
         self._deletes_pods = any(isinstance(fault.effect, DeletePods) for fault in faults)
         self._ready_before: Counter[str] = Counter()
 
+    @property
+    def workloads(self) -> list[str]:
+        return sorted(self._ready_before)
+
     async def take_baseline(self) -> None:
-        """Raises ApiError or BusError."""
+        """Wait until the workloads work, and count their Pods. Raises NotSteady, ApiError or BusError."""
         pods = await list_pods(self._api, self._selections)
         selected = [pod for selection in self._selections for pod in await matching_pods(self._api, selection, pods)]
         workloads = {_workload_of(pod) for pod in selected if self._can_recover(pod)}
+        # A Job works only once it has finished, and then no fault can strike it.
+        await self._wait_until_working({name for name in workloads if not name.startswith("Job ")})
+        pods = await list_pods(self._api, self._selections)
         self._ready_before = Counter(name for name in map(_workload_of, filter(_is_up, pods)) if name in workloads)
-        # Otherwise a workload in a crash loop would pass, with as few ready Pods as before.
-        self._ready_before |= Counter(workloads & {_workload_of(pod) for pod in selected if _count_restarts(pod)})
+        self._ready_before |= Counter(workloads)
 
-    async def wait(self) -> str:
+    async def _wait_until_working(self, workloads: set[str]) -> None:
+        diagnostician, deadline_s = Diagnostician(self._api), event_loop_time() + STEADY_TIMEOUT_S
+        namespaces = sorted({namespace for selection in self._selections for namespace in selection.namespaces})
+        while workloads:
+            objects = [each for namespace in namespaces for each in await list_workloads(self._api, namespace)]
+            known = [each for each in objects if subject_of(each) in workloads]
+            custom = workloads - set(map(subject_of, known))  # an operator's own kind is judged by its Pods
+            pods = [each for each in objects if each["kind"] == "Pod" and _workload_of(each) in custom]
+            if not (broken := await diagnostician.not_working(known + pods)):
+                return
+            if event_loop_time() > deadline_s and (problems := await diagnostician.explain_problems(broken)):
+                raise NotSteady("the application does not work: " + "\n".join(map(str, problems)))
+            await asyncio.sleep(2 * POLL_INTERVAL_S)
+
+    async def wait(self, min_uptime_s: float = RECOVERED_UPTIME_S) -> str:
         """Return which workload has not recovered, or ""."""
         began_s, limit_s = event_loop_time(), 0.0
-        diagnostician = Diagnostician(self._api, RECOVERED_UPTIME_S)
+        diagnostician = Diagnostician(self._api, min_uptime_s)
         while self._ready_before:
             try:
                 pods = await list_pods(self._api, self._selections)
@@ -174,7 +197,7 @@ class RecoveryCheck:
 
 def longest_back_off_s(pods: Iterable[Object]) -> float:
     """Return an upper bound for how long the kubelet can delay the next restart of a container of these Pods."""
-    restarts = max(map(_count_restarts, pods), default=0)
+    restarts = max(map(count_restarts, pods), default=0)
     return min(MAX_BACK_OFF_S, FIRST_BACK_OFF_S * 2.0 ** min(restarts, 10)) if restarts else 0.0
 
 
@@ -195,7 +218,7 @@ def _has_succeeded(pod: Object) -> bool:
     return bool(pod.get("status", {}).get("phase") == "Succeeded")
 
 
-def _count_restarts(pod: Object) -> int:
+def count_restarts(pod: Object) -> int:
     return sum(status.get("restartCount", 0) for status in pod["status"].get("containerStatuses") or ())
 
 

@@ -1,4 +1,4 @@
-"""Repeatedly runs the user's availability probe, a shell command or a URL, while faults are injected.
+"""Repeatedly runs the user's availability probe, a shell command, a URL or a function, while faults are injected.
 
 The host of a probe URL must be localhost, a loopback address or an address in the cluster, because resolving a host
 name would contact other servers. A probe command may contact any host.
@@ -6,11 +6,15 @@ name would contact other servers. A probe command may contact any host.
 
 import asyncio
 import contextlib
+import inspect
 import ipaddress
 import os
 import signal
+import statistics
 import tempfile
+import threading
 from collections.abc import Awaitable, Callable, Collection, Mapping
+from concurrent.futures import Future
 from urllib.parse import urlsplit
 
 from kubus.actors.kubelet.probes.http_get import HttpProbeError, http_get
@@ -18,11 +22,16 @@ from kubus.chaos.observations import PROBE_EVENT, Outage
 from kubus.chaos.steady_state import NotSteady
 from kubus.chaos.timeline import TimelineRecorder
 from kubus.chaos.verdict import is_tolerated
+from kubus.chaos.workload.forked import CallError, describe_error
 from kubus.verdict import last_lines
 
 PROBE_INTERVAL_S = 0.1  # pause between attempts
 PROBE_TIMEOUT_S = 30.0  # the default for one attempt; a request may have to wait for several pauses of 5 s
 FIRST_SUCCESS_TIMEOUT_S = 30.0  # before any fault, the probe is retried for this long
+BASELINE_ATTEMPTS = 3  # their median is the usual duration, so that one cold start cannot hide later outages
+# A successful attempt is not an outage if it is late by less than this or by less than its usual duration, unless the
+# allowed gap is smaller. A gap of 0 would otherwise fail for any jitter.
+JITTER_S = 1.0
 MAX_OUTPUT_LENGTH = 2000  # of a failed attempt; the end is kept, where the error usually is
 MAX_OUTPUT_LINES = 10
 SUCCESS_STATUSES = range(200, 400)  # successful HTTP statuses, as for kubelet probes
@@ -38,12 +47,23 @@ def is_url(probe: str) -> bool:
     return probe.startswith(("http://", "https://"))
 
 
-def create_probe(probe: str, networks: Collection[str], environment: Mapping[str, str]) -> Probe:
+def describe_probe(probe: str | Callable[[], object]) -> str:
+    return f"{getattr(probe, '__name__', 'function')}()" if callable(probe) else probe
+
+
+def is_function(description: str) -> bool:
+    """Return whether a recorded probe was a function. No valid shell command ends like this."""
+    return description.endswith("()") and " " not in description and not is_url(description)
+
+
+def create_probe(probe: str | Callable[[], object], networks: Collection[str], environment: Mapping[str, str]) -> Probe:
     """Return a function that runs the user's availability probe once.
 
     A probe command runs in this process's environment, extended by `environment`. Raises InvalidProbeError if the
     address in a probe URL is neither local nor in `networks`.
     """
+    if callable(probe):
+        return lambda timeout_s: _probe_function(probe, timeout_s)
     if not is_url(probe):
         return lambda timeout_s: _probe_command(probe, environment, timeout_s)
     parts = urlsplit(probe)
@@ -67,8 +87,7 @@ def create_probe(probe: str, networks: Collection[str], environment: Mapping[str
 class ProbeMonitor:
     """Runs the probe, and records its outages in the timeline.
 
-    Only failed attempts count. The time that the probe itself needs is not an outage, or else a slow probe or a busy
-    machine would fail the test.
+    An outage is time without an answer, whether attempts fail or hang, beyond what the probe needs without faults.
     """
 
     def __init__(self, probe: Probe, timeout_s: float, recorder: TimelineRecorder) -> None:
@@ -82,13 +101,17 @@ class ProbeMonitor:
     async def wait_for_first_success(self) -> None:
         """Raise NotSteady if the probe does not succeed before any fault."""
         deadline_s = self._recorder.elapsed_s() + FIRST_SUCCESS_TIMEOUT_S
+        durations_s = []
         while True:
             began_s = self._recorder.elapsed_s()
             error = await self._probe(self._timeout_s)
             if not error:
-                self._usual_s = self._recorder.elapsed_s() - began_s
+                durations_s.append(self._recorder.elapsed_s() - began_s)
+            is_over = self._recorder.elapsed_s() >= deadline_s
+            if len(durations_s) >= (1 if is_over else BASELINE_ATTEMPTS):
+                self._usual_s = statistics.median_low(durations_s)
                 return
-            if self._recorder.elapsed_s() >= deadline_s:
+            if is_over:
                 raise NotSteady(f"the probe never succeeded; last attempt: {error}")
             await asyncio.sleep(PROBE_INTERVAL_S)
 
@@ -117,12 +140,37 @@ class ProbeMonitor:
         elif self._outage is not None and error:
             self._outage.end_s, self._outage.error = ended_s, error
         else:
+            late_s, jitter_s = ended_s - began_s - self._usual_s, max(JITTER_S, self._usual_s)
+            if self._outage is None and late_s > min(jitter_s, timeline.gap_s or jitter_s):
+                self._outage = Outage(began_s, ended_s, f"answered only after {ended_s - began_s:.2f} s")
+                timeline.outages.append(self._outage)
             if self._outage is not None:
-                self._outage.end_s = began_s
+                self._outage.end_s = round(began_s + max(0.0, late_s), 3)
                 self._recorder.record_event(PROBE_EVENT, f"succeeded after an outage of {self._outage.length_s:.2f} s")
             self._outage, self._last_success_began_s = None, began_s
             timeline.answers.append(ended_s)
             timeline.slowest_probe_s = max(timeline.slowest_probe_s, round(ended_s - began_s, 3))
+
+
+async def _probe_function(function: Callable[[], object], timeout_s: float) -> str:
+    """Call the function in a thread, where it can use the caller's objects, such as a forwarded port."""
+    called: Future[object] = Future()
+    called.set_running_or_notify_cancel()
+
+    def call() -> None:
+        try:
+            called.set_result(function())
+        except BaseException as error:  # noqa: BLE001 - such as that of `pytest.fail`
+            called.set_exception(CallError(describe_error(error)))
+
+    threading.Thread(target=call, name="kubus-probe", daemon=True).start()  # one that hangs must not delay the exit
+    try:
+        async with asyncio.timeout(timeout_s) as limit:
+            result = await asyncio.wrap_future(called)
+            result = await result if inspect.isawaitable(result) else result
+            return "" if result is None or result else f"returned {result!r:.100}"
+    except Exception as error:  # noqa: BLE001 - any error of the user's function is a failed attempt
+        return _timeout_message(timeout_s) if limit.expired() else describe_error(error)
 
 
 async def _probe_url(scheme: str, host: str, port: int, path: str, timeout_s: float) -> str:

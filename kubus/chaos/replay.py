@@ -1,33 +1,67 @@
 """Derives the options of a replay from the timeline of an earlier run."""
 
+import dataclasses
+import os
+from collections.abc import Callable
+from pathlib import Path
 from typing import Any, NamedTuple
 
+import msgspec
+
 from kubus.chaos.observations import Observations
-from kubus.chaos.probe import PROBE_TIMEOUT_S, is_url
+from kubus.chaos.options import ChaosOptions
+from kubus.chaos.plan import InvalidFaultsError
+from kubus.chaos.probe import PROBE_TIMEOUT_S, InvalidProbeError, is_function, is_url
+from kubus.chaos.timeline import Timeline
+from kubus.chaos.workload.datastore import DATASTORE
+from kubus.chaos.workload.definition import Workload
+from kubus.chaos.workload.members import Leader
+from kubus.runtime.user_files.files import UserFileError, read_text
+from kubus.thread_safety import prepared
+
+MAX_TIMELINE_BYTES = 2**30  # a history of about four million operations
 
 
 class Replay(NamedTuple):
-    options: dict[str, Any]  # the arguments of `Cluster.chaos`
+    options: dict[str, Any]  # fields of `ChaosOptions`
     omitted_probe: str  # a recorded shell command that does not run, so the replay cannot pass
+
+
+def read_timeline(path: Path) -> Timeline:
+    """Raises InvalidFaultsError."""
+    try:
+        recorded: Timeline = msgspec.json.decode(
+            read_text(path, MAX_TIMELINE_BYTES, allow_pipe=True), type=prepared(Timeline)
+        )
+    except UserFileError as error:
+        raise InvalidFaultsError(str(error)) from None
+    except (OSError, RecursionError, msgspec.MsgspecError) as error:
+        raise InvalidFaultsError(f"{path} is not a valid timeline: {error}") from None
+    return recorded
 
 
 def plan_replay(
     recorded: Observations,
     *,
     may_run_command: bool = False,
-    probe: str = "",
+    probe: str | Callable[[], object] = "",
     gap_s: float | None = None,
     probe_timeout_s: float | None = None,
+    workload: Workload | None = None,
+    leader: Leader = "",
 ) -> Replay:
     """Keep every recorded option that the arguments do not replace.
 
     A timeline may come from a bug report, so its shell command runs only with `may_run_command`. Its URL is safe to
-    use, because a probe URL can only name this machine or the cluster.
+    use, because a probe URL can only name this machine or the cluster. A timeline has no other code, so this
+    raises InvalidFaultsError or InvalidProbeError unless a workload or a probe function is given again.
     """
     recorded_probe = recorded.probe or recorded.omitted_probe
+    if not probe and is_function(recorded_probe):
+        raise InvalidProbeError("the recorded probe was a function; pass a probe to the replay")
     if not probe and (may_run_command or is_url(recorded_probe)):
         probe = recorded_probe
-    options = {
+    options: dict[str, Any] = {
         "seed": recorded.seed,
         "duration_s": recorded.duration_s,
         "steps": recorded.steps,
@@ -35,5 +69,34 @@ def plan_replay(
         "probe": probe,
         "gap_s": recorded.gap_s if gap_s is None else gap_s,
         "probe_timeout_s": probe_timeout_s or recorded.probe_timeout_s or PROBE_TIMEOUT_S,
+        "leader": leader or recorded.leader,
+        "workload": workload,
     }
+    if (record := recorded.workload) and not record.selector:
+        options["workload"] = workload or DATASTORE
+    elif record and (workload is None or workload is DATASTORE):
+        raise InvalidFaultsError("the recorded run had a workload; pass the same one to the replay")
+    elif record and workload:
+        options["workload"] = dataclasses.replace(workload, members=workload.members or record.selector)
+        options["namespace"] = record.namespace
     return Replay(options, "" if probe else recorded_probe)
+
+
+def replay_options(
+    source: Timeline | str | os.PathLike[str], given: ChaosOptions, probe_timeout_s: float | None
+) -> ChaosOptions:
+    """Return the options for `Cluster.chaos(replay=...)`. The command in a file never runs. Raises ValueError."""
+    if given.faults is not None or given.steps is not None or given.actors:
+        raise InvalidFaultsError("a replay repeats the recorded faults, so you cannot set faults, steps or actors")
+    replay = plan_replay(
+        source if isinstance(source, Timeline) else read_timeline(Path(source)),
+        may_run_command=isinstance(source, Timeline),
+        probe=given.probe,
+        gap_s=given.gap_s or None,
+        probe_timeout_s=probe_timeout_s,
+        workload=given.workload,
+        leader=given.leader,
+    )
+    if replay.omitted_probe:
+        raise InvalidProbeError(f"the recorded probe was the command {replay.omitted_probe!r}; pass it to the replay")
+    return msgspec.structs.replace(given, **replay.options)

@@ -1,20 +1,20 @@
 """Coordinates a `kubus chaos` test: starts the workload, injects faults, waits for recovery, and records the events.
 
 Every fault is reverted and the test's namespace is deleted, even after an error or Ctrl-C. The test contacts only the
-supervisors, actors and API servers of the run directory, and the kubelets of selected Pods. This module uses only the
-event loop's clock, so it can run in a deterministic simulation.
+supervisors, actors and API servers of the run directory, and the kubelets of selected Pods. Without a user's workload,
+this module uses only the event loop's clock, so it can run in a deterministic simulation.
 """
 
 import asyncio
+import dataclasses
 import fcntl
 import os
-from collections import defaultdict
 from collections.abc import Callable, Coroutine, Iterator, Sequence
-from contextlib import AsyncExitStack, contextmanager
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-import msgspec
+from msgspec.structs import replace
 
 from kubus.api.client import ApiClient
 from kubus.api.errors import ApiError
@@ -22,22 +22,23 @@ from kubus.api.meta import rfc3339
 from kubus.bus import BusError, Client, Subscriber, ipc_endpoint
 from kubus.bus.address import role_of
 from kubus.chaos.custom_actors import CustomActorMonitor
-from kubus.chaos.faults import Fault, PodFault, PodKillFault, check_selector, fault_targets
+from kubus.chaos.fault_names import real_kinds
+from kubus.chaos.faults import DeletePods, PodFault, PodKillFault, PodSelection, fault_targets
 from kubus.chaos.injector import REVERT_TIMEOUT_S, FaultInjector
 from kubus.chaos.observations import (
     ACTOR_EVENT,
     CLEANUP_FAILED_EVENT,
-    FAULT_INJECTED,
-    FAULT_REVERTED,
-    FAULT_VERIFIED,
+    REPETITION_EVENT,
     SHRINK_ATTEMPT_EVENT,
-    UNPROVED,
     WAITING_EVENT,
     Event,
     Outcome,
+    WorkloadRecord,
 )
+from kubus.chaos.options import ChaosOptions
 from kubus.chaos.plan import (
     FIRST_FAULT_DELAY_RANGE_S,
+    MIN_WORK_TIME_S,
     FaultTargets,
     InvalidFaultsError,
     ScheduledFault,
@@ -50,46 +51,30 @@ from kubus.chaos.plan import (
     validate_selection,
 )
 from kubus.chaos.pod_injector import PodInjector
-from kubus.chaos.pods import PodKiller, RecoveryCheck
-from kubus.chaos.probe import PROBE_TIMEOUT_S, InvalidProbeError, ProbeMonitor, create_probe
+from kubus.chaos.pods import RECOVERED_UPTIME_S, PodKiller, RecoveryCheck
+from kubus.chaos.probe import ProbeMonitor, create_probe, describe_probe
 from kubus.chaos.processes import ActorProcesses, NoEffectError
+from kubus.chaos.schedule import ScheduleRunner
 from kubus.chaos.site import LocalClusterLayout, open_cluster_layout
 from kubus.chaos.steady_state import BackgroundWorkload, NotSteady
 from kubus.chaos.timeline import Timeline, TimelineRecorder
 from kubus.chaos.verdict import evaluate_timeline
+from kubus.chaos.workload.definition import Member
+from kubus.chaos.workload.forked import ClientEnvironment
+from kubus.chaos.workload.members import LeaderFinder, PodMembers, check_members
+from kubus.chaos.workload.runner import WorkloadRunner
 from kubus.cluster.client.method_calls import NON_ACTOR_ROLE, NotRunning
+from kubus.cluster.rootless import namespaces
 from kubus.runtime.clock import Clock, SystemClock
 from kubus.runtime.messages import FailpointsRequest
-from kubus.runtime.names import parse_namespace
 from kubus.runtime.supervisor import messages
-from kubus.runtime.system.command import CommandError
+from kubus.runtime.supervisor.datadir import has_provider, lock_holder_pid
 from kubus.verdict import counted
 
 REQUEST_TIMEOUT_S = 5.0
 SUPERVISOR_POLL_S = 1.0  # interval for checking that the cluster is still running
 
 EventListener = Callable[[LocalClusterLayout, TimelineRecorder], Coroutine[Any, Any, None]]
-
-
-class ChaosOptions(msgspec.Struct, frozen=True):
-    """The options of a chaos test.
-
-    `faults` lists the fault kinds and failpoint names from which faults are chosen at random; None selects the default
-    kinds. If `steps` is set, that fault schedule is replayed instead.
-    """
-
-    seed: int
-    duration_s: float
-    faults: tuple[str, ...] | None
-    probe: str = ""
-    gap_s: float = 0.0
-    steps: tuple[ScheduledFault, ...] | None = None
-    shrink: bool = False  # reduce a failed run to the fewest faults that reproduce the failure
-    probe_timeout_s: float = PROBE_TIMEOUT_S
-    actors: tuple[str, ...] = ()  # if this or `pods` is set, faults affect only these names or roles and those Pods
-    pods: str = ""  # a label selector
-    namespace: str = "default"  # of `pods` and `peers`
-    peers: str = ""  # a label selector; faults of packets affect only those between `pods` and these Pods
 
 
 async def record_lifecycle_events(layout: LocalClusterLayout, recorder: TimelineRecorder) -> None:
@@ -114,7 +99,9 @@ async def run_chaos(
     """
     with open_cluster_layout(data_dir, run_dir) as layout:
         processes = ActorProcesses(client, run_dir, layout.machines)
-        chaos = ChaosRunner(client, layout, SystemClock(), processes, record_lifecycle_events)
+        rootless = namespaces.find_running(data_dir)
+        network_pid = rootless.pid if rootless else 0 if has_provider(data_dir) else lock_holder_pid(data_dir)
+        chaos = ChaosRunner(client, layout, SystemClock(), processes, record_lifecycle_events, network_pid)
         return await _while_cluster_runs(chaos.plan_and_run(options, on_event), layout)
 
 
@@ -142,10 +129,64 @@ async def _wait_until_cluster_stops(layout: LocalClusterLayout) -> None:
         await asyncio.sleep(SUPERVISOR_POLL_S)
 
 
+@dataclasses.dataclass
+class _Observers:
+    """What works and watches during the faults of one run."""
+
+    recorder: TimelineRecorder
+    recovery: RecoveryCheck
+    leaders: LeaderFinder
+    background: BackgroundWorkload | None
+    probe: ProbeMonitor | None
+    clients: WorkloadRunner | None
+
+    async def prepare(self) -> None:
+        """Wait until everything works without faults. Raises NotSteady or BusError."""
+        recorder, timeline = self.recorder, self.recorder.timeline
+        if self.background is None:
+            timeline.found, timeline.behind = [], ""
+        else:
+            recorder.report_progress("for the first rollout")
+            await self.background.set_up()
+        if self.clients is not None or any(map(_strikes_pods, timeline.steps)):
+            recorder.report_progress("for the application to work")
+        try:
+            await self.recovery.take_baseline()
+            timeline.applications = self.recovery.workloads
+            if self.clients is not None:
+                await self.clients.prepare()
+            for fault in _pod_faults([step for step in timeline.steps if step.strikes_leader][:1]):
+                recorder.report_progress("for a leader")
+                await self.leaders.find(fault.pods)
+        except ApiError as error:
+            raise NotSteady(f"cannot list the Pods: {error.message}") from error
+        except NoEffectError as error:
+            raise NotSteady(str(error)) from None
+        if self.probe is not None:
+            recorder.report_progress("for the first successful probe")
+            await self.probe.wait_for_first_success()
+        timeline.events.clear()  # their times are not on the run's clock
+        recorder.reset_clock()
+
+    async def wait_for_application(self, min_uptime_s: float = 0.0) -> bool:
+        """Return whether the application's Pods work and it accepts a write. Otherwise, the timeline says why not."""
+        timeline = self.recorder.timeline
+        timeline.unreplaced = timeline.unreplaced or await self.recovery.wait(min_uptime_s)
+        return not timeline.unreplaced and (self.clients is None or await self.clients.wait_for_write())
+
+
 class ChaosRunner:
     def __init__(
-        self, client: Client, layout: LocalClusterLayout, clock: Clock, processes: ActorProcesses, listen: EventListener
+        self,
+        client: Client,
+        layout: LocalClusterLayout,
+        clock: Clock,
+        processes: ActorProcesses,
+        listen: EventListener,
+        network_pid: int = 0,
     ) -> None:
+        """`network_pid` is a process that has routes to the Pods, or 0 if this machine has none."""
+        self._environment = ClientEnvironment(network_pid, layout.environment)
         self._client = client
         self._layout = layout
         self._clock = clock
@@ -161,38 +202,69 @@ class ChaosRunner:
             raise NotSteady("no API server runs on this machine; run the command on a control-plane machine")
         steps = await self.build_schedule(options)
         if options.steps and not options.actors:
-            options = msgspec.structs.replace(options, actors=self._infer_selection(steps))
-        found = await self.run(options, steps, on_event)
+            options = replace(options, actors=self._infer_selection(steps))
+        if options.workload is not None and options.has_members:
+            namespace, selector = options.select_members(steps)
+            workload = dataclasses.replace(options.workload, members=selector)
+            options = replace(options, workload=workload, namespace=namespace)
+        await self._check_reachable(options)
+        found = await self._run_repeatedly(options, steps, on_event)
         return await self.minimize_faults(options, found, on_event) if options.shrink else found
+
+    async def _check_reachable(self, options: ChaosOptions) -> None:
+        """Raise InvalidFaultsError if the user's functions cannot reach the Pods. Commands may use `kubectl exec`."""
+        workload = options.workload
+        if workload is None or not options.has_members:
+            return
+        if not self._environment.network_pid and (callable(workload.write) or callable(workload.read)):
+            raise InvalidFaultsError(
+                "this machine has no route to the Pods of a cluster in containers; "
+                "write and read with commands that use `kubectl exec $MEMBER`"
+            )
+        await check_members(self._api, PodSelection((options.namespace,), workload.members))
+
+    async def _run_repeatedly(
+        self, options: ChaosOptions, steps: Sequence[ScheduledFault], on_event: Callable[[Event], None]
+    ) -> Timeline:
+        """Run a schedule `repeat` times, and return the first run with the worst outcome."""
+        if options.repeat == 1:
+            return await self.run(options, steps, on_event)
+        runs: dict[str, Timeline] = {}
+        outcomes: list[str] = []
+        for number in range(1, options.repeat + 1):
+            try:
+                run = await self.run(options, steps, on_event)
+            except NotSteady as error:
+                if "failed" not in runs:
+                    raise
+                on_event(Event(0.0, REPETITION_EVENT, f"Run {number} could not begin: {error}"))
+                break
+            outcomes.append(str(evaluate_timeline(run).outcome))
+            runs.setdefault(outcomes[-1], run)
+            on_event(Event(0.0, REPETITION_EVENT, f"Run {number} of {options.repeat}: {outcomes[-1]}"))
+        worst = next(runs[outcome] for outcome in ("failed", "inconclusive", "passed") if outcome in runs)
+        worst.repeats = outcomes
+        worst.conclude(evaluate_timeline(worst))
+        return worst
 
     def _infer_selection(self, steps: Sequence[ScheduledFault]) -> tuple[str, ...]:
         """Return the custom actors that a schedule strikes, if it strikes no other actor. They are its subjects."""
-        faults = [step.fault for step in steps if not isinstance(step.fault, PodKillFault | PodFault)]
+        faults = [step.fault for step in steps if not _strikes_pods(step)]
         names = [name for fault in faults for name in fault_targets(fault, ())]
         is_aimed = all(name.partition("@")[0] in self._layout.custom_roles for name in names)
         return tuple(dict.fromkeys(names)) if is_aimed else ()
 
     async def build_schedule(self, options: ChaosOptions) -> list[ScheduledFault]:
         """Return the fault schedule to replay, or generate a random one. Raises InvalidFaultsError or BusError."""
-        try:
-            parse_namespace(options.namespace)
-            for selector in (options.pods, options.peers):
-                if selector != "":
-                    check_selector(selector)
-        except ValueError as error:
-            raise InvalidFaultsError(str(error)) from None
+        options.validate()
         targets = await self._discover_targets()
-        if options.namespace != "default" and not options.pods:
-            raise InvalidFaultsError("a namespace needs a selector for Pods")
-        if options.peers and not options.pods:
-            raise InvalidFaultsError("peers need a selector for Pods")
         if options.steps is None:
             pods = (options.namespace, options.pods) if options.pods else None
-            targets = restrict_targets(targets, options.actors, pods, options.peers)
-            kinds = default_fault_kinds(targets) if options.faults is None else options.faults
+            targets = replace(restrict_targets(targets, options.actors, pods, options.peers), aim=options.aim())
+            if targets.aim.targets:
+                targets = replace(targets, pod_count=await self._count_pods(options))
+            kinds = default_fault_kinds(targets) if options.faults is None else real_kinds(options.faults, bool(pods))
             steps = generate_schedule(options.seed, options.duration_s, kinds, targets)
-        elif options.pods:
-            raise InvalidFaultsError("replayed faults keep their targets, so you cannot select Pods")
         else:
             steps = list(options.steps)
             validate_schedule(steps, targets)
@@ -200,42 +272,65 @@ class ChaosRunner:
         selectors = {
             (step.fault.namespace, step.fault.selector) for step in steps if isinstance(step.fault, PodKillFault)
         }
-        if targets.pods and not _pod_faults(steps):
+        effects = [fault.effect for fault in _pod_faults(steps)]
+        if targets.pods and (not effects or DeletePods() in effects):
             selectors.add(targets.pods)
         for namespace, selector in selectors:
             await PodKiller(self._api).validate(namespace, selector)
         await self._pod_injector.validate(_pod_faults(steps))
         return steps
 
+    async def _count_pods(self, options: ChaosOptions) -> int:
+        selectors = {options.pods, options.workload.members if options.workload else ""} - {""}
+        lists = [await PodMembers(self._api, PodSelection((options.namespace,), each))() for each in sorted(selectors)]
+        return len({member for members in lists for member in members})
+
     async def run(
         self, options: ChaosOptions, steps: Sequence[ScheduledFault], on_event: Callable[[Event], None]
     ) -> Timeline:
         """Inject the scheduled faults and return the test result. Raises InvalidProbeError, NotSteady or BusError."""
-        if not options.probe_timeout_s > 0:
-            raise InvalidProbeError("the probe timeout must be greater than 0")
-        probe = create_probe(options.probe, self._layout.addresses, self._layout.environment) if options.probe else None
-        began = rfc3339(self._clock.wall())
-        timeline = Timeline(options.seed, options.duration_s, list(steps), options.probe, options.gap_s, began)
+        began, probe = rfc3339(self._clock.wall()), describe_probe(options.probe)
+        timeline = Timeline(options.seed, options.duration_s, list(steps), probe, options.gap_s, began)
         timeline.probe_timeout_s, timeline.actors = options.probe_timeout_s, list(options.actors)
+        timeline.omitted_probe = options.omitted_probe
+        timeline.leader = options.leader if isinstance(options.leader, str) else ""
         recorder = TimelineRecorder(timeline, self._clock.monotonic, on_event)
-        workload = BackgroundWorkload(self._api, recorder)
-        monitor = ProbeMonitor(probe, options.probe_timeout_s, recorder) if probe is not None else None
+        observers = self._create_observers(options, recorder)
+        background = observers.background
         with _hold_chaos_lock(self._layout.lock_dir or self._layout.run_dir):
-            await workload.delete_stale_namespace()
+            if background is not None:
+                await background.delete_stale_namespace()
             try:
-                recorder.report_progress("for the first rollout")
-                await workload.set_up()
-                if monitor is not None:
-                    recorder.report_progress("for the first successful probe")
-                    await monitor.wait_for_first_success()
-                recorder.reset_clock()
-                await self._run_workload_and_faults(recorder, workload, monitor)
+                await observers.prepare()
+                await self._run_faults(observers)
             finally:
-                if left := await workload.delete_namespace():
+                if background is not None and (left := await background.delete_namespace()):
                     timeline.left = left
                     recorder.record_event(CLEANUP_FAILED_EVENT, left)
         timeline.conclude(evaluate_timeline(timeline))
         return timeline
+
+    def _create_observers(self, options: ChaosOptions, recorder: TimelineRecorder) -> _Observers:
+        timeline, workload = recorder.timeline, options.workload
+        probe = create_probe(options.probe, self._layout.addresses, self._layout.environment) if options.probe else None
+        members = clients = None
+        if workload is not None:
+            members = PodSelection((options.namespace,), workload.members) if options.has_members else None
+            list_members = PodMembers(self._api, members, recorder) if members else self._list_apiservers
+            timeline.workload = WorkloadRecord(workload.model, options.namespace, workload.members)
+            clients = WorkloadRunner(workload, timeline.workload, list_members, self._environment, recorder)
+        return _Observers(
+            recorder,
+            RecoveryCheck(self._api, [step.fault for step in timeline.steps], members),
+            LeaderFinder(self._api, options.leader, workload if members else None, self._environment),
+            None if _spares_cluster(options, timeline.steps) else BackgroundWorkload(self._api, recorder),
+            ProbeMonitor(probe, options.probe_timeout_s, recorder) if probe is not None else None,
+            clients,
+        )
+
+    async def _list_apiservers(self) -> list[Member]:
+        names = [actor for actor in await self._processes.fetch_pids() if role_of(actor) == "apiserver"]
+        return [Member(name, ipc_endpoint(self._layout.run_dir, name, "work")) for name in names]
 
     async def minimize_faults(
         self, options: ChaosOptions, found: Timeline, on_event: Callable[[Event], None]
@@ -247,11 +342,14 @@ class ChaosRunner:
         """
         if not _has_test_failed(found):
             return found
+        spares_cluster = _spares_cluster(options, found.steps)
         search = minimize_failing_schedule(found.steps)
         try:
             steps = next(search)
             while True:
                 on_event(Event(0.0, SHRINK_ATTEMPT_EVENT, ", ".join(str(step.fault) for step in steps) or "no faults"))
+                if not spares_cluster:
+                    await self._restart_actors(on_event)
                 tried = await self._rerun_with_faults(options, steps, on_event)
                 found = tried if _has_test_failed(tried) else found
                 steps = search.send(_has_test_failed(tried))
@@ -263,18 +361,20 @@ class ChaosRunner:
             )
             return found
 
-    async def _rerun_with_faults(
-        self, options: ChaosOptions, steps: Sequence[ScheduledFault], on_event: Callable[[Event], None]
-    ) -> Timeline:
-        """Restart all actors to undo the effects of earlier faults, and repeat the test with the given faults."""
+    async def _restart_actors(self, on_event: Callable[[Event], None]) -> None:
+        """Undo the effects of earlier faults. Raises NotSteady."""
         on_event(Event(0.0, WAITING_EVENT, "for all actors to restart"))
         try:
             await self._processes.restart_all()
         except NoEffectError as error:
             raise NotSteady(str(error)) from error
-        early = shift_schedule_earlier(steps, FIRST_FAULT_DELAY_RANGE_S[0])
-        duration_s = early[-1].at_s if early else options.duration_s
-        return await self.run(msgspec.structs.replace(options, duration_s=duration_s), early, on_event)
+
+    async def _rerun_with_faults(
+        self, options: ChaosOptions, steps: Sequence[ScheduledFault], on_event: Callable[[Event], None]
+    ) -> Timeline:
+        early = shift_schedule_earlier(steps, MIN_WORK_TIME_S if options.workload else FIRST_FAULT_DELAY_RANGE_S[0])
+        options = replace(options, duration_s=early[-1].at_s) if early else replace(options, repeat=1)
+        return await self._run_repeatedly(options, early, on_event)
 
     async def _discover_targets(self) -> FaultTargets:
         actors = tuple(await self._processes.fetch_pids())
@@ -303,79 +403,60 @@ class ChaosRunner:
         names = [actor for actor in custom if actor in selected or {actor, role_of(actor)} & targets]
         return CustomActorMonitor(self._processes, recorder, names, selected)
 
-    async def _run_workload_and_faults(
-        self, recorder: TimelineRecorder, workload: BackgroundWorkload, monitor: ProbeMonitor | None
-    ) -> None:
-        """Inject the faults while running the background workload, the availability probe and the event recorder."""
+    async def _run_faults(self, observers: _Observers) -> None:
+        """Inject the faults while the observers run, wait for the recovery, and collect the final state."""
+        recorder, background, probe, clients = (
+            observers.recorder,
+            observers.background,
+            observers.probe,
+            observers.clients,
+        )
         timeline, actors = recorder.timeline, list(await self._processes.fetch_pids())
         custom_actors = self._monitor_custom_actors(recorder, actors)
         await custom_actors.take_baseline()
-        recovery = RecoveryCheck(self._api, [step.fault for step in timeline.steps])
-        try:
-            await recovery.take_baseline()
-        except ApiError as error:
-            raise NotSteady(f"cannot list the Pods: {error.message}") from error
+        schedule = ScheduleRunner(
+            self._injector, self._pod_injector, observers.leaders, recorder, observers.wait_for_application
+        )
         end_s = max([timeline.duration_s, *(step.at_s + step.fault.for_s for step in timeline.steps)])
         recorder.report_progress(f"for {counted(len(timeline.steps), 'fault')}, about {end_s:.0f} s")
         async with asyncio.TaskGroup() as tasks:
             sampling = tasks.create_task(custom_actors.run())
             watching = [tasks.create_task(self._listen(self._layout, recorder))]
-            if monitor is not None:
-                watching.append(tasks.create_task(monitor.run()))
-            load = [tasks.create_task(workload.run_write_loop()), tasks.create_task(workload.run_rollout_loop())]
-            await self._inject_all_faults(recorder, actors)
+            if probe is not None:
+                watching.append(tasks.create_task(probe.run()))
+            working = [tasks.create_task(clients.run_clients())] if clients else []
+            loops = (background.run_write_loop(), background.run_rollout_loop()) if background else ()
+            load = list(map(tasks.create_task, loops))
+            await schedule.run(actors)
             for task in load:
                 task.cancel()
-            recorder.report_progress("for the last rollout and for all actors to recover")
-            recovering = None if timeline.unreplaced else tasks.create_task(recovery.wait())
-            await workload.collect_final_state()
-            if recovering is not None:
-                timeline.unreplaced = await recovering
+            awaited = "the last rollout and for all actors" if background else "the application"
+            recorder.report_progress(f"for {awaited} to recover")
+            recovering = tasks.create_task(observers.wait_for_application(RECOVERED_UPTIME_S))
+            if background is not None:
+                await background.collect_final_state()
+            await recovering
             sampling.cancel()
             await custom_actors.wait_for_recovery(self._layout.read_output)
-            if monitor is not None:
-                await monitor.wait_for_last_result()
-            timeline.watched_s = recorder.elapsed_s()
-            for task in watching:
+            if probe is not None:
+                await probe.wait_for_last_result()
+            for task in watching:  # before the checks, which block the event loop and would delay the probe
                 task.cancel()
+            if clients is not None:
+                recorder.report_progress("for the final read from every member")
+                clients.stop_clients()
+                await asyncio.wait(working)
+                await clients.read_and_check()
+            timeline.watched_s = recorder.elapsed_s()
 
-    async def _inject_all_faults(self, recorder: TimelineRecorder, actors: Sequence[str]) -> None:
-        locks: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
-        async with asyncio.TaskGroup() as tasks:
-            for number, step in enumerate(recorder.timeline.steps):
-                target_locks = [locks[name] for name in sorted(fault_targets(step.fault, actors))]
-                tasks.create_task(self._inject_fault_when_due(number, step, recorder, target_locks))
-            await asyncio.sleep(recorder.timeline.duration_s)
 
-    async def _inject_fault_when_due(
-        self, number: int, step: ScheduledFault, recorder: TimelineRecorder, locks: Sequence[asyncio.Lock]
-    ) -> None:
-        """Inject a fault at its scheduled time, but first wait until no other fault affects the same targets."""
-        await asyncio.sleep(step.at_s - recorder.elapsed_s())
-        async with AsyncExitStack() as acquired:
-            for lock in locks:
-                await acquired.enter_async_context(lock)
-            recorder.record_event(FAULT_INJECTED, str(step.fault), number)
-            try:
-                await self._inject(
-                    step.fault, recorder.timeline, lambda proof: recorder.record_event(FAULT_VERIFIED, proof, number)
-                )
-            except (NoEffectError, BusError, CommandError) as error:
-                recorder.record_event(UNPROVED, str(error).partition("\n")[0], number)
-            finally:
-                recorder.record_event(FAULT_REVERTED, str(step.fault), number)
+def _strikes_pods(step: ScheduledFault) -> bool:
+    return isinstance(step.fault, PodFault | PodKillFault)
 
-    async def _inject(self, fault: Fault, timeline: Timeline, report_evidence: Callable[[str], None]) -> None:
-        if isinstance(fault, PodFault):
-            async with self._pod_injector.holding(fault) as proof:
-                report_evidence(proof.evidence)
-                await asyncio.sleep(fault.for_s)
-        elif not isinstance(fault, PodKillFault):
-            await self._injector.inject(fault, report_evidence)
-        elif timeline.unreplaced:
-            raise NoEffectError("no further Pod is killed, because an earlier one was not replaced")
-        else:
-            timeline.unreplaced = await PodKiller(self._api).kill(fault, report_evidence)
+
+def _spares_cluster(options: ChaosOptions, steps: Sequence[ScheduledFault]) -> bool:
+    """Return whether a run tests only an application, and so needs no test objects and no restarts of actors."""
+    return options.has_members and all(map(_strikes_pods, steps))
 
 
 def _pod_faults(steps: Sequence[ScheduledFault]) -> list[PodFault]:

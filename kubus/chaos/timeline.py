@@ -1,15 +1,51 @@
 """The result of a `kubus chaos` test, and the class that records the test's events."""
 
 from collections.abc import Callable
+from typing import Literal
 
 import msgspec
 
-from kubus.chaos.observations import WAITING_EVENT, Event, Observations
+from kubus.chaos.history.export import to_edn, to_json_lines
+from kubus.chaos.history.operations import History
+from kubus.chaos.observations import (
+    FAULT_INJECTED,
+    FAULT_VERIFIED,
+    OPERATIONS_EVENT,
+    PROBE_EVENT,
+    REPETITION_EVENT,
+    SHRINK_ATTEMPT_EVENT,
+    UNPROVED,
+    WAITING_EVENT,
+    Event,
+    Observations,
+)
 from kubus.chaos.report import render_html_report
+
+PROGRESS_FORMATS = {
+    WAITING_EVENT: "Waiting {text} ...",
+    SHRINK_ATTEMPT_EVENT: "Shrinking: {text}",
+    REPETITION_EVENT: "{text}",
+    UNPROVED: "After {at_s:.0f} s, a fault did not work as planned: {text}",
+    PROBE_EVENT: "After {at_s:.0f} s, the probe {text}",
+    OPERATIONS_EVENT: "{at_s:4.0f} s  operations: {text}",
+}
 
 
 class Timeline(Observations):
     """The recorded events and the result of a chaos test, which can be exported as JSON or HTML."""
+
+    def __bool__(self) -> bool:
+        """Make `assert cluster.chaos(...)` fail unless the test has passed."""
+        return self.held
+
+    def __repr__(self) -> str:
+        return f"<chaos run with seed {self.seed}, {self.result}>"
+
+    def export_history(self, format: Literal["jsonl", "edn"] = "jsonl") -> str:
+        """Return the workload's operations as the events of a Jepsen history, for other checkers."""
+        if format not in ("jsonl", "edn"):
+            raise ValueError(f"unknown format {format!r}; choose from jsonl, edn")
+        return "".join((to_edn if format == "edn" else to_json_lines)(History(self.history)))
 
     def json(self) -> str:
         """Return the timeline as JSON, which `msgspec.json.decode` can read back."""
@@ -27,19 +63,35 @@ class TimelineRecorder:
         self.timeline = timeline
         self._now = now
         self._on_event = on_event
-        self._began = now()
+        self.began_s = now()
 
     def reset_clock(self) -> None:
         """Measure event times from now on, so that they exclude the preparation of the chaos test."""
-        self._began = self._now()
+        self.began_s = self._now()
 
     def elapsed_s(self) -> float:
-        return round(self._now() - self._began, 3)
+        return round(self._now() - self.began_s, 3)
 
-    def report_progress(self, text: str) -> None:
-        self._on_event(Event(self.elapsed_s(), WAITING_EVENT, text))
+    def report_progress(self, text: str, what: str = WAITING_EVENT) -> None:
+        self._on_event(Event(self.elapsed_s(), what, text))
 
-    def record_event(self, what: str, text: str, step: int = -1) -> None:
-        event = Event(self.elapsed_s(), what, text, step)
+    def record_event(self, what: str, text: str, step: int = -1, pods: tuple[str, ...] = ()) -> None:
+        event = Event(self.elapsed_s(), what, text, step, pods)
         self.timeline.events.append(event)
         self._on_event(event)
+
+
+class ProgressPrinter:
+    """Prints the events that someone who waits for a run wants to see."""
+
+    def __init__(self, print_line: Callable[[str], None]) -> None:
+        self._print_line = print_line
+        self._faults: dict[int, str] = {}  # by step
+
+    def __call__(self, event: Event) -> None:
+        if event.what == FAULT_INJECTED:
+            self._faults[event.step] = event.text
+        elif event.what == FAULT_VERIFIED and event.pods:
+            self._print_line(f"{event.at_s:4.0f} s  {', '.join(event.pods)}: {self._faults[event.step]}")
+        elif event.what in PROGRESS_FORMATS:
+            self._print_line(PROGRESS_FORMATS[event.what].format(at_s=event.at_s, text=event.text))

@@ -1,12 +1,15 @@
 """Decides from the recorded data whether a chaos test passed.
 
-The subjects of a test are the custom actors that the user has selected, and otherwise the cluster.
+The subjects of a test are the application or the custom actors that the user has selected, and otherwise the cluster.
 """
 
+import math
 from collections.abc import Iterator
 
-from kubus.chaos.faults import PodFault
-from kubus.chaos.observations import FAULT_VERIFIED, UNPROVED, Observations, Outage
+from kubus.chaos.faults import PodFault, PodKillFault
+from kubus.chaos.history.checks import Judgement
+from kubus.chaos.history.operations import Kind, Status
+from kubus.chaos.observations import FAULT_REVERTED, FAULT_VERIFIED, UNPROVED, Observations, Outage
 from kubus.verdict import Evidence, Verdict, counted, decide
 
 MAX_LISTED_OBJECTS = 5  # maximum number of lost objects to list by name
@@ -15,12 +18,16 @@ MAX_LISTED_OBJECTS = 5  # maximum number of lost objects to list by name
 def evaluate_timeline(timeline: Observations) -> Verdict:
     suspects = [actor for actor in timeline.custom_actors if actor.is_selected or actor.down]
     outputs = (f"{actor.name}:\n" * (len(suspects) > 1) + actor.output for actor in suspects)
-    return decide(
-        _evidence(timeline),
-        failures=[*_failure_reasons(timeline), *_custom_actor_failures(timeline)],
-        doubts=[*_custom_actor_doubts(timeline), *_inconclusive_reasons(timeline)],
-        output="\n".join(outputs),
-    )
+    check = timeline.workload.check if timeline.workload else Judgement()
+    failures = [anomaly.summary for anomaly in check.anomalies]
+    failures += [*_failure_reasons(timeline), *_custom_actor_failures(timeline)]
+    doubts = [*check.doubts, *_custom_actor_doubts(timeline), *_inconclusive_reasons(timeline)]
+    if timeline.repeats and (reasons := failures or doubts):
+        outcome = "failed" if failures else "inconclusive"
+        reasons.append(f"{outcome} in {timeline.repeats.count(outcome)} of {counted(len(timeline.repeats), 'run')}")
+    if shown := next((anomaly for anomaly in check.anomalies if anomaly.counterexample), None):
+        failures[-1] += f"\n  Smallest counterexample ({shown.check}):{str(shown).removeprefix(shown.summary)}"
+    return decide(_evidence(timeline), failures=failures, doubts=doubts, output="\n".join(outputs))
 
 
 def longest_outage(timeline: Observations) -> Outage:
@@ -28,7 +35,7 @@ def longest_outage(timeline: Observations) -> Outage:
 
 
 def is_tolerated(timeline: Observations, outage: Outage) -> bool:
-    """Return whether an outage is short enough. A limit of 0 tolerates no failed attempt."""
+    """Return whether an outage is short enough. A limit of 0 tolerates none."""
     return outage.length_s <= timeline.gap_s and timeline.gap_s > 0
 
 
@@ -45,6 +52,8 @@ def _failure_reasons(timeline: Observations) -> Iterator[str]:
         yield timeline.left
     if timeline.unreplaced:
         yield timeline.unreplaced
+    if timeline.workload and timeline.workload.unavailable:
+        yield timeline.workload.unavailable
     if timeline.outages and not is_tolerated(timeline, outage := longest_outage(timeline)):
         yield (
             f"the probe failed for {outage.length_s:.2f} s from {outage.start_s:.1f} s; "
@@ -82,24 +91,40 @@ def _inconclusive_reasons(timeline: Observations) -> Iterator[str]:
     problems = {event.step: event.text for event in timeline.events if event.what == UNPROVED}
     for number, step in enumerate(timeline.steps):
         if number not in proved:
-            yield f"{step.fault}: the fault did not take effect"
+            cause = f": {problems[number]}" if step.after_recovery and number in problems else ""
+            yield f"{step.fault}: the fault did not take effect{cause}"
         elif number in problems and isinstance(step.fault, PodFault):  # it was interrupted, or was not reverted
             yield f"{step.fault}: {problems[number]}"
 
 
 def _evidence(timeline: Observations) -> Evidence:
-    if roles := timeline.selected_roles:
+    subject = " and ".join(timeline.applications)
+    proved = [event.step for event in timeline.events if event.what == FAULT_VERIFIED]
+    faults = [str(timeline.steps[step].fault) for step in proved]
+    if workload := timeline.workload:
+        subject = (subject or "the application") if workload.selector else "the datastore"
+        work = list(workload.check.work)
+        writes = (each for each in timeline.history if each.kind is Kind.WRITE and each.status is Status.ACKNOWLEDGED)
+        first_s = min((write.end_s for write in writes), default=math.inf)
+        too_early = {event.step for event in timeline.events if event.what == FAULT_REVERTED and event.at_s < first_s}
+        faults = [fault for step, fault in zip(proved, faults, strict=True) if step not in too_early]
+    elif roles := timeline.selected_roles:
+        subject = " and ".join(roles)
         actors = [actor for actor in timeline.custom_actors if actor.is_selected]
         writes, calls = sum(actor.writes for actor in actors), sum(actor.calls for actor in actors)
         work = [f"made {counted(writes, 'write')}"] * bool(writes) + [f"answered {counted(calls, 'call')}"] * bool(
             calls
         )
         faults = [fault for role in roles for fault in timeline.faults_during_work(role)]
+    elif subject and all(isinstance(step.fault, PodFault | PodKillFault) for step in timeline.steps):
+        work = ["recovered (without a workload, no data was checked)"] * (not timeline.unreplaced)
     else:
+        subject = "the cluster"
         kept = len(set(timeline.acknowledged).intersection(timeline.found or ()))
         work = [f"kept {counted(kept, 'acknowledged object')}", f"ran {counted(timeline.rollouts, 'rollout')}"]
-        faults = [str(timeline.steps[event.step].fault) for event in timeline.events if event.what == FAULT_VERIFIED]
     if work and timeline.probe:
         times = f"longest outage {longest_outage(timeline).length_s:.2f} s, slowest {timeline.slowest_probe_s:.2f} s"
         work.append(f"passed {counted(len(timeline.answers), 'probe')} ({times})")
-    return Evidence(" and ".join(roles) or "the cluster", tuple(work), tuple(faults))
+    if work and timeline.repeats:
+        work.append(f"passed in {timeline.repeats.count('passed')} of {counted(len(timeline.repeats), 'run')}")
+    return Evidence(subject, tuple(work), tuple(faults))

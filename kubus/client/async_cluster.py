@@ -2,6 +2,7 @@
 
 import asyncio
 import os
+import sys
 import warnings
 from collections import deque
 from collections.abc import Awaitable, Callable, Mapping, Sequence
@@ -42,6 +43,7 @@ if TYPE_CHECKING:
     from kubus.chaos.plan import ScheduledFault
     from kubus.chaos.pod_injector import FaultProof
     from kubus.chaos.timeline import Timeline
+    from kubus.chaos.workload.definition import Workload
     from kubus.tracing.model import Trace
 
 IMAGE_TIMEOUT_S = 600.0  # allows for an image of several GiB on a slow disk
@@ -495,35 +497,50 @@ class AsyncCluster(AsyncConnection):
         seed: int = 0,
         duration_s: float = 30.0,
         faults: Sequence[str] | None = None,
-        probe: str = "",
+        probe: str | Callable[[], object] = "",
         gap_s: float = 0.0,
         steps: Sequence["ScheduledFault"] | None = None,
         shrink: bool = False,
-        on_event: Callable[["Event"], None] = lambda event: None,
+        on_event: Callable[["Event"], None] | None = None,
         probe_timeout_s: float | None = None,
         actors: str | Sequence[str] = (),
         pods: str = "",
         namespace: str = "default",
         peers: str = "",
+        workload: "Workload | Literal['datastore'] | None" = None,
+        targets: str | Sequence[str] = (),
+        leader: str | Callable[..., object] = "",
+        fault_duration_s: float | tuple[float, float] | None = None,
+        replay: "Timeline | str | os.PathLike[str] | None" = None,
+        repeat: int = 1,
         timeout_s: float | None = None,
     ) -> "Timeline":
-        """Inject faults, and return the timeline with its verdict. See docs/guides/chaos.md.
+        """Inject faults, and return the timeline, which is true if the test has passed. See docs/guides/chaos.md.
 
-        `steps` replays the faults of an earlier run instead of generating them from `seed`. `shrink` searches for the
-        fewest faults that reproduce a failure. Raises ValueError for invalid faults or probes, NotSteady or BusError.
+        `workload` writes to the `pods` and reads from them meanwhile. `replay` repeats an earlier run or its JSON file,
+        and `steps` only its faults. `shrink` searches for the fewest faults that reproduce a failure. Raises ValueError
+        for invalid faults or probes, NotSteady or BusError.
         """
         with fork_lock:
+            from kubus.chaos.options import ChaosOptions
             from kubus.chaos.probe import PROBE_TIMEOUT_S
-            from kubus.chaos.run import ChaosOptions, run_chaos
+            from kubus.chaos.replay import replay_options
+            from kubus.chaos.run import run_chaos
+            from kubus.chaos.timeline import ProgressPrinter
+            from kubus.chaos.workload.datastore import resolve_workload
 
-        kinds = None if faults is None else tuple(faults)
+        kinds = None if faults is None else _as_tuple(faults)
         probe_s = PROBE_TIMEOUT_S if probe_timeout_s is None else probe_timeout_s
-        names = (actors,) if isinstance(actors, str) else tuple(actors)
         # `()` is a former default. The steps of a run are a list, so the replay of an empty one injects nothing.
         schedule = None if steps is None or steps == () else tuple(steps)
         wanted = ChaosOptions(
-            seed, duration_s, kinds, probe, gap_s, schedule, shrink, probe_s, names, pods, namespace, peers
-        )
+            seed, duration_s, kinds, probe, gap_s, schedule, shrink, probe_s, _as_tuple(actors), pods, namespace, peers,
+            resolve_workload(workload), _as_tuple(targets), leader, fault_duration_s, repeat,
+        )  # fmt: skip
+        if replay is not None:
+            wanted = replay_options(replay, wanted, probe_timeout_s)
+        if on_event is None:
+            on_event = ProgressPrinter(partial(print, file=sys.stderr)) if wanted.workload else lambda event: None
         return await run_chaos(self._actor_client, self.data_dir, self._run_dir, wanted, on_event)
 
     @LazyAttribute
@@ -553,6 +570,10 @@ class AsyncCluster(AsyncConnection):
     async def _run_command(self, *command: str, stdin: str = "", timeout_s: float) -> str:
         await self._begin_call()
         return await run_command([*self._enter_network, *command], self.environment(), stdin, timeout_s)
+
+
+def _as_tuple(names: str | Sequence[str]) -> tuple[str, ...]:
+    return (names,) if isinstance(names, str) else tuple(names)
 
 
 def connect_async(data_dir: str | os.PathLike[str] | None = None, *, name: str | None = None) -> AsyncCluster:

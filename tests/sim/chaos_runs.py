@@ -13,8 +13,9 @@ from kubus.api.meta import Object
 from kubus.bus import BusError, Client, Empty, RemoteError, Server, Unavailable, ipc_endpoint
 from kubus.bus.address import node_of, role_of
 from kubus.chaos.observations import ACTOR_EVENT
+from kubus.chaos.options import ChaosOptions
 from kubus.chaos.processes import ActorProcesses
-from kubus.chaos.run import ChaosOptions, ChaosRunner
+from kubus.chaos.run import ChaosRunner
 from kubus.chaos.site import LocalClusterLayout, kubelet_endpoints
 from kubus.chaos.steady_state import NAMESPACE
 from kubus.chaos.timeline import Timeline, TimelineRecorder

@@ -10,9 +10,9 @@ import pytest
 
 from kubus.chaos.faults import PodKillFault
 from kubus.chaos.observations import Outcome
+from kubus.chaos.options import ChaosOptions
 from kubus.chaos.plan import FAULT_GENERATORS, NODE_FAULT_KINDS
 from kubus.chaos.pods import PodKiller
-from kubus.chaos.run import ChaosOptions
 from kubus.chaos.steady_state import deployment_manifest
 from kubus.simulation.cluster import InProcessCluster
 from tests.sim.chaos_runs import API, CONTROLLERS, KUBELET, SCHEDULER, STATE, disturb

@@ -16,15 +16,15 @@ from kubus.actors.kubelet.messages import (
 from kubus.api.objects.pods import is_ready
 from kubus.chaos.faults import DeletePods, PodFault, PodKillFault, PodSelection
 from kubus.chaos.observations import UNPROVED, Event
+from kubus.chaos.options import ChaosOptions
 from kubus.chaos.plan import InvalidFaultsError, ScheduledFault
 from kubus.chaos.pod_injector import PodInjector
 from kubus.chaos.pod_selection import matching_pods
 from kubus.chaos.pods import RecoveryCheck
 from kubus.chaos.processes import NoEffectError
 from kubus.chaos.report import summarize
-from kubus.chaos.run import ChaosOptions
 from kubus.chaos.site import kubelet_endpoints
-from kubus.chaos.steady_state import deployment_manifest
+from kubus.chaos.steady_state import NotSteady, deployment_manifest
 from kubus.chaos.verdict import evaluate_timeline
 from kubus.simulation.cluster import InProcessCluster
 from tests.sim.chaos_runs import disturb
@@ -136,3 +136,21 @@ def test_a_run_proves_each_fault_and_summarizes_them():
     heading, *lines = summarize(run)
     assert heading == "3 of 3 faults took effect:"
     assert all(map(str.endswith, lines, ("container sleeper exited)", "no container is running)", "deleted)")))
+
+
+def test_a_workload_that_does_not_work_before_the_faults_is_refused(cluster: InProcessCluster):
+    patch = {"spec": {"template": {"spec": {"nodeSelector": {"no": "node"}}}}}
+    cluster.run(cluster.api.patch("deployments.apps", "rollout", patch, "default"))
+    with pytest.raises(NotSteady, match="does not work: .*Deployment default/rollout"):
+        cluster.run(RecoveryCheck(cluster.api, [PodFault(APP, KillContainers())]).take_baseline())
+
+
+@pytest.mark.parametrize(("target", "count"), [("leader", 1), ("minority", 2), ("majority", 3), ("all", 5)])
+def test_faults_strike_their_target_and_the_verdict_names_the_application(target, count):
+    members = deployment_manifest() | {"kind": "StatefulSet", "metadata": {"name": "db", "namespace": "default"}}
+    members["spec"] |= {"replicas": 5, "podManagementPolicy": "Parallel"}
+    aim = {"pods": "app=rollout", "targets": (target,), "leader": "apps.kubernetes.io/pod-index=3"}
+    run = disturb(ChaosOptions(0, 1.0, ("kill",), repeat=2, **aim), objects=[members])
+    (struck,) = [event.pods for event in run.events if event.pods]
+    assert len(struck) == count and (target != "leader" or struck == ("db-3",))
+    assert str(run.result).startswith("passed: StatefulSet default/db recovered") and "in 2 of 2" in str(run.result)

@@ -4,8 +4,8 @@ import functools
 
 import msgspec
 
+from kubus.chaos.options import ChaosOptions
 from kubus.chaos.replay import plan_replay
-from kubus.chaos.run import ChaosOptions
 from kubus.chaos.timeline import Timeline
 from tests.sim.chaos_runs import disturb
 from tests.verdicts.custom_actors import ROLE, assert_explained, binding_of, config_of

@@ -10,29 +10,30 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from kubus.cli.debugging.chaos_simulation import MAX_SEED, given_parameters, refuse_given, with_simulation
+from kubus.cli.debugging.chaos_workload import read_workload_options, with_workload_options
 from kubus.cli.parameter_types import PathType
 from kubus.cli.shared_options import (
     check_output_path,
     data_dir_option,
     echo,
     echo_data,
+    exit_on_error,
     fail,
     in_cluster_namespaces,
     print_or_write,
 )
 from kubus.cluster import exits
-from kubus.runtime.system.output_files import own_file_predicate_by_content
 from kubus.thread_safety import prepared
 
 if TYPE_CHECKING:
     from kubus.chaos.observations import Event
     from kubus.chaos.plan import ScheduledFault
-    from kubus.chaos.replay import Replay
     from kubus.chaos.timeline import Timeline
 
 MAX_DURATION_S = 3600.0
 REPORT_FILE_MODE = 0o666  # the umask decides, as for the redirected output of the command
-TARGET_PARAMETERS = ("faults", "actors", "pods", "peers")  # manifests take their place
+HEADER_BYTES = 4096  # identify an earlier report, which with a long history can have any size
+TARGET_PARAMETERS = ("faults", "actors", "pods", "peers", "targets", "fault_duration")  # manifests take their place
 RECORDED_PARAMETERS = (*TARGET_PARAMETERS, "seed", "duration", "namespace", "manifests")  # a replay's file has them
 
 
@@ -53,7 +54,7 @@ RECORDED_PARAMETERS = (*TARGET_PARAMETERS, "seed", "duration", "namespace", "man
 @click.option(
     "--faults",
     help="Fault types and failpoints to inject, separated by commas. Default: those of kill, stop and failpoints that "
-    "can affect the targets.",
+    "can affect the targets; kill and partition with a workload or a target.",
 )
 @click.option(
     "--actor",
@@ -84,11 +85,12 @@ RECORDED_PARAMETERS = (*TARGET_PARAMETERS, "seed", "duration", "namespace", "man
     help="Inject the faults of the Chaos Mesh manifests in this file or directory. With --simulate, apply the "
     "manifests of any kind instead. Can be repeated.",
 )
+@with_workload_options
 @click.option(
     "--probe",
     default="",
     metavar="COMMAND_OR_URL",
-    help="A command or URL that must keep responding during the faults.",
+    help="A command or URL that must keep responding during the faults. Needs --gap.",
 )
 @click.option(
     "--gap", type=click.FloatRange(0, min_open=True), help="Longest outage of --probe that is tolerated, in seconds."
@@ -108,20 +110,29 @@ RECORDED_PARAMETERS = (*TARGET_PARAMETERS, "seed", "duration", "namespace", "man
     is_flag=True,
     help="Let --replay run the shell command that the file has as its probe. Without it, such a replay cannot pass.",
 )
+@click.option(
+    "--repeat", type=click.IntRange(1), default=1, help="Run the faults this many times, and count the failures."
+)
 @click.option("--shrink", is_flag=True, help="If the run fails, find the fewest faults that reproduce the failure.")
 @click.option("--timeline", type=PathType(dir_okay=False), help="Write the events of the run to this JSON file.")
 @click.option("--page", type=PathType(dir_okay=False), help="Write an HTML report of the run to this file.")
+@click.option(
+    "--history",
+    type=PathType(dir_okay=False),
+    help="Write the workload's operations to this file as a Jepsen history: EDN for *.edn, otherwise JSON Lines.",
+)
 @click.option("-v", "--verbose", is_flag=True, help="Print every event of the run, with the evidence of each fault.")
 @with_simulation
 @in_cluster_namespaces
 def command(
     data_dir: Path, shrink: bool, timeline: Path | None, page: Path | None, verbose: bool, **values: Any
 ) -> None:
-    """Inject faults and check that the cluster survives them.
+    """Inject faults and check that the cluster or an application survives them.
 
     The seed determines the faults. While they are injected, the command creates objects and repeatedly rolls out a
     Deployment in a dedicated namespace, and runs the probe. The run passes if no acknowledged write is lost, the last
     rollout converges, and the probe never fails for longer than --gap. Every fault is reverted, even after Ctrl-C.
+    With a workload, the writes go to your application instead.
 
     \b
     kubus chaos --seed 7 --duration 60
@@ -129,31 +140,34 @@ def command(
     kubus chaos --faults state.persisted --probe 'kubectl get nodes' --gap 5
     kubus chaos --actor greeter --pods app=web
     kubus chaos --pods app=web --peers app=db --faults partition,loss
+    kubus chaos --pods app=db --workload db.py:workload --leader role=primary
     kubus chaos -f network-chaos.yaml
     kubus chaos --simulate --seeds 0:100
     kubus chaos --simulate --config cluster.yaml -f app.yaml --actor sites --check checks:check_sites
 
     The exit status is 1 if a check failed, and 7 if the run is inconclusive: a fault did not take effect, a selected
-    custom actor did no work, or a recorded probe did not run.
+    custom actor did no work, a member could not be read, or a recorded probe did not run.
     """
     _check_usage(click.get_current_context().params)
+    from kubus.chaos.options import ChaosOptions
     from kubus.chaos.plan import InvalidFaultsError
     from kubus.chaos.probe import InvalidProbeError
-    from kubus.chaos.run import ChaosOptions, run_chaos
+    from kubus.chaos.run import run_chaos
     from kubus.chaos.steady_state import NotSteady
+    from kubus.chaos.timeline import ProgressPrinter
     from kubus.cli.running_cluster import exit_on_bus_error
     from kubus.cluster.client.connection import create_blocking_client, open_run_dir
     from kubus.cluster.client.method_calls import NotRunning
 
-    if values["replay"] is not None:
-        names = ("replay", "run_recorded_probe", "probe", "gap", "probe_timeout")
-        fields, omitted_probe = _plan_replay(*(values[name] for name in names))
-    else:
-        fields, omitted_probe = _plan_run(values), ""
-    options = ChaosOptions(faults=fields.pop("faults", None), shrink=shrink, **fields)
+    fields = read_workload_options(values)
+    with exit_on_error(InvalidFaultsError, InvalidProbeError, status=exits.USAGE):
+        fields |= _plan_run(values) if values["replay"] is None else _plan_replay(values, fields)
+    options = ChaosOptions(faults=fields.pop("faults", None), shrink=shrink, repeat=values["repeat"], **fields)
+    if options.workload is None:
+        refuse_given(["history"], "needs a workload")
     _install_signal_handlers()
     echo(f"seed {options.seed}")
-    data_dir, on_event = Path(os.path.abspath(data_dir)), _print_event if verbose else _print_notable_event
+    data_dir, on_event = Path(os.path.abspath(data_dir)), _print_event if verbose else ProgressPrinter(echo)
     try:
         with open_run_dir(data_dir) as (run_dir, _), create_blocking_client(data_dir) as bus, exit_on_bus_error():
             found = bus.run(lambda client: run_chaos(client, data_dir, run_dir, options, on_event))
@@ -165,7 +179,9 @@ def command(
         fail(f"no faults were injected: {error}", exits.NOT_READY)
     except KeyboardInterrupt:
         fail("interrupted", exits.INTERRUPTED)
-    found.omitted_probe = omitted_probe
+    if (history := values["history"]) is not None:
+        text = found.export_history("edn" if history.suffix == ".edn" else "jsonl")
+        print_or_write(text, history, _is_history, REPORT_FILE_MODE)
     _report_result(found, timeline, page, shrink=shrink)
 
 
@@ -182,7 +198,7 @@ def _check_usage(values: dict[str, Any]) -> None:
             refuse_given(["probe_timeout"], "needs --probe")
     if values["manifests"]:
         refuse_given(TARGET_PARAMETERS, "cannot be used with --filename, whose manifests define the faults")
-    _check_report_paths(values["timeline"], values["page"])
+    _check_report_paths(values["timeline"], values["page"], values["history"])
 
 
 def _plan_run(values: dict[str, Any]) -> dict[str, Any]:
@@ -194,7 +210,8 @@ def _plan_run(values: dict[str, Any]) -> dict[str, Any]:
     fields["probe_timeout_s"] = values["probe_timeout"] or PROBE_TIMEOUT_S
     if values["manifests"]:
         steps = _read_manifests(values["manifests"], seed, values["namespace"], values["duration"])
-        return fields | {"steps": steps, "duration_s": max(step.fault.for_s for step in steps)}
+        fields |= {"namespace": values["namespace"]} if values["members"] else {}
+        return fields | {"steps": steps, "duration_s": max(step.at_s + step.fault.for_s for step in steps)}
     kinds = None if values["faults"] is None else tuple(word.strip() for word in values["faults"].split(","))
     fields |= {"duration_s": values["duration"], "faults": kinds, "actors": values["actors"]}
     return fields | {"pods": values["pods"] or "", "peers": values["peers"] or "", "namespace": values["namespace"]}
@@ -210,12 +227,13 @@ def _read_manifests(paths: Sequence[Path], seed: int, namespace: str, duration_s
         fail(str(error), exits.USAGE)
 
 
-def _check_report_paths(timeline: Path | None, page: Path | None) -> None:
-    for path in filter(None, (timeline, page)):
+def _check_report_paths(timeline: Path | None, page: Path | None, history: Path | None) -> None:
+    for path in filter(None, (timeline, page, history)):
         if not path.absolute().parent.is_dir():  # fail now rather than after the run
             raise click.UsageError(f"directory {path.parent} does not exist")
-    check_output_path(timeline, own_file_predicate_by_content(_is_timeline))
-    check_output_path(page, own_file_predicate_by_content(_is_html_report))
+    check_output_path(timeline, _is_timeline)
+    check_output_path(history, _is_history)
+    check_output_path(page, _is_html_report)
 
 
 def _report_result(found: "Timeline", timeline: Path | None, page: Path | None, *, shrink: bool) -> None:
@@ -225,11 +243,10 @@ def _report_result(found: "Timeline", timeline: Path | None, page: Path | None, 
     from kubus.verdict import Outcome, last_lines
 
     result = evaluate_timeline(found)
-    found.conclude(result)
     if timeline is not None:
-        print_or_write(found.json(), timeline, own_file_predicate_by_content(_is_timeline), REPORT_FILE_MODE)
+        print_or_write(found.json(), timeline, _is_timeline, REPORT_FILE_MODE)
     if page is not None:
-        print_or_write(found.html(), page, own_file_predicate_by_content(_is_html_report), REPORT_FILE_MODE)
+        print_or_write(found.html(), page, _is_html_report, REPORT_FILE_MODE)
     for line in summarize(found):
         echo(last_lines(line))
     if shrink and result.outcome == Outcome.FAILED:
@@ -241,12 +258,21 @@ def _report_result(found: "Timeline", timeline: Path | None, page: Path | None, 
     raise SystemExit(result.exit_status)
 
 
-def _plan_replay(path: Path, may_run: bool, probe: str, gap_s: float | None, timeout_s: float | None) -> "Replay":
-    """Return the options of a replay, and show the recorded probe with what becomes of it."""
-    from kubus.chaos.replay import plan_replay
+def _plan_replay(values: dict[str, Any], given: dict[str, Any]) -> dict[str, Any]:
+    """Return the fields of the `ChaosOptions` of a replay, and show the recorded probe with what becomes of it."""
+    from kubus.chaos.replay import plan_replay, read_timeline
 
-    recorded = _read_timeline(path)
-    replay = plan_replay(recorded, may_run_command=may_run, probe=probe, gap_s=gap_s, probe_timeout_s=timeout_s)
+    path, probe, gap_s = values["replay"], values["probe"], values["gap"]
+    recorded = read_timeline(path)
+    replay = plan_replay(
+        recorded,
+        may_run_command=values["run_recorded_probe"],
+        probe=probe,
+        gap_s=gap_s,
+        probe_timeout_s=values["probe_timeout"],
+        workload=given["workload"],
+        leader=given["leader"],
+    )
     if recorded_probe := recorded.probe or recorded.omitted_probe:
         fate = "not run" if replay.omitted_probe else "replaced by --probe" if probe else "used"
         # Control characters could hide a part of the command.
@@ -257,55 +283,38 @@ def _plan_replay(path: Path, may_run: bool, probe: str, gap_s: float | None, tim
         refuse_given(["gap", "probe_timeout", "run_recorded_probe"], f"needs a probe, and {path} has none")
     elif gap_s is None:
         raise click.UsageError("--probe and --gap must be used together")
-    return replay
-
-
-def _read_timeline(path: Path) -> "Timeline":
-    import msgspec
-
-    from kubus.chaos.timeline import Timeline
-    from kubus.runtime.user_files.files import UserFileError, read_text
-
-    try:
-        recorded: Timeline = msgspec.json.decode(read_text(path, allow_pipe=True), type=prepared(Timeline))
-    except UserFileError as error:
-        fail(str(error), exits.USAGE)
-    except (OSError, RecursionError, msgspec.MsgspecError) as error:
-        fail(f"{path} is not a valid timeline: {error}", exits.USAGE)
-    return recorded
+    return replay.options | {"omitted_probe": replay.omitted_probe}
 
 
 def _print_event(event: "Event") -> None:
     echo(f"{event.at_s:7.2f} s  {event.what:<9} {event.text}")
 
 
-def _print_notable_event(event: "Event") -> None:
-    from kubus.chaos import observations
-
-    match event.what:
-        case observations.WAITING_EVENT:
-            echo(f"Waiting {event.text} ...")
-        case observations.SHRINK_ATTEMPT_EVENT:
-            echo(f"Shrinking: {event.text}")
-        case observations.UNPROVED:
-            echo(f"After {event.at_s:.0f} s, a fault did not work as planned: {event.text}")
-        case observations.PROBE_EVENT:
-            echo(f"After {event.at_s:.0f} s, the probe {event.text}")
+def _is_history(path: Path) -> bool:
+    return _read_start(path).startswith((b'{"index": 0, "time": ', b"{:index 0, :time "))
 
 
-def _is_timeline(content: bytes) -> bool:
+def _read_start(path: Path) -> bytes:
+    with path.open("rb") as file:
+        return file.read(HEADER_BYTES)
+
+
+def _is_timeline(path: Path) -> bool:
     import msgspec
 
     from kubus.chaos.timeline import Timeline
 
+    if b'"seed"' not in _read_start(path):
+        return False
     try:
-        msgspec.json.decode(content, type=prepared(Timeline))
+        msgspec.json.decode(path.read_bytes(), type=prepared(Timeline))
     except (msgspec.MsgspecError, UnicodeError):
         return False
     return True
 
 
-def _is_html_report(content: bytes) -> bool:
+def _is_html_report(path: Path) -> bool:
+    content = _read_start(path)
     return content.startswith(b"<!doctype html>") and b"\n<title>kubus chaos, seed " in content
 
 

@@ -63,7 +63,7 @@ def test_failpoints_are_those_that_rollouts_pass_or_the_one_that_is_named():
 def test_unknown_faults_are_refused_and_known_ones_listed(word):
     with pytest.raises(
         InvalidFaultsError,
-        match=f"unknown fault '{word}'; valid faults are kill, stop, .*state.persisted, kubelet.pod-ended",
+        match=f"unknown fault '{word}'; valid faults are kill, pause, .*state.persisted, kubelet.pod-ended",
     ):
         generate_schedule(1, 5, ["kill", word], TARGETS)
 
@@ -127,7 +127,7 @@ def test_failpoints_spare_actors_that_are_not_selected():
     ("actors", "pods", "kinds", "message"),
     [
         (["shop"], None, ["kill"], "no actor 'shop' runs on this machine; choose from state@m1"),
-        (["kubelet"], None, ["cut"], "'cut' cannot affect the selected targets; choose from kill, stop, clock"),
+        (["kubelet"], None, ["cut"], "'cut' cannot affect the selected targets; choose from kill, pause, clock"),
         (["kubelet"], None, ["state.persisted"], "cannot affect"),
         (
             [],

@@ -6,7 +6,7 @@ import threading
 
 import pytest
 
-from kubus.chaos.probe import InvalidProbeError, ProbeMonitor, create_probe
+from kubus.chaos.probe import BASELINE_ATTEMPTS, InvalidProbeError, ProbeMonitor, create_probe
 from kubus.chaos.steady_state import NotSteady
 from kubus.chaos.timeline import Timeline, TimelineRecorder
 from kubus.chaos.verdict import evaluate_timeline
@@ -89,7 +89,8 @@ def test_failed_command_reports_the_end_of_its_output():
 
 
 def monitored(attempts: list[tuple[float, str]], gap_s: float = 2.0) -> Timeline:
-    """Monitor a probe whose attempts have these durations and errors. The last attempt repeats."""
+    """Monitor a probe whose attempts have these durations and errors. The first is the baseline, the last repeats."""
+    attempts = attempts[:1] * BASELINE_ATTEMPTS + attempts[1:]
 
     async def probe(timeout_s: float) -> str:
         duration_s, error = attempts.pop(0) if len(attempts) > 1 else attempts[0]
@@ -118,14 +119,16 @@ def monitored(attempts: list[tuple[float, str]], gap_s: float = 2.0) -> Timeline
     [
         ([(7, "")], True),
         ([(40, "")], True),
-        ([(0.1, ""), (9, ""), (0.1, "")], True),
+        ([(0.1, ""), (9, ""), (0.1, "")], False),
+        ([(7, ""), (8.5, ""), (7, "")], True),
+        ([(0.1, ""), (0.1, "refused"), (9, ""), (0.1, "")], False),
         ([(7, ""), (7, "refused"), (7, "")], True),
         ([(7, ""), (7, "refused"), (7, "refused"), (7, "")], False),
         ([(0.1, ""), (9, "timed out"), (0.1, "")], False),
         ([(0.1, ""), (29.5, ""), (0.1, "refused")], False),
     ],
 )
-def test_only_failed_attempts_count_as_an_outage(attempts, held):
+def test_an_outage_is_the_time_without_an_answer_beyond_the_usual(attempts, held):
     assert monitored(attempts).held == held
 
 
@@ -137,3 +140,20 @@ def test_errors_are_shown_during_the_run_and_before_it():
     ]
     with pytest.raises(NotSteady, match="never succeeded; last attempt: kubectl: not found"):
         monitored([(1, "kubectl: not found")])
+
+
+def test_a_gap_of_zero_tolerates_jitter_but_no_hang():
+    assert monitored([(0.1, ""), (0.5, ""), (0.1, "")], gap_s=0)
+    assert "failed for 11.90 s" in str(monitored([(0.1, ""), (12, ""), (0.1, "")], gap_s=0).result)
+
+
+def test_function_probe_fails_by_an_error_a_false_result_or_a_hang():
+    async def refuse():
+        raise TimeoutError("of the driver")
+
+    functions = (lambda: None), (lambda: "pong"), (lambda: False), (lambda: pytest.fail("no")), refuse
+    errors = [asyncio.run(create_probe(function, [], {})(LIMIT_S)) for function in functions]
+    assert errors == ["", "", "returned False", "Failed: no", "TimeoutError: of the driver"]
+    released = threading.Event()
+    assert "probe timeout" in asyncio.run(create_probe(released.wait, [], {})(0.01))
+    released.set()

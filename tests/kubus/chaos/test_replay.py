@@ -3,19 +3,21 @@
 import msgspec
 import pytest
 
+from kubus.chaos.options import ChaosOptions
 from kubus.chaos.replay import plan_replay
-from kubus.chaos.run import ChaosOptions
 from kubus.chaos.timeline import Timeline
 from kubus.chaos.verdict import evaluate_timeline
 from tests.kubus.chaos.timelines import timeline
 
 URL = "http://localhost:8080/"
-# The recorded steps are the result of the first four, and the last one does not affect a run.
-UNRECORDED_OPTIONS = {"faults", "pods", "peers", "namespace", "shrink"}
+UNRECORDED_OPTIONS = {
+    *("faults", "pods", "peers", "namespace", "targets", "fault_duration_s"),  # the recorded steps are their result
+    *("shrink", "repeat", "omitted_probe"),  # the replay chooses them
+}
 
 
 def test_every_option_of_a_run_is_restored():
-    recorded = timeline(probe=URL, probe_timeout_s=0.5, actors=["state"])
+    recorded = timeline(probe=URL, probe_timeout_s=0.5, actors=["state"], leader="role=primary")
     replay = plan_replay(msgspec.json.decode(recorded.json(), type=Timeline))
     assert replay.options == {
         name: getattr(recorded, name) for name in ChaosOptions.__struct_fields__ if name not in UNRECORDED_OPTIONS

@@ -1,0 +1,130 @@
+"""The options of `kubus chaos` that describe a workload, and the members that faults strike."""
+
+import dataclasses
+import functools
+import importlib
+import runpy
+import sys
+from collections.abc import Callable
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+import click
+
+from kubus.cli.debugging.chaos_simulation import refuse_given
+from kubus.cli.shared_options import exit_on_error
+from kubus.cluster import exits
+
+if TYPE_CHECKING:
+    from kubus.chaos.workload.definition import Workload
+
+COMMAND_PARAMETERS = ("write", "read", "model", "failures")
+
+_OPTIONS = (
+    click.option(
+        "--target",
+        "targets",
+        help="Which of --pods a fault strikes: one, leader, minority, majority or all, separated by commas.",
+    ),
+    click.option(
+        "--leader",
+        metavar="SELECTOR|FILE:NAME",
+        help="The leader's label, or a Python function that recognizes it. The default target is then leader.",
+    ),
+    click.option(
+        "--fault-duration",
+        metavar="SECONDS|MIN:MAX",
+        help="How long each fault lasts. Default: 10:20 with a workload or a target, otherwise at most 8.",
+    ),
+    click.option(
+        "--workload",
+        metavar="FILE:NAME",
+        help="Run and check this kubus.Workload from a Python file or module, or `datastore` for Kubus' own.",
+    ),
+    click.option("--write", metavar="COMMAND", help="A workload's command that writes $VALUE to the member at $HOST."),
+    click.option("--read", metavar="COMMAND", help="A workload's command that prints the values of that member."),
+    click.option(
+        "--model",
+        type=click.Choice(["set", "register"]),
+        default="set",
+        show_default=True,
+        help="Whether --write adds to a set, or replaces the value of $KEY.",
+    ),
+    click.option(
+        "--failure-status",
+        "failures",
+        type=click.IntRange(1, 255),
+        multiple=True,
+        help="An exit status of --write that means that nothing was written. Can be repeated.",
+    ),
+    click.option("--members", metavar="SELECTOR", help="The Pods to which the workload connects. Default: --pods."),
+)
+
+
+def with_workload_options(command: Callable[..., None]) -> Callable[..., None]:
+    for option in reversed(_OPTIONS):
+        command = option(command)
+    return command
+
+
+def read_workload_options(values: dict[str, Any]) -> dict[str, Any]:
+    """Return these options as fields of `ChaosOptions`, or exit."""
+    from kubus.chaos.workload.definition import check_function
+
+    with exit_on_error(TypeError, ValueError, status=exits.USAGE):
+        leader: Any = values["leader"] or ""
+        if ":" in leader:  # no label has a colon
+            leader = _load_object("--leader", leader)
+            check_function("--leader", leader, ("db",))
+        return {
+            "workload": _read_workload(values),
+            "leader": leader,
+            "targets": tuple(word.strip() for word in values["targets"].split(",")) if values["targets"] else (),
+            "fault_duration_s": _parse_range(values["fault_duration"]) if values["fault_duration"] else None,
+        }
+
+
+def _read_workload(values: dict[str, Any]) -> "Workload | None":
+    from kubus.chaos.workload.datastore import DATASTORE, DATASTORE_NAME
+    from kubus.chaos.workload.definition import Workload
+
+    if (reference := values["workload"]) is None:
+        if values["write"] is None or values["read"] is None:
+            refuse_given([*COMMAND_PARAMETERS, "members"], "needs a workload with both --write and --read")
+            return None
+        return Workload(**{name: values[name] for name in COMMAND_PARAMETERS}, members=values["members"] or "")
+    refuse_given(COMMAND_PARAMETERS, "cannot be used with --workload")
+    if reference == DATASTORE_NAME:
+        refuse_given(["members"], "cannot be used with the datastore")
+        return DATASTORE
+    if not isinstance(workload := _load_object("--workload", reference), Workload):
+        raise TypeError(f"--workload: {reference} is a {type(workload).__name__}, not a kubus.Workload")
+    return dataclasses.replace(workload, members=values["members"] or workload.members)
+
+
+def _parse_range(text: str) -> tuple[float, float]:
+    shortest, colon, longest = text.partition(":")
+    try:
+        return float(shortest), float(longest if colon else shortest)
+    except ValueError:
+        raise ValueError(f"--fault-duration: expected seconds, such as 15 or 10:20, not {text!r}") from None
+
+
+def _load_object(option: str, reference: str) -> object:
+    source, _, name = reference.rpartition(":")
+    if not source:
+        raise ValueError(f"{option}: expected FILE:NAME or MODULE:NAME, such as db.py:workload, not {reference!r}")
+    try:
+        names = _load_source(source)
+    except Exception as error:  # noqa: BLE001 - the user's code can raise anything
+        raise ValueError(f"{option}: cannot load {source}: {type(error).__name__}: {error}") from None
+    if name not in names:
+        raise ValueError(f"{option}: {source} does not define {name!r}")
+    return names[name]
+
+
+@functools.cache
+def _load_source(source: str) -> dict[str, object]:
+    # The directory comes last, so that a file such as redis.py does not hide the driver that it imports.
+    sys.path.append(str(Path(source).absolute().parent))
+    return runpy.run_path(source) if source.endswith(".py") else vars(importlib.import_module(source))

@@ -1,0 +1,202 @@
+"""Workloads: their arguments, their plans, and their clients against members that are files."""
+
+import asyncio
+import os
+import signal
+import time
+from decimal import Decimal
+from pathlib import Path
+
+import msgspec
+import psutil
+import pytest
+
+from kubus import Member, NotSteady, Workload
+from kubus.chaos.faults import DeletePods
+from kubus.chaos.observations import FAULT_REVERTED, Event, WorkloadRecord
+from kubus.chaos.options import ChaosOptions
+from kubus.chaos.plan import TARGETS, Aim, FaultTargets, generate_schedule
+from kubus.chaos.replay import plan_replay
+from kubus.chaos.timeline import Timeline, TimelineRecorder
+from kubus.chaos.verdict import evaluate_timeline
+from kubus.chaos.workload import client, runner
+from kubus.chaos.workload.forked import ClientEnvironment
+from tests.kubus.chaos.timelines import timeline
+
+
+def append(member: Member, value: object) -> None:
+    with open(member.host, "a") as file:
+        file.write(f"{value}\n")
+
+
+def read_all(member: Member) -> str:
+    return Path(member.host).read_text()
+
+
+@pytest.mark.parametrize(
+    ("arguments", "message"),
+    [
+        ({"write": lambda value: None}, r"write must be a function of \(db, value\)"),
+        ({"model": "register"}, r"write must be a function of \(db, key, value\)"),
+        ({"model": "queue"}, "choose from set, register"),
+        ({"read": " "}, "the read command is empty"),
+        ({"read": None}, "read must be a function"),
+        ({"failures": ["READONLY"]}, "exception classes or exit statuses"),
+        ({"checks": ["lots"]}, "unknown check 'lots'"),
+        ({"checks": ["linearizable"]}, "'set' does not have the check"),
+        ({"members": " "}, "label selector"),
+        ({"clients": 0}, "from 1 to"),
+        ({"timeout_s": float("nan")}, "greater than 0"),
+    ],
+)
+def test_an_invalid_workload_is_refused(arguments, message):
+    with pytest.raises((TypeError, ValueError), match=message):
+        Workload(**{"write": append, "read": read_all} | arguments)
+
+
+@pytest.mark.parametrize(
+    ("arguments", "message"),
+    [
+        ({"targets": ("primary",)}, "unknown target 'primary'"),
+        ({"targets": ("leader",)}, "name it with a label or a function"),
+        ({"targets": ("all",), "pods": ""}, "needs a selector"),
+        ({"fault_duration_s": (5, 2)}, "duration"),
+        ({"repeat": 0}, "at least 1"),
+    ],
+)
+def test_invalid_options_are_refused(arguments, message):
+    options = ChaosOptions(0, 1, None, **{"pods": "app=db"} | arguments)
+    with pytest.raises(ValueError, match=message):
+        options.validate()
+        options.aim()
+
+
+def test_values_are_understood_as_drivers_return_them():
+    assert set(map(client.parse_value, (7, "7\n", b"7", (7,), [(b"7",)], 7.0, Decimal(7)))) == {7}
+    assert set(map(client.parse_value, (None, "", b"\n", []))) == {None}
+    assert list(map(client.parse_value, (7.5, (7, 8), True))) == ["7.5", "(7, 8)", "True"]
+
+
+@pytest.mark.parametrize("target", TARGETS)
+def test_aimed_faults_use_every_kind_and_leave_the_clients_connected(target):
+    targets = FaultTargets((), pods=("db", "app=db"), is_restricted=True, aim=Aim((target,), (30, 40)), pod_count=3)
+    for seed in range(10):
+        first, second, *_ = generate_schedule(seed, 60, ["kill", "partition"], targets)
+        kill, partition = sorted((first.fault, second.fault), key=lambda fault: fault.for_s)
+        assert kill.effect == DeletePods() and 30 <= partition.for_s <= 40 and partition.peers is not None
+        assert second.after_recovery and second.at_s > first.at_s + first.fault.for_s
+
+
+def test_a_replay_needs_the_code_that_a_timeline_cannot_hold():
+    recorded = timeline(probe="", workload=WorkloadRecord("set", "shop", "app=db"))
+    with pytest.raises(ValueError, match="had a workload"):
+        plan_replay(recorded)
+    options = plan_replay(recorded, workload=Workload(append, read_all)).options
+    assert (options["namespace"], options["workload"].members) == ("shop", "app=db")
+    with pytest.raises(ValueError, match="was a function"):
+        plan_replay(timeline(probe="<lambda>()"), may_run_command=True)
+
+
+@pytest.mark.processes
+class TestClients:
+    @pytest.fixture(autouse=True)
+    def members(self, tmp_path, monkeypatch):
+        for name in ("JOURNAL_POLL_S", "RETRY_INTERVAL_S", "SETTLE_TIME_S"):
+            monkeypatch.setattr(runner, name, 0.01)
+        monkeypatch.setattr(client, "RECONNECT_DELAY_S", 0.001)
+        self.file = tmp_path / "values"
+        self.running = [Member("a", str(self.file)), Member("b", str(self.file))]
+
+    def run(self, write=append, read=read_all, *, fault=lambda: None, **options) -> Timeline:
+        """Run 20 operations of each client, call `fault`, and return the judged timeline."""
+        workload = Workload(write, read, **{"clients": 1, "rate": 500} | options)
+        run = timeline(probe="", workload=WorkloadRecord(workload.model, "default", "app=db"))
+        recorder = TimelineRecorder(run, time.monotonic, lambda event: None)
+
+        async def list_members():
+            return self.running
+
+        async def scenario():
+            clients = runner.WorkloadRunner(workload, run.workload, list_members, ClientEnvironment(), recorder)
+            await clients.prepare()
+            working = asyncio.create_task(clients.run_clients())
+            for number in range(4 if workload.model == "register" else 2):
+                while sum(each.client == number for each in run.history) < 20:
+                    await asyncio.sleep(0.01)
+            fault()
+            await clients.wait_for_write()
+            clients.stop_clients()
+            await working
+            await clients.read_and_check()
+
+        children = psutil.Process().children()
+        asyncio.run(asyncio.wait_for(scenario(), 120))
+        assert set(psutil.Process().children()) <= set(children)
+        run.conclude(evaluate_timeline(run))
+        return msgspec.json.decode(run.json(), type=Timeline)
+
+    def test_a_second_run_ignores_the_data_of_the_first_and_finds_a_loss(self):
+        self.file.write_text("unrelated\n")
+        assert (run := self.run())
+        assert "the application acknowledged" in str(run.result) and run.workload.members == ("a", "b")
+        run.events += [Event(0.0, FAULT_REVERTED, "", step) for step in range(3)]
+        assert "no fault struck while the application was working" in str(evaluate_timeline(run))
+        assert self.run("echo $VALUE >>$HOST", "cat $HOST")
+        lossy = self.run(fault=self.file.unlink)
+        assert not lossy and not lossy.verdict
+        assert len(lossy.workload.check.lost) >= 40 and "Smallest counterexample (lost)" in str(lossy.result)
+
+    def test_a_write_that_hangs_crashes_or_raises_is_unknown_unless_declared(self):
+        def write(member, value):
+            if value == 7:
+                raise PermissionError("read-only")
+            append(member, value)
+            if value == 3:
+                signal.pause()
+            if value == 4:
+                os.kill(os.getpid(), signal.SIGKILL)
+            return 1 / (value - 5) and value != 6
+
+        assert (run := self.run(write, failures=[PermissionError], timeout_s=2))
+        assert {each.value: (each.status, each.error) for each in run.history if each.error and each.value < 9} == {
+            3: ("unknown", "no result within 2 s"),
+            4: ("unknown", "the client's process exited with status -9"),
+            5: ("unknown", "ZeroDivisionError: division by zero"),
+            6: ("unknown", "write returned False"),
+            7: ("failed", "PermissionError: read-only"),
+        }
+
+    def test_a_cache_in_an_asynchronous_driver_is_not_linearizable(self):
+        async def write(cache, key, value):
+            self.file.with_name(str(value)).write_text(str(value))
+            self.file.with_name(str(value)).rename(self.file.with_name(key))
+
+        async def read(cache, key):
+            return path.read_text() if (path := self.file.with_name(key)).exists() else None
+
+        async def read_cached(cache, key):
+            cache[key] = cache.get(key) or await read(cache, key)
+            return cache[key]
+
+        assert self.run(write, read, model="register")
+        assert "not linearizable" in str(self.run(write, read_cached, model="register", connect=lambda _: {}).result)
+
+    def test_clients_follow_replacements(self):
+        def replace_members():
+            self.running = [Member(name, str(self.file)) for name in "cd"]
+
+        assert (run := self.run(fault=replace_members))
+        assert run.workload.members == ("c", "d")
+
+    def test_a_missing_member_is_inconclusive_and_a_read_only_application_fails(self):
+        broken = self.file.with_name("broken")
+        run = self.run(lambda *call: not broken.exists() and append(*call), fault=broken.touch, recovery_timeout_s=1)
+        assert str(run.result).startswith("failed: no write was acknowledged in 1 s without a fault (a, b: write ret")
+        run = self.run(fault=self.running.pop, recovery_timeout_s=2)
+        assert str(run.result) == "inconclusive: the end state of b could not be read: the Pod is not running"
+
+    def test_mistakes_in_the_functions_are_found_before_any_fault(self):
+        with pytest.raises(NotSteady, match=r"read returned \['x'\], which lacks the integer"):
+            self.run(read=lambda member: ["x"], recovery_timeout_s=0.01)
+        with pytest.raises(NotSteady, match="first write did not succeed .a, b: exit status 127: .*not found"):
+            self.run("no-such-program")
