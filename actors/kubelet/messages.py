@@ -19,6 +19,7 @@ NOT_FOUND = "not_found"  # the Pod, container or previous container instance is 
 BAD_REQUEST = "bad_request"  # conflicting options or an ambiguous container
 NOT_RUNNING = "not_running"  # the container has not started yet
 TIMEOUT = "timeout"  # the command did not finish in time and was killed
+VOLUME_IN_USE = "volume_in_use"  # the operation has to wait until no Pod mounts the volume
 UNSUPPORTED = "unsupported"  # the node is simulated, so its containers run no processes
 FAILED = "failed"  # the runtime failed, for example because the executable does not exist
 UNREACHABLE = "unreachable"  # the port is closed or the address is unreachable
@@ -282,6 +283,31 @@ class CreateVolumeRequest(Request, frozen=True, array_like=True, gc=False):
     claim: str
 
 
+class CreateDiskRequest(Request, frozen=True, array_like=True, gc=False):
+    """A request to create a virtual disk unless it exists. Errors: NOT_FOUND, FAILED."""
+
+    method: ClassVar[str] = "kubelet.create_disk"
+    roles: ClassVar[frozenset[str]] = frozenset({"controller-manager"})
+    reply: ClassVar[type[Record]] = Empty
+
+    name: str
+    store: str
+    claim: str
+    capacity_bytes: int
+
+
+class GrowDiskRequest(Request, frozen=True, array_like=True, gc=False):
+    """A request to enlarge a virtual disk. Errors: NOT_FOUND, VOLUME_IN_USE, FAILED."""
+
+    method: ClassVar[str] = "kubelet.grow_disk"
+    roles: ClassVar[frozenset[str]] = frozenset({"controller-manager"})
+    reply: ClassVar[type[Record]] = Empty
+
+    name: str
+    store: str
+    capacity_bytes: int
+
+
 class VolumeCopy(Record, frozen=True, array_like=True, gc=False):
     path: str
     identity: str  # the same for all nodes that see this directory
@@ -375,6 +401,7 @@ class StatsRequest(Request, frozen=True, array_like=True, gc=False):
 
 FAULT_LEASE_S = 10.0  # a fault that is not renewed for this long is reverted; long enough for several renewals
 MAX_STRESS_WORKERS = 64  # threads for each container; more of them would add no load on most machines
+MAX_DISK_IOPS, MAX_DISK_BYTES_S = 10_000, 2**30  # a higher limit cannot be told from the speed of a loop device
 MAX_DELAY_MS = 3_600_000
 EVERY_ADDRESS = ("0.0.0.0/0", "::/0")
 
@@ -463,8 +490,39 @@ class FailDns(_Effect, frozen=True, tag="dns"):
     answer: Literal["error", "random"] = "error"
 
 
+class PowerLoss(_Effect, frozen=True, tag="power-loss"):
+    """Halt the Pod without closing its connections, and discard the unsynced writes of its virtual disks."""
+
+    whole_node: bool = False  # also accept a Pod that has no virtual disk or no network of its own
+
+
+class StallDisk(_Effect, frozen=True, tag="disk-stall"):
+    """Block all writes to virtual disks."""
+
+    volumes: tuple[str, ...] = ()  # names or mount paths; empty for all virtual disks of the Pod
+
+
+class SlowDisk(_Effect, frozen=True, tag="disk-slow"):
+    """Limit the rates at which each container reads from and writes to virtual disks. 0 is no limit."""
+
+    volumes: tuple[str, ...] = ()
+    iops: Annotated[int, Meta(ge=0, le=MAX_DISK_IOPS)] = 0
+    bytes_s: Annotated[int, Meta(ge=0, le=MAX_DISK_BYTES_S)] = 0
+
+    def __post_init__(self) -> None:
+        if not (self.iops or self.bytes_s) or self.iops == 1 or 0 < self.bytes_s < 4096:  # cgroup v2 rejects 1
+            raise ValueError("a slow disk needs iops of at least 2, bytes_s of at least 4096, or both")
+
+
+class FillDisk(_Effect, frozen=True, tag="disk-fill"):
+    """Take all free space of virtual disks."""
+
+    volumes: tuple[str, ...] = ()
+
+
+DiskEffect = StallDisk | SlowDisk | FillDisk
 PacketEffect = DropPackets | EmulateNetwork | LimitBandwidth
-Effect = KillContainers | StopContainers | PauseContainers | Stress | PacketEffect | FailDns
+Effect = KillContainers | StopContainers | PauseContainers | Stress | PacketEffect | FailDns | PowerLoss | DiskEffect
 
 
 class FaultStatus(Record, frozen=True, array_like=True, gc=False):

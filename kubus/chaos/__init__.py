@@ -18,6 +18,7 @@ pods           deletes the user's Pods, and checks that they recover
 pod_selection  decides which Pods and which of their packets a fault affects
 pod_injector   has the kubelets hold a fault of Pods
 pod_faults     the faults of Pods as context managers
+disk_faults    power loss and the faults of virtual disks as context managers
 chaos_mesh     translates the manifests of Chaos Mesh into faults of Pods
 links          partitions and throttles the links of nodes with `own_network`
 site           the local cluster's endpoints and networks

@@ -10,12 +10,16 @@ from kubus.actors.kubelet.messages import (
     Effect,
     EmulateNetwork,
     FailDns,
+    FillDisk,
     KillContainers,
     LimitBandwidth,
     PacketEffect,
     PauseContainers,
     Percent,
     Port,
+    PowerLoss,
+    SlowDisk,
+    StallDisk,
     StopContainers,
     Stress,
 )
@@ -164,6 +168,7 @@ class PodSelection(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unkno
     count: Annotated[int, msgspec.Meta(ge=1)] | None = None
     percent: Percent | None = None  # rounded up
     seed: int = 0
+    all_namespaces: bool = False  # in place of `namespaces`
     # A run puts the "leader" into `names` when the fault begins. Peers can be the "others" that it has not chosen.
     part: Literal["", "minority", "majority", "leader", "others"] = ""
 
@@ -249,6 +254,14 @@ class PodFault(msgspec.Struct, frozen=True, omit_defaults=True, tag_field="fault
             case FailDns():
                 verb = "fail" if effect.answer == "error" else "falsify"
                 return f"{verb} DNS queries for {', '.join(effect.patterns) or 'all names'} in"
+            case PowerLoss():
+                return "cut the power of"
+            case StallDisk() | FillDisk():
+                verb = "stall" if isinstance(effect, StallDisk) else "fill"
+                return f"{verb} {', '.join(effect.volumes) or 'the disks'} of"
+            case SlowDisk():
+                limits = [f"{effect.iops} IOPS"] * bool(effect.iops) + [f"{effect.bytes_s} B/s"] * bool(effect.bytes_s)
+                return f"limit to {' and '.join(limits)} {', '.join(effect.volumes) or 'the disks'} of"
             case DropPackets():
                 return "drop the packets of"
             case LimitBandwidth():
@@ -273,6 +286,11 @@ def build_pod_fault(fields: Mapping[str, Any]) -> PodFault:
     except msgspec.ValidationError as error:
         raise ValueError(f"invalid fault: {error}") from None
     return fault
+
+
+def node_power_loss(node: str, for_s: float = 0.0) -> PodFault:
+    """Return the fault that cuts the power of all Pods on a node."""
+    return PodFault(PodSelection(("default",), nodes=(node,), all_namespaces=True), PowerLoss(whole_node=True), for_s)
 
 
 Fault = (

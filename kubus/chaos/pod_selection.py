@@ -6,7 +6,7 @@ to the new primary. A matching Pod that starts during the fault joins it, so tha
 
 import math
 import random
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from typing import Any, NamedTuple
 
 from kubus.actors.kubelet.messages import EVERY_ADDRESS, DropPackets, PacketEffect
@@ -26,12 +26,14 @@ def uid_of(pod: Object) -> str:
     return str(pod["metadata"]["uid"])
 
 
-async def list_pods(api: ApiClient, selections: Iterable[PodSelection]) -> list[Object]:
+async def list_pods(api: ApiClient, selections: Sequence[PodSelection]) -> list[Object]:
     """Return all Pods in the namespaces of the selections. Raises ApiError or BusError."""
     return await list_objects(api, "pods", selections)
 
 
-async def list_objects(api: ApiClient, resource: str, selections: Iterable[PodSelection]) -> list[Object]:
+async def list_objects(api: ApiClient, resource: str, selections: Sequence[PodSelection]) -> list[Object]:
+    if any(selection.all_namespaces for selection in selections):
+        return list((await api.list(resource))["items"])
     namespaces = sorted({namespace for selection in selections for namespace in selection.namespaces})
     return [item for namespace in namespaces for item in (await api.list(resource, namespace))["items"]]
 
@@ -48,7 +50,7 @@ async def matching_pods(api: ApiClient, selection: PodSelection, pods: Sequence[
     def matches(pod: Object) -> bool:
         metadata = pod["metadata"]
         return (
-            metadata["namespace"] in selection.namespaces
+            (selection.all_namespaces or metadata["namespace"] in selection.namespaces)
             and not (selection.part == "others" and pod["spec"].get("hostNetwork"))
             and labels.matches(metadata.get("labels"))
             and fields_match(fields, lambda path: _read_field(pod, path))

@@ -17,7 +17,7 @@ from kubus.api.client.paths import object_path, path_segment
 from kubus.api.meta import key_of
 from kubus.bus.blocking import has_running_loop
 from kubus.bus.errors import Unavailable
-from kubus.chaos import pod_faults
+from kubus.chaos import disk_faults, pod_faults
 from kubus.client import failure_report, pod_access
 from kubus.client.api import QueueingApiClient, warn_caller
 from kubus.client.commands import COMMAND_LINE, COMMAND_TIMEOUT_S, CommandFailedError, environment_for, run_command
@@ -475,6 +475,24 @@ class AsyncCluster(AsyncConnection):
     fail_dns = pod_faults.for_asyncio(pod_faults.fail_dns)
     stress = pod_faults.for_asyncio(pod_faults.stress)
     pause_containers = pod_faults.for_asyncio(pod_faults.pause_containers)
+    power_off = pod_faults.for_asyncio(disk_faults.power_off)
+    stall_disk = pod_faults.for_asyncio(disk_faults.stall_disk)
+    slow_disk = pod_faults.for_asyncio(disk_faults.slow_disk)
+    fill_disk = pod_faults.for_asyncio(disk_faults.fill_disk)
+
+    async def power_loss(
+        self,
+        pods: str | None = None,
+        *,
+        node: str | None = None,
+        namespace: str = "default",
+        count: int | None = None,
+        timeout_s: float | None = None,
+    ) -> "FaultProof":
+        """Cut the power as `power_off` does, and restore it at once. The Pods then start as after a reboot."""
+        await self._begin_call()
+        async with self.power_off(pods, node=node, namespace=namespace, count=count, timeout_s=timeout_s) as proof:
+            return proof
 
     async def kill_containers(
         self,

@@ -9,7 +9,7 @@ from typing import Literal, TypeVar, overload
 
 from kubus.api.client import ApiClient
 from kubus.bus.address import Directory
-from kubus.chaos import pod_faults
+from kubus.chaos import disk_faults, pod_faults
 from kubus.client.async_cluster import AsyncCluster, Patch
 from kubus.client.commands import CommandFailedError
 from kubus.client.wait_loop import DEFAULT_WAIT_TIMEOUT_S, WaitError
@@ -57,6 +57,11 @@ class Cluster(connection.Cluster):
     stress = pod_faults.stress
     pause_containers = pod_faults.pause_containers
     kill_containers = blocking(AsyncCluster.kill_containers)
+    power_loss = blocking(AsyncCluster.power_loss)
+    power_off = disk_faults.power_off
+    stall_disk = disk_faults.stall_disk
+    slow_disk = disk_faults.slow_disk
+    fill_disk = disk_faults.fill_disk
 
     # With `blocking`, mypy would not infer the results of these for a resource that is a plain string.
 

@@ -6,6 +6,7 @@ standard_paths   the paths that node agents expect on every node
 machine          detection of CNI plugins, busybox and capabilities
 verified_runtimes  remembers the runtimes on which a test sandbox has started
 mounting         tmpfs, overlay and bind mounts
+disk_images      the sparse files that hold virtual disks
 system_logs      the Pod logs in /var/log
 grpc_channel     gRPC channels to containerd and to kubelet plugins
 images/          image names, archives and pull credentials

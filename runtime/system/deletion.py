@@ -78,14 +78,18 @@ def remove_tree(path: Path, *, inside: Path) -> None:
 # -- mounts
 
 
-def mounts_below(path: Path) -> list[Path]:
-    """Return the mount points at or below a path, in mount order. Without /proc, the list is empty."""
+def mounts_below(path: Path, device: str = "") -> list[Path]:
+    """Return the mount points at or below a path, in mount order. Without /proc, the list is empty.
+
+    `device`, as MAJOR:MINOR, selects the mounts of one file system.
+    """
     try:
         table = MOUNT_TABLE.read_text("utf-8", "surrogateescape")
     except FileNotFoundError:
         return []
     prefix = os.path.join(os.path.realpath(path), "")
-    return [Path(mount.point) for mount in parse_mountinfo(table) if (mount.point + "/").startswith(prefix)]
+    mounts = (mount for mount in parse_mountinfo(table) if device in ("", mount.device))
+    return [Path(mount.point) for mount in mounts if (mount.point + "/").startswith(prefix)]
 
 
 def unmount(path: Path, *, inside: Path) -> None:

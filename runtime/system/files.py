@@ -6,9 +6,10 @@ that a step is complete.
 """
 
 import contextlib
+import fcntl
 import os
 import sys
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from pathlib import Path
 
 from kubus.runtime.system.user_namespace import can_preserve_owner
@@ -51,6 +52,17 @@ def make_directory(path: Path, mode: int = 0o777) -> None:
     make_directory(path.parent)
     path.mkdir(mode=mode, exist_ok=True)
     sync_directory(path.parent)
+
+
+@contextlib.contextmanager
+def locked_directory(path: Path) -> Iterator[None]:
+    """Hold an exclusive lock on a directory, waiting for other threads and processes. Raises OSError."""
+    descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
+    try:
+        fcntl.flock(descriptor, fcntl.LOCK_EX)
+        yield
+    finally:
+        os.close(descriptor)
 
 
 def sync_trees(roots: Iterable[Path]) -> None:

@@ -10,11 +10,11 @@ from typing import Any
 
 from kubus.api.features.fields import POD_SPEC_PATHS
 from kubus.api.meta import Object
+from kubus.api.objects.local_volumes import BUILTIN_PROVISIONERS
 
 _FieldTree = dict[str, "_FieldTree | UnsupportedField"]
 
 POD_SPEC = "*"  # stands for the Pod spec in any resource that has one
-BUILTIN_PROVISIONER = "kubus.dev/hostpath"
 
 _VOLUME_PLUGINS = (
     "awsElasticBlockStore", "azureDisk", "azureFile", "cephfs", "cinder", "fc", "flexVolume", "flocker",
@@ -56,7 +56,7 @@ def _lacks_review_version_v1(versions: list[str], obj: Object) -> bool:
 
 
 def _uses_builtin_provisioner(value: Any, storage_class: Object) -> bool:
-    return storage_class.get("provisioner") == BUILTIN_PROVISIONER
+    return storage_class.get("provisioner") in BUILTIN_PROVISIONERS
 
 
 def _enforces_mountable_secrets(value: Any, account: Object) -> bool:

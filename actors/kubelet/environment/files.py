@@ -15,6 +15,7 @@ from kubus.actors.kubelet.volumes.volumes import VolumeError
 from kubus.runtime.histograms import DurationHistograms
 
 if TYPE_CHECKING:
+    from kubus.actors.kubelet.volumes.claims import VolumeLocation
     from kubus.api_types.core_v1 import Container, Pod, ResourceStatus, Volume
 
 UNKNOWN_POD = ("unknown", "unknown")  # namespace and name
@@ -108,6 +109,16 @@ class PodFileManager:
     def has_volume(self, pod: Pod, volume: Volume) -> bool:
         """Return whether a Pod's volume has been set up."""
         return True
+
+    def volume_location(self, uid: str, volume: str) -> VolumeLocation | None:
+        """Return where one of a Pod's persistent volumes is, once that is known."""
+        return None
+
+    def refresh_volumes(self, uid: str) -> None:
+        """Have the Pod's worker call `prepare` again."""
+
+    def clear_memory_volumes(self, pod: Pod) -> None:
+        """Discard the content of the Pod's memory-backed emptyDirs, as a reboot does. Raises OSError."""
 
     def pvc_volume_paths(self, pod: Pod) -> Mapping[str, tuple[str, Path]]:
         """Return the PVC name and host path of each PVC volume, except block volumes."""

@@ -29,7 +29,7 @@ from kubus.actors.kubelet.pods.kuberuntime.container_spec import DEFAULT_TERMINA
 from kubus.actors.kubelet.resources import ENVIRONMENT_SOURCES, PERSISTENT_VOLUME_CLAIMS, SECRETS
 from kubus.actors.kubelet.runtime.runtime import ContainerStatus, Device, Dns, ImageAuth, Mount, RuntimeDriver
 from kubus.actors.kubelet.volumes import container_files, content, ownership
-from kubus.actors.kubelet.volumes.claims import PvcResolver, claim_volumes
+from kubus.actors.kubelet.volumes.claims import PvcResolver, VolumeLocation, claim_volumes
 from kubus.actors.kubelet.volumes.cluster_keys import ClusterKeyMasker
 from kubus.actors.kubelet.volumes.csi.csi_volume import is_resize_pending
 from kubus.actors.kubelet.volumes.image_volumes import ImageVolumes
@@ -286,6 +286,15 @@ class PodFiles(PodFileManager):
 
     def has_volume(self, pod: Pod, volume: Volume) -> bool:
         return self._volumes.exists(pod, volume)
+
+    def volume_location(self, uid: str, volume: str) -> VolumeLocation | None:
+        return self._claims.location(uid, volume)
+
+    def refresh_volumes(self, uid: str) -> None:
+        self._claims.wake(uid)
+
+    def clear_memory_volumes(self, pod: Pod) -> None:
+        self._volumes.clear_memory_volumes(pod)
 
     def pvc_volume_paths(self, pod: Pod) -> Mapping[str, tuple[str, Path]]:
         found = {}

@@ -1,6 +1,6 @@
 """Faults that the kubelet injects into its Pods for chaos tests. The package is loaded when it is first needed.
 
-A fault exists only in a Pod's network namespace or in the cgroups of its containers, so it works with every runtime.
+A fault exists only in a Pod's network namespace, its cgroups or its virtual disks, so it works with every runtime.
 
 leases         the bus methods, which hold each fault until its caller stops renewing it
 target         the Pod that a fault affects
@@ -8,5 +8,8 @@ guard          reverts a change in the kernel even if the kubelet is killed
 containers     kills, stops, pauses and stresses containers
 stress_worker  the program that uses a container's CPU time and memory
 packets        drops, delays and throttles packets
+power_loss     halts a Pod, and discards what it has not synced
+disks          stalls, throttles and fills virtual disks
+stall_worker   the program that keeps a virtual disk stalled
 dns_relay      fails DNS queries
 """

@@ -10,7 +10,7 @@ from contextlib import AbstractAsyncContextManager, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from kubus.actors.kubelet.faults import containers, packets
+from kubus.actors.kubelet.faults import containers, disks, packets, power_loss
 from kubus.actors.kubelet.faults.guard import RevertError
 from kubus.actors.kubelet.faults.target import Observer, Target
 from kubus.actors.kubelet.messages import (
@@ -21,10 +21,14 @@ from kubus.actors.kubelet.messages import (
     Effect,
     FailDns,
     FaultStatus,
+    FillDisk,
     HoldFaultRequest,
     KillContainers,
     PauseContainers,
+    PowerLoss,
     ReleaseFaultRequest,
+    SlowDisk,
+    StallDisk,
     StopContainers,
     Stress,
 )
@@ -173,6 +177,10 @@ async def _check(target: Target, effect: Effect) -> None:
             target.container_names(effect.containers)
         case Stress():
             containers.check_stress(target, effect)
+        case PowerLoss():
+            power_loss.check(target, effect)
+        case StallDisk() | SlowDisk() | FillDisk():
+            disks.check(target, effect)
         case FailDns():
             from kubus.actors.kubelet.faults import dns_relay  # only this fault needs dnspython
 
@@ -191,6 +199,10 @@ def _apply(target: Target, effect: Effect) -> AbstractAsyncContextManager[Observ
             return containers.pause(target, effect)
         case Stress():
             return containers.stress(target, effect)
+        case PowerLoss():
+            return power_loss.cut_power(target)
+        case StallDisk() | SlowDisk() | FillDisk():
+            return disks.disturb(target, effect)
         case FailDns():
             from kubus.actors.kubelet.faults import dns_relay
 

@@ -4,7 +4,7 @@ hostPath, local and CSI volumes are supported, as file systems or block devices.
 too. A PVC that is unbound, being deleted or bound to another node's volume raises `ClaimNotReadyError`, and the Pod is
 retried when the PVC changes. A ReadWriteOncePod PVC stays with its first Pod until that Pod terminates.
 
-Volumes of the default StorageClass are in this node's volume `store`. This module never creates their directories.
+Volumes of the built-in StorageClasses are in this node's volume `store`. This module never creates their directories.
 """
 
 from __future__ import annotations
@@ -24,10 +24,12 @@ from kubus.actors.kubelet.volumes.static_data import StaticVolumeData
 from kubus.actors.kubelet.volumes.store import VolumeStore
 from kubus.api.client import ApiClient
 from kubus.api.errors import ApiError
+from kubus.api.machine.volume_store import DISK_IMAGE
 from kubus.api.meta import is_controlled_by, is_terminating
 from kubus.api.objects import local_volumes, static_volumes
 from kubus.api.objects.node_selector import matches_selector
 from kubus.api.objects.pods import container_statuses, volume_claim_name
+from kubus.api.objects.volume_matching import capacity_bytes
 from kubus.runtime import cluster_time
 from kubus.runtime.objects import ResourceName
 from kubus.runtime.offload import run_in_thread
@@ -50,6 +52,12 @@ class ClaimNotReadyError(Exception):
 
 
 @dataclass(frozen=True, slots=True)
+class VirtualDisk:
+    image: Path
+    capacity_bytes: int
+
+
+@dataclass(frozen=True, slots=True)
 class VolumeLocation:
     """The location of a persistent or CSI volume on this node.
 
@@ -60,6 +68,7 @@ class VolumeLocation:
     is_block  the volume is passed to containers as a raw block device
     csi       the CSI volume to mount at the path
     name      the PersistentVolume's name, if fsGroup applies
+    disk      the virtual disk to mount at the path
     """
 
     path: Path
@@ -70,6 +79,7 @@ class VolumeLocation:
     is_block: bool = False
     csi: CsiVolume | None = None
     name: str = ""
+    disk: VirtualDisk | None = None
 
     @property
     def is_node_path(self) -> bool:
@@ -149,8 +159,11 @@ def location_in_volume_store(
         _move_volume_data_into_store(store, volume, node["metadata"]["name"], has_run)
     if store.path(name).is_dir():
         store.record_claim(name, f"{namespace}/{claim['metadata']['name']}")
-    lost = f'the data of volume "{name}" is missing: {store.path(name)} does not exist. {remedy}'
-    return VolumeLocation(store.path(name), is_owned=True, if_lost=lost, name=name)
+    is_disk = local_volumes.is_virtual_disk(volume)
+    path = store.path(name) / DISK_IMAGE if is_disk else store.path(name)
+    disk = VirtualDisk(path, capacity_bytes(volume)) if is_disk else None
+    lost = f'the data of volume "{name}" is missing: {path} does not exist. {remedy}'
+    return VolumeLocation(path, is_owned=True, if_lost=lost, name=name, disk=disk)
 
 
 def _move_volume_data_into_store(store: VolumeStore, volume: PersistentVolume, node: str, has_run: bool) -> None:
@@ -189,7 +202,9 @@ def csi_location(volume: CsiVolume) -> VolumeLocation:
     return VolumeLocation(Path(), kind, volume.readonly, is_block=volume.is_block, csi=volume)
 
 
-def with_csi_mount_path(location: VolumeLocation, paths: KubeletPaths, uid: str) -> VolumeLocation:
+def with_mount_path(location: VolumeLocation, paths: KubeletPaths, uid: str) -> VolumeLocation:
+    if location.disk is not None:
+        return replace(location, path=paths.volume(uid, "local-volume", location.name))
     if location.csi is None:
         return location
     return replace(location, path=records.published_volume_record(paths, uid, location.csi).path)
@@ -219,10 +234,10 @@ class PvcResolver:
     ):
         """Create the resolver. `lookup` returns a watched PVC, `node` the Node object, and `others` the admitted Pods.
 
-        `wake(uid)` retries a Pod that is waiting for a ReadWriteOncePod PVC.
+        `wake(uid)` has a Pod's volumes prepared again, for example when a ReadWriteOncePod PVC has become free.
         """
         self._api, self._lookup, self._node, self._others = api, lookup, node, others
-        self._wake, self._paths = wake, paths
+        self.wake, self._paths = wake, paths
         self._store = VolumeStore(paths)
         self._static_data = StaticVolumeData(paths, filesystem)
         self._waiting: set[str] = set()  # UIDs of Pods waiting for a ReadWriteOncePod PVC
@@ -249,7 +264,7 @@ class PvcResolver:
         for source in (item for item in pod["spec"].get("volumes") or () if "csi" in item):
             locations[source["name"]] = csi_location(csi_volume.from_inline_volume(pod, source))
         uid = pods.uid(pod)
-        self._locations[uid] = {name: with_csi_mount_path(found, self._paths, uid) for name, found in locations.items()}
+        self._locations[uid] = {name: with_mount_path(found, self._paths, uid) for name, found in locations.items()}
 
     async def _locate_volume(self, pod: Pod, claim: PersistentVolumeClaim, name: str, readonly: bool) -> VolumeLocation:
         volume = await self._fetch_persistent_volume(name)
@@ -294,7 +309,7 @@ class PvcResolver:
         self._waiting.discard(uid)
         waiting, self._waiting = self._waiting, set()
         for other in sorted(waiting):
-            self._wake(other)
+            self.wake(other)
 
     async def _fetch_persistent_volume(self, name: str) -> PersistentVolume:
         try:

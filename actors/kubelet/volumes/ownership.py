@@ -13,6 +13,7 @@ from pathlib import Path
 
 from kubus.actors.kubelet.node.paths import KubeletPaths
 from kubus.runtime import environment
+from kubus.runtime.system.files import sync_directory
 
 READ_MODE_BITS, READ_WRITE_MODE_BITS, EXECUTE_MODE_BITS = 0o440, 0o660, 0o110  # for owner and group, as in Kubernetes
 ON_ROOT_MISMATCH = "OnRootMismatch"
@@ -70,6 +71,7 @@ def apply_fs_group_on_first_mount(
         if not any(user.is_relative_to(paths.root) for user in users):
             # The record of another node on this machine can outlive that node, so it must not block a new group.
             set_volume_ownership(root, group, ON_ROOT_MISMATCH if users else policy, progress=progress)
+            sync_directory(root)  # commits the journal, so that a power loss cannot undo what the record says
         elif (present := root.stat().st_gid) != group:
             warning = (
                 f"fsGroup {group} was not applied, because another Pod uses the volume, which has group {present}. "

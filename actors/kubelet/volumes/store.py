@@ -1,5 +1,5 @@
-"""Manages a node's volume store, the directory that holds the volumes of the default StorageClass. Every method can
-block and raise OSError.
+"""Manages a node's volume store, the directory that holds the volumes of the built-in StorageClasses. Every method
+can block and raise OSError.
 
 `kubus.api.machine.volume_store` describes the layout. Kubelets that share a data directory share the store, so changes
 take a lock on it.
@@ -11,25 +11,24 @@ directory into the store; containers that have it mounted do not notice the rena
 
 import contextlib
 import errno
-import fcntl
 import hashlib
 import os
-from collections.abc import Iterator
 from pathlib import Path
 
 from kubus.actors.kubelet.messages import VolumeCopies, VolumeCopy
 from kubus.actors.kubelet.node.paths import KubeletPaths
 from kubus.api.machine.data_dir_location import MACHINE_ID, recorded_location
-from kubus.api.machine.volume_store import CLAIMS, STORES, VOLUMES, is_volume_name, store_ids
+from kubus.api.machine.volume_store import CLAIMS, DISK_IMAGE, STORES, VOLUMES, is_volume_name, store_ids
 from kubus.api.objects.local_volumes import INSTANCE_LABEL, STORE_LABEL
 from kubus.runtime import environment
 from kubus.runtime.names import InvalidNameError, parse_volume_name
 from kubus.runtime.system import deletion
-from kubus.runtime.system.files import atomic_write, make_directory, sync_directory
+from kubus.runtime.system.files import atomic_write, locked_directory, make_directory, sync_directory
 from kubus.runtime.system.ownership import enclosing_data_dir
 
 BOOT_ID_PATH = Path("/proc/sys/kernel/random/boot_id")
 VOLUME_MODE = 0o777  # a Pod can run as any user
+DISK_DIRECTORY_MODE = 0o700  # the kernel trusts the content of an image
 
 # What a node's directory held when a kubelet of this release first started in it.
 HISTORY_NEW_NODE = "new"  # nothing: a new node, a replaced machine or a restored snapshot
@@ -85,7 +84,7 @@ class VolumeStore:
         make_directory(self._paths.root)
         atomic_write(self._paths.upgrade_history_file, history)
 
-    def create(self, name: str, claim: str) -> None:
+    def create(self, name: str, claim: str, mode: int = VOLUME_MODE) -> None:
         """Create the directory of a volume, unless it already exists."""
         path = self.path(name)
         with self._locked():
@@ -93,10 +92,31 @@ class VolumeStore:
                 path.unlink(missing_ok=True)  # a link whose target is lost
                 partial = self.root / f".new-{name}"
                 partial.mkdir(exist_ok=True)
-                partial.chmod(VOLUME_MODE)
+                partial.chmod(mode)
                 partial.rename(path)
                 sync_directory(self.root)
         self.record_claim(name, claim)
+
+    def create_disk(self, name: str, claim: str, capacity_bytes: int) -> None:
+        """Create a virtual disk, unless it already exists. A failure leaves nothing behind."""
+        from kubus.node import disk_images  # most nodes never have one
+
+        disk_images.check_supported()
+        self.create(name, claim, DISK_DIRECTORY_MODE)
+        try:
+            disk_images.create(self.path(name) / DISK_IMAGE, capacity_bytes, VOLUME_MODE)
+        except OSError:
+            if not any(self.path(name).iterdir()):
+                self.path(name).rmdir()
+                (self.root / CLAIMS / name).unlink()
+            raise
+
+    def grow_disk(self, name: str, capacity_bytes: int) -> bool:
+        """Enlarge a virtual disk. Return False if that has to wait until it is unmounted."""
+        from kubus.node import disk_images
+
+        disk_images.check_supported()
+        return disk_images.grow(self.path(name) / DISK_IMAGE, capacity_bytes)
 
     def record_claim(self, name: str, claim: str) -> None:
         if _read_text_or_empty(self.root / CLAIMS / name) != claim:
@@ -187,15 +207,9 @@ class VolumeStore:
         siblings = self._paths.root.parent.glob(f"*/{self._paths.upgrade_history_file.name}")
         return any(_read_text_or_empty(path) == HISTORY_UPGRADED_WITH_EMPTY_STORE for path in siblings)
 
-    @contextlib.contextmanager
-    def _locked(self) -> Iterator[None]:
+    def _locked(self) -> contextlib.AbstractContextManager[None]:
         make_directory(self.root)
-        descriptor = os.open(self.root, os.O_RDONLY | os.O_DIRECTORY)
-        try:
-            fcntl.flock(descriptor, fcntl.LOCK_EX)
-            yield
-        finally:
-            os.close(descriptor)
+        return locked_directory(self.root)
 
 
 def _move_or_link(source: Path, target: Path) -> None:

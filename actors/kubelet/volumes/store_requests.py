@@ -13,10 +13,13 @@ from kubus.actors.kubelet.messages import (
     BAD_REQUEST,
     FAILED,
     NOT_FOUND,
+    VOLUME_IN_USE,
     AdoptVolumeRequest,
+    CreateDiskRequest,
     CreateVolumeRequest,
     DeleteVolumeRequest,
     FindVolumeRequest,
+    GrowDiskRequest,
     RemoveVolumeRequest,
     VolumeCopies,
 )
@@ -90,10 +93,12 @@ T = TypeVar("T")
 class VolumeStoreHandlers:
     def __init__(self, store: VolumeStore):
         self._store = store
-        self._deletions: dict[str, asyncio.Future[None]] = {}
+        self._operations: dict[tuple[object, ...], asyncio.Future[Any]] = {}
 
     def register(self, server: Server) -> None:
         server.register(CreateVolumeRequest, self.create)
+        server.register(CreateDiskRequest, self.create_disk)
+        server.register(GrowDiskRequest, self.grow_disk)
         server.register(FindVolumeRequest, self.find)
         server.register(AdoptVolumeRequest, self.adopt)
         server.register(DeleteVolumeRequest, self.delete)
@@ -101,6 +106,17 @@ class VolumeStoreHandlers:
     async def create(self, request: CreateVolumeRequest, context: Context) -> Empty:
         await self._check_has_volume_store(request.store)
         await _run_store_operation(self._store.create, request.name, request.claim)
+        return Empty()
+
+    async def create_disk(self, request: CreateDiskRequest, context: Context) -> Empty:
+        await self._check_has_volume_store(request.store)
+        await self._run_once(self._store.create_disk, request.name, request.claim, request.capacity_bytes)
+        return Empty()
+
+    async def grow_disk(self, request: GrowDiskRequest, context: Context) -> Empty:
+        await self._check_has_volume_store(request.store)
+        if not await self._run_once(self._store.grow_disk, request.name, request.capacity_bytes):
+            raise RemoteError(f"volume {request.name} cannot grow while it is mounted", kind=VOLUME_IN_USE)
         return Empty()
 
     async def find(self, request: FindVolumeRequest, context: Context) -> VolumeCopies:
@@ -113,19 +129,21 @@ class VolumeStoreHandlers:
         return Empty()
 
     async def delete(self, request: DeleteVolumeRequest, context: Context) -> Empty:
-        """Delete a volume. If the request times out, the deletion continues and a retry waits for it."""
         await self._check_has_volume_store(request.store)
-        name = request.name
-        if name not in self._deletions:
-            former = Path(request.former) if request.former else None
-            self._deletions[name] = asyncio.ensure_future(_run_store_operation(self._store.delete, name, former))
-        deletion = self._deletions[name]
-        try:
-            await asyncio.shield(deletion)
-        finally:
-            if deletion.done():
-                self._deletions.pop(name, None)
+        await self._run_once(self._store.delete, request.name, Path(request.former) if request.former else None)
         return Empty()
+
+    async def _run_once(self, function: Callable[..., T], *arguments: object) -> T:
+        """Run a slow operation. If its request times out, it continues, and a retry waits for it."""
+        key = (function, *arguments)
+        if key not in self._operations:
+            self._operations[key] = asyncio.ensure_future(_run_store_operation(function, *arguments))
+        operation: asyncio.Future[T] = self._operations[key]
+        try:
+            return await asyncio.shield(operation)
+        finally:
+            if operation.done():
+                self._operations.pop(key, None)
 
     async def _check_has_volume_store(self, store: str) -> None:
         """Raise NOT_FOUND unless `store`, the ID in a request, is the ID of this node's volume directory."""

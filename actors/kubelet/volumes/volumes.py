@@ -141,6 +141,9 @@ class Volumes:
         """Return whether a Pod's volume has been set up. Projected volumes are detected even after a restart."""
         if _is_projected(volume):
             return (self.path(pod, volume) / atomic.DATA_LINK_NAME).is_dir()
+        location = self._location_of(pods.uid(pod), volume["name"])
+        if location is not None and location.disk is not None and not os.path.ismount(location.path):
+            return False
         return volume["name"] in self._set_up_volumes.get(pods.uid(pod), ())
 
     def path(self, pod: Pod, volume: Volume) -> Path:
@@ -246,6 +249,7 @@ class Volumes:
             raise ConfigError(f"volume {wanted['name']} has volumeMode Block, but is specified in volumeMounts")
         if location is not None:
             _check_volume_data_exists(location)  # the runtime would create a missing directory
+            _check_disk_is_mounted(location)
         source, is_readonly = self.path(pod, volume), location is not None and location.readonly
         if file := self._node_file(pod, volume, subpath):
             is_readonly |= file.is_readonly(is_privileged=_is_privileged(container))
@@ -298,6 +302,12 @@ class Volumes:
             found.append(Device(str((file or location).path), wanted["devicePath"], "r" if is_readonly else "rwm"))
         return found
 
+    def clear_memory_volumes(self, pod: Pod) -> None:
+        """Unmount a Pod's memory-backed emptyDirs. The next `prepare` mounts empty ones."""
+        for volume in pod["spec"].get("volumes") or ():
+            if (volume.get("emptyDir") or {}).get("medium"):
+                deletion.unmount(self.path(pod, volume), inside=self._paths.pods)
+
     async def remove(self, uid: str) -> None:
         """Unmount and delete a Pod's directory, in a thread because it can be large."""
         self._set_up_volumes.pop(uid, None)
@@ -327,6 +337,10 @@ class Volumes:
         location = self._location_of(pods.uid(pod), volume["name"])
         if location is not None:
             _check_volume_data_exists(location)
+            if location.disk is not None:
+                from kubus.actors.kubelet.volumes import virtual_disks
+
+                virtual_disks.ensure_mounted(location.disk, path, self._paths.pod(pods.uid(pod)), self._log)
             if location.is_node_path:
                 self._share_with_container(pod, volume, location.kind)
             self._check_host_path(path, location.kind)
@@ -458,8 +472,16 @@ def huge_page_bytes(medium: str, pod: Pod) -> int:
 
 
 def _check_volume_data_exists(location: VolumeLocation) -> None:
-    if location.if_lost and not location.path.is_dir():
+    if location.if_lost and not (location.disk.image.is_file() if location.disk else location.path.is_dir()):
         raise ConfigError(location.if_lost)
+
+
+def _check_disk_is_mounted(location: VolumeLocation) -> None:
+    if location.disk is not None:
+        from kubus.actors.kubelet.volumes import virtual_disks
+
+        if not virtual_disks.is_usable(location.disk, location.path):
+            raise ConfigError(f'volume "{location.name}" is not mounted')
 
 
 def _should_mount_recursive_readonly(wanted: VolumeMount) -> bool:

@@ -1,6 +1,7 @@
-"""The volume store of a data directory: `DATA/volumes/`, which holds the volumes of the default StorageClass.
+"""The volume store of a data directory: `DATA/volumes/`, which holds the volumes of the built-in StorageClasses.
 
     PV-NAME/           the data of one PersistentVolume; Kubus writes nothing inside it
+      kubus-disk.img   except for a virtual disk, whose directory has only this image of its file system
     .stores/ID         an empty file for each identity by which PersistentVolumes refer to this store
     .claims/PV-NAME    the volume's PersistentVolumeClaim as namespace/name, for commands that run without a cluster
 
@@ -15,6 +16,7 @@ from pathlib import Path
 from kubus.runtime.names import InvalidNameError, parse_volume_name
 
 VOLUMES, STORES, CLAIMS = "volumes", ".stores", ".claims"
+DISK_IMAGE = "kubus-disk.img"
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,6 +35,12 @@ def list_volumes(data_dir: Path) -> list[StoredVolume]:
         StoredVolume(name, _read_claim_name(root, name), (root / name).resolve(), size_of(root / name))
         for name in names
     ]
+
+
+def disk_images_in(data_dir: Path) -> list[Path]:
+    """Return the images of the virtual disks in a data directory."""
+    images = (directory / DISK_IMAGE for directory in data_dir.glob(f"{VOLUMES}/*"))
+    return sorted(image for image in images if os.path.isfile(image) and not image.is_symlink())
 
 
 def store_ids(data_dir: Path) -> list[str]:
@@ -54,7 +62,8 @@ def size_of(directory: Path) -> int:
     for parent, _, names in os.walk(directory):
         for name in names:
             try:
-                total += os.lstat(os.path.join(parent, name)).st_size
+                status = os.lstat(os.path.join(parent, name))
+                total += status.st_blocks * 512 if name == DISK_IMAGE else status.st_size
             except FileNotFoundError:
                 continue
     return total

@@ -1,4 +1,7 @@
-"""How the API describes the volumes of the default StorageClass, each of which is a directory on one machine.
+"""How the API describes the volumes of the built-in StorageClasses, each of which is a directory on one machine.
+
+The directory of a *virtual disk* holds the image of a file system. Its hostPath names that file with the type
+Directory, so that a kubelet of an earlier release refuses the volume.
 
 A Node has one label for each identity of the volume store in its data directory. A PersistentVolume is in one of three
 states:
@@ -10,15 +13,19 @@ unmigrated  It has neither annotation: an earlier release created or mounted it,
 
 from __future__ import annotations
 
-from pathlib import PurePosixPath
+from pathlib import PurePath, PurePosixPath
 from typing import TYPE_CHECKING
 
+from kubus.api.machine.volume_store import DISK_IMAGE, VOLUMES
 from kubus.api.meta import Object
 
 if TYPE_CHECKING:
     from kubus.api_types.core_v1 import Node, PersistentVolume, VolumeNodeAffinity
 
 PROVISIONER = "kubus.dev/hostpath"
+DISK_PROVISIONER = "kubus.dev/disk"
+BUILTIN_PROVISIONERS = (PROVISIONER, DISK_PROVISIONER)
+DISK_CLASS = "virtual-disk"
 PROVISIONED_BY = "pv.kubernetes.io/provisioned-by"
 
 STORE_LABEL = "store.volumes.kubus.dev/"  # on a Node, followed by the identity
@@ -41,10 +48,25 @@ USE_COPY = "volumes.kubus.dev/use-copy"
 
 
 def is_local(volume: PersistentVolume | Object) -> bool:
-    """Return whether the built-in provisioner, of this or an earlier release, created a PersistentVolume."""
+    """Return whether a built-in provisioner, of this or an earlier release, created a PersistentVolume."""
     path = PurePosixPath((volume["spec"].get("hostPath") or {}).get("path") or "")
-    is_in_store = path.parts[-2:] == ("volumes", volume["metadata"]["name"])
-    return is_in_store and _get_annotation(volume, PROVISIONED_BY) == PROVISIONER
+    directory = path.parent if is_virtual_disk(volume) else path
+    is_in_store = directory.parts[-2:] == (VOLUMES, volume["metadata"]["name"])
+    return is_in_store and _get_annotation(volume, PROVISIONED_BY) in BUILTIN_PROVISIONERS
+
+
+def is_virtual_disk(volume: PersistentVolume | Object) -> bool:
+    return _get_annotation(volume, PROVISIONED_BY) == DISK_PROVISIONER
+
+
+def host_path_in(data_dir: PurePath, name: str, *, is_disk: bool) -> str:
+    """Return the hostPath for the PersistentVolume of a local volume."""
+    return str(data_dir / VOLUMES / name / (DISK_IMAGE if is_disk else ""))
+
+
+def has_disk_image(volume: PersistentVolume | Object) -> bool:
+    """Return whether a volume is a virtual disk that a kubelet has created, so that only a kubelet can resize it."""
+    return is_virtual_disk(volume) and volume_store_id(volume) not in ("", SIMULATED_STORE)
 
 
 def volume_store_id(volume: PersistentVolume | Object) -> str:

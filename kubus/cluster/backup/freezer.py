@@ -17,6 +17,8 @@ from collections.abc import Collection, Iterable, Iterator
 from dataclasses import dataclass
 from pathlib import Path, PurePosixPath
 
+from kubus.api.machine.volume_store import DISK_IMAGE
+from kubus.node import disk_images
 from kubus.node.machine import CGROUP_ROOT
 from kubus.node.paths import slice_path
 from kubus.runtime.system.mountinfo import MountEntry, parse_mountinfo
@@ -87,8 +89,13 @@ def find_writing_pods(instance: str, directory: Path, volumes: Iterable[str]) ->
     pods = {pod: _mounts_of_pod(pod) for pod in _pod_cgroups(detect_freezer(), instance)}
     host = parse_mountinfo(_read_kernel_file(Path("/proc/self/mountinfo")))
     paths = {name: Path(os.path.realpath(directory / name)) for name in volumes}
+    devices = {name: disk_images.device_number(path / DISK_IMAGE) for name, path in paths.items()}
     return {
-        name: frozenset(pod for pod, mounts in pods.items() if can_write_volume(mounts, host, path))
+        name: frozenset(
+            pod
+            for pod, mounts in pods.items()
+            if can_write_volume(mounts, host, path) or any(mount.device == devices[name] for mount in mounts)
+        )
         for name, path in paths.items()
     }
 

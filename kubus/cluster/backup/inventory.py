@@ -8,7 +8,7 @@ from pathlib import Path, PurePosixPath
 import msgspec
 
 from kubus.api.machine.volume_store import CLAIMS, VOLUMES, is_volume_name, store_ids
-from kubus.api.objects.local_volumes import PROVISIONED_BY, PROVISIONER, is_unused
+from kubus.api.objects.local_volumes import BUILTIN_PROVISIONERS, PROVISIONED_BY, is_unused
 from kubus.api.objects.static_volumes import data_path, written_on
 from kubus.cluster.backup.file_trees import disk_usage
 from kubus.runtime.supervisor.datadir import NEW_FILESYSTEM_ENTRIES
@@ -89,7 +89,7 @@ def persistent_volumes_in_datastore(values: Mapping[bytes, bytes]) -> dict[str, 
             found[key.removeprefix(PV_PREFIX).decode(errors="replace")] = PersistentVolume(
                 f"{claim.get('namespace')}/{claim.get('name')}" if claim else "",
                 str((spec.get("capacity") or {}).get("storage", "unknown")),
-                (volume["metadata"].get("annotations") or {}).get(PROVISIONED_BY) == PROVISIONER,
+                (volume["metadata"].get("annotations") or {}).get(PROVISIONED_BY) in BUILTIN_PROVISIONERS,
                 data_path(volume) if spec else "",
                 tuple(written_on(volume)),
             )

@@ -32,7 +32,7 @@ from kubus.api.machine import added_nodes
 from kubus.api.machine.data_dir_location import is_vacated, previous_path
 from kubus.api.machine.network import instance_id_at
 from kubus.api.machine.state_inventory import KEYS, NODE_LOGS, classify
-from kubus.api.machine.volume_store import VOLUMES, is_volume_name
+from kubus.api.machine.volume_store import DISK_IMAGE, VOLUMES, is_volume_name
 from kubus.api.meta import now_rfc3339
 from kubus.api.shared_keys import KeyFileError
 from kubus.bus import Client, Directory
@@ -48,6 +48,7 @@ from kubus.cluster.keys import encryption
 from kubus.cluster.keys.masters import KeyChangeClient, KeyChangeError
 from kubus.cluster.up.records import RESTORE_IN_PROGRESS_DIR, recorded_local_nodes
 from kubus.containerd.paths import containerd_paths
+from kubus.node import disk_images
 from kubus.runtime.clock import SystemClock
 from kubus.runtime.supervisor import datadir, rundir
 from kubus.runtime.system.output_files import check_can_overwrite, open_output_file, own_file_predicate_by_prefix
@@ -366,6 +367,8 @@ def _describe(tree: str) -> str:
 
 def _try_consistent_copy(output: _SnapshotWriter, data_dir: Path, trees: list[str]) -> bool:
     discard = output.checkpoint()
+    for tree in trees:
+        disk_images.flush(data_dir / tree / DISK_IMAGE)
     before = [file_trees.fingerprint(*_source(data_dir, tree)) for tree in trees]
     for tree in trees:
         parts = file_trees.read_tree(*_source(data_dir, tree))

@@ -10,7 +10,6 @@ from pathlib import Path
 import msgspec
 
 from kubus.api.load_balancer import ANNOUNCED_BY, CONDITION, is_managed_by_kubus
-from kubus.api.machine.volume_store import VOLUMES
 from kubus.api.meta import Object
 from kubus.api.objects import ingress, local_volumes
 from kubus.api.objects.pods import is_terminal
@@ -109,7 +108,8 @@ def _rewrite_service(service: Object, moved: AddressMap) -> Object:
 def _rewrite_volume(volume: Object, target: Path) -> Object:
     """Point a local volume to the copy's data, and keep the copy from deleting the data of any other volume."""
     if local_volumes.is_local(volume):
-        volume["spec"]["hostPath"]["path"] = str(target / VOLUMES / volume["metadata"]["name"])
+        name, is_disk = volume["metadata"]["name"], local_volumes.is_virtual_disk(volume)
+        volume["spec"]["hostPath"]["path"] = local_volumes.host_path_in(target, name, is_disk=is_disk)
     else:
         volume["spec"]["persistentVolumeReclaimPolicy"] = "Retain"
     return volume

@@ -37,6 +37,7 @@ from kubus.api.machine.network import (
     vxlan_name,
 )
 from kubus.api.machine.state_inventory import nodes_with_runtime_state
+from kubus.api.machine.volume_store import disk_images_in
 from kubus.cluster.backup.freezer import thaw_all_pods
 from kubus.cluster.machine.disks import user_disk_mounts
 from kubus.cluster.purge.data_files import files_left, mark_if_deleted_by_hand, node_files_left, why_not_purgeable
@@ -51,6 +52,7 @@ from kubus.containerd.paths import (
     fallback_socket_dir,
     shim_socket,
 )
+from kubus.node import disk_images
 from kubus.node.paths import INIT_PROGRAM
 from kubus.node.system_logs import remove_empty_log_dirs
 from kubus.runtime.names import NodeName, parse_node_name
@@ -412,8 +414,10 @@ def purge(scope: PurgeScope) -> list[str]:
     failures: list[str] = []
     try:
         thaw_all_pods(scope.instance)  # under cgroup v1 a frozen process survives SIGKILL
+        for image in disk_images_in(scope.moved_to or scope.data_dir):
+            disk_images.thaw(image)  # and so does one that writes to a stalled disk
     except OSError as error:
-        return [f"thaw the Pods that a snapshot left frozen: {error}"]
+        return [f"thaw the Pods and disks that a snapshot or a fault left frozen: {error}"]
     if docker_failures := _remove_docker_resources(scope):
         return docker_failures  # the data directory is kept, because it records which images Kubus added
     for _ in range(MAX_PURGE_PASSES):

@@ -11,6 +11,7 @@ from kubus.actors.controller_manager.control_loop.actions import Action, Failure
 from kubus.actors.controller_manager.control_loop.controller import Controller
 from kubus.actors.controller_manager.volumes.local_volumes import lifecycle, static
 from kubus.actors.controller_manager.volumes.local_volumes.state import (
+    RETRY_S,
     VolumePlan,
     VolumeState,
     has_real_kubelet,
@@ -19,7 +20,7 @@ from kubus.actors.controller_manager.volumes.local_volumes.state import (
 )
 from kubus.actors.controller_manager.volumes.persistent_volume import provisioner
 from kubus.actors.controller_manager.volumes.persistent_volume.controller import BY_CLAIM, index_pods_by_claim
-from kubus.actors.kubelet.messages import FindVolumeRequest, VolumeCopies
+from kubus.actors.kubelet.messages import VOLUME_IN_USE, FindVolumeRequest, VolumeCopies
 from kubus.api.errors import ApiError
 from kubus.api.meta import has_true_condition, key_of
 from kubus.api.objects import local_volumes as local
@@ -34,7 +35,7 @@ from kubus.api.objects.volume_matching import (
     claims_of_pod,
     storage_class_name,
 )
-from kubus.bus import BusError
+from kubus.bus import BusError, RemoteError
 from kubus.runtime.informer import Informer
 from kubus.runtime.objects import ResourceName
 
@@ -42,7 +43,6 @@ if TYPE_CHECKING:
     from kubus.api_types.core_v1 import Node, PersistentVolume, PersistentVolumeClaim, Pod
     from kubus.api_types.storage_v1 import StorageClass
 
-RETRY_S = 2.0  # after a kubelet whose Node is Ready has failed a request
 BY_VOLUME = "volume"
 
 
@@ -101,8 +101,10 @@ class LocalVolumeController(Controller):
             try:
                 await self.context.kubelets.request(node, request)
             except BusError as error:
+                if isinstance(error, RemoteError) and error.kind == VOLUME_IN_USE:
+                    return lifecycle.postpone_growth(state)
                 message = f'The kubelet of node {node} failed on volume "{state.name}"; retrying: {error.message}'
-                return [state.event("Warning", plan.failure, message), *plan.on_failure, RequeueAfter(RETRY_S)]
+                return [state.event("Warning", plan.failure, message), *plan.on_failure, RequeueAfter(plan.retry_s)]
         return plan.actions
 
     def _recreate_lost_volume_as_empty(self, name: str) -> list[Action]:
@@ -112,8 +114,8 @@ class LocalVolumeController(Controller):
             storage_class: StorageClass = self.classes.get(storage_class_name(claim)) or {
                 "provisioner": local.PROVISIONER
             }
-            is_ours = name == provisioner.volume_name(claim) and storage_class["provisioner"] == local.PROVISIONER
-            if accepts_loss and is_ours:
+            is_builtin = storage_class["provisioner"] in local.BUILTIN_PROVISIONERS
+            if accepts_loss and is_builtin and name == provisioner.volume_name(claim):
                 return [provisioner.create_volume(claim, storage_class, Path(self.context.data_dir))]
         return []
 

@@ -1,4 +1,4 @@
-"""Decides how to create, recover and delete the directory of one local volume.
+"""Decides how to create, grow, recover and delete the directory of one local volume.
 
 The directory is created before the PersistentVolume is assigned to its machine, and a kubelet mounts only assigned
 volumes. An assigned volume without a directory has therefore lost its data. Kubus recreates the directory only if the
@@ -7,7 +7,13 @@ user accepts the loss with an annotation.
 
 from collections.abc import Iterator
 
-from kubus.actors.controller_manager.control_loop.actions import Action, Delete, remove_finalizer
+from kubus.actors.controller_manager.control_loop.actions import (
+    Action,
+    Delete,
+    RequeueAfter,
+    conditional_patch,
+    remove_finalizer,
+)
 from kubus.actors.controller_manager.volumes.local_volumes import migration
 from kubus.actors.controller_manager.volumes.local_volumes.state import (
     FINALIZER,
@@ -16,11 +22,25 @@ from kubus.actors.controller_manager.volumes.local_volumes.state import (
     finalizers,
     node_volume_directory_id,
 )
-from kubus.actors.kubelet.messages import CreateVolumeRequest, DeleteVolumeRequest
+from kubus.actors.kubelet.messages import CreateDiskRequest, CreateVolumeRequest, DeleteVolumeRequest, GrowDiskRequest
 from kubus.api.meta import has_true_condition, is_terminating
 from kubus.api.objects import local_volumes as local
 from kubus.api.objects.pods import is_terminal
-from kubus.api.objects.volume_matching import BOUND, FAILED, RELEASED, SELECTED_NODE, VOLUMES, phase_of
+from kubus.api.objects.volume_matching import (
+    BOUND,
+    CLAIMS,
+    FAILED,
+    RELEASED,
+    SELECTED_NODE,
+    VOLUMES,
+    capacity_bytes,
+    phase_of,
+)
+from kubus.api.quantity import bytes_of
+from kubus.bus import Request
+
+RESIZE_PENDING = "FileSystemResizePending"
+GROWTH_RETRY_S = 60.0  # an attempt can copy the whole image; a change of the volume's Pods also causes one
 
 
 def nodes_to_search_for_volume(state: VolumeState) -> list[str]:
@@ -48,7 +68,8 @@ def plan_volume_changes(state: VolumeState) -> VolumePlan:
     if store := local.volume_store_id(state.volume):
         if state.is_data_loss_accepted:
             return _plan_data_loss_recovery(state, store)
-        return VolumePlan(migration.delete_misplaced_pods(state) or _report_missing_or_duplicate_data(state, store))
+        repairs = migration.delete_misplaced_pods(state) or _report_missing_or_duplicate_data(state, store)
+        return VolumePlan(repairs) if repairs else _plan_growth(state, store)
     return migration.plan_migration(state)
 
 
@@ -65,13 +86,54 @@ def _plan_initial_placement(state: VolumeState) -> VolumePlan:
     stores = local.node_store_ids(node)
     if local.SIMULATED_STORE in stores:
         return VolumePlan([state.assign_to_store(local.SIMULATED_STORE, name)])
-    if not node_volume_directory_id(node):  # a kubelet of an earlier release creates the directory itself
+    if not node_volume_directory_id(node) and not local.is_virtual_disk(state.volume):
+        # A kubelet of an earlier release creates the directory itself.
         return VolumePlan(state.annotate({local.UNUSED: "", local.NODES: name, local.MOUNTED: "false"}))
     if not stores or not has_true_condition(node, "Ready"):
         reason = "is not ready" if stores else "cannot write to volumes/ in its data directory; see the kubelet's log"
         return VolumePlan([*reschedule, state.event("Warning", "ProvisioningFailed", f"Node {name} {reason}.")])
-    request = CreateVolumeRequest(state.name, stores[0], state.claim_key)
+    request = _creation_request(state, stores[0])
     return VolumePlan([state.assign_to_store(stores[0], name)], {name: request}, "ProvisioningFailed", reschedule)
+
+
+def _creation_request(state: VolumeState, store: str) -> Request:
+    if local.is_virtual_disk(state.volume):
+        return CreateDiskRequest(state.name, store, state.claim_key, _disk_bytes(state))
+    return CreateVolumeRequest(state.name, store, state.claim_key)
+
+
+def _disk_bytes(state: VolumeState) -> int:
+    """Return the volume's capacity as an integer that a message can hold. The kubelet refuses far smaller ones."""
+    return min(capacity_bytes(state.volume), 2**63 - 1)
+
+
+def _plan_growth(state: VolumeState, store: str) -> VolumePlan:
+    """Plan to grow a virtual disk to the capacity of its PersistentVolume, and then to report that on its claim."""
+    claim = state.claim
+    if claim is None or phase_of(claim) != BOUND or not local.has_disk_image(state.volume):
+        return VolumePlan()
+    reported_bytes = bytes_of((claim["status"].get("capacity") or {}).get("storage") or 0)
+    if reported_bytes >= capacity_bytes(state.volume) or not (nodes := _ready_nodes_with_volume_store(state, store)):
+        return VolumePlan()
+    size = {"storage": state.volume["spec"]["capacity"]["storage"]}
+    conditions = [each for each in claim["status"].get("conditions") or () if each["type"] != RESIZE_PENDING]
+    status = {"capacity": size, "allocatedResources": size, "conditions": conditions or None}
+    done = state.event("Normal", "VolumeResizeSuccessful", "Resize volume succeeded")
+    report = conditional_patch(CLAIMS, claim, {"status": status}, "status", done=done)
+    request = GrowDiskRequest(state.name, store, _disk_bytes(state))
+    return VolumePlan([report], {nodes[0]: request}, "VolumeResizeFailed", retry_s=GROWTH_RETRY_S)
+
+
+def postpone_growth(state: VolumeState) -> list[Action]:
+    """Return the actions for a virtual disk that its node cannot grow while it is mounted."""
+    assert state.claim is not None, "only a bound volume grows"
+    conditions = state.claim["status"].get("conditions") or []
+    if any(each["type"] == RESIZE_PENDING for each in conditions):
+        return [RequeueAfter(GROWTH_RETRY_S)]
+    message = "The node lacks CAP_SYS_RESOURCE, so it cannot grow a mounted volume. Delete the volume's Pods to finish."
+    status = {"conditions": [*conditions, {"type": RESIZE_PENDING, "status": "True", "message": message}]}
+    done = state.event("Normal", "FileSystemResizeRequired", message)
+    return [conditional_patch(CLAIMS, state.claim, {"status": status}, "status", done=done)]
 
 
 def _nodes_of_pods_using_volume(state: VolumeState) -> Iterator[str]:
@@ -110,7 +172,9 @@ def _plan_data_loss_recovery(state: VolumeState, store: str) -> VolumePlan:
     if not holders:
         return VolumePlan(state.replace_with_empty_volume())
     done = state.annotate_claim({local.ACCEPT_DATA_LOSS: None})
-    if store == local.SIMULATED_STORE or any(report.copies for report in state.reports.values()):
+    copies = [copy for report in state.reports.values() for copy in report.copies]
+    lacks_image = local.is_virtual_disk(state.volume) and all(copy.is_empty for copy in copies)
+    if store == local.SIMULATED_STORE or (copies and not lacks_image):
         message = f'The data of volume "{state.name}" exists on node {holders[0]} and was kept.'
         return VolumePlan([done, state.event("Normal", "VolumeFound", message)])
     if not state.reports:
@@ -119,7 +183,7 @@ def _plan_data_loss_recovery(state: VolumeState, store: str) -> VolumePlan:
             f"If its machine is lost, run: kubectl delete node {' '.join(holders)}"
         )
         return VolumePlan([state.event("Warning", "VolumeUnreachable", message)])
-    request = CreateVolumeRequest(state.name, store, state.claim_key)
+    request = _creation_request(state, store)
     return VolumePlan(
         [done, state.data_loss_accepted_event()], dict.fromkeys(state.reports, request), "ProvisioningFailed"
     )

@@ -24,6 +24,7 @@ from kubus.bus import Request
 if TYPE_CHECKING:
     from kubus.api_types.core_v1 import Node, PersistentVolume, PersistentVolumeClaim, Pod
 
+RETRY_S = 2.0  # after a kubelet whose Node is Ready has failed a request
 FINALIZER = "volumes.kubus.dev/reclaim"  # holds a deleted PersistentVolume until its reclaim policy was applied
 
 
@@ -119,6 +120,7 @@ class VolumePlan:
     requests: Mapping[str, Request] = field(default_factory=dict)
     failure: str = ""  # the reason of the Event when a request fails
     on_failure: list[Action] = field(default_factory=list)
+    retry_s: float = RETRY_S
 
 
 def finalizers(volume: PersistentVolume) -> list[str]:

@@ -24,7 +24,7 @@ from kubus.actors.controller_manager.control_loop.actions import (
 )
 from kubus.actors.controller_manager.volumes.persistent_volume import provisioner
 from kubus.api.meta import Object, is_controlled_by, is_terminating, owner_reference
-from kubus.api.objects.local_volumes import PROVISIONED_BY, PROVISIONER
+from kubus.api.objects.local_volumes import BUILTIN_PROVISIONERS, PROVISIONED_BY, has_disk_image
 from kubus.api.objects.node_selector import matches_selector
 from kubus.api.objects.pods import is_terminal, volume_claim_name
 from kubus.api.objects.volume_matching import (
@@ -184,14 +184,15 @@ def _provision_volume(claim: PersistentVolumeClaim, context: ClaimContext) -> li
     node = selected_node(claim)
     if node and provisioner_name == NO_PROVISIONER:
         return _clear_selected_node(claim, "no persistent volumes available for this claim on the selected node")
-    if node and provisioner_name == PROVISIONER and context.node is None and waits_for_consumer(storage_class):
+    is_builtin = provisioner_name in BUILTIN_PROVISIONERS
+    if node and is_builtin and context.node is None and waits_for_consumer(storage_class):
         return _clear_selected_node(claim, f'node "{node}" not found')
     if provisioner_name.startswith("kubernetes.io/"):
         return [EmitEvent(claim, "Warning", "ProvisioningFailed", f"no volume plugin matched name: {provisioner_name}")]
     if annotations(claim).get(PROVISIONER_ANNOTATIONS[0]) != provisioner_name:
         marks = dict.fromkeys(PROVISIONER_ANNOTATIONS, provisioner_name)
         return [conditional_patch(CLAIMS, claim, {"metadata": {"annotations": marks}})]
-    if provisioner_name != PROVISIONER:
+    if not is_builtin:
         message = (
             f"Waiting for a volume to be created either by the external provisioner '{provisioner_name}' or manually "
             "by the system administrator."
@@ -202,7 +203,7 @@ def _provision_volume(claim: PersistentVolumeClaim, context: ClaimContext) -> li
     if reason := provisioner.unsupported_claim_reason(claim):
         message = f'failed to provision volume with StorageClass "{name}": {reason}'
         return [EmitEvent(claim, "Warning", "ProvisioningFailed", message)]
-    success_message = f"Successfully provisioned volume {provisioner.volume_name(claim)} using {PROVISIONER}"
+    success_message = f"Successfully provisioned volume {provisioner.volume_name(claim)} using {provisioner_name}"
     create = provisioner.create_volume(claim, storage_class, context.data_dir)
     return [create, EmitEvent(claim, "Normal", "ProvisioningSucceeded", success_message)]
 
@@ -290,19 +291,21 @@ def _mark_claim_lost(claim: PersistentVolumeClaim, reason: str, message: str) ->
 def expand_volume(claim: PersistentVolumeClaim, volume: PersistentVolume) -> list[Action]:
     """Return the next write that expands the volume and claim to the requested size, or [] if they are large enough.
 
-    Volumes of the built-in provisioner are directories without a size limit, so only the API objects are updated. Other
-    volumes are left to their driver's resizer.
+    A directory has no size limit, so only the API objects are updated. The local volume controller completes the
+    expansion of a virtual disk. Other volumes are left to their driver's resizer.
     """
     current_bytes = bytes_of(((claim.get("status") or {}).get("capacity") or {}).get("storage") or 0)
     wanted = requested_bytes(claim)
     if wanted <= current_bytes:
         return []
-    if annotations(volume).get(PROVISIONED_BY) != PROVISIONER:
+    if annotations(volume).get(PROVISIONED_BY) not in BUILTIN_PROVISIONERS:
         message = "waiting for an external controller to expand this PVC"
         return [EmitEvent(claim, "Normal", "ExternalExpanding", message)]
     size = {"storage": claim["spec"]["resources"]["requests"]["storage"]}
     if wanted > capacity_bytes(volume):
         return [conditional_patch(VOLUMES, volume, {"spec": {"capacity": size}})]
+    if has_disk_image(volume):
+        return []
     done = EmitEvent(claim, "Normal", "VolumeResizeSuccessful", "Resize volume succeeded")
     return [
         conditional_patch(

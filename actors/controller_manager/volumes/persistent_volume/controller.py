@@ -94,8 +94,9 @@ class PersistentVolumeBinder(Controller):
 
     async def compute_actions(self, key: str, failure: Failure | None) -> list[Action]:
         if key == CLASS:
-            binding_mode = self.context.config.volume_binding_mode or "Immediate"
-            return [] if len(self.classes) else [provisioner.create_default_class(binding_mode)]
+            config, classes = self.context.config, {key_of(each): each for each in self.classes.list()}
+            binding_mode = config.volume_binding_mode or "Immediate"
+            return provisioner.reconcile_classes(classes, binding_mode, config.default_storage_class or "")
         if key.startswith(CLAIM):
             claim = self.claims.get(key.removeprefix(CLAIM))
             return [] if claim is None else reconcile_claim(claim, self._build_claim_context(claim))

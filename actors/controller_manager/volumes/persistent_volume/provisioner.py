@@ -1,19 +1,26 @@
-"""The `kubus.dev/hostpath` provisioner, which creates PersistentVolumes for the default StorageClass.
+"""The built-in StorageClasses, and their provisioners `kubus.dev/hostpath` and `kubus.dev/disk`.
 
 A new volume has no directory and no node affinity. The `local_volumes` controller adds both when its first Pod is
-scheduled, so a claim binds immediately and its Pod can still run on any machine. Capacity is not enforced. The hostPath
+scheduled, so a claim binds immediately and its Pod can still run on any machine. The hostPath
 is the volume's location on a kubelet that shares the controller manager's data directory.
 """
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from kubus.actors.controller_manager.control_loop.actions import Create
-from kubus.api.machine import volume_store
-from kubus.api.objects.default_classes import DEFAULT_STORAGE_CLASS_ANNOTATION
-from kubus.api.objects.local_volumes import PROVISIONED_BY, PROVISIONER, UNUSED
+from kubus.actors.controller_manager.control_loop.actions import Action, Create, conditional_patch
+from kubus.api.objects.default_classes import DEFAULT_STORAGE_CLASS_ANNOTATION, default_class_name
+from kubus.api.objects.local_volumes import (
+    DISK_CLASS,
+    DISK_PROVISIONER,
+    PROVISIONED_BY,
+    PROVISIONER,
+    UNUSED,
+    host_path_in,
+)
 from kubus.api.objects.volume_matching import (
     BOUND_BY_CONTROLLER,
     CLASSES,
@@ -32,14 +39,32 @@ DEFAULT_CLASS = "standard"
 DELETABLE_HOST_PATH_ROOT = Path("/tmp")  # Kubernetes deletes user-created hostPath volumes only under this directory
 
 
-def create_default_class(binding_mode: str) -> Create:
-    """Return the action that creates the default StorageClass."""
-    metadata: ObjectMeta = {"name": DEFAULT_CLASS, "annotations": {DEFAULT_STORAGE_CLASS_ANNOTATION: "true"}}
+def reconcile_classes(classes: Mapping[str, StorageClass], binding_mode: str, default: str) -> list[Action]:
+    """Return the actions that create the built-in StorageClasses, and mark the `default` that the config names.
+
+    Without one, the default of an existing cluster stays. `standard` is not brought back if a user has replaced it.
+    """
+    actions: list[Action] = []
+    for name, provisioner in ((DEFAULT_CLASS, PROVISIONER), (DISK_CLASS, DISK_PROVISIONER)):
+        is_default = name == (default or DEFAULT_CLASS)
+        if name not in classes:
+            if name in (DISK_CLASS, default) or classes.keys() <= {DISK_CLASS}:
+                actions.append(_create_class(name, provisioner, binding_mode, is_default))
+        elif default and is_default != bool(default_class_name("StorageClass", [classes[name]])):
+            marks = {DEFAULT_STORAGE_CLASS_ANNOTATION: "true" if is_default else None}
+            actions.append(conditional_patch(CLASSES, classes[name], {"metadata": {"annotations": marks}}))
+    return actions
+
+
+def _create_class(name: str, provisioner: str, binding_mode: str, is_default: bool) -> Create:
+    metadata: ObjectMeta = {"name": name}
+    if is_default:
+        metadata["annotations"] = {DEFAULT_STORAGE_CLASS_ANNOTATION: "true"}
     obj: StorageClass = {
         "kind": "StorageClass",
         "apiVersion": "storage.k8s.io/v1",
         "metadata": metadata,
-        "provisioner": PROVISIONER,
+        "provisioner": provisioner,
         "reclaimPolicy": "Delete",
         "volumeBindingMode": binding_mode,
         "allowVolumeExpansion": True,
@@ -66,19 +91,20 @@ def unsupported_claim_reason(claim: PersistentVolumeClaim) -> str:
 
 def new_volume(claim: PersistentVolumeClaim, storage_class: StorageClass, data_dir: Path) -> PersistentVolume:
     """Return a new PersistentVolume for a PVC, with its claimRef already set to that PVC."""
-    name = volume_name(claim)
+    name, provisioner = volume_name(claim), storage_class["provisioner"]
+    path = host_path_in(data_dir.resolve(), name, is_disk=provisioner == DISK_PROVISIONER)
     spec: PersistentVolumeSpec = {
         "capacity": {"storage": claim["spec"]["resources"]["requests"]["storage"]},
         "accessModes": list(claim["spec"]["accessModes"]),
         "persistentVolumeReclaimPolicy": storage_class.get("reclaimPolicy") or "Delete",
         "storageClassName": storage_class_name(claim),
         "volumeMode": "Filesystem",
-        "hostPath": {"path": str(data_dir.resolve() / volume_store.VOLUMES / name), "type": "Directory"},
+        "hostPath": {"path": path, "type": "Directory"},
         "claimRef": claim_reference(claim),
     }
     if storage_class.get("mountOptions"):
         spec["mountOptions"] = list(storage_class["mountOptions"])
-    own = {PROVISIONED_BY: PROVISIONER, BOUND_BY_CONTROLLER: "yes", UNUSED: "true"}
+    own = {PROVISIONED_BY: provisioner, BOUND_BY_CONTROLLER: "yes", UNUSED: "true"}
     return {
         "kind": "PersistentVolume",
         "apiVersion": "v1",

@@ -106,6 +106,7 @@ class ContainerStarter:
         self._logs_dir = paths.logs
         self._rootless = node.rootless
         self._holds: dict[asyncio.Event, str] = {}  # the UIDs of the Pods that a fault keeps down
+        self._starting: set[str] = set()  # Pod UIDs
 
     @contextmanager
     def hold_back(self, uid: str) -> Iterator[None]:
@@ -117,6 +118,10 @@ class ContainerStarter:
         finally:
             del self._holds[released]
             released.set()
+
+    def is_starting(self, uid: str) -> bool:
+        """Return whether a start of one of a Pod's containers is in progress, which `hold_back` would not stop."""
+        return uid in self._starting
 
     def check_supported(self, pod: Pod) -> None:
         """Raise RootlessLimitError if this node cannot create the Pod's volumes or its sandbox."""
@@ -163,14 +168,19 @@ class ContainerStarter:
         """Create a container unless it exists, start it, and run its postStart hook."""
         while holds := [released for released, uid in self._holds.items() if uid == pods.uid(pod)]:
             await holds[0].wait()
+            if self._pleg.pod(pods.uid(pod)).ready_sandbox is None:  # a power loss has stopped it
+                raise StartError(CONTAINER_CREATING, "", self._clock.wall())
         kind = container_type(pod, start.name)
         self._counts.container_starts[kind] += 1
+        self._starting.add(pods.uid(pod))
         try:
             await self._start_container(pod, sandbox, start)
         except StartError as error:
             if error.reason != CONTAINER_CREATING:
                 self._counts.container_faults[(kind, error.reason)] += 1
             raise
+        finally:
+            self._starting.discard(pods.uid(pod))
 
     async def _start_container(self, pod: Pod, sandbox: SandboxStatus, start: StartContainerAction) -> None:
         container = pods.find_container(pod, start.name)

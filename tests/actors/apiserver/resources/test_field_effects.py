@@ -20,7 +20,6 @@ from kubus.actors.apiserver.resources.registry import REGISTRY
 from kubus.actors.apiserver.resources.schema.gated_fields import drop_disabled_fields
 from kubus.actors.apiserver.resources.schema.shapes import CompiledSchema, ListSchema, MapSchema, ObjectSchema
 from kubus.actors.apiserver.resources.unsupported import (
-    BUILTIN_PROVISIONER,
     POD_SPEC,
     UNSUPPORTED_FIELDS,
     unsupported_field_warnings,
@@ -160,7 +159,6 @@ def test_reviewed_lists_are_current():
     assert reviewed_fields() - every - {name.partition(".")[0] for name in every} == set()
     for name, file in EFFECT_IN_STRATEGY.items():
         assert name.partition(".")[2] in string_literals(ROOT / "actors/apiserver/resources/kinds" / file)
-    assert BUILTIN_PROVISIONER == PROVISIONER
 
 
 def test_limitations_page_lists_the_unsupported_fields():

@@ -16,7 +16,7 @@ from kubus.actors.kubelet.volumes.claims import (
     check_claim,
     claim_volumes,
     volume_location,
-    with_csi_mount_path,
+    with_mount_path,
 )
 from kubus.actors.kubelet.volumes.ownership import set_volume_ownership
 from tests.actors.kubelet.sample_pods import container, pod
@@ -74,11 +74,9 @@ def test_a_volume_is_found_at_its_path_on_the_node() -> None:
 
 def test_csi_volume_is_located_in_the_pod_directory() -> None:
     places, source = KubeletPaths(Path("/w1")), {"driver": "d", "volumeHandle": "h"}
-    found = with_csi_mount_path(volume_location(CLAIM, volume(csi=source), NODE, True), places, "u1")
+    found = with_mount_path(volume_location(CLAIM, volume(csi=source), NODE, True), places, "u1")
     assert (found.path, found.readonly) == (Path("/w1/pods/u1/volumes/kubernetes.io~csi/pv/mount"), True)
-    device = with_csi_mount_path(
-        volume_location(CLAIM, volume(csi=source, volumeMode="Block"), NODE, False), places, "u1"
-    )
+    device = with_mount_path(volume_location(CLAIM, volume(csi=source, volumeMode="Block"), NODE, False), places, "u1")
     assert (device.path.name, device.kind, device.is_block) == ("device", "BlockDevice", True)
 
 

@@ -1,0 +1,286 @@
+"""Stalls, throttles and fills a Pod's virtual disks. A fault is applied again to a disk that has lost power."""
+
+import asyncio
+import errno
+import math
+import os
+import sys
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
+from contextlib import AsyncExitStack, asynccontextmanager, contextmanager, suppress
+from pathlib import Path
+from typing import BinaryIO, NamedTuple
+
+from kubus.actors.kubelet.faults import containers, stall_worker
+from kubus.actors.kubelet.faults.guard import reverting
+from kubus.actors.kubelet.faults.target import Observer, Target, require_program
+from kubus.actors.kubelet.messages import (
+    BAD_REQUEST,
+    FAILED,
+    FAULT_LEASE_S,
+    NOT_RUNNING,
+    UNSUPPORTED,
+    DiskEffect,
+    HoldFaultRequest,
+    SlowDisk,
+    StallDisk,
+)
+from kubus.actors.kubelet.pods import pod as pods
+from kubus.actors.kubelet.volumes.claims import claim_volumes
+from kubus.api.objects.local_volumes import DISK_CLASS
+from kubus.api.objects.pods import all_containers
+from kubus.bus import RemoteError
+from kubus.node.disk_images import BLOCK_BYTES
+from kubus.node.machine import read_text_or_empty
+from kubus.runtime import environment
+from kubus.runtime.linux.files import preallocate
+from kubus.runtime.linux.loop import LoopFileSystem
+from kubus.runtime.system.command import python_subprocess_env, run
+
+THROTTLED_READ_S = 0.5  # for the test of a throttle; the kernel allows a burst of 0.1 s
+MAX_TEST_BLOCKS = 256  # in one read of that test, which is charged to a container's memory
+
+# Keeps a fault in effect on one file system, and returns its evidence, or "" if there is none yet.
+Renewal = Callable[[], Awaitable[str]]
+
+_affected: set[tuple[Path, type, str]] = set()  # image, kind of effect, Pod UID; reverting one fault would end a second
+
+
+class PodDisk(NamedTuple):
+    volume: str  # its name in the Pod
+    mount_point: Path
+    image: Path
+
+    def open(self) -> LoopFileSystem | None:
+        """Open the file system, unless it has not been mounted again since a power loss. Raises OSError."""
+        if not os.path.ismount(self.mount_point):
+            return None
+        file_system = LoopFileSystem(self.mount_point, self.image)
+        if file_system.is_shut_down():
+            file_system.close()
+            return None
+        return file_system
+
+
+def disks_of(target: Target) -> list[PodDisk]:
+    """Return the Pod's volumes that are virtual disks. Raises RemoteError if they are not known yet."""
+    target.require_real_node()
+    found = []
+    for volume in claim_volumes(pods.without_unused_volumes(target.pod)):
+        if (location := target.node.files.volume_location(pods.uid(target.pod), volume)) is None:
+            raise RemoteError(f"volume {volume} is not mounted yet", kind=NOT_RUNNING)
+        if location.disk is not None:
+            found.append(PodDisk(volume, location.path, location.disk.image))
+    return found
+
+
+def select_disks(target: Target, wanted: Sequence[str] = ()) -> list[PodDisk]:
+    """Return the virtual disks with these names or mount paths, or all. Raises RemoteError if there is none."""
+    disks = {disk.volume: disk for disk in disks_of(target)}
+    if not disks:
+        raise RemoteError(
+            f"this fault needs a volume of the StorageClass {DISK_CLASS}, and the Pod has none", kind=UNSUPPORTED
+        )
+    mounts = [
+        mount for container in all_containers(target.pod["spec"]) for mount in container.get("volumeMounts") or ()
+    ]
+    selected = [] if wanted else list(disks.values())
+    for word in wanted:
+        names = [mount["name"] for mount in mounts if word == mount["name"] or Path(word) == Path(mount["mountPath"])]
+        if not names or not disks.keys() >= set(names):
+            message = f"{word!r} is not a volume of the StorageClass {DISK_CLASS}; choose from {', '.join(disks)}"
+            raise RemoteError(message, kind=BAD_REQUEST)
+        selected += [disks[name] for name in names]
+    return list({disk.image: disk for disk in selected}.values())
+
+
+def check(target: Target, effect: DiskEffect) -> None:
+    select_disks(target, effect.volumes)
+    if isinstance(effect, SlowDisk):
+        require_program("dd")
+        file = next(iter(throttle_settings(effect, containers.is_unified())))
+        if (cgroups := _io_cgroups(target)) and not any((cgroup / file).exists() for cgroup in cgroups):
+            raise RemoteError(f"this fault needs I/O throttling, but the Pod's cgroups lack {file}", kind=UNSUPPORTED)
+
+
+@asynccontextmanager
+async def disturb(target: Target, effect: DiskEffect) -> AsyncIterator[Observer]:
+    async with AsyncExitStack() as stack:
+        renewals = {}
+        for disk in select_disks(target, effect.volumes):
+            stack.enter_context(_exclusively(target, disk, effect))
+            renewals[disk.volume] = await stack.enter_async_context(_follow_mount(target, disk, effect))
+
+        async def observe(request: HoldFaultRequest) -> str:
+            evidence = {volume: await renew() for volume, renew in renewals.items()}
+            texts = [f"{text} on volume {volume}" for volume, text in evidence.items()]
+            return "; ".join(texts) if all(evidence.values()) else ""
+
+        yield observe
+
+
+@contextmanager
+def _exclusively(target: Target, disk: PodDisk, effect: DiskEffect) -> Iterator[None]:
+    key = disk.image, type(effect), "" if isinstance(effect, StallDisk) else pods.uid(target.pod)
+    if key in _affected:
+        raise RemoteError(f"volume {disk.volume} already has this fault, from this or another Pod", kind=FAILED)
+    _affected.add(key)
+    try:
+        yield
+    finally:
+        _affected.remove(key)
+
+
+@asynccontextmanager
+async def _follow_mount(target: Target, disk: PodDisk, effect: DiskEffect) -> AsyncIterator[Renewal]:
+    """Let go of a file system that has lost power, because its image cannot be mounted again while it is open."""
+    record = target.record.with_name(f"{target.record.name}-{disk.volume}")
+    applied: tuple[LoopFileSystem, Renewal] | None = None
+
+    async def apply(file_system: LoopFileSystem) -> Renewal:
+        stack.push_async_callback(asyncio.to_thread, file_system.close)  # its last user unmounts it
+        if isinstance(effect, SlowDisk):
+            return await stack.enter_async_context(_throttle(target, file_system, effect, record))
+        fault = _stall(file_system, record) if isinstance(effect, StallDisk) else _fill(file_system)
+        return await stack.enter_async_context(fault)
+
+    async def renew() -> str:
+        nonlocal applied
+        if applied is None:
+            if (opened := disk.open()) is None:
+                return ""
+            applied = opened, await apply(opened)
+        file_system, renew_applied = applied
+        try:
+            if not file_system.is_shut_down():
+                return await renew_applied()
+        except (OSError, RemoteError):
+            if not file_system.is_shut_down():
+                raise
+        applied = None
+        await stack.aclose()
+        return ""
+
+    async with AsyncExitStack() as stack:
+        yield renew
+
+
+@asynccontextmanager
+async def _stall(file_system: LoopFileSystem, record: Path) -> AsyncIterator[Renewal]:
+    search_path = f"PYTHONPATH={python_subprocess_env()['PYTHONPATH']}"
+    program, image = ["env", search_path, sys.executable, "-Pm", stall_worker.__name__], str(file_system.image)
+    pipe = asyncio.subprocess.PIPE
+    async with reverting(record, [[*program, "thaw", image]]):
+        worker = await asyncio.create_subprocess_exec(
+            *program, "stall", image, str(FAULT_LEASE_S), stdin=pipe, stdout=pipe, stderr=pipe, start_new_session=True
+        )
+        requests, reports, errors = worker.stdin, worker.stdout, worker.stderr
+        assert requests is not None and reports is not None and errors is not None
+
+        async def renew() -> str:
+            reason = ""
+            with suppress(TimeoutError):  # a killed worker keeps its pipes until the file system is thawed
+                async with asyncio.timeout(FAULT_LEASE_S):
+                    if not requests.is_closing():
+                        requests.write(b"\n")
+                    if line := await reports.readline():
+                        return line.decode().strip()
+                    reason = (await errors.read()).decode(errors="replace").strip().rpartition("\n")[2]
+            raise RemoteError(f"the stall does not hold: {reason or 'it has ended early'}", kind=FAILED)
+
+        try:
+            yield renew
+        finally:
+            requests.close()
+            await asyncio.to_thread(file_system.thaw)
+            await worker.wait()
+
+
+@asynccontextmanager
+async def _fill(file_system: LoopFileSystem) -> AsyncIterator[Renewal]:
+    """The file has no name, so it needs no guard. Its blocks are never written, so the image does not grow."""
+    filler = await asyncio.to_thread(file_system.create_unnamed_file)
+    evidence = ""
+
+    async def renew() -> str:
+        nonlocal evidence
+        if not evidence or os.fstatvfs(filler.fileno()).f_bavail:
+            evidence = await asyncio.to_thread(_take_free_blocks, filler)
+        return evidence
+
+    try:
+        yield renew
+    finally:
+        await asyncio.to_thread(filler.close)
+
+
+def _take_free_blocks(filler: BinaryIO) -> str:
+    descriptor = filler.fileno()
+    try:
+        if free_blocks := os.fstatvfs(descriptor).f_bavail:
+            preallocate(descriptor, os.fstat(descriptor).st_size, free_blocks * BLOCK_BYTES)
+    except OSError as error:
+        if error.errno != errno.ENOSPC:  # the application was faster
+            raise
+    try:
+        os.pwrite(descriptor, bytes(BLOCK_BYTES), os.fstat(descriptor).st_size)
+    except OSError as error:
+        if error.errno != errno.ENOSPC:
+            raise
+        return "a write has failed with ENOSPC"
+    return ""
+
+
+def throttle_settings(effect: SlowDisk | None, is_unified: bool) -> dict[str, str]:
+    """Return the cgroup files and the values that set a device's limits, or that remove them."""
+    limits = {"bps": effect.bytes_s if effect else 0, "iops": effect.iops if effect else 0}
+    if is_unified:
+        return {"io.max": " ".join(f"{way}{unit}={limits[unit] or 'max'}" for unit in limits for way in "rw")}
+    return {f"blkio.throttle.{way}_{unit}_device": str(limits[unit]) for unit in limits for way in ("read", "write")}
+
+
+def _io_cgroups(target: Target) -> list[Path]:
+    """Return those of the containers, because cgroup v1 does not apply a Pod's limits to them."""
+    return [
+        containers.container_cgroup(target, status.container, "blkio") for status in target.runtime.running_containers()
+    ]
+
+
+@asynccontextmanager
+async def _throttle(
+    target: Target, file_system: LoopFileSystem, effect: SlowDisk, record: Path
+) -> AsyncIterator[Renewal]:
+    device, is_unified = file_system.device_number, containers.is_unified()
+    evidence = ""
+
+    async def renew() -> str:
+        nonlocal evidence
+        cgroups = [cgroup for cgroup in _io_cgroups(target) if cgroup.exists()]
+        for cgroup in cgroups:
+            for file, value in throttle_settings(effect, is_unified).items():
+                if value != "0" and f"{device} {value}" not in read_text_or_empty(cgroup / file).splitlines():
+                    (cgroup / file).write_text(f"{device} {value}")
+        if cgroups and not evidence:
+            evidence = await _time_reads(file_system, effect, cgroups[0])
+        return evidence
+
+    if not target.runtime.containers:
+        raise RemoteError("the Pod has no container yet", kind=NOT_RUNNING)
+    pod_cgroup = containers.container_cgroup(target, target.runtime.containers[0].container, "blkio").parent
+    script = 'for file in "$0"/*/"$1"; do test ! -e "$file" || echo "$2" >"$file"; done'
+    unlimited = throttle_settings(None, is_unified).items()
+    async with reverting(record, [["sh", "-c", script, str(pod_cgroup), f, f"{device} {v}"] for f, v in unlimited]):
+        yield renew
+
+
+async def _time_reads(file_system: LoopFileSystem, effect: SlowDisk, cgroup: Path) -> str:
+    """Read from the device in a container's cgroup. Unlike a write, that also works on a full or stalled disk."""
+    blocks = min(MAX_TEST_BLOCKS, max(1, effect.bytes_s // BLOCK_BYTES // 10))
+    reads_s = min(effect.iops or math.inf, effect.bytes_s / blocks / BLOCK_BYTES or math.inf)
+    with file_system.open_device() as device:
+        count = min(math.ceil(reads_s * THROTTLED_READ_S) + 1, device.seek(0, os.SEEK_END) // blocks // BLOCK_BYTES)
+        read = [f"if={device.name}", "iflag=direct", "of=/dev/null", f"bs={blocks * BLOCK_BYTES}", f"count={count}"]
+        began_s = environment.monotonic()
+        await run("sh", "-c", 'echo $$ >"$0" && exec "$@"', str(cgroup / "cgroup.procs"), require_program("dd"), *read)
+    took_s = environment.monotonic() - began_s
+    is_throttled = took_s >= (count - 1) / reads_s / 2
+    return f"{count} reads of {blocks * BLOCK_BYTES >> 10} KiB took {took_s:.2f} s" if is_throttled else ""

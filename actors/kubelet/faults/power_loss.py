@@ -1,0 +1,152 @@
+"""Cuts the power of a Pod. The order of the steps keeps it from doing what a machine without power cannot do.
+
+1. Its processes are frozen, so none can acknowledge or sync a write, or react to a later step.
+2. Its packets are dropped, so the FIN and RST of its closing sockets do not leave.
+3. Its processes are killed, and its virtual disks are shut down, which discards what was not synced.
+4. When the fault ends, its sandbox is stopped, because the closed sockets would still retransmit their FIN.
+
+The Pod's worker then mounts the disks again and creates a sandbox, as after a reboot. If the kubelet dies on the way,
+the guard reverts steps 1 and 2. No process can run on a disk that was shut down, because the kill comes first.
+"""
+
+import asyncio
+from collections.abc import AsyncIterator, Sequence
+from contextlib import AsyncExitStack, ExitStack, asynccontextmanager, suppress
+from pathlib import Path
+
+from kubus.actors.kubelet.faults import containers
+from kubus.actors.kubelet.faults.disks import PodDisk, disks_of, select_disks
+from kubus.actors.kubelet.faults.guard import reverting
+from kubus.actors.kubelet.faults.target import Observer, Target, require_program
+from kubus.actors.kubelet.messages import FAILED, NOT_RUNNING, HoldFaultRequest, PowerLoss
+from kubus.actors.kubelet.node.paths import KubeletPaths
+from kubus.actors.kubelet.pods import pod as pods
+from kubus.actors.kubelet.pods.kuberuntime.compute import backoff_prefix
+from kubus.api.errors import ApiError
+from kubus.api.meta import has_true_condition
+from kubus.bus import BusError, RemoteError
+from kubus.runtime import environment
+from kubus.runtime.system import deletion
+
+# The requests for the Pods of one fault are sent together. After this, a Pod that shares a disk is not one of them.
+SHARED_DISK_WAIT_S, SHARED_DISK_POLL_S = 1.5, 0.01
+REPORT_WAIT_S, REPORT_POLL_S = 3.0, 0.1  # after that, the power returns although the API server shows a ready Pod
+
+_unpowered: set[str] = set()  # the UIDs of the Pods that have this fault
+_halted: set[str] = set()  # those of them whose processes no longer run
+
+
+def check(target: Target, effect: PowerLoss) -> None:
+    containers.require_cgroups(target)
+    require_program("nft")
+    if not effect.whole_node:
+        select_disks(target)
+        target.require_own_network()
+
+
+@asynccontextmanager
+async def cut_power(target: Target) -> AsyncIterator[Observer]:
+    uid, disks, sandbox = pods.uid(target.pod), disks_of(target), target.runtime.ready_sandbox
+    if uid in _unpowered:
+        raise RemoteError("the Pod has already lost power", kind=FAILED)
+    if sandbox is None:
+        raise RemoteError("the Pod has no sandbox yet", kind=NOT_RUNNING)
+    if target.node.starter.is_starting(uid):
+        raise RemoteError("a container is being started", kind=NOT_RUNNING)
+    async with AsyncExitStack() as outage:
+        _unpowered.add(uid)
+        outage.callback(_unpowered.remove, uid)
+        keep_stopped = await outage.enter_async_context(containers.stop(target))
+        async with _frozen(target) as cgroups:
+            _halted.add(uid)
+            outage.callback(_halted.remove, uid)
+            await _wait_for_other_users(target, disks)
+            if not pods.is_host_network(target.pod):
+                await outage.enter_async_context(_disconnected(target))
+            await asyncio.to_thread(_kill_and_shut_down, cgroups, disks)
+            outage.push_async_callback(_reboot, target, sandbox.sandbox.id)
+            target.node.files.refresh_volumes(uid)
+
+        async def observe(request: HoldFaultRequest) -> str:
+            stopped = await keep_stopped(request)
+            return stopped and ", ".join(
+                [*(f"volume {disk.volume} lost its unsynced writes" for disk in disks), stopped]
+            )
+
+        yield observe
+
+
+@asynccontextmanager
+async def _frozen(target: Target) -> AsyncIterator[list[Path]]:
+    """Do not wait for the freezer: a process that is blocked in the kernel freezes before it can run again."""
+    cgroups = [
+        containers.container_cgroup(target, each.container, "freezer") for each in target.runtime.running_containers()
+    ]
+    name, frozen, thawed = (
+        ("cgroup.freeze", "1", "0") if containers.is_unified() else ("freezer.state", "FROZEN", "THAWED")
+    )
+    thaw = [
+        ["sh", "-c", f'echo {thawed} 2>&- >"$0" || test ! -e "$0" || echo cannot thaw "$0" >&2', str(cgroup / name)]
+        for cgroup in cgroups
+    ]
+    async with reverting(target.record.with_suffix(".thaw"), thaw):
+        for cgroup in cgroups:
+            with suppress(FileNotFoundError):  # the container has exited
+                (cgroup / name).write_text(frozen)
+        yield cgroups
+
+
+async def _wait_for_other_users(target: Target, disks: Sequence[PodDisk]) -> None:
+    paths, deadline_s = KubeletPaths(target.record.parents[1]), environment.monotonic() + SHARED_DISK_WAIT_S
+    for disk in disks:
+        while {marker.parents[1].name for marker in paths.volume_in_use_marker_files(disk.image.parent.name)} - _halted:
+            if environment.monotonic() > deadline_s:
+                message = f"another Pod uses volume {disk.volume}; select all of its Pods, which must be on one node"
+                raise RemoteError(message, kind=FAILED)
+            await asyncio.sleep(SHARED_DISK_POLL_S)
+
+
+@asynccontextmanager
+async def _disconnected(target: Target) -> AsyncIterator[None]:
+    """Drop packets on all interfaces, since forwarded ports use the loopback interface."""
+    namespace, table = await target.network_namespace(), f"table inet {target.record.name}"
+    chains = [f"chain {hook} {{ type filter hook {hook} priority 0; policy drop; }};" for hook in ("input", "output")]
+    if_it_exists = ["sh", "-c", 'test ! -e "$0" || exec "$@"', str(namespace.path)]
+    async with reverting(target.record, [[*if_it_exists, *namespace.command("nft", f"{table}; delete {table}")]]):
+        await namespace.run("nft", f"{table} {{ {' '.join(chains)} }}")
+        yield
+
+
+def _kill_and_shut_down(cgroups: Sequence[Path], disks: Sequence[PodDisk]) -> None:
+    with ExitStack() as stack:
+        # Opening checks each device, so a refusal comes before any damage.
+        file_systems = [stack.enter_context(opened) for disk in disks if (opened := disk.open())]
+        for cgroup in cgroups:
+            deletion.kill_cgroup(cgroup, inside=cgroup)
+        for file_system in file_systems:
+            file_system.shut_down()
+        for file_system in file_systems:
+            file_system.thaw()  # a process that a stall has blocked could not exit
+            if not file_system.is_shut_down():
+                raise RemoteError(f"the file system in {file_system.image} still works", kind=FAILED)
+
+
+async def _reboot(target: Target, sandbox_id: str) -> None:
+    node, uid = target.node, pods.uid(target.pod)
+    await _wait_until_reported(target)
+    await node.driver.stop_sandbox(sandbox_id)
+    node.files.clear_memory_volumes(target.pod)
+    await node.pleg.refresh_sandbox(sandbox_id)
+    node.backoff.forget_with_prefix(backoff_prefix(uid))
+    node.files.refresh_volumes(uid)
+
+
+async def _wait_until_reported(target: Target) -> None:
+    """Keep a caller that next waits for the Pod from seeing its readiness from before the power loss."""
+    name, namespace = pods.name(target.pod), pods.namespace(target.pod)
+    try:
+        async with asyncio.timeout(REPORT_WAIT_S):
+            while has_true_condition(await target.node.api.get("pods", name, namespace), "Ready"):  # noqa: ASYNC110
+                await asyncio.sleep(REPORT_POLL_S)
+    except (ApiError, BusError, TimeoutError) as error:
+        target.node.log.info("a power loss ends before it is reported", pod=pods.key(target.pod), error=repr(error))

@@ -1,0 +1,195 @@
+"""The images of virtual disks: sparse files with an ext4 file system. Every function can block, and raises OSError.
+
+An image has at most one loop device, which all of its mounts share, in whichever namespace they are. The kernel frees
+the device with the last mount, so there is nothing to record, and nothing to clean up after a crash or a reboot.
+The kubelets of a machine lock the directory of an image while they create, grow or mount it.
+"""
+
+import contextlib
+import errno
+import os
+import struct
+import subprocess
+import time
+from collections.abc import Iterator
+from pathlib import Path
+from typing import BinaryIO
+
+from kubus.runtime.linux import libc, loop
+from kubus.runtime.linux.loop import LoopFileSystem
+from kubus.runtime.system.command import find_program
+from kubus.runtime.system.files import locked_directory, sync_directory
+from kubus.runtime.system.user_namespace import is_in_user_namespace
+
+BLOCK_BYTES, GROUP_BYTES = 4096, 128 << 20  # of ext4
+MIN_GROUP_BYTES = 8 << 20  # ext4 omits the journal of a smaller file system, and can omit a smaller last group
+MAX_IMAGE_BYTES = 15 << 40  # a file on ext4 must be smaller than 16 TiB
+BLOCK_COUNT_OFFSET = 1028  # of s_blocks_count_lo in the superblock, which suffices up to MAX_IMAGE_BYTES
+# No blocks are reserved for root. A new sparse file reads as zeros, so the journal needs no initialization.
+MKFS_OPTIONS = f"-q -F -t ext4 -b {BLOCK_BYTES} -I 256 -i 16384 -m 0 -E lazy_journal_init=1"
+E2FSCK_CORRECTED = 1  # an exit status
+RELEASE_TIMEOUT_S, RELEASE_POLL_S = 10.0, 0.02  # for killed processes to exit; after that, the mount fails
+
+
+def check_supported() -> None:
+    """Raise OSError with the reason if this process cannot provide virtual disks."""
+    if os.geteuid() != 0 or is_in_user_namespace():
+        raise OSError(errno.EPERM, "virtual disks need root, because a rootless node cannot mount loop devices")
+    try:
+        loop.LOOP_CONTROL.open("rb").close()
+    except OSError as error:
+        reason = f"virtual disks need loop devices, but {loop.LOOP_CONTROL} cannot be opened: {error.strerror}"
+        raise OSError(errno.ENODEV, reason) from error
+
+
+def image_bytes(capacity_bytes: int) -> int:
+    """Round a capacity up to a size that a file system fills exactly."""
+    if not 0 < capacity_bytes <= MAX_IMAGE_BYTES:
+        raise OSError(errno.EFBIG, f"the capacity of a virtual disk must be at most {MAX_IMAGE_BYTES >> 40}Ti")
+    groups, rest = divmod(capacity_bytes + -capacity_bytes % BLOCK_BYTES, GROUP_BYTES)
+    return groups * GROUP_BYTES + (rest and max(rest, MIN_GROUP_BYTES))
+
+
+def create(image: Path, capacity_bytes: int, root_mode: int) -> None:
+    """Create an image with an empty file system, unless the image exists."""
+    with locked_directory(image.parent):
+        if not os.path.lexists(image):
+            with _replacing(image) as partial:
+                os.truncate(partial, image_bytes(capacity_bytes))
+                _run("mke2fs", *MKFS_OPTIONS.split(), partial)
+                _prepare_root(partial, root_mode)
+
+
+def grow(image: Path, capacity_bytes: int) -> bool:
+    """Enlarge a file system unless it is large enough. Return False if the kernel refuses because it is mounted."""
+    size_bytes = image_bytes(capacity_bytes)
+    with locked_directory(image.parent):
+        if (device := loop.find_device(image)) is None:
+            _grow_offline(image, size_bytes)
+            return True
+        with device:
+            if _file_system_bytes(device) >= size_bytes:
+                return True
+            os.truncate(image, max(size_bytes, image.stat().st_size))
+            file_system = LoopFileSystem.of_device(device, image)
+    with file_system:
+        try:
+            file_system.resize(size_bytes // BLOCK_BYTES)
+        except PermissionError:
+            return False
+    return True
+
+
+def _grow_offline(image: Path, size_bytes: int) -> None:
+    """Work on a copy, because an interrupted resize2fs can destroy a file system."""
+    with image.open("rb") as file:
+        if _file_system_bytes(file) >= size_bytes:
+            return
+    with loop.lock_image(image), _replacing(image) as partial:
+        _run("cp", "--reflink=auto", "--sparse=always", image, partial)
+        os.truncate(partial, max(size_bytes, partial.stat().st_size))
+        _run("e2fsck", "-f", "-p", partial, highest_success=E2FSCK_CORRECTED)
+        _run("resize2fs", partial, str(size_bytes // BLOCK_BYTES))
+        _prepare_root(partial)
+
+
+def _file_system_bytes(file: BinaryIO) -> int:
+    field = os.pread(file.fileno(), 4, BLOCK_COUNT_OFFSET).ljust(4, b"\0")
+    return int(struct.unpack("<I", field)[0]) * BLOCK_BYTES
+
+
+def _prepare_root(image: Path, mode: int | None = None) -> None:
+    """Remove an empty lost+found, because PostgreSQL and others refuse a data directory that is not empty."""
+    with loop.attach(image) as device, LoopFileSystem.of_device(device, image) as file_system:
+        if not any((file_system.root / "lost+found").iterdir()):
+            (file_system.root / "lost+found").rmdir()
+        if mode is not None:
+            file_system.root.chmod(mode)
+        libc.sync_file_system(file_system.root)
+
+
+def mount(image: Path, target: Path) -> None:
+    """Mount an image. After a power loss, first wait until the file system that was shut down has no user left."""
+    deadline_s = time.monotonic() + RELEASE_TIMEOUT_S
+    with locked_directory(image.parent):
+        while not _try_mount(image, target):
+            if time.monotonic() > deadline_s:
+                raise OSError(errno.EBUSY, f"a process still holds an earlier mount of {image}")
+            time.sleep(RELEASE_POLL_S)
+
+
+def _try_mount(image: Path, target: Path) -> bool:
+    try:
+        device = loop.find_device(image) or loop.attach(image)
+    except BlockingIOError:  # the kernel is freeing its device
+        return False
+    with device, LoopFileSystem.of_device(device, image) as file_system:
+        if file_system.is_shut_down():
+            file_system.thaw()  # a frozen file system outlives its mounts
+            return False
+        libc.mount(device.name, target, 0, "ext4")
+    return True
+
+
+@contextlib.contextmanager
+def open_if_mounted(image: Path) -> Iterator[LoopFileSystem | None]:
+    """Open the file system of an image if it is mounted in any namespace."""
+    is_file = os.path.isfile(image) and not image.is_symlink()  # a Pod can use the name in a plain volume
+    if not is_file or _is_unused(image) or (device := loop.find_device(image)) is None:
+        yield None
+        return
+    with device, LoopFileSystem.of_device(device, image) as file_system:
+        yield file_system
+
+
+def _is_unused(image: Path) -> bool:
+    """Unlike a search of the loop devices, this needs no privileges."""
+    try:
+        loop.lock_image(image).close()
+    except BlockingIOError:
+        return False
+    return True
+
+
+def device_number(image: Path) -> str:
+    """Return MAJOR:MINOR of the device that an image is mounted from, or ""."""
+    with open_if_mounted(image) as file_system:
+        return file_system.device_number if file_system else ""
+
+
+def flush(image: Path) -> None:
+    """Write everything that Pods have written to a mounted image into its file."""
+    with open_if_mounted(image) as file_system:
+        if file_system and not file_system.is_shut_down():
+            libc.sync_file_system(file_system.root)
+
+
+def thaw(image: Path) -> None:
+    """End a stall of an image's file system, if it has one."""
+    with open_if_mounted(image) as file_system:
+        if file_system:
+            file_system.thaw()
+
+
+@contextlib.contextmanager
+def _replacing(image: Path) -> Iterator[Path]:
+    """Yield an empty file that becomes the image if the block succeeds."""
+    partial = image.with_suffix(".new")
+    partial.unlink(missing_ok=True)
+    partial.touch(0o600)
+    try:
+        yield partial
+        with partial.open("rb") as file:
+            os.fsync(file.fileno())
+        partial.rename(image)
+        sync_directory(image.parent)
+    finally:
+        partial.unlink(missing_ok=True)
+
+
+def _run(program: str, *words: str | Path, highest_success: int = 0) -> None:
+    if (path := find_program(program)) is None:
+        raise OSError(errno.ENOENT, f"virtual disks need {program}; install e2fsprogs and coreutils on the node")
+    result = subprocess.run([path, *words], stdin=subprocess.DEVNULL, capture_output=True, errors="replace")
+    if not 0 <= result.returncode <= highest_success:
+        raise OSError(errno.EIO, f"{program} failed: {' '.join((result.stderr or result.stdout).split())}")
