@@ -15,9 +15,13 @@ from kubus.actors.kubelet.messages import (
     Effect,
     EmulateNetwork,
     FailDns,
+    FillDisk,
     KillContainers,
     LimitBandwidth,
     PauseContainers,
+    PowerLoss,
+    SlowDisk,
+    StallDisk,
     Stress,
 )
 from kubus.bus.address import role_of
@@ -47,6 +51,7 @@ OUTAGE_DURATION_RANGE_S = (1.0, 8.0)  # duration of node, link, containerd, cloc
 CLOCK_SKEW_RANGE_S = (-300.0, 300.0)  # the drift of an unsynchronized clock
 THROTTLE_RATES_KBIT_S = (64, 256, 1024)
 LOSS_PERCENTS, DELAYS_MS, STRESS_MIB = (5, 20, 50), (20, 100, 500), (32, 64, 128)
+DISK_IOPS = (5, 20, 100)
 RECOVERY_TIME_S = 1.0  # recovery time before the same target gets another fault
 CRASH_RECOVERY_TIME_S = 6.0  # recovery time after a crash; the supervisor backs off after ten crashes a minute
 POD_INDEXES = 60  # divisible by small numbers of replicas, so that each of their Pods is equally likely
@@ -317,6 +322,10 @@ POD_EFFECTS: dict[str, Callable[[Rng], Effect]] = {
     "dns": lambda rng: FailDns(),
     "cpu": lambda rng: Stress(cpu_workers=1),
     "memory": lambda rng: Stress(memory_bytes=2**20 * rng.choice(STRESS_MIB)),
+    "power-loss": lambda rng: PowerLoss(),
+    "disk-stall": lambda rng: StallDisk(),
+    "disk-slow": lambda rng: SlowDisk(iops=rng.choice(DISK_IOPS)),
+    "disk-fill": lambda rng: FillDisk(),
 }
 FAULT_KINDS = (*FAULT_GENERATORS, FAILPOINTS_FAULT_KIND, *POD_EFFECTS)
 PACKET_FAULT_KINDS = ("partition", "loss", "delay", "bandwidth")

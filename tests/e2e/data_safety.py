@@ -22,6 +22,7 @@ STORAGE = {
     # No command leaves out the objects, or deletes them without the whole cluster.
     "secret": Storage("object", "", "", ("actors/state@*", "pki", "cluster.json")),
     "claim": Storage("claim", "", "default/claim", ("volumes",)),
+    "disk": Storage("claim", "", "default/disk", ("volumes",)),
     "host-path-pv": Storage("hostPath", "$TOP/host-path-pv", "$NODE:$TOP/host-path-pv", ("nodes/*/rootfs",)),
     "local-pv": Storage("local", "$TOP/local-pv", "$NODE:$TOP/local-pv", ("nodes/*/rootfs",)),
     "inline": Storage("inline", "$TOP/inline", "$NODE:$TOP/inline", ("nodes/*/rootfs",)),
@@ -47,7 +48,7 @@ EVERYTHING = frozenset(STORAGE)
 ON_THE_MACHINE_IF_SHARED = frozenset({"host-path-pv", "local-pv", "inline"})
 OF_THE_NODE = ON_THE_MACHINE_IF_SHARED | {"log", "driver", "seccomp", "agent", "registry"}
 IN_NO_SNAPSHOT = frozenset({"driver", "agent", "registry", "actor", "replaced", "notes"})
-ONLY_WITH_FLAGS = ON_THE_MACHINE_IF_SHARED | {"claim", "log", "image"}
+ONLY_WITH_FLAGS = ON_THE_MACHINE_IF_SHARED | {"claim", "disk", "log", "image"}
 
 
 class Step(NamedTuple):

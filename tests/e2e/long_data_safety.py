@@ -43,6 +43,7 @@ class Site:
         self.nodes, self._shell, self._home = nodes, shell, home
         self.variables = {"TOP": f"{home}/machine" if nodes == "shared" else "/mnt", "KUBECONFIG": f"{home}/config"}
         self.variables |= {"KUBUS_PROVIDER": "docker"} if nodes == "docker" else {}
+        self.variables["DISK_CLASS"] = "standard" if nodes == "rootless" else "virtual-disk"  # which needs root
         self.intact_cluster = self._value = ""
 
     def run(self, line: str, text: str = "", *, check: bool = True) -> subprocess.CompletedProcess[str]:
@@ -130,6 +131,7 @@ def cluster_config(*, is_private: bool, has_pool: bool) -> str:
 def persistent_objects(name: str) -> Iterator[dict]:
     storage, base = STORAGE[name], {"apiVersion": "v1", "metadata": {"name": name}}
     spec = {"accessModes": ["ReadWriteOnce"]} | ({} if storage.form == "claim" else {"storageClassName": name})
+    spec |= {"storageClassName": "$DISK_CLASS"} if name == "disk" else {}
     yield base | {"kind": "PersistentVolumeClaim", "spec": spec | {"resources": {"requests": {"storage": "1Mi"}}}}
     if storage.form == "local":
         on_node = {"key": "kubernetes.io/hostname", "operator": "In", "values": ["$NODE"]}

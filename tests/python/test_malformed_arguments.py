@@ -53,6 +53,11 @@ CLUSTER_CALLS = [
     ("stress", PODS | {"cpus": 1}),
     ("pause_containers", PODS),
     ("kill_containers", PODS),
+    ("power_loss", PODS),
+    ("power_off", PODS),
+    ("stall_disk", PODS),
+    ("slow_disk", PODS | {"iops": 5}),
+    ("fill_disk", PODS),
 ]
 API_CALLS = [
     ("delete", SECRET),
