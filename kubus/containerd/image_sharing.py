@@ -51,6 +51,16 @@ def _try_lock(descriptor: int) -> bool:
     return True
 
 
+def archive_for(node: ContainerdPaths, source: str) -> Path:
+    """Return the path for images from a node of another machine. `node` imports them even if it is not new."""
+    return node.data_dir / "nodes" / EXPORTED_ARCHIVE_GLOB.replace("*", f"{source}@{node.node}")
+
+
+def has_waiting_archives(node: ContainerdPaths) -> bool:
+    pattern = archive_for(node, "*")
+    return any(pattern.parent.glob(pattern.name))
+
+
 async def copy_imported_images_to_node(node: ContainerdPaths, track_write: importer.TrackImageWrite) -> None:
     """Copy the images that were imported into other nodes, including removed nodes, to a new node.
 
@@ -61,7 +71,7 @@ async def copy_imported_images_to_node(node: ContainerdPaths, track_write: impor
             try:
                 pull_records_of_node(node).record_imported_images(await importer.import_archive(node.socket, archive))
             except RuntimeRejectedError as error:
-                LOG.warning("could not import the image of a removed node", error=str(error))
+                LOG.warning("could not import the images of another node", error=str(error))
             else:
                 await asyncio.to_thread(sync_trees, [node.root])  # the archive is the only other copy
                 archive.unlink()
@@ -129,10 +139,15 @@ async def _export_image(name: str, node: ContainerdPaths) -> None:
 async def _imported_images_of_node(node: ContainerdPaths) -> tuple[ContainerdPaths, set[str]]:
     """Return (node, names of the images imported into it). The set is empty if its containerd does not respond."""
     try:
-        return node, pull_records_of_node(node).imported_image_names() & await _list_image_names(node)
+        return node, await list_imported_images(node)
     except RuntimeRejectedError as error:
         LOG.warning("could not list the images of another node", node=node.node, error=str(error))
         return node, set()
+
+
+async def list_imported_images(node: ContainerdPaths) -> set[str]:
+    """Return the names of the built and imported images that a node still has. Raises RuntimeRejectedError."""
+    return pull_records_of_node(node).imported_image_names() & await _list_image_names(node)
 
 
 async def _list_image_names(node: ContainerdPaths) -> set[str]:

@@ -8,10 +8,14 @@ RUN apt-get update \
     && DEBIAN_FRONTEND=noninteractive apt-get install --yes --no-install-recommends $PACKAGES \
     && apt-get clean
 
-COPY requirements.txt /opt/
+# Only pip trusts the host's CAs here. A node gets those of its own host when it starts.
+COPY requirements.txt build-ca.crt /opt/
 # A node sees the programs in /usr/bin, and `kubus shell --node` offers kubectl.
-RUN python3 -m venv /opt/kubus && /opt/kubus/bin/pip install --no-cache-dir --requirement /opt/requirements.txt \
-    && ln --force /opt/kubus/bin/kubectl /usr/bin/kubectl
+RUN if [ -s /opt/build-ca.crt ]; then \
+        cat /etc/ssl/certs/ca-certificates.crt >>/opt/build-ca.crt && export PIP_CERT="${PIP_CERT:-/opt/build-ca.crt}"; \
+    fi \
+    && python3 -m venv /opt/kubus && /opt/kubus/bin/pip install --no-cache-dir --requirement /opt/requirements.txt \
+    && rm /opt/build-ca.crt && ln --force /opt/kubus/bin/kubectl /usr/bin/kubectl
 ENV PATH=/opt/kubus/bin:$PATH LANG=C.UTF-8
 
 # Only these last layers differ between two releases with the same dependencies.

@@ -7,6 +7,8 @@ The host's data directory has the record, and what a client needs: a kubeconfig,
 a container, the same path is the machine's real data directory, so that messages name the right cluster.
 
 docker       runs the `docker` command
+daemon       decides whether a daemon can run nodes
+host_network passes the host's proxies and CAs on
 node_image   builds the containers' image from the Dockerfile, whose entry point is kubus-node.sh
 layout       decides which containers a config gets, and what they run with
 bundles      generates the keys with which the containers of a new cluster join it
@@ -14,6 +16,7 @@ record       the file in which the host keeps those decisions
 resources    creates and finds the network, the volumes and the containers
 lifecycle    starts, stops, upgrades, extends and purges a cluster
 verification remembers that the containers of a daemon can start Pods
+image_transfer  gives an added worker the images of the others
 shared_files gives `docker exec` and `docker cp` the files of the node, which are in the volume
 container_layer  moves the files of an earlier release's container into the volume
 contents     names the user's data in volumes and containers, through `volume_listing`

@@ -14,6 +14,8 @@ from typing import Any
 from kubus.cluster import exits
 
 DAEMON_TIMEOUT_S = 10.0  # Docker Desktop needs a few seconds to wake from its resource saver mode
+INSTALL_ADVICE = "install Docker Desktop, Colima or Docker"
+MTU_OPTION = "com.docker.network.driver.mtu"
 
 
 class ProviderError(Exception):
@@ -27,7 +29,7 @@ class ProviderError(Exception):
 def command(*words: str) -> list[str]:
     """Return the command line for `docker WORDS`. Raises ProviderError."""
     if (program := shutil.which("docker")) is None:
-        raise ProviderError("the provider docker needs the `docker` command; install Docker Desktop, Colima or Docker")
+        raise ProviderError(f"the provider docker needs the `docker` command; {INSTALL_ADVICE}")
     return [program, *words]
 
 
@@ -63,15 +65,39 @@ def inspect(kind: str, *names: str) -> list[dict[str, Any]]:
     return found
 
 
-@functools.cache  # a start asks three times, and `docker info` runs every plugin of the client
+@functools.cache  # a start asks several times, and `docker info` runs every plugin of the client
+def info() -> dict[str, Any]:
+    """Return the description of the daemon of the current context. Raises ProviderError."""
+    found = _document("info")
+    if found.get("ServerErrors") or not found:  # some releases exit with 0 without a daemon
+        raise ProviderError(f"Docker does not respond: {'; '.join(found.get('ServerErrors') or ['no output'])}")
+    return found
+
+
 def daemon_id() -> str:
-    """Return the ID of the daemon of the current context. Raises ProviderError if it cannot run nodes."""
+    """Raises ProviderError."""
+    return str(info().get("ID", ""))
+
+
+@functools.cache
+def server_components() -> list[str]:
+    """Raises ProviderError."""
+    return [component["Name"] for component in (_document("version").get("Server") or {}).get("Components") or ()]
+
+
+@functools.cache
+def mtu_options() -> list[str]:
+    """Return the options that give a new network the daemon's MTU, which Docker applies only to its default network."""
     try:
-        info = json.loads(run("info", "--format", "{{json .}}", timeout_s=DAEMON_TIMEOUT_S))
-    except ValueError:
-        raise ProviderError("`docker info` did not print JSON") from None
-    if info.get("ServerErrors") or not info.get("ID"):  # some releases exit with 0 without a daemon
-        raise ProviderError(f"Docker does not respond: {'; '.join(info.get('ServerErrors') or ['it reports no ID'])}")
-    if info.get("OSType") != "linux":
-        raise ProviderError("the Docker daemon does not run Linux containers")
-    return str(info["ID"])
+        (network,) = inspect("network", "bridge")
+    except ProviderError:  # the daemon has none; any other failure recurs when the network is created
+        return []
+    mtu = (network.get("Options") or {}).get(MTU_OPTION)
+    return [f"--opt={MTU_OPTION}={mtu}"] if mtu else []
+
+
+def _document(verb: str) -> dict[str, Any]:
+    try:
+        return dict(json.loads(run(verb, "--format", "{{json .}}", timeout_s=DAEMON_TIMEOUT_S) or "{}"))
+    except (TypeError, ValueError):
+        raise ProviderError(f"`docker {verb}` did not print JSON") from None

@@ -5,7 +5,7 @@ import os
 import shutil
 import subprocess
 import tarfile
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 from typing import IO
 
@@ -15,8 +15,18 @@ from kubus.cluster.provider.docker import ProviderError
 from kubus.cluster.provider.layout import HOST_FILES
 
 
-def copy_into(container: str, root: str, paths: Iterable[Path], *, is_public: bool = False) -> None:
-    """Copy files and trees. For a path that does not exist, copy only its empty parent. Raises ProviderError."""
+def copy_into(
+    container: str,
+    root: str,
+    paths: Iterable[Path],
+    *,
+    is_public: bool = False,
+    members: Mapping[Path, Iterable[str]] | None = None,
+) -> None:
+    """Copy files and trees. For a path that does not exist, copy only its empty parent. Raises ProviderError.
+
+    Of a directory in `members`, only those relative paths are copied.
+    """
 
     def as_root(entry: tarfile.TarInfo) -> tarfile.TarInfo:
         entry.uid, entry.gid, entry.uname, entry.gname = 0, 0, "", ""
@@ -29,7 +39,10 @@ def copy_into(container: str, root: str, paths: Iterable[Path], *, is_public: bo
             with contextlib.suppress(BrokenPipeError), tarfile.open(fileobj=copying.stdin, mode="w|") as archive:
                 for path in paths:
                     if (source := path if path.exists() else path.parent).exists():
-                        archive.add(os.path.realpath(source), f"{root}{source}", source == path, filter=as_root)
+                        real, selected = os.path.realpath(source), (members or {}).get(path)
+                        archive.add(real, f"{root}{source}", source == path and selected is None, filter=as_root)
+                        for name in selected or ():
+                            archive.add(f"{real}/{name}", f"{root}{source}/{name}", recursive=False, filter=as_root)
         except OSError as error:
             raise ProviderError(f"cannot copy {error.filename} into the container: {error.strerror}") from error
     if copying.returncode:

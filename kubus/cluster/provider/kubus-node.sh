@@ -3,7 +3,8 @@
 set -euo pipefail
 state=/run/kubus-node # on a tmpfs, so it is empty after each start of the container
 verified=/var/cache/kubus/verified-runtimes # see verification.py
-mkdir -p $state $verified
+network=/var/cache/kubus/host-network       # see host_network.py; it also serves a start by the daemon
+mkdir -p $state $verified $network
 POLL_S=0.05     # a shell can only poll for another shell's process; this delays the end of a command unnoticeably
 START_POLLS=100 # 5 s for the host's second `docker exec`, after which the host is taken to have died before it
 MOVE_LIMIT_S=3600 # for moving a tree into the node; socat's default would end the move after half a second
@@ -20,12 +21,14 @@ has_joined() {
   test -e "$KUBUS_DATA_DIR/cluster.json"
 }
 
-# Starts the supervisor unless it is ready. The first start reads the machine's bundle from the standard input.
+# Starts the supervisor unless it is ready. The standard input has the host's CAs, and for the first start the bundle.
 up() {
   exec 3>$state/lock
   flock 3
-  if [ -e $state/ready ] && ! flock --shared --nonblock "$KUBUS_DATA_DIR/lock" true; then return; fi
+  [ -z "${KUBUS_HOST_DIRECT-}" ] || store_host_network
+  if [ -e $state/ready ] && is_running; then return; fi
   rm -f $state/ready
+  use_host_network
   mount --make-rshared / # for volumes with mount propagation
   if ! has_joined; then
     (umask 077 && cat >$state/bundle)
@@ -40,6 +43,36 @@ up() {
   link_paths
   share_files links
   touch $state/ready
+}
+
+is_running() {
+  has_joined && ! flock --shared --nonblock "$KUBUS_DATA_DIR/lock" true
+}
+
+# containerd reads its proxies and CAs only when it starts, so a change stops the supervisor. The Pods keep running.
+store_host_network() {
+  local name
+  head --bytes "$KUBUS_HOST_CA_BYTES" >$state/ca.crt
+  sha256sum --check --quiet <<<"$KUBUS_HOST_CA_DIGEST $state/ca.crt" # the host may have died
+  cat /etc/ssl/certs/ca-certificates.crt $state/ca.crt >$state/all-ca.crt
+  (umask 077 && for name in ${!KUBUS_HOST_@}; do printf '%s=%q\n' "$name" "${!name}"; done >$network/variables.new)
+  if is_running && ! cmp --silent $network/variables.new $network/variables; then
+    echo "restarting, because the proxies or CAs of this shell differ from those of the last start"
+    kubus down >/dev/null
+  fi
+  cmp --silent $state/all-ca.crt $network/ca.crt || cat $state/all-ca.crt >$network/ca.crt # in place, as the node mounts it
+  mv $network/variables.new $network/variables
+}
+
+# The shell's proxies take precedence over those that Docker has given the container from ~/.docker/config.json.
+use_host_network() {
+  [ -s $network/variables ] || return 0
+  . $network/variables
+  [ "$KUBUS_HOST_CA_BYTES" = 0 ] || export SSL_CERT_FILE=$network/ca.crt
+  local http=${KUBUS_HOST_HTTP_PROXY-${HTTP_PROXY-}} https=${KUBUS_HOST_HTTPS_PROXY-${HTTPS_PROXY-}}
+  local direct=${KUBUS_HOST_NO_PROXY-${NO_PROXY-}}
+  [ "$direct" = '*' ] || direct=${direct:+$direct,}$KUBUS_HOST_DIRECT
+  [ -z "$http$https" ] || export {HTTP_PROXY,http_proxy}="$http" {HTTPS_PROXY,https_proxy}="$https" {NO_PROXY,no_proxy}="$direct"
 }
 
 # A node of release 0.7.0 had no namespaces, and keeps that choice while it has a config of containerd. None of its
@@ -84,6 +117,7 @@ run() {
   shift 2
   mkdir -p "$directory"
   cd "$directory"
+  use_host_network
   echo $$ >"$session/pid"
   exec "$@"
 }

@@ -67,6 +67,17 @@ def address_of(subnet: str, number: int) -> str:
     return str(ipaddress.IPv4Network(subnet)[number])
 
 
+def describe_subnet_conflict(config: ClusterConfig, subnet: str) -> str:
+    """Return why the machines cannot have their addresses in the subnet that Docker has chosen, or ""."""
+    network, pools = ipaddress.ip_network(subnet), "default-address-pools in Docker's daemon.json"
+    for key, cidrs in (("pod_cidr", config.network.pod_cidrs), ("service_cidr", config.network.service_cidrs)):
+        if any(network.overlaps(ipaddress.ip_network(cidr, strict=False)) for cidr in cidrs):
+            return f"Docker's subnet {subnet} overlaps network.{key}; change {pools}, or that key in a new cluster"
+    if FIRST_NUMBER + len(group_nodes(config)) >= network.num_addresses:
+        return f"Docker's subnet {subnet} has too few addresses for the nodes; change {pools}"
+    return ""
+
+
 def client_actor(config: ClusterConfig) -> tuple[str, str]:
     """Return the role and the node of the actor whose port is published as the Kubernetes API."""
     role = "balancer" if nodes_of_role(config, "balancer") else "apiserver"

@@ -27,8 +27,10 @@ from kubus.cluster.locking.machine_lock import machine_lock
 from kubus.cluster.provider import (
     container_layer,
     contents,
+    daemon,
     docker,
     host_files,
+    host_network,
     layout,
     node_image,
     record,
@@ -45,6 +47,10 @@ from kubus.runtime.system.deletion import DOCKER_KINDS
 from kubus.runtime.system.files import atomic_write, write_if_changed
 
 CLIENT_FILES = ("ca.crt", f"{ADMIN_RSA}.crt", f"{ADMIN_RSA}.key")  # in pki/; the kubeconfig is made from them
+LOST_IMAGE_ADVICE = (
+    "To give the cluster another image and keep its data, create one with `kubus node image`, and run "
+    "`kubus up --node-image IMAGE`"
+)
 
 Reporter = Callable[[str], None]
 
@@ -59,10 +65,13 @@ def create(
             message = "\n  ".join(["the provider docker does not support these settings:", *settings])
             raise ProviderError(message, exits.BAD_CONFIG)
         with _meanwhile(node_image.build_inputs):
-            daemon = docker.daemon_id()
+            for problem in daemon.require_usable():
+                report(f"Warning: {problem}.")
         if config.kind_name:
             resources.check_kind_name_is_free(config.kind_name)
-        new = Record(secrets.token_hex(16), daemon, str(data_dir), node_image.provide(image, report), config)
+        new = Record(
+            secrets.token_hex(16), docker.daemon_id(), str(data_dir), node_image.provide(image, report), config
+        )
         new.is_being_restored = is_being_restored
         named_clusters.create_clusters_directory(data_dir)
         with contextlib.closing(DataDir(data_dir)), machine_lock(data_dir, report):
@@ -70,11 +79,10 @@ def create(
                 _check_has_no_cluster(data_dir)
                 release.record_release(data_dir, FIRST_WITH_PRIVATE_NODES)
                 record.save(data_dir, new)
-    recorded = record.load(data_dir)
-    if recorded.requested != config or not (image in (None, recorded.image) or release.is_older(recorded.release)):
+    if record.load(data_dir).requested != config:
         raise ProviderError(
-            "a cluster in containers keeps the config and the image of its creation; start it with `kubus up`, or "
-            "delete it with `kubus down --purge`",
+            "a cluster in containers keeps the config of its creation; start it with `kubus up`, or delete it with "
+            "`kubus down --purge`",
             exits.BAD_CONFIG,
         )
 
@@ -98,13 +106,15 @@ def _check_has_no_cluster(data_dir: Path) -> None:
 def locked(data_dir: Path, report: Reporter) -> Iterator["Cluster"]:
     with machine_lock(data_dir, report) as lock:
         recorded = record.load(data_dir)
-        if docker.daemon_id() != recorded.daemon_id:
+        assert lock is not None, "the directory exists, and this process had not locked it"
+        creator = resources.Creator(recorded, lock)
+        # A daemon's ID can change, and Podman's does with each request. The cluster's label identifies it too.
+        if docker.daemon_id() != recorded.daemon_id and not any(map(creator.existing, DOCKER_KINDS)):
             raise ProviderError(
                 "this cluster was created in another Docker daemon; select that one with `docker context use` or "
                 f"DOCKER_HOST. If it no longer exists, delete the directory {data_dir}"
             )
-        assert lock is not None, "the directory exists, and this process had not locked it"
-        yield Cluster(data_dir, recorded, resources.Creator(recorded, lock), report)
+        yield Cluster(data_dir, recorded, creator, report)
 
 
 class Cluster:
@@ -115,22 +125,47 @@ class Cluster:
         self._data_dir, self._docker, self._report = data_dir, creator, report
 
     def begin_upgrade(self, image: str | None) -> None:
-        """Give a cluster of an earlier release the image of this one, unless the user has chosen the image that it has.
+        """Give the cluster another image if the user names one, or if its own is outdated or lost.
 
         Nothing changes before the daemon has the image. From then on, every start continues the upgrade.
         """
         self._check_can_start()
-        recorded, image = self.record, image or os.environ.get(node_image.IMAGE_VARIABLE)
-        keeps_image = image == recorded.image if image else not recorded.has_standard_image
-        if keeps_image or not release.is_older(recorded.release):
+        recorded, image = self.record, self._provide_image(image)
+        is_older = release.is_older(recorded.release)
+        if image is None or (image == recorded.image and not is_older):
             return
-        recorded.image = node_image.provide(image, self._report)
-        self._report(f"Upgrading the containers from Kubus {recorded.release} to {release.VERSION}. All Pods restart.")
-        recorded.release = release.VERSION
+        change = f"from Kubus {recorded.release} to {release.VERSION}" if is_older else f"to the image {image}"
+        self._report(f"Upgrading the containers {change}. All Pods restart.")
+        recorded.image, recorded.release = image, release.VERSION
         for machine in recorded.machines:
             machine.is_outdated = True
         release.record_release(self._data_dir, FIRST_WITH_PRIVATE_NODES)
         record.save(self._data_dir, recorded)
+
+    def _provide_image(self, named: str | None) -> str | None:
+        """Return an image of this release that the daemon has, or None if the recorded one stays."""
+        recorded, chosen = self.record, named or os.environ.get(node_image.IMAGE_VARIABLE)
+        if release.is_older(recorded.release):
+            is_replaced = chosen != recorded.image if chosen else recorded.has_standard_image
+        else:
+            is_replaced = named not in (None, recorded.image)
+        if not is_replaced and not self._misses_image():
+            return None
+        if release.is_older(release.VERSION, recorded.release):
+            raise ProviderError(f"the containers need an image of Kubus {recorded.release}; install that release")
+        if chosen or recorded.has_standard_image:
+            return node_image.provide(chosen, self._report)
+        try:
+            return node_image.provide(recorded.image, self._report)
+        except ProviderError as error:
+            raise ProviderError(f"{error}. {LOST_IMAGE_ADVICE}") from error
+
+    def _misses_image(self) -> bool:
+        """Return whether a container must be created from an image that is gone."""
+        if node_image.exists(self.record.image):
+            return False
+        machines, existing = self.record.machines, resources.containers(self.record)
+        return not machines or any(machine.is_outdated or machine.name not in existing for machine in machines)
 
     def _check_can_start(self) -> None:
         if self.record.is_being_purged:
@@ -183,7 +218,10 @@ class Cluster:
             self.remove_machine(name)
         self._remove_outdated_containers()
         if is_new := not recorded.machines:
-            with _meanwhile(lambda: importlib.import_module("kubus.cluster.provider.bundles")):
+            with (
+                _meanwhile(lambda: importlib.import_module("kubus.cluster.provider.bundles")),
+                _meanwhile(docker.mtu_options),
+            ):
                 self.plan(is_port_fixed=is_port_fixed)
         elif not self._docker.existing("network"):  # `docker system prune` removes that of a stopped cluster
             self._docker.create_network(recorded.subnet)
@@ -192,10 +230,16 @@ class Cluster:
             start_container = functools.partial(self.start_container, existing=self.prepare_containers(is_new=is_new))
             containers = list(threads.map(start_container, recorded.machines))
             bundling.result()
-        for machine in self._start_supervisors(recorded.machines, containers, progress):
+        # Machines are appended, so those of an interrupted `add_worker` are the last ones that have not joined.
+        count = max(
+            (n for n, machine in enumerate(recorded.machines, 1) if machine.has_joined), default=len(containers)
+        )
+        for machine in self._start_supervisors(recorded.machines[:count], containers[:count], progress):
             if machine is recorded.machines[0]:
                 self._write_kubeconfig(containers[0])
-        self.mark_joined(recorded.machines)
+        self.mark_joined(recorded.machines[:count])
+        for machine, container in zip(recorded.machines[count:], containers[count:], strict=True):
+            self._join(machine, container, progress)
 
     def stop(self, timeout_s: float) -> bool:
         """Stop the containers, and return whether any ran."""
@@ -226,6 +270,8 @@ class Cluster:
         machine = next((each for each in recorded.machines if name in each.nodes), None)
         if machine is not None and machine.has_joined:
             raise ProviderError(f"node {name} already exists")
+        if not node_image.exists(recorded.image):
+            raise ProviderError(f"Docker no longer has the image {recorded.image}. {LOST_IMAGE_ADVICE}")
         if machine is None:
             kept_number = recorded.kept_number(name, self._docker.existing("volume"))
             if kept_number and not recorded.has_private_nodes:
@@ -244,8 +290,21 @@ class Cluster:
             recorded.last_number = max(recorded.last_number, number)
             recorded.machines.append(machine)
             self.save()
-        container = self.start_container(machine, self.prepare_containers())
-        self.mark_joined([*self._start_supervisors([machine], [container], self._report)])
+        self._join(machine, self.start_container(machine, self.prepare_containers()), self._report)
+
+    def _join(self, new: Machine, container: str, progress: Reporter) -> None:
+        """Start an added worker, with the images of the others."""
+        from kubus.cluster.provider.image_transfer import copy_images  # loads protobuf
+
+        workers = [each.name for each in self.record.machines if each.has_joined and each.has_role("kubelet")]
+        running = resources.running_containers(self.record)
+        if self.record.has_private_nodes:
+            copy_images({name: running[name] for name in workers if name in running}, new.name, container)
+            for name in sorted(set(workers) - running.keys()):
+                self._report(f"Warning: {name} is not running, so {new.name} lacks any image that only it has.")
+        else:
+            self._report(f"Warning: Kubus {self.record.release} copies no images to {new.name}; import them again.")
+        self.mark_joined([*self._start_supervisors([new], [container], progress)])
 
     def mark_joined(self, machines: Sequence[Machine]) -> None:
         for machine in machines:
@@ -279,6 +338,9 @@ class Cluster:
         port = wanted.port if wanted.port and is_port_fixed else chooser.choose(wanted.port)
         chooser.taken.add(port)
         recorded.subnet, recorded.api = self._docker.create_first_network(preferred_subnet), Address(wanted.bind, port)
+        if conflict := layout.describe_subnet_conflict(config, recorded.subnet):
+            self._docker.remove("network")
+            raise ProviderError(conflict, exits.BAD_CONFIG)
         api = PortMappingConfig(layout.API_PORT, port, wanted.bind)
         recorded.machines = layout.plan_machines(config, recorded.subnet, api, chooser.choose)
         recorded.last_number = recorded.machines[-1].number
@@ -325,12 +387,14 @@ class Cluster:
         known, verified = set[str](), set[str]()
         with self._without_failing_for_cache():
             known.update(verification.load(self.record.daemon_id))
+        network = self._host_network()
+        variables = {verification.VARIABLE: " ".join(known), **network.node_variables(self.record)}
         with ThreadPoolExecutor(len(machines)) as threads, contextlib.ExitStack() as clients:
             starts = {}
             for machine, container in zip(machines, containers, strict=True):
-                client = _start_in(f"--env={verification.VARIABLE}={' '.join(known)}", container, "kubus-node", "up")
+                client = _start_in(container, "kubus-node", "up", variables=variables)
                 clients.callback(client.kill)  # the start in the container continues
-                starts[threads.submit(_finish, client, machine.bundle.encode())] = machine
+                starts[threads.submit(_finish, client, network.certificates + machine.bundle.encode())] = machine
             for start in as_completed(starts):
                 machine = starts[start]
                 try:
@@ -347,6 +411,14 @@ class Cluster:
         if new := verified - known:  # they replace those of an earlier image or kernel
             with self._without_failing_for_cache():
                 verification.save(self.record.daemon_id, new)
+
+    def _host_network(self) -> host_network.HostNetwork:
+        if not self.record.has_private_nodes:  # the entry point of release 0.7.0 would take the CAs for the bundle
+            return host_network.HostNetwork({})
+        network = host_network.of_shell()
+        for warning in network.warnings:
+            self._report(f"Warning: {warning}.")
+        return network
 
     @contextlib.contextmanager
     def _without_failing_for_cache(self) -> Iterator[None]:
@@ -373,10 +445,10 @@ class Cluster:
         kubeconfig.write(self._data_dir, config)
 
 
-def _start_in(*words: str) -> "subprocess.Popen[bytes]":
-    """`words` are the options of `docker exec`, the container and the command."""
-    pipe = subprocess.PIPE
-    return subprocess.Popen(docker.command("exec", "--interactive", *words), stdin=pipe, stdout=pipe, stderr=pipe)
+def _start_in(container: str, *words: str, variables: Mapping[str, str] | None = None) -> "subprocess.Popen[bytes]":
+    pipe, variables = subprocess.PIPE, variables or {}
+    command = docker.command("exec", "--interactive", *(f"--env={name}" for name in variables), container, *words)
+    return subprocess.Popen(command, env={**os.environ, **variables}, stdin=pipe, stdout=pipe, stderr=pipe)
 
 
 def _finish(client: "subprocess.Popen[bytes]", stdin: bytes = b"") -> bytes:

@@ -12,12 +12,12 @@ import os
 import subprocess
 import sys
 import tarfile
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
 
 import kubus
 from kubus.cluster.machine.install import PREREQUISITES, packages_of
-from kubus.cluster.provider import docker
+from kubus.cluster.provider import daemon, docker, host_network
 from kubus.cluster.provider.docker import ProviderError
 from kubus.cluster.provider.record import IMAGE_REPOSITORY
 from kubus.runtime.release import VERSION
@@ -44,12 +44,25 @@ def provide(prebuilt: str | None, report: Callable[[str], None]) -> str:
     return build(report)
 
 
+def exists(name: str) -> bool:
+    try:
+        return bool(docker.inspect("image", name))
+    except ProviderError:  # any other failure recurs in the pull or build
+        return False
+
+
 def build(report: Callable[[str], None]) -> str:
     """Return the name of this installation's image, and build it if the daemon lacks it. Raises ProviderError."""
     name, arguments, files = build_inputs()
     if not docker.lines("image", "ls", "--quiet", name):
         report(f"Building the node image {name}. This takes a few minutes, once for each release.")
-        _run_with_progress("build", "--force-rm", f"--tag={name}", *arguments, "-", stdin=_build_context(files))
+        network = host_network.of_shell()
+        for warning in network.warnings:
+            report(f"Warning: {warning}.")
+        proxies, variables = network.build_options(os.environ)
+        words = ("build", "--force-rm", f"--tag={name}", *arguments, *proxies, "-")
+        context = _build_context({**files, "build-ca.crt": network.certificates})
+        _run_with_progress(*words, stdin=context, variables=variables)
     return name
 
 
@@ -87,19 +100,24 @@ def is_export(path: Path) -> bool:
 
 
 def _check_prebuilt(name: str, report: Callable[[str], None]) -> None:
-    try:
-        (image,) = docker.inspect("image", name)
-    except ProviderError:
+    if not exists(name):
+        if name.startswith(f"{IMAGE_REPOSITORY}:"):
+            raise ProviderError(f"Docker has no image {name}, and no registry has it; load it with `docker load`")
         report(f"Pulling the node image {name}.")
         _run_with_progress("pull", "--", name)
-        (image,) = docker.inspect("image", name)
+    (image,) = docker.inspect("image", name)
+    needed = daemon.architecture_of(docker.info())
+    if needed in daemon.ARCHITECTURES.values() and image["Architecture"] != needed:
+        found = f"is for {image['Architecture']}, and Docker runs on {needed}"
+        raise ProviderError(f"{name} {found}; create one with `kubus node image`")
     if (release := (image["Config"].get("Labels") or {}).get(RELEASE_LABEL)) != VERSION:
         found = f"is for Kubus {release}" if release else "is not a node image of Kubus"
         raise ProviderError(f"{name} {found}, and this is Kubus {VERSION}; create one with `kubus node image`")
 
 
-def _run_with_progress(*words: str, stdin: bytes = b"") -> None:
-    if status := subprocess.run(docker.command(*words), input=stdin, stdout=sys.__stderr__).returncode:
+def _run_with_progress(*words: str, stdin: bytes = b"", variables: Mapping[str, str] | None = None) -> None:
+    environment = {**os.environ, **(variables or {})}
+    if status := subprocess.run(docker.command(*words), input=stdin, env=environment, stdout=sys.__stderr__).returncode:
         raise ProviderError(f"cannot get the node image: `docker {words[0]}` exited with status {status}")
 
 

@@ -98,7 +98,7 @@ class Creator:
     def create_network(self, subnet: str) -> None:
         _, upper_half = ipaddress.IPv4Network(subnet).subnets()  # for the user's containers, such as a registry
         options = (f"--label={_label(self._record)}", f"--subnet={subnet}", f"--ip-range={upper_half}")
-        self.run("network", "create", *options, self._record.network)
+        self.run("network", "create", *options, *docker.mtu_options(), self._record.network)
 
     def create_container(self, machine: Machine, *, starts: bool = False) -> str:
         """Create a container, and its volume unless that exists. Return the container's ID."""
@@ -121,7 +121,7 @@ class Creator:
 
     def create_kind_network(self) -> None:
         if KIND_NETWORK not in docker.lines("network", "ls", "--format={{.Name}}"):
-            self.run("network", "create", KIND_NETWORK)
+            self.run("network", "create", *docker.mtu_options(), KIND_NETWORK)
 
     def connect_to_kind_network(self, container: str) -> None:
         """The cluster's own traffic stays on its network, because kind's allows no fixed addresses."""
@@ -148,7 +148,7 @@ def container_options(record: Record, machine: Machine) -> list[str]:
         f"--ip={layout.address_of(record.subnet, machine.number)}",
         f"--mount={_csv_row(volume)}",
         f"--volume={KERNEL_MODULES}:{KERNEL_MODULES}:ro",
-        *("--privileged", "--cgroupns=private", "--tmpfs=/run:exec", "--pull=never"),
+        *("--privileged", "--cgroupns=private", "--init=false", "--tmpfs=/run:exec", "--pull=never"),
         *("--restart=unless-stopped", f"--stop-timeout={STOP_TIMEOUT_S}"),
         *(f"--label={label}" for label in labels),
         *(f"--env={key}={value}" for key, value in variables.items()),

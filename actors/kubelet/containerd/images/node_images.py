@@ -29,7 +29,8 @@ class NodeImages:
 
         async with self._importing:
             # The pause image comes last, so that a new node that is interrupted here starts over.
-            if not self._is_external and not await is_image_present(PAUSE_IMAGE):
+            is_new = not self._is_external and not await is_image_present(PAUSE_IMAGE)
+            if is_new or image_sharing.has_waiting_archives(self._paths):
                 await image_sharing.copy_imported_images_to_node(self._paths, self._track_until_flushed)
             await importer.ensure_built_in_images(
                 self._socket, self._paths.images, is_image_present, self._track_until_flushed
