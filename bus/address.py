@@ -7,6 +7,7 @@ loopback.
 
 import ipaddress
 import os
+import sys
 import zlib
 from collections.abc import Iterable, Mapping
 from pathlib import Path
@@ -14,8 +15,8 @@ from pathlib import Path
 from kubus.bus.errors import BusError
 
 SOCKET_NAMES = ("work", "control", "events")
-MAX_IPC_PATH_BYTES = 107  # sockaddr_un.sun_path without the terminating NUL
-MAX_SOCKET_STEM_LENGTH = 48  # leaves 50 bytes for the run directory; a longer actor name is abbreviated
+MAX_IPC_PATH_BYTES = 103 if sys.platform == "darwin" else 107  # sockaddr_un.sun_path without the terminating NUL
+MAX_SOCKET_STEM_LENGTH = 48  # leaves 46 bytes for the run directory; a longer actor name is abbreviated
 
 
 class BadAddress(BusError):

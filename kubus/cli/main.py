@@ -104,6 +104,10 @@ def kubus() -> None:
 def main() -> None:
     """Entry point of the console script."""
     python_gc.tune_for_command()
+    if sys.platform == "darwin":  # 256 files are too few even for a client with a connection to each actor
+        from kubus.runtime.process.open_files import raise_open_files_limit
+
+        raise_open_files_limit()
     try:
         kubus.main(prog_name="kubus")
     except BrokenPipeError:  # as in `kubus logs x | head`

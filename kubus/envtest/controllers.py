@@ -16,8 +16,10 @@ from typing import Any, NamedTuple, NoReturn
 from kubus.bus.address import role_of
 from kubus.cluster.compose import ACTOR_CLASS_BY_ROLE
 from kubus.envtest import process
+from kubus.runtime import cluster_time
 from kubus.runtime.forkserver.child import set_parent_death_signal
 from kubus.runtime.process.exits import EXIT_CRASHED
+from kubus.runtime.process.forking import continue_child
 
 
 class Child(NamedTuple):
@@ -59,12 +61,21 @@ def _run_child(
     try:
         if sys.platform == "linux":
             set_parent_death_signal(parent)
-        random.seed()
-        target = ACTOR_CLASS_BY_ROLE[role_of(name)]
-        process.import_actor(target)
-        if os.read(lifeline, 1):  # waits until the API server is serving, so that no first request has to be retried
-            status = process.run_actor(target, name, settings, data_dir, actors, lifeline)
+        offset_s = cluster_time.of_process().offset_s
+        status = continue_child(name, [lifeline], _run_actor, name, settings, data_dir, actors, lifeline, offset_s)
     except BaseException:  # noqa: BLE001 - no exception may return into the parent's code
         traceback.print_exc()
     finally:
         os._exit(status)
+
+
+def _run_actor(
+    name: str, settings: dict[str, Any], data_dir: Path, actors: list[str], lifeline: int, offset_s: float
+) -> int:
+    random.seed()
+    cluster_time.of_process().raise_offset(offset_s)
+    target = ACTOR_CLASS_BY_ROLE[role_of(name)]
+    process.import_actor(target)
+    if not os.read(lifeline, 1):  # waits until the API server is serving, so that no first request has to be retried
+        return EXIT_CRASHED
+    return process.run_actor(target, name, settings, data_dir, actors, lifeline)

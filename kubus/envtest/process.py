@@ -49,10 +49,9 @@ def run_actor(
 ) -> int:
     """Run the actor class `module:Class` until it stops, and return the exit status."""
     from kubus.runtime import actor
-    from kubus.runtime.forkserver.child import raise_open_files_limit
+    from kubus.runtime.process.open_files import raise_open_files_limit
 
-    if sys.platform == "linux":  # macOS reports a hard limit that it does not grant
-        raise_open_files_limit()
+    raise_open_files_limit()
     role, _, node = name.partition("@")
     cluster = settings["cluster"]
     settings = {**settings, "node": cluster["nodes"][node]}

@@ -10,35 +10,20 @@ lifeline) closes.
 
 import os
 import random
-import resource
 import signal
 import sys
 import traceback
 from typing import NoReturn
 
-from setproctitle import setproctitle
-
 from kubus.runtime.forkserver.drop_privileges import drop_privileges
 from kubus.runtime.forkserver.messages import StartActor, StartCommand
 from kubus.runtime.linux import libc
-from kubus.runtime.process import python_gc
+from kubus.runtime.process import forking, python_gc
 from kubus.runtime.process.exits import EXIT_CRASHED
+from kubus.runtime.process.open_files import CONTAINER_OPEN_FILES, raise_open_files_limit
 from kubus.runtime.system import network_namespace
 from kubus.runtime.system.node_init import OpenNamespaces, drop_missing_directories
 from kubus.thread_safety import prepared
-
-# Enough for the connection limits of every server. Most shells start programs with a soft limit of 1,024, and a server
-# would run out of file descriptors before it reached its own limits.
-OPEN_FILES_TARGET = 65_536
-
-
-def raise_open_files_limit() -> None:
-    """Raise the soft limit on open files as far as the hard limit allows, as Go programs do at startup."""
-    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    wanted = OPEN_FILES_TARGET if hard == resource.RLIM_INFINITY else min(OPEN_FILES_TARGET, hard)
-    if soft != resource.RLIM_INFINITY and soft < wanted:
-        resource.setrlimit(resource.RLIMIT_NOFILE, (wanted, hard))
-
 
 EXIT_NO_EXEC = 127  # the shell's exit code for a command that cannot be executed
 LOG_MODE = 0o600
@@ -66,7 +51,10 @@ def run_child(message: StartActor | StartCommand, parent: int, lifeline: int, no
                 drop_privileges(restraint)
         if sys.platform == "linux":
             set_parent_death_signal(parent)  # last, because changing the user clears the parent-death signal
-        code = _run_actor(message, parent, lifeline) if isinstance(message, StartActor) else _exec_command(message)
+        if isinstance(message, StartActor):
+            code = forking.continue_child(f"kubus: {message.name}", [lifeline], _run_actor, message, parent, lifeline)
+        else:
+            code = _exec_command(message)
     except BaseException:  # noqa: BLE001 - no exception may return into the fork server's code
         traceback.print_exc()
     finally:
@@ -93,10 +81,9 @@ def _redirect_stdio(log_path: str) -> None:
 
 def _run_actor(message: StartActor, parent: int, lifeline: int) -> int:
     python_gc.enable_adaptive_gc()
-    if sys.platform == "linux":  # macOS reports a hard limit that it does not grant
-        raise_open_files_limit()
+    raise_open_files_limit()
     random.seed()
-    setproctitle(f"kubus: {message.name}")
+    forking.set_title(f"kubus: {message.name}")
     # Imported here so that the fork server keeps working if these modules fail to import.
     import msgspec
 
@@ -113,6 +100,7 @@ def _run_actor(message: StartActor, parent: int, lifeline: int) -> int:
 
 def _exec_command(message: StartCommand) -> int:
     os.chdir(message.cwd)
+    raise_open_files_limit(CONTAINER_OPEN_FILES)
     try:
         os.execvpe(message.argv[0], message.argv, message.env)
     except OSError as error:

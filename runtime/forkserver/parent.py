@@ -5,6 +5,7 @@ server has one thread, owns only its socket to the supervisor and blocks only in
 
 Modules are preloaded while the server is idle. A request for an actor whose module is still on the list waits for that
 module, so the child also shares the modules before it. A failed import is repeated by the child, which logs the error.
+On macOS, nothing is preloaded, because each child becomes a new interpreter (see `kubus.runtime.process.forking`).
 
 When the supervisor dies, the socket closes and the fork server exits along with its children (see `child`). When the
 fork server dies, the supervisor starts a new one.
@@ -23,8 +24,6 @@ from collections import deque
 from collections.abc import Mapping
 from pathlib import Path
 
-from setproctitle import setproctitle
-
 from kubus.runtime.forkserver import child, pid_namespace
 from kubus.runtime.forkserver.messages import (
     LENGTH_PREFIX,
@@ -40,6 +39,7 @@ from kubus.runtime.forkserver.messages import (
     encode_message,
     request_decoder,
 )
+from kubus.runtime.process import forking
 from kubus.runtime.system import node_init
 
 log = logging.getLogger("kubus.warm")
@@ -189,7 +189,7 @@ def _kill_process_group(pid: int) -> None:
 
 def _preload_module(module: str) -> None:
     """Preload a module. A failure is logged here, and again by the child that needs the module."""
-    if module in sys.modules:
+    if module in sys.modules or not forking.IS_FORK_SAFE:
         return
     try:
         importlib.import_module(module)
@@ -207,6 +207,6 @@ def main() -> None:
     for number in (signal.SIGINT, signal.SIGHUP):
         signal.signal(number, signal.SIG_IGN)  # the supervisor handles signals from the terminal
     gc.disable()
-    setproctitle("kubus: warm-parent")
+    forking.set_title("kubus: warm-parent")
     ForkServer(pair, lifeline).run()
     os._exit(0)  # skip the exit handlers of preloaded libraries

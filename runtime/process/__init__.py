@@ -1,1 +1,1 @@
-"""Process-level concerns of an actor: logging, exit codes, garbage collection and resource limits."""
+"""Process-level concerns of an actor: forking, logging, exit codes, garbage collection and resource limits."""

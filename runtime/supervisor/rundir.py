@@ -74,7 +74,8 @@ def _short_run_dir_path(data_dir: Path) -> Path:
     tag = _path_tag(data_dir.resolve())
     if is_root() and sys.platform == "linux" and os.path.isdir("/run"):
         return Path("/run") / f"kubus-{tag}"
-    return Path(os.environ.get("XDG_RUNTIME_DIR") or tempfile.gettempdir()) / f"kubus-{os.geteuid()}-{tag}"
+    temporary = "/tmp" if sys.platform == "darwin" else tempfile.gettempdir()  # macOS' $TMPDIR alone has 49 bytes
+    return Path(os.environ.get("XDG_RUNTIME_DIR") or temporary) / f"kubus-{os.geteuid()}-{tag}"
 
 
 def _create_run_dir(run_dir: Path) -> None:

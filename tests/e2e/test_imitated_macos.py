@@ -1,7 +1,10 @@
 """Simulated clusters, envtest, exploration and the pytest plugin, while tests/imitated_macos hides Linux's calls."""
 
+import json
+import resource
 import subprocess
 import sys
+import tempfile
 
 import pytest
 
@@ -35,7 +38,13 @@ with pytest.raises(cpu_limit.CpuLimitExceededError):
 
 @pytest.fixture(autouse=True)
 def imitated_macos(monkeypatch):
+    """$TMPDIR is as long as /var/folders/xx/HASH/T."""
     monkeypatch.setenv("PYTHONPATH", str(ROOT / "tests/imitated_macos"))
+    with tempfile.TemporaryDirectory(prefix="T" * 35, dir="/tmp") as temporary:
+        monkeypatch.setenv("TMPDIR", temporary)
+        monkeypatch.setattr(tempfile, "tempdir", temporary)
+        monkeypatch.delenv("XDG_RUNTIME_DIR", raising=False)
+        yield
 
 
 def test_rarely_used_calls_have_substitutes(tmp_path):
@@ -48,6 +57,8 @@ def test_a_simulated_cluster_serves_kubectl_and_is_saved_and_purged(tmp_path):
     try:
         cluster.up()
         assert len(cluster.kubectl("get", "clusterroles", "-o", "json")) > 16 * 1024  # several TLS records
+        actors = json.loads(cluster.kubus("status", "-o", "json").stdout)["actors"]
+        assert {resource.prlimit(actor["pid"], resource.RLIMIT_NOFILE)[0] for actor in actors} == {8192}
         cluster.kubectl("create", "deployment", "web", "--image=web")
         cluster.kubectl("rollout", "status", "deployment/web")
         cluster.kubus("snapshot", "save", str(tmp_path / "snapshot"))

@@ -1,6 +1,9 @@
 """With this directory on PYTHONPATH, Kubus sees the platform "darwin" and none of the Linux-only calls below.
 
 The standard library and the dependencies were built for Linux, so they still see Linux.
+
+macOS' limits apply too: a shell's 256 open files, a hard limit that is not granted, and socket paths of 103 bytes.
+A child that Kubus has forked aborts if it opens a socket or finishes its work without exec.
 """
 
 import errno
@@ -22,6 +25,7 @@ LINUX_ONLY_NAMES = {
     time: "CLOCK_BOOTTIME pthread_getcpuclockid",
 }
 LINUX_ONLY_SYMBOLS = {"inotify_init1", "malloc_trim", "prctl", "setns", "syncfs", "umount2", "unshare"}
+SHELL_OPEN_FILES, MAX_OPEN_FILES, MAX_SOCKET_PATH_BYTES = 256, 10_240, 103
 WRAPPERS = {__name__, "ctypes", "genericpath", "glob", "os", "pathlib"}
 
 
@@ -62,7 +66,42 @@ def stat(path, *, linux_stat=os.stat, **options):
     return linux_stat(path, **options)
 
 
-os.stat = stat
+def enforce_limits(event, arguments):
+    if event in ("socket.bind", "socket.connect") and isinstance(path := arguments[1], str | bytes):
+        if len(os.fsencode(path)) > MAX_SOCKET_PATH_BYTES:
+            raise OSError("AF_UNIX path too long")
+    elif event == "import" and arguments[0] == "setproctitle":
+        raise ImportError("setproctitle makes later forks unsafe on macOS")
+
+
+def fork(linux_fork=os.fork):
+    if (pid := linux_fork()) == 0 and is_called_by_kubus():
+        sys.addaudithook(lambda event, _: event.startswith("socket.") and abort_child())
+        os._exit = abort_child
+    return pid
+
+
+def abort_child(status=0, linux_exit=os._exit):
+    if not status:
+        os.write(2, b"imitated macOS: this process has forked without exec\n")
+    linux_exit(status or 128 + signal.SIGABRT)
+
+
+def getrlimit(kind, linux_getrlimit=resource.getrlimit):
+    soft, hard = linux_getrlimit(kind)
+    return soft, resource.RLIM_INFINITY if kind == resource.RLIMIT_NOFILE else hard
+
+
+def setrlimit(kind, limits, linux_getrlimit=resource.getrlimit, linux_setrlimit=resource.setrlimit):
+    if kind == resource.RLIMIT_NOFILE:
+        if not 0 <= limits[0] <= MAX_OPEN_FILES:
+            raise ValueError("current limit exceeds maximum limit")
+        limits = (limits[0], linux_getrlimit(kind)[1])
+    linux_setrlimit(kind, limits)
+
+
+setrlimit(resource.RLIMIT_NOFILE, (SHELL_OPEN_FILES, resource.RLIM_INFINITY))
+os.stat, os.fork, resource.getrlimit, resource.setrlimit = stat, fork, getrlimit, setrlimit
 for capable_functions in (os.supports_dir_fd, os.supports_fd, os.supports_follow_symlinks):
     capable_functions.add(stat)
 del sys.platform
@@ -70,3 +109,4 @@ sys.__getattr__ = get_platform
 for linux_module, linux_names in LINUX_ONLY_NAMES.items():
     hide(linux_module, linux_names.split())
 sys.addaudithook(refuse_linux_interfaces)
+sys.addaudithook(enforce_limits)

@@ -7,7 +7,7 @@ import pytest
 
 PROGRAM = """
 import resource
-from kubus.runtime.forkserver.child import raise_open_files_limit
+from kubus.runtime.process.open_files import raise_open_files_limit
 resource.setrlimit(resource.RLIMIT_NOFILE, (256, 1000))
 raise_open_files_limit()
 print(*resource.getrlimit(resource.RLIMIT_NOFILE))

@@ -16,8 +16,6 @@ from collections.abc import Callable, Collection, Iterator
 from dataclasses import replace
 from pathlib import Path
 
-from setproctitle import setproctitle
-
 from kubus.api.addresses import (
     Address,
     apiserver_bind,
@@ -79,12 +77,15 @@ from kubus.runtime.config import ConfigError
 from kubus.runtime.forkserver.link import ForkServerClient
 from kubus.runtime.forkserver.messages import PrivilegeDropSpec
 from kubus.runtime.names import parse_node_name
+from kubus.runtime.process import forking
+from kubus.runtime.process.open_files import raise_open_files_limit
 from kubus.runtime.supervisor.datadir import DISK_FULL_REMEDY, DataDir, DataDirError, DataDirInUseError
 from kubus.runtime.system.full_disk import DiskFullError, explain_full_disk
 from kubus.runtime.system.node_init import read_record
 from kubus.runtime.system.user_namespace import is_rootless
 from kubus.runtime.user_files.files import UserFileError, read_bytes
 
+SUPERVISOR_TITLE = "kubus: supervisor"
 REWRITTEN_IF_MISSING = (
     "actors/apiserver@*/endpoint", "actors/apiserver@*/kubernetes-version", "actors/balancer@*/endpoint",
     "actors/state@*/etcd-endpoint", "admin/merged.json", "cache/images/*", "nodes/*/containerd/*.json",
@@ -141,7 +142,8 @@ def _lock_data_dir(path: Path) -> DataDir:
 
 
 def _serve_locked_data_dir(data_dir: DataDir, up_options: UpOptions, report: ProgressReport) -> int:
-    setproctitle("kubus: supervisor")
+    forking.set_title(SUPERVISOR_TITLE)
+    raise_open_files_limit()
     if os.geteuid() == 0:
         os.umask(0o022)  # unprivileged actors and containers must be able to read files that are not secret
     with explain_full_disk(data_dir.path, DISK_FULL_REMEDY):
