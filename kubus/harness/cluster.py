@@ -2,6 +2,7 @@
 
 from pathlib import Path
 
+from kubus.api.config import ClusterConfig
 from kubus.bus.blocking import BlockingClient
 from kubus.bus.client import Client
 from kubus.bus.errors import BusError
@@ -22,7 +23,7 @@ class Cluster(TemporaryCluster):
         self,
         *,
         real: bool,
-        config: Path | None = None,
+        config: Path | ClusterConfig | None = None,
         root: Path = Path(),
         kubernetes_version: str | None = None,
         in_docker: bool = False,

@@ -5,13 +5,14 @@ import logging
 import os
 from collections.abc import Mapping
 from pathlib import Path
-from typing import Literal
+from typing import Literal, TypeVar
 
 import msgspec
 
 from kubus.api.config import ClusterConfig
 from kubus.client.cluster import Cluster
 from kubus.cluster.machine import runtime_choice
+from kubus.cluster.machine.node_choice import NodeChoice, NodesUnavailableError, choose_nodes
 from kubus.cluster.machine.simulate import has_real_nodes, with_simulated_nodes
 from kubus.cluster.up.kubernetes_version import version_of, with_version
 from kubus.cluster.up.plan import load_cluster, validated_cluster, with_absolute_paths, with_overrides
@@ -21,9 +22,8 @@ from kubus.harness.launched_cluster import LaunchedCluster
 from kubus.harness.pull_proxy import PullProxy, with_pull_proxy
 from kubus.runtime.config import parse
 
-NODE_TYPES = ("auto", "real", "simulated", "docker")
-
 ConfigKeys = Mapping[str, object]  # the content of a config file
+AnyCluster = TypeVar("AnyCluster", bound="TemporaryCluster")
 
 logger = logging.getLogger("kubus")
 
@@ -74,13 +74,13 @@ class TemporaryCluster(Cluster):
         self,
         *,
         real: bool,
-        config: Path | ConfigKeys | None = None,
+        config: Path | ConfigKeys | ClusterConfig | None = None,
         root: Path = Path(),
         kubernetes_version: str | None = None,
         in_docker: bool = False,
     ) -> None:
         """Start a cluster. `root` is the root directory of the user's project. `in_docker` selects that provider."""
-        wanted = load_cluster_config(config, root, kubernetes_version)
+        wanted = config if isinstance(config, ClusterConfig) else load_cluster_config(config, root, kubernetes_version)
         self.kubernetes_version = version_of(wanted)
         real = real and has_real_nodes(wanted)
         in_docker = in_docker and real
@@ -141,6 +141,33 @@ def _guard(launched: LaunchedCluster) -> Guardian:
     return Guardian(*commands, environment=launched.environment())
 
 
+def start_on_chosen_nodes(
+    cluster_class: type[AnyCluster],
+    nodes: str,
+    config: Path | ConfigKeys | None = None,
+    *,
+    root: Path = Path(),
+    kubernetes_version: str | None = None,
+    docker_obstacle: str = "",
+) -> AnyCluster:
+    """Start a cluster on the nodes of `choose_nodes`. Raises its errors, ConfigError and CommandFailedError."""
+    wanted = load_cluster_config(config, root, kubernetes_version)
+
+    def start(choice: NodeChoice) -> AnyCluster:
+        real, in_docker = choice.provider is not None, choice.provider == "docker"
+        return cluster_class(real=real, config=wanted, in_docker=in_docker)
+
+    cluster = start(choice := choose_nodes(nodes, wanted, docker_obstacle=docker_obstacle))
+    if notice := cluster.fallback_reason.removesuffix(runtime_choice.FALLBACK_NOTICE).rstrip(". "):
+        cluster.fallback_reason = obstacle = notice[0].lower() + notice[1:]
+        if nodes == "real":  # only a start shows whether the namespaces of a rootless cluster work
+            cluster.end()
+            return start(choose_nodes(nodes, wanted, native_obstacle=obstacle, docker_obstacle=docker_obstacle))
+    elif choice.provider is None:
+        cluster.fallback_reason = choice.obstacle
+    return cluster
+
+
 def temporary_cluster(
     config: str | os.PathLike[str] | ConfigKeys | None = None,
     *,
@@ -150,25 +177,17 @@ def temporary_cluster(
     """Start a cluster in a temporary directory, for use with `with`. Several can run on one machine.
 
     `config` is a file, its content as a dict, or a name such as "ha". With `nodes="auto"`, containers run if this
-    machine allows it. With "docker", the nodes are Docker containers.
+    machine allows it. With "real", they run on this machine or else in Docker. With "docker", the nodes are Docker
+    containers.
 
     Raises RuntimeError if `nodes` is "real" or "docker" but no containers can run, ConfigError for an invalid config,
     and AssertionError with the output of `kubus up` if the cluster does not start.
     """
-    if nodes not in NODE_TYPES:
-        raise ValueError(f"nodes: expected one of {', '.join(NODE_TYPES)}, got {nodes!r}")
-    obstacle = "" if nodes in ("simulated", "docker") else runtime_choice.explain_real_nodes_unavailable()
-    if obstacle and nodes == "real":
-        raise RuntimeError(f"nodes is real, but {obstacle}")
     path = config if config is None or isinstance(config, Mapping) else Path(config)
-    is_real = nodes != "simulated" and not obstacle
-    cluster = TemporaryCluster(
-        real=is_real, config=path, kubernetes_version=kubernetes_version, in_docker=nodes == "docker"
-    )
-    obstacle = obstacle or cluster.fallback_reason
-    if nodes in ("real", "docker") and not cluster.real:
-        cluster.end()
-        raise RuntimeError(f"nodes is {nodes}, but {obstacle or 'the config has no node with a container runtime'}")
-    if obstacle:
-        logger.warning("kubus: the nodes are simulated, and Pods run no containers: %s", obstacle)
+    try:
+        cluster = start_on_chosen_nodes(TemporaryCluster, nodes, path, kubernetes_version=kubernetes_version)
+    except NodesUnavailableError as error:
+        raise NodesUnavailableError(f"nodes is {nodes}, but {error}") from None
+    if cluster.fallback_reason:
+        logger.warning("kubus: the nodes are simulated, and Pods run no containers: %s", cluster.fallback_reason)
     return cluster

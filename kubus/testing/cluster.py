@@ -26,5 +26,7 @@ class Cluster(cluster.Cluster):
         from kubus.explore.inputs import explore_in_test
 
         if has_provider(self.data_dir):
-            raise ValueError("explore() is not available for a cluster whose nodes are containers")
+            raise ValueError(
+                "explore() is not available for a cluster whose nodes are containers; use --kubus-nodes simulated"
+            )
         return explore_in_test(self, command, **options)

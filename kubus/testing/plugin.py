@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from kubus.testing.cluster import Cluster
 
 FIXTURE_NAME = "kubus_cluster"
-NODE_TYPES = ("auto", "real", "simulated", "docker")  # as in harness/temporary.py, which is slow to import
+NODE_TYPES = ("auto", "real", "simulated", "docker")  # as in node_choice.py, which a project may never need
 REPORT_ATTRIBUTE = "kubus_nodes"  # of a test report, which pytest-xdist sends to the process that prints the summary
 SIMULATION_WARNING = (
     "wait() passed, but the containers were only simulated, so nothing is known about the application; "
@@ -36,7 +36,9 @@ def pytest_addoption(parser: pytest.Parser) -> None:
         "nodes as Docker containers.",
     )
     group.addoption(
-        "--kubus-config", metavar="FILE", help="Cluster config file. Default: one control-plane node and one worker."
+        "--kubus-config",
+        metavar="FILE",
+        help="Cluster config: a file, or a built-in name. Default: one control-plane node and one worker.",
     )
     group.addoption(
         "--kubus-kubernetes-version",
@@ -99,75 +101,65 @@ class _ClusterManager:
 
     def _start_cluster(self) -> "Cluster":
         """Start the test cluster. Invalid options or missing prerequisites fail the test without a traceback."""
+        from kubus.cluster.machine.node_choice import NodesUnavailableError
         from kubus.harness.launched_cluster import CommandFailedError
+        from kubus.harness.temporary import start_on_chosen_nodes
         from kubus.runtime.config import ConfigError
+        from kubus.runtime.supervisor.datadir import has_provider
         from kubus.testing.cluster import Cluster
 
+        config, version = self._config, self._kubernetes_version
         try:
-            config = _cluster_config_path(self._config)
-            cluster = Cluster(
-                real=_should_use_real_nodes(self._config),
-                config=config,
-                root=self._config.rootpath,
-                kubernetes_version=self._kubernetes_version,
-                in_docker=_node_type(self._config) == "docker",
-            )
-            if not cluster.fallback_reason or _node_type(self._config) != "real":
-                self._config.stash[_STARTED_NODES] = _describe_started_nodes(self._config, cluster)
-                return cluster
-            cluster.end()
-            fault = f"kubus_nodes is real, but the cluster fell back to simulated nodes: {cluster.fallback_reason}"
+            nodes, path = _node_type(config), _cluster_config_path(config)
+            cluster = start_on_chosen_nodes(Cluster, nodes, path, root=config.rootpath, kubernetes_version=version)
+        except NodesUnavailableError as error:
+            fault = f"kubus_nodes is {nodes}, but {error}"
         except (pytest.UsageError, ConfigError, CommandFailedError) as error:
             fault = str(error)
+        else:
+            provider = "docker" if has_provider(cluster.data_dir) else "native" if cluster.real else None
+            config.stash[_STARTED_NODES] = _describe_nodes(nodes, provider, cluster.fallback_reason)
+            return cluster
         pytest.fail(fault, pytrace=False)
 
 
 def _cluster_config_path(config: pytest.Config) -> Path | None:
+    """Return the path of the config file, or the name of a built-in config."""
+    from kubus.cluster.up.plan import resolve_config_path
+
     wanted = config.getoption("--kubus-config")
-    named = wanted or config.getini("kubus_config")
-    return (Path.cwd() if wanted else config.rootpath) / named if named else None
+    if not (named := wanted or config.getini("kubus_config")):
+        return None
+    path: Path = (Path.cwd() if wanted else config.rootpath) / named
+    return Path(named) if named.isalpha() and not resolve_config_path(path).exists() else path
 
 
-def _describe_nodes(config: pytest.Config) -> str:
-    """Return which nodes a cluster would have, and why. Raises UsageError or ConfigError."""
-    from kubus.cluster.machine.runtime_choice import explain_real_nodes_unavailable
-    from kubus.cluster.machine.simulate import has_real_nodes
-    from kubus.cluster.up.plan import load_cluster
+def _describe_nodes(nodes: str, provider: str | None, obstacle: str) -> str:
+    """Return which nodes a cluster has, and why."""
+    from kubus.cluster.machine.node_choice import NO_CONTAINER_RUNTIME
 
-    nodes = _node_type(config)
-    if nodes == "simulated":
-        return _format_simulated("kubus_nodes is simulated")
-    if not _should_use_real_nodes(config):
-        return _format_simulated(explain_real_nodes_unavailable())
-    if not has_real_nodes(load_cluster(_cluster_config_path(config)).value):
-        return _format_simulated("the cluster config has no node with a container runtime")
-    if nodes == "docker":
-        return "real nodes in Docker containers, because kubus_nodes is docker"
-    reason = "kubus_nodes is real" if nodes == "real" else "this machine can run containers"
-    return f"real nodes{' (rootless)' if os.geteuid() else ''}, because {reason}"
-
-
-def _describe_started_nodes(config: pytest.Config, cluster: "Cluster") -> str:
-    from kubus.cluster.machine.runtime_choice import FALLBACK_NOTICE
-
-    if reason := cluster.fallback_reason.removesuffix(FALLBACK_NOTICE).rstrip(". "):
-        return _format_simulated(reason[0].lower() + reason[1:])
-    return config.stash.get(_ANNOUNCED_NODES, "") or _describe_nodes(config)
-
-
-def _format_simulated(reason: str) -> str:
-    return f"simulated nodes (Pods run no containers), because {reason}"
+    if nodes != "auto":
+        reason = f"kubus_nodes is {nodes}"
+    else:
+        reason = "this machine can run containers" if provider else obstacle or NO_CONTAINER_RUNTIME
+    if provider is None:
+        return f"simulated nodes (Pods run no containers), because {reason}"
+    place = " in Docker containers" if provider == "docker" else " (rootless)" if os.geteuid() else ""
+    return f"real nodes{place}, because {reason}"
 
 
 def pytest_report_collectionfinish(config: pytest.Config, items: Sequence[pytest.Item]) -> list[str]:
     """End pytest's header with the type of nodes. Only after collection is it known whether a test needs a cluster."""
     if config.option.verbose < 0 or not any(FIXTURE_NAME in getattr(item, "fixturenames", ()) for item in items):
         return []
+    from kubus.cluster.machine.node_choice import NodesUnavailableError, choose_nodes
+    from kubus.cluster.up.plan import load_cluster
     from kubus.runtime.config import ConfigError
 
     try:
-        config.stash[_ANNOUNCED_NODES] = _describe_nodes(config)
-    except (pytest.UsageError, ConfigError):  # the fixture reports the error
+        nodes, cluster_config = _node_type(config), load_cluster(_cluster_config_path(config)).value
+        config.stash[_ANNOUNCED_NODES] = _describe_nodes(nodes, *choose_nodes(nodes, cluster_config))
+    except (pytest.UsageError, ConfigError, NodesUnavailableError):  # the fixture reports the error
         return []
     return [f"kubus: {config.stash[_ANNOUNCED_NODES]}"]
 
@@ -181,22 +173,11 @@ def pytest_terminal_summary(terminalreporter: Any, config: pytest.Config) -> Non
 
 
 def _node_type(config: pytest.Config) -> str:
-    return str(config.getoption("--kubus-nodes") or config.getini("kubus_nodes"))
-
-
-def _should_use_real_nodes(config: pytest.Config) -> bool:
-    """Return whether to run containers. Raises UsageError if real nodes are required but cannot run."""
-    nodes = _node_type(config)
+    """Raises UsageError."""
+    nodes = str(config.getoption("--kubus-nodes") or config.getini("kubus_nodes"))
     if nodes not in NODE_TYPES:
         raise pytest.UsageError(f"kubus_nodes: expected one of {', '.join(NODE_TYPES)}, got {nodes!r}")
-    if nodes in ("simulated", "docker"):
-        return nodes == "docker"
-    from kubus.cluster.machine.runtime_choice import explain_real_nodes_unavailable
-
-    obstacle = explain_real_nodes_unavailable()
-    if obstacle and nodes == "real":
-        raise pytest.UsageError(f"kubus_nodes is real, but {obstacle}")
-    return not obstacle
+    return nodes
 
 
 @pytest.fixture(scope="session")

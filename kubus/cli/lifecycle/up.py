@@ -14,6 +14,7 @@ from click.core import ParameterSource
 from kubus.cli.parameter_types import KUBERNETES_VERSION, NODE_NAME, PathType
 from kubus.cli.shared_options import choose_runtime, data_dir_option, fail, join_cluster_namespaces
 from kubus.cluster import exits
+from kubus.cluster.machine import node_choice
 from kubus.runtime.supervisor.datadir import has_provider
 from kubus.runtime.system.user_namespace import is_rootless
 
@@ -24,9 +25,6 @@ if TYPE_CHECKING:
 
     ConfigLoader = Callable[[Path | None], LoadedConfig[ClusterConfig]]
 
-PROVIDERS = ("native", "docker")
-DEFAULT_PROVIDER = "docker" if sys.platform == "darwin" else "native"
-PROVIDER_VARIABLE = "KUBUS_PROVIDER"
 CONFIG_PARAMETERS = ("config", "nodes", "port", "kubernetes_version")
 
 
@@ -77,8 +75,8 @@ CONFIG_PARAMETERS = ("config", "nodes", "port", "kubernetes_version")
 )
 @click.option(
     "--provider",
-    type=click.Choice(PROVIDERS),
-    envvar=PROVIDER_VARIABLE,
+    type=click.Choice(node_choice.PROVIDERS),
+    envvar=node_choice.PROVIDER_VARIABLE,
     show_envvar=True,
     help="Where the nodes of a new cluster run: on this machine, or as Docker containers. Default: native, but docker "
     "on macOS if a daemon responds.",
@@ -123,7 +121,6 @@ def _uses_containers(
     data_dir: Path, provider: str | None, load: "ConfigLoader", options: dict[str, Any], report: "ConsoleReport"
 ) -> bool:
     """The variable and the default apply only to a new cluster with real nodes on one machine."""
-    from kubus.cluster.machine.simulate import has_real_nodes
     from kubus.cluster.up.records import last_config_path
 
     if click.get_current_context().get_parameter_source("provider") is ParameterSource.COMMANDLINE:
@@ -132,15 +129,16 @@ def _uses_containers(
         return provider == "docker"
     if has_provider(data_dir):
         return True
-    if (provider or DEFAULT_PROVIDER) == "native" or last_config_path(data_dir):
+    is_existing = last_config_path(data_dir) or options["bundle"] or options["only"] or options["join"]
+    if is_existing or node_choice.preferred_provider() == "native":  # that start can first install what is missing
         return False
-    if options["bundle"] or options["only"] or options["join"]:
-        return False
-    if not has_real_nodes(config := _config_for_containers(load, options)[0]):
-        return False
-    from kubus.cli.provider import lifecycle
-
-    return provider == "docker" or lifecycle.can_run(config, data_dir, report.note)
+    try:
+        choice = node_choice.choose_nodes("auto", _config_for_containers(load, options)[0], data_dir)
+    except node_choice.NodesUnavailableError as error:
+        fail(str(error), error.status)
+    if choice.obstacle:
+        report.note(f"Warning: {choice.obstacle}")
+    return choice.provider == "docker"
 
 
 def _config_for_containers(load: "ConfigLoader", options: dict[str, Any]) -> "tuple[ClusterConfig, bool]":
@@ -237,7 +235,7 @@ def _start_on_this_machine(
     if detach:
         from kubus.cluster.up.detach import run_detached
 
-        raise SystemExit(run_detached(lambda pipe: serve(up_options, pipe), report))
+        raise SystemExit(run_detached(up_options, report))
     raise SystemExit(serve(up_options, report))
 
 

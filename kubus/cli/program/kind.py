@@ -106,13 +106,13 @@ def _version_line() -> str:
 @image_option
 def convert(name: str, config: str, image: str) -> None:
     """Print the Kubus config for a kind config, and start nothing."""
+    from kubus.cli.program.kind_lifecycle import prefers_containers
     from kubus.runtime.user_files.writing import dump_yaml
 
-    echo_data(dump_yaml(_translate(name, config, image).settings), nl=False)
+    echo_data(dump_yaml(_translate(name, config, image, in_docker=prefers_containers()).settings), nl=False)
 
 
-def _translate(name: str, config: str, image: str) -> "Translation":
-    from kubus.cli.program.kind_lifecycle import uses_containers
+def _translate(name: str, config: str, image: str, *, in_docker: bool) -> "Translation":
     from kubus.kind import schema, translation
     from kubus.runtime.config import ConfigError
     from kubus.runtime.user_files.files import MAX_SETTINGS_BYTES, UserFileError, read_bytes
@@ -124,7 +124,7 @@ def _translate(name: str, config: str, image: str) -> "Translation":
         elif config:
             content = read_bytes(Path(config), MAX_SETTINGS_BYTES, allow_pipe=True)
             cluster, problems = schema.parse_cluster(content, config)
-        translated = translation.translate(cluster, name, image, os.environ, problems, has_containers=uses_containers())
+        translated = translation.translate(cluster, name, image, os.environ, problems, has_containers=in_docker)
     except (ConfigError, UserFileError) as error:
         raise KindError(str(error)) from error
     except OSError as error:
@@ -153,8 +153,11 @@ def create_cluster(name: str, config: str, image: str, kubeconfig: str, retain: 
     from kubus.cli.program import kind_lifecycle
 
     try:
-        translated = _translate(name, config, image)
-        kind_lifecycle.create_cluster(translated.name, translated.loaded, kubeconfig, duration, retain=retain)
+        in_docker = kind_lifecycle.uses_containers()
+        translated = _translate(name, config, image, in_docker=in_docker)
+        kind_lifecycle.create_cluster(
+            translated.name, translated.loaded, kubeconfig, duration, retain=retain, in_docker=in_docker
+        )
     except KindError as error:
         raise KindError(f"failed to create cluster: {error}") from error
     selection = f" --kubeconfig {shlex.quote(kubeconfig)}" if kubeconfig else ""

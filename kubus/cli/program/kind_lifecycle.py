@@ -1,6 +1,7 @@
 """Creates and deletes the clusters of `kubus kind` with the code of `kubus up` and `kubus down`.
 
-That code joins the namespaces of a rootless cluster, which a process cannot leave. It therefore runs in a child.
+That code joins the namespaces of a rootless cluster, which a process cannot leave. It therefore runs in a child,
+except on macOS, which has neither namespaces nor a safe fork.
 """
 
 import contextlib
@@ -18,13 +19,15 @@ import click
 
 from kubus.api.config import ClusterConfig
 from kubus.cli.program.kind_conventions import VERBOSITY_KEY, log
-from kubus.cli.shared_options import DATA_DIR_KEY, choose_runtime, fail
+from kubus.cli.shared_options import DATA_DIR_KEY, choose_runtime, exit_on_error, fail
 from kubus.cluster import exits
 from kubus.cluster.keys import kubeconfig, user_kubeconfig
-from kubus.cluster.up.report import ConsoleReport, PipeReport
+from kubus.cluster.machine import confinement, node_choice
+from kubus.cluster.up.report import ConsoleReport
 from kubus.kind import KindError, clusters, real_kind
 from kubus.runtime.config import ConfigError, LoadedConfig
-from kubus.runtime.supervisor.datadir import has_provider
+from kubus.runtime.process.forking import IS_FORK_SAFE
+from kubus.runtime.supervisor.datadir import default_data_dir, has_provider
 from kubus.runtime.system.ownership import is_being_purged
 
 STOP_TIMEOUT_S = 60.0  # the default of `kubus down`
@@ -43,7 +46,9 @@ class _KindReport(ConsoleReport):
         self.note(f" Ready after {facts['seconds']}s: {facts['server']}, {facts['nodes']}")
 
 
-def create_cluster(name: str, loaded: LoadedConfig[ClusterConfig], output: str, wait_s: float, *, retain: bool) -> None:
+def create_cluster(
+    name: str, loaded: LoadedConfig[ClusterConfig], output: str, wait_s: float, *, retain: bool, in_docker: bool
+) -> None:
     """Start a cluster and make its context current. Unless `retain` is set, a failure or a signal deletes it."""
     data_dir = clusters.data_dir_of(name)
     if is_being_purged(data_dir):  # the deletion was interrupted
@@ -51,8 +56,9 @@ def create_cluster(name: str, loaded: LoadedConfig[ClusterConfig], output: str, 
     with _sigterm_as_interrupt(), clusters.claim(name) as lock:
 
         def start() -> None:
-            os.close(lock)  # the cluster's processes outlive this command
-            _start(loaded, data_dir, wait_s)
+            if IS_FORK_SAFE:
+                os.close(lock)  # the cluster's processes outlive this command
+            _start(loaded, data_dir, wait_s, in_docker)
 
         try:
             log(f'Creating cluster "{name}" ...')
@@ -76,20 +82,27 @@ def _sigterm_as_interrupt() -> Iterator[None]:
         signal.signal(signal.SIGTERM, previous)
 
 
+def prefers_containers() -> bool:
+    with exit_on_error(node_choice.NodesUnavailableError):
+        return node_choice.preferred_provider() == "docker"
+
+
 def uses_containers() -> bool:
-    from kubus.cli.lifecycle.up import DEFAULT_PROVIDER, PROVIDER_VARIABLE, PROVIDERS
+    """If no provider works, the start with the preferred one reports why, after any errors in the config."""
+    confinement.undo_ip_netns_mounts(default_data_dir())
+    try:
+        choice = node_choice.choose_nodes("real", None)
+    except node_choice.NodesUnavailableError:
+        return prefers_containers()
+    if choice.obstacle:
+        log(f"The nodes run in Docker, because {choice.obstacle}")
+    return choice.provider == "docker"
 
-    provider = os.environ.get(PROVIDER_VARIABLE) or DEFAULT_PROVIDER
-    if provider not in PROVIDERS:
-        fail(f"${PROVIDER_VARIABLE}: expected {' or '.join(PROVIDERS)}, got {provider!r}")
-    return provider == "docker"
 
-
-def _start(loaded: LoadedConfig[ClusterConfig], data_dir: Path, wait_s: float) -> None:
+def _start(loaded: LoadedConfig[ClusterConfig], data_dir: Path, wait_s: float, in_docker: bool) -> None:
     begun = time.monotonic()
     from kubus.cli.lifecycle import up
     from kubus.cluster.machine.runtime_choice import FALLBACK_NOTICE
-    from kubus.cluster.up.bringup import serve
     from kubus.cluster.up.detach import run_detached
     from kubus.cluster.up.kubernetes_version import with_version
     from kubus.cluster.up.options import UpOptions
@@ -97,7 +110,7 @@ def _start(loaded: LoadedConfig[ClusterConfig], data_dir: Path, wait_s: float) -
 
     report = _KindReport(sys.stderr)
     report.data_dir = data_dir
-    if uses_containers():
+    if in_docker:
         from kubus.cli.provider import kind
 
         kind.start(loaded, data_dir, report, begun)
@@ -115,12 +128,7 @@ def _start(loaded: LoadedConfig[ClusterConfig], data_dir: Path, wait_s: float) -
         fail("this machine cannot run containers")  # a suite for kind must not pass on simulated nodes
     up.enter_node_namespaces_and_cgroup(config, data_dir, report)
     options = UpOptions(config, data_dir, begun, detached=True, min_ready_timeout_s=wait_s)
-
-    def serve_with_log(pipe: PipeReport) -> int:
-        sys.stderr = sys.__stderr__  # --quiet does not apply to the supervisor's log
-        return serve(options, pipe)
-
-    raise SystemExit(run_detached(serve_with_log, report))
+    raise SystemExit(run_detached(options, report))
 
 
 def delete_cluster(name: str, output: str) -> None:
@@ -200,6 +208,8 @@ def export_kubeconfig(name: str, output: str, *, internal: bool = False) -> None
 
 def _succeeds_in_child(data_dir: Path, work: Callable[[], None]) -> bool:
     """Call a function that reports its own errors and exits, as commands do."""
+    if not IS_FORK_SAFE:
+        return _succeeds(data_dir, work)
     sys.stderr.flush()
     if pid := os.fork():
         try:
@@ -212,12 +222,21 @@ def _succeeds_in_child(data_dir: Path, work: Callable[[], None]) -> bool:
     status = exits.FAILURE
     try:
         signal.signal(signal.SIGTERM, signal.SIG_DFL)
-        click.get_current_context().meta[DATA_DIR_KEY] = data_dir
-        work()
-        status = exits.OK
-    except SystemExit as end:
-        status = exits.FAILURE if end.code else exits.OK
-    except Exception:  # noqa: BLE001 - the last frame of this process
-        traceback.print_exc()
+        status = exits.OK if _succeeds(data_dir, work) else exits.FAILURE
     finally:
         os._exit(status)
+
+
+def _succeeds(data_dir: Path, work: Callable[[], None]) -> bool:
+    meta = click.get_current_context().meta
+    meta[DATA_DIR_KEY] = data_dir
+    try:
+        work()
+    except SystemExit as end:
+        return not end.code
+    except Exception:  # noqa: BLE001 - the caller reports the failure, and deletes an unfinished cluster
+        traceback.print_exc()
+        return False
+    finally:
+        del meta[DATA_DIR_KEY]
+    return True

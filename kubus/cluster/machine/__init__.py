@@ -5,6 +5,7 @@ sandbox_check             asks the kubelets to start a test sandbox
 runtime_health            checks that shims and Docker daemons respond
 collisions                finds routes that overlap the cluster's CIDRs
 install, kubectl          install missing programs
+node_choice               chooses between the providers and simulated nodes
 runtime_choice, simulate  fall back to simulated nodes
 confinement               root inside a container or `ip netns exec`
 service                   the systemd unit

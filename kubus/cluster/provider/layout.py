@@ -11,8 +11,10 @@ from kubus.api.addresses import DNS, MASTER_ROLES, PORTS_PER_NODE, nodes_of_role
 from kubus.api.config import ClusterConfig, NodeConfig, PortMappingConfig
 from kubus.api.machine.config_files import named_files, path_in_data_dir
 from kubus.api.machine.state_inventory import ACTOR_MODULES, AUDIT_LOG, MANIFESTS
+from kubus.cluster import exits
 from kubus.cluster.compose import is_multi_machine
 from kubus.cluster.keys.generation import bootstrap_node
+from kubus.cluster.provider.docker import ProviderError
 from kubus.cluster.provider.record import Machine, Record
 
 CONTROL_PLANE_LABEL = "node-role.kubernetes.io/control-plane"
@@ -45,6 +47,13 @@ def unsupported_settings(config: ClusterConfig, data_dir: Path) -> list[str]:
         if file.declaration not in (ACTOR_MODULES, MANIFESTS) and not is_in_volume:
             found.append(f"{file.key}: the containers cannot see the files of this machine")
     return found
+
+
+def require_supported(config: ClusterConfig, data_dir: Path) -> None:
+    """Raises ProviderError."""
+    if settings := unsupported_settings(config, data_dir):
+        message = "\n  ".join(["the provider docker does not support these settings:", *settings])
+        raise ProviderError(message, exits.BAD_CONFIG)
 
 
 def group_nodes(config: ClusterConfig) -> list[list[str]]:

@@ -61,9 +61,7 @@ def create(
     """Record a new cluster, or check that the recorded one is the same. Also raises DataDirError."""
     if not has_provider(data_dir):
         _check_has_no_cluster(data_dir)
-        if settings := layout.unsupported_settings(config, data_dir):
-            message = "\n  ".join(["the provider docker does not support these settings:", *settings])
-            raise ProviderError(message, exits.BAD_CONFIG)
+        layout.require_supported(config, data_dir)
         with _meanwhile(node_image.build_inputs):
             for problem in daemon.require_usable():
                 report(f"Warning: {problem}.")
