@@ -37,8 +37,8 @@ with pytest.raises(cpu_limit.CpuLimitExceededError):
 
 
 @pytest.fixture(autouse=True)
-def imitated_macos(monkeypatch):
-    """$TMPDIR is as long as /var/folders/xx/HASH/T."""
+def imitated_macos(monkeypatch, tmp_path):
+    """$TMPDIR is as long as /var/folders/xx/HASH/T. pytest must have chosen its own directory before."""
     monkeypatch.setenv("PYTHONPATH", str(ROOT / "tests/imitated_macos"))
     with tempfile.TemporaryDirectory(prefix="T" * 35, dir="/tmp") as temporary:
         monkeypatch.setenv("TMPDIR", temporary)

@@ -34,18 +34,6 @@ def print_note(message: str) -> None:
     echo(message, err=True)
 
 
-def can_run(config: ClusterConfig, data_dir: Path, report: Callable[[str], None]) -> bool:
-    """Return whether the provider can be the default for a new cluster, and report why not."""
-    try:
-        if settings := layout.unsupported_settings(config, data_dir):
-            raise ProviderError(settings[0])
-        docker.daemon_id()
-    except ProviderError as error:
-        report(f"The nodes cannot run in Docker: {error}")
-        return False
-    return True
-
-
 def up(
     data_dir: Path,
     config: ClusterConfig | None,

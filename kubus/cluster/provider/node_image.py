@@ -46,9 +46,10 @@ def provide(prebuilt: str | None, report: Callable[[str], None]) -> str:
 
 def exists(name: str) -> bool:
     try:
-        return bool(docker.inspect("image", name))
+        docker.run("image", "inspect", "--", name)
     except ProviderError:  # any other failure recurs in the pull or build
         return False
+    return True
 
 
 def build(report: Callable[[str], None]) -> str:
