@@ -392,6 +392,21 @@ def test_an_upgrade_whose_copy_fails_keeps_the_container(laptop: Laptop, with_ea
     has_canaries(laptop, "w1")
 
 
+def test_a_cluster_survives_the_loss_of_its_image(laptop: Laptop):
+    """The first tag stands for an image of the user, and the second for an earlier build of this release."""
+    image = laptop.type("kubus node image").split()[-1]
+    own, earlier = "kubus.local/node:own", f"{image}0"
+    laptop.type(f"docker tag {image} {own}; docker tag {image} {earlier}")
+    laptop.type(f"kubus up --detach --node-image {own}; kubus kubeconfig -o kubeconfig; kubectl create configmap kept")
+    laptop.type(f"kubus shell --node w1 touch /mnt/kept; docker rmi {own}; kubus up --detach")
+    assert "`kubus up --node-image IMAGE" in laptop.type("kubus node add w2", status=1)
+    laptop.type(f"docker rm --force {container_of('w1')}")
+    assert "`kubus up --node-image IMAGE" in laptop.type("KUBUS_NODE_IMAGE= kubus up --detach", status=1)
+    laptop.type(f"kubus up --detach --node-image {earlier}")
+    laptop.type(f"kubus down; docker rm {container_of('m1')} {container_of('w1')}; docker rmi {earlier}")
+    laptop.type("kubus up --detach; kubectl get configmap kept; kubus shell --node w1 test -e /mnt/kept")
+
+
 def test_files_that_an_earlier_release_lost_with_a_container_are_reported(laptop: Laptop, with_earlier_release: str):
     laptop.type(f"{with_earlier_release} earlier/create-in-docker; kubus down; docker rm {container_of('w1')}")
     assert "hostPath and local volumes of w1 is lost" in laptop.type("kubus up --detach --quiet")

@@ -66,6 +66,9 @@ FOLLOWED = {
         "cli/provider/snapshot.py:restore",
         "cluster/provider/restoration.py:check_is_unused",
     ],
+    "e2e/long_provider.py::test_a_cluster_survives_the_loss_of_its_image": [
+        "cluster/provider/lifecycle.py:LOST_IMAGE_ADVICE"
+    ],
     "e2e/long_provider.py::test_a_removed_node_keeps_its_data_for_a_new_node_with_its_name": [
         "cli/provider/routes.py:remove_node"
     ],
