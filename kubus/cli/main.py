@@ -11,22 +11,68 @@ from pathlib import Path
 import click
 
 from kubus.cli import ARGUMENTS_KEY, ROUTER_KEY
-from kubus.cli.parameter_types import refuse_empty_values
 from kubus.cluster import exits
 from kubus.runtime.process import python_gc
 
-COMMAND_GROUPS = {  # subpackage -> its heading in `kubus --help`, and its commands
+# By subpackage: its heading in `kubus --help`, and its commands' summaries. The help then imports no command.
+COMMAND_GROUPS = {
     "lifecycle": (
         "Cluster Commands",
-        ("up", "down", "list", "status", "restart", "snapshot", "fork", "service", "doctor"),
+        {
+            "up": "Start the cluster.",
+            "down": "Stop the cluster.",
+            "list": "List your clusters.",
+            "status": "Show the health of each actor.",
+            "restart": "Restart actors gracefully, one at a time.",
+            "snapshot": "Save the cluster, and restore it.",
+            "fork": "Start a copy of the cluster under a new NAME.",
+            "service": "Let systemd start the cluster at each boot.",
+            "doctor": "Check whether this machine can run containers.",
+        },
     ),
     "debugging": (
         "Debugging Commands",
-        ("logs", "history", "trace", "call", "tap", "ui", "kill", "chaos", "explore", "time", "shell"),
+        {
+            "logs": "Print the log of an actor.",
+            "history": "Show who changed an object, when and how.",
+            "trace": "Show what happened because of a change.",
+            "call": "Call a bus method of an actor, or list its methods.",
+            "tap": "Print the events that actors publish on the bus.",
+            "ui": "Serve a web dashboard for the cluster.",
+            "kill": "Send a signal to an actor's process.",
+            "chaos": "Inject faults into the cluster or your application.",
+            "explore": "Find the faults that an operator does not survive.",
+            "time": "Show or advance the time of a simulated cluster.",
+            "shell": "Run a command in the Pod network, or inside a node.",
+        },
     ),
-    "nodes": ("Node Commands", ("node", "member", "bundle", "image")),
-    "keys": ("Key Commands", ("kubeconfig", "certs", "encryption")),
-    "program": ("Other Commands", ("kind", "envtest", "examples", "version", "completion")),
+    "nodes": (
+        "Node Commands",
+        {
+            "node": "List, add, remove and drain nodes.",
+            "member": "Manage the members of the datastore.",
+            "bundle": "Manage the credentials that other machines join with.",
+            "image": "Build, import, list and remove the nodes' images.",
+        },
+    ),
+    "keys": (
+        "Key Commands",
+        {
+            "kubeconfig": "Print the administrator's kubeconfig.",
+            "certs": "Check and renew certificates.",
+            "encryption": "Manage encryption at rest for Secrets.",
+        },
+    ),
+    "program": (
+        "Other Commands",
+        {
+            "kind": "Manage clusters with kind's commands and config files.",
+            "envtest": "Run envtest suites on Kubus.",
+            "examples": "Copy the examples into DIRECTORY (default: ./examples).",
+            "version": "Print the versions of Kubus, its Kubernetes API, and Python.",
+            "completion": "Print a completion script for the shell.",
+        },
+    ),
 }
 COMMANDS = {name: folder for folder, (_, names) in COMMAND_GROUPS.items() for name in names}
 # Commands that users know from kind, k3d and minikube. An alias runs its equivalent, and a suggestion only names it.
@@ -43,19 +89,19 @@ class LazyCommandGroup(click.Group):
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
         if cmd_name not in COMMANDS:
             return None
+        from kubus.cli.parameter_types import refuse_empty_values
+
         module = importlib.import_module(f"kubus.cli.{COMMANDS[cmd_name]}.{cmd_name}")
         command: click.Command = module.command
+        command.short_help = COMMAND_GROUPS[COMMANDS[cmd_name]][1][cmd_name]  # for shell completion
         refuse_empty_values(command)
         return command
 
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
         """Write the list of commands in the help text, with a heading for each category."""
-        room = formatter.width - 6 - max(map(len, COMMANDS))  # the same formula that click uses
-        for heading, names in COMMAND_GROUPS.values():
-            found = [(name, self.get_command(ctx, name)) for name in names]
-            rows = [(name, command.get_short_help_str(room)) for name, command in found if command is not None]
+        for heading, summaries in COMMAND_GROUPS.values():
             with formatter.section(heading):
-                formatter.write_dl(rows)
+                formatter.write_dl(list(summaries.items()))
 
     def resolve_command(
         self, ctx: click.Context, args: list[str]

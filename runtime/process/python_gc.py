@@ -14,7 +14,6 @@ objects again.
 import atexit
 import gc
 import time
-from dataclasses import dataclass
 from typing import Any
 
 MIN_THRESHOLD, MAX_THRESHOLD = 700, 10_000  # Python's default threshold, and the value above which nothing is gained
@@ -30,7 +29,6 @@ DEFAULT_FULL_THRESHOLD, FROZEN_FULL_THRESHOLD = 10, 1
 COMMAND_FIRST_THRESHOLD = 100_000  # more objects than the imports of most commands create
 
 
-@dataclass(slots=True)
 class _State:
     bounds: tuple[int, int] = (MIN_THRESHOLD, MIN_THRESHOLD)
     frozen_since_s: float | None = None

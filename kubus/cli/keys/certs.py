@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from kubus.cluster.keys.expiry import CertificateExpiry
 
 
-@click.group("certs", short_help="Check and renew certificates.")
+@click.group("certs")
 def command() -> None:
     """Check when the cluster's certificates expire, and renew them.
 

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from kubus.cluster.keys.masters import KeyChangeClient
 
 
-@click.group("encryption", short_help="Manage encryption at rest for Secrets.")
+@click.group("encryption")
 def command() -> None:
     """Show and change how Secrets are encrypted at rest.
 

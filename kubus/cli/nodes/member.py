@@ -25,7 +25,7 @@ from kubus.cluster import exits
 LEADER_TIMEOUT_S = 10.0  # time allowed to find the leader and commit a change
 
 
-@click.group("member", short_help="Manage the members of the datastore.")
+@click.group("member")
 def command() -> None:
     """List, add and remove members of the datastore.
 

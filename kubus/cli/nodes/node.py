@@ -40,7 +40,7 @@ CONTROL_PLANE_LABEL = "node-role.kubernetes.io/control-plane"
 Result = TypeVar("Result")
 
 
-@click.group("node", short_help="List, add, remove and drain nodes.")
+@click.group("node")
 def command() -> None:
     """List, add, remove and drain nodes, while the cluster runs."""
 
