@@ -14,6 +14,8 @@ class Health(Record, frozen=True, array_like=True, gc=False):
 
 
 class HealthRequest(Request, frozen=True, array_like=True, gc=False):
+    """Return whether the actor is serving."""
+
     method: ClassVar[str] = "control.health"
     roles: ClassVar[frozenset[str]] = ANYONE
     reply: ClassVar[type[Record]] = Health
@@ -26,6 +28,8 @@ class Inspection(Record, frozen=True, array_like=True, gc=False):
 
 
 class InspectRequest(Request, frozen=True, array_like=True, gc=False):
+    """Return the actor's internal state, for debugging."""
+
     method: ClassVar[str] = "control.inspect"
     roles: ClassVar[frozenset[str]] = ANYONE
     reply: ClassVar[type[Record]] = Inspection

@@ -17,7 +17,17 @@ def test_generated_page_is_up_to_date(name):
 def test_every_key_of_the_config_is_explained():
     rows = [line.strip("| ").split(" | ") for line in pages()["configuration.md"].splitlines() if line[:3] == "| `"]
     assert len(rows) > 100
-    assert [row[0] for row in rows if len(row) < 4 and row[1] != "object"] == []
+    assert [row[0] for row in rows if len(row) < 4] == []
+
+
+def test_every_method_is_explained():
+    rows = re.findall(r"^\| `\w+\.\w+` .*", pages()["methods.md"], re.MULTILINE)
+    assert rows and [row for row in rows if row.endswith("|  |")] == []
+
+
+def test_options_have_their_choices_defaults_and_variables():
+    page = pages()["commands.md"]
+    assert "\\|json]" in page and "[default: KILL]" in page and "KIND_CLUSTER_NAME" in page
 
 
 def test_every_record_in_the_types_of_a_method_is_defined():

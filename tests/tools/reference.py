@@ -21,6 +21,7 @@ import msgspec
 from kubus.api import config
 from kubus.bus.record import Request
 from kubus.cli.main import kubus
+from kubus.cluster import exits
 from kubus.cluster.client import method_calls, record_json
 from kubus.cluster.up.checks import ROLES
 from tests.differential import intended
@@ -48,14 +49,34 @@ Keys for durations end in `_s` (seconds) or `_ms`. Keys for sizes end in `_bytes
 COMMANDS = """\
 # Commands
 
-This page lists every `kubus` command and option; `kubus COMMAND --help` prints the same text.
+This page lists every `kubus` command and option. `kubus COMMAND --help` describes one command.
 
-Every command that works on a cluster has the options `--name NAME` and `--data-dir DIRECTORY`, which
-[select the cluster](../guides/clusters.md#select-a-cluster). Without them, the command uses `$KUBUS_DATA_DIR`, then
+Except for `kubus kind`, every command that works on a cluster has the options `--name NAME` and `--data-dir DIRECTORY`,
+which [select the cluster](../guides/clusters.md#select-a-cluster). Without them, it uses `$KUBUS_DATA_DIR`, then
 `$KUBUS_NAME`, and then the default cluster in `/var/lib/kubus` for root or `~/.local/share/kubus` for other users.
 
 `kubus start` is an alias of `kubus up --detach`, `kubus stop` of `kubus down`, `kubus image load` of
 `kubus image import`, and `kubus --version` of `kubus version`.
+
+## Exit statuses
+
+| Status | Meaning |
+|---|---|
+{statuses}
+
+## Environment variables
+
+The options below name further variables that set them.
+
+| Variable | Effect |
+|---|---|
+| `KUBUS_DATA_DIR`, `KUBUS_NAME` | Select the cluster. |
+| `KUBUS_DATA_HOME` | Replaces the parent directory of the default and [named clusters](../guides/clusters.md). |
+| `KUBUS_CPU_CORES` | Replaces the detected number of cores, from which Kubus derives its numbers of processes. |
+| `KUBUS_LOCK_TIMEOUT` | Sets how long an administrative command [waits for another](../guides/keys.md). |
+| `KUBUS_KIND_SETTINGS` | Adds Kubus' own settings to the clusters of [`kubus kind`](../guides/kind.md). |
+| `KUBUS_EXPLORE_REPLAY` | Replays one finding of an [exploration](exploration.md). |
+| `NO_COLOR` | Turns colours off. |
 """
 METHODS = """\
 # Bus methods
@@ -122,15 +143,21 @@ def struct_of(kind: Any) -> type[msgspec.Struct] | None:
     return next((found for part in typing.get_args(kind) if (found := struct_of(part))), None)
 
 
+def anchor(path: str) -> str:
+    return re.sub(r"[^a-z0-9_]", "", path.lower())
+
+
 def sections(kind: type[msgspec.Struct], path: str, described: dict[type, str]) -> Iterator[str]:
     """Yield the sections of a struct and its nested structs. `described` has the path of each struct listed so far."""
     if (first := described.setdefault(kind, path)) != path:
-        yield f"\n## {path}\n\nThe keys are the same as in [{first}](#{re.sub(r'[^a-z0-9_]', '', first.lower())}).\n"
+        yield f"\n## {path}\n\nThe keys are the same as in [{first}](#{anchor(first)}).\n"
         return
     fields, descriptions = msgspec.structs.fields(kind), remarks(kind)
     rows = []
     for field in fields:
         remark = descriptions.get(field.name, "").replace("|", "\\|")
+        if not remark and struct_of(field.type):
+            remark = f"See [its keys](#{anchor(path + field.encode_name)})."
         rows.append(f"| `{field.encode_name}` | {type_name(field.type)} | {default_of(field)} | {remark} |")
     about = (
         inspect.cleandoc(kind.__doc__) + "\n\n" if kind.__doc__ and not kind.__doc__.startswith(kind.__name__) else ""
@@ -154,9 +181,9 @@ def commands(command: click.Command, words: str, parent: click.Context | None = 
         takes = [param.metavar or (param.name or "").upper() for param in command.params if is_argument(param)]
         yield f"\n## {' '.join([words, *takes])}\n\n{about}\n"
         visible = [param for param in command.params if isinstance(param, click.Option) and not param.hidden]
-        options = [
-            option_row(option) for option in visible if option.opts[0] not in ("--data-dir", "--name")
-        ]  # see COMMANDS
+        is_described_once = "--data-dir" in {option.opts[0] for option in visible}  # see COMMANDS
+        omitted = ("--data-dir", "--name") if is_described_once else ()
+        options = [option_row(option, context) for option in visible if option.opts[0] not in omitted]
         if options:
             yield "\n".join(["", "| Option | Description |", "|---|---|", *options, ""])
     if isinstance(command, click.Group):
@@ -170,10 +197,18 @@ def is_argument(param: click.Parameter) -> bool:
     return isinstance(param, click.Argument)
 
 
-def option_row(option: click.Option) -> str:
+def option_row(option: click.Option, context: click.Context) -> str:
+    """Return a row with the choices, default and variable that `--help` shows."""
     names = ", ".join(f"`{name}`" for name in [*option.opts, *option.secondary_opts])
-    value = "" if option.is_flag else f" {option.metavar or option.name.upper()}"
-    return f"| {names}{value} | {(option.help or '').replace('|', chr(92) + '|')} |"
+    has_choices = isinstance(option.type, click.Choice)
+    value = option.make_metavar(context) if has_choices else option.metavar or option.name.upper()
+    cells = (names if option.is_flag else f"{names} {value}", " ".join(option.get_help_record(context)[1].split()))
+    return "| " + " | ".join(cell.replace("|", "\\|") for cell in cells) + " |"
+
+
+def status_rows() -> str:
+    statuses = re.findall(r"(\d+) ([^;.]+)", exits.EXIT_STATUS_HELP)
+    return "\n".join(f"| {status} | {meaning} |" for status, meaning in statuses)
 
 
 def kind_of(request: type[Request]) -> str:
@@ -214,7 +249,7 @@ def pages() -> dict[str, str]:
     tables = [method_rows(title, found) for title, found in (answered | by_role).items() if found]
     return {
         "configuration.md": CONFIGURATION + "".join(sections(config.ClusterConfig, "", {})),
-        "commands.md": COMMANDS + "".join(commands(kubus, "kubus")),
+        "commands.md": COMMANDS.format(statuses=status_rows()) + "".join(commands(kubus, "kubus")),
         "feature-gates.md": feature_pages.reference_page(),
         "missing-changes.md": ledger.reference_page(),
         "methods.md": METHODS + "".join(tables),

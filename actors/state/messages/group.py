@@ -108,6 +108,8 @@ class MemberPromoteRequest(Request, frozen=True, array_like=True, gc=False):
 
 
 class MemberRemoveRequest(Request, frozen=True, array_like=True, gc=False):
+    """Remove a member from the datastore's Raft group."""
+
     method: ClassVar[str] = "state.member_remove"
     roles: ClassVar[frozenset[str]] = OPERATOR_ROLES
     reply: ClassVar[type[Record]] = MembersReply

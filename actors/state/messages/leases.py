@@ -26,6 +26,8 @@ class LeaseGrantRequest(Request, frozen=True, array_like=True, gc=False):
 
 
 class LeaseKeepAliveRequest(Request, frozen=True, array_like=True, gc=False):
+    """Renew a lease for its whole time to live."""
+
     method: ClassVar[str] = "state.lease_keep_alive"
     roles: ClassVar[frozenset[str]] = WRITER_ROLES
     reply: ClassVar[type[Record]] = LeaseReply
@@ -44,6 +46,8 @@ class LeaseRevokeRequest(Request, frozen=True, array_like=True, gc=False):
 
 
 class LeaseTimeToLiveRequest(Request, frozen=True, array_like=True, gc=False):
+    """Return a lease's remaining time, and optionally its keys."""
+
     method: ClassVar[str] = "state.lease_time_to_live"
     roles: ClassVar[frozenset[str]] = READER_ROLES
     reply: ClassVar[type[Record]] = LeaseReply
@@ -57,6 +61,8 @@ class LeaseListReply(Record, frozen=True, array_like=True, gc=False):
 
 
 class LeaseListRequest(Request, frozen=True, array_like=True, gc=False):
+    """Return the IDs of all leases."""
+
     method: ClassVar[str] = "state.lease_list"
     roles: ClassVar[frozenset[str]] = READER_ROLES
     reply: ClassVar[type[Record]] = LeaseListReply

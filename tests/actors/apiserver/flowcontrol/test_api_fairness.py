@@ -1,6 +1,7 @@
 """Tests for API Priority and Fairness through the API: objects, queuing, 429, headers and metrics."""
 
 import asyncio
+from unittest import mock
 
 import pytest
 from prometheus_client import CollectorRegistry, generate_latest
@@ -190,3 +191,18 @@ async def test_watch_holds_no_seat_and_responses_name_their_flow_schema(api):
     assert f"x-kubernetes-pf-flowschema-uid: {uid}\r\n".encode() in call.response_headers
     for watch in watches:
         await watch.close()
+
+
+@with_api()
+async def test_a_list_asks_for_seats_by_its_length_up_to_100(api):
+    for number in range(101):
+        await api.must("POST", CMS, config_map(f"map-{number}"))
+    await api.server.barrier.wait_until_fresh()
+    fairness = api.handler.gate.fairness
+    with (
+        mock.patch("kubus.actors.apiserver.flowcontrol.gate.OBJECTS_PER_SEAT", 1),
+        mock.patch.object(fairness, "seat_or_enqueue", wraps=fairness.seat_or_enqueue) as seat,
+    ):
+        for query in ("?limit=40", ""):
+            await api.raw("GET", CMS + query, identity=ANN)
+    assert [call.args[2] for call in seat.call_args_list] == [40, 100]
