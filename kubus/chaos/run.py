@@ -444,6 +444,7 @@ class ChaosRunner:
                 task.cancel()
             if clients is not None:
                 recorder.report_progress("for the final read from every member")
+                await asyncio.sleep(MIN_WORK_TIME_S)  # a member can also go wrong when it rejoins
                 clients.stop_clients()
                 await asyncio.wait(working)
                 await clients.read_and_check()

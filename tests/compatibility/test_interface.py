@@ -29,6 +29,9 @@ CHANGED_DEFAULTS = {
     # None selects the former value, without the faults that cannot affect the selected targets.
     "kubus:Cluster.chaos faults": "None",
     "command kubus chaos --faults": "None",
+    # None prints the progress of a run with a workload, and otherwise nothing.
+    **{f"kubus:{name}.chaos on_event": "None" for name in ("Cluster", "AsyncCluster", "TemporaryCluster")},
+    "kubus.testing.cluster:Cluster.chaos on_event": "None",
     # None and () both generate a schedule.
     "kubus:Cluster.chaos steps": "None",
     "kubus.testing.cluster:Cluster.chaos steps": "None",

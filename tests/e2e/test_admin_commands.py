@@ -69,6 +69,7 @@ UNLOCKED = {
 OUTPUTS = {
     ("snapshot save", "file"): "FILE",
     ("chaos", "timeline"): "--duration 1 --timeline FILE",
+    ("chaos", "history"): "--duration 1 --workload datastore --history FILE",
     ("chaos", "page"): "--duration 1 --page FILE",
     ("explore", "rbac"): "FILE --rbac FILE -- true",
     ("explore", "junit"): "FILE --junit FILE -- true",

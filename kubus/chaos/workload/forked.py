@@ -6,10 +6,12 @@ cluster. The child is forked, so the function can be a closure or a lambda.
 
 import asyncio
 import contextlib
+import errno
 import gc
 import os
 import signal
 import socket
+import stat
 import sys
 import threading
 import time
@@ -26,6 +28,7 @@ from kubus.verdict import last_lines
 PARENT_POLL_S = 1.0  # a child outlives a killed parent for at most this long
 CHUNK_BYTES = 2**16
 MAX_ERROR_LENGTH = 300  # every failed operation of a history has such a text
+PERMANENT_ERRORS = ("NameError", "ModuleNotFoundError", "exit status 127")  # waiting for the application cannot help
 
 
 class CallError(Exception):
@@ -51,6 +54,8 @@ class ClientEnvironment:
 
 def describe_error(error: BaseException) -> str:
     text = " ".join(last_lines(str(error)[:MAX_ERROR_LENGTH]).split())
+    if isinstance(error, OSError) and error.errno == errno.ENOTSOCK:
+        text += "; each client must open its own connection, in `connect`"
     return text if isinstance(error, CallError) else type(error).__name__ + (text and f": {text}")
 
 
@@ -103,6 +108,7 @@ def _run_child(
         os.setsid()
         signal.set_wakeup_fd(-1)
         try:
+            _release_connections(parent.fileno())
             environment.enter()  # before any thread starts
             threading.Thread(target=_exit_with_parent, args=(parent_pid,), daemon=True).start()
             reply = msgspec.json.encode((function(), ""))
@@ -112,6 +118,19 @@ def _run_child(
         parent.sendall(reply + b"\n")
     finally:
         os._exit(0)
+
+
+def _release_connections(kept: int) -> None:
+    """Replace the inherited pipes and sockets with a file that cannot be written. Their objects keep their numbers.
+
+    A fault of a link ends when the parent closes a pipe, which a child must not hold open. And clients that shared a
+    connection would read each other's acknowledgements.
+    """
+    with open(os.devnull, "rb") as nothing:
+        for descriptor in set(map(int, os.listdir("/dev/fd"))) - {0, 1, 2, kept}:
+            with contextlib.suppress(OSError):  # the descriptor of the listing is closed again
+                if stat.S_IFMT(os.fstat(descriptor).st_mode) in (stat.S_IFIFO, stat.S_IFSOCK):
+                    os.dup2(nothing.fileno(), descriptor, inheritable=False)
 
 
 def _exit_with_parent(parent_pid: int) -> None:

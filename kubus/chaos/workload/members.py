@@ -20,7 +20,7 @@ from kubus.chaos.processes import NoEffectError, event_loop_time
 from kubus.chaos.timeline import TimelineRecorder
 from kubus.chaos.workload.client import Session
 from kubus.chaos.workload.definition import Member, Workload
-from kubus.chaos.workload.forked import CallError, ClientEnvironment, call_forked
+from kubus.chaos.workload.forked import PERMANENT_ERRORS, CallError, ClientEnvironment, call_forked
 
 POLL_INTERVAL_S = 0.5
 LIST_TIMEOUT_S = 5.0
@@ -86,11 +86,9 @@ class LeaderFinder:
             answers = dict(zip(members, await asyncio.gather(*map(self._ask, members)), strict=True))
             if len(leaders := [member for member in members if answers[member] == "yes"]) == 1:
                 return f"{leaders[0].namespace}/{leaders[0].name}"
-            if event_loop_time() > deadline_s:
+            if event_loop_time() > deadline_s or any(each.startswith(PERMANENT_ERRORS) for each in answers.values()):
                 listed = "; ".join(f"{member.name}: {answer}" for member, answer in answers.items())
-                raise NoEffectError(
-                    f"no single Pod was the leader for {LEADER_TIMEOUT_S:g} s ({listed or 'none runs'})"
-                )
+                raise NoEffectError(f"expected exactly one Pod to be the leader ({listed or 'none runs'})")
             await asyncio.sleep(POLL_INTERVAL_S)
 
     async def _ask(self, member: Member) -> str:

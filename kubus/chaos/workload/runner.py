@@ -25,7 +25,7 @@ from kubus.chaos.steady_state import NotSteady
 from kubus.chaos.timeline import TimelineRecorder
 from kubus.chaos.workload.client import ClientPlan, Journal, Session, Value, run_client
 from kubus.chaos.workload.definition import Member, Workload
-from kubus.chaos.workload.forked import CallError, ClientEnvironment, call_forked
+from kubus.chaos.workload.forked import PERMANENT_ERRORS, CallError, ClientEnvironment, call_forked
 
 JOURNAL_POLL_S = 0.1
 RETRY_INTERVAL_S = 0.5  # also for listing the members
@@ -35,7 +35,6 @@ REGISTERS = 3  # few, so that clients often meet on one
 SETTLE_TIME_S = 10.0
 VALUE_GAP = 1_000_000  # between the values of two runs, because the last writes of a run can appear late
 FIRST_WRITE_VALUES = range(2_000_000_000, 2**31)  # above the clients' values, and within a column of 32 bits
-PERMANENT_ERRORS = ("NameError", "ModuleNotFoundError", "exit status 127")  # waiting for the application cannot help
 
 
 class WorkloadRunner:

@@ -3,6 +3,7 @@
 import asyncio
 import os
 import signal
+import socket
 import time
 from decimal import Decimal
 from pathlib import Path
@@ -200,3 +201,6 @@ class TestClients:
             self.run(read=lambda member: ["x"], recovery_timeout_s=0.01)
         with pytest.raises(NotSteady, match="first write did not succeed .a, b: exit status 127: .*not found"):
             self.run("no-such-program")
+        near, far = socket.socketpair()
+        with near, far, pytest.raises(NotSteady, match="must open its own connection"):
+            self.run(lambda member, value: near.send(b"x"), recovery_timeout_s=0.01)
