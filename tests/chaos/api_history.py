@@ -26,7 +26,8 @@ from urllib.parse import urlsplit
 
 import yaml
 
-from tests.support.linearizability import FOREVER, READ, WRITE, Operation, check, check_revisions
+from kubus.chaos.history.operations import Kind, Operation, Status
+from tests.support.consistency import check_registers, check_revisions
 from tests.support.polling import eventually
 
 PATIENCE_S = 5.0  # for one answer; then the client hangs up
@@ -126,7 +127,7 @@ class History:
     def wrong(self, stored: set[str]) -> list[str]:
         """Return the consistency violations. `stored` has the names of all objects at the end."""
         lost = [f"{name} was acknowledged and is lost" for name in self.acknowledged if name not in stored]
-        return lost + [str(violation) for violation in check(self.operations)] + check_revisions(self.answers)
+        return lost + check_registers(self.operations) + check_revisions(self.answers)
 
 
 class Clients:
@@ -214,13 +215,13 @@ class Clients:
     def _write(self, client: Client, name: str) -> None:
         number = next(self._numbers)
         key, value = self._register(number), f"{name}/{number}"
-        begin, end = time.monotonic(), FOREVER
+        begin, outcome = time.monotonic(), Status.UNKNOWN
         try:
             status, answer = client.send_request("PUT", f"{PATH}/{key}", _config_map(key, value))
             assert status == 200, answer
-            end = time.monotonic()
+            outcome = Status.ACKNOWLEDGED
         finally:
-            self.history.operations.append(Operation(key, WRITE, value, None, begin, end))
+            self.history.operations.append(Operation(Kind.WRITE, key, value, outcome, begin, time.monotonic()))
 
     def _read(self, client: Client, name: str) -> None:
         key = self._register(next(self._numbers))
@@ -228,7 +229,7 @@ class Clients:
         _, answer = client.send_request("GET", f"{PATH}/{key}")
         value = answer["data"]["value"]
         found = None if value == "none" else value
-        self.history.operations.append(Operation(key, READ, None, found, begin, time.monotonic()))
+        self.history.operations.append(Operation(Kind.READ, key, found, Status.ACKNOWLEDGED, begin, time.monotonic()))
 
 
 def _config_map(name: str, value: str) -> dict[str, Any]:

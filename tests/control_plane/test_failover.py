@@ -14,12 +14,12 @@ from kubus.api.client import ApiClient
 from kubus.api.errors import ApiError
 from kubus.bus import BusError
 from kubus.bus.address import node_of
+from kubus.chaos.history.operations import Kind, Operation, Status
 from kubus.runtime.messages import HealthRequest
 from kubus.simulation.cluster import InProcessCluster
 from tests.chaos.api_history import History
 from tests.conformance.pods import config_map
 from tests.support.in_process import StartCluster
-from tests.support.linearizability import FOREVER, READ, WRITE, Operation
 
 MACHINES = ("m1", "m2", "m3")
 UNAVAILABLE_S = 1.0  # the longest time without a successful request
@@ -80,18 +80,22 @@ class Clients:
         self.history.acknowledged.append(name)
 
     async def _write(self, api: ApiClient) -> None:
-        value, began_s, ended_s = str(next(self._numbers)), self.cluster.now_s, FOREVER
+        value, began_s, status = str(next(self._numbers)), self.cluster.now_s, Status.UNKNOWN
         try:
             await api.patch("configmaps", "register", {"data": {"value": value}}, "default")
-            ended_s = self.cluster.now_s
+            status = Status.ACKNOWLEDGED
         finally:
-            self.history.operations.append(Operation("register", WRITE, value, None, began_s, ended_s))
+            self.history.operations.append(
+                Operation(Kind.WRITE, "register", value, status, began_s, self.cluster.now_s)
+            )
 
     async def _read(self, api: ApiClient) -> None:
         began_s = self.cluster.now_s
         listed = await api.list("configmaps", "default", field_selector="metadata.name=register")
         value = listed["items"][0].get("data", {}).get("value")
-        self.history.operations.append(Operation("register", READ, None, value, began_s, self.cluster.now_s))
+        self.history.operations.append(
+            Operation(Kind.READ, "register", value, Status.ACKNOWLEDGED, began_s, self.cluster.now_s)
+        )
         self.history.answers.append((began_s, self.cluster.now_s, int(listed["metadata"]["resourceVersion"])))
 
 

@@ -197,12 +197,14 @@ def _shrink(operations: Iterable[Operation]) -> list[Operation]:
     with contextlib.suppress(SearchLimitError):
         while size:
             count = len(kept)
-            for start in reversed(range(0, count, size)):
+            for remaining in range(count, 0, -size):
                 search.spend(len(kept))
-                rest = kept[:start] + kept[start + size :]
-                is_needed = _observable(filter(_is_update, kept[start : start + size]), rest)
-                if not is_needed and search.find_dead_end(rest) is not None:
+                start = len(kept) - remaining
+                before, after = kept[:start], kept[start + size :]
+                updates = list(filter(_is_update, kept[start : start + size]))
+                rest = before + updates + after if _observable(updates, before + after) else before + after
+                if len(rest) < len(kept) and search.find_dead_end(rest) is not None:
                     kept = rest
-            if len(kept) == count:
+            if size > 1 or len(kept) == count:
                 size //= 2
     return kept

@@ -12,7 +12,8 @@ from kubus.actors.apiserver.storage.client import BusStateClient
 from kubus.actors.state import messages as m
 from kubus.actors.state.mvcc.watch_index import prefix_end
 from kubus.bus import BusError, Client, Overloaded
-from tests.support.linearizability import CAS, FOREVER, READ, WRITE, Change, Operation
+from kubus.chaos.history.operations import Kind, Operation, Status
+from tests.support.consistency import Change
 
 PREFIX = b"/k/"
 REST_S = 0.003  # between two operations of a client, so that histories stay short enough to be checked
@@ -29,7 +30,9 @@ class Recorded:
 
     @property
     def longest_gap_s(self):
-        ends = sorted(each.end for each in self.operations if each.kind != READ and each.end != FOREVER)
+        ends = sorted(
+            each.end_s for each in self.operations if each.kind != Kind.READ and each.status is Status.ACKNOWLEDGED
+        )
         return max((after - before for before, after in zip(ends, ends[1:], strict=False)), default=0.0)
 
 
@@ -70,24 +73,29 @@ class Workload:
         known = {}  # key: the value that this client believes it has
         while not self.over.is_set():
             key = self.random.choice(self.keys)
-            kind = self.random.choice([READ, READ, WRITE, CAS])
+            kind = self.random.choice([Kind.READ, Kind.READ, Kind.WRITE, Kind.CAS])
             value = next(self.values)
-            argument = {READ: None, WRITE: value, CAS: (known.get(key), value)}[kind]
-            begin = time.monotonic()
+            argument = {Kind.READ: None, Kind.WRITE: value, Kind.CAS: (known.get(key), value)}[kind]
+            begin, expected = time.monotonic(), known.get(key)
             try:
                 result, revision = await self.do(client, kind, key, argument)
             except Overloaded:
                 continue
             except BusError:
-                self.recorded.operations.append(Operation(key, kind, argument, None, begin))
+                unknown = Operation(kind, key, value, Status.UNKNOWN, begin, time.monotonic(), expected=expected)
+                self.recorded.operations.append(unknown)
                 known.pop(key, None)
                 continue
             end = time.monotonic()
-            self.recorded.operations.append(Operation(key, kind, argument, result, begin, end))
+            comparison = {"expected": expected, "swapped": result} if kind == Kind.CAS else {}
+            answered = Operation(
+                kind, key, result if kind == Kind.READ else value, Status.ACKNOWLEDGED, begin, end, **comparison
+            )
+            self.recorded.operations.append(answered)
             self.recorded.revisions.append((begin, end, revision))
-            if kind == READ:
+            if kind == Kind.READ:
                 known[key] = result
-            elif kind == WRITE or result:
+            elif kind == Kind.WRITE or result:
                 known[key] = value
                 self.recorded.written.append(Change(revision, key, value))
             else:
@@ -97,10 +105,10 @@ class Workload:
     async def do(self, client, kind, key, argument):
         """Return (result, revision)."""
         name = key.encode()
-        if kind == READ:
+        if kind == Kind.READ:
             reply = await client.range(m.Range(name))
             return (int(reply.result.kvs[0].value) if reply.result.kvs else None), reply.revision
-        if kind == WRITE:
+        if kind == Kind.WRITE:
             return None, (await client.txn(m.Txn([], [m.Put(name, b"%d" % argument)]))).revision
         expected, new = argument
         compare = (

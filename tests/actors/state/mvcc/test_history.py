@@ -6,7 +6,7 @@ import pytest
 
 from tests.actors.state.state_group import StateGroup
 from tests.actors.state.workload import Workload
-from tests.support.linearizability import check, check_revisions, check_watch
+from tests.support.consistency import check_registers, check_revisions, check_watch
 
 BETWEEN_S = 0.7  # faults, so that some of the work is done in peace,
 WRITES_BETWEEN = 100  # however slow the machine is
@@ -45,7 +45,7 @@ async def trouble(group, fault, times, workload):
 
 
 def judge(recorded, last):
-    violations = [str(violation) for violation in check(recorded.operations)]
+    violations = check_registers(recorded.operations)
     violations += check_revisions(recorded.revisions)
     for seen in recorded.seen:
         violations += check_watch(seen, recorded.written, 2, last)

@@ -1,0 +1,153 @@
+"""Each check of a history fails for its own anomaly, and is inconclusive without evidence."""
+
+import functools
+import json
+
+import msgspec
+import pytest
+
+from kubus.chaos.history import checks
+from kubus.chaos.history.checks import REGISTER_CHECKS, SET_CHECKS, Judgement, judge
+from kubus.chaos.history.export import to_edn, to_json_lines
+from kubus.chaos.history.operations import History, Operation, Status
+from tests.kubus.chaos.histories import cas, read, write
+
+VALUES, UNKNOWN, FAILED = list(range(10)), 10, 11
+
+
+def final_reads(key: str | None, **values: object) -> list[Operation]:
+    return [read(value, 20, 21, key=key, member=member, final=True) for member, value in values.items()]
+
+
+def history_of(key: str | None, *others: Operation, **final_values: object) -> History:
+    writes = [write(value, value, value + 0.5, key=key, member="a") for value in VALUES]
+    writes += [write(UNKNOWN, 0, key=key), write(FAILED, 11, 12, key=key, status=Status.FAILED)]
+    reads = [read(value, value + 0.6, value + 0.7, key=key) for value in VALUES if key]
+    return History([*others, *writes, *reads, *final_reads(key, **final_values)], ("a", "b"))
+
+
+def findings(judgement: Judgement) -> list[str]:
+    return [*(anomaly.check for anomaly in judgement.anomalies), *judgement.doubts]
+
+
+@pytest.mark.parametrize(
+    ("a", "b", "failed"),
+    [
+        (VALUES, VALUES[::-1], []),
+        ([*VALUES, UNKNOWN], [*VALUES, UNKNOWN], []),
+        ([], [], ["lost"]),
+        (VALUES, VALUES[1:], ["agree"]),
+        (VALUES, [*VALUES, UNKNOWN], ["agree"]),
+        (VALUES[2:], VALUES[1:], ["lost", "agree"]),
+        ([*VALUES, FAILED], [*VALUES, FAILED], ["invented"]),
+        ([*VALUES, "garbage"], [*VALUES, "garbage"], ["invented"]),
+        (VALUES, [*VALUES, 3], ["duplicated"]),
+    ],
+)
+def test_the_end_state_of_a_set(a, b, failed):
+    assert findings(judge(history_of(None, a=a, b=b), SET_CHECKS)) == failed
+
+
+@pytest.mark.parametrize(
+    ("a", "b", "failed", "lost"),
+    [
+        (9, 9, [], []),
+        (UNKNOWN, UNKNOWN, [], []),  # it began first, but may have taken effect last
+        (7, 7, ["lost", "linearizable"], [8, 9]),
+        (None, None, ["lost", "linearizable"], VALUES),
+        (9, 7, ["agree", "linearizable"], []),
+        (9, FAILED, ["invented", "agree", "linearizable"], []),
+    ],
+)
+def test_the_end_state_of_a_register(a, b, failed, lost):
+    judgement = judge(history_of("k", a=a, b=b), REGISTER_CHECKS)
+    assert (findings(judgement), [each.value for each in judgement.lost]) == (failed, lost)
+
+
+def test_a_loss_shows_the_first_lost_write_and_survives_json():
+    judgement = judge(history_of(None, a=VALUES[:7], b=VALUES[:7]), SET_CHECKS)
+    assert str(*judgement.anomalies).splitlines() == [
+        "3 of 10 acknowledged writes were lost, written between 7.0 s and 9.5 s",
+        "    7.0000-7.5000 s  client 0 on a: write 7: acknowledged",
+        "    20.0000-21.0000 s  client 0 on a: final read: 7 values",
+    ]
+    assert msgspec.json.decode(msgspec.json.encode(judgement), type=Judgement) == judgement
+
+
+def test_only_the_last_final_read_of_a_member_counts():
+    caught_up = read(VALUES, 22, 23, key=None, member="b", final=True)
+    assert findings(judge(history_of(None, caught_up, a=VALUES, b=[]), SET_CHECKS)) == []
+
+
+@pytest.mark.parametrize("check", SET_CHECKS)
+def test_an_unreadable_member_is_a_doubt(check):
+    assert findings(judge(history_of(None, a=VALUES), [check])) == ["the end state of b could not be read"]
+
+
+def test_a_write_is_not_lost_while_an_unreadable_member_may_have_it():
+    refused = read(None, 22, key=None, member="b", final=True, error="refused")
+    assert findings(judge(history_of(None, refused, a=VALUES[1:]), SET_CHECKS)) == [
+        "the end state of b could not be read: refused",
+        "the members that could be read lack 1 of 10 acknowledged writes",
+    ]
+
+
+def test_too_few_operations_are_a_doubt():
+    history = History([write(1, 0, error="NameError: db"), *final_reads("k", a=None)], ("a",))
+    assert findings(judge(history, REGISTER_CHECKS)) == [
+        "the application acknowledged only 0 writes, of 10 required; the most frequent error was NameError: db",
+        "only 0 reads of a register returned a value, of 10 required",
+    ]
+    assert judge(History(), SET_CHECKS).doubts
+
+
+def test_a_search_that_gives_up_is_a_doubt(monkeypatch):
+    monkeypatch.setattr(checks, "find_counterexample", functools.partial(checks.find_counterexample, max_steps=5))
+    (doubt,) = findings(judge(history_of("k", write(9, 13, 14), a=9, b=9), REGISTER_CHECKS))
+    assert "gave up" in doubt
+
+
+def asserting(history):
+    assert not history.writes("unknown")
+
+
+@pytest.mark.parametrize(
+    ("check", "anomalies", "doubts"),
+    [
+        (lambda history: len(history.writes("acknowledged")) == 10, 0, 0),
+        (lambda history: history.operations.clear(), 0, 0),
+        (lambda history: history.reads("failed"), 0, 0),
+        (lambda history: history.writes("failed"), 1, 0),
+        (lambda history: False, 1, 0),
+        (lambda history: "too slow", 1, 0),
+        (lambda history: (reason for reason in ["too slow"]), 1, 0),
+        (asserting, 1, 0),
+        (lambda history: history.writes("misspelled"), 0, 1),
+        (lambda history: 0, 0, 1),
+    ],
+)
+def test_a_function_of_the_user(check, anomalies, doubts):
+    judgement = judge(history := history_of(None), [check])
+    assert (len(judgement.anomalies), len(judgement.doubts)) == (anomalies, doubts)
+    assert history == history_of(None)
+
+
+@pytest.mark.parametrize("invalid", [[], "lost", ["lots"], [None], asserting])
+def test_invalid_checks_are_refused(invalid):
+    with pytest.raises(ValueError, match="lost, invented, duplicated, agree, linearizable"):
+        judge(History(), invalid)
+
+
+def test_an_exported_client_gets_a_new_process_after_an_unknown_outcome():
+    history = History([read(2, 4, 5), write(1, 0, 1), write(2, 2), cas(1, 3, 6, 7, swapped=False)])
+    events = map(json.loads, to_json_lines(history))
+    assert [(each["process"], each["type"], each["f"], each["value"][1]) for each in events] == [
+        *[(0, "invoke", "write", 1), (0, "ok", "write", 1), (0, "invoke", "write", 2), (0, "info", "write", 2)],
+        *[(1, "invoke", "read", None), (1, "ok", "read", 2), (1, "invoke", "cas", [1, 3]), (1, "fail", "cas", [1, 3])],
+    ]
+
+
+def test_edn_quotes_the_text_of_an_error():
+    _, line = to_edn(History([write(1, 2, key=None, member="a", error='"}\n')]))
+    assert line.startswith("{:index 1, :time 2000000000, :process 0, :type :info, :f :add, :value 1, ")
+    assert line.endswith(':node "a", :error "\\"}\\n"}\n')
