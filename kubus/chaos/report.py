@@ -1,24 +1,46 @@
 """Renders the results of a chaos test as a summary, or as a self-contained HTML report without scripts.
 
-User input, such as the probe command, is escaped. For accessibility, all information in a graphic is also in the text
-of the same table row.
+User input, such as the probe command, is escaped. For accessibility, all information in a graphic is also
+summarized in a table.
 """
 
 import base64
 import hashlib
+import math
 import re
 from collections import Counter
-from collections.abc import Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from dataclasses import replace
 from html import escape
 from importlib.resources import files
+from typing import NamedTuple
 
-from kubus.chaos.observations import FAULT_INJECTED, FAULT_REVERTED, FAULT_VERIFIED, UNPROVED, Observations
+from kubus.chaos.chart import Chart, Lane, Span, outcome_of, render_bar
+from kubus.chaos.history.checks import MAX_SHOWN_OPERATIONS, Anomaly, Judgement
+from kubus.chaos.history.operations import Kind
+from kubus.chaos.observations import (
+    ACTOR_EVENT,
+    FAULT_INJECTED,
+    FAULT_REVERTED,
+    FAULT_VERIFIED,
+    RESTART_EVENT,
+    UNPROVED,
+    Event,
+    Observations,
+    Outage,
+)
 from kubus.chaos.verdict import is_tolerated, longest_outage
 from kubus.verdict import counted
 
-BAR_WIDTH = 1000.0  # width of a timeline bar, in SVG units
-MIN_SPAN_WIDTH = 3.0  # minimum width, so that instantaneous events are visible
 MAX_SUMMARIZED_FAULTS = 5
+MAX_LISTED_ERRORS = 10  # the exported history has all of them
+LATENCY_QUANTILES = {"median latency": 0.5, "99th percentile": 0.99, "maximum": 1.0}
+
+
+class _FaultRecord(NamedTuple):
+    span: Span
+    proof: str
+    pods: tuple[str, ...]
 
 
 def summarize(timeline: Observations) -> Iterator[str]:
@@ -41,21 +63,27 @@ def summarize(timeline: Observations) -> Iterator[str]:
 
 
 def render_html_report(timeline: Observations) -> str:
-    """Return the HTML report of a chaos test's faults, events and result."""
+    """Return the HTML report of a chaos test's result, operations, faults and events."""
     style = files(__package__).joinpath("page.css").read_text()
     digest = base64.b64encode(hashlib.sha256(style.encode()).digest()).decode()
     policy = f"default-src 'none'; style-src 'sha256-{digest}'; base-uri 'none'; form-action 'none'"
     title = f"kubus chaos, seed {timeline.seed}"
+    judgement = timeline.workload.check if timeline.workload else Judgement()
+    faults = list(_fault_records(timeline))
+    lanes = _member_lanes(timeline, judgement, faults)
     return "\n".join(
         [
             '<!doctype html><html lang="en"><head><meta charset="utf-8">',
             f'<meta http-equiv="Content-Security-Policy" content="{policy}">',
             '<meta name="viewport" content="width=device-width">',
             f"<title>{title}</title><style>{style}</style></head><body><main>",
-            f"<h1>{title}</h1><p>{escape(timeline.began)}, {timeline.watched_s:.1f} s</p>",
+            f"<h1>{title}</h1><p>{escape(timeline.began)}, {_end_s(timeline):.1f} s</p>",
             *_render_verdict(timeline),
+            *_render_chart(timeline, faults, lanes),
+            *(line for anomaly in judgement.anomalies for line in _render_counterexample(anomaly)),
+            *_render_members(lanes.values()),
             "<h2>Faults</h2>",
-            *_render_table(("at", "fault", "proof", "when"), _render_faults(timeline)),
+            *_render_table(("number", "from", "to", "fault", "proof"), _fault_rows(faults)),
             *_render_probe_section(timeline),
             "<h2>Events</h2>",
             *_render_table(("at", "what", "text"), _event_rows(timeline)),
@@ -67,37 +95,131 @@ def render_html_report(timeline: Observations) -> str:
 def _render_verdict(timeline: Observations) -> Iterator[str]:
     if (result := timeline.result) is not None:
         yield f'<p class="{result.outcome}"><strong>{result.outcome}</strong></p><ul>'
-        yield from (f"<li>{escape(reason)}</li>" for reason in result.reasons or [str(result.evidence)])
+        for reason in result.reasons or [str(result.evidence)]:
+            first_line, _, rest = map(escape, reason.partition("\n"))
+            yield f"<li>{first_line}{rest and f'<details><summary>Details</summary><pre>{rest}</pre></details>'}</li>"
         yield "</ul>"
         if result.output:
             yield f"<h2>Last output</h2><pre>{escape(result.output)}</pre>"
 
 
-def _render_faults(timeline: Observations) -> Iterator[tuple[str, ...]]:
+def _fault_records(timeline: Observations) -> Iterator[_FaultRecord]:
+    events = {(event.step, event.what): event for event in timeline.events}
     for number, step in enumerate(timeline.steps):
-        about = [event for event in timeline.events if event.step == number]
-        proof = next((event.text for event in about if event.what in (FAULT_VERIFIED, UNPROVED)), "")
-        begun = next((event.at_s for event in about if event.what == FAULT_INJECTED), step.at_s)
-        ended = next((event.at_s for event in about if event.what == FAULT_REVERTED), begun)
-        yield (
-            _format_seconds(begun),
-            escape(str(step.fault)),
-            escape(proof),
-            _render_time_bar(timeline, [(begun, ended, "")]),
+        begun = events.get((number, FAULT_INJECTED), Event(step.at_s, "", ""))
+        ended = events.get((number, FAULT_REVERTED), begun)
+        proof, problem = events.get((number, FAULT_VERIFIED)), events.get((number, UNPROVED))
+        span = Span(begun.at_s, ended.at_s, str(step.fault), "fault" if proof else "unproved")
+        yield _FaultRecord(span, "; ".join(each.text for each in (proof, problem) if each), proof.pods if proof else ())
+
+
+def _member_lanes(timeline: Observations, judgement: Judgement, faults: Iterable[_FaultRecord]) -> dict[str, Lane]:
+    lanes = {name: Lane(name) for name in sorted({operation.member for operation in timeline.history})}
+    lost = {(write.key, write.value) for write in judgement.lost}
+    for each in timeline.history:
+        lanes[each.member].add(each, is_lost=each.kind is not Kind.READ and (each.key, each.value) in lost)
+    marks = [(replace(fault.span, style="struck"), fault.pods) for fault in faults] + _restarts(timeline)
+    shown = [each for anomaly in judgement.anomalies for each in anomaly.counterexample[-MAX_SHOWN_OPERATIONS:]]
+    for name, lane in lanes.items():
+        lane.spans = [span for span, pods in marks if name in pods]
+        lane.counterexample = [operation for operation in shown if operation.member == name]
+    return lanes
+
+
+def _restarts(timeline: Observations) -> list[tuple[Span, tuple[str, ...]]]:
+    """Return the restarts of Pods and the lifecycle events of actors, each with the names of its Pods."""
+    events = (event for event in timeline.events if event.what in (RESTART_EVENT, ACTOR_EVENT))
+    return [(Span(event.at_s, event.at_s, event.text, "restart"), event.pods) for event in events]
+
+
+def _render_chart(timeline: Observations, faults: Iterable[_FaultRecord], lanes: Mapping[str, Lane]) -> Iterator[str]:
+    chart = Chart(_end_s(timeline))
+    chart.add_faults([fault.span for fault in faults])
+    if restarts := [span for span, pods in _restarts(timeline) if lanes.keys().isdisjoint(pods)]:
+        chart.add_row("restarts", restarts)
+    if timeline.probe:
+        outages = (
+            Span(each.start_s, each.end_s, _describe_outage(each), "fault" if is_tolerated(timeline, each) else "bad")
+            for each in timeline.outages
         )
+        chart.add_row("probe", [Span(0.0, timeline.watched_s, "", "good"), *outages])
+    for lane in lanes.values():
+        chart.add_lane(lane)
+    chart.add_axis()
+    if lanes:
+        chart.add_legend()
+    return chart.render()
+
+
+def _end_s(timeline: Observations) -> float:
+    times_s = [*(event.at_s for event in timeline.events), *(operation.end_s for operation in timeline.history)]
+    return max(timeline.watched_s, timeline.duration_s, 0.1, *times_s, *(step.at_s for step in timeline.steps))
+
+
+def _render_counterexample(anomaly: Anomaly) -> Iterator[str]:
+    """Render a counterexample with bars that show only the order of its times, which can be microseconds apart."""
+    if not (operations := anomaly.counterexample[-MAX_SHOWN_OPERATIONS:]):
+        return
+    times_s = sorted({at_s for each in operations for at_s in (each.start_s, each.deadline_s)})
+    positions = {at_s: index / max(len(times_s) - 1, 1) for index, at_s in enumerate(times_s)}
+    rows = (
+        (
+            f"{each.start_s:.4f} s",
+            f"{each.end_s:.4f} s",
+            escape(each.member),
+            escape(each.describe()),
+            render_bar(positions[each.start_s], positions[each.deadline_s], outcome_of(each)),
+        )
+        for each in operations
+    )
+    yield f"<h2>Counterexample: {escape(anomaly.check)}</h2>"
+    yield from _render_table(("from", "to", "member", "operation", "order"), rows)
+
+
+def _render_members(lanes: Collection[Lane]) -> Iterator[str]:
+    if not lanes:
+        return
+    yield "<h2>Operations</h2>"
+    heads = ("member", "acknowledged writes", "of which lost", "answered reads", "failed", "unknown")
+    yield from _render_table((*heads, *LATENCY_QUANTILES), map(_member_row, lanes))
+    errors = Counter(
+        (lane.name, each.status, each.error)
+        for lane in lanes
+        for each in lane.operations["failure"] + lane.operations["unknown"]
+    )
+    if errors:
+        yield "<h2>Most frequent errors</h2>"
+        rows = ((f"{count:,}", *map(escape, error)) for error, count in errors.most_common(MAX_LISTED_ERRORS))
+        yield from _render_table(("count", "member", "outcome", "error"), rows)
+
+
+def _member_row(lane: Lane) -> tuple[str, ...]:
+    operations = lane.operations
+    writes = operations["write"] + operations["lost"]
+    groups = writes, operations["lost"], operations["read"], operations["failure"], operations["unknown"]
+    latencies_ms = sorted(1000 * (each.end_s - each.start_s) for each in writes + operations["read"] if not each.final)
+    quantiles = (
+        f"{latencies_ms[math.ceil(quantile * len(latencies_ms)) - 1]:,.1f} ms" if latencies_ms else ""
+        for quantile in LATENCY_QUANTILES.values()
+    )
+    return escape(lane.name), *(f"{len(group):,}" for group in groups), *quantiles
+
+
+def _fault_rows(faults: Iterable[_FaultRecord]) -> Iterator[tuple[str, ...]]:
+    for number, (span, proof, _) in enumerate(faults, 1):
+        yield str(number), _format_seconds(span.start_s), _format_seconds(span.end_s), escape(span.text), escape(proof)
 
 
 def _render_probe_section(timeline: Observations) -> Iterator[str]:
     if not timeline.probe:
         return
     yield f"<h2>Probe</h2><p><code>{escape(timeline.probe)}</code>, allowed gap {timeline.gap_s:g} s</p>"
-    too_long = [outage for outage in timeline.outages if not is_tolerated(timeline, outage)]
-    spans = [(0.0, timeline.watched_s, "good"), *((outage.start_s, outage.end_s, "bad") for outage in too_long)]
-    failures = [f"failed from {outage.start_s:.1f} s to {outage.end_s:.1f} s" for outage in too_long]
-    yield from _render_table(
-        ("what", "when"),
-        [("; ".join(failures) or "the probe never failed for too long", _render_time_bar(timeline, spans))],
-    )
+    too_long = [_describe_outage(outage) for outage in timeline.outages if not is_tolerated(timeline, outage)]
+    yield f"<p>{'; '.join(too_long) or 'the probe never failed for too long'}</p>"
+
+
+def _describe_outage(outage: Outage) -> str:
+    return f"failed from {outage.start_s:.1f} s to {outage.end_s:.1f} s"
 
 
 def _event_rows(timeline: Observations) -> Iterator[tuple[str, ...]]:
@@ -105,22 +227,12 @@ def _event_rows(timeline: Observations) -> Iterator[tuple[str, ...]]:
 
 
 def _render_table(heads: tuple[str, ...], rows: Iterable[tuple[str, ...]]) -> Iterator[str]:
-    kinds = {"at": ' class="at"', "when": ' class="lane"'}
+    kinds = dict.fromkeys(("at", "from", "to", "what"), ' class="at"') | {"order": ' class="lane"'}
     yield "<table><thead><tr>"
     yield from (f'<th scope="col"{kinds.get(head, "")}>{head}</th>' for head in heads)
     yield "</tr></thead><tbody>"
     yield from (f"<tr>{''.join(f'<td>{cell}</td>' for cell in row)}</tr>" for row in rows)
     yield "</tbody></table>"
-
-
-def _render_time_bar(timeline: Observations, spans: Iterable[tuple[float, float, str]]) -> str:
-    """Return an SVG bar that marks time intervals of a chaos test. Each interval's CSS class sets its color."""
-    whole_s = max(timeline.watched_s, timeline.duration_s, *(event.at_s for event in timeline.events), 0.1)
-    bars = []
-    for start, end, kind in spans:
-        left, width = BAR_WIDTH * start / whole_s, max(MIN_SPAN_WIDTH, BAR_WIDTH * (end - start) / whole_s)
-        bars.append(f'<rect class="{kind}" x="{left:.1f}" width="{width:.1f}" height="10"/>')
-    return f'<svg viewBox="0 0 {BAR_WIDTH:.0f} 10" preserveAspectRatio="none" aria-hidden="true">{"".join(bars)}</svg>'
 
 
 def _format_seconds(at_s: float) -> str:

@@ -1,10 +1,12 @@
 """Tests that the HTML report escapes user input and loads no external resources."""
 
+import re
 from html.parser import HTMLParser
+from xml.etree import ElementTree
 
 from kubus.chaos.observations import FAULT_INJECTED, FAULT_REVERTED, FAULT_VERIFIED, Event, Outage
 from kubus.chaos.verdict import evaluate_timeline
-from tests.kubus.chaos.timelines import timeline
+from tests.kubus.chaos.timelines import timeline, timeline_with_loss
 
 ODD = """true; : "</p><script src='http://app.example/x.js'></script><img src=x onerror=alert(1)> &amp;" """
 
@@ -39,3 +41,23 @@ def test_report_shows_each_fault_and_the_outages():
     shown = timeline(outages=[Outage(0.5, 5.5, "")], events=[Event(at_s, what, text, 0) for at_s, what, text in about])
     words = Reader(shown.html()).words
     assert {"kill state@m1", "a proof", "pause kubelet@w1 for 1.5 s", "failed from 0.5 s to 5.5 s"} <= set(words)
+
+
+def test_the_text_of_operations_is_escaped():
+    read = Reader(timeline_with_loss(100, text=ODD).html())
+    assert ODD in read.words
+    assert not read.tags & {"script", "img"} and not read.attributes & {"src", "style", "onerror"}
+
+
+def test_a_long_history_gives_a_small_page_that_shows_a_single_lost_write_during_its_fault():
+    page = timeline_with_loss(100_000).html()
+    assert len(page) < 500_000
+    chart = ElementTree.fromstring(page[page.index("<svg") : page.index("</svg>")] + "</svg>")
+    (lost,) = chart.findall("path[@class='dots lost']")
+    x, y = map(int, re.fullmatch(r"M(\d+) (\d+)h0", lost.get("d")).groups())
+    fault, restart = chart.find("rect[@class='struck']"), chart.find("rect[@class='restart']")
+    left, top, width, height = (float(fault.get(name)) for name in ("x", "y", "width", "height"))
+    assert left < x < left + width < float(restart.get("x")) and top < y < top + height
+    assert restart.get("y") == fault.get("y")
+    assert "<td>db-1</td><td>50,001</td><td>1</td><td>1</td><td>0</td><td>1</td>" in page
+    assert "<td>db-1</td><td>write -1: acknowledged</td>" in page

@@ -1,9 +1,22 @@
 """Builds timelines of chaos runs."""
 
+import random
+
 from kubus.chaos.faults import FailpointFault, KillFault, PauseFault
-from kubus.chaos.observations import FAULT_VERIFIED, Event
+from kubus.chaos.history.checks import judge
+from kubus.chaos.history.operations import History
+from kubus.chaos.observations import (
+    FAULT_INJECTED,
+    FAULT_REVERTED,
+    FAULT_VERIFIED,
+    RESTART_EVENT,
+    Event,
+    WorkloadRecord,
+)
 from kubus.chaos.plan import ScheduledFault
 from kubus.chaos.timeline import Timeline
+from kubus.chaos.verdict import evaluate_timeline
+from tests.kubus.chaos.histories import read, write
 
 
 def timeline(**changes) -> Timeline:
@@ -25,3 +38,21 @@ def timeline(**changes) -> Timeline:
         "watched_s": 6.0,
     }
     return Timeline(7, 5.0, **(held | changes))
+
+
+def timeline_with_loss(writes: int, text: str = "db-1") -> Timeline:
+    """Return a run in which the member `text` loses one write during a fault, and then restarts."""
+    rng, members = random.Random(0), ("db-0", text)
+    history = [write(-1, 1.5, 1.6, key=None, member=text), write(-2, 1.7, key=None, member=text, error=text)]
+    for value in range(writes):
+        start_s = 5 * value / writes
+        history.append(write(value, start_s, start_s + rng.lognormvariate(-6, 1), key=None, member=members[value % 2]))
+    history += [read(list(range(writes)), 6, 6.1, key=None, member=member, final=True) for member in members]
+    about = {FAULT_INJECTED: 1.0, FAULT_VERIFIED: 1.1, FAULT_REVERTED: 2.0, RESTART_EVENT: 2.5}
+    run = timeline(
+        events=[Event(at_s, what, text, 0, (text,)) for what, at_s in about.items()],
+        history=history,
+        workload=WorkloadRecord("set", members=members, check=judge(History(history), ["lost"])),
+    )
+    run.conclude(evaluate_timeline(run))
+    return run

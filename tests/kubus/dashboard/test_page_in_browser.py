@@ -13,6 +13,7 @@ from kubus.chaos.plan import ScheduledFault
 from kubus.chaos.pod_faults import hold
 from kubus.chaos.timeline import Timeline
 from kubus.chaos.verdict import evaluate_timeline
+from tests.kubus.chaos.timelines import timeline_with_loss
 from tests.kubus.dashboard.browser import arrow, check_geometry, check_with_axe, opened, sequence_arrows, served
 from tests.support.cluster import SIMULATED_CONFIG, Cluster
 
@@ -267,6 +268,10 @@ def test_chaos_report_is_accessible(page, tmp_path):
         shown.on("console", lambda message: page.faults.append(message.text))
         shown.goto(f"file://{tmp_path}/chaos.html")
         assert shown.get_by_role("cell", name=ODD).count() == 2
+        check_with_axe(shown, "light", "dark")
+        (tmp_path / "chaos.html").write_text(timeline_with_loss(1000).html())
+        shown.reload()
+        assert shown.get_by_text("1 lost").is_visible()
         check_with_axe(shown, "light", "dark")
 
 
