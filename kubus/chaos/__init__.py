@@ -7,6 +7,7 @@ history        the operations of a workload, and their checks
 observations   the data that a run records
 timeline       the result of a run, and its recorder
 report         renders a timeline as a summary or an HTML report
+chart          draws the time axis of the HTML report
 verdict        decides whether a run passed, failed or is inconclusive
 steady_state   the background workload of writes and rollouts
 custom_actors  observes the work of the user's actors

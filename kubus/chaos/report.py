@@ -167,7 +167,7 @@ def _render_counterexample(anomaly: Anomaly) -> Iterator[str]:
             f"{each.start_s:.4f} s",
             f"{each.end_s:.4f} s",
             escape(each.member),
-            escape(each.describe()),
+            escape(each.describe() + anomaly.remark * (each is operations[-1])),
             render_bar(positions[each.start_s], positions[each.deadline_s], outcome_of(each)),
         )
         for each in operations

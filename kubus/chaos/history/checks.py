@@ -32,11 +32,12 @@ class Anomaly(msgspec.Struct, frozen=True):
     check: str
     summary: str
     counterexample: tuple[Operation, ...] = ()
+    remark: str = ""  # continues the description of the last operation, because that omits the values of a set
 
     def __str__(self) -> str:
         omitted = len(self.counterexample[:-MAX_SHOWN_OPERATIONS])
         lines = [self.summary, *[f"({counted(omitted, 'earlier operation')})"] * bool(omitted)]
-        return "\n    ".join([*lines, *map(str, self.counterexample[omitted:])])
+        return "\n    ".join([*lines, *map(str, self.counterexample[omitted:])]) + self.remark
 
 
 class Judgement(msgspec.Struct, frozen=True):
@@ -118,7 +119,7 @@ class _Checker:
             older = [] if first.key is None else target.writes_of(read.value)[-1:]
             period = f"written between {first.start_s:.1f} s and {missing[-1].end_s:.1f} s"
             summary = f"{count} {'was' if len(missing) == 1 else 'were'} lost, {period}"
-            yield Anomaly("lost", summary, (*older, first, read))
+            yield Anomaly("lost", summary, (*older, first, read), f", without {first.value!r}" * (first.key is None))
 
     def find_invented(self) -> Iterator[Anomaly | str]:
         yield from self._unreadable_members()

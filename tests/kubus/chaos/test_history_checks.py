@@ -69,7 +69,7 @@ def test_a_loss_shows_the_first_lost_write_and_survives_json():
     assert str(*judgement.anomalies).splitlines() == [
         "3 of 10 acknowledged writes were lost, written between 7.0 s and 9.5 s",
         "    7.0000-7.5000 s  client 0 on a: write 7: acknowledged",
-        "    20.0000-21.0000 s  client 0 on a: final read: 7 values",
+        "    20.0000-21.0000 s  client 0 on a: final read: 7 values, without 7",
     ]
     assert msgspec.json.decode(msgspec.json.encode(judgement), type=Judgement) == judgement
 
