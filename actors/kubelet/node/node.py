@@ -121,7 +121,7 @@ def node_status(name: str, machine: Machine, observed: NodeObservation, previous
     extended = _extended_resources(machine.capacity, previous)
     stale = [name for name in previous.get("allocatable") or {} if is_extended_resource(name) and name not in extended]
     version = f"{features.current().git_version}+kubus"
-    node_features = {"supplementalGroupsPolicy": observed.features.strict_groups}
+    node_features = {"supplementalGroupsPolicy": True} if observed.features.strict_groups else None
     images = sorted(observed.images, key=lambda item: -item.size_bytes)
     unclaimed: dict[str, Any] = {name: None for name in stale if name not in machine.capacity}
     return {

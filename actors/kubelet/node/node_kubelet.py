@@ -588,7 +588,7 @@ class NodeKubelet:
             now_s=self._shared.clock.wall(),
             faults=faults,
             pressures=self.eviction.conditions,
-            runtime=f"{version.name}://{version.version}" if version.name else "",
+            runtime=version.for_node_status(),
             images=images,
             max_images=max_images_in_status(self._shared.config.kubelet),
             port=self._shared.port,

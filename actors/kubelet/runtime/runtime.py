@@ -10,6 +10,7 @@ the object was removed. Any other exception crashes the kubelet.
 """
 
 import enum
+import re
 from collections.abc import AsyncGenerator, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -166,6 +167,11 @@ class ExecResult:
 class RuntimeVersion:
     name: str  # "containerd"
     version: str  # "1.6.20"
+
+    def for_node_status(self) -> str:
+        """As in Kubernetes, omit a leading "v", and a suffix such as Debian's "~ds1" that is not valid in SemVer."""
+        found = re.match(r"v?(\d+(\.\d+)+([-+][-+.0-9A-Za-z]+$)?)", self.version)
+        return self.name and f"{self.name}://{found[1] if found else self.version}"
 
 
 @dataclass(frozen=True, slots=True)

@@ -19,7 +19,7 @@ from kubus.actors.kubelet.node.node import (
     reserved_resources,
     transition_events,
 )
-from kubus.actors.kubelet.runtime.runtime import HandlerFeatures, Image, RuntimeFeatures
+from kubus.actors.kubelet.runtime.runtime import HandlerFeatures, Image, RuntimeFeatures, RuntimeVersion
 from kubus.api.config import ClusterConfig, KubeletConfig
 
 CAPACITY = {"cpu": "4", "memory": "8Gi", "ephemeral-storage": "100Gi", "pods": "110", "hugepages-2Mi": "1Gi"}
@@ -125,3 +125,8 @@ def test_status_patch_preserves_both_node_addresses():
     assert patched["status"]["addresses"] == both["addresses"]
     alone = status({})
     assert node_status_patch(alone) == alone
+
+
+def test_the_runtime_version_is_normalized():
+    for raw, shown in {"1.6.20~ds1": "1.6.20", "v2.1.4": "2.1.4", "v1.7.2-k3s1": "1.7.2-k3s1", "dev": "dev"}.items():
+        assert RuntimeVersion("containerd", raw).for_node_status() == f"containerd://{shown}"
