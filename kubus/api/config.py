@@ -515,8 +515,6 @@ class ClusterConfig(msgspec.Struct, forbid_unknown_fields=True, frozen=True):
     mirror_pods: bool | msgspec.UnsetType = msgspec.UNSET
     # Publish the API server's address and CA to everyone in the ConfigMap kube-public/cluster-info. If not set, false.
     cluster_info: bool | msgspec.UnsetType = msgspec.UNSET
-    # The built-in [StorageClass](../guides/storage.md) to make the default. If not set, a new cluster has `standard`.
-    default_storage_class: Literal["standard", "virtual-disk"] | msgspec.UnsetType = msgspec.UNSET
     # The volumeBindingMode with which the built-in StorageClasses are created. If not set, Immediate.
     volume_binding_mode: Literal["Immediate", "WaitForFirstConsumer"] | msgspec.UnsetType = msgspec.UNSET
     # Serve metrics.k8s.io, which `kubectl top` and autoscaling need, without metrics-server. If not set, true.
@@ -527,6 +525,8 @@ class ClusterConfig(msgspec.Struct, forbid_unknown_fields=True, frozen=True):
     tracing: bool | msgspec.UnsetType = msgspec.UNSET
     # Plugins and profiles of the scheduler.
     scheduler: SchedulerConfig | msgspec.UnsetType = msgspec.UNSET
+    # The built-in [StorageClass](../guides/storage.md) to make the default. If not set, a new cluster has `standard`.
+    default_storage_class: Literal["standard", "virtual-disk"] | msgspec.UnsetType = msgspec.UNSET
 
     @property
     def feature_set(self) -> features.FeatureSet:
