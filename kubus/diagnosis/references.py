@@ -3,6 +3,7 @@
 from collections.abc import Iterator
 
 from kubus.api.meta import Object, is_terminating
+from kubus.api.objects.local_volumes import is_unused
 from kubus.api.objects.pods import volume_claim_name
 from kubus.diagnosis.facts import Facts, Query, namespace_of
 from kubus.diagnosis.model import Diagnosis, because, failed, joined, missing, progressing, working
@@ -62,7 +63,7 @@ def claim_problems(pod: Object, facts: Facts) -> Iterator[Diagnosis]:
 def diagnose_claim(claim: Object, facts: Facts) -> Diagnosis:
     spec, phase = claim["spec"], (claim.get("status") or {}).get("phase")
     if phase == "Bound":
-        return working(claim, "it is bound")
+        return _creation_problem(claim, facts) or working(claim, "it is bound")
     if phase == "Lost":
         return failed(claim, f"it has lost its PersistentVolume {spec.get('volumeName')}")
     size = spec["resources"]["requests"]["storage"]
@@ -86,6 +87,15 @@ def diagnose_claim(claim: Object, facts: Facts) -> Diagnosis:
     events = sorted(facts.events(claim), key=lambda event: event.get("type") != "Warning")
     detail = f"its class has only {'; '.join(offers)}" if offers and not volume else events and events[0].get("message")
     return failed(claim, joined(text, detail), when=facts.is_overdue(claim))
+
+
+def _creation_problem(claim: Object, facts: Facts) -> Diagnosis | None:
+    """A claim of a built-in StorageClass is bound before a node has tried to create its volume."""
+    if (warning := facts.current_warning(claim)) and (name := claim["spec"].get("volumeName")):
+        volume = facts.get("persistentvolumes", name)
+        if volume and is_unused(volume):
+            return failed(claim, joined("its volume cannot be created", warning), when=facts.is_overdue(claim))
+    return None
 
 
 def _describe_volume(volume: Object) -> str:
