@@ -34,9 +34,9 @@ def power_off(
     if not node or pods is not None or count is not None or namespace != "default":
         raise ValueError("a power loss needs either a label selector of Pods, or only the name of a node")
     with fork_lock:
-        from kubus.chaos.faults import node_power_loss
+        from kubus.chaos.faults import NODE_POWER_LOSS, PodFault, pods_on_nodes
 
-    return hold(cluster, node_power_loss(node), timeout_s)
+    return hold(cluster, PodFault(pods_on_nodes([node]), NODE_POWER_LOSS), timeout_s)
 
 
 def stall_disk(

@@ -1,6 +1,6 @@
 """The types of fault that `kubus chaos` injects, as immutable values that can be compared and serialized."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Annotated, Any, Literal, assert_never
 
 import msgspec
@@ -255,7 +255,7 @@ class PodFault(msgspec.Struct, frozen=True, omit_defaults=True, tag_field="fault
                 verb = "fail" if effect.answer == "error" else "falsify"
                 return f"{verb} DNS queries for {', '.join(effect.patterns) or 'all names'} in"
             case PowerLoss():
-                return "cut the power of"
+                return "cut the power of" + " the nodes of" * (effect.whole_node and not self.pods.all_namespaces)
             case StallDisk() | FillDisk():
                 verb = "stall" if isinstance(effect, StallDisk) else "fill"
                 return f"{verb} {', '.join(effect.volumes) or 'the disks'} of"
@@ -288,9 +288,11 @@ def build_pod_fault(fields: Mapping[str, Any]) -> PodFault:
     return fault
 
 
-def node_power_loss(node: str, for_s: float = 0.0) -> PodFault:
-    """Return the fault that cuts the power of all Pods on a node."""
-    return PodFault(PodSelection(("default",), nodes=(node,), all_namespaces=True), PowerLoss(whole_node=True), for_s)
+NODE_POWER_LOSS = PowerLoss(whole_node=True)  # strikes all Pods on the nodes of the selected ones
+
+
+def pods_on_nodes(nodes: Iterable[str]) -> PodSelection:
+    return PodSelection(("default",), nodes=tuple(sorted(set(nodes))), all_namespaces=True)
 
 
 Fault = (

@@ -12,6 +12,8 @@ from contextlib import asynccontextmanager, suppress
 from pathlib import Path
 from typing import Any, NamedTuple
 
+from msgspec.structs import replace
+
 from kubus.actors.kubelet.messages import (
     FAULT_LEASE_S,
     NOT_FOUND,
@@ -22,6 +24,7 @@ from kubus.actors.kubelet.messages import (
     KillContainers,
     LimitBandwidth,
     PacketEffect,
+    PowerLoss,
     ReleaseFaultRequest,
 )
 from kubus.api.addresses import bus_endpoints
@@ -33,7 +36,7 @@ from kubus.api.meta import Object, key_of
 from kubus.api.selectors import SelectorError
 from kubus.bus import BusError, Client, Refused, RemoteError, Request, ipc_endpoint
 from kubus.bus.address import with_server_name
-from kubus.chaos.faults import DeletePods, PodFault, PodSelection
+from kubus.chaos.faults import NODE_POWER_LOSS, DeletePods, PodFault, PodSelection, pods_on_nodes
 from kubus.chaos.plan import InvalidFaultsError
 from kubus.chaos.pod_selection import (
     Assignment,
@@ -81,6 +84,18 @@ class PodInjector:
                     if not isinstance(fault.effect, DeletePods) and (uid_of(pod), fault.effect) not in checked:
                         checked.add((uid_of(pod), fault.effect))
                         await self._check_pod(fault, pod)
+            if fault.effect == NODE_POWER_LOSS:
+                await self._check_any_pod_has_disk(fault)
+
+    async def _check_any_pod_has_disk(self, fault: PodFault) -> None:
+        """Without a virtual disk, no write could be lost, and a pass would mean nothing."""
+        refusals = []
+        for pod in await self._find_candidates(fault.pods):
+            try:
+                return await self._check_pod(replace(fault, effect=PowerLoss()), pod)
+            except InvalidFaultsError as refusal:
+                refusals.append(refusal)
+        raise refusals[0]
 
     async def _find_candidates(self, selection: PodSelection) -> list[Object]:
         try:
@@ -175,6 +190,10 @@ class _HeldFault:
         while True:
             await self._refresh_assignments(PROOF_TIMEOUT_S)
             pods = [assignment.pod for assignment in self._assignments]
+            if pods and self._fault.effect == NODE_POWER_LOSS and not self._fault.pods.all_namespaces:
+                self._fault = replace(self._fault, pods=pods_on_nodes(pod["spec"]["nodeName"] for pod in pods))
+                self._selections, self._sides, self._assignments = [self._fault.pods], [], []
+                continue
             if pods and isinstance(self._fault.effect, DeletePods):
                 return await self._delete(pods, self._fault.effect)
             await self._renew()

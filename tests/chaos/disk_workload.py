@@ -11,6 +11,8 @@ from tests.support.cluster import Cluster
 from tests.support.polling import eventually
 
 ECHO_SERVER = "trap exit TERM; nc -ll -p 7000 -e cat & wait"
+WRITE_BOTH = "echo synced | dd of=/below/synced conv=fsync && echo unsynced | tee /data/unsynced /memory/file"
+READ_BOTH = "cat /below/synced /data/unsynced /memory/file; true"
 MOUNTS = [
     {"name": "data", "mountPath": "/data"},
     {"name": "data", "mountPath": "/below", "subPath": "below"},

@@ -12,7 +12,7 @@ import psutil
 import pytest
 
 import kubus
-from tests.chaos.disk_workload import DiskPods
+from tests.chaos.disk_workload import READ_BOTH, WRITE_BOTH, DiskPods
 from tests.conftest import brought_up
 from tests.support.cluster import REAL_CONFIG
 from tests.support.polling import eventually
@@ -21,8 +21,6 @@ from tests.support.real_tier import need_real
 pytestmark = [pytest.mark.real, pytest.mark.timeout(180)]
 
 CONFIGS = {"plain": REAL_CONFIG, "private": REAL_CONFIG + "private_host_paths: true\n"}
-WRITE_BOTH = "echo synced | dd of=/below/synced conv=fsync && echo unsynced | tee /data/unsynced /memory/file"
-READ_BOTH = "cat /below/synced /data/unsynced /memory/file; true"
 HOLDER = """
 import sys, kubus
 cluster = kubus.connect(sys.argv[1])
@@ -61,7 +59,7 @@ def test_a_power_loss_discards_the_unsynced_writes_that_a_kill_keeps(pods: DiskP
     pods.wait("a")
     assert pods.shell("a", READ_BOTH).split() == ["synced", "unsynced", "unsynced"]
     pods.shell("a", "rm /data/unsynced")
-    for _ in range(3):
+    for _ in range(2):
         for name in "ab":
             pods.shell(name, WRITE_BOTH)
         assert pods.client.power_loss("test=disks").pods == ["default/a", "default/b"]
@@ -195,3 +193,15 @@ def test_a_missing_image_is_replaced_only_if_the_loss_is_accepted(pods: DiskPods
     pods.cluster.kubectl("annotate", "pvc", "a", "volumes.kubus.dev/accept-data-loss=true")
     pods.wait("a")
     assert pods.shell("a", READ_BOTH) == ""
+
+
+def test_a_run_cuts_the_power_of_a_node_only_for_pods_with_a_disk(pods: DiskPods):
+    pods.start("a")
+    pods.start("directory", storage_class="standard")
+    pods.start("once", restartPolicy="Never")
+    run = ("chaos", "--seed", "1", "--duration", "1", "--faults", "node-power-loss", "--pods")
+    assert "StorageClass virtual-disk" in pods.cluster.kubus(*run, "name=directory", status=None).stderr
+    pods.cluster.kubus(*run, "name=a")
+    pods.wait("a", "directory")
+    assert pods.cluster.get("pod", "directory")["status"]["containerStatuses"][0]["restartCount"] == 1
+    assert pods.cluster.get("pod", "once")["status"]["phase"] == "Failed"

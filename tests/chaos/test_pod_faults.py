@@ -4,6 +4,8 @@ import asyncio
 
 import pytest
 
+import kubus
+from tests.chaos.disk_workload import READ_BOTH, WRITE_BOTH, DiskPods
 from tests.chaos.pod_workload import deployed
 from tests.support.cluster import Cluster
 
@@ -25,3 +27,16 @@ def test_a_partition_separates_only_its_two_sides(real_cluster: Cluster):
         with pytest.raises(LookupError, match="packets were dropped"):
             asyncio.run(leave_a_partition_by_an_error())
         assert workload.reachable("web", db[0], limit_s=5) == [True]  # sooner than the fault's lease expires
+
+
+def test_a_power_loss_keeps_only_synced_writes(real_cluster: Cluster):
+    with kubus.connect(real_cluster.data_dir) as client:
+        pods = DiskPods(real_cluster, client)
+        try:
+            pods.start("unpowered")
+            pods.shell("unpowered", WRITE_BOTH)
+            client.power_loss("name=unpowered")
+            pods.wait("unpowered")
+            assert pods.shell("unpowered", READ_BOTH) == "synced"
+        finally:
+            real_cluster.kubectl("delete", "pod/unpowered", "pvc/unpowered")

@@ -258,7 +258,8 @@ async def _throttle(
         for cgroup in cgroups:
             for file, value in throttle_settings(effect, is_unified).items():
                 if value != "0" and f"{device} {value}" not in read_text_or_empty(cgroup / file).splitlines():
-                    (cgroup / file).write_text(f"{device} {value}")
+                    with suppress(FileNotFoundError):  # the container has exited
+                        (cgroup / file).write_text(f"{device} {value}")
         if cgroups and not evidence:
             evidence = await _time_reads(file_system, effect, cgroups[0])
         return evidence
@@ -268,7 +269,8 @@ async def _throttle(
     pod_cgroup = containers.container_cgroup(target, target.runtime.containers[0].container, "blkio").parent
     script = 'for file in "$0"/*/"$1"; do test ! -e "$file" || echo "$2" >"$file"; done'
     unlimited = throttle_settings(None, is_unified).items()
-    async with reverting(record, [["sh", "-c", script, str(pod_cgroup), f, f"{device} {v}"] for f, v in unlimited]):
+    commands = [["sh", "-c", script, str(pod_cgroup), file, f"{device} {value}"] for file, value in unlimited]
+    async with reverting(record, commands):
         yield renew
 
 

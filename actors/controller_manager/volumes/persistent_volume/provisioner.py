@@ -44,11 +44,12 @@ def reconcile_classes(classes: Mapping[str, StorageClass], binding_mode: str, de
 
     Without one, the default of an existing cluster stays. `standard` is not brought back if a user has replaced it.
     """
+    is_replaced = classes.keys() - {DISK_CLASS} or default_class_name("StorageClass", classes.values())
     actions: list[Action] = []
     for name, provisioner in ((DEFAULT_CLASS, PROVISIONER), (DISK_CLASS, DISK_PROVISIONER)):
         is_default = name == (default or DEFAULT_CLASS)
         if name not in classes:
-            if name in (DISK_CLASS, default) or classes.keys() <= {DISK_CLASS}:
+            if name in (DISK_CLASS, default) or not is_replaced:
                 actions.append(_create_class(name, provisioner, binding_mode, is_default))
         elif default and is_default != bool(default_class_name("StorageClass", [classes[name]])):
             marks = {DEFAULT_STORAGE_CLASS_ANNOTATION: "true" if is_default else None}

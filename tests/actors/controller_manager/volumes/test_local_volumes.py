@@ -6,21 +6,25 @@ from typing import Any
 
 import pytest
 
-from kubus.actors.controller_manager.control_loop.actions import Batch
-from kubus.actors.controller_manager.volumes.local_volumes import migration
+from kubus.actors.controller_manager.control_loop.actions import Batch, Create
+from kubus.actors.controller_manager.volumes.local_volumes import lifecycle, migration
 from kubus.actors.controller_manager.volumes.local_volumes.controller import LocalVolumeController
 from kubus.actors.controller_manager.volumes.persistent_volume.controller import (
     PersistentVolumeBinder,
     PvcProtectionController,
     PvProtectionController,
 )
+from kubus.actors.controller_manager.volumes.persistent_volume.provisioner import reconcile_classes
+from kubus.actors.kubelet.messages import VOLUME_IN_USE, CreateDiskRequest
 from kubus.actors.kubelet.node.paths import KubeletPaths
 from kubus.actors.kubelet.volumes import store_requests
 from kubus.actors.kubelet.volumes.store import VolumeStore
 from kubus.api.machine.volume_store import list_volumes
 from kubus.api.objects import local_volumes as local
+from kubus.api.objects.default_classes import DEFAULT_STORAGE_CLASS_ANNOTATION as IS_DEFAULT
+from kubus.api.objects.local_volumes import SIMULATED_STORE, STORE_LABEL
 from kubus.api.objects.node_selector import matches_selector
-from kubus.bus import Request, Unavailable
+from kubus.bus import RemoteError, Request, Unavailable
 from tests.actors.controller_manager.objects import reference, replica_set
 from tests.actors.controller_manager.simulation import Simulation
 
@@ -405,3 +409,83 @@ def test_every_copy_of_an_unmigrated_volume_is_deleted(cluster: Cluster) -> None
     cluster.start("w2")
     cluster.run()
     assert cluster.world.all(VOLUMES) == [] and not any(copy.exists() for copy in copies)
+
+
+@pytest.mark.parametrize(
+    ("before", "configured", "after"),
+    [
+        ("", "", "standard* virtual-disk"),
+        ("", "virtual-disk", "standard virtual-disk*"),
+        ("standard*", "", "standard* virtual-disk"),
+        ("own* standard", "", "own* standard virtual-disk"),
+        ("own", "", "own virtual-disk"),
+        ("virtual-disk*", "", "virtual-disk*"),
+        ("virtual-disk", "", "standard* virtual-disk"),
+        ("standard virtual-disk*", "", "standard virtual-disk*"),
+        ("standard* virtual-disk", "virtual-disk", "standard virtual-disk*"),
+        ("standard virtual-disk*", "standard", "standard* virtual-disk"),
+    ],
+)
+def test_only_the_config_changes_the_default_class(before: str, configured: str, after: str):
+    marks = {word.rstrip("*"): {IS_DEFAULT: "true"} if "*" in word else {} for word in before.split()}
+    stored = {"uid": "1", "resourceVersion": "1", "creationTimestamp": "2026-01-01T00:00:00Z"}
+    classes = {name: {"metadata": {"name": name, "annotations": each, **stored}} for name, each in marks.items()}
+    for action in reconcile_classes(classes, "Immediate", configured):
+        metadata = (
+            action.obj["metadata"] if isinstance(action, Create) else {"name": action.name, **action.patch["metadata"]}
+        )
+        marks[metadata["name"]] = metadata.get("annotations", {})
+    assert [name + "*" * bool(marks[name].get(IS_DEFAULT)) for name in sorted(marks)] == after.split()
+
+
+class DiskCluster(Cluster):
+    image_bytes, can_grow = 0, True
+
+    async def request(self, node: str, request: Any) -> None:
+        self.world.faults.before()
+        if not (isinstance(request, CreateDiskRequest) or self.can_grow):
+            raise RemoteError("it is mounted", kind=VOLUME_IN_USE)
+        self.image_bytes = request.capacity_bytes
+        self.world.faults.after()
+
+    def resize(self, size: str) -> None:
+        self.world.edit(CLAIMS, "default/data", {"spec": {"resources": {"requests": {"storage": size}}}})
+        self.run()
+
+    @property
+    def sizes(self) -> tuple[str, int]:
+        return self.claim["status"]["capacity"]["storage"], self.image_bytes >> 30
+
+
+@pytest.fixture(params=range(3))
+def disks(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> DiskCluster:
+    monkeypatch.setattr(lifecycle, "RequeueAfter", lambda delay_s: Batch(()))  # it would keep the simulation running
+    disks = DiskCluster(request.param, tmp_path)
+    disks.world.edit(CLAIMS, "default/data", {"spec": {"storageClassName": "virtual-disk"}})
+    disks.run()
+    return disks
+
+
+def test_a_claim_reports_its_new_size_only_when_the_disk_has_grown(disks: DiskCluster):
+    disks.start("w1")
+    disks.resize("2Gi")
+    disks.add_pod("w1")
+    disks.run()
+    assert disks.sizes == ("2Gi", 2)
+    disks.can_grow = False
+    disks.resize("3Gi")
+    assert disks.sizes == ("2Gi", 2)
+    assert [each["type"] for each in disks.claim["status"]["conditions"]] == ["FileSystemResizePending"]
+    disks.can_grow = True
+    disks.remove("pods", "default/on-w1")
+    disks.run()
+    assert disks.sizes == ("3Gi", 3)
+    assert not disks.claim["status"].get("conditions")
+
+
+def test_a_disk_of_a_simulated_node_grows_without_a_kubelet(disks: DiskCluster):
+    disks.register("w1", {STORE_LABEL + SIMULATED_STORE: "true"})
+    disks.add_pod("w1")
+    disks.run()
+    disks.resize("2Gi")
+    assert disks.sizes == ("2Gi", 0)
