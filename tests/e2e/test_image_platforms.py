@@ -95,7 +95,7 @@ def save_and_restore(cluster: Cluster, snapshot: Path) -> None:
 
 
 def runtime_version(cluster: Cluster) -> str:
-    return cluster.get("node", "w1")["status"]["nodeInfo"]["containerRuntimeVersion"].replace("://v", "://")
+    return cluster.get("node", "w1")["status"]["nodeInfo"]["containerRuntimeVersion"]
 
 
 @pytest.mark.parametrize("cluster", ["overlayfs"], indirect=True)

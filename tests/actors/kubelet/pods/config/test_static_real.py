@@ -84,7 +84,7 @@ def test_pod_gets_a_user_namespace_if_the_runtime_supports_it(node: Cluster) -> 
 def test_strict_supplemental_groups_apply_if_the_runtime_supports_them(node: Cluster) -> None:
     groups = {"runAsUser": 1, "runAsGroup": 1234, "supplementalGroups": [4321], "supplementalGroupsPolicy": "Strict"}
     run_pod(node, "strict", securityContext=groups)
-    if node.get("node", "w1")["status"]["features"].get("supplementalGroupsPolicy"):
+    if node.get("node", "w1")["status"].get("features", {}).get("supplementalGroupsPolicy"):
         await_ready(node, "strict")
         assert sorted(run_in(node, "strict", "id -G").split()) == ["1234", "4321"]
     else:
