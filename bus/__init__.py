@@ -6,6 +6,7 @@ address                              actor names, roles and socket endpoints
 server                               the server, with deduplication of retried writes and traffic counters
 client, connection, blocking         the asynchronous and blocking clients
 streams/                             streaming replies with credit-based flow control
+relay                                requests to a socket that only its own machine can reach
 pubsub                               best-effort notifications (hints)
 keys                                 CURVE keys that authenticate actors across machines
 transport, zeromq/                   the transport interface and its ZeroMQ implementation

@@ -12,7 +12,7 @@ from contextlib import asynccontextmanager
 from contextvars import ContextVar
 from typing import Any
 
-from kubus.bus import frames
+from kubus.bus import frames, relay
 from kubus.bus.connection import Connection, ReplyCallback
 from kubus.bus.errors import BusError, DeadlineExceeded, Overloaded, ProtocolViolation, Refused, Unavailable
 from kubus.bus.frames import MessageKind
@@ -56,6 +56,12 @@ class Client:
         message_id: str = "",
     ) -> Any:
         """Send a request and return the reply. Raises the peer's error, Unavailable, Overloaded or DeadlineExceeded."""
+        if isinstance(endpoints, str) and endpoints.startswith(relay.PREFIX):
+            server, name, socket = relay.parse_relayed_endpoint(endpoints)
+            wrapped = relay.ForwardRequest(name, socket, request.method, encode(request))
+            return decode((await self.request(server, wrapped, timeout_s=timeout_s, cause=cause)).body, request.reply)
+        if request.stream:
+            raise Refused(f"{request.method} is a streaming method; use stream()")
         loop = asyncio.get_running_loop()
         deadline = loop.time() + timeout_s
         candidates = self._ordered_endpoints(endpoints)
@@ -74,7 +80,7 @@ class Client:
                     left_s = deadline - loop.time()
                 sent = True
                 attempt_s = left_s if last or not retry else left_s * ATTEMPT_TIMEOUT_FRACTION
-                response = await self._request_once(connection, message_id, request, body, cause, attempt_s)
+                response = await self._request_once(connection, message_id, request.method, body, cause, attempt_s)
             except (Unavailable, DeadlineExceeded, Overloaded):
                 if last or (sent and not retry) or deadline - loop.time() <= RETRY_DELAY_S:
                     raise
@@ -83,6 +89,12 @@ class Client:
                 self._remember_working_endpoint(endpoints, endpoint)
                 return decode(response, request.reply)
         raise Unavailable("cannot send the request: the list of endpoints is empty")
+
+    async def forward(self, endpoint: str, method: str, body: bytes, cause: str, timeout_s: float) -> bytes:
+        """Send an encoded request once, and return the encoded reply. Raises BusError."""
+        connection = self._get_connection(endpoint)
+        await connection.wait_connected(timeout_s * CONNECT_TIMEOUT_FRACTION)
+        return await self._request_once(connection, self._new_message_id(), method, body, cause, timeout_s)
 
     def tell(
         self, endpoint: str, request: Request, on_reply: OnReply, *, timeout_s: float, message_id: str = ""
@@ -98,7 +110,7 @@ class Client:
         callback = ReplyCallback(functools.partial(_deliver_reply, on_reply, request.reply))
         try:
             connection.request_with_callback(
-                message_id, self._request_header(request, message_id, "", timeout_s), encode(request), callback
+                message_id, self._request_header(request.method, message_id, "", timeout_s), encode(request), callback
             )
         except Unavailable:
             return False
@@ -114,6 +126,8 @@ class Client:
 
     async def trouble_with(self, endpoint: str, timeout_s: float) -> str:
         """Try to connect to an endpoint. Return why that failed or timed out, or an empty string on success."""
+        if endpoint.startswith(relay.PREFIX):
+            endpoint, _, _ = relay.parse_relayed_endpoint(endpoint)
         try:
             await self._get_connection(endpoint).wait_connected(timeout_s)
         except (Unavailable, BadKeys) as error:
@@ -196,16 +210,12 @@ class Client:
         raise Unavailable("cannot send the request: the list of endpoints is empty")
 
     async def _request_once(
-        self, connection: Connection, message_id: str, request: Request, body: bytes, cause: str, timeout_s: float
+        self, connection: Connection, message_id: str, method: str, body: bytes, cause: str, timeout_s: float
     ) -> bytes:
-        if request.stream:
-            raise Refused(f"{request.method} is a streaming method; use stream()")
         if timeout_s <= 0:
-            raise DeadlineExceeded(f"{request.method}: deadline exceeded before sending to {connection.endpoint}")
-        response = connection.request(message_id, self._request_header(request, message_id, cause, timeout_s), body)
-        timer = asyncio.get_running_loop().call_later(
-            timeout_s, _fail_future_on_timeout, response, request.method, connection
-        )
+            raise DeadlineExceeded(f"{method}: deadline exceeded before sending to {connection.endpoint}")
+        response = connection.request(message_id, self._request_header(method, message_id, cause, timeout_s), body)
+        timer = asyncio.get_running_loop().call_later(timeout_s, _fail_future_on_timeout, response, method, connection)
         try:
             return await response
         except asyncio.CancelledError:
@@ -215,9 +225,9 @@ class Client:
             timer.cancel()
             connection.abandon_request(message_id)
 
-    def _request_header(self, request: Request, message_id: str, cause: str, timeout_s: float) -> bytes:
+    def _request_header(self, method: str, message_id: str, cause: str, timeout_s: float) -> bytes:
         time_left_ms = max(1, int(timeout_s * 1000))
-        return frames.pack(MessageKind.REQUEST, message_id, request.method, self.sender, cause, time_left_ms, 0)
+        return frames.pack(MessageKind.REQUEST, message_id, method, self.sender, cause, time_left_ms, 0)
 
     def _get_connection(self, endpoint: str) -> Connection:
         connection = self._connections.get(endpoint)

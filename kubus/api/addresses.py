@@ -6,7 +6,7 @@ can therefore find them from the config alone. Actors on the same machine connec
 """
 
 import ipaddress
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 
 from kubus.api.config import ClusterConfig, NodeConfig
@@ -202,6 +202,25 @@ def bus_endpoints(config: ClusterConfig) -> dict[str, dict[str, str]]:
         for index, role in enumerate(config.nodes[name].actors):
             found[f"{role}@{name}"] = _tcp_endpoints(address, first + 2 * index + 1)
     return found
+
+
+def supervisor_address(name: str, node: NodeConfig) -> tuple[Address, str] | None:
+    """Return where other machines reach a node's supervisor, and the actor with whose key it identifies itself.
+
+    It takes the node's last free port and borrows a key, so that a cluster of an earlier release needs neither new
+    firewall rules nor new bundles. The result is None if the node has no address, or its actors use all ports.
+    """
+    used = {2 * ROLES.index(role) for role in node.roles if role in ROLES} | set(range(1, 2 * len(node.actors), 2))
+    free = set(range(PORTS_PER_NODE)) - used
+    roles = [role for role in (*ROLES, DNS) if role in node.roles] or sorted(node.actors)
+    if not (node.address and free and roles) or node.own_network:
+        return None
+    return Address(node.address, node.bus_port + max(free)), f"{roles[0]}@{name}"
+
+
+def supervisor_name(nodes: Mapping[str, NodeConfig]) -> str:
+    """Return the name of the supervisor of some nodes on one of several machines. It prefers the name of a Node."""
+    return f"supervisor@{max(nodes, key=lambda name: 'kubelet' in nodes[name].roles)}"
 
 
 def node_bus_addresses(config: ClusterConfig) -> dict[str, Address]:

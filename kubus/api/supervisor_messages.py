@@ -1,4 +1,4 @@
-"""Bus requests that add and remove nodes and advance time, sent to the control socket of a machine's supervisor.
+"""Bus requests that add and remove nodes, check a machine and advance time, sent to its supervisor.
 
 The command line and the node pool controller send them. The requests for nodes are idempotent.
 """
@@ -41,6 +41,28 @@ class RemoveNodeRequest(Request, frozen=True, array_like=True, gc=False):
     reply: ClassVar[type[Record]] = Empty
 
     name: str
+
+
+class Findings(Record, frozen=True, array_like=True, gc=False):
+    """What `kubus status` shows about a machine besides its processes. The keys of the mappings are actors."""
+
+    problems: dict[str, list[str]] = {}
+    recent_warnings: dict[str, list[str]] = {}
+    users: dict[str, str] = {}
+    localhost_ports: list[dict[str, Any]] = []
+    firewall_problems: list[str] = []
+    access_problems: list[str] = []
+    runtime_problems: list[str] = []
+    snapshot_problem: str = ""
+    warnings: list[str] = []  # such as for a certificate that expires soon
+
+
+class CheckRequest(Request, frozen=True, array_like=True, gc=False):
+    """A request for the problems of a machine's actors, runtimes, network, snapshots and keys. Fails with FAILED."""
+
+    method: ClassVar[str] = "supervisor.check"
+    roles: ClassVar[frozenset[str]] = frozenset({"cli"})
+    reply: ClassVar[type[Record]] = Findings
 
 
 class TimeProgress(Record, frozen=True, array_like=True, gc=False):

@@ -14,15 +14,16 @@ custom_actors  observes the work of the user's actors
 replay         derives the options of a replay from a timeline
 probe          runs the user's availability check
 injector       injects, verifies and reverts a fault
-processes      kills and pauses local actors
+processes      kills and pauses actors through their supervisors
 pods           deletes the user's Pods, and checks that they recover
 pod_selection  decides which Pods and which of their packets a fault affects
 pod_injector   has the kubelets hold a fault of Pods
 pod_faults     the faults of Pods as context managers
 disk_faults    power loss and the faults of virtual disks as context managers
 chaos_mesh     translates the manifests of Chaos Mesh into faults of Pods
-links          partitions and throttles the links of nodes with `own_network`
-site           the local cluster's endpoints and networks
+nodes          the nodes that can be cut off: network namespaces and containers
+links          partitions and throttles their links
+site           the cluster's machines, endpoints and networks
 options        the options of a run
 schedule       injects each fault when it is due
 workload       runs the user's writes and reads against an application

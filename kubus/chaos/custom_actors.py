@@ -1,7 +1,7 @@
 """Observes what custom actors do during a test, because the cluster's own checks pass even if they do nothing."""
 
 import asyncio
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Awaitable, Callable, Collection, Sequence
 
 import msgspec
 
@@ -45,7 +45,7 @@ class CustomActorMonitor:
             await asyncio.sleep(SAMPLE_INTERVAL_S)
             await self._sample()
 
-    async def wait_for_recovery(self, read_output: Callable[[str], str]) -> None:
+    async def wait_for_recovery(self, read_output: Callable[[str], Awaitable[str]]) -> None:
         """Wait until each actor serves and works again, or until it is clear that it will not."""
         began_s = self._recorder.elapsed_s()
         while self._records:
@@ -55,7 +55,7 @@ class CustomActorMonitor:
                 break
             await asyncio.sleep(SAMPLE_INTERVAL_S)
         for name, record in self._records.items():
-            record.output = read_output(name)
+            record.output = await read_output(name)
 
     def _patience_s(self, record: CustomActorRecord) -> float:
         if record.is_selected and record.crashes:

@@ -1,12 +1,8 @@
-"""Injects chaos faults on this machine, verifies that each fault took effect, and always reverts the fault."""
+"""Injects chaos faults of actors and nodes, verifies that each fault took effect, and always reverts the fault."""
 
 import asyncio
 import contextlib
-import os
-from collections.abc import Callable, Sequence
-from pathlib import Path
-
-import psutil
+from collections.abc import Callable, Mapping
 
 from kubus.actors.state.messages import DiskFullRequest
 from kubus.bus import BusError
@@ -24,6 +20,7 @@ from kubus.chaos.faults import (
     PauseFault,
     ThrottleFault,
 )
+from kubus.chaos.nodes import IsolatedNode
 from kubus.chaos.processes import (
     POLL_INTERVAL_S,
     SIGNAL_EFFECT_TIMEOUT_S,
@@ -31,8 +28,6 @@ from kubus.chaos.processes import (
     NoEffectError,
     event_loop_time,
 )
-from kubus.cluster.node_network.desired_state import NodeNetworks
-from kubus.containerd.paths import SHIM_PROGRAM, containerd_paths
 from kubus.runtime.messages import ClockRequest, FailpointRequest, InspectRequest
 
 FAILPOINT_HIT_TIMEOUT_S = 30.0  # time allowed for an actor to reach a failpoint
@@ -44,10 +39,9 @@ EvidenceCallback = Callable[[str], None]
 
 
 class FaultInjector:
-    def __init__(self, processes: ActorProcesses, networks: NodeNetworks | None, nsenter_prefix: Sequence[str]) -> None:
+    def __init__(self, processes: ActorProcesses, nodes: Mapping[str, IsolatedNode]) -> None:
         self._processes = processes
-        self._networks = networks
-        self._nsenter_prefix = nsenter_prefix  # command prefix that enters the network namespace of the nodes' bridge
+        self._nodes = nodes
 
     async def inject(self, fault: Fault, report_evidence: EvidenceCallback) -> None:
         """Inject a fault, call `report_evidence` with evidence that it took effect, and return after reverting it.
@@ -85,19 +79,19 @@ class FaultInjector:
 
     async def _crash_at_failpoint(self, point: FailpointFault, report_evidence: EvidenceCallback) -> None:
         """Enable a failpoint in all components of one role, including restarted ones, until one of them crashes."""
-        # PID and start time; a request without a reply may still have armed the actor
-        processes: dict[str, tuple[int, int]] = {}
+        processes: dict[str, int] = {}  # PIDs; a request without a reply may still have armed the actor
         armed: set[str] = set()
         contacted: set[str] = set()
         deadline = event_loop_time() + FAILPOINT_HIT_TIMEOUT_S
         try:
             while event_loop_time() < deadline:
-                for actor in self._exited_actors(processes):
-                    if not self._processes.was_killed_by_test(actor, processes.pop(actor)[0]):
+                pids = await self._processes.fetch_pids()
+                for actor in [actor for actor, pid in processes.items() if pids.get(actor) != pid]:
+                    if not self._processes.was_killed_by_test(actor, processes.pop(actor)):
                         report_evidence(f"{actor} crashed at the failpoint")
                         return
                     armed.discard(actor)
-                await self._arm_failpoint(point, processes, armed)
+                await self._arm_failpoint(point, pids, processes, armed)
                 contacted |= processes.keys()
                 await asyncio.sleep(POLL_INTERVAL_S)
             raise NoEffectError(f"no {point.role} reached failpoint {point.name} within {FAILPOINT_HIT_TIMEOUT_S:g} s")
@@ -109,15 +103,12 @@ class FaultInjector:
         with contextlib.suppress(BusError):  # an actor that is not running is not armed
             await self._processes.request(actor, FailpointRequest(name, "off"), REVERT_TIMEOUT_S)
 
-    def _exited_actors(self, processes: dict[str, tuple[int, int]]) -> list[str]:
-        return [actor for actor, process in processes.items() if self._processes.has_exited(actor, *process)]
-
     async def _arm_failpoint(
-        self, point: FailpointFault, processes: dict[str, tuple[int, int]], armed: set[str]
+        self, point: FailpointFault, pids: Mapping[str, int], processes: dict[str, int], armed: set[str]
     ) -> None:
-        for actor, pid in (await self._processes.fetch_pids()).items():
+        for actor, pid in pids.items():
             if role_of(actor) == point.role and pid and actor not in armed:
-                processes.setdefault(actor, (pid, self._processes.start_time(actor, pid)))
+                processes.setdefault(actor, pid)
                 with contextlib.suppress(BusError):  # the actor is restarting or paused; retry in the next round
                     await self._processes.request(
                         actor, FailpointRequest(point.name, "crash", point.skip), REQUEST_TIMEOUT_S
@@ -148,8 +139,7 @@ class FaultInjector:
         return next((alarm for alarm in found.get("alarms", ()) if alarm.startswith("NOSPACE")), "")
 
     async def _disrupt_link(self, fault: PartitionFault | ThrottleFault, report_evidence: EvidenceCallback) -> None:
-        assert self._networks is not None, "link faults require nodes with separate networks"
-        changes = links.link_changes_for_fault(fault, self._networks, self._nsenter_prefix)
+        changes = await self._nodes[fault.node].link_changes(fault)
         async with links.apply_link_changes(changes):
             until = event_loop_time() + fault.for_s
             has_effect = False
@@ -165,29 +155,11 @@ class FaultInjector:
     async def _simulate_power_loss(self, fault: NodeDownFault, report_evidence: EvidenceCallback) -> None:
         """Disconnect a node, kill all its processes, and keep them from running until the fault ends."""
         actors = [actor for actor in await self._processes.fetch_pids() if node_of(actor) == fault.node]
-        assert self._networks is not None, "link faults require nodes with separate networks"
-        partition = links.link_changes_for_fault(
-            PartitionFault(fault.node, "both", fault.for_s), self._networks, self._nsenter_prefix
-        )
+        node = self._nodes[fault.node]
+        partition = await node.link_changes(PartitionFault(fault.node, "both", fault.for_s))
         async with links.apply_link_changes(partition), asyncio.TaskGroup() as downtime:
             for actor in actors:
                 await self._processes.kill_and_wait(actor)
                 downtime.create_task(self._processes.prevent_restart(actor, fault.for_s))
-            pods = kill_pod_processes(self._networks.data_dir, fault.node)
+            pods = await node.kill_pods()
             report_evidence(f"killed {len(actors)} actors and {pods} Pod processes")
-
-
-def kill_pod_processes(data_dir: Path, node: str) -> int:
-    """Kill the shims of a node's containerd and their descendants. Return the number of processes killed."""
-    address = str(containerd_paths(data_dir, node).socket)
-    count = 0
-    for found in psutil.process_iter(["cmdline"]):
-        program, *words = found.info["cmdline"] or [""]
-        if os.path.basename(program) != SHIM_PROGRAM or address not in words:
-            continue
-        with contextlib.suppress(psutil.NoSuchProcess):
-            for each in [found, *found.children(recursive=True)]:
-                with contextlib.suppress(psutil.NoSuchProcess):
-                    each.kill()
-                    count += 1
-    return count

@@ -22,13 +22,15 @@ from kubus.runtime.system.command import CommandError, find_program, run
 MAX_QUEUE_DELAY_MS = 500  # maximum queueing delay on a throttled link; excess packets are dropped
 BURST_BYTES = 1600  # one full packet
 DISCARD_PORT = 9  # the discard port (RFC 863)
-TEST_PACKET_SCRIPT = """
-import socket, sys
-link, address, port = sys.argv[1:]
+TEST_PACKETS, TEST_PACKET_BYTES = 8, 1000  # several times the burst
+TEST_PACKET_SCRIPT = f"""
+import contextlib, socket, sys
+link, address, count = sys.argv[1:]
 with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sender:
     sender.setsockopt(socket.SOL_SOCKET, socket.SO_BINDTODEVICE, link.encode())
-    for _ in range(8):
-        sender.sendto(bytes(1000), (address, int(port)))
+    for _ in range(int(count)):
+        with contextlib.suppress(PermissionError):  # the sender's own rule has dropped it
+            sender.sendto(bytes({TEST_PACKET_BYTES}), (address, {DISCARD_PORT}))
 """
 
 Command = Sequence[str]
@@ -53,19 +55,51 @@ def link_changes_for_fault(
     node = find_node_network(fault.node, networks)
     inside = (*nsenter_prefix, _find_program("ip"), "netns", "exec", node.namespace.name)
     to, from_ = (
-        _test_packet_command(networks.bridge, node.address, nsenter_prefix),
-        _test_packet_command(INTERFACE, networks.gateway, inside),
+        _test_packet_command(networks.bridge, node.address, (*nsenter_prefix, sys.executable)),
+        _test_packet_command(INTERFACE, networks.gateway, (*inside, sys.executable)),
     )
     if isinstance(fault, ThrottleFault):
         return [
-            _link_change_for_throttling(node.host_veth, fault.kbit_s, nsenter_prefix, to),
-            _link_change_for_throttling(INTERFACE, fault.kbit_s, inside, from_),
+            _link_change_for_throttling(node.host_veth, fault.kbit_s, (*nsenter_prefix, _find_program("tc")), to),
+            _link_change_for_throttling(INTERFACE, fault.kbit_s, (*inside, _find_program("tc")), from_),
         ]
     # includes the PID, because `kubus ui` may partition the same node
     table = f"kubus-{networks.instance}-chaos-{fault.node}-{os.getpid()}"
     ends = {
         "to": _link_change_for_partition(table, INTERFACE, inside, to),
         "from": _link_change_for_partition(table, node.host_veth, nsenter_prefix, from_),
+    }
+    return [end for way, end in ends.items() if fault.way in (way, "both")]
+
+
+class Container(NamedTuple):
+    exec_prefix: Command  # runs a program in it
+    address: str
+
+
+def link_changes_in_container(
+    fault: PartitionFault | ThrottleFault, node: Container, interface: str, peer: Container
+) -> list[LinkChange]:
+    """Return the changes for a node whose veth pair ends on the Docker daemon's machine, which is left alone.
+
+    One end cannot queue the packets that arrive, so throttling drops those that exceed the rate.
+    """
+    nft, table = (*node.exec_prefix, "nft"), f"kubus-chaos-{os.getpid()}"
+    arriving = f'hook ingress device "{interface}" priority -500;'
+    from_ = _test_packet_command(interface, peer.address, (*node.exec_prefix, "python"))
+    if isinstance(fault, ThrottleFault):
+        bytes_s = fault.kbit_s * 1000 // 8
+        # The limit first lets one second's worth pass.
+        to = _test_packet_command("", node.address, (*peer.exec_prefix, "python"), 2 * bytes_s // TEST_PACKET_BYTES)
+        return [
+            _link_change_for_drops(nft, "netdev", table, f"{arriving} limit rate over {bytes_s} bytes/second", to),
+            _link_change_for_throttling(interface, fault.kbit_s, (*node.exec_prefix, "tc"), from_),
+        ]
+    to = _test_packet_command("", node.address, (*peer.exec_prefix, "python"))
+    leaving = f'hook postrouting priority 500; oifname "{interface}"'
+    ends = {
+        "to": _link_change_for_drops(nft, "netdev", table, arriving, to),
+        "from": _link_change_for_drops(nft, "inet", table, leaving, from_),
     }
     return [end for way, end in ends.items() if fault.way in (way, "both")]
 
@@ -108,30 +142,32 @@ def _has_counted_packets(counters: Any) -> bool:
     return any(statement["counter"]["packets"] for statement in statements if "counter" in statement)
 
 
-def _test_packet_command(link: str, address: str, inside: Command) -> Command:
-    """Return a command that sends test packets through `link` only, faster than a throttled link allows."""
-    host = address.partition("/")[0]
-    return (*inside, sys.executable, "-IS", "-c", TEST_PACKET_SCRIPT, link, host, str(DISCARD_PORT))
+def _test_packet_command(link: str, address: str, python: Command, more_packets: int = 0) -> Command:
+    """Return a command that sends test packets faster than a throttled link allows. An empty `link` means any."""
+    return (*python, "-IS", "-c", TEST_PACKET_SCRIPT, link, address.partition("/")[0], str(TEST_PACKETS + more_packets))
 
 
 def _link_change_for_partition(table: str, interface: str, inside: Command, test_command: Command) -> LinkChange:
-    nft = _find_program("nft")
-    chain = f'chain arriving {{ type filter hook ingress device "{interface}" priority -500; counter drop; }};'
+    arriving = f'hook ingress device "{interface}" priority -500;'
+    return _link_change_for_drops((*inside, _find_program("nft")), "netdev", table, arriving, test_command)
+
+
+def _link_change_for_drops(nft: Command, family: str, table: str, packets: str, test_command: Command) -> LinkChange:
+    """`packets` is a hook, followed by the conditions of the rule."""
     return LinkChange(
-        (*inside, nft, f"table netdev {table} {{ {chain} }}"),
-        (*inside, nft, "delete", "table", "netdev", table),
-        (*inside, nft, "--json", "list", "table", "netdev", table),
+        (*nft, f"table {family} {table} {{ chain fault {{ type filter {packets} counter drop; }}; }}"),
+        (*nft, "delete", "table", family, table),
+        (*nft, "--json", "list", "table", family, table),
         test_command,
     )
 
 
-def _link_change_for_throttling(interface: str, kbit_s: int, inside: Command, test_command: Command) -> LinkChange:
-    tc = _find_program("tc")
+def _link_change_for_throttling(interface: str, kbit_s: int, tc: Command, test_command: Command) -> LinkChange:
     queue = f"rate {kbit_s}kbit burst {BURST_BYTES} latency {MAX_QUEUE_DELAY_MS}ms"
     return LinkChange(
-        (*inside, tc, "qdisc", "replace", "dev", interface, "root", "tbf", *queue.split()),
-        (*inside, tc, "qdisc", "delete", "dev", interface, "root"),
-        (*inside, tc, "-json", "-s", "qdisc", "show", "dev", interface),
+        (*tc, "qdisc", "replace", "dev", interface, "root", "tbf", *queue.split()),
+        (*tc, "qdisc", "delete", "dev", interface, "root"),
+        (*tc, "-json", "-s", "qdisc", "show", "dev", interface),
         test_command,
     )
 

@@ -73,7 +73,7 @@ FAILPOINTS_FAULT_KIND = "failpoints"
 DEFAULT_FAULT_KINDS = ("kill", "stop", FAILPOINTS_FAULT_KIND)
 NO_ELIGIBLE_NODES_MESSAGE = (
     "no node on this machine has a separate network namespace (simulated nodes never do); "
-    "run `kubus up --nodes 2` to create such nodes"
+    "add such a worker with `kubus node add NAME`, or start a cluster with `kubus up --nodes 2`"
 )
 
 # Failpoints that the run's own workload reaches. Users can name others that their workload reaches.
@@ -141,7 +141,7 @@ def restrict_targets(
     for wanted in actors:
         if not any(wanted in (actor, role_of(actor)) for actor in targets.actors):
             raise InvalidFaultsError(
-                f"no actor {wanted!r} runs on this machine; choose from {', '.join(targets.actors)}"
+                f"no actor {wanted!r} runs in the cluster; choose from {', '.join(targets.actors)}"
             )
     kept = tuple(actor for actor in targets.actors if actor in actors or role_of(actor) in actors)
     # A failpoint is armed in all actors of its role, so it could crash an actor that was not selected.
@@ -242,7 +242,7 @@ def validate_schedule(steps: Sequence[ScheduledFault], targets: FaultTargets) ->
         if isinstance(step.fault, FailpointFault):
             affected.append(step.fault.name)
         if missing := [name for name in affected if name not in known]:
-            raise InvalidFaultsError(f"{step.fault}: {missing[0]} does not exist on this machine")
+            raise InvalidFaultsError(f"{step.fault}: {missing[0]} does not exist in the cluster")
 
 
 def validate_selection(steps: Sequence[ScheduledFault], selected: FaultTargets) -> None:
@@ -272,9 +272,7 @@ def _fault_generator_for_kind(kind_name: str, targets: FaultTargets) -> FaultGen
     if kind_name == FAILPOINTS_FAULT_KIND:
         passed = [name for name in ROLLOUT_FAILPOINTS if name in roles]
         if not passed:
-            raise InvalidFaultsError(
-                "failpoints: no actor on this machine has a failpoint that the test reaches; choose another fault"
-            )
+            raise InvalidFaultsError("failpoints: no actor has a failpoint that the test reaches; choose another fault")
         return lambda rng: _random_failpoint(rng, rng.choice(passed), roles)
     if kind_name not in FAULT_GENERATORS:
         known = f"{list_names(FAULT_KINDS)}, and the failpoints {', '.join(roles)}"
@@ -288,7 +286,7 @@ def _candidate_targets(kind_name: str, targets: FaultTargets) -> Sequence[str]:
     if kind_name in NODE_FAULT_KINDS and not targets.nodes:
         raise InvalidFaultsError(f"{kind_name}: {NO_ELIGIBLE_NODES_MESSAGE}")
     if kind_name == "disk-full" and not targets.state_actors:
-        raise InvalidFaultsError(f"{kind_name}: no state actor runs on this machine; use a control-plane machine")
+        raise InvalidFaultsError(f"{kind_name}: the cluster has no state actor")
     candidates = {"clock": targets.bus_actors, "disk-full": targets.state_actors} | dict.fromkeys(
         NODE_FAULT_KINDS, targets.nodes
     )

@@ -1,23 +1,21 @@
-"""Kills, pauses and restarts the processes of the Kubus components on this machine, or in its node containers.
+"""Kills, pauses and restarts actors through the supervisors of their machines, whose status proves the effect.
 
-A process is identified by its PID and start time, so a reused PID is never signaled. A paused process is resumed with a
-direct SIGCONT, which works even if the supervisor does not respond. A PID is valid only on the machine of its actor.
+A PID is valid only on the machine of its actor, so this module never signals a process itself.
 """
 
 import asyncio
 import contextlib
 import signal
 from collections import Counter
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
-from pathlib import Path
-from typing import Any, Protocol
+from typing import Any
 
-from kubus.bus import BusError, Client, ipc_endpoint
+from kubus.bus import BusError, RemoteError
 from kubus.bus.record import Request
+from kubus.cluster.client.machine import Machine
 from kubus.cluster.control_plane.rolling_restart import RESTART_TIMEOUT_S, SERVING, actors_in_restart_order
-from kubus.runtime.supervisor import messages
-from kubus.runtime.supervisor.messages import NOT_RUNNING, ChildStatus, KillRequest, RestartRequest, StatusRequest
+from kubus.runtime.supervisor.messages import NOT_RUNNING, ChildStatus, RestartRequest
 
 POLL_INTERVAL_S = 0.02
 SIGNAL_EFFECT_TIMEOUT_S = 10.0  # time allowed for a signal to take effect, or for an actor to have a process
@@ -27,36 +25,24 @@ class NoEffectError(Exception):
     """An injected fault did not take effect. The message gives the reason."""
 
 
-class ProcessOperations(Protocol):
-    """The operating system calls that inspect and signal a process, as in `kubus.runtime.supervisor.process`."""
-
-    def start_time(self, pid: int) -> int: ...
-    def is_stopped(self, pid: int) -> bool: ...
-    def kill(self, pid: int, started: int, number: int) -> bool: ...
-
-
 class ActorProcesses:
-    """`machines` has the operating system of each supervisor, by its name in the run directory."""
-
-    def __init__(self, client: Client, run_dir: Path, machines: Mapping[str, ProcessOperations]) -> None:
-        self._client = client
-        self._run_dir = run_dir
+    def __init__(self, machines: Sequence[Machine]) -> None:
         self._machines = machines
-        self._supervisors: dict[str, str] = {}  # by actor, as of the last status
+        self._machine_by_actor: dict[str, Machine] = {}
         self._targets: set[str] = set()  # actors that are being killed
         self._killed: set[tuple[str, int]] = set()  # the actors and PIDs that this run has killed
         self.kills: Counter[str] = Counter()  # by actor
 
     async def fetch_pids(self) -> dict[str, int]:
-        """Return the PID of each Kubus component on this machine, or 0 for one that is not running."""
+        """Return the PID of each actor, or 0 for one that is not running."""
         return {actor.name: actor.pid for actor in await self.fetch_statuses()}
 
     async def restart_all(self) -> None:
-        """Restart this machine's components, in case a fault left one stuck. Raises NoEffectError, BusError."""
+        """Restart all components, in case a fault left one stuck. Raises NoEffectError, BusError."""
         rows = await self.fetch_statuses()
         for name in actors_in_restart_order(rows, list(dict.fromkeys(row.node for row in rows))):
             before, deadline = (await self.fetch_pids())[name], event_loop_time() + RESTART_TIMEOUT_S
-            await self.request(self._supervisor_of(name), RestartRequest(name), SIGNAL_EFFECT_TIMEOUT_S)
+            await self._machine_of(name).request(RestartRequest(name), SIGNAL_EFFECT_TIMEOUT_S)
             while not any(
                 row.name == name and _is_serving_with_new_pid(row, before) for row in await self.fetch_statuses()
             ):
@@ -66,23 +52,15 @@ class ActorProcesses:
 
     async def fetch_statuses(self) -> list[ChildStatus]:
         actors: list[ChildStatus] = []
-        for supervisor in self._machines:
-            status: messages.Status = await self.request(
-                supervisor, StatusRequest(memory=False), SIGNAL_EFFECT_TIMEOUT_S
-            )
-            self._supervisors |= {actor.name: supervisor for actor in status.actors}
-            actors += status.actors
+        for machine in self._machines:
+            children = (await machine.processes(SIGNAL_EFFECT_TIMEOUT_S)).actors
+            actors += [child for child in children if self._machine_by_actor.setdefault(child.name, machine) is machine]
         return actors
 
     async def request(self, name: str, request: Request, timeout_s: float, socket: str = "control") -> Any:
-        """Send a message bus request to a Kubus component on this machine. Raises BusError."""
-        return await self._client.request(ipc_endpoint(self._run_dir, name, socket), request, timeout_s=timeout_s)
-
-    def has_exited(self, actor: str, pid: int, started: int) -> bool:
-        return self.start_time(actor, pid) != started
-
-    def start_time(self, actor: str, pid: int) -> int:
-        return self._machines[self._supervisor_of(actor)].start_time(pid)
+        """Send a request to an actor. Raises BusError."""
+        machine = self._machine_of(name)
+        return await machine.client.request(machine.endpoint_of(name, socket), request, timeout_s=timeout_s)
 
     def was_killed_by_test(self, actor: str, pid: int) -> bool:
         """Return whether this chaos test has killed, or is killing, the given process of an actor."""
@@ -97,8 +75,8 @@ class ActorProcesses:
             self.kills[actor] += 1
         finally:
             self._targets.discard(actor)
-        started, deadline = self.start_time(actor, pid), event_loop_time() + SIGNAL_EFFECT_TIMEOUT_S
-        while started and not self.has_exited(actor, pid, started):
+        deadline = event_loop_time() + SIGNAL_EFFECT_TIMEOUT_S
+        while await self._find_process(actor, pid):
             if event_loop_time() > deadline:
                 raise NoEffectError(f"{actor} did not exit after SIGKILL")
             await asyncio.sleep(POLL_INTERVAL_S)
@@ -107,18 +85,18 @@ class ActorProcesses:
     @asynccontextmanager
     async def paused(self, actor: str) -> AsyncIterator[int]:
         """Pause an actor's process, and resume it when the context exits. Raises NoEffectError or BusError."""
-        pid = await self._send_signal(actor, signal.SIGCONT)  # a harmless signal, to get the PID
-        system = self._machines[self._supervisor_of(actor)]
-        started, deadline = system.start_time(pid), event_loop_time() + SIGNAL_EFFECT_TIMEOUT_S
         try:
-            system.kill(pid, started, signal.SIGSTOP)
-            while not system.is_stopped(pid):
-                if event_loop_time() > deadline or self.has_exited(actor, pid, started):
+            pid = await self._send_signal(actor, signal.SIGSTOP)
+            deadline = event_loop_time() + SIGNAL_EFFECT_TIMEOUT_S
+            # An earlier release reports None. Its word for the signal must do, and no process can ignore this one.
+            while (child := await self._find_process(actor, pid)) is None or child.is_paused is False:
+                if child is None or event_loop_time() > deadline:
                     raise NoEffectError(f"{actor} did not pause after SIGSTOP")
                 await asyncio.sleep(POLL_INTERVAL_S)
             yield pid
         finally:
-            system.kill(pid, started, signal.SIGCONT)
+            with contextlib.suppress(RemoteError):  # it has no process any more
+                await self._machine_of(actor).kill(actor, signal.SIGCONT, SIGNAL_EFFECT_TIMEOUT_S)
 
     async def prevent_restart(self, actor: str, for_s: float) -> None:
         """Keep a killed component down for `for_s` seconds by pausing each new process of that component."""
@@ -129,17 +107,21 @@ class ActorProcesses:
                         async with self.paused(actor):
                             await asyncio.sleep(for_s)
 
-    def _supervisor_of(self, actor: str) -> str:
+    def _machine_of(self, actor: str) -> Machine:
         """The first supervisor reports an actor that is unknown."""
-        return self._supervisors.get(actor) or next(iter(self._machines))
+        return self._machine_by_actor.get(actor, self._machines[0])
+
+    async def _find_process(self, actor: str, pid: int) -> ChildStatus | None:
+        """Return None if the process has exited."""
+        children = (await self._machine_of(actor).processes(SIGNAL_EFFECT_TIMEOUT_S)).actors
+        return next((child for child in children if (child.name, child.pid) == (actor, pid)), None)
 
     async def _send_signal(self, actor: str, number: int) -> int:
         """Wait until an actor has a running process, send that process a signal, and return its PID."""
-        request, deadline = KillRequest(actor, number), event_loop_time() + SIGNAL_EFFECT_TIMEOUT_S
+        deadline = event_loop_time() + SIGNAL_EFFECT_TIMEOUT_S
         while True:
             try:
-                response = await self.request(self._supervisor_of(actor), request, SIGNAL_EFFECT_TIMEOUT_S)
-                return int(response.pid)
+                return await self._machine_of(actor).kill(actor, number, SIGNAL_EFFECT_TIMEOUT_S)
             except BusError as error:
                 if getattr(error, "kind", "") != NOT_RUNNING or event_loop_time() > deadline:
                     raise

@@ -1,7 +1,7 @@
 """Coordinates a `kubus chaos` test: starts the workload, injects faults, waits for recovery, and records the events.
 
 Every fault is reverted and the test's namespace is deleted, even after an error or Ctrl-C. The test contacts only the
-supervisors, actors and API servers of the run directory, and the kubelets of selected Pods. Without a user's workload,
+cluster's supervisors and actors, and the API servers of the run directory. Without a user's workload,
 this module uses only the event loop's clock, so it can run in a deterministic simulation.
 """
 
@@ -10,7 +10,7 @@ import dataclasses
 import fcntl
 import os
 from collections.abc import Callable, Coroutine, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import aclosing, contextmanager
 from pathlib import Path
 from typing import Any
 
@@ -19,7 +19,7 @@ from msgspec.structs import replace
 from kubus.api.client import ApiClient
 from kubus.api.errors import ApiError
 from kubus.api.meta import rfc3339
-from kubus.bus import BusError, Client, Subscriber, ipc_endpoint
+from kubus.bus import BusError, Client, ipc_endpoint
 from kubus.bus.address import role_of
 from kubus.chaos.custom_actors import CustomActorMonitor
 from kubus.chaos.fault_names import real_kinds
@@ -28,6 +28,7 @@ from kubus.chaos.injector import REVERT_TIMEOUT_S, FaultInjector
 from kubus.chaos.observations import (
     ACTOR_EVENT,
     CLEANUP_FAILED_EVENT,
+    OMITTED_EVENT,
     REPETITION_EVENT,
     SHRINK_ATTEMPT_EVENT,
     WAITING_EVENT,
@@ -55,7 +56,7 @@ from kubus.chaos.pods import RECOVERED_UPTIME_S, PodKiller, RecoveryCheck
 from kubus.chaos.probe import ProbeMonitor, create_probe, describe_probe
 from kubus.chaos.processes import ActorProcesses, NoEffectError
 from kubus.chaos.schedule import ScheduleRunner
-from kubus.chaos.site import LocalClusterLayout, open_cluster_layout
+from kubus.chaos.site import LocalClusterLayout, discover_cluster_layout
 from kubus.chaos.steady_state import BackgroundWorkload, NotSteady
 from kubus.chaos.timeline import Timeline, TimelineRecorder
 from kubus.chaos.verdict import evaluate_timeline
@@ -63,12 +64,11 @@ from kubus.chaos.workload.definition import Member
 from kubus.chaos.workload.forked import ClientEnvironment
 from kubus.chaos.workload.members import LeaderFinder, PodMembers, check_members
 from kubus.chaos.workload.runner import WorkloadRunner
+from kubus.cluster.client.machine import Tap
 from kubus.cluster.client.method_calls import NON_ACTOR_ROLE, NotRunning
-from kubus.cluster.rootless import namespaces
 from kubus.runtime.clock import Clock, SystemClock
 from kubus.runtime.messages import FailpointsRequest
 from kubus.runtime.supervisor import messages
-from kubus.runtime.supervisor.datadir import has_provider, lock_holder_pid
 from kubus.verdict import counted
 
 REQUEST_TIMEOUT_S = 5.0
@@ -79,15 +79,11 @@ EventListener = Callable[[LocalClusterLayout, TimelineRecorder], Coroutine[Any, 
 
 async def record_lifecycle_events(layout: LocalClusterLayout, recorder: TimelineRecorder) -> None:
     """Record each start, crash and stop of a Kubus component in the chaos test's timeline, until canceled."""
-    endpoints = [ipc_endpoint(layout.run_dir, supervisor, "events") for supervisor in layout.machines]
-    subscriber = Subscriber(endpoints, [messages.LIFECYCLE_TOPIC])
-    try:
-        async for hint in subscriber:
+    async with aclosing(Tap(layout.machines, messages.LIFECYCLE_TOPIC).receive()) as hints:
+        async for hint in hints:
             if hint.body is not None:
                 words = hint.body["name"], hint.body["what"], hint.body["detail"]
                 recorder.record_event(ACTOR_EVENT, " ".join(filter(None, words)))
-    finally:
-        subscriber.close()
 
 
 async def run_chaos(
@@ -97,12 +93,11 @@ async def run_chaos(
 
     Raises InvalidFaultsError, InvalidProbeError, NotSteady or BusError, and NotRunning if the cluster is stopped.
     """
-    with open_cluster_layout(data_dir, run_dir) as layout:
-        processes = ActorProcesses(client, run_dir, layout.machines)
-        rootless = namespaces.find_running(data_dir)
-        network_pid = rootless.pid if rootless else 0 if has_provider(data_dir) else lock_holder_pid(data_dir)
-        chaos = ChaosRunner(client, layout, SystemClock(), processes, record_lifecycle_events, network_pid)
-        return await _while_cluster_runs(chaos.plan_and_run(options, on_event), layout)
+    layout = await discover_cluster_layout(client, data_dir, run_dir)
+    for machine in layout.omitted:
+        on_event(Event(0.0, OMITTED_EVENT, machine))
+    chaos = ChaosRunner(client, layout, SystemClock(), ActorProcesses(layout.machines), record_lifecycle_events)
+    return await _while_cluster_runs(chaos.plan_and_run(options, on_event), layout)
 
 
 async def _while_cluster_runs(run: Coroutine[Any, Any, Timeline], layout: LocalClusterLayout) -> Timeline:
@@ -124,7 +119,7 @@ async def _while_cluster_runs(run: Coroutine[Any, Any, Timeline], layout: LocalC
 
 async def _wait_until_cluster_stops(layout: LocalClusterLayout) -> None:
     while True:
-        if not layout.is_running():
+        if not await layout.is_running():
             return
         await asyncio.sleep(SUPERVISOR_POLL_S)
 
@@ -183,15 +178,13 @@ class ChaosRunner:
         clock: Clock,
         processes: ActorProcesses,
         listen: EventListener,
-        network_pid: int = 0,
     ) -> None:
-        """`network_pid` is a process that has routes to the Pods, or 0 if this machine has none."""
-        self._environment = ClientEnvironment(network_pid, layout.environment)
+        self._environment = ClientEnvironment(layout.network_pid, layout.environment)
         self._client = client
         self._layout = layout
         self._clock = clock
         self._processes = processes
-        self._injector = FaultInjector(processes, layout.networks, layout.nsenter_prefix)
+        self._injector = FaultInjector(processes, layout.nodes)
         self._listen = listen
         self._api = ApiClient(client, layout.apiservers)
         self._pod_injector = PodInjector(client, self._api, layout.kubelets, layout.run_dir)
@@ -330,7 +323,8 @@ class ChaosRunner:
 
     async def _list_apiservers(self) -> list[Member]:
         names = [actor for actor in await self._processes.fetch_pids() if role_of(actor) == "apiserver"]
-        return [Member(name, ipc_endpoint(self._layout.run_dir, name, "work")) for name in names]
+        members = [Member(name, ipc_endpoint(self._layout.run_dir, name, "work")) for name in names]
+        return [member for member in members if member.host in self._layout.apiservers]  # the clients have no keys
 
     async def minimize_faults(
         self, options: ChaosOptions, found: Timeline, on_event: Callable[[Event], None]
@@ -383,8 +377,7 @@ class ChaosRunner:
             role = role_of(actor)
             if role != NON_ACTOR_ROLE and role not in failpoints:
                 failpoints[role] = await self._fetch_failpoints(actor)
-        networks = self._layout.networks
-        return FaultTargets(actors, failpoints, tuple(node.node for node in networks.nodes) if networks else ())
+        return FaultTargets(actors, failpoints, tuple(self._layout.nodes))
 
     async def _fetch_failpoints(self, actor: str) -> tuple[str, ...]:
         try:

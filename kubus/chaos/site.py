@@ -1,28 +1,37 @@
-"""The endpoints and networks of the local cluster into which a chaos test injects faults."""
+"""The machines, endpoints and networks of the cluster into which a chaos test injects faults."""
 
-import contextlib
 import os
 import sys
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
 
 from kubus.api.config import ClusterConfig
 from kubus.api.simulated_nodes import kubelet_by_simulated_node
-from kubus.bus import Directory
-from kubus.chaos.processes import ProcessOperations
+from kubus.bus import BusError, Client, Directory
+from kubus.bus.address import node_of
+from kubus.chaos.links import Container
+from kubus.chaos.nodes import ContainerNode, IsolatedNode, NamespaceNode
 from kubus.cluster.client.connection import load_actor_directory
 from kubus.cluster.client.fork_safety import fork_lock
+from kubus.cluster.client.machine import Machine
+from kubus.cluster.client.machines import Machines
 from kubus.cluster.client.method_calls import NotRunning
 from kubus.cluster.compose import actor_names, local_nodes
 from kubus.cluster.node_network.desired_state import NodeNetworks, node_networks
 from kubus.cluster.rootless import namespaces
 from kubus.cluster.up.records import config_if_started, recorded_local_nodes
-from kubus.runtime.supervisor import process
 from kubus.runtime.supervisor.datadir import has_provider, lock_holder_pid
-from kubus.runtime.supervisor.messages import SUPERVISOR_NAME
+from kubus.runtime.supervisor.messages import LogRequest
 from kubus.verdict import MAX_OUTPUT_LENGTH, last_lines
+
+RECONNECT_TIMEOUT_S = 1.0  # a supervisor replaces its socket only if the file was deleted
+MAX_LOG_LINES = 1000  # more than a verdict shows
+
+
+async def _no_output(actor: str) -> str:
+    return ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,37 +45,65 @@ class LocalClusterLayout:
     # environment variables that point programs to this cluster
     environment: Mapping[str, str] = field(default_factory=dict)
     custom_roles: Collection[str] = ()
-    read_output: Callable[[str], str] = field(default=lambda actor: "")  # returns the end of an actor's log
+    read_output: Callable[[str], Awaitable[str]] = field(default=_no_output)  # returns the end of an actor's log
     kubelets: Mapping[str, str] = field(default_factory=dict)  # endpoints on any machine, for the config's Nodes
-    # by the name of the supervisor; there are several only if the nodes are containers
-    machines: Mapping[str, ProcessOperations] = field(default_factory=lambda: {SUPERVISOR_NAME: process})
-    is_running: Callable[[], bool] = field(default=lambda: True)
+    machines: Sequence[Machine] = ()  # those whose actors can get faults, the nearest first
+    omitted: Sequence[str] = ()  # the other machines, each with the reason
+    nodes: Mapping[str, IsolatedNode] = field(default_factory=dict)
+    network_pid: int = 0  # a process that has routes to the Pods, or 0 if this machine has none
     lock_dir: Path | None = None  # what all runs on this cluster lock, if that is not the run directory
 
+    async def is_running(self) -> bool:
+        """Return whether the supervisor of this machine, or that of each container, is still there."""
+        nearby = [machine for machine in self.machines if not machine.address]
+        return all([await machine.client.reaches(machine.endpoint, RECONNECT_TIMEOUT_S) for machine in nearby])
 
-@contextlib.contextmanager
-def open_cluster_layout(data_dir: Path, run_dir: Path) -> Iterator[LocalClusterLayout]:
-    """Provide the layout with access to the processes of all actors in `run_dir`. Raises NotRunning."""
-    layout = read_cluster_layout(data_dir, run_dir)
+
+async def discover_cluster_layout(client: Client, data_dir: Path, run_dir: Path) -> LocalClusterLayout:
+    """Return the layout with the machines that respond. Raises BusError, and NotRunning if a container is down."""
+    survey = await Machines(data_dir, run_dir, client, lambda: client).survey()
+    machines = [each.machine for each in survey if each.status]
+    omitted = [f"{each.machine.name}: {each.reason}" for each in survey if not each.status]
+    read_output = partial(_read_log, machines)
+    layout = replace(
+        read_cluster_layout(data_dir, run_dir), machines=machines, omitted=omitted, read_output=read_output
+    )
     if not has_provider(data_dir):
-        yield layout
-        return
+        rootless = namespaces.find_running(data_dir)
+        if rootless and not namespaces.is_inside(data_dir):
+            layout = replace(layout, addresses=())  # only its namespaces have routes to them
+        return replace(layout, network_pid=rootless.pid if rootless else lock_holder_pid(data_dir))
+    if omitted:
+        raise NotRunning(omitted[0])
+    return replace(
+        layout,
+        addresses=(),  # the host has no route to them
+        # The containers of an earlier release lack the program that kills their Pods.
+        nodes={} if any(machine.run_dir for machine in machines) else _container_nodes(data_dir),
+        lock_dir=data_dir / "actors",  # each client has its own run directory
+    )
+
+
+def _container_nodes(data_dir: Path) -> dict[str, IsolatedNode]:
+    """Return the workers. As on one machine, the control plane stays connected to the run."""
     with fork_lock:
-        from kubus.cluster.provider.docker import ProviderError
-        from kubus.cluster.provider.processes import open_containers
+        from kubus.cluster.provider import docker, layout, record, resources
 
     try:
-        with open_containers(data_dir) as containers:
-            yield replace(
-                layout,
-                addresses=(),  # the host has no route to them
-                read_output=lambda actor: last_lines(containers.read_log(actor, MAX_OUTPUT_LENGTH)),
-                machines=containers.by_supervisor,
-                is_running=containers.are_running,
-                lock_dir=data_dir / "actors",  # each client has its own run directory
+        recorded = record.load(data_dir)
+        running = resources.running_containers(recorded)
+        containers = {
+            each.name: Container(
+                docker.command("exec", resources.require_running(running, each)),
+                layout.address_of(recorded.subnet, each.number),
             )
-    except ProviderError as error:
+            for each in recorded.machines
+        }
+    except docker.ProviderError as error:
         raise NotRunning(str(error)) from error
+    peer = containers[recorded.machines[0].name]
+    workers = (each.name for each in recorded.machines if each.has_role("kubelet") and not each.is_control_plane)
+    return {name: ContainerNode(name, recorded.data_dir, containers[name], peer) for name in workers}
 
 
 def read_cluster_layout(data_dir: Path, run_dir: Path) -> LocalClusterLayout:
@@ -75,17 +112,18 @@ def read_cluster_layout(data_dir: Path, run_dir: Path) -> LocalClusterLayout:
     network = config.network
     # `kubus` and `kubectl` are next to the interpreter, even if its virtual environment is not activated.
     path = os.pathsep.join((os.environ.get("PATH", os.defpath), str(Path(sys.executable).parent)))
+    networks = node_networks(config, data_dir, local_nodes(config, here))
+    prefix = namespaces.nsenter_prefix(data_dir) or _nsenter_prefix(lock_holder_pid(data_dir))
     return LocalClusterLayout(
         run_dir,
         Directory(run_dir, actor_names(config, here)).work_of_role("apiserver"),
         [cidr for cidr in (*network.pod_cidrs, *network.service_cidrs, network.node_cidr) if cidr],
-        node_networks(config, data_dir, local_nodes(config, here)),
-        namespaces.nsenter_prefix(data_dir) or _nsenter_prefix(lock_holder_pid(data_dir)),
+        networks,
+        prefix,
         {"KUBUS_DATA_DIR": str(data_dir), "KUBECONFIG": str(data_dir / "kubeconfig"), "PATH": path},
         {role for node in config.nodes.values() for role in node.actors},
-        partial(_read_log, data_dir),
-        kubelet_endpoints(config, load_actor_directory(data_dir, run_dir)),
-        is_running=lambda: bool(lock_holder_pid(data_dir)),
+        kubelets=kubelet_endpoints(config, load_actor_directory(data_dir, run_dir)),
+        nodes={each.node: NamespaceNode(each.node, networks, prefix) for each in networks.nodes} if networks else {},
     )
 
 
@@ -97,13 +135,15 @@ def kubelet_endpoints(config: ClusterConfig, directory: Directory) -> dict[str, 
     return {node: directory.work(actor) for node, actor in actors.items()}
 
 
-def _read_log(data_dir: Path, actor: str) -> str:
+async def _read_log(machines: Sequence[Machine], actor: str) -> str:
+    machine = next((each for each in machines if node_of(actor) in each.nodes), machines[0])
+    end = b""
     try:
-        with open(data_dir / "logs" / f"{actor}.log", "rb") as log:
-            log.seek(max(0, os.fstat(log.fileno()).st_size - MAX_OUTPUT_LENGTH))
-            return last_lines(log.read(MAX_OUTPUT_LENGTH).decode(errors="replace"))
-    except OSError as error:
-        return f"(the log cannot be read: {error.strerror})"
+        async for lines in machine.read_log(LogRequest(actor, MAX_LOG_LINES)):
+            end = (end + lines)[-MAX_OUTPUT_LENGTH:]
+    except BusError as error:
+        return f"(the log cannot be read: {error.message})"
+    return last_lines(end.decode(errors="replace"))
 
 
 def _nsenter_prefix(supervisor: int) -> Sequence[str]:

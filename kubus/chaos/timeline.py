@@ -10,6 +10,7 @@ from kubus.chaos.history.operations import History
 from kubus.chaos.observations import (
     FAULT_INJECTED,
     FAULT_VERIFIED,
+    OMITTED_EVENT,
     OPERATIONS_EVENT,
     PROBE_EVENT,
     REPETITION_EVENT,
@@ -24,6 +25,7 @@ from kubus.chaos.report import render_html_report
 PROGRESS_FORMATS = {
     WAITING_EVENT: "Waiting {text} ...",
     SHRINK_ATTEMPT_EVENT: "Shrinking: {text}",
+    OMITTED_EVENT: "No faults strike the machine of {text}",
     REPETITION_EVENT: "{text}",
     UNPROVED: "After {at_s:.0f} s, a fault did not work as planned: {text}",
     PROBE_EVENT: "After {at_s:.0f} s, the probe {text}",

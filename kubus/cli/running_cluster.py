@@ -1,5 +1,6 @@
 """Connections from commands to a running cluster. Request errors become error messages and exit statuses."""
 
+import os
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import closing, contextmanager
 from pathlib import Path
@@ -12,14 +13,20 @@ from kubus.cli.admin_lock import lease_identity
 from kubus.cli.shared_options import exit_on_error, fail, require_running_cluster
 from kubus.cluster import exits
 from kubus.cluster.client import method_calls
-from kubus.cluster.client.connection import Cluster, create_async_client, default_sender_name, load_actor_directory
+from kubus.cluster.client.connection import (
+    Cluster,
+    create_async_client,
+    default_sender_name,
+    load_actor_directory,
+    open_run_dir,
+)
+from kubus.cluster.client.machines import Machines
 from kubus.cluster.client.method_calls import InvalidCallError, NotRunning, UnknownActorError
-from kubus.runtime.messages import InspectRequest
+from kubus.cluster.provider import NODE_VARIABLE
 from kubus.runtime.supervisor import messages
 from kubus.runtime.supervisor.datadir import has_provider
 
 REQUEST_TIMEOUT_S = 5.0
-PROXY_TIMEOUT_S = 2.0  # short, so that a paused proxy does not delay `kubus status` for long
 Result = TypeVar("Result")
 
 
@@ -41,6 +48,25 @@ def connect_to_cluster(data_dir: Path) -> Iterator[Cluster]:
         yield cluster
 
 
+def with_machines(cluster: Cluster, work: Callable[[Machines], Awaitable[Result]]) -> Result:
+    return cluster._run(lambda connection: work(connection._machines))
+
+
+@contextmanager
+def connect_to_machines(data_dir: Path, *, is_local: bool = False) -> Iterator[Cluster]:
+    """Like `connect_to_cluster`, but $KUBUS_NODE restricts the command to a container, and `is_local` to a machine."""
+
+    async def select(machines: Machines) -> None:
+        if has_provider(data_dir) and (node := os.environ.get(NODE_VARIABLE)):
+            machines.selected = await machines.of_supervisor(f"{messages.SUPERVISOR_NAME}@{node}")
+        elif is_local:
+            machines.selected = machines.home
+
+    with connect_to_cluster(data_dir) as cluster:
+        with_machines(cluster, select)
+        yield cluster
+
+
 @contextmanager
 def exit_on_bus_error() -> Iterator[None]:
     """Exit with an error message if a bus request fails or is rejected."""
@@ -48,6 +74,8 @@ def exit_on_bus_error() -> Iterator[None]:
         yield
     except UnknownActorError as error:
         fail(error.message)
+    except NotRunning as error:
+        fail(error.message, exits.NOT_RUNNING)
     except InvalidCallError as error:
         fail(error.message, exits.USAGE)
     except RemoteError as error:
@@ -69,22 +97,6 @@ def fetch_status(blocking: BlockingClient, run_dir: Path, *, memory: bool) -> me
     return response
 
 
-def fetch_network_status(blocking: BlockingClient, run_dir: Path, status: messages.Status) -> dict[str, list[Any]]:
-    """Return the localhost ports and the network problems that the proxies on this machine report."""
-    merged: dict[str, list[Any]] = {"localhost_ports": [], "firewall_problems": [], "access_problems": []}
-    for actor in status.actors:
-        if actor.role == "proxy" and actor.health == "serving":
-            endpoint = ipc_endpoint(run_dir, actor.name, "control")
-            try:
-                response: Any = blocking.request(endpoint, InspectRequest(), timeout_s=PROXY_TIMEOUT_S)
-            except BusError as error:
-                merged["access_problems"].append(f"{actor.name} did not report its status: {error.message}")
-                continue
-            for key, items in merged.items():
-                items += [item for item in response.state.get(key, ()) if key == "localhost_ports" or item not in items]
-    return merged
-
-
 def find_actor(names: list[str], wanted: str) -> str:
     """Return an actor's full name, given its name or a role that only one actor has. Exit if there is no match."""
     try:
@@ -95,7 +107,8 @@ def find_actor(names: list[str], wanted: str) -> str:
 
 def run_with_api_client(data_dir: Path, work: Callable[[Any], Awaitable[Result]]) -> Result:
     """Call `work` with an administrator's API client for the cluster on `data_dir`, and return its result."""
-    run_dir, _ = require_running_cluster(data_dir)
+    if not has_provider(data_dir):
+        require_running_cluster(data_dir)
     import asyncio
 
     from kubus.api.client import ApiClient
@@ -104,13 +117,13 @@ def run_with_api_client(data_dir: Path, work: Callable[[Any], Awaitable[Result]]
     data_dir = data_dir.absolute()
 
     async def call_with_client() -> Result:
-        with closing(create_async_client(data_dir)) as client:
+        with open_run_dir(data_dir) as run_dir, closing(create_async_client(data_dir)) as client:
             return await work(ApiClient(client, load_actor_directory(data_dir, run_dir).work_of_role("apiserver")))
 
     try:
         return asyncio.run(call_with_client())
     except (ApiError, BusError) as error:
-        fail(error.message)
+        fail(error.message, exits.NOT_RUNNING if isinstance(error, NotRunning) else exits.FAILURE)
 
 
 def run_with_key_client(data_dir: Path, work: Callable[[Any], Awaitable[Any]]) -> None:

@@ -583,7 +583,8 @@ class AsyncCluster(AsyncConnection):
         return await request_resource(self._api, resource, namespace, send)
 
     async def _kubelet_endpoint(self, pod: "Pod") -> str:
-        return self._names.work(await pod_access.find_real_kubelet(self._api, pod))
+        await self._look_for(kubelet := await pod_access.find_real_kubelet(self._api, pod))
+        return self._names.work(kubelet)
 
     async def _run_command(self, *command: str, stdin: str = "", timeout_s: float) -> str:
         await self._begin_call()

@@ -85,7 +85,7 @@ class Cluster(TemporaryCluster):
             return [f"the supervisor did not respond: {error}"]
         lines = []
         for actor in actors:
-            problems = fetch_problems(self._actor_client, self._run_dir, actor)
+            problems = fetch_problems(self._actor_client, self._names, actor)
             lines += [f"{actor.name}: {problem}" for problem in problems]
             if actor.health != "serving" and not problems:
                 lines.append(f"{actor.name}: {actor.health}" + (actor.reason and f": {actor.reason}"))

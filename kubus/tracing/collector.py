@@ -94,7 +94,8 @@ class Collector:
 
     async def _request(self, name: str, request: Request) -> Any:
         """Return an actor's reply, or note the error and return None."""
-        endpoint = self.directory.endpoint(name, "work" if name in self.directory.remote else "control")
+        # The network reaches a work socket even if the machine's supervisor is of a release without a relay.
+        endpoint = self.directory.endpoint(name, "work" if "work" in self.directory.remote.get(name, ()) else "control")
         self._errors.pop(name, None)
         try:
             if await self._client.reaches(endpoint, CONNECT_TIMEOUT_S):

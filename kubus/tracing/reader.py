@@ -1,10 +1,9 @@
 """Finds, assembles and follows the traces of a running cluster. The package's docstring lists the functions."""
 
 import asyncio
-import contextlib
 import re
 import time
-from collections.abc import Callable, Coroutine, Iterator, Sequence
+from collections.abc import AsyncGenerator, Callable, Coroutine, Iterator, Sequence
 from typing import Any, TypeVar
 
 import orjson
@@ -16,8 +15,7 @@ from kubus.api.errors import ApiError
 from kubus.api.meta import Object, is_terminating
 from kubus.bus import BusError, Client, Directory, RemoteError
 from kubus.bus.address import node_of
-from kubus.bus.blocking import BlockingClient
-from kubus.cluster.client.connection import Cluster, create_blocking_client
+from kubus.cluster.client.connection import AsyncConnection, Cluster, blocking_iterator
 from kubus.diagnosis.model import Diagnosis, subject_of
 from kubus.diagnosis.reader import Diagnostician
 from kubus.diagnosis.rules import without_dependents
@@ -64,18 +62,18 @@ def follow_spans(cluster: Cluster, interval_s: float = 1.0) -> Iterator[SpanBatc
 
     Raises NoTraceError if tracing is off, and BusError if no actor responds.
     """
-    with _connect(cluster) as blocking:
-        collector = blocking.run(lambda client: _create_collector(client, _directory_of(cluster)))
-        previous_s = float("inf")
+
+    async def follow(connection: AsyncConnection) -> AsyncGenerator[SpanBatch]:
+        collector, previous_s = Collector(connection._actor_client, connection._names), float("inf")
         while True:
-            began_s, collector.directory = time.time(), _directory_of(cluster)
-            spans = blocking.run(lambda client: collector.collect())
+            began_s, collector.directory = time.time(), await connection._current_names()
+            finished = tuple(span for span in await collector.collect() if span.end_s is not None)
             gaps = [f"{name} has dropped spans before they were read." for name in collector.overrun]
-            yield SpanBatch(
-                tuple(span for span in spans if span.end_s is not None), (*collector.gaps(previous_s), *gaps)
-            )
+            yield SpanBatch(finished, (*collector.gaps(previous_s), *gaps))
             previous_s = began_s
-            time.sleep(interval_s)
+            await asyncio.sleep(interval_s)
+
+    return blocking_iterator(follow)(cluster)
 
 
 async def find_trace(client: Client, directory: Directory, target: str, namespace: str = "default") -> Trace:
@@ -193,20 +191,8 @@ def _revision(commit: Span) -> int:
     return int(commit.details["revision"])
 
 
-async def _create_collector(client: Client, directory: Directory) -> Collector:
-    return Collector(client, directory)
-
-
 def _run(cluster: Cluster, work: Callable[[Client, Directory], Coroutine[Any, Any, Result]]) -> Result:
-    directory = _directory_of(cluster)
-    with _connect(cluster) as blocking:
-        return blocking.run(lambda client: work(client, directory))
+    async def run(connection: AsyncConnection) -> Result:
+        return await work(connection._actor_client, await connection._current_names())
 
-
-def _connect(cluster: Cluster) -> contextlib.closing[BlockingClient]:
-    return contextlib.closing(create_blocking_client(cluster.data_dir))
-
-
-def _directory_of(cluster: Cluster) -> Directory:
-    directory: Directory = cluster._run(lambda connection: connection._current_names())
-    return directory
+    return cluster._run(run)

@@ -7,9 +7,11 @@ from typing import TYPE_CHECKING
 
 from kubus.bus.address import ipc_endpoint
 from kubus.bus.errors import RemoteError
+from kubus.bus.keys import Keyring
 from kubus.bus.pubsub import Publisher
 from kubus.bus.record import Empty, Request
 from kubus.bus.server import Context, Handler, Server
+from kubus.bus.transport import ZmqTransport
 from kubus.runtime.problems import current_problems
 from kubus.runtime.sandbox import gateway
 from kubus.runtime.supervisor import process
@@ -32,6 +34,7 @@ from kubus.runtime.supervisor.messages import (
     StopRequest,
     SupervisorStatus,
 )
+from kubus.runtime.supervisor.relay import Relay
 from kubus.runtime.supervisor.rundir import grant_group_access
 from kubus.runtime.supervisor.spec import ActorLaunchSpec
 from kubus.runtime.system.user_namespace import host_user_id
@@ -52,7 +55,9 @@ class SupervisorControlServer:
         self._started_at = supervisor.clock.monotonic()
         self._started_s = supervisor.clock.wall()
         self._server = Server(SUPERVISOR_NAME, ipc_endpoint(run_dir, SUPERVISOR_NAME, "control"))
-        self._publisher = Publisher(SUPERVISOR_NAME, ipc_endpoint(run_dir, SUPERVISOR_NAME, "events"))
+        self._publisher = Publisher(
+            supervisor.cluster.supervisor_name, ipc_endpoint(run_dir, SUPERVISOR_NAME, "events")
+        )
         self._gateways: list[Server] = []
 
     def open(self) -> None:
@@ -61,6 +66,8 @@ class SupervisorControlServer:
         self._server.register(StopRequest, self._handle_stop)
         self._server.register(RestartRequest, self._handle_restart)
         self._server.register(KillRequest, self._handle_kill)
+        cluster = self._supervisor.cluster
+        Relay(cluster.run_dir, cluster.data_dir / "logs", self._list_actors).register(self._server)
         self.bind()
 
     def bind(self) -> None:
@@ -72,6 +79,15 @@ class SupervisorControlServer:
             self._server, "control", cluster.run_dir, cluster.custom_users
         )
         self._publisher.start()
+
+    def listen(self, endpoint: str, keyring: Keyring) -> Server:
+        """Also serve other machines, until the caller closes the result. Raises BusError.
+
+        Every node's key passes the handshake, but only control-plane machines have a key of the role `cli`.
+        """
+        server = self._server.beside(endpoint, ZmqTransport(keyring), only_role="cli")
+        server.start()
+        return server
 
     def register(self, request: type[Request], handler: Handler) -> None:
         self._server.register(request, handler)
@@ -85,10 +101,14 @@ class SupervisorControlServer:
         body = {"name": announcement.name, "what": announcement.what, "detail": announcement.detail, "pid": pid}
         self._publisher.publish(LIFECYCLE_TOPIC, body)
 
+    def _list_actors(self) -> list[str]:
+        children = self._supervisor.core.children
+        return [name for name, child in children.items() if isinstance(child.spec.launch, ActorLaunchSpec)]
+
     async def _handle_status(self, request: StatusRequest, context: Context) -> Status:
         supervisor = self._supervisor
         children = list(supervisor.core.children.values())
-        leads = await asyncio.gather(*(self._is_leader(child) for child in children))
+        leads = await asyncio.gather(*map(self._is_leader, children)) if request.leaders else [None] * len(children)
         pids = [os.getpid(), supervisor.link.pid if supervisor.link is not None else 0]
         pids += [child.pid for child in children]
         memory = await asyncio.to_thread(_memory_mb, pids) if request.memory else [0.0] * len(pids)
@@ -102,6 +122,7 @@ class SupervisorControlServer:
             data_dir=str(supervisor.cluster.data_dir),
             run_dir=str(supervisor.cluster.run_dir),
             problems=current_problems(),
+            name=supervisor.cluster.supervisor_name,
         )
         rows = zip(children, leads, memory[2:], strict=True)
         return Status(itself, [_build_child_status(child, leader, pss_mb, now) for child, leader, pss_mb in rows])
@@ -172,4 +193,5 @@ def _build_child_status(child: SupervisedChild, leader: bool | None, pss_mb: flo
         reason=child.reason,
         user=host_user_id(process.effective_uid(child.pid)),
         last_failure=child.last_failure,
+        is_paused=bool(child.pid) and process.is_stopped(child.pid),
     )

@@ -4,17 +4,21 @@ A process cannot reopen a deleted log: containerd has no such feature, and most 
 supervisor therefore holds each log open too, and moves what is appended to a deleted one into a new file.
 """
 
+import asyncio
 import contextlib
 import json
 import os
 import stat
+from collections.abc import AsyncGenerator
 from pathlib import Path
+from typing import BinaryIO
 
 from kubus.runtime.printable import printable
 from kubus.runtime.problems import MAX_PROBLEM_CHARS
 from kubus.runtime.process.stack_dump import location_in_traceback
 
 TAIL_BYTES = 256 * 1024  # the most that is read or moved at once; enough for the stacks of all threads
+FOLLOW_INTERVAL_S = 0.1  # for polling a followed log
 FATAL_EVENTS = ("unexpected error", "actor failed")  # logged by `kubus.runtime.actor`
 _SAFE_FLAGS = os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC  # other users can write to the directory
 
@@ -74,6 +78,37 @@ class OpenLogs:
 def _read_tail(descriptor: int, start: int) -> bytes:
     size = os.fstat(descriptor).st_size  # 0 for anything but a regular file
     return os.pread(descriptor, TAIL_BYTES, max(start, size - TAIL_BYTES)) if size else b""
+
+
+def log_names(directory: Path) -> list[str]:
+    return sorted(path.stem for path in directory.glob("*.log"))
+
+
+async def read_log(path: Path, tail: int | None, *, follow: bool) -> AsyncGenerator[bytes]:
+    """Yield a log, or its last `tail` lines. Only a very long or unfinished line is split. Raises OSError."""
+    with os.fdopen(os.open(path, os.O_RDONLY | _SAFE_FLAGS), "rb") as log:
+        log.seek(0 if tail is None else _start_of_last_lines(log, tail))
+        while True:
+            while lines := log.read(TAIL_BYTES) + log.readline(TAIL_BYTES):
+                yield lines
+            if not follow:
+                return
+            await asyncio.sleep(FOLLOW_INTERVAL_S)
+            if os.fstat(log.fileno()).st_size < log.tell():  # the supervisor has rotated it
+                log.seek(0)
+
+
+def _start_of_last_lines(log: BinaryIO, count: int) -> int:
+    size = log.seek(0, os.SEEK_END)
+    if count <= 0:
+        return size
+    for end in range(size - 1, 0, -TAIL_BYTES):  # a final newline begins no line
+        start = log.seek(max(0, end - TAIL_BYTES))
+        block = log.read(end - start)
+        if block.count(b"\n") >= count:
+            return start + len(block.rsplit(b"\n", count)[0]) + 1
+        count -= block.count(b"\n")
+    return 0
 
 
 def cause_of_crash(output: str) -> str:

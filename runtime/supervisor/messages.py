@@ -2,11 +2,14 @@
 
 The supervisor also publishes lifecycle notifications on `supervisor.events`. Each is a map of `name`, `what` (starting,
 serving, unhealthy, killed, exited, failed, stopping or stopped), `detail` and `pid`.
+
+In a cluster of several machines, a supervisor is named `supervisor@NODE`. Its local sockets keep their names.
 """
 
-from typing import ClassVar
+from typing import Any, ClassVar
 
 from kubus.bus.record import ANYONE, Empty, Record, Request
+from kubus.bus.relay import ForwardRequest as ForwardRequest
 
 SUPERVISOR_NAME = "supervisor"
 LIFECYCLE_TOPIC = "supervisor.lifecycle"
@@ -29,6 +32,7 @@ class ChildStatus(Record, frozen=True, array_like=True, gc=False):
     reason: str = ""  # why it is not serving
     user: int | None = None  # user ID of the process
     last_failure: str = ""  # why its previous process crashed or was killed as hung
+    is_paused: bool | None = None  # by a signal; None if the supervisor's release does not report it
 
 
 class SupervisorStatus(Record, frozen=True, array_like=True, gc=False):
@@ -40,6 +44,7 @@ class SupervisorStatus(Record, frozen=True, array_like=True, gc=False):
     data_dir: str
     run_dir: str
     problems: list[str] = []  # failures of its own work, such as the repair of a node
+    name: str = SUPERVISOR_NAME
 
 
 class Status(Record, frozen=True, array_like=True, gc=False):
@@ -55,6 +60,7 @@ class StatusRequest(Request, frozen=True, array_like=True, gc=False):
     reply: ClassVar[type[Record]] = Status
 
     memory: bool = True
+    leaders: bool = True  # whether to ask each actor if it leads, which a paused one delays
 
 
 class Run(Record, frozen=True, array_like=True, gc=False):
@@ -121,3 +127,40 @@ class KillRequest(Request, frozen=True, array_like=True, gc=False):
 
     name: str
     signal: int = 9
+
+
+class RelayedHint(Record, frozen=True, array_like=True, gc=False):
+    topic: str
+    sender: str
+    epoch: int
+    sequence: int
+    body: Any
+    gap: bool
+
+
+class EventsRequest(Request, frozen=True, array_like=True, gc=False):
+    """A request for the hints of this machine's actors under a topic prefix. An empty hint confirms the start."""
+
+    method: ClassVar[str] = "supervisor.events"
+    roles: ClassVar[frozenset[str]] = frozenset({"cli"})
+    reply: ClassVar[type[Record]] = RelayedHint
+    stream: ClassVar[bool] = True
+
+    topic: str = ""
+
+
+class LogLines(Record, frozen=True, array_like=True, gc=False):
+    data: bytes
+
+
+class LogRequest(Request, frozen=True, array_like=True, gc=False):
+    """A request for a process's log, or for its last `tail` lines. Fails with NO_SUCH_CHILD."""
+
+    method: ClassVar[str] = "supervisor.log"
+    roles: ClassVar[frozenset[str]] = frozenset({"cli"})
+    reply: ClassVar[type[Record]] = LogLines
+    stream: ClassVar[bool] = True
+
+    name: str
+    tail: int | None = None
+    follow: bool = False

@@ -17,8 +17,9 @@ import msgspec
 from kubus.bus.address import SOCKET_NAMES, Directory, ipc_endpoint
 from kubus.bus.client import Client
 from kubus.bus.errors import BusError
+from kubus.bus.keys import Keyring
 from kubus.bus.record import Request
-from kubus.bus.server import Handler
+from kubus.bus.server import Handler, Server
 from kubus.runtime.clock import Clock, SystemClock
 from kubus.runtime.forkserver import messages as warm
 from kubus.runtime.forkserver.link import ForkServerClient
@@ -64,6 +65,7 @@ class ClusterSettings(msgspec.Struct, frozen=True):
     listen: dict[str, dict[str, str]] = {}  # `Setup.listen` by actor name
     keys_dir: Path | None = None  # directory of CURVE keys
     custom_users: dict[str, int] = {}  # user IDs of the confined custom roles
+    supervisor_name: str = SUPERVISOR_NAME
 
     @property
     def directory(self) -> Directory:
@@ -151,6 +153,10 @@ class Supervisor:
     def register(self, request: type[Request], handler: Handler) -> None:
         """Serve an additional method on the control socket. Call this before `run`."""
         self._control.register(request, handler)
+
+    def listen(self, endpoint: str, keyring: Keyring) -> Server:
+        """Serve the administrators on other machines, until the caller closes the result. Raises BusError."""
+        return self._control.listen(endpoint, keyring)
 
     def add(self, specs: Sequence[ChildSpec], listen: Mapping[str, dict[str, str]] | None = None) -> None:
         """Start and supervise more children. `listen` gives their network endpoints. Raises SpecError."""

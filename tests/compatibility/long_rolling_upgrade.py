@@ -94,6 +94,9 @@ def test_no_request_fails_and_no_container_restarts(tmp_path: Path, version: str
 
         kubeconfig = m1.directory / "admin.conf"
         upgrade_under_load(hosts, (*CONTROL_PLANE, "w1"), Door(kubeconfig, hosts["w2"].namespace), version)
+        status = m1.run("kubus status")
+        assert "kubelet@w1" in status and "supervisor@w2: unsupported: it runs an earlier release" in status
+        assert "run the command on that machine" in m1.run("kubus kill kubelet@w2", status=1)
         upgrade_under_load(hosts, ("w2",), Door(kubeconfig, hosts["w1"].namespace), version)
 
         pods = json.loads(m1.run("kubectl get pods -o json"))["items"]

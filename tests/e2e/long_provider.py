@@ -350,6 +350,7 @@ def test_a_removed_node_keeps_its_data_for_a_new_node_with_its_name(laptop: Lapt
 
 def test_an_upgrade_keeps_all_files_although_it_is_killed_at_every_step(laptop: Laptop, with_earlier_release: str):
     laptop.type(f"{with_earlier_release} earlier/create-in-docker; kubus node add w2")
+    assert "state@m1" in laptop.type("kubus status; kubus restart proxy@w2; kubus logs kubelet@w2; kubus trace --off")
     write_canaries(laptop, "w2")
     laptop.type(f"docker exec {container_of('w1')} sh -ec {shlex.quote(UNUSUAL_FILES)}")
     describe = f"kubus shell --node w1 sh -ec {shlex.quote(DESCRIBE_UNUSUAL_FILES)} 2>/dev/null"
@@ -450,7 +451,7 @@ def test_three_control_plane_nodes_pass_a_chaos_run_and_survive_the_loss_of_one(
     first_line_with(tap, "state@m2")
     tap.send_signal(signal.SIGINT)
     tap.communicate(timeout=WAIT_S)
-    assert "m1, m2, m3" in laptop.type("kubus kill state", status=2)
+    assert "state@m1, state@m2, state@m3" in laptop.type("kubus kill state", status=1)
     assert "Sent SIGKILL" in laptop.type("KUBUS_NODE=m3 kubus kill scheduler")
 
     laptop.type("tar -c site | docker import - files:1; kubus image import files:1; docker rmi files:1")
@@ -459,6 +460,8 @@ def test_three_control_plane_nodes_pass_a_chaos_run_and_survive_the_loss_of_one(
     laptop.type("docker kill $(docker ps --quiet --filter label=dev.kubus.machine=m1)")
     eventually(lambda: laptop.type("kubectl create configmap after && kubus node list"), "the others serve", WAIT_S)
     assert "m1 is not running" in laptop.type("kubus status", status=1)
+    supervisors = json.loads(laptop.type("kubus status -o json", status=1))["supervisors"]
+    assert [each["name"] for each in supervisors if each["health"] != "serving"] == ["supervisor@m1"]
     laptop.type("kubus up --detach; kubectl get configmap after; kubus member list")
 
 
@@ -552,14 +555,15 @@ def test_refusals_name_a_command_that_works(laptop: Laptop):
     assert "m1 did not start" in laptop.type("kubus up --provider docker --config broken.yaml", status=5)
     laptop.type("kubus down --purge")
     kubus("kubus kind create cluster; kubus node add w2")
-    for line in ("fork copy", "ui --open", "kubeconfig --user jane"):
-        assert "not available for a cluster whose nodes are containers" in kubus(f"kubus {line}", status=2)
     assert "`kubus shell" in kubus("kubus chaos --probe https://10.96.0.1/healthz --gap 30", status=2)
     probe = "kubus shell curl -fsk https://10.96.0.1/healthz"
     kubus(f"kubus chaos --faults kill --actor proxy --seed 7 --duration 3 --probe '{probe}' --gap 30; docker kill w2")
-    assert "w2 is not running" in kubus("kubus chaos", status=1)
+    assert "w2 is not running" in kubus("kubus chaos", status=3)
     assert "`kubus up" in kubus("kubus logs kubelet@w2", status=3)
-    kubus("kubus up --detach; kubus logs kubelet@w2")
+    kubus("kubus up --detach; kubus logs kubelet@w2; docker exec w2 kubus down")
+    assert "stopped" in kubus("kubus logs supervisor@w2 --tail 1")
+    assert "`kubus up" in kubus("kubus kill kubelet@w2", status=1)
+    kubus("kubus up --detach; kubus kill kubelet@w2")
 
     kubus(f"docker create --name holder --volume $(docker volume ls --quiet | grep w2-3):/data {BASE_IMAGE} true")
     assert "in use" in kubus("kubus down --purge", status=1)

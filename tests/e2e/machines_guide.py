@@ -14,7 +14,7 @@ from tests.support import installed
 from tests.support.pages import examples
 
 COMMAND = re.compile(r"^(\w+)\$ (.+)$", re.M)
-CONFIG, BEGIN, GROW, JOIN, LOOK, REMOVE, REPLACE, RENEW, SHRINK = (
+CONFIG, BEGIN, GROW, JOIN, LOOK, CONTROL, REMOVE, REPLACE, RENEW, SHRINK = (
     each.replace("10.0.0.", "10.77.0.") for each in examples("machines.md")
 )
 

@@ -89,6 +89,11 @@ PLATFORMS = [
         on_current(f"data-{nodes}", 6, f"e2e/long_data_safety.py::*[{nodes}-*")
         for nodes in ("shared", "private", "rootless", "docker")
     ),
+    *(
+        on_current(f"{name}-{kind}", minutes, f"e2e/long_cluster_kinds.py::{tests}[{kind}]")
+        for name, minutes, tests in (("manual", 5, "*"), ("chaos-guide", 6, "test_chaos_guide"))
+        for kind in ("native", "rootless", "docker")
+    ),
     on_current("provider", 9, PROVIDER),
     on_current("provider-data", 8, each(PROVIDER + "::test_{}*", "a_default a_snapshot a_nodes_files a_removed")),
     on_current("provider-upgrade", 9, each(PROVIDER + "::test_{}*", "an_upgrade files_that_an_earlier_release")),

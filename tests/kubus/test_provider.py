@@ -10,6 +10,7 @@ from kubus.api.addresses import Address, advertised_address, apiserver_bind
 from kubus.api.config import ClusterConfig, PortMappingConfig
 from kubus.cli.main import ARGUMENTS_KEY, kubus
 from kubus.cli.provider import invocation, routes
+from kubus.cli.provider.refusals import REFUSALS
 from kubus.cluster.backup.snapshot_restore import RestoreError
 from kubus.cluster.keys.machine_bundle import parse_bundle
 from kubus.cluster.provider import bundles, container_layer, layout, record, resources, snapshots
@@ -19,6 +20,8 @@ from kubus.cluster.up.plan import load_cluster, validated_cluster, with_override
 from kubus.kind import schema, translation
 from kubus.runtime.config import LoadedConfig
 from kubus.runtime.system import deletion
+from tests.e2e.cluster_kinds import limits_of
+from tests.support.advice import commands_in
 
 CLUSTER_ID = "ab" * 16
 
@@ -177,12 +180,26 @@ def test_a_forwarded_command_line_keeps_everything_except_the_cluster_and_shares
     assert " ".join(invocation.command_line(name, context.command, values, Files())) == forwarded
 
 
-def test_the_tables_name_existing_commands_and_parameters():
-    for name in (*routes.ROUTES, *routes.ON_HOST, *routes.REFUSED_PARAMETERS):
-        command = kubus
-        for word in name.split():
-            command = command.get_command(click.Context(command), word)
-        assert {"data_dir", *routes.REFUSED_PARAMETERS.get(name, ())} <= {each.name for each in command.params}
+def commands_for_a_cluster(group: click.Group, prefix: str = "") -> dict[str, click.Command]:
+    found, context = {}, click.Context(group)
+    for name in group.list_commands(context):
+        command = group.get_command(context, name)
+        if isinstance(command, click.Group):
+            found |= commands_for_a_cluster(command, f"{prefix}{name} ")
+        elif "data_dir" in [parameter.name for parameter in command.params]:
+            found[prefix + name] = command
+    return found
+
+
+def test_each_command_runs_somewhere_or_is_refused():
+    available = [name for name in commands_for_a_cluster(kubus) if not {name, name.split()[0]} & REFUSALS.keys()]
+    assert sorted(available) == sorted([*routes.ROUTES, *routes.ON_HOST])
+
+
+@pytest.mark.parametrize("refused", REFUSALS)
+def test_the_manual_lists_each_refusal_with_its_advice(refused: str):
+    rows = [row for row in limits_of("docker") for line in row.refused if set(refused.split()) <= set(line.split())]
+    assert [row.alternatives for row in rows] == [commands_in(REFUSALS[refused])]
 
 
 @pytest.mark.parametrize("cluster_id", ["", "ab", f"{CLUSTER_ID}\n"])

@@ -56,11 +56,19 @@ FOLLOWED = {
         "cluster/provider/lifecycle.py:create",
         "cluster/provider/resources.py:create_container",
     ],
+    "e2e/long_cluster_kinds.py::test_refusals_name_alternatives_that_work": [
+        "chaos/plan.py:NO_ELIGIBLE_NODES_MESSAGE",
+        "cli/lifecycle/service.py:install",
+        "cli/nodes/node.py:_register_remote_node",
+        "cli/provider/refusals.py:REFUSALS",
+    ],
     "e2e/long_provider.py::test_refusals_name_a_command_that_works": [
         "chaos/probe.py:create_probe",
         "cluster/provider/layout.py:unsupported_settings",
         "cluster/provider/lifecycle.py:_check_can_start",
         "cluster/provider/resources.py:require_running",
+        "cluster/provider/sockets.py:STOPPED",
+        "cluster/provider/sockets.py:SILENT",
     ],
     "e2e/long_provider.py::test_a_snapshot_restores_the_volumes_and_images_of_all_containers": [
         "cli/provider/snapshot.py:restore",
@@ -99,7 +107,7 @@ FOLLOWED = {
         "cluster/time_advance/service.py:advance"
     ],
     f"{ONE_MACHINE}::test_an_old_token_key_is_rotated": [
-        "cli/lifecycle/status.py:_print_maintenance_warnings",
+        "cluster/machine/findings.py:key_warnings",
         "cluster/keys/key_checks.py:_check_token_key",
     ],
     f"{ONE_MACHINE}::test_the_merged_context_is_selected": ["cluster/keys/user_kubeconfig.py:merge_context"],
@@ -228,7 +236,6 @@ NOT_FOLLOWED = [
     "cluster/up/detach.py:run_detached",
     "cluster/up/supervise.py:_join_datastore",
     # They need real nodes or further workers.
-    "chaos/plan.py:NO_ELIGIBLE_NODES_MESSAGE",
     "cluster/node_network/addressing.py:_keep_existing_network_namespaces",
     "cluster/nodes/machines.py:register_worker",
     "cluster/nodes/local_nodes.py:_validate_new_node",
@@ -239,6 +246,7 @@ NOT_FOLLOWED = [
     "images/bases.py:_pull_image",
     "images/image_commands.py:find_containerd_nodes",
     # Tests run the same command after a similar message.
+    "cli/lifecycle/status.py:_print_notes",
     "cluster/client/causes.py:_describe",
     "cluster/client/connection.py:_with_cause",
     "cluster/client/connection.py:open_run_dir",

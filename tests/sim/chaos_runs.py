@@ -6,6 +6,8 @@ from collections.abc import Callable, Sequence
 from typing import Any
 from unittest.mock import patch
 
+from msgspec.structs import replace
+
 from kubus.actors.apiserver.messages import ApiBatchRequest, ApiRequest
 from kubus.api.config import ClusterConfig
 from kubus.api.errors import ApiError
@@ -19,6 +21,7 @@ from kubus.chaos.run import ChaosRunner
 from kubus.chaos.site import LocalClusterLayout, kubelet_endpoints
 from kubus.chaos.steady_state import NAMESPACE
 from kubus.chaos.timeline import Timeline, TimelineRecorder
+from kubus.cluster.client.machine import Machine
 from kubus.cluster.client.manifests import apply_object
 from kubus.runtime.clock import SystemClock
 from kubus.runtime.supervisor import messages
@@ -38,7 +41,7 @@ Bug = Callable[["ChaosHost", str, str], None]  # receives an event (killed, cras
 
 
 class ChaosHost:
-    """Presents the simulated machines as one host, with a supervisor socket and `ProcessOperations`."""
+    """Presents the simulated machines as one host, with a supervisor socket."""
 
     def __init__(self, cluster: InProcessCluster, bug: Bug) -> None:
         self.stuck: set[str] = set()  # actors that pass health checks but do no work, until a graceful restart
@@ -58,12 +61,15 @@ class ChaosHost:
             cluster.data_dir,
             cluster.directory.work_of_role("apiserver"),
             custom_roles=set(map(role_of, custom_actors(cluster.config))),
-            read_output=lambda actor: "\n".join(str(line) for line in cluster.world.log if line.process == actor),
+            read_output=self._read_output,
             kubelets=kubelet_endpoints(cluster.config, cluster.directory),
         )
-        processes = ActorProcesses(cluster.bus, cluster.directory.run_dir, {name: self})
+        processes = ActorProcesses([Machine.local(cluster.bus, cluster.directory.run_dir)])
         runner = ChaosRunner(cluster.bus, layout, SystemClock(), processes, self._listen)
         return await runner.plan_and_run(options, lambda event: None)
+
+    async def _read_output(self, actor: str) -> str:
+        return "\n".join(str(line) for line in self._cluster.world.log if line.process == actor)
 
     # -- bugs
 
@@ -115,7 +121,10 @@ class ChaosHost:
 
     def _handle_status(self, request: messages.StatusRequest, context: Any) -> messages.Status:
         actors = [
-            _build_child_status(child, None, 0.0, self._cluster.now_s)
+            replace(
+                _build_child_status(child, None, 0.0, self._cluster.now_s),
+                is_paused=bool(child.pid) and self.is_stopped(child.pid),
+            )
             for machine in self._cluster.machines.values()
             for child in machine.supervisor.core.children.values()
         ]

@@ -7,7 +7,6 @@ import yaml
 
 import kubus
 from kubus.api.machine import state_inventory
-from kubus.cli.lifecycle.status import build_status_document
 from kubus.harness import network
 from kubus.harness.launched_cluster import STARTUP_TIMEOUT_S, CommandFailedError, LaunchedCluster
 from tests.support import installed, kubectl_get
@@ -60,9 +59,9 @@ class Cluster(LaunchedCluster):
             return super().get(*words)
 
     def status(self) -> dict[str, Any]:
-        """Return the output of `kubus status -o json`, computed in this process. Fail unless all actors are serving."""
+        """Return the status of this machine's supervisor and actors. Fail unless all actors are serving."""
         with kubus.connect(self.data_dir) as running:
-            found = build_status_document(running.full_status())
+            found = running.call("supervisor", "status")
         resting = [actor["name"] for actor in found["actors"] if actor["health"] != "serving"]
         assert resting == [], f"not serving: {', '.join(resting)}"
         return found

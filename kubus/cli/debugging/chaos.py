@@ -169,7 +169,7 @@ def command(
     echo(f"seed {options.seed}")
     data_dir, on_event = Path(os.path.abspath(data_dir)), _print_event if verbose else ProgressPrinter(echo)
     try:
-        with open_run_dir(data_dir) as (run_dir, _), create_blocking_client(data_dir) as bus, exit_on_bus_error():
+        with open_run_dir(data_dir) as run_dir, create_blocking_client(data_dir) as bus, exit_on_bus_error():
             found = bus.run(lambda client: run_chaos(client, data_dir, run_dir, options, on_event))
     except (InvalidFaultsError, InvalidProbeError) as error:
         fail(str(error), exits.USAGE)

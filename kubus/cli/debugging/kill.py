@@ -18,15 +18,15 @@ from kubus.cli.shared_options import data_dir_option, echo
 def command(actor: str, data_dir: Path, number: str) -> None:
     """Send a signal to an actor's process.
 
-    If the process exits, the supervisor restarts it.
+    ACTOR can run on any machine of the cluster. If the process exits, its supervisor restarts it.
     """
-    from kubus.cli.running_cluster import connect_to_cluster
+    from kubus.cli.running_cluster import connect_to_machines
     from kubus.cluster.client.connection import signal_number
 
     try:
         wanted = signal_number(number)
     except ValueError as error:
         raise click.BadParameter(str(error)) from None
-    with connect_to_cluster(data_dir) as cluster:
+    with connect_to_machines(data_dir) as cluster:
         pid = cluster.kill(actor, wanted)
     echo(f"Sent {signal.Signals(wanted).name} to {actor} (pid {pid})")

@@ -1,20 +1,27 @@
-"""`kubus logs`: print an actor's log file. The cluster does not have to be running."""
+"""`kubus logs`: print an actor's log. For an actor of this machine, the cluster does not have to be running."""
 
+import contextlib
+import io
 import json
 import os
 import sys
-import time
-from collections import deque
-from collections.abc import Iterable
+from collections.abc import AsyncIterator, Iterable
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 import click
 
 from kubus.cli.parameter_types import ACTOR_NAME
 from kubus.cli.shared_options import data_dir_option, fail
 from kubus.runtime.printable import printable
+from kubus.runtime.supervisor.datadir import has_provider, lock_holder_pid
 
-POLL_INTERVAL_S = 0.1  # interval for polling a followed file
+if TYPE_CHECKING:
+    from kubus.cluster.client.connection import Cluster
+    from kubus.cluster.client.machine import Machine
+    from kubus.cluster.client.machines import Machines
+
+MACHINE_LOGS = ("supervisor", "warm-parent")  # each machine has one, without a node in its name
 LEVEL_COLORS = {"debug": "blue", "info": "green", "warning": "yellow", "error": "red", "critical": "red"}
 
 
@@ -26,25 +33,65 @@ LEVEL_COLORS = {"debug": "blue", "info": "green", "warning": "yellow", "error": 
 def command(actor: str, data_dir: Path, follow: bool, tail: int | None) -> None:
     """Print the log of an actor.
 
-    ACTOR is a name such as state@m1, containerd@w1, supervisor, or a role that only one actor has. A terminal shows
-    each entry with its time in UTC, its level and its fields. A pipe or a file receives the JSON lines of the log.
+    ACTOR is a name such as state@m1, containerd@w1, supervisor or supervisor@w1, or a role that only one actor has.
+    A terminal shows each entry with its time in UTC, its level and its fields. A pipe or a file receives the JSON lines
+    of the log.
     """
-    from kubus.cli.running_cluster import find_actor
+    import asyncio
+
+    from kubus.bus.address import role_of
+    from kubus.cli.running_cluster import connect_to_machines, find_actor, with_machines
+    from kubus.runtime.supervisor.logs import log_names, read_log
 
     directory = data_dir.absolute() / "logs"
-    names = sorted(path.stem for path in directory.glob("*.log"))
-    if not names:
-        fail(f"no logs in {directory}")
-    path = directory / f"{find_actor(names, actor)}.log"
-    with open(path, "rb") as file:
-        _print_lines(deque(file, tail) if tail is not None else file)
-        try:
-            while follow:
-                _print_lines(file)
-                _rewind_if_truncated(file.fileno())
-                time.sleep(POLL_INTERVAL_S)
-        except KeyboardInterrupt:
-            return
+    names = log_names(directory)
+    with contextlib.suppress(KeyboardInterrupt):
+        if has_provider(data_dir) or (actor not in (*names, *map(role_of, names)) and lock_holder_pid(data_dir)):
+            with connect_to_machines(data_dir) as cluster:
+                machine, name = with_machines(cluster, lambda machines: _locate_log(machines, actor))
+                _print_from_machine(cluster, machine, name, tail, follow=follow)
+        elif names:
+            path = (directory / f"{find_actor(names, actor)}.log").resolve()
+            asyncio.run(_print_log(read_log(path, tail, follow=follow)))
+        else:
+            fail(f"no logs in {directory}")
+
+
+async def _locate_log(machines: "Machines", actor: str) -> tuple["Machine", str]:
+    """A full name needs no running process, and no response from a supervisor."""
+    from kubus.bus.address import node_of, role_of
+
+    if role_of(actor) in MACHINE_LOGS:
+        return await machines.of_supervisor(actor), role_of(actor)
+    if "@" in actor and (machine := await machines.of_node(node_of(actor))) and not machine.is_local:
+        return machine, actor
+    return await machines.locate(actor)
+
+
+def _print_from_machine(cluster: "Cluster", machine: "Machine", name: str, tail: int | None, *, follow: bool) -> None:
+    from kubus.bus.errors import Refused, Unavailable
+    from kubus.cli.running_cluster import with_machines
+    from kubus.runtime.supervisor.messages import LogRequest
+
+    try:
+        with_machines(cluster, lambda machines: machines.status_of(machine))
+        cluster._run(lambda _: _print_log(machine.read_log(LogRequest(name, tail, follow))))
+    except (Refused, Unavailable):
+        if not has_provider(cluster.data_dir):
+            raise
+        # The supervisor is of an earlier release, or it is down, and then the logs are needed most.
+        from kubus.cli.provider.invocation import Invocation
+        from kubus.cli.provider.lifecycle import exit_on_provider_error
+
+        with exit_on_provider_error():
+            call = Invocation(click.get_current_context(), cluster.data_dir)
+            call.values["actor"] = name
+            raise SystemExit(call.run(call.record.machine_of(machine.nodes[0]))) from None
+
+
+async def _print_log(log: AsyncIterator[bytes]) -> None:
+    async for lines in log:
+        _print_lines(io.BytesIO(lines))
 
 
 def _print_lines(lines: Iterable[bytes]) -> None:
@@ -84,9 +131,3 @@ def format_entry(line: str) -> str:
 def _escape(text: str) -> str:
     """Show control characters instead of letting them act. A log can quote what any client or Pod has sent."""
     return printable(text.expandtabs())
-
-
-def _rewind_if_truncated(descriptor: int) -> None:
-    """Seek to the start of the log if the supervisor has truncated it because of its size."""
-    if os.fstat(descriptor).st_size < os.lseek(descriptor, 0, os.SEEK_CUR):
-        os.lseek(descriptor, 0, os.SEEK_SET)

@@ -8,7 +8,7 @@ from typing import Any
 
 import click
 
-from kubus.cli.shared_options import data_dir_option, echo_data
+from kubus.cli.shared_options import data_dir_option, echo, echo_data
 
 
 @click.command("tap")
@@ -21,13 +21,16 @@ def command(topic: str, data_dir: Path) -> None:
     all events, except that a terminal does not get those that each Lease renewal causes: requests for Leases, and
     `state.commits`.
     """
-    from kubus.cli.running_cluster import connect_to_cluster
+    from kubus.cli.running_cluster import connect_to_machines, with_machines
 
     hides_heartbeats = not topic and sys.stdout.isatty()  # a program may rely on all events
     # Ctrl-C is the normal way to exit.
-    with contextlib.suppress(KeyboardInterrupt), connect_to_cluster(data_dir) as cluster:
+    with contextlib.suppress(KeyboardInterrupt), connect_to_machines(data_dir) as cluster:
+        for each in with_machines(cluster, lambda machines: machines.survey()):
+            if each.status is None:
+                echo(f"Warning: no events from the machine of {each.machine.name}: {each.reason}", err=True)
         for hint in cluster.tap(topic):
-            if hides_heartbeats and is_heartbeat(hint.topic, hint.body):
+            if hides_heartbeats and not hint.gap and is_heartbeat(hint.topic, hint.body):
                 continue
             line = {"topic": hint.topic, "sender": hint.sender, "sequence": hint.sequence, "gap": hint.gap}
             echo_data(json.dumps({**line, "body": hint.body}, default=repr))

@@ -118,7 +118,8 @@ def _docker_checks(cluster: "ClusterConfig", data_dir: Path) -> "list[Check]":
 def _firewall_problems(data_dir: Path) -> list[str]:
     """Return the firewall rules that block the Pods of a running cluster, as its proxies report them."""
     from kubus.bus.errors import BusError
-    from kubus.cli.running_cluster import fetch_network_status, fetch_status, open_bus_client
+    from kubus.cli.running_cluster import fetch_status, open_bus_client
+    from kubus.cluster.machine.findings import fetch_network_status
 
     run_dir, _ = require_running_cluster(data_dir.absolute())
     with open_bus_client() as blocking:

@@ -1,17 +1,25 @@
 """`kubus restart`: restart actors gracefully, one at a time."""
 
+from collections.abc import Collection, Sequence
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import click
 
 from kubus.cli.parameter_types import ACTOR_NAME
-from kubus.cli.shared_options import data_dir_option, echo, exit_on_error, require_running_cluster
+from kubus.cli.shared_options import data_dir_option, echo, exit_on_error, fail
+from kubus.cluster import exits
+from kubus.runtime.supervisor.datadir import has_provider
+
+if TYPE_CHECKING:
+    from kubus.cluster.client.connection import AsyncConnection, Cluster
+    from kubus.cluster.client.machine import Machine
+    from kubus.cluster.client.machines import Machines
 
 
 @click.command("restart")
 @click.argument("names", type=ACTOR_NAME, nargs=-1)
-@click.option("--masters", is_flag=True, help="Restart all control-plane nodes on this machine.")
+@click.option("--masters", is_flag=True, help="Restart all control-plane nodes on this machine or in its containers.")
 @data_dir_option
 def command(names: tuple[str, ...], masters: bool, data_dir: Path) -> None:
     """Restart actors gracefully, one at a time.
@@ -21,32 +29,83 @@ def command(names: tuple[str, ...], masters: bool, data_dir: Path) -> None:
     three control-plane nodes without a failed request. If an actor fails to start or keeps crashing, the command prints
     the cause and restarts no further actors.
     """
-    run_dir, _ = require_running_cluster(data_dir)
-    from kubus.cli.nodes.member import create_datastore_member_lister
-    from kubus.cli.running_cluster import fetch_status, find_actor, open_bus_client, supervisor_endpoint
+    if not names and not masters:
+        raise click.UsageError("specify an actor, a node, or --masters")
+    from kubus.cli.running_cluster import connect_to_machines, with_machines
     from kubus.cluster.client.actor_problems import ActorFailedError
-    from kubus.cluster.control_plane.rolling_restart import RestartTimeoutError, RollingRestart, actors_in_restart_order
+    from kubus.cluster.control_plane.rolling_restart import RestartTimeoutError
+
+    with connect_to_machines(data_dir) as cluster, exit_on_error(ActorFailedError, RestartTimeoutError):
+        actors = with_machines(cluster, lambda machines: _select_actors(machines, names, masters=masters))
+        if has_provider(data_dir):
+            _copy_code_into_containers(data_dir, {machine.nodes[0] for machine in actors.values()})
+        for name, machine in actors.items():
+            _restart(cluster, machine, name)
+
+
+async def _select_actors(machines: "Machines", names: Sequence[str], *, masters: bool) -> dict[str, "Machine"]:
+    """Return the actors in restart order. A wrong name or an unreachable machine fails before any restart."""
+    from kubus.cluster.control_plane.rolling_restart import RESTART_ORDER, actors_in_restart_order
+
+    selected: dict[str, Machine] = {}
+    for wanted in [*names, *(await _control_plane_nodes(machines) if masters else ())]:
+        if "@" not in wanted and (machine := await machines.of_node(wanted)):
+            rows = [row for row in (await machines.status_of(machine)).actors if row.node == wanted]
+            has_components = any(row.role in RESTART_ORDER for row in rows)
+            found = actors_in_restart_order(rows, [wanted]) if has_components else [row.name for row in rows]
+            selected |= dict.fromkeys(found, machine)
+        else:
+            machine, name = await machines.locate(wanted)
+            selected[name] = machine
+    if not selected:
+        raise click.UsageError("this machine has no control-plane node; specify an actor or a node")
+    return selected
+
+
+async def _control_plane_nodes(machines: "Machines") -> list[str]:
+    """Scripts run `--masters` on each machine in turn, so it selects no machine that has a command line of its own."""
+    from kubus.bus.address import node_of, role_of
+
+    if machines.home.is_local:
+        actors = [child.name for child in (await machines.home.processes()).actors]
+    else:
+        actors = [actor for machine in machines.known() for actor in machine.actors]
+    return list(dict.fromkeys(node_of(actor) for actor in actors if role_of(actor) in ("state", "apiserver")))
+
+
+def _copy_code_into_containers(data_dir: Path, nodes: Collection[str]) -> None:
+    """The user may have edited the code of a custom actor or plugin."""
+    from kubus.cli.provider.lifecycle import exit_on_provider_error
+    from kubus.cluster.provider import host_files, record, resources
+
+    with exit_on_provider_error():
+        recorded = record.load(data_dir)
+        running = resources.running_containers(recorded)
+        for machine in map(recorded.machine_of, nodes):
+            host_files.copy_config_files(resources.require_running(running, machine), recorded.requested)
+
+
+def _restart(cluster: "Cluster", machine: "Machine", name: str) -> None:
+    from kubus.actors.state.messages import MemberListRequest
+    from kubus.cli.nodes.member import LEADER_TIMEOUT_S
+    from kubus.cluster.control_plane.members import NoLeaderError, call_leader
+    from kubus.cluster.control_plane.rolling_restart import RollingRestart
     from kubus.runtime.supervisor.messages import RestartRequest
 
-    with open_bus_client() as blocking:
+    directory = cluster._async._names
+    members = {member: directory.work(member) for member in directory.of_role("state")}
 
-        def fetch_actor_statuses() -> Any:
-            return fetch_status(blocking, run_dir, memory=False).actors
+    async def list_members(connection: "AsyncConnection") -> Any:
+        return await call_leader(connection._actor_client, members, MemberListRequest(), within_s=LEADER_TIMEOUT_S)
 
-        rows = fetch_actor_statuses()
-        wanted = list(names)
-        if masters:
-            wanted += list(dict.fromkeys(row.node for row in rows if row.role in ("state", "apiserver")))
-        if not wanted:
-            raise click.UsageError("specify an actor, a node, or --masters")
-        nodes = {row.node for row in rows}
-        wanted = [each if each in nodes else find_actor([row.name for row in rows], each) for each in wanted]
-        rolling = RollingRestart(
-            data_dir,
-            lambda name: blocking.request(supervisor_endpoint(run_dir), RestartRequest(name)),
-            fetch_actor_statuses,
-            create_datastore_member_lister(data_dir),
-            echo,
-        )
-        with exit_on_error(ActorFailedError, RestartTimeoutError):
-            rolling.restart(actors_in_restart_order(rows, wanted))
+    rolling = RollingRestart(
+        cluster.data_dir,
+        lambda actor: cluster._run(lambda _: machine.request(RestartRequest(actor))),
+        lambda: cluster._run(lambda _: machine.processes()).actors,
+        (lambda: cluster._run(list_members)) if len(members) > 1 else None,
+        echo,
+    )
+    try:
+        rolling.restart([name])
+    except NoLeaderError as error:
+        fail(f"the datastore has no leader: {error}", exits.NOT_READY)

@@ -61,7 +61,7 @@ def install(config: Path | None, data_dir: Path, only: tuple[str, ...], start: b
     if is_rootless_data_dir(data_dir):
         fail(
             f"{data_dir} contains a rootless cluster, which the service cannot start because it runs as root; "
-            "install the service as root with another --data-dir"
+            "run `kubus up --detach` after each boot, or install the service as root with another --data-dir"
         )
     with exit_on_error(service.ServiceError):
         path = service.install(data_dir, text, start=start)

@@ -1,10 +1,6 @@
 """`kubus status`: the actors and the datastore, as a table or as JSON."""
 
-import contextlib
 import json
-import pwd
-import sys
-import time
 from pathlib import Path
 from typing import Any
 
@@ -13,6 +9,7 @@ import click
 from kubus.cli.shared_options import (
     data_dir_option,
     echo,
+    echo_data,
     fail,
     format_table,
     is_rootless_data_dir,
@@ -21,7 +18,8 @@ from kubus.cli.shared_options import (
     with_selected_cluster,
 )
 from kubus.cluster import exits
-from kubus.runtime.supervisor.datadir import lock_holder_pid
+from kubus.runtime.printable import printable
+from kubus.runtime.supervisor.datadir import has_provider, lock_holder_pid
 
 TABLE_COLUMNS = ("NAME", "PID", "HEALTH", "LEADER", "UPTIME", "RESTARTS", "PSS", "USER")
 NO_QUORUM_ADVICE = (
@@ -38,12 +36,14 @@ COLOR_BY_HEALTH = {
 @click.command("status")
 @data_dir_option
 @output_format_option
-def command(data_dir: Path, output: str) -> None:
+@click.option("--local", "is_local", is_flag=True, help="Check only this machine and the datastore.")
+def command(data_dir: Path, output: str, is_local: bool) -> None:
     """Show the health of each actor.
 
     The table lists each actor's process ID, health, leadership, uptime, restarts, memory as proportional set size
-    (PSS), and user. On a control-plane machine, the command also checks that the datastore has quorum and that no
-    member lags. It then lists the Service and Ingress ports at 127.0.0.1, and warns if a firewall blocks Pods.
+    (PSS), and user. On a control-plane machine, the command covers all machines, and checks that the datastore has
+    quorum and that no member lags. It then lists the Service and Ingress ports at 127.0.0.1, and warns if a firewall
+    blocks Pods.
 
     An actor is `degraded` while part of its work keeps failing, for example because a port is in use, or because RBAC
     denies the requests of a custom actor. The command prints the causes. A degraded actor counts as serving. For
@@ -51,42 +51,36 @@ def command(data_dir: Path, output: str) -> None:
     actor that has crashed or hung, it prints the exception or the line of code.
 
     The exit status is 1 if an actor is not serving, the supervisor is paused or cannot repair something, the datastore
-    has no quorum, or one of its members is unhealthy. It is also 1 if a Pod's containerd shim or a node's Docker daemon
-    does not respond.
+    has no quorum, or one of its members is unhealthy. It is also 1 if a Pod's containerd shim, a node's Docker daemon
+    or the machine of a Node does not respond.
     """
     data_dir = data_dir.absolute()
+    if not has_provider(data_dir):
+        _require_responsive_supervisor(data_dir)
+    from kubus.cli.running_cluster import connect_to_machines
+    from kubus.cluster.client.cluster_status import fetch_cluster_status, is_healthy
+
+    with connect_to_machines(data_dir, is_local=is_local) as cluster:
+        document = cluster._run(fetch_cluster_status)
+    if output == "json":
+        echo_data(json.dumps(with_selected_cluster(document), indent=2))
+    else:
+        document = _escaped(document)
+        echo(_format_status(document))
+        _print_notes(data_dir, document)
+    if not is_healthy(document):
+        raise SystemExit(exits.FAILURE)
+
+
+def _require_responsive_supervisor(data_dir: Path) -> None:
     if not lock_holder_pid(data_dir):
         _exit_if_superseded_by_reset(data_dir)
         _exit_if_rootlesskit_has_exited(data_dir)
-    run_dir, pid = require_running_cluster(data_dir)
+    _, pid = require_running_cluster(data_dir)
     from kubus.runtime.supervisor.process import is_stopped
 
     if is_stopped(pid):
         fail(f"the supervisor is paused by a signal, so it restarts no actor; resume it with `kill -CONT {pid}`")
-    from kubus.cli.running_cluster import fetch_network_status, fetch_status, open_bus_client
-    from kubus.cluster.client.actor_problems import fetch_problems, recent_warnings
-
-    with open_bus_client() as blocking:
-        response = fetch_status(blocking, run_dir, memory=True)
-        network = fetch_network_status(blocking, run_dir, response)
-        problems = {actor.name: fetch_problems(blocking, run_dir, actor) for actor in response.actors}
-    document = build_status_document(response) | network
-    for actor, row in zip(response.actors, document["actors"], strict=True):
-        row["problems"] = problems[actor.name]
-        row["recent_warnings"] = recent_warnings(data_dir, actor, time.time())
-    document["datastore"] = datastore = _fetch_datastore_health(data_dir, run_dir, document["actors"])
-    document["runtime_problems"] = _find_runtime_problems(data_dir, document["actors"])
-    if output == "json":
-        document["snapshot_problem"] = _snapshot_warning(data_dir)
-    echo(json.dumps(with_selected_cluster(document), indent=2) if output == "json" else _format_status(document))
-    if output == "table":
-        for problem in (*network["firewall_problems"], *network["access_problems"]):
-            echo(problem, fg="yellow", err=True)
-        _print_maintenance_warnings(data_dir)
-    if response.supervisor.problems or any(row["health"] != "serving" for row in document["actors"]):
-        raise SystemExit(exits.FAILURE)
-    if document["runtime_problems"] or (datastore is not None and datastore["health"] != "ok"):
-        raise SystemExit(exits.FAILURE)
 
 
 def _exit_if_superseded_by_reset(data_dir: Path) -> None:
@@ -107,71 +101,32 @@ def _exit_if_rootlesskit_has_exited(data_dir: Path) -> None:
             fail(f"{fault}; run `kubus up` to start both", exits.NOT_RUNNING)
 
 
-def _find_runtime_problems(data_dir: Path, actors: list[dict[str, Any]]) -> list[str]:
-    kubelets = {actor["node"] for actor in actors if actor["role"] == "kubelet"}
-    real = {path.parent.name for runtime in ("containerd", "docker") for path in data_dir.glob(f"nodes/*/{runtime}")}
-    if sys.platform != "linux" or not kubelets & real:
-        return []
-    import asyncio
+def _print_notes(data_dir: Path, document: dict[str, Any]) -> None:
+    """This runs after the table is printed, because its imports are slow."""
+    warnings = [*document["firewall_problems"], *document["access_problems"], *document["warnings"]]
+    if has_provider(data_dir):
+        from kubus.cli.provider.lifecycle import describe_ports
+        from kubus.cluster.provider import record
 
-    from kubus.cluster.machine.runtime_health import find_runtime_problems
+        for line in (line for machine in record.load(data_dir).machines for line in describe_ports(machine)):
+            echo(line, err=True)
+    else:
+        from kubus.cluster.machine.findings import key_warnings
 
-    return asyncio.run(find_runtime_problems(data_dir, kubelets & real))
-
-
-def _fetch_datastore_health(data_dir: Path, run_dir: Path, actors: list[dict[str, Any]]) -> dict[str, Any] | None:
-    """Return the health of the datastore, or None if this machine runs no datastore member."""
-    local = [actor["name"] for actor in actors if actor["role"] == "state"]
-    if not local:
-        return None
-    import asyncio
-
-    import msgspec
-
-    from kubus.cluster.client.connection import create_async_client, load_actor_directory
-    from kubus.cluster.control_plane import datastore_health
-
-    directory = load_actor_directory(data_dir, run_dir)
-    endpoints = {name: directory.work(name) for name in directory.of_role("state")}
-
-    async def poll_health() -> datastore_health.DatastoreHealth:
-        with contextlib.closing(create_async_client(data_dir)) as client:
-            return await datastore_health.poll_datastore_health(client, endpoints, local)
-
-    document: dict[str, Any] = msgspec.to_builtins(asyncio.run(poll_health()))
-    return document
+        warnings += key_warnings(data_dir)
+    if document["snapshot_problem"]:
+        warnings.append(f"{document['snapshot_problem']}. Run `kubus snapshot trigger` to retry.")
+    for warning in warnings:
+        echo(warning, fg="yellow", err=True)
 
 
-def _snapshot_warning(data_dir: Path) -> str:
-    from kubus.cluster.backup import schedule
-
-    return schedule.schedule_warning(schedule.read_schedule_status(data_dir), lock_holder_pid(data_dir), time.time())
-
-
-def _print_maintenance_warnings(data_dir: Path) -> None:
-    """Warn about expiring certificates, an old token key and failed snapshots.
-
-    This runs after the table is printed, because its imports are slow.
-    """
-    import datetime
-
-    from kubus.cluster.keys import expiry, token_keys
-
-    now = datetime.datetime.now(datetime.UTC)
-    for warning in expiry.expiry_warnings(data_dir.absolute(), now):
-        echo(f"{warning}; see `kubus certs check-expiration`", fg="yellow", err=True)
-    if warning := token_keys.overdue_rotation_warning(data_dir / "pki", now):
-        echo(f"{warning}; run `kubus certs rotate-token-key`", fg="yellow", err=True)
-    if warning := _snapshot_warning(data_dir):
-        echo(f"{warning}. Run `kubus snapshot trigger` to retry.", fg="yellow", err=True)
-
-
-def build_status_document(response: Any) -> dict[str, Any]:
-    """Return the status document that `-o json` prints."""
-    import msgspec
-
-    rows = [msgspec.structs.asdict(row) for row in response.actors]
-    return {"supervisor": msgspec.structs.asdict(response.supervisor), "actors": rows}
+def _escaped(value: Any) -> Any:
+    """Show the control characters in a document, part of which workers have sent."""
+    if isinstance(value, dict):
+        return {key: _escaped(item) for key, item in value.items()}
+    if isinstance(value, list):
+        return list(map(_escaped, value))
+    return "\n".join(map(printable, value.split("\n"))) if isinstance(value, str) else value
 
 
 def _format_status(document: dict[str, Any]) -> str:
@@ -183,15 +138,10 @@ def _format_status(document: dict[str, Any]) -> str:
         lines[index] = lines[index].replace(health, click.style(health, fg=COLOR_BY_HEALTH.get(health)), 1)
         if actor["reason"] and health != "serving" and not actor.get("problems"):
             lines[index] += f"  {actor['reason']}"
-    supervisor = document["supervisor"]
-    total_mb = sum(actor["pss_mb"] for actor in document["actors"])
-    total_mb += supervisor["pss_mb"] + supervisor["warm_parent_pss_mb"]
-    lines.append(
-        f"supervisor {supervisor['pid']}, up {_format_duration(supervisor['uptime_s'])}, {total_mb:.0f} MB in all"
-    )
+    lines += [_format_supervisor(each, actors) for each in document["supervisors"]]
     ports = map(_format_localhost_port, document.get("localhost_ports", ()))
     problems = [f"{actor['name']}: {problem}" for actor in actors for problem in actor.get("problems", ())]
-    problems += [f"supervisor: {problem}" for problem in supervisor["problems"]]
+    problems += [f"{each['name']}: {text}" for each in document["supervisors"] for text in each.get("problems", ())]
     problems += document.get("runtime_problems", ())
     problems += [
         f"last failure of {actor['name']}: {actor['last_failure']}"
@@ -205,6 +155,15 @@ def _format_status(document: dict[str, Any]) -> str:
         for warning in actor.get("recent_warnings", ())
     ]
     return "\n".join([*lines, *_format_datastore_lines(document["datastore"]), *ports, *problems, *warnings])
+
+
+def _format_supervisor(supervisor: dict[str, Any], actors: list[dict[str, Any]]) -> str:
+    name, health = supervisor["name"], supervisor["health"]
+    if health != "serving":
+        return click.style(f"{name}: {health}: {supervisor['reason']}", fg="yellow")
+    total_mb = sum(actor["pss_mb"] for actor in actors if actor["supervisor"] == name)
+    total_mb += supervisor["pss_mb"] + supervisor["warm_parent_pss_mb"]
+    return f"{name} {supervisor['pid']}, up {_format_duration(supervisor['uptime_s'])}, {total_mb:.0f} MB in all"
 
 
 def _with_degraded_health(actor: dict[str, Any]) -> dict[str, Any]:
@@ -253,15 +212,8 @@ def _format_actor_row(actor: dict[str, Any]) -> tuple[str, ...]:
         _format_duration(actor["uptime_s"]) if running else "-",
         str(actor["restarts"]),
         f"{actor['pss_mb']:.1f} MB" if running else "-",
-        _user_name(actor["user"]),
+        actor["user_name"] or ("-" if actor["user"] is None else str(actor["user"])),
     )
-
-
-def _user_name(user: int | None) -> str:
-    try:
-        return "-" if user is None else pwd.getpwuid(user).pw_name
-    except KeyError:
-        return str(user)
 
 
 def _format_duration(seconds: float) -> str:

@@ -164,10 +164,10 @@ def _start_in_containers(
     report: "ConsoleReport",
     begun: float,
 ) -> None:
-    from kubus.cli.provider import lifecycle, routes
+    from kubus.cli.provider import lifecycle, refusals
     from kubus.cluster.up.kubernetes_version import version_of
 
-    routes.refuse_unsupported_parameters(click.get_current_context())
+    refusals.refuse_if_unavailable(click.get_current_context())
     config, is_port_fixed = None, False
     if not has_provider(data_dir) or any(options[name] is not None for name in CONFIG_PARAMETERS):
         config, is_port_fixed = _config_for_containers(load, options)

@@ -1,7 +1,7 @@
 """`kubus member`: manage the members of the datastore's Raft group."""
 
 import asyncio
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from contextlib import closing
 from pathlib import Path
 from typing import Any
@@ -91,18 +91,6 @@ def remove(name: str, data_dir: Path) -> None:
         _print_members(
             _call_datastore_leader(data_dir, MemberRemoveRequest(name), response_timeout_s=LEADER_TIMEOUT_S), "table"
         )
-
-
-def create_datastore_member_lister(data_dir: Path) -> Callable[[], Any] | None:
-    """Return a function that lists the datastore's members, or None if the datastore has at most one member."""
-    from kubus.actors.state.messages import MemberListRequest
-    from kubus.api.addresses import nodes_of_role
-    from kubus.cluster.up.records import config_if_started
-
-    config = config_if_started(data_dir.absolute())
-    if config is None or len(nodes_of_role(config, "state")) <= 1:
-        return None
-    return lambda: _call_datastore_leader(data_dir, MemberListRequest())
 
 
 def _state_actor_name(name: str) -> str:

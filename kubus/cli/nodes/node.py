@@ -22,6 +22,7 @@ from kubus.cli.shared_options import (
     fail,
     format_table,
     in_cluster_namespaces,
+    is_rootless_data_dir,
     output_format_option,
     output_option,
     print_or_write,
@@ -330,6 +331,8 @@ def _register_remote_node(data_dir: Path, name: str, address: str, like: str | N
     from kubus.cluster.keys.machine_bundle import BundleError, create_worker_bundle
     from kubus.cluster.nodes import machines
 
+    if is_rootless_data_dir(data_dir):
+        fail(f"a rootless cluster runs on one machine; add a local node with `kubus node add {name}`")
     config = _load_recorded_config(data_dir)
     with exit_on_error(machines.JoinError, BundleError, BadKeys, OSError):
         model = (None if like else _template_of_pool_expecting_node(data_dir, config, name)) or _worker_template(

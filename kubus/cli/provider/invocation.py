@@ -3,7 +3,7 @@
 import contextlib
 import os
 import sys
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import IO, Any
 
@@ -13,12 +13,11 @@ from kubus.cli import ARGUMENTS_KEY
 from kubus.cli.parameter_types import PathType
 from kubus.cli.shared_options import NAME_KEY, echo
 from kubus.cluster import exits
-from kubus.cluster.provider import record, resources
+from kubus.cluster.provider import NODE_VARIABLE, record, resources
 from kubus.cluster.provider.docker import ProviderError
 from kubus.cluster.provider.record import Machine
 from kubus.cluster.provider.session import Session, forwarding_signals
 
-NODE_VARIABLE = "KUBUS_NODE"  # selects the container of a command
 PASSED_VARIABLES = ("NO_COLOR", "TERM", "KUBUS_LOCK_TIMEOUT", "SOURCE_DATE_EPOCH")
 
 
@@ -105,7 +104,7 @@ class Invocation:
             with forwarding_signals(sessions):
                 return max([session.finish() for session in sessions])
 
-    def run_on_each(self, role: str = "", describe: Callable[[Machine], list[str]] = lambda _: []) -> int:
+    def run_on_each(self, role: str = "") -> int:
         """Run on one machine after the other, also if one fails, with headings on the standard error."""
         machines, status = self.machines(role), exits.OK
         for machine in machines:
@@ -113,8 +112,6 @@ class Invocation:
             if len(machines) > 1:
                 echo(f"== {self.record.container(machine)}{'' if is_running else ' is not running'}", err=True)
             status = max(status, self.run(machine) if is_running else exits.FAILURE)
-            for line in describe(machine):
-                echo(line, err=True)
         return status
 
     @contextlib.contextmanager

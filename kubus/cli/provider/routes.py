@@ -1,128 +1,46 @@
-"""Decides where a command runs for a cluster whose nodes are containers. A command without a route is refused.
+"""Decides where a command runs for a cluster whose nodes are containers.
 
-A command acts on the machine on which it runs, as in any cluster of several machines. So a route mostly just selects
-containers. Each route returns the exit status, and raises ProviderError.
+A command that is a client of the bus runs on the host. One that needs a machine's files or namespaces has a route,
+which mostly just selects containers. Each route returns the exit status, and raises ProviderError.
 """
 
-import json
 import socket
-import tempfile
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 from pathlib import Path
 
 import click
 
-from kubus.bus.address import node_of
 from kubus.cli.provider.images import build_image, import_image, on_each_worker
-from kubus.cli.provider.invocation import NODE_VARIABLE, Invocation, command_name
-from kubus.cli.provider.lifecycle import describe_ports, exit_on_provider_error, print_data_of, print_note
-from kubus.cli.shared_options import echo, echo_data, fail
+from kubus.cli.provider.invocation import Invocation, command_name
+from kubus.cli.provider.lifecycle import exit_on_provider_error, print_data_of, print_note
+from kubus.cli.provider.refusals import refuse_if_unavailable
+from kubus.cli.shared_options import echo
 from kubus.cluster import exits
-from kubus.cluster.provider import FORWARDED_VARIABLE, host_files, lifecycle, sockets
+from kubus.cluster.provider import FORWARDED_VARIABLE, lifecycle, record, sockets
 from kubus.cluster.provider.docker import ProviderError
-from kubus.cluster.provider.record import Machine
 
 Route = Callable[[Invocation], int]
 
-# `call` is among them, because a worker's container has only the permissions of its kubelet.
-ON_HOST = ("up", "down", "kubeconfig", "call", "chaos", "snapshot restore")
-# Parameters that need something of the host that a container cannot reach.
-REFUSED_PARAMETERS = {
-    "down": ("only",),
-    "image build": ("secrets",),
-    "kubeconfig": ("user",),
-    "node add": ("address", "output"),
-    "trace": ("otlp",),
-    "ui": ("opens",),
-    "up": ("only", "bundle", "join"),
-}
+BUS_CLIENTS = ("call", "chaos", "history", "kill", "logs", "restart", "status", "tap", "time advance", "trace")
+ON_HOST = (*BUS_CLIENTS, "up", "down", "kubeconfig", "snapshot restore")
 
 
 def run_in_containers(context: click.Context, data_dir: Path) -> None:
     """Run the command and exit, or return if it runs on the host."""
     name = command_name(context)
-    refuse_unsupported_parameters(context)
+    refuse_if_unavailable(context)
+    if name in BUS_CLIENTS:
+        with exit_on_provider_error():
+            if warning := record.load(data_dir).describe_release_mismatch():
+                print_note(warning)
     if name in ON_HOST:
         return
-    if name not in ROUTES:
-        fail(f"the command {name} is not available for a cluster whose nodes are containers", exits.USAGE)
     with exit_on_provider_error():
         raise SystemExit(ROUTES[name](Invocation(context, data_dir.absolute())))
 
 
-def refuse_unsupported_parameters(context: click.Context) -> None:
-    for parameter in context.command.params:
-        is_refused = parameter.name in REFUSED_PARAMETERS.get(command_name(context), ())
-        if is_refused and context.get_parameter_source(parameter.name or "") is click.core.ParameterSource.COMMANDLINE:
-            option = max(parameter.opts, key=len)
-            fail(f"{option} is not available for a cluster whose nodes are containers", exits.USAGE)
-
-
-# -- the selection of containers
-
-
 def on_control_plane(call: Invocation) -> int:
     return call.run(call.first("apiserver"))
-
-
-def on_all_at_once(call: Invocation) -> int:
-    return call.run(*filter(call.is_running, call.machines()))
-
-
-def on_machine_of_actor(call: Invocation) -> int:
-    return call.run(_machine_of(call, [call.values["actor"]]))
-
-
-def _machine_of(call: Invocation, names: Iterable[str]) -> Machine:
-    """Return the one machine of some actors, roles or nodes. The control plane reports a name that is unknown."""
-    found = [
-        machine
-        for machine in call.machines()
-        if any(
-            {name, node_of(name)} & machine.nodes.keys()
-            or machine.has_role("kubelet" if name == "containerd" else name)
-            for name in names
-        )
-    ]
-    if len(found) > 1:
-        nodes = ", ".join(machine.name for machine in found)
-        raise ProviderError(
-            f"this selects actors in the containers of {nodes}, and a command runs in one; name an actor with its "
-            f"node, or set {NODE_VARIABLE} to a node",
-            exits.USAGE,
-        )
-    return found[0] if found else call.first("apiserver")
-
-
-# -- commands that need more
-
-
-def status(call: Invocation) -> int:
-    if call.values.get("output") != "json":
-        return call.run_on_each(describe=describe_ports)
-    merged: dict[str, object] = {}
-    worst = exits.OK
-    for machine in call.machines():
-        with tempfile.TemporaryFile() as output:
-            worst = max(worst, call.run(machine, output=output))
-            output.seek(0)
-            for key, value in json.loads(output.read() or "{}").items():  # lists are joined; otherwise the first counts
-                before = merged.get(key)
-                merged[key] = before + value if isinstance(before, list) else before or value
-    echo_data(json.dumps(merged, indent=2))
-    return worst
-
-
-def restart(call: Invocation) -> int:
-    names = call.values.get("names", ())
-    if call.values.get("masters") and names:
-        raise ProviderError("with nodes in containers, use --masters and names in separate commands", exits.USAGE)
-    machines = call.machines("apiserver") if call.values.get("masters") else [_machine_of(call, names)]
-    for machine in machines:
-        host_files.copy_config_files(call.container(machine), call.record.requested)  # the user may have edited them
-        if failure := call.run(machine):
-            return failure
-    return exits.OK
 
 
 def save_snapshot(call: Invocation) -> int:
@@ -171,14 +89,13 @@ def remove_node(call: Invocation) -> int:
 
 
 ROUTES: dict[str, Route] = {
-    **dict.fromkeys(("history", "trace", "member list"), on_control_plane),
+    **dict.fromkeys(
+        ("member list", "member add", "member remove", "certs rotate-token-key", "time show"), on_control_plane
+    ),
+    **{f"encryption {verb}": on_control_plane for verb in ("status", "enable", "disable", "rotate", "rewrite")},
     **dict.fromkeys(("node list", "node drain", "node cordon", "node uncordon"), on_control_plane),
-    **dict.fromkeys(("logs", "kill"), on_machine_of_actor),
     **dict.fromkeys(("image list", "image remove"), on_each_worker),
     **dict.fromkeys(("doctor", "certs check-expiration"), Invocation.run_on_each),
-    "tap": on_all_at_once,
-    "status": status,
-    "restart": restart,
     "snapshot save": save_snapshot,
     "shell": shell,
     "ui": ui,

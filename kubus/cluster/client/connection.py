@@ -20,31 +20,31 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, Self, TypeVar, cast
 
 from kubus.api.supervisor_messages import ADVANCE_TIMEOUT_S, BAD_ADVANCE, NOT_QUIET
-from kubus.bus.address import SOCKET_NAMES, Directory, ipc_endpoint, socket_file_name
-from kubus.bus.blocking import SUBSCRIBE_TIMEOUT_S, BlockingClient
+from kubus.bus.address import SOCKET_NAMES, Directory, role_of, socket_file_name
+from kubus.bus.blocking import BlockingClient
 from kubus.bus.client import Client
 from kubus.bus.errors import BusError, DeadlineExceeded, RemoteError, StreamLost, Unavailable
 from kubus.bus.keys import Keyring
-from kubus.bus.pubsub import Hint, Subscriber
+from kubus.bus.pubsub import Hint
 from kubus.bus.transport import ZmqTransport
 from kubus.bus.zeromq.socket import context
 from kubus.cluster.client import causes
 from kubus.cluster.client.fork_safety import LazyAttribute, fork_lock
+from kubus.cluster.client.machine import QUICK_STATUS, Tap
+from kubus.cluster.client.machines import Machines
 from kubus.cluster.client.method_calls import (
     CALL_TIMEOUT_S,
-    NON_ACTOR_ROLE,
     MethodCaller,
     MethodInfo,
     NotRunning,
-    find_actor,
 )
 from kubus.cluster.client.pool import ConnectionPool
 from kubus.cluster.client.targets import OMITTED, Omitted, parse_target
-from kubus.cluster.client.time_limits import requests_within, time_left_s, with_deadline
+from kubus.cluster.client.time_limits import requests_within, with_deadline
 from kubus.cluster.named_clusters import DEFAULT_NAME, address_cluster, data_dir_for
 from kubus.runtime.objects import ObjectT, ResourceName
 from kubus.runtime.supervisor.datadir import has_provider, lock_holder_pid
-from kubus.runtime.supervisor.messages import SUPERVISOR_NAME, ChildStatus, KillRequest, Status, StatusRequest
+from kubus.runtime.supervisor.messages import SUPERVISOR_NAME, ChildStatus, Status, StatusRequest
 from kubus.runtime.supervisor.rundir import find_run_dir
 
 if TYPE_CHECKING:
@@ -53,10 +53,6 @@ if TYPE_CHECKING:
 Parameters = ParamSpec("Parameters")
 Result = TypeVar("Result")
 
-# Each publisher in a container needs a `docker exec`, and they start one after the other. Only an actor that is down
-# makes a subscriber wait this long.
-FORWARDED_SUBSCRIBE_TIMEOUT_S = 15.0
-SUPERVISOR_TIMEOUT_S = 5.0  # for a status or a signal, also on a busy machine
 EXPLANATION_TIMEOUT_S = 2.0  # for the status after a failure; without it, the error only names the actor
 # A call is cancelled this long after its limit. Until then, its last request can fail with a more precise error.
 CANCELLATION_DELAY_S = 1.0
@@ -97,10 +93,11 @@ class AsyncConnection:
         self._pid = os.getpid()
         self._starting: set[asyncio.Task[object]] = set()  # subscriptions that later calls must not overtake
         self._opened = ExitStack()
-        self._run_dir, self._supervisors = self._opened.enter_context(open_run_dir(self.data_dir))
+        self._run_dir = self._opened.enter_context(open_run_dir(self.data_dir))
         with fork_lock:
             context()  # pyzmq holds a lock while it creates the context of a process
         self._supervisor_client = self._opened.enter_context(closing(Client(default_sender_name())))
+        self._machines = Machines(self.data_dir, self._run_dir, self._supervisor_client, lambda: self._actor_client)
 
     @operation
     async def call(
@@ -118,6 +115,7 @@ class AsyncConnection:
         Pass the arguments as keywords or as a mapping. `actor` may be a role if only one actor has it, and the method's
         role prefix may be omitted. Raises BusError.
         """
+        await self._look_for(actor)
         return await self._caller.call(actor, method, {**(arguments or {}), **more}, timeout_s=timeout_s)
 
     async def stream(
@@ -132,8 +130,9 @@ class AsyncConnection:
     ) -> AsyncGenerator[Any]:
         """Yield the items of a streaming method until the iterator is closed. A unary method yields its one reply."""
         await self._begin_call()
-        items = self._caller.stream(actor, method, {**(arguments or {}), **more}, timeout_s=timeout_s)
         try:
+            await self._look_for(actor)
+            items = self._caller.stream(actor, method, {**(arguments or {}), **more}, timeout_s=timeout_s)
             async with aclosing(items):
                 async for item in items:
                     yield item
@@ -143,11 +142,13 @@ class AsyncConnection:
     @operation
     async def is_stream(self, actor: str, method: str, *, timeout_s: float = CALL_TIMEOUT_S) -> bool:
         """Return whether a method streams its replies. Raises BusError."""
+        await self._look_for(actor)
         return (await self._caller.resolve_method(actor, method, timeout_s))[1].stream
 
     @operation
     async def methods(self, actor: str, *, timeout_s: float = CALL_TIMEOUT_S) -> list[MethodInfo]:
         """Return the methods of an actor that `call` and `stream` may use. Raises BusError."""
+        await self._look_for(actor)
         return await self._caller.list_methods(actor, timeout_s)
 
     @operation
@@ -157,42 +158,42 @@ class AsyncConnection:
         The supervisor restarts the process if it exits. Raises BusError, or ValueError for an invalid signal.
         """
         number = signal_number(signal)
-        statuses = await self._statuses(memory=False)
-        supervisors = {child.name: endpoint for endpoint, status in statuses.items() for child in status.actors}
-        name = find_actor(list(supervisors), actor)
-        request, left_s = KillRequest(name, number), time_left_s(SUPERVISOR_TIMEOUT_S)
-        return int((await self._supervisor_client.request(supervisors[name], request, timeout_s=left_s)).pid)
+        machine, name = await self._machines.locate(actor)
+        return await machine.kill(name, number)
 
     @operation
     async def tap(self, topic: str = "", *, timeout_s: float | None = None) -> AsyncGenerator[Hint]:
-        """Subscribe to the events that local actors publish under the prefix `topic`, and return their iterator.
+        """Subscribe to the events that all actors publish under the prefix `topic`, and return their iterator.
 
         Events published between this call and the first iteration are not lost. The iterator raises TimeoutError
         `timeout_s` after this call.
         """
         deadline_s = None if timeout_s is None else asyncio.get_running_loop().time() + timeout_s
-        actors = (name for name, actor in (await self.status()).items() if actor.role != NON_ACTOR_ROLE)
-        endpoints = [ipc_endpoint(self._run_dir, name, "events") for name in (*self._supervisors, *actors)]
-        subscriber = self._opened.enter_context(closing(Subscriber(endpoints, [topic])))
-        join_s = FORWARDED_SUBSCRIBE_TIMEOUT_S if has_provider(self.data_dir) else SUBSCRIBE_TIMEOUT_S
-        await subscriber.joined(min(join_s, time_left_s(join_s)))
+        survey = await self._machines.survey()
 
-        async def receive() -> AsyncGenerator[Hint]:
-            with closing(subscriber):
-                async for hint in subscriber:
-                    yield hint
+        async def receive() -> AsyncGenerator[Hint | None]:
+            tap = Tap([each.machine for each in survey], topic)
+            self._opened.callback(tap.close)
+            with closing(tap):
+                await tap.joined([each.machine for each in survey if each.status])
+                yield None  # only a generator that has started cleans up when it is closed
+                hints = with_deadline(tap.receive(), deadline_s, f"the tap has reached its limit of {timeout_s} s")
+                async with aclosing(hints):
+                    async for hint in hints:
+                        yield hint
 
-        return with_deadline(receive(), deadline_s, f"the tap has reached its limit of {timeout_s} s")
+        await anext(started := receive())
+        return cast(AsyncGenerator[Hint], started)
 
     @operation
     async def status(self, *, timeout_s: float | None = None) -> dict[str, ChildStatus]:
-        """Return the status of each of the cluster's processes on this machine, by name."""
+        """Return the status of the processes on all machines that respond, by name. A PID is that on its machine."""
         return {actor.name: actor for actor in (await self.full_status(memory=False)).actors}
 
     @operation
     async def full_status(self, *, memory: bool = True, timeout_s: float | None = None) -> Status:
-        """Return the status of the process supervisor and its children. With `memory`, also measure memory use."""
-        statuses = list((await self._statuses(memory=memory)).values())
+        """Return the status of the nearest supervisor and of all processes. With `memory`, also measure memory use."""
+        statuses = await self._statuses(StatusRequest(memory=memory))
         return Status(statuses[0].supervisor, [actor for status in statuses for actor in status.actors])
 
     @operation
@@ -266,17 +267,24 @@ class AsyncConnection:
 
     @LazyAttribute
     def _names(self) -> Directory:
-        return load_actor_directory(self.data_dir, self._run_dir)
+        return self._machines.extend(load_actor_directory(self.data_dir, self._run_dir))
 
     @LazyAttribute
     def _caller(self) -> MethodCaller:
         return MethodCaller(self._actor_client, self._names)
 
-    async def _statuses(self, *, memory: bool) -> dict[str, Status]:
-        """Return each supervisor's status by its endpoint. There are several only if the nodes are containers."""
-        endpoints = [ipc_endpoint(self._run_dir, name, "control") for name in self._supervisors]
-        send, request = self._supervisor_client.request, StatusRequest(memory=memory)
-        return {each: await send(each, request, timeout_s=time_left_s(SUPERVISOR_TIMEOUT_S)) for each in endpoints}
+    async def _statuses(self, request: StatusRequest) -> list[Status]:
+        survey = await self._machines.survey(request)
+        if not (statuses := [each.status for each in survey if each.status]):
+            raise Unavailable(address_cluster(survey[0].reason, self.data_dir))
+        return statuses
+
+    async def _look_for(self, actor: str) -> None:
+        """Make a supervisor callable, or an actor that the config did not have when this client connected."""
+        if role_of(actor) == SUPERVISOR_NAME:
+            self._caller.supervisors[actor] = (await self._machines.of_supervisor(actor)).endpoint
+        elif not any(actor in (name, role_of(name)) for name in self._names.names):
+            self._names = self._caller.directory = await self._current_names()
 
     async def _begin_call(self) -> None:
         self._check_process()
@@ -289,7 +297,7 @@ class AsyncConnection:
 
     def _name_actors(self, message: str) -> tuple[str, list[str]]:
         actors = {self._names.endpoint(name, kind): name for name in self._names.names for kind in SOCKET_NAMES}
-        actors |= {ipc_endpoint(self._run_dir, name, "control"): name for name in self._supervisors}
+        actors |= {machine.endpoint: machine.name for machine in self._machines.known()}
         return causes.name_actors(message, actors)
 
     async def _explain(self, error: BusError) -> BusError:
@@ -309,7 +317,7 @@ class AsyncConnection:
             return kind(address_cluster(stopped, self.data_dir))
         try:
             with requests_within(EXPLANATION_TIMEOUT_S):
-                statuses = (await self._statuses(memory=False)).values()
+                statuses = await self._statuses(QUICK_STATUS)
             states = causes.describe_states((actor for each in statuses for actor in each.actors), unresponsive)
         except BusError:
             states = ["the supervisor does not respond; see `kubus status`"]
@@ -317,10 +325,9 @@ class AsyncConnection:
         return type(error)(address_cluster(message, self.data_dir), error.detail)
 
     async def _current_names(self) -> Directory:
-        """Return the actors of the config, and those that this machine has started since, such as added nodes."""
-        configured = load_actor_directory(self.data_dir, self._run_dir)
-        started = [name for name, actor in (await self.status()).items() if actor.role != NON_ACTOR_ROLE]
-        return Directory(configured.run_dir, dict.fromkeys([*configured.names, *started]), configured.remote)
+        """Return the actors of the config, and those that have started since, such as those of added nodes."""
+        survey = await self._machines.survey()
+        return self._machines.extend(load_actor_directory(self.data_dir, self._run_dir), survey)
 
     def _connect_again(self) -> Self:
         return type(self)(self.data_dir)
@@ -338,23 +345,23 @@ class AsyncConnection:
 
 
 @contextmanager
-def open_run_dir(data_dir: Path) -> Iterator[tuple[Path, list[str]]]:
-    """Provide the directory with a running cluster's sockets, and the names of its supervisors. Raises NotRunning."""
-    message = f"no cluster is running in {data_dir}; start one with `kubus up`"
+def open_run_dir(data_dir: Path) -> Iterator[Path]:
+    """Provide the directory with a running cluster's sockets. Raises NotRunning."""
+    message = f"no Kubus cluster is running in {data_dir}; run `kubus up` to start one"
     if has_provider(data_dir):
         with fork_lock:
             from kubus.cluster.provider.docker import ProviderError
             from kubus.cluster.provider.sockets import forwarded_run_dir
 
         try:
-            with forwarded_run_dir(data_dir) as (run_dir, supervisors):
-                if supervisors:
-                    yield run_dir, supervisors
+            with forwarded_run_dir(data_dir) as run_dir:
+                if run_dir is not None:
+                    yield run_dir
                     return
         except ProviderError as error:
             message = f"cannot reach the cluster in {data_dir}: {error}"
     elif lock_holder_pid(data_dir):
-        yield find_run_dir(data_dir), [SUPERVISOR_NAME]
+        yield find_run_dir(data_dir)
         return
     raise NotRunning(address_cluster(message, data_dir))
 

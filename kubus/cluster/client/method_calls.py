@@ -136,11 +136,12 @@ def describe_method(kind: type[Request]) -> MethodInfo:
 
 
 class MethodCaller:
-    """Calls methods by name on a cluster's components and on this machine's process supervisor."""
+    """Calls methods by name on a cluster's components and supervisors."""
 
     def __init__(self, client: Client, directory: Directory) -> None:
         self._client = client
-        self._directory = directory
+        self.directory = directory
+        self.supervisors = {SUPERVISOR: ipc_endpoint(directory.run_dir, SUPERVISOR, "control")}  # endpoints by name
         self._own: dict[str, dict[str, CustomMethodInfo]] = {}  # cached methods of custom actors
 
     async def call(
@@ -172,14 +173,14 @@ class MethodCaller:
         self, actor: str, method: str, timeout_s: float = CALL_TIMEOUT_S
     ) -> tuple[str, type[Request]]:
         """Return a method's endpoint and request type. Raises UnknownActorError or InvalidCallError."""
-        name = find_actor([SUPERVISOR, *self._directory.names], actor)
+        name = find_actor([*self.supervisors, *self.directory.names], actor)
         offered = _declared_methods(name)
         role = role_of(name)
         for socket, requests in offered.items():
             for known in (method, f"{role}.{method}"):
                 if known in requests:
                     return self._endpoint(name, socket), requests[known]
-        if name == SUPERVISOR or is_builtin_role(role):
+        if role == SUPERVISOR or is_builtin_role(role):
             known_methods = [known for requests in offered.values() for known in requests]
             raise InvalidCallError(f"{name} has no method {method}; available methods: {', '.join(known_methods)}")
         return await self._resolve_custom_method(name, method, timeout_s)
@@ -189,8 +190,8 @@ class MethodCaller:
 
         Raises BusError.
         """
-        name = find_actor([SUPERVISOR, *self._directory.names], actor)
-        is_custom = name != SUPERVISOR and not is_builtin_role(role_of(name))
+        name = find_actor([*self.supervisors, *self.directory.names], actor)
+        is_custom = role_of(name) != SUPERVISOR and not is_builtin_role(role_of(name))
         own = await self._fetch_custom_methods(name, timeout_s) if is_custom else {}
         caller = ANYONE | {role_of(self._client.sender)}
         return [MethodInfo(each.name, each.signature, each.stream) for each in own.values()] + [
@@ -221,16 +222,14 @@ class MethodCaller:
         return endpoint, request_type_for_method(full, stream=found.stream)
 
     def _endpoint(self, name: str, socket: str) -> str:
-        if name == SUPERVISOR:
-            return ipc_endpoint(self._directory.run_dir, name, socket)
-        return self._directory.endpoint(name, socket)
+        return self.supervisors.get(name) or self.directory.endpoint(name, socket)
 
 
 def _declared_methods(name: str) -> dict[str, dict[str, type[Request]]]:
     """Return the remotely callable methods that a component declares, grouped by the socket that serves them."""
-    if name == SUPERVISOR:
-        return {"control": supervisor_methods()}
     role = role_of(name)
+    if role == SUPERVISOR:
+        return {"control": supervisor_methods()}
     return {"control": control_methods(), "work": role_methods(role) if is_builtin_role(role) else {}}
 
 

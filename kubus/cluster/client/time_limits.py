@@ -30,6 +30,11 @@ def time_left_s(default_s: float) -> float:
     return default_s if deadline_s is None else deadline_s - asyncio.get_running_loop().time()
 
 
+def step_timeout_s(limit_s: float) -> float:
+    """Return the timeout for a step that may fail without failing the call, and so must leave time for the others."""
+    return min(limit_s, time_left_s(math.inf) / 2)
+
+
 async def with_deadline(items: AsyncGenerator[Item], deadline_s: float | None, message: str) -> AsyncGenerator[Item]:
     """Raise TimeoutError at the deadline. If the items just ended, a loop that searches them would seem to succeed."""
     async with aclosing(items):

@@ -2,6 +2,7 @@
 
 machine_facts, doctor     gather facts about the machine and evaluate them
 sandbox_check             asks the kubelets to start a test sandbox
+findings                  the problems that `kubus status` shows
 runtime_health            checks that shims and Docker daemons respond
 collisions                finds routes that overlap the cluster's CIDRs
 install, kubectl          install missing programs

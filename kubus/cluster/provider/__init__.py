@@ -23,9 +23,9 @@ contents     names the user's data in volumes and containers, through `volume_li
 host_files   copies files of the host into a container
 session      runs a command in a container as if it ran on the host
 sockets      forwards connections into a container, for the Python client, chaos runs and the dashboard
-processes    inspects and signals the processes in containers, through `process_server`
 snapshots    keeps the snapshots of all containers in one file
 restoration  creates a cluster from such a file
 """
 
 FORWARDED_VARIABLE = "KUBUS_FORWARDED"  # tells a command in a container that the host says what happens to the data
+NODE_VARIABLE = "KUBUS_NODE"  # selects the container of a command

@@ -1,4 +1,8 @@
-"""Forwards the connections of local sockets to sockets in containers, with one `docker exec` for each connection."""
+"""Forwards the connections of local sockets to sockets in containers, with one `docker exec` for each connection.
+
+A client needs one for each container's supervisor, which relays control requests, hints and logs. It needs another for
+each actor whose work socket it uses, such as an API server.
+"""
 
 import contextlib
 import selectors
@@ -6,16 +10,25 @@ import socket
 import subprocess
 import tempfile
 import threading
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from pathlib import Path
 from typing import NamedTuple
 
-from kubus.bus.address import SOCKET_NAMES, socket_file_name
+from kubus.api.addresses import supervisor_name
+from kubus.bus.address import SOCKET_NAMES, ipc_endpoint, node_of, socket_file_name
+from kubus.bus.client import Client
+from kubus.cluster.client.machine import SUPERVISOR_TIMEOUT_S, UNREACHABLE, Machine, MachineStatus
+from kubus.cluster.client.method_calls import NotRunning
+from kubus.cluster.client.time_limits import step_timeout_s
 from kubus.cluster.compose import actor_names
 from kubus.cluster.provider import docker, layout, record, resources
+from kubus.runtime.release import is_older
 from kubus.runtime.supervisor.messages import SUPERVISOR_NAME
 
 RUN_DIR = "/run/kubus-node/run"  # in a container, a link to its run directory
+STOPPED = "the container of {} is not running; run `kubus up` to start it"
+SILENT = "no response from the container of {}; run `kubus up` to start what has stopped"
+FIRST_WITH_RELAY = "0.8.0"  # the containers of an earlier release need a connection to each socket
 
 
 class Forward(NamedTuple):
@@ -58,30 +71,86 @@ def _serve(forwards: list[Forward], stopping: socket.socket) -> None:
         relay.wait()
 
 
-def supervisor_names(machines: Sequence[record.Machine]) -> list[str]:
-    return [SUPERVISOR_NAME if each is machines[0] else f"{SUPERVISOR_NAME}@{each.name}" for each in machines]
+class _ForwardedRunDir:
+    """A run directory with the sockets of the running containers. Its methods raise ProviderError."""
+
+    def __init__(self, data_dir: Path, path: Path, opened: contextlib.ExitStack) -> None:
+        self._data_dir, self._path, self._opened = data_dir, path, opened
+        self.forwarded: set[str] = set()  # the names of machines
+        self.update()
+
+    def update(self) -> None:
+        """Add the containers that have started since the last call."""
+        self.record = record.load(self._data_dir)
+        missing = [machine for machine in self.record.machines if machine.name not in self.forwarded]
+        running = resources.running_containers(self.record) if missing else {}
+        if started := [machine for machine in missing if machine.name in running]:
+            forwards = [forward for each in started for forward in self._listen(each, running[each.name])]
+            self._opened.enter_context(forwarding(forwards))
+            self.forwarded |= {machine.name for machine in started}
+
+    def actors_of(self, machine: record.Machine) -> list[str]:
+        return actor_names(layout.config_for_clients(self.record), list(machine.nodes))
+
+    def has_relay(self, machine: record.Machine) -> bool:
+        return not machine.is_outdated and not is_older(self.record.release, FIRST_WITH_RELAY)
+
+    def _listen(self, machine: record.Machine, container: str) -> Iterator[Forward]:
+        names = {name: name for name in self.actors_of(machine)} | {supervisor_name(machine.nodes): SUPERVISOR_NAME}
+        for here, there in names.items():
+            needed = "control" if there == SUPERVISOR_NAME else "work"
+            for kind in [needed] if self.has_relay(machine) else SOCKET_NAMES:
+                listener = socket.socket(socket.AF_UNIX)
+                listener.bind(str(self._path / socket_file_name(here, kind)))
+                listener.listen()
+                yield Forward(listener, container, f"UNIX-CONNECT:{RUN_DIR}/{socket_file_name(there, kind)}")
+
+
+_run_dirs: dict[Path, _ForwardedRunDir] = {}  # clients pass a run directory on by its path
 
 
 @contextlib.contextmanager
-def forwarded_run_dir(data_dir: Path) -> Iterator[tuple[Path, list[str]]]:
-    """Yield a run directory with the sockets of all running machines, and the names of their supervisors in it.
+def forwarded_run_dir(data_dir: Path) -> Iterator[Path | None]:
+    """Provide a run directory for a cluster, or None if none of its containers runs. Raises ProviderError."""
+    with contextlib.ExitStack() as opened:
+        # macOS' TMPDIR is too long for sockets.
+        path = Path(opened.enter_context(tempfile.TemporaryDirectory(prefix="kubus-", dir="/tmp")))
+        _run_dirs[path] = _ForwardedRunDir(data_dir, path, opened)
+        opened.callback(_run_dirs.pop, path)
+        yield path if _run_dirs[path].forwarded else None
 
-    Raises ProviderError.
-    """
-    recorded = record.load(data_dir)
-    config, containers = layout.config_for_clients(recorded), resources.running_containers(recorded)
-    running = [each for each in recorded.machines if each.name in containers]
-    supervisors = supervisor_names(running)
-    with tempfile.TemporaryDirectory(prefix="kubus-", dir="/tmp") as run_dir:  # macOS' TMPDIR is too long for sockets
-        forwards = []
-        for machine, supervisor in zip(running, supervisors, strict=True):
-            names = {name: name for name in actor_names(config, list(machine.nodes))} | {supervisor: SUPERVISOR_NAME}
-            for here, there in names.items():
-                for kind in SOCKET_NAMES:
-                    listener = socket.socket(socket.AF_UNIX)
-                    listener.bind(f"{run_dir}/{socket_file_name(here, kind)}")
-                    listener.listen()
-                    address = f"UNIX-CONNECT:{RUN_DIR}/{socket_file_name(there, kind)}"
-                    forwards.append(Forward(listener, containers[machine.name], address))
-        with forwarding(forwards):
-            yield Path(run_dir), supervisors
+
+class ContainerMachines:
+    """The machines of a forwarded run directory. A fault of their network does not affect these connections."""
+
+    warning = ""
+
+    def __init__(self, run_dir: Path, client: Client) -> None:
+        self._run_dir, self._sockets, self._client = run_dir, _run_dirs[run_dir], client
+        self.work_endpoints: dict[str, dict[str, str]] = {}
+
+    def known(self) -> list[Machine]:
+        return [
+            Machine(
+                self._client,
+                name := supervisor_name(each.nodes),
+                ipc_endpoint(self._run_dir, name, "control"),
+                tuple(each.nodes),
+                tuple(self._sockets.actors_of(each)),
+                None if self._sockets.has_relay(each) else self._run_dir,
+                obstacle="" if each.name in self._sockets.forwarded else STOPPED.format(each.name),
+            )
+            for each in self._sockets.record.machines
+        ]
+
+    async def discover(self) -> None:
+        try:
+            self._sockets.update()
+        except docker.ProviderError as error:
+            raise NotRunning(str(error)) from error
+
+    async def connect(self, machine: Machine) -> MachineStatus | None:
+        if not machine.obstacle and await self._client.reaches(machine.endpoint, step_timeout_s(SUPERVISOR_TIMEOUT_S)):
+            return None
+        reason = machine.obstacle or SILENT.format(node_of(machine.name))
+        return MachineStatus(machine, None, UNREACHABLE, reason)

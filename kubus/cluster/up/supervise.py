@@ -9,13 +9,13 @@ from contextlib import closing
 from functools import partial
 from pathlib import Path
 
-from kubus.api.addresses import nodes_of_role
+from kubus.api.addresses import nodes_of_role, supervisor_name
 from kubus.api.config import ClusterConfig
 from kubus.bus.client import Client
 from kubus.bus.errors import BusError
 from kubus.cluster import exits
 from kubus.cluster.client.identity import create_bus_client
-from kubus.cluster.compose import MachineProcesses, local_nodes
+from kubus.cluster.compose import MachineProcesses, is_multi_machine, local_nodes
 from kubus.cluster.control_plane import members
 from kubus.cluster.fork import marker
 from kubus.cluster.keys import kubeconfig
@@ -32,6 +32,7 @@ from kubus.cluster.up.options import UpOptions
 from kubus.cluster.up.pool_nodes import is_pool_node, node_names, without_pool_nodes
 from kubus.cluster.up.readiness import NotReadyError, ReadinessWaiter
 from kubus.cluster.up.records import FORK_IN_PROGRESS_DIR
+from kubus.cluster.up.remote_control import serve_checks, serve_other_machines
 from kubus.cluster.up.report import ProgressReport
 from kubus.node.verified_runtimes import can_verify, record_path
 from kubus.runtime.clock import SystemClock
@@ -39,6 +40,7 @@ from kubus.runtime.forkserver.link import ForkServerClient
 from kubus.runtime.problems import set_problem
 from kubus.runtime.supervisor.datadir import DataDir
 from kubus.runtime.supervisor.events import AnnounceLifecycleChange
+from kubus.runtime.supervisor.messages import SUPERVISOR_NAME
 from kubus.runtime.supervisor.shell import ClusterSettings, Supervisor, handle_signals
 from kubus.runtime.system.user_namespace import is_rootless
 
@@ -99,17 +101,7 @@ async def run_supervisor(
 ) -> int:
     """Supervise the cluster until a stop is requested, and return the exit status."""
     config, data_dir = up_options.config, locked_dir.path
-    cluster = ClusterSettings(
-        data_dir,
-        run_dir,
-        composition.actors,
-        remote=composition.remote,
-        log_level=config.log.level,
-        preload=composition.preload,
-        listen=composition.listen,
-        keys_dir=composition.keys_dir,
-        custom_users=composition.custom_users,
-    )
+    cluster = _cluster_settings(up_options, composition, data_dir, run_dir)
     fixed = [spec for spec in composition.specs if not is_pool_node(config, config.nodes[spec.node])]
     observer = _StartupObserver(report, up_options.begun, {spec.name for spec in fixed})
     supervisor = Supervisor(cluster, composition.specs, observer=observer.on_announcement)
@@ -117,6 +109,7 @@ async def run_supervisor(
     files = FileRepair(locked_dir, config, supervisor, nodes)
     observer.before_restart = files.recreate_records
     serve_time_advances(supervisor, config)
+    serve_checks(supervisor)
     client = create_bus_client(data_dir, config, up_options.here, BUS_SENDER_NAME)
     if len(nodes_of_role(config, "scheduler")) > 1 or len(nodes_of_role(config, "controller-manager")) > 1:
         _enable_lease_release(config, client, supervisor, observer, report)
@@ -133,6 +126,7 @@ async def run_supervisor(
         "files": files.run(watching),
         "unfinished fork": _stop_if_fork_is_abandoned(supervisor),
         "resolver relay": _relay_to_host_resolver(nodes, supervisor),
+        "other machines": serve_other_machines(supervisor, local_nodes(config, up_options.here)),
     }
     if is_rootless():
         maintenance["rootless"] = _maintain_rootless_network(supervisor, observer, report)
@@ -157,6 +151,25 @@ async def run_supervisor(
             task.cancel()
         client.close()
     return observer.status
+
+
+def _cluster_settings(
+    up_options: UpOptions, composition: MachineProcesses, data_dir: Path, run_dir: Path
+) -> ClusterSettings:
+    config = up_options.config
+    name = supervisor_name(local_nodes(config, up_options.here)) if is_multi_machine(config) else SUPERVISOR_NAME
+    return ClusterSettings(
+        data_dir,
+        run_dir,
+        composition.actors,
+        remote=composition.remote,
+        log_level=config.log.level,
+        preload=composition.preload,
+        listen=composition.listen,
+        keys_dir=composition.keys_dir,
+        custom_users=composition.custom_users,
+        supervisor_name=name,
+    )
 
 
 def _has_node_with_detected_ip(config: ClusterConfig) -> bool:

@@ -77,7 +77,7 @@ def test_network_faults_are_rejected_without_own_network_nodes(word):
 
 def test_a_full_disk_needs_a_state_actor():
     assert {step.fault.actor for step in generate_schedule(1, 60, ["disk-full"], TARGETS)} == {"state@m1"}
-    with pytest.raises(InvalidFaultsError, match="disk-full: no state actor runs on this machine"):
+    with pytest.raises(InvalidFaultsError, match="disk-full: the cluster has no state actor"):
         generate_schedule(1, 5, ["disk-full"], FaultTargets(("kubelet@w1",), {"kubelet": ()}))
 
 
@@ -90,7 +90,7 @@ def test_a_full_disk_needs_a_state_actor():
     ],
 )
 def test_steps_of_another_cluster_are_refused(fault, missing):
-    with pytest.raises(InvalidFaultsError, match=f"{missing} does not exist on this machine"):
+    with pytest.raises(InvalidFaultsError, match=f"{missing} does not exist in the cluster"):
         validate_schedule([ScheduledFault(1, fault)], TARGETS)
 
 
@@ -126,7 +126,7 @@ def test_failpoints_spare_actors_that_are_not_selected():
 @pytest.mark.parametrize(
     ("actors", "pods", "kinds", "message"),
     [
-        (["shop"], None, ["kill"], "no actor 'shop' runs on this machine; choose from state@m1"),
+        (["shop"], None, ["kill"], "no actor 'shop' runs in the cluster; choose from state@m1"),
         (["kubelet"], None, ["cut"], "'cut' cannot affect the selected targets; choose from kill, pause, clock"),
         (["kubelet"], None, ["state.persisted"], "cannot affect"),
         (

@@ -1,0 +1,100 @@
+"""Collects the document that `kubus status` prints from all machines and from the datastore."""
+
+import asyncio
+from pathlib import Path
+from typing import Any
+
+import msgspec
+from msgspec.structs import asdict
+
+from kubus.api.supervisor_messages import CheckRequest, Findings
+from kubus.bus.address import node_of
+from kubus.bus.errors import BusError, Refused
+from kubus.cluster.client.connection import AsyncConnection
+from kubus.cluster.client.machine import SERVING, UNREACHABLE, MachineStatus
+from kubus.cluster.control_plane import datastore_health
+from kubus.cluster.machine.findings import check_machine
+from kubus.runtime.supervisor.messages import StatusRequest
+
+CHECK_TIMEOUT_S = 30.0  # the checks of a machine wait a few seconds for each process that hangs
+PROBLEM_LISTS = ("firewall_problems", "access_problems", "runtime_problems")
+
+StatusDocument = dict[str, Any]
+
+
+async def fetch_cluster_status(connection: AsyncConnection) -> StatusDocument:
+    """Raises BusError if the supervisor of this machine does not respond."""
+    survey = await connection._machines.survey(StatusRequest())
+    findings = await asyncio.gather(*(_fetch_findings(connection.data_dir, each) for each in survey))
+    document = merge_statuses(survey, findings)
+    document["datastore"] = await _fetch_datastore_health(connection, survey)
+    if not connection._machines.selected:
+        document["warnings"] += filter(None, [connection._machines.warning])
+    return document
+
+
+def merge_statuses(survey: list[MachineStatus], findings: list[Findings]) -> StatusDocument:
+    nearest = next((asdict(each.status.supervisor) for each in survey if each.status), None)
+    lists = ("supervisors", "actors", "localhost_ports", *PROBLEM_LISTS, "warnings")
+    document: StatusDocument = {"supervisor": nearest, **{key: [] for key in lists}, "snapshot_problem": ""}
+    for each, found in zip(survey, findings, strict=True):
+        machine = each.machine
+        document["supervisors"].append(
+            (asdict(each.status.supervisor) if each.status else {})
+            | {"name": machine.name, "nodes": list(machine.nodes), "health": each.health, "reason": each.reason}
+        )
+        for child in each.status.actors if each.status else ():
+            row = asdict(child) | {"supervisor": machine.name, "user_name": found.users.get(child.name)}
+            row["problems"] = found.problems.get(child.name, [])
+            row["recent_warnings"] = found.recent_warnings.get(child.name, [])
+            document["actors"].append(row)
+        place = "" if machine.is_local else f"on {node_of(machine.name)}: "
+        for key in PROBLEM_LISTS:
+            document[key] += [place + problem for problem in getattr(found, key)]
+        document["warnings"] += [place + warning for warning in found.warnings]
+        if machine.is_local:
+            document["localhost_ports"], document["snapshot_problem"] = found.localhost_ports, found.snapshot_problem
+        elif found.snapshot_problem:
+            document["warnings"].append(place + found.snapshot_problem)
+    return document
+
+
+def is_healthy(document: StatusDocument) -> bool:
+    """A machine of an earlier release counts as healthy, because a rolling upgrade waits for this result."""
+    return (
+        not any(each["health"] == UNREACHABLE or each.get("problems") for each in document["supervisors"])
+        and all(actor["health"] == SERVING for actor in document["actors"])
+        and not document["runtime_problems"]
+        and (document["datastore"] is None or document["datastore"]["health"] == datastore_health.OK)
+    )
+
+
+async def _fetch_findings(data_dir: Path, found: MachineStatus) -> Findings:
+    if found.status is None:
+        return Findings()
+    if found.machine.is_local:
+        return await asyncio.to_thread(check_machine, data_dir, found.status)
+    try:
+        findings: Findings = await found.machine.request(CheckRequest(), CHECK_TIMEOUT_S)
+    except Refused:
+        return Findings(warnings=["an earlier release reports only the health of its processes"])
+    except BusError as error:
+        return Findings(runtime_problems=[f"the machine could not be checked: {error.message}"])
+    return findings
+
+
+async def _fetch_datastore_health(connection: AsyncConnection, survey: list[MachineStatus]) -> dict[str, Any] | None:
+    """Return None if neither this machine nor one of its containers runs a member."""
+    nearby = {
+        child.name: each.machine.endpoint_of(child.name, "work")
+        for each in survey
+        if each.status and not each.machine.address
+        for child in each.status.actors
+        if child.role == "state"
+    }
+    if not nearby:
+        return None
+    endpoints = {name: connection._names.work(name) for name in connection._names.of_role("state")} | nearby
+    health = await datastore_health.poll_datastore_health(connection._actor_client, endpoints, list(nearby))
+    document: dict[str, Any] = msgspec.to_builtins(health)
+    return document

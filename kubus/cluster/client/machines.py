@@ -1,0 +1,170 @@
+"""Finds the machines of a cluster and the actors on them. A client has one connection to each machine's supervisor.
+
+A client on a worker finds only its own machine, because the others would refuse its key. Neither a machine that is down
+nor a datastore without quorum keeps a client from the other machines of the config.
+"""
+
+import asyncio
+from collections.abc import Callable
+from dataclasses import replace
+from pathlib import Path
+from typing import Protocol
+
+from kubus.bus.address import Directory, node_of, role_of
+from kubus.bus.client import Client
+from kubus.bus.errors import BusError, Unavailable
+from kubus.cluster.client.fork_safety import LazyAttribute, fork_lock
+from kubus.cluster.client.machine import QUICK_STATUS, UNREACHABLE, Machine, MachineStatus
+from kubus.cluster.client.method_calls import NON_ACTOR_ROLE, NotRunning, UnknownActorError, find_actor
+from kubus.runtime.supervisor.datadir import has_provider
+from kubus.runtime.supervisor.messages import SUPERVISOR_NAME, Status, StatusRequest
+
+
+class OtherMachines(Protocol):
+    """The machines other than the client's own: node containers, or machines in a network."""
+
+    warning: str  # why the last discovery may have missed some
+    work_endpoints: dict[str, dict[str, str]]  # of the actors whose work socket is not in the run directory
+
+    def known(self) -> list[Machine]: ...
+
+    async def discover(self) -> None: ...
+
+    async def connect(self, machine: Machine) -> MachineStatus | None:
+        """Connect to a supervisor. Return None on success."""
+
+
+class Machines:
+    """The methods raise BusError. `get_client` returns a client with the keys for other machines."""
+
+    def __init__(self, data_dir: Path, run_dir: Path, local_client: Client, get_client: Callable[[], Client]) -> None:
+        self._data_dir, self._run_dir, self._get_client = data_dir, run_dir, get_client
+        self._local = None if has_provider(data_dir) else Machine.local(local_client, run_dir)
+        self.selected: Machine | None = None  # if set, all others are ignored
+
+    @property
+    def home(self) -> Machine:
+        """The machine whose supervisor needs no node in its name: the client's own, or the first running container."""
+        return self.selected or self._local or min(self.known(), key=lambda machine: bool(machine.obstacle))
+
+    @property
+    def warning(self) -> str:
+        return self._others.warning if self._others else ""
+
+    def known(self) -> list[Machine]:
+        if self.selected:
+            return [self.selected]
+        return [*filter(None, [self._local]), *(self._others.known() if self._others else ())]
+
+    async def discover(self) -> list[Machine]:
+        """Return all machines, including those that have joined the running cluster."""
+        if not self.selected and self._others:
+            await self._others.discover()
+        return self.known()
+
+    async def survey(self, request: StatusRequest = QUICK_STATUS) -> list[MachineStatus]:
+        """Return the status of each machine. Only a failure of the client's own machine is an error."""
+        found: dict[tuple[str, str], MachineStatus] = {}
+        for each in await asyncio.gather(*(self._ask(machine, request) for machine in await self.discover())):
+            # Only their replies show whether the nodes at one address share a supervisor.
+            address = each.machine.address
+            key = address, each.machine.name if each.status or not address else each.health
+            first = found.setdefault(key, each)
+            nodes = tuple(dict.fromkeys(first.machine.nodes + each.machine.nodes))
+            found[key] = replace(first, machine=replace(first.machine, nodes=nodes))
+        return list(found.values())
+
+    async def status_of(self, machine: Machine) -> Status:
+        found = await self._ask(machine, QUICK_STATUS)
+        if found.status is None:
+            raise NotRunning(found.reason) if machine.obstacle else Unavailable(f"{machine.name}: {found.reason}")
+        return found.status
+
+    async def of_node(self, node: str) -> Machine | None:
+        """Return the machine that has a node, whether or not it responds."""
+        if self._local and any(child.node == node for child in (await self._local.processes()).actors):
+            return self._local
+        found = [machine for machine in self.known() if node in machine.nodes]
+        found = found or [machine for machine in await self.discover() if node in machine.nodes]
+        found = found or [each.machine for each in await self.survey() if node in each.machine.nodes]
+        return found[0] if found else None
+
+    async def of_supervisor(self, name: str) -> Machine:
+        """Return the machine of `supervisor`, or of `supervisor@NODE` with any of its nodes."""
+        machine = await self.of_node(node_of(name)) if "@" in name else self.home
+        if machine is None:
+            raise UnknownActorError("; ".join(filter(None, [f"no node {node_of(name)}", self.warning])))
+        return machine
+
+    async def locate(self, wanted: str) -> tuple[Machine, str]:
+        """Return the machine and the name of a process. For a role, the client's own machine comes first."""
+        if self._local:
+            names = [child.name for child in (await self._local.processes()).actors]
+            if wanted in (*names, *map(role_of, names)):
+                return self._local, find_actor(names, wanted)
+        if "@" in wanted and (machine := await self.of_node(node_of(wanted))):
+            return machine, find_actor([child.name for child in (await self.status_of(machine)).actors], wanted)
+        survey = await self.survey()
+        machines = {actor: machine for machine in self.known() for actor in machine.actors}
+        machines |= {child.name: each.machine for each in survey if each.status for child in each.status.actors}
+        try:
+            name = find_actor(list(machines), wanted)
+        except UnknownActorError as error:
+            raise UnknownActorError("; ".join(filter(None, [error.message, self.warning]))) from None
+        await self.status_of(machines[name])
+        return machines[name], name
+
+    def extend(self, directory: Directory, survey: list[MachineStatus] | None = None) -> Directory:
+        """Add the actors that are known or that a survey has found, and the control sockets of other machines."""
+        machines = {actor: machine for machine in self.known() for actor in machine.actors}
+        for each in survey or ():
+            children = each.status.actors if each.status else []
+            machines |= {child.name: each.machine for child in children if child.role != NON_ACTOR_ROLE}
+        remote = (self._others.work_endpoints if self._others else {}) | directory.remote
+        for actor, machine in machines.items():
+            if machine.run_dir is None:
+                remote[actor] = remote.get(actor, {}) | {"control": machine.endpoint_of(actor)}
+        return Directory(directory.run_dir, dict.fromkeys([*directory.names, *machines]), remote)
+
+    async def _ask(self, machine: Machine, request: StatusRequest) -> MachineStatus:
+        if machine.is_local:
+            status: Status = await machine.request(request)
+        else:
+            assert self._others is not None
+            if failure := await self._others.connect(machine):
+                return failure
+            try:
+                status = self._without_foreign_actors(machine, await machine.request(request))
+            except BusError as error:
+                return MachineStatus(machine, None, UNREACHABLE, error.message.replace(machine.endpoint, machine.name))
+        nodes = tuple(dict.fromkeys([*machine.nodes, *(child.node for child in status.actors)]))
+        is_own_name = status.supervisor.name in (f"{SUPERVISOR_NAME}@{node}" for node in nodes)
+        name = status.supervisor.name if is_own_name else machine.name
+        return MachineStatus(replace(machine, name=name, nodes=nodes), status)
+
+    def _without_foreign_actors(self, machine: Machine, status: Status) -> Status:
+        """A worker must not be able to stand in for the actors of another machine."""
+        foreign = {node for other in self.known() if other.address != machine.address for node in other.nodes}
+        own = [child for child in status.actors if foreign.isdisjoint([child.node, node_of(child.name)])]
+        return Status(status.supervisor, own)
+
+    @LazyAttribute
+    def _others(self) -> OtherMachines | None:
+        if self._local is None:
+            with fork_lock:
+                from kubus.cluster.provider.sockets import ContainerMachines
+
+            return ContainerMachines(self._run_dir, self._get_client())
+        with fork_lock:
+            from kubus.cluster.compose import is_multi_machine, local_nodes
+            from kubus.cluster.up.records import recorded_config_if_readable, recorded_local_nodes
+
+        config = recorded_config_if_readable(self._data_dir)
+        if config is None or not is_multi_machine(config):
+            return None
+        with fork_lock:
+            from kubus.cluster.client.network_machines import NetworkMachines
+
+        here = tuple(local_nodes(config, recorded_local_nodes(self._data_dir)))
+        self._local = replace(self._local, nodes=here)
+        return NetworkMachines(self._data_dir, self._run_dir, self._get_client(), config, here)
