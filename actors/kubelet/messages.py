@@ -439,9 +439,10 @@ class Stress(_Effect, frozen=True, tag="stress"):
     memory_bytes: Amount = 0
     oom_score_adj: Annotated[int, Meta(ge=0, le=1000)] = 0
     first_container_only: bool = False
+    memory_percent: Percent = 0.0  # of the machine's memory, in addition to `memory_bytes`
 
     def __post_init__(self) -> None:
-        if not self.cpu_workers and not self.memory_bytes:
+        if not (self.cpu_workers or self.memory_bytes or self.memory_percent):
             raise ValueError("the stress uses neither CPU time nor memory")
 
 

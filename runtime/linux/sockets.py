@@ -1,5 +1,6 @@
 """Socket types and options that only Linux has."""
 
+import array
 import fcntl
 import ipaddress
 import os
@@ -14,6 +15,9 @@ from kubus.runtime.linux import unavailable
 
 _SIOCSIFFLAGS, _IFF_UP = 0x8914, 1  # <linux/sockios.h>, <linux/if.h>
 _SIOCSIFADDR, _SIOCSIFNETMASK = 0x8916, 0x891C
+_SOL_PACKET, _PACKET_VNET_HDR, _ETH_P_ALL = 263, 15, 3  # <linux/socket.h>, <linux/if_packet.h>, <linux/if_ether.h>
+_SO_ATTACH_FILTER, _SO_RCVBUFFORCE = 26, 33  # <asm-generic/socket.h>
+_BPF_LOAD_WORD, _BPF_JUMP_IF_EQUAL, _BPF_RETURN = 0x20, 0x15, 0x06  # <linux/bpf_common.h>
 _CORK = getattr(socket, "TCP_CORK", None)
 _KEEPALIVE_IDLE = getattr(socket, "TCP_KEEPIDLE" if hasattr(socket, "TCP_KEEPIDLE") else "TCP_KEEPALIVE", None)
 
@@ -51,6 +55,32 @@ def open_link_layer() -> socket.socket:
     if sys.platform != "linux":
         raise unavailable("AF_PACKET")
     return socket.socket(socket.AF_PACKET, socket.SOCK_RAW)
+
+
+def packet_family() -> socket.AddressFamily:
+    if sys.platform != "linux":
+        raise unavailable("AF_PACKET")
+    return socket.AF_PACKET
+
+
+def capture_frames(tap: socket.socket, interface: str, header_end: int, mark: int, buffer_bytes: int) -> None:
+    """Make a packet socket receive the frames whose Ethernet header ends with these four bytes.
+
+    Its frames begin with a virtio_net_hdr, and those that it sends get `mark`.
+    """
+    if sys.platform != "linux":
+        raise unavailable("AF_PACKET")
+    accept, reject = (_BPF_RETURN, 0, 0, 2**31), (_BPF_RETURN, 0, 0, 0)
+    instructions = [(_BPF_LOAD_WORD, 0, 0, 10), (_BPF_JUMP_IF_EQUAL, 0, 1, header_end), accept, reject]
+    program = array.array("B", b"".join(struct.pack("HBBI", *each) for each in instructions))
+    tap.setsockopt(socket.SOL_SOCKET, _SO_ATTACH_FILTER, struct.pack("HP", len(instructions), program.buffer_info()[0]))
+    tap.setsockopt(_SOL_PACKET, _PACKET_VNET_HDR, 1)
+    tap.setsockopt(socket.SOL_SOCKET, socket.SO_MARK, mark)
+    try:
+        tap.setsockopt(socket.SOL_SOCKET, _SO_RCVBUFFORCE, buffer_bytes)
+    except PermissionError:  # in a user namespace, net.core.rmem_max is the limit
+        tap.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, buffer_bytes)
+    tap.bind((interface, _ETH_P_ALL))
 
 
 def enable_loopback() -> None:

@@ -6,8 +6,8 @@ With KUBUS_TEST_RUNTIME=docker, the Pods run in Docker. tests/machines/long_syst
 import contextlib
 import functools
 import json
+import math
 import os
-import random
 import shlex
 import signal
 import subprocess
@@ -21,10 +21,11 @@ import pytest
 
 import kubus
 from kubus.chaos import pod_faults
-from kubus.chaos.chaos_mesh import API_VERSION, translate
+from kubus.chaos.chaos_mesh import API_VERSION
 from kubus.cluster import exits
 from tests.chaos.pod_workload import Workload, deployed
 from tests.conftest import brought_up
+from tests.kubus.chaos.manifests import manifest, steps_of
 from tests.support.cluster import RESTARTING_CONFIG, Cluster
 from tests.support.pages import examples
 from tests.support.polling import eventually
@@ -66,6 +67,10 @@ def processes_with(word: str, cluster: Cluster) -> list[psutil.Process]:
 
 def changes_in(workload: Workload, app: str) -> str:
     """Return the nftables tables and the qdiscs in a Pod's network namespace."""
+    return run_in_network_of(workload, app, "nft list tables; tc qdisc show | sed /noqueue/d")
+
+
+def run_in_network_of(workload: Workload, app: str, script: str) -> str:
     uid = workload.pod(app)["metadata"]["uid"]
     members = [
         process
@@ -73,7 +78,6 @@ def changes_in(workload: Workload, app: str) -> str:
         if all(uid in read_or_empty(Path(f"/proc/{process.pid}/{name}")) for name in ("cgroup", "mountinfo"))
     ]
     oldest = min(members, key=lambda process: process.info["create_time"])  # PIDs wrap around, and children exit
-    script = "nft list tables; tc qdisc show | sed /noqueue/d"
     command = ["nsenter", f"--net=/proc/{oldest.pid}/ns/net", "sh", "-ec", script]
     return subprocess.run(command, capture_output=True, text=True, check=True).stdout
 
@@ -131,10 +135,8 @@ def test_a_partition_without_peers_isolates_the_pod(workload: Workload, directio
 
 def test_an_external_target_with_a_port_spares_its_other_ports(workload: Workload):
     address = workload.ip("db")
-    spec = {"action": "partition", "mode": "all", "selector": {"labelSelectors": {"app": "web"}}}
-    spec["externalTargets"] = [f"{address}:80"]
-    manifest = {"apiVersion": API_VERSION, "kind": "NetworkChaos", "metadata": {"name": "test"}, "spec": spec}
-    with pod_faults.hold(workload.connection, translate(manifest, random.Random(0), "default", 1)):
+    spec = f"action: partition, selector: {{labelSelectors: {{app: web}}}}, externalTargets: ['{address}:80']"
+    with pod_faults.hold(workload.connection, steps_of(manifest("NetworkChaos", spec))[0].fault):
         assert workload.reachable("web", address) == [False]
         assert workload.shell("web", f"echo hello | nc {address} 7") == "hello"
 
@@ -165,24 +167,30 @@ def test_bandwidth_is_limited_to_the_peers(workload: Workload):
         began_s = time.monotonic()
         assert workload.reachable("web", f"{workload.service_ip('db')}/big", limit_s=60) == [True]
         assert time.monotonic() - began_s > 100_000 * 8 / 160_000 * 0.9
-        with pytest.raises(kubus.NoEffectError, match="already delays or throttles"):
-            pod_faults.limit_bandwidth(workload.connection, "app=db", kbit_s=8).__enter__()
+        with pod_faults.limit_bandwidth(workload.connection, "app=db", "app=other", kbit_s=8):
+            assert changes_in(workload, "db").count("qdisc tbf") == 2
+            assert workload.reachable("other", f"{workload.ip('db')}/big", limit_s=7) == [False]
+            assert workload.reachable("web", f"{workload.ip('db')}/big", limit_s=60) == [True]
         assert "tbf" in changes_in(workload, "db")
     with pod_faults.limit_bandwidth(workload.connection, "app=db", "app=web", kbit_s=1):
         assert workload.reachable("other", f"{workload.ip('db')}/big", limit_s=20) == [True]
     assert changes_in(workload, "db") == ""
 
 
-def test_delay_works_or_names_the_missing_module(workload: Workload):
-    netem = subprocess.run(["unshare", "--net", "tc", "qdisc", "add", "dev", "lo", "root", "netem"], check=False)
-    delay = pod_faults.delay_packets(workload.connection, "app=web", delay_ms=1500)
-    if netem.returncode:
-        with pytest.raises(ValueError, match="needs the kernel module sch_netem"):
-            delay.__enter__()
-    else:
-        with delay:
-            assert workload.reachable("web", workload.ip("db")) == [False]
-            assert workload.reachable("web", workload.ip("db"), limit_s=30) == [True]
+def test_each_peer_has_its_own_delay(workload: Workload):
+    delay = functools.partial(workload.connection.delay_packets, "app=web")
+    with delay("app=db", delay_ms=100), delay("app=other", delay_ms=900):
+        near_ms, far_ms = (workload.round_trip_ms("web", workload.ip(app)) for app in ("db", "other"))
+        assert 100 <= near_ms < 900 <= far_ms < math.inf
+    assert changes_in(workload, "web") == ""
+
+
+def test_tcp_repairs_what_the_network_does_to_its_packets(workload: Workload):
+    spec = "action: netem, selector: {labelSelectors: {app: db}}, delay: {latency: 10ms, jitter: 5ms}"
+    spec += ", corrupt: {corrupt: '10'}, duplicate: {duplicate: '30'}"
+    with pod_faults.hold(workload.connection, steps_of(manifest("NetworkChaos", spec))[0].fault):
+        assert "DUP!" in workload.shell("web", f"ping -c 100 -i 0.01 -W 1 {workload.ip('db')}")
+        assert workload.shell("web", "wget -qO- http://db/big | md5sum") == workload.shell("db", "md5sum </tmp/www/big")
 
 
 def test_dns_fails_only_for_the_pods_and_the_names(workload: Workload):
@@ -202,6 +210,16 @@ def test_a_paused_container_stands_still_and_continues(workload: Workload):
         wait_for_ticks(workload, "other")
         assert workload.ticks("db") == before
     wait_for_ticks(workload, "db")
+
+
+def test_a_fault_that_something_else_has_ended_is_reported(workload: Workload):
+    with pytest.raises(kubus.NoEffectError, match="ended early"), workload.connection.stress("app=db", memory="8Mi"):
+        (worker,) = processes_with("stress_worker", workload.cluster)
+        worker.kill()
+        worker.wait(30)
+    for fault in (workload.connection.partition, workload.connection.fail_dns):
+        with pytest.raises(kubus.NoEffectError, match="cannot hold"), fault("app=db"):
+            run_in_network_of(workload, "db", "nft flush ruleset")
 
 
 def test_a_paused_pod_can_be_deleted(workload: Workload):
@@ -248,6 +266,7 @@ def test_faults_that_would_affect_the_machine_are_refused(workload: Workload):
         (pod_faults.partition(workload.connection, "run=host"), "hostNetwork"),
         (pod_faults.partition(workload.connection, "app=web", "run=host"), "hostNetwork"),
         (pod_faults.fail_dns(workload.connection, "run=host"), "hostNetwork"),
+        (pod_faults.fail_dns(workload.connection, "app=web", "localhost"), "/etc/hosts"),
         (pod_faults.stress(workload.connection, "run=host", memory="1Pi"), "the machine can spare only"),
         (pod_faults.pause_containers(workload.connection, "run=host", "side"), "no container 'side'"),
     ):
@@ -262,7 +281,7 @@ def test_faults_end_after_a_crash(workload: Workload, victims):
     with subprocess.Popen([sys.executable, "-c", HOLDER, cluster.data_dir], stdin=pipe, stdout=pipe) as caller:
         assert caller.stdout.readline() == b"held\n"
         guards = processes_with("kubus-fault-", cluster)
-        assert len(guards) == 5 and "tbf" in changes_in(workload, "web")
+        assert len(guards) == 6 and "tbf" in changes_in(workload, "web")
         status = workload.connection.full_status(memory=False)
         pods = {app: workload.pod(app) for app in ("web", "db", "other")}
         caller.kill()
@@ -301,8 +320,8 @@ def test_documented_python_example_works(workload: Workload):
 
 
 def test_documented_commands_work(workload: Workload, tmp_path):
-    manifest, from_file = examples("chaos.md", "Run Chaos Mesh manifests")
-    (tmp_path / "split.yaml").write_text(manifest)
+    split, from_file = examples("chaos.md", "Run Chaos Mesh manifests")
+    (tmp_path / "split.yaml").write_text(split)
     for command in (examples("chaos.md", "Faults of Pods")[1], from_file):
         words = shlex.split(command.replace("60", "2").replace("split.yaml", f"{tmp_path}/split.yaml"))[1:]
         output = workload.cluster.kubus(*words, limit_s=200).stdout

@@ -1,5 +1,6 @@
 """Pods for the tests of Pod faults, and their own view of the network and of each other."""
 
+import math
 import re
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -66,6 +67,11 @@ class Workload:
     def lost_percent(self, app: str, address: str, count: int = 200) -> int:
         output = self.shell(app, f"ping -q -c {count} -i 0.005 -W 1 {address} || true")
         return int(re.findall(r"(\d+)% packet loss", output)[0])
+
+    def round_trip_ms(self, app: str, address: str, size: int = 56) -> float:
+        """Return the shortest of some round trips, or infinity."""
+        output = self.shell(app, f"ping -q -c 3 -i 0.05 -s {size} -W 2 {address} || true")
+        return min(map(float, re.findall(r"min/avg/max = ([\d.]+)", output)), default=math.inf)
 
     def ticks(self, app: str) -> int:
         """Return how often the container's loop has run, which also works while it is frozen."""

@@ -11,5 +11,7 @@ packets        drops, delays and throttles packets
 power_loss     halts a Pod, and discards what it has not synced
 disks          stalls, throttles and fills virtual disks
 stall_worker   the program that keeps a virtual disk stalled
+queues         the queues of delayed and throttled packets
+queue_worker   the program that stands in for a queue of the kernel
 dns_relay      fails DNS queries
 """

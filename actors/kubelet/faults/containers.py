@@ -1,15 +1,15 @@
-"""Faults of containers. They affect the instances that are running, and not those that the kubelet starts later."""
+"""Faults of containers. A pause and a stress also affect the instances that the kubelet starts while they last."""
 
 import asyncio
-import json
-import signal
+import os
 import sys
-from collections.abc import AsyncIterator, Sequence
-from contextlib import AsyncExitStack, asynccontextmanager, suppress
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontextmanager, suppress
+from functools import partial
 from pathlib import Path
 
 from kubus.actors.kubelet.faults import stress_worker
-from kubus.actors.kubelet.faults.guard import reverting
+from kubus.actors.kubelet.faults.guard import reverting, running_worker
 from kubus.actors.kubelet.faults.target import Observer, Target
 from kubus.actors.kubelet.messages import (
     FAILED,
@@ -27,6 +27,9 @@ from kubus.node.machine import CGROUP_ROOT, read_text_or_empty, uses_cgroups
 
 STRESSED_V1_CONTROLLERS = ("memory", "cpu", "cpuacct")
 KILL_WAIT_S = 1.0  # without a grace period, Docker would ignore the chosen signal and send SIGTERM first
+EXIT_POLLS, EXIT_POLL_S = 30, 0.1  # an effect ends with its container, and the runtime reports that a little later
+
+InstanceObserver = Callable[[], Awaitable[str]]  # as an Observer, for one instance of a container
 
 
 @asynccontextmanager
@@ -65,26 +68,64 @@ def require_cgroups(target: Target) -> None:
 
 
 @asynccontextmanager
-async def pause(target: Target, effect: PauseContainers) -> AsyncIterator[Observer]:
+async def _in_each_instance(
+    target: Target, names: Sequence[str], affect: Callable[[Container], AbstractAsyncContextManager[InstanceObserver]]
+) -> AsyncIterator[Observer]:
+    """Affect the running containers, and move on to a restarted one with the next renewal."""
+    async with AsyncExitStack() as stack:
+        first = target.running_containers(names)
+        effects = {container.name: await stack.enter_async_context(AsyncExitStack()) for container in first}
+        instances = {item.name: (item, await effects[item.name].enter_async_context(affect(item))) for item in first}
+
+        async def observe(request: HoldFaultRequest) -> str:
+            evidence = [await observe_instance() for _, observe_instance in instances.values()]
+            for container in [status.container for status in target.runtime.running_containers()]:
+                if (name := container.name) in instances and instances[name][0].id != container.id:
+                    await effects[name].aclose()
+                    with suppress(FileNotFoundError):  # it has exited again, and its cgroup is gone
+                        instances[name] = container, await effects[name].enter_async_context(affect(container))
+            return "; ".join(evidence) if all(evidence) else ""
+
+        yield observe
+
+
+async def _require_exit(target: Target, container: Container, problem: str) -> None:
+    """Raise RemoteError unless the container's exit explains the end of an effect."""
+    for _ in range(EXIT_POLLS):
+        if not is_running(await target.node.pleg.refresh_container(container.id)):
+            return
+        await asyncio.sleep(EXIT_POLL_S)
+    raise RemoteError(problem, kind=FAILED)
+
+
+def pause(target: Target, effect: PauseContainers) -> AbstractAsyncContextManager[Observer]:
+    return _in_each_instance(target, effect.containers, partial(_pause_instance, target))
+
+
+@asynccontextmanager
+async def _pause_instance(target: Target, container: Container) -> AsyncIterator[InstanceObserver]:
     """Use the cgroup freezer, because a container can notice and undo SIGSTOP."""
-    containers = target.running_containers(effect.containers)
     name, frozen, thawed = ("cgroup.freeze", "1", "0") if is_unified() else ("freezer.state", "FROZEN", "THAWED")
-    controls = [container_cgroup(target, container, "freezer") / name for container in containers]
-    if any(control.read_text().strip() != thawed for control in controls):
+    control = container_cgroup(target, container, "freezer") / name
+    if control.read_text().strip() != thawed:
         raise RemoteError("a container is already paused", kind=FAILED)
 
-    async def observe(request: HoldFaultRequest) -> str:
-        if is_unified():
-            is_frozen = all("frozen 1" in read_text_or_empty(path.with_name("cgroup.events")) for path in controls)
-        else:
-            is_frozen = all(read_text_or_empty(path) == frozen for path in controls)
-        return f"the kernel has frozen {_names(containers)}" if is_frozen else ""
+    async def observe() -> str:
+        if (state := read_text_or_empty(control)) == thawed:
+            await _require_exit(target, container, f"the pause ended early: container {container.name} was resumed")
+        events = read_text_or_empty(control.with_name("cgroup.events"))
+        is_frozen = "frozen 1" in events if is_unified() else state == frozen
+        return f"the kernel has frozen container {container.name}" if is_frozen else ""
 
-    thaw = [["sh", "-c", f'test ! -e "$0" || echo {thawed} >"$0"', str(control)] for control in controls]
-    async with reverting(target.record, thaw):
-        for control in controls:
-            control.write_text(frozen)
+    thaw = ["sh", "-c", f'test ! -e "$0" || echo {thawed} >"$0"', str(control)]
+    async with reverting(target.record.with_suffix(f".{container.name}"), [thaw]):
+        control.write_text(frozen)
         yield observe
+
+
+def _stressed_bytes(effect: Stress) -> int:
+    machine_bytes = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
+    return effect.memory_bytes + int(machine_bytes * effect.memory_percent / 100)
 
 
 def _stressed_names(target: Target, effect: Stress) -> list[str]:
@@ -98,69 +139,49 @@ def check_stress(target: Target, effect: Stress) -> None:
     names = _stressed_names(target, effect)
     running = [item.container for item in target.runtime.running_containers()]
     cgroups = [container_cgroup(target, item, "memory") for item in running if item.name in names]
-    needed_bytes = sum(min(effect.memory_bytes, _memory_limit(cgroup)) for cgroup in cgroups)
+    needed_bytes = sum(min(_stressed_bytes(effect), _memory_limit(cgroup)) for cgroup in cgroups)
     if shortage := stress_worker.memory_shortage(needed_bytes):
         raise RemoteError(shortage, kind=UNSUPPORTED)
 
 
-@asynccontextmanager
-async def stress(target: Target, effect: Stress) -> AsyncIterator[Observer]:
-    containers = target.running_containers(_stressed_names(target, effect))
-    async with AsyncExitStack() as workers:
-        reports = [await workers.enter_async_context(_run_worker(target, item, effect)) for item in containers]
-
-        async def observe(request: HoldFaultRequest) -> str:
-            if not all(report.done() for report in reports):
-                return ""
-            return "; ".join(
-                f"{report.result()} in {item.name}" for item, report in zip(containers, reports, strict=True)
-            )
-
-        yield observe
+def stress(target: Target, effect: Stress) -> AbstractAsyncContextManager[Observer]:
+    return _in_each_instance(target, _stressed_names(target, effect), partial(_stress_instance, target, effect))
 
 
 @asynccontextmanager
-async def _run_worker(target: Target, container: Container, effect: Stress) -> AsyncIterator[asyncio.Task[str]]:
-    """Start the process that stresses a container, and yield a task that returns its evidence."""
+async def _stress_instance(target: Target, effect: Stress, container: Container) -> AsyncIterator[InstanceObserver]:
+    """A worker that the container's memory limit has killed starts again, as in Chaos Mesh."""
     cgroups = list(dict.fromkeys(container_cgroup(target, container, name) for name in STRESSED_V1_CONTROLLERS))
     limit_bytes = _memory_limit(cgroups[0])
     orders = stress_worker.Orders(
         list(map(str, cgroups)),
         effect.cpu_workers,
         effect.cpu_percent,
-        effect.memory_bytes,
+        _stressed_bytes(effect),
         limit_bytes,
         effect.oom_score_adj,
     )
-    pipe = asyncio.subprocess.PIPE
-    worker = await asyncio.create_subprocess_exec(
-        sys.executable, "-IS", stress_worker.__file__, json.dumps(orders), stdin=pipe, stdout=pipe, stderr=pipe
-    )
+    async with AsyncExitStack() as running:
+        oom_kills = _count_oom_kills(cgroups[0])
+        worker = await running.enter_async_context(running_worker(stress_worker, orders))
 
-    async def read_report() -> str:
-        assert worker.stdout is not None and worker.stderr is not None
-        if line := await worker.stdout.readline():
-            return line.decode().strip()
-        errors = (await worker.stderr.read()).decode(errors="replace").strip()
-        if await worker.wait() == -signal.SIGKILL and effect.memory_bytes and _has_hit_memory_limit(cgroups[0]):
-            return "the stress caused an OOM kill"
-        if not is_running(await target.node.pleg.refresh_container(container.id)) and not errors:
-            return "the stress ran until the container exited"
-        raise RemoteError(f"the stress ended early: {errors.rpartition(chr(10))[2] or 'it was killed'}", kind=FAILED)
+        async def observe() -> str:
+            nonlocal worker, oom_kills
+            if not worker.ending.done():
+                return worker.report and f"{worker.report} in {container.name}"
+            if (count := _count_oom_kills(cgroups[0])) > oom_kills:
+                await running.aclose()
+                oom_kills, worker = count, await running.enter_async_context(running_worker(stress_worker, orders))
+                return f"the stress caused an OOM kill in {container.name}"
+            await _require_exit(target, container, f"the stress ended early: {worker.ending.result()}")
+            return f"the stress ran until container {container.name} exited"
 
-    report = asyncio.ensure_future(read_report())
-    try:
-        yield report
-    finally:
-        report.cancel()
-        with suppress(ProcessLookupError):
-            worker.kill()
-        await asyncio.gather(report, worker.wait(), return_exceptions=True)  # a failure was raised by `observe`
+        yield observe
 
 
-def _has_hit_memory_limit(cgroup: Path) -> bool:
+def _count_oom_kills(cgroup: Path) -> int:
     lines = read_text_or_empty(cgroup / ("memory.events" if is_unified() else "memory.oom_control")).splitlines()
-    return any(line.startswith("oom_kill ") and line != "oom_kill 0" for line in lines)
+    return sum(int(line.split()[1]) for line in lines if line.startswith("oom_kill "))
 
 
 def _memory_limit(cgroup: Path) -> int:

@@ -1,7 +1,8 @@
 """Fails a Pod's DNS queries over UDP.
 
 A rule in the Pod's network namespace redirects the queries for each of its name servers to a relay on its loopback
-interface. The relay answers those that the fault affects, and forwards the others unchanged.
+interface. The relay answers those that a fault affects, and forwards the others unchanged. The faults of a Pod
+share its relays, because separate ones would redirect each other's queries in a circle.
 """
 
 import asyncio
@@ -11,6 +12,7 @@ import re
 import socket
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import ExitStack, asynccontextmanager, suppress
+from dataclasses import dataclass, field
 
 import dns.exception
 import dns.message
@@ -18,13 +20,17 @@ import dns.rcode
 import dns.rdatatype
 import dns.rrset
 
-from kubus.actors.kubelet.faults.guard import reverting
+from kubus.actors.kubelet.faults.guard import SharedContexts, reverting
 from kubus.actors.kubelet.faults.target import Observer, PodNetworkNamespace, Target, require_program
 from kubus.actors.kubelet.messages import UNSUPPORTED, FailDns, HoldFaultRequest
+from kubus.api.machine.resolver import Dns
 from kubus.bus import RemoteError
 from kubus.runtime import environment
 
 DNS_PORT = 53
+# Connection tracking still redirects a long-lived socket to the port of an earlier fault, so relays reuse their ports.
+FIRST_RELAY_PORT = 20053
+MAX_NAME_LENGTH = 253
 HEADER_BYTES = 12
 MAX_QUERY_BYTES = 1232  # the usual EDNS limit; it bounds the time that a Pod can make the kubelet spend on one query
 MAX_DATAGRAM_BYTES = 65535
@@ -36,7 +42,13 @@ RANDOM_NETWORKS = {
 }
 
 
-def faulty_response(effect: FailDns, packet: bytes) -> bytes | None:
+def _is_affected(effect: FailDns, name: str, searches: Sequence[str]) -> bool:
+    """A resolver appends its search domains to the application's name, unless that ends with a dot."""
+    spellings = {name, f"{name}.", *(name.removesuffix(f".{domain.lower().rstrip('.')}") for domain in searches)}
+    return any(fnmatch.fnmatchcase(each, pattern.lower()) for pattern in effect.patterns or ["*"] for each in spellings)
+
+
+def faulty_response(effect: FailDns, packet: bytes, searches: Sequence[str] = ()) -> bytes | None:
     """Return the response to a query that the fault affects, or None to forward the packet."""
     if len(packet) > MAX_QUERY_BYTES:
         return None
@@ -46,31 +58,46 @@ def faulty_response(effect: FailDns, packet: bytes) -> bytes | None:
         (question,) = query.question
     except (dns.exception.DNSException, ValueError):
         return None
-    name = question.name.to_text(omit_final_dot=True).lower()
-    if not any(fnmatch.fnmatchcase(name, pattern.lower().rstrip(".")) for pattern in effect.patterns or ["*"]):
+    if not _is_affected(effect, question.name.to_text(omit_final_dot=True).lower(), searches):
         return None
-    if effect.answer == "error":
-        response.set_rcode(dns.rcode.SERVFAIL)
-    elif (network := RANDOM_NETWORKS.get(question.rdtype)) is not None:
+    if effect.answer == "random" and (network := RANDOM_NETWORKS.get(question.rdtype)) is not None:
         address = network[environment.random().randrange(network.num_addresses)]
         response.answer.append(dns.rrset.from_text(question.name, 0, "IN", question.rdtype, str(address)))
     else:
-        return None
+        response.set_rcode(dns.rcode.SERVFAIL)
     return response.to_wire()
+
+
+@dataclass(eq=False)
+class _Fault:
+    effect: FailDns
+    searches: Sequence[str]
+    failed_servers: set[str] = field(default_factory=set)
+
+    @property
+    def test_name(self) -> str:
+        """The first name that the Pod's resolver asks for when the application uses a short name."""
+        name = re.sub(r"[*?]", "x", next(iter(self.effect.patterns), "chaos.invalid"))
+        expanded = ".".join([name, *self.searches[:1]]).rstrip(".")
+        return name if name.endswith(".") or len(expanded) > MAX_NAME_LENGTH else expanded
 
 
 class _Relay:
     """The relay for one name server."""
 
-    def __init__(self, effect: FailDns, namespace: PodNetworkNamespace, server: str, stack: ExitStack) -> None:
-        self.answered = 0
-        self._effect, self._server, self._version = effect, server, ipaddress.ip_address(server).version
+    def __init__(self, namespace: PodNetworkNamespace, server: str, port: int, stack: ExitStack) -> None:
+        self.faults: list[_Fault] = []
+        self._server, self._version = server, ipaddress.ip_address(server).version
         self._clients: dict[bytes, tuple[bytes, tuple[str, int]]] = {}  # query ID and sender, by the forwarded ID
         self._forwarded = 0
         self._listener, self._upstream, self._tester = (
             stack.enter_context(namespace.create_socket(self._version)) for _ in range(3)
         )
-        self._listener.bind(("127.0.0.1" if self._version == 4 else "::1", 0))
+        loopback = "127.0.0.1" if self._version == 4 else "::1"
+        try:
+            self._listener.bind((loopback, port))
+        except OSError:  # the application uses that port
+            self._listener.bind((loopback, 0))
         self._upstream.connect((server, DNS_PORT))
         self._read(self._listener, self._handle_query, stack)
         self._read(self._upstream, self._handle_response, stack)
@@ -82,8 +109,7 @@ class _Relay:
             f"{queries} udp sport != {self._upstream.getsockname()[1]} redirect to :{self._listener.getsockname()[1]}"
         )
 
-    def send_test_query(self) -> None:
-        name = re.sub(r"[*?]", "x", next(iter(self._effect.patterns), "chaos.invalid"))
+    def send_test_query(self, name: str) -> None:
         self._tester.sendto(dns.message.make_query(name, "A").to_wire(), (self._server, DNS_PORT))
 
     def _read(self, source: socket.socket, handle: Callable[[bytes, tuple[str, int]], None], stack: ExitStack) -> None:
@@ -98,9 +124,13 @@ class _Relay:
         stack.callback(loop.remove_reader, source.fileno())
 
     def _handle_query(self, packet: bytes, sender: tuple[str, int]) -> None:
-        if (response := faulty_response(self._effect, packet)) is not None:
-            self._listener.sendto(response, sender)
-            self.answered += 1
+        responses = []
+        for fault in self.faults:
+            if (response := faulty_response(fault.effect, packet, fault.searches)) is not None:
+                responses.append(response)
+                fault.failed_servers.add(self._server)
+        if responses:
+            self._listener.sendto(responses[-1], sender)  # the latest fault wins, as in Chaos Mesh
             return
         self._forwarded = (self._forwarded + 1) % MAX_PENDING_QUERIES
         query_id = self._forwarded.to_bytes(2)
@@ -112,36 +142,59 @@ class _Relay:
             self._listener.sendto(client[0] + packet[2:], client[1])
 
 
-def name_servers(target: Target) -> Sequence[str]:
-    """Return the name servers of the Pod's resolv.conf. Raises RemoteError if the fault cannot work."""
+_relays: SharedContexts[list[_Relay]] = SharedContexts()
+
+
+def check(target: Target, effect: FailDns) -> Dns:
+    """Return the Pod's resolv.conf. Raises RemoteError if the application would not meet the fault."""
     target.require_own_network()
     require_program("nft")
-    config = target.node.files.dns(target.pod)
-    servers = [server for server in (config.servers if config else ()) if "%" not in server]  # not link-local ones
-    if not servers:
+    config, spec = target.node.files.dns(target.pod), target.pod["spec"]
+    if config is None or not _name_servers(config):
         raise RemoteError("the Pod has no name server", kind=UNSUPPORTED)
-    return [str(ipaddress.ip_address(server)) for server in dict.fromkeys(servers)]
+    if "use-vc" in config.options:
+        raise RemoteError("the Pod's DNS option use-vc selects TCP, and this fault affects only UDP", kind=UNSUPPORTED)
+    aliases = {name for entry in spec.get("hostAliases") or () for name in entry.get("hostnames") or ()}
+    local_names = {"localhost", spec.get("hostname") or target.pod["metadata"]["name"], *aliases}
+    if names := local_names.intersection(map(str.lower, effect.patterns)):
+        raise RemoteError(f"the Pod finds {min(names)!r} in /etc/hosts, without a DNS query", kind=UNSUPPORTED)
+    return config
+
+
+def _name_servers(config: Dns) -> list[ipaddress.IPv4Address | ipaddress.IPv6Address]:
+    return [ipaddress.ip_address(server) for server in dict.fromkeys(config.servers) if "%" not in server]  # link-local
+
+
+@asynccontextmanager
+async def _redirect(target: Target, namespace: PodNetworkNamespace, config: Dns) -> AsyncIterator[list[_Relay]]:
+    table, versions = f"inet {target.record.name}", {ipaddress.ip_address(ip).version for ip in namespace.ips}
+    with ExitStack() as sockets:
+        servers = [str(server) for server in _name_servers(config) if server.version in versions]
+        relays = [_Relay(namespace, server, port, sockets) for port, server in enumerate(servers, FIRST_RELAY_PORT)]
+        lines = [f"table {table} {{", "chain queries { type nat hook output priority -100;"]
+        lines += [*(relay.rule for relay in relays), "}", "}", ""]
+        async with reverting(target.record, [namespace.command("nft", f"table {table}; delete table {table}")]):
+            await namespace.run("nft", "-f", "-", text="\n".join(lines))
+            yield relays
+            await namespace.run("nft", f"list table {table}")  # fails if a program in the Pod has removed it
 
 
 @asynccontextmanager
 async def fail(target: Target, effect: FailDns) -> AsyncIterator[Observer]:
-    namespace, table = await target.network_namespace(), f"inet {target.record.name}"
-    versions = {ipaddress.ip_address(ip).version for ip in namespace.ips}
-    with ExitStack() as sockets:
-        servers = [server for server in name_servers(target) if ipaddress.ip_address(server).version in versions]
-        relays = [_Relay(effect, namespace, server, sockets) for server in servers]
+    namespace, config = await target.network_namespace(), check(target, effect)
+    fault = _Fault(effect, config.searches)
+    async with _relays.using(namespace.sandbox_id, _redirect(target, namespace, config)) as relays:
 
         async def observe(request: HoldFaultRequest) -> str:
             target.require_same_sandbox(namespace)
-            if silent := [relay for relay in relays if not relay.answered]:
-                for relay in silent:
-                    relay.send_test_query()
-                return ""
-            return f"a query got {'SERVFAIL' if effect.answer == 'error' else 'a random address'}" if relays else ""
+            if relays and len(fault.failed_servers) == len(relays):
+                return f"a query got {'SERVFAIL' if effect.answer == 'error' else 'a random address'}"
+            for relay in relays:
+                relay.send_test_query(fault.test_name)
+            return ""
 
-        lines = [f"table {table} {{", "chain queries { type nat hook output priority -100;"]
-        lines += [*(relay.rule for relay in relays), "}"]
-        lines += ["}", ""]
-        async with reverting(target.record, [namespace.command("nft", f"table {table}; delete table {table}")]):
-            await namespace.run("nft", "-f", "-", text="\n".join(lines))
+        with ExitStack() as registrations:
+            for relay in relays:
+                relay.faults.append(fault)
+                registrations.callback(relay.faults.remove, fault)
             yield observe

@@ -1,4 +1,4 @@
-"""Reverts a fault's changes in the kernel, even if the kubelet is killed.
+"""Reverts a fault's changes in the kernel and ends its processes, even if the kubelet is killed.
 
 The commands that revert a change are recorded as a script before the change is made. A shell in a session of its own
 runs the script when its standard input closes, which also happens when the kubelet dies. If that shell is killed too,
@@ -7,14 +7,21 @@ fault.
 """
 
 import asyncio
+import json
 import shlex
 import subprocess
+import sys
 from collections.abc import AsyncIterator, Sequence
-from contextlib import asynccontextmanager
+from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontextmanager, suppress
 from pathlib import Path
+from types import ModuleType
+from typing import Generic, TypeVar
+from weakref import WeakValueDictionary
 
 from kubus.runtime.system.command import CommandError, run
 from kubus.runtime.system.files import atomic_write, make_directory
+
+T = TypeVar("T")
 
 
 class RevertError(CommandError):
@@ -49,3 +56,63 @@ async def revert_recorded_faults(directory: Path) -> None:
     """Run the scripts that an earlier kubelet has left. Raises CommandError."""
     for record in sorted(directory.iterdir()):
         await run("sh", "-c", 'test ! -e "$0" || sh "$0"; rm -f "$0"', str(record))
+
+
+class Worker:
+    """A process that prints its evidence as one line, and exits when its standard input closes."""
+
+    def __init__(self, process: asyncio.subprocess.Process) -> None:
+        self.report = ""
+        self.ending = asyncio.ensure_future(self._follow(process))  # returns why it has ended
+
+    async def _follow(self, process: asyncio.subprocess.Process) -> str:
+        assert process.stdout is not None and process.stderr is not None
+        self.report = (await process.stdout.readline()).decode().strip()
+        errors = (await process.stderr.read()).decode(errors="replace").strip()
+        status = await process.wait()
+        return errors.rpartition("\n")[2] or ("it was killed" if status < 0 else "it has exited")
+
+
+@asynccontextmanager
+async def running_worker(
+    program: ModuleType, *arguments: object, pass_fds: Sequence[int] = ()
+) -> AsyncIterator[Worker]:
+    """Run a module with arguments in JSON, until the context exits or this process dies."""
+    command, pipe = (sys.executable, "-IS", str(program.__file__), *map(json.dumps, arguments)), subprocess.PIPE
+    process = await asyncio.create_subprocess_exec(*command, stdin=pipe, stdout=pipe, stderr=pipe, pass_fds=pass_fds)
+    worker = Worker(process)
+    try:
+        yield worker
+    finally:
+        with suppress(ProcessLookupError):
+            process.kill()
+        await worker.ending
+
+
+class _SharedContext(Generic[T]):
+    value: T
+
+    def __init__(self) -> None:
+        self.users, self.lock, self.stack = 0, asyncio.Lock(), AsyncExitStack()
+
+
+class SharedContexts(Generic[T]):
+    """What a sandbox can have only once. The first fault that needs it creates it, and the last one removes it."""
+
+    def __init__(self) -> None:
+        self._by_sandbox: WeakValueDictionary[str, _SharedContext[T]] = WeakValueDictionary()
+
+    @asynccontextmanager
+    async def using(self, sandbox_id: str, context: AbstractAsyncContextManager[T]) -> AsyncIterator[T]:
+        shared = self._by_sandbox.setdefault(sandbox_id, _SharedContext())
+        async with shared.lock:
+            if not shared.users:
+                shared.value = await shared.stack.enter_async_context(context)
+            shared.users += 1
+        try:
+            yield shared.value
+        finally:
+            async with shared.lock:
+                shared.users -= 1
+                if not shared.users:
+                    await shared.stack.aclose()

@@ -141,13 +141,15 @@ class FaultLeases:
     async def _apply_until_over(self, lease: _Lease, target: Target) -> None:
         effect = lease.request.effect
         await _check(target, effect)
-        async with _apply(target, effect) as observe:
+        async with _apply(target, lease.request) as observe:
             target.node.log.info("injecting a fault", pod=pods.key(target.pod), effect=repr(effect))
             while not lease.is_over:
                 evidence = await observe(lease.request)
                 lease.status = FaultStatus(target.record.name, lease.status.evidence or evidence)
                 lease.observed.set()
                 await lease.wait_for_renewal()
+            if lease.status.evidence:
+                await observe(lease.request)  # it may have ended since the last renewal
 
 
 async def _explain(error: Exception, target: Target) -> RemoteError:
@@ -161,7 +163,7 @@ async def _explain(error: Exception, target: Target) -> RemoteError:
     if status is None or not status.sandbox.ready or isinstance(error, ContainerRuntimeError):
         return RemoteError(str(error), kind=NOT_RUNNING)
     return RemoteError(
-        f"cannot {'revert' if isinstance(error, RevertError) else 'apply'} the fault: {error}", kind=FAILED
+        f"cannot {'revert' if isinstance(error, RevertError) else 'hold'} the fault: {error}", kind=FAILED
     )
 
 
@@ -184,13 +186,13 @@ async def _check(target: Target, effect: Effect) -> None:
         case FailDns():
             from kubus.actors.kubelet.faults import dns_relay  # only this fault needs dnspython
 
-            dns_relay.name_servers(target)
+            dns_relay.check(target, effect)
         case _:
             await packets.check(target, effect)
 
 
-def _apply(target: Target, effect: Effect) -> AbstractAsyncContextManager[Observer]:
-    match effect:
+def _apply(target: Target, request: HoldFaultRequest) -> AbstractAsyncContextManager[Observer]:
+    match effect := request.effect:
         case KillContainers():
             return containers.kill(target, effect)
         case StopContainers():
@@ -208,4 +210,4 @@ def _apply(target: Target, effect: Effect) -> AbstractAsyncContextManager[Observ
 
             return dns_relay.fail(target, effect)
         case _:
-            return packets.disturb(target, effect)
+            return packets.disturb(target, effect, request)

@@ -52,9 +52,17 @@ def _use_cpu(percent: float) -> None:
         time.sleep(PERIOD_S * (1 - percent / 100))
 
 
+def _is_of_container(pid: str) -> bool:
+    """The workers of all faults are children of the kubelet, and must not keep each other alive."""
+    try:
+        return int(Path("/proc", pid, "stat").read_bytes().rpartition(b")")[2].split()[1]) != os.getppid()
+    except OSError:  # it has exited
+        return False
+
+
 def _exit_if_over(orders: Orders, wait_s: float) -> None:
     is_released = bool(select.select([sys.stdin], [], [], wait_s)[0])
-    if is_released or len(Path(orders.cgroups[0], "cgroup.procs").read_text().split()) < 2:
+    if is_released or not any(map(_is_of_container, Path(orders.cgroups[0], "cgroup.procs").read_text().split())):
         sys.exit(0)
 
 

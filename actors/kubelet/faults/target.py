@@ -24,6 +24,7 @@ if TYPE_CHECKING:
     from kubus.api_types.core_v1 import Pod
 
 # Called with each renewal of a fault. Returns the evidence that it has taken effect, or "" if there is none yet.
+# Called again at its end, and raises if the effect has not lasted.
 Observer = Callable[[HoldFaultRequest], Awaitable[str]]
 
 

@@ -1,6 +1,7 @@
 """The decisions behind the faults of Pods. tests/chaos/long_pod_faults.py checks them against the kernel."""
 
 import ipaddress
+import random
 
 import dns.message
 import dns.rcode
@@ -9,7 +10,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from kubus.actors.kubelet.faults.dns_relay import faulty_response
-from kubus.actors.kubelet.faults.packets import queue_arguments, render_table
+from kubus.actors.kubelet.faults.packets import render_table
+from kubus.actors.kubelet.faults.queue_worker import DESTINATION, MAX_QUEUED_FRAMES, Queue
+from kubus.actors.kubelet.faults.queues import queue_arguments
 from kubus.actors.kubelet.messages import DropPackets, EmulateNetwork, FailDns, HoldFaultRequest
 from kubus.bus import RemoteError
 
@@ -41,7 +44,7 @@ def test_a_damaged_query_is_answered_or_forwarded(position, damage, answer):
     assert response is None or response[:2] == packet[:2]
 
 
-def test_only_uncorrelated_loss_works_without_netem():
+def test_only_uncorrelated_loss_needs_no_queue():
     assert queue_arguments(EmulateNetwork(loss_percent=5)) == []
     assert queue_arguments(EmulateNetwork(loss_percent=5, loss_correlation=1))[:2] == ["netem", "loss"]
     assert queue_arguments(EmulateNetwork(delay_ms=5))[:2] == ["netem", "delay"]
@@ -50,4 +53,35 @@ def test_only_uncorrelated_loss_works_without_netem():
 def test_an_address_cannot_add_rules():
     request = HoldFaultRequest("", "", "", "", DropPackets(), destinations=("10.0.0.1 } accept",))
     with pytest.raises(RemoteError, match="does not appear to be"):
-        render_table("test", request, 0)
+        render_table("test", request, "drop")
+
+
+@pytest.mark.parametrize(
+    ("pattern", "fails"),
+    [("db", True), ("db.shop", True), ("db.shop.svc", True), ("db.", False), ("shop", False), ("db.other", False)],
+)
+def test_a_short_name_fails_with_the_search_domains(pattern, fails):
+    query = dns.message.make_query("db.shop.svc.cluster.local", "A").to_wire()
+    searches = ["shop.svc.cluster.local", "svc.cluster.local", "cluster.local"]
+    assert (faulty_response(FailDns((pattern,)), query, searches) is not None) == fails
+
+
+@pytest.mark.parametrize(
+    ("settings", "count", "due_s"),
+    [
+        ({"delay_ms": 500, "duplicate_percent": 100}, 1, [0.5, 0.5]),
+        ({"delay_ms": 500, "reorder_percent": 100, "reorder_gap": 3}, 4, [0, 0.5, 0.5, 0.5]),
+        ({"loss_percent": 100, "loss_correlation": 100}, 9, []),
+        ({"delay_ms": 500, "bit_s": 800}, 2, [1.5, 2.5]),
+        ({"bit_s": 800, "burst_bytes": 200, "queue_bytes": 400}, 9, [0, 0, 1, 2]),
+        ({"delay_ms": 1000}, MAX_QUEUED_FRAMES + 1, [1] * MAX_QUEUED_FRAMES),
+    ],
+)
+def test_the_queue_in_user_space_schedules_frames_of_100_bytes(settings, count, due_s):
+    queue, frame, found = Queue(settings, random.Random(0)), bytes(DESTINATION + 100), []
+    for _ in range(count):
+        queue.add(frame, 0)
+    while (wait_s := queue.wait_s(0)) is not None:
+        found.append(wait_s)
+        assert queue.pop() == frame
+    assert found == due_s
