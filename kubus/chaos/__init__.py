@@ -24,6 +24,8 @@ chaos_mesh     translates the manifests of Chaos Mesh into faults of Pods
 nodes          the nodes that can be cut off: network namespaces and containers
 links          partitions and throttles their links
 site           the cluster's machines, endpoints and networks
+workflows      lays out its Workflows and Schedules in time
+hosts          resolves the Services and other hosts of a fault of packets
 options        the options of a run
 schedule       injects each fault when it is due
 workload       runs the user's writes and reads against an application

@@ -28,6 +28,8 @@ from kubus.bus.address import node_of
 from kubus.runtime.names import parse_namespace
 from kubus.thread_safety import prepared
 
+MAX_FAULT_DURATION_S = 1e9  # as good as forever, but still valid for timers
+
 
 class KillFault(msgspec.Struct, frozen=True, tag_field="fault", tag="kill"):
     """A fault that kills the process of a Kubus component, which the process supervisor then restarts."""
@@ -210,7 +212,7 @@ class PodFault(msgspec.Struct, frozen=True, omit_defaults=True, tag_field="fault
 
     pods: PodSelection
     effect: Effect | DeletePods
-    for_s: Annotated[float, msgspec.Meta(ge=0, le=1e9)] = 0.0
+    for_s: Annotated[float, msgspec.Meta(ge=0, le=MAX_FAULT_DURATION_S)] = 0.0
     peers: PodSelection | None = None
     hosts: tuple[str, ...] = ()  # IP addresses, CIDRs or DNS names
     tcp_hosts: tuple[tuple[str, Port], ...] = ()  # further hosts, each for one TCP port
@@ -249,6 +251,7 @@ class PodFault(msgspec.Struct, frozen=True, omit_defaults=True, tag_field="fault
             case Stress():
                 loads = [f"{effect.cpu_workers * effect.cpu_percent / 100:g} CPU"] * bool(effect.cpu_workers)
                 loads += [f"{effect.memory_bytes / 2**20:.0f} MiB"] * bool(effect.memory_bytes)
+                loads += [f"{effect.memory_percent:g} % of the machine's memory"] * bool(effect.memory_percent)
                 default = "the first container" if effect.first_container_only else "each container"
                 return f"use {' and '.join(loads)} in {', '.join(effect.containers) or default} of"
             case FailDns():

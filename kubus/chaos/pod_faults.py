@@ -116,7 +116,7 @@ def delay_packets(
     count: int | None = None,
     timeout_s: float | None = None,
 ) -> AbstractContextManager[FaultProof]:
-    """Delay the packets that the Pods send, or those that they send to `peers`. The nodes' kernels need netem."""
+    """Delay the packets that the Pods send, or those that they send to `peers`."""
     effect = {"type": "netem", "delay_ms": delay_ms, "jitter_ms": jitter_ms}
     return inject_effect(cluster, effect, pods, namespace, count, timeout_s, peers, peer_namespace)
 
@@ -146,7 +146,10 @@ def fail_dns(
     count: int | None = None,
     timeout_s: float | None = None,
 ) -> AbstractContextManager[FaultProof]:
-    """Answer the Pods' DNS queries with SERVFAIL, or only those for `names`, which can contain `*` and `?`."""
+    """Answer the Pods' DNS queries with SERVFAIL, or only those for `names`, which can contain `*` and `?`.
+
+    Give a name as the application does, such as "db". It also fails with each of the Pod's search domains.
+    """
     return inject_effect(cluster, {"type": "dns", "patterns": as_list(names)}, pods, namespace, count, timeout_s)
 
 

@@ -4,8 +4,6 @@ A kubelet holds a fault on a lease, which this module renews. Nothing here has t
 """
 
 import asyncio
-import ipaddress
-import socket
 import uuid
 from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import asynccontextmanager, suppress
@@ -37,6 +35,7 @@ from kubus.api.selectors import SelectorError
 from kubus.bus import BusError, Client, Refused, RemoteError, Request, ipc_endpoint
 from kubus.bus.address import with_server_name
 from kubus.chaos.faults import NODE_POWER_LOSS, DeletePods, PodFault, PodSelection, pods_on_nodes
+from kubus.chaos.hosts import resolve_hosts
 from kubus.chaos.plan import InvalidFaultsError
 from kubus.chaos.pod_selection import (
     Assignment,
@@ -78,7 +77,7 @@ class PodInjector:
         """Raise InvalidFaultsError unless each fault can work in every Pod that it may choose. Raises BusError."""
         checked = set()
         for fault in faults:
-            await _resolve_hosts(fault)
+            await resolve_hosts(self.api, fault)
             for selection in filter(None, (fault.pods, fault.peers)):
                 for pod in await self._find_candidates(selection):
                     if not isinstance(fault.effect, DeletePods) and (uid_of(pod), fault.effect) not in checked:
@@ -184,7 +183,7 @@ class _HeldFault:
             raise NoEffectError("the leader is unknown")
         began_s = event_loop_time()
         try:
-            self._hosts = await _resolve_hosts(self._fault)
+            self._hosts = await resolve_hosts(self._api, self._fault)
         except InvalidFaultsError as error:
             raise NoEffectError(str(error)) from None
         while True:
@@ -329,23 +328,3 @@ def _is_temporary(error: BusError) -> bool:
 def _describe(pod: Object, error: BusError) -> str:
     advice = "; faults of Pods need a current kubelet and a control-plane machine" * isinstance(error, Refused)
     return f"Pod {key_of(pod)} on {pod['spec']['nodeName']}: {error.message}{advice}"
-
-
-async def _resolve_hosts(fault: PodFault) -> tuple[list[str], list[tuple[str, int]]]:
-    ports = [(network, port) for host, port in fault.tcp_hosts for network in await _resolve([host])]
-    return await _resolve(fault.hosts), ports
-
-
-async def _resolve(hosts: Sequence[str]) -> list[str]:
-    """Return the CIDRs of addresses, CIDRs and DNS names. Raises InvalidFaultsError."""
-    networks = []
-    for host in hosts:
-        try:
-            networks.append(str(ipaddress.ip_network(host.partition("%")[0], strict=False)))
-        except ValueError:
-            try:
-                found = await asyncio.get_running_loop().getaddrinfo(host, None, type=socket.SOCK_DGRAM)
-            except (OSError, ValueError) as error:
-                raise InvalidFaultsError(f"cannot resolve the host {host!r}: {error}") from None
-            networks += sorted(str(entry[4][0]) for entry in found)
-    return networks

@@ -15,7 +15,8 @@ from kubus.actors.kubelet.messages import (
 )
 from kubus.api.objects.pods import is_ready
 from kubus.chaos.faults import DeletePods, PodFault, PodKillFault, PodSelection
-from kubus.chaos.observations import UNPROVED, Event
+from kubus.chaos.hosts import resolve_hosts
+from kubus.chaos.observations import FAULT_REVERTED, FAULT_VERIFIED, UNPROVED, Event
 from kubus.chaos.options import ChaosOptions
 from kubus.chaos.plan import InvalidFaultsError, ScheduledFault
 from kubus.chaos.pod_injector import PodInjector
@@ -154,3 +155,29 @@ def test_faults_strike_their_target_and_the_verdict_names_the_application(target
     (struck,) = [event.pods for event in run.events if event.pods]
     assert len(struck) == count and (target != "leader" or struck == ("db-3",))
     assert str(run.result).startswith("passed: StatefulSet default/db recovered") and "in 2 of 2" in str(run.result)
+
+
+def test_a_serial_step_waits_for_a_predecessor_that_is_late():
+    first, second = PodFault(APP, StopContainers(), 5, name="a"), PodFault(APP, DeletePods(), name="b", after=("a",))
+    deployment = deployment_manifest() | {"metadata": {"name": "app", "namespace": "default"}}
+    steps = ScheduledFault(0, first), ScheduledFault(1, second)
+    events = disturb(ChaosOptions(0, 1.0, None, steps=steps), objects=[deployment]).events
+    assert [event.step for event in events if event.what in (FAULT_VERIFIED, FAULT_REVERTED)] == [0, 0, 1, 1]
+
+
+def test_a_host_can_be_a_service(cluster: InProcessCluster):
+    async def resolve(host: str) -> list[str] | str:
+        try:
+            return (await resolve_hosts(cluster.api, PodFault(APP, DropPackets(), hosts=(host,))))[0]
+        except InvalidFaultsError as error:
+            return str(error)
+
+    for name, address in (("db", "10.96.0.77"), ("members", "None")):
+        spec = {"selector": {"app": "rollout"}, "ports": [{"port": 80}], "clusterIP": address}
+        cluster.run(cluster.api.create("services", {"metadata": {"name": name}, "spec": spec}, "default"))
+    cluster.settle()
+    for host in ("db", "DB.default", "db.default.svc", "db.default.svc.cluster.local."):
+        assert cluster.run(resolve(host)) == ["10.96.0.77"]
+    assert cluster.run(resolve("members.default.svc")) == sorted(pod["status"]["podIP"] for pod in pods_of(cluster))
+    for host in ("db.other.svc.cluster.local", "none.members.default.svc"):
+        assert "no Service has an address" in cluster.run(resolve(host))

@@ -1,6 +1,4 @@
-"""The translation of Chaos Mesh's manifests. The expected values follow its API reference and tc(8)."""
-
-import random
+"""The translation of Chaos Mesh's manifests. The expected values follow its source and tc(8)."""
 
 import msgspec
 import pytest
@@ -15,25 +13,16 @@ from kubus.actors.kubelet.messages import (
     StopContainers,
     Stress,
 )
-from kubus.chaos.chaos_mesh import API_VERSION, read_faults, translate
+from kubus.chaos.chaos_mesh import read_faults
 from kubus.chaos.faults import DeletePods, PodFault, PodSelection
 from kubus.chaos.plan import ScheduledFault
+from tests.kubus.chaos.manifests import manifest, steps_of
 
 LOSS = "action: loss, loss: {loss: '25'}"
 
 
-def manifest(kind: str, spec: str) -> dict:
-    defaults = {"mode": "all", "selector": {}}
-    return {
-        "apiVersion": API_VERSION,
-        "kind": kind,
-        "metadata": {"name": "test"},
-        "spec": defaults | yaml.safe_load(f"{{{spec}}}"),
-    }
-
-
 def fault_of(kind: str, spec: str) -> PodFault:
-    return translate(manifest(kind, spec), random.Random(0), "shop", 30.0)
+    return steps_of(manifest(kind, spec), namespace="shop")[0].fault
 
 
 @pytest.mark.parametrize(
@@ -54,6 +43,13 @@ def fault_of(kind: str, spec: str) -> PodFault:
             "NetworkChaos",
             "action: bandwidth, bandwidth: {rate: 1mbps, limit: 200, buffer: 100, peakrate: 9000000, minburst: 50}",
             LimitBandwidth(8 * 10**6, burst_bytes=100, queue_bytes=200, peak_bit_s=9 * 10**6, peak_burst_bytes=50),
+            30,
+        ),
+        ("NetworkChaos", "action: delay, loss: {loss: '1'}, duration: null", EmulateNetwork(1), 30),
+        (
+            "StressChaos",
+            "stressors: {memory: {workers: 1, size: 25%}}",
+            Stress(memory_percent=25, first_container_only=True),
             30,
         ),
         ("DNSChaos", "action: random, patterns: ['a.*', 'b.?om']", FailDns(("a.*", "b.?om"), "random"), 30),
@@ -110,7 +106,7 @@ def test_selectors_and_modes_become_selections(spec, selection):
         ("PodChaos", "action: pod-kill, scheduler: {cron: '@every 1m'}", "`scheduler`"),
         ("PodChaos", "action: pod-pause", "'pod-pause'"),
         ("PodChaos", "action: container-kill", "containerNames"),
-        ("PodChaos", "action: pod-failure, gracePeriod: 1", "gracePeriod"),
+        ("PodChaos", "action: pod-failure, duration: -1s", "'-1s'"),
         ("PodChaos", "action: pod-failure, duration: soon", "'soon'"),
         ("PodChaos", "action: pod-kill, mode: fixed", "mode fixed"),
         ("PodChaos", "action: pod-kill, selector: {labelSelector: {a: b}}", "`labelSelector` - at `spec.selector`"),
@@ -123,11 +119,10 @@ def test_selectors_and_modes_become_selections(spec, selection):
         ("NetworkChaos", "action: loss, loss: {loss: '101'}", "'101'"),
         ("NetworkChaos", "action: loss, loss: {loss: '0'}", "would not affect any packet"),
         ("NetworkChaos", "action: delay", "needs the field delay"),
-        ("NetworkChaos", "action: partition, loss: {loss: '1'}", "field loss"),
         ("NetworkChaos", "action: netem, rate: {rate: fast}", "'fast'"),
         ("DNSChaos", "action: error, patterns: ['*.org']", r"'\*.org'"),
         ("StressChaos", "stressors: {cpu: {workers: 1, options: [--cpu 2]}}", "`options`"),
-        ("StressChaos", "stressors: {memory: {workers: 1, size: 25%}}", "'25%'"),
+        ("StressChaos", "stressors: {memory: {workers: 1, size: 125%}}", "'125'"),
         ("StressChaos", "stressors: {}", "neither CPU time nor memory"),
     ],
 )
@@ -159,3 +154,18 @@ def test_files_are_read_with_a_limit_and_errors_have_their_line(tmp_path):
 def test_an_empty_or_malformed_name_is_refused(spec):
     with pytest.raises(ValueError, match=r"matching regex|not a valid namespace|is empty"):
         fault_of("NetworkChaos", f"action: partition, {spec}")
+
+
+@pytest.mark.parametrize(
+    ("kind", "spec", "effect", "field"),
+    [
+        ("PodChaos", "action: pod-failure, gracePeriod: 1", StopContainers(), "gracePeriod"),
+        ("PodChaos", "action: pod-kill, containerNames: [a]", DeletePods(), "containerNames"),
+        ("NetworkChaos", "action: partition, loss: {loss: '1'}", DropPackets(), "loss"),
+        ("NetworkChaos", f"{LOSS}, bandwidth: {{rate: 1bps, limit: 1, buffer: 1}}", EmulateNetwork(25), "bandwidth"),
+    ],
+)
+def test_a_field_that_chaos_mesh_ignores_gets_a_warning(kind, spec, effect, field):
+    warnings = []
+    assert steps_of(manifest(kind, spec), warn=warnings.append)[0].fault.effect == effect
+    assert warnings == [f"{kind}/test: the field {field} has no effect here"]

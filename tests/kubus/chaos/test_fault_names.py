@@ -1,0 +1,17 @@
+"""Each name of a fault works with and without `--simulate`."""
+
+from kubus.chaos import plan
+from kubus.chaos.fault_names import KINDS_BY_NAME, real_kinds, simulated_kinds
+from kubus.simulation.faults import plan as simulated_plan
+
+
+def test_names_and_aliases_reach_the_kinds_of_both_planners():
+    for name, kinds in KINDS_BY_NAME.items():
+        assert kinds.real in plan.FAULT_KINDS and kinds.simulated in simulated_plan.FAULT_KINDS
+        assert set(simulated_kinds([name, *kinds])) == {kinds.simulated}
+        assert set(real_kinds({name, *kinds} - {"power-loss"}, has_pods=False)) == {kinds.real}
+
+
+def test_faults_of_pods_and_of_data_keep_their_meaning():
+    assert real_kinds(["pause", "stop", "partition"], has_pods=True) == ["pause", "stop", "partition"]
+    assert real_kinds(["power-loss", "node-down"], has_pods=False) == ["power-loss", "node-down"]
