@@ -218,6 +218,8 @@ class _HeldFault:
                 return None
             if not status.evidence:
                 self._waiting_for = f"nothing was observed in Pod {key_of(assignment.pod)}"
+                if isinstance(self._fault.effect, EmulateNetwork) and self._fault.effect.loss_correlation:
+                    self._waiting_for += "; netem's correlation can prevent every loss, so try it with 0"
                 if assignment.destinations or not assignment.sources:
                     return None
         evidence = {key_of(each.pod): status.evidence for each, status in statuses if status.evidence}

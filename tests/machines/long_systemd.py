@@ -172,7 +172,7 @@ class NodeTests:
         assert "203.0.113.2" in pod.exec("nslookup -type=a wiki.vpn.test.")
 
     def test_faults_of_pods_take_effect_and_end(self, cluster: Cluster):
-        ssh("modprobe --all sch_netem sch_htb sch_tbf nft_fwd_netdev nft_numgen")  # a user cannot load all of them
+        ssh("modprobe --all sch_netem sch_htb sch_tbf nft_numgen")  # a user cannot load all of them
         pod, peer = (Pod.create(name, resources=resources("500m", "128Mi")) for name in ("faulty", "peer"))
         address = peer.wait_until_running().status()["podIP"]
         cgroup = pod.wait_until_running().container_cgroup()

@@ -19,6 +19,7 @@ from kubus.actors.kubelet.faults.queues import (
     IpNetwork,
     can_void_frames,
     is_in_kernel,
+    only_loses,
     open_queue,
     queue_arguments,
     void_frame,
@@ -156,8 +157,8 @@ async def _count_dropped(namespace: PodNetworkNamespace, table: str) -> int:
 def _send_test_packets(namespace: PodNetworkNamespace, request: HoldFaultRequest) -> None:
     """Send packets that the fault must affect, in case the Pod is idle. No router forwards them."""
     effect = request.effect
-    loss_percent = effect.loss_percent if isinstance(effect, EmulateNetwork) and not queue_arguments(effect) else 0
-    count = min(MAX_TEST_PACKETS, math.ceil(300 / (loss_percent or 100)))  # three losses on average
+    loss_percent = effect.loss_percent if isinstance(effect, EmulateNetwork) and only_loses(effect) else 0
+    count = min(MAX_TEST_PACKETS, math.ceil(300 / (loss_percent or 100)))  # three uncorrelated losses on average
     for own_ip in map(ipaddress.ip_address, namespace.ips):
         family = socket.AF_INET if own_ip.version == 4 else socket.AF_INET6
         addresses = _test_addresses(request.destinations, own_ip.version)

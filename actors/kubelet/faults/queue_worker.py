@@ -1,7 +1,7 @@
 """The program that stands in for netem or a token bucket. It imports only the standard library.
 
 It inherits a packet socket that captures the frames which a fault has voided, repairs them, and sends them again when
-they are due. It prints one line for the first frame, and exits when its standard input closes.
+they are due. It prints one line as evidence, and exits when its standard input closes.
 """
 
 import heapq
@@ -34,6 +34,9 @@ class Queue:
         self._numbers = itertools.count()
         self._queued_bytes = self._delayed_in_a_row = 0
         self._refilled_s: dict[str, float] = {}  # when each token bucket is full again
+
+    def __len__(self) -> int:
+        return len(self._frames)
 
     def add(self, frame: bytes, now_s: float) -> None:
         for _ in range(1 + self._happens("duplicate") - self._happens("loss")):
@@ -82,16 +85,16 @@ class Queue:
         return bytes(damaged)
 
 
-def main(tap: socket.socket, queue: Queue) -> None:
+def main(tap: socket.socket, queue: Queue, must_lose: bool) -> None:
     interface, *_, own_address = tap.getsockname()
     has_reported = False
     while sys.stdin not in (readable := select.select([sys.stdin, tap], [], [], queue.wait_s(time.monotonic()))[0]):
         if readable:
-            frame = tap.recv(MAX_FRAME_BYTES)
+            frame, queued = tap.recv(MAX_FRAME_BYTES), len(queue)
             if frame[SOURCE] == DIVERTED and frame[PAYLOAD:] and (ether_type := ETHER_TYPES.get(frame[PAYLOAD] >> 4)):
                 queue.add(frame[:SOURCE] + own_address + ether_type.to_bytes(2) + frame[PAYLOAD:], time.monotonic())
-            if not has_reported:
-                print("a queue in user space has received packets", flush=True)
+            if not has_reported and (not must_lose or len(queue) == queued):
+                print(f"a queue in user space has {'dropped' if must_lose else 'received'} packets", flush=True)
                 has_reported = True
         while queue.wait_s(time.monotonic()) == 0:
             frame = queue.pop()
@@ -100,4 +103,5 @@ def main(tap: socket.socket, queue: Queue) -> None:
 
 
 if __name__ == "__main__":
-    main(socket.socket(fileno=int(sys.argv[1])), Queue(json.loads(sys.argv[2]), random.Random()))
+    descriptor, settings, must_lose = map(json.loads, sys.argv[1:])
+    main(socket.socket(fileno=descriptor), Queue(settings, random.Random()), must_lose)

@@ -67,7 +67,7 @@ def queue_arguments(effect: PacketEffect) -> list[str]:
         effect = _with_sizes(effect)
         peak = f"peakrate {effect.peak_bit_s}bit mtu {effect.peak_burst_bytes}" if effect.peak_bit_s else ""
         return f"tbf rate {effect.bit_s}bit burst {effect.burst_bytes} limit {effect.queue_bytes} {peak}".split()
-    if isinstance(effect, DropPackets) or (effect.loss_percent and effect == EmulateNetwork(effect.loss_percent)):
+    if isinstance(effect, DropPackets) or (only_loses(effect) and not effect.loss_correlation):
         return []
     words = "netem"
     if effect.delay_ms:
@@ -87,6 +87,13 @@ def queue_arguments(effect: PacketEffect) -> list[str]:
     if effect.bit_s:
         words += f" rate {effect.bit_s}bit"
     return words.split()
+
+
+def only_loses(effect: PacketEffect) -> bool:
+    """Such an effect is proved only by a loss. With a high correlation, netem may never lose a packet."""
+    return isinstance(effect, EmulateNetwork) and not (
+        effect.delay_ms or effect.duplicate_percent or effect.corrupt_percent or effect.bit_s
+    )
 
 
 async def is_in_kernel(effect: PacketEffect) -> bool:
@@ -171,6 +178,8 @@ async def _kernel_queue(
     async def read_evidence() -> str:
         for qdisc in await _list_qdiscs(namespace):
             if qdisc["handle"] == handle:
+                if only_loses(effect):
+                    return f"{qdisc['drops']} packets were dropped" if qdisc["drops"] else ""
                 count = qdisc["packets"] + qdisc["drops"] + qdisc["qlen"]
                 return f"the {arguments[0]} queue has received {count} packets" if count else ""
         raise RemoteError("the fault ended early: another program has removed its queue", kind=FAILED)
@@ -196,7 +205,9 @@ async def _worker_queue(namespace: PodNetworkNamespace, effect: PacketEffect, nu
     with create_socket_in_namespace(namespace.path, sockets.packet_family(), socket.SOCK_RAW) as tap:
         header_end = number << 16 | VOID_ETHER_TYPE
         sockets.capture_frames(tap, POD_INTERFACE, header_end, RESENT_MARKS[number], CAPTURE_BUFFER_BYTES)
-        async with running_worker(queue_worker, tap.fileno(), settings, pass_fds=[tap.fileno()]) as worker:
+        async with running_worker(
+            queue_worker, tap.fileno(), settings, only_loses(effect), pass_fds=[tap.fileno()]
+        ) as worker:
 
             def require_worker(networks: Sequence[IpNetwork]) -> None:
                 if worker.ending.done():
