@@ -63,6 +63,7 @@ CLUSTERS = [
     rotating("node-pools", 9, each("real_nodes/test_pool_{}.py", "hook losses sizes")),
     Unit("faults", 6, "chaos chaos/long_pod_faults.py"),
     Unit("disks", 7, "chaos/long_disk_faults.py e2e/long_virtual_disks.py"),
+    rotating("fault-pairs", 3, "chaos/long_fault_pairs.py"),
     *series(Unit("administration", 5, ADMINISTRATION, seeds=ADMIN_SEED), 4),
     *series(Unit("administration-alone", 4, f"{ADMINISTRATION}::*[one]", seeds=ADMIN_SEED), 4, required=0),
     rotating("advice", 10, "e2e/long_following_advice.py e2e/long_following_advice_on_machines.py"),
