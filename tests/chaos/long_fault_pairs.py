@@ -44,7 +44,7 @@ def check_effects(workload: Workload, *faults: str) -> None:
     assert int(memory_bytes) // (30 * 2**20) == faults.count("memory")
 
 
-@pytest.mark.parametrize(("first", "second"), itertools.combinations_with_replacement(FAULTS, 2))
+@pytest.mark.parametrize(("first", "second"), list(itertools.combinations_with_replacement(FAULTS, 2)))
 def test_two_faults_add_up_and_end_separately(workload: Workload, first, second):
     with ExitStack() as earlier:
         earlier.enter_context(FAULTS[first](workload.connection))

@@ -44,7 +44,7 @@ class Workload:
         self.cluster, self.connection = cluster, connection
 
     def pod(self, app: str) -> dict:
-        pods = self.cluster.get("pods", "-l", f"app={app}")["items"]
+        pods = self.connection.objects("pods", "default", label_selector=f"app={app}")
         (pod,) = [pod for pod in pods if "deletionTimestamp" not in pod["metadata"]]
         return pod
 
@@ -52,10 +52,10 @@ class Workload:
         return self.pod(app)["status"]["podIP"]
 
     def service_ip(self, app: str) -> str:
-        return self.cluster.get("service", app)["spec"]["clusterIP"]
+        return self.connection.get("services", app)["spec"]["clusterIP"]
 
     def shell(self, app: str, script: str) -> str:
-        return self.cluster.kubectl("exec", self.pod(app)["metadata"]["name"], "--", "sh", "-c", script).strip()
+        return self.connection.exec(self.pod(app)["metadata"]["name"], "sh", "-c", script, timeout_s=120).strip()
 
     def reachable(self, app: str, *addresses: str, limit_s: float = 1) -> list[bool]:
         attempts = [
