@@ -2,6 +2,8 @@
 
 import asyncio
 import os
+import re
+import signal
 import sys
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontextmanager, suppress
@@ -27,6 +29,7 @@ from kubus.node.machine import CGROUP_ROOT, read_text_or_empty, uses_cgroups
 
 STRESSED_V1_CONTROLLERS = ("memory", "cpu", "cpuacct")
 KILL_WAIT_S = 1.0  # without a grace period, Docker would ignore the chosen signal and send SIGTERM first
+START_TIME_FIELD = 19  # in /proc/PID/stat, after the program's name
 EXIT_POLLS, EXIT_POLL_S = 30, 0.1  # an effect ends with its container, and the runtime reports that a little later
 
 InstanceObserver = Callable[[], Awaitable[str]]  # as an Observer, for one instance of a container
@@ -111,16 +114,28 @@ async def _pause_instance(target: Target, container: Container) -> AsyncIterator
         raise RemoteError("a container is already paused", kind=FAILED)
 
     async def observe() -> str:
+        if not is_unified() and _is_being_killed(control.parent):
+            control.write_text(thawed)  # in cgroup v1, not even SIGKILL ends a frozen process
+            return ""
         if (state := read_text_or_empty(control)) == thawed:
             await _require_exit(target, container, f"the pause ended early: container {container.name} was resumed")
         events = read_text_or_empty(control.with_name("cgroup.events"))
         is_frozen = "frozen 1" in events if is_unified() else state == frozen
         return f"the kernel has frozen container {container.name}" if is_frozen else ""
 
-    thaw = ["sh", "-c", f'test ! -e "$0" || echo {thawed} >"$0"', str(control)]
+    thaw = ["sh", "-c", f'echo {thawed} 2>&- >"$0" || test ! -e "$0" || echo cannot thaw "$0" >&2', str(control)]
     async with reverting(target.record.with_suffix(f".{container.name}"), [thaw]):
         control.write_text(frozen)
         yield observe
+
+
+def _is_being_killed(cgroup: Path) -> bool:
+    """Return whether SIGKILL is pending for a container's main process, which is its oldest."""
+    pids = read_text_or_empty(cgroup / "cgroup.procs").split()
+    stats = {int(pid): read_text_or_empty(Path("/proc", pid, "stat")).rpartition(")")[2].split() for pid in pids}
+    _, oldest = min(((int(fields[START_TIME_FIELD]), pid) for pid, fields in stats.items() if fields), default=(0, 0))
+    pending = re.search(r"^ShdPnd:\s+(\w+)", read_text_or_empty(Path(f"/proc/{oldest}/status")), re.MULTILINE)
+    return pending is not None and bool(int(pending[1], 16) >> (signal.SIGKILL - 1) & 1)
 
 
 def _stressed_bytes(effect: Stress) -> int:
