@@ -185,6 +185,8 @@ def generate_schedule(
         raise InvalidFaultsError(f"no fault affects the Pods; add one of kill, {', '.join(POD_EFFECTS)}")
     if targets.peers and set(PACKET_FAULT_KINDS).isdisjoint(wanted):
         raise InvalidFaultsError(f"no fault affects the peers; add one of {', '.join(PACKET_FAULT_KINDS)}")
+    if "minority" in targets.aim.targets and targets.pod_count in (1, 2):
+        raise InvalidFaultsError(f"a minority needs at least three Pods, not {targets.pod_count}; use the target one")
     kinds = [_fault_generator_for_kind(kind_name, targets) for kind_name in wanted]
     rng = Rng(seed)
     steps: list[ScheduledFault] = []

@@ -22,7 +22,7 @@ from kubus.chaos.observations import PROBE_EVENT, Outage
 from kubus.chaos.steady_state import NotSteady
 from kubus.chaos.timeline import TimelineRecorder
 from kubus.chaos.verdict import is_tolerated
-from kubus.chaos.workload.forked import CallError, describe_error
+from kubus.chaos.workload.client import CallError, describe_error
 from kubus.verdict import last_lines
 
 PROBE_INTERVAL_S = 0.1  # pause between attempts

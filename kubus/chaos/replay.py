@@ -19,6 +19,7 @@ from kubus.chaos.workload.members import Leader
 from kubus.runtime.user_files.files import UserFileError, read_text
 from kubus.thread_safety import prepared
 
+UNSET_FAULT_OPTIONS = (0, 30.0, None, None, ())  # the defaults of `Cluster.chaos`
 MAX_TIMELINE_BYTES = 2**30  # a history of about four million operations
 
 
@@ -83,16 +84,18 @@ def plan_replay(
 
 
 def replay_options(
-    source: Timeline | str | os.PathLike[str], given: ChaosOptions, probe_timeout_s: float | None
+    source: Timeline | str | os.PathLike[str], given: ChaosOptions, gap_s: float | None, probe_timeout_s: float | None
 ) -> ChaosOptions:
     """Return the options for `Cluster.chaos(replay=...)`. The command in a file never runs. Raises ValueError."""
-    if given.faults is not None or given.steps is not None or given.actors:
-        raise InvalidFaultsError("a replay repeats the recorded faults, so you cannot set faults, steps or actors")
+    if (given.seed, given.duration_s, given.faults, given.steps, given.actors) != UNSET_FAULT_OPTIONS:
+        raise InvalidFaultsError(
+            "a replay keeps its faults, so you cannot set seed, duration_s, faults, steps or actors"
+        )
     replay = plan_replay(
         source if isinstance(source, Timeline) else read_timeline(Path(source)),
         may_run_command=isinstance(source, Timeline),
         probe=given.probe,
-        gap_s=given.gap_s or None,
+        gap_s=gap_s,
         probe_timeout_s=probe_timeout_s,
         workload=given.workload,
         leader=given.leader,

@@ -68,6 +68,7 @@ from kubus.cluster.client.machine import Tap
 from kubus.cluster.client.method_calls import NON_ACTOR_ROLE, NotRunning
 from kubus.runtime.clock import Clock, SystemClock
 from kubus.runtime.messages import FailpointsRequest
+from kubus.runtime.process.forking import IS_FORK_SAFE
 from kubus.runtime.supervisor import messages
 from kubus.verdict import counted
 
@@ -206,15 +207,15 @@ class ChaosRunner:
 
     async def _check_reachable(self, options: ChaosOptions) -> None:
         """Raise InvalidFaultsError if the user's functions cannot reach the Pods. Commands may use `kubectl exec`."""
-        workload = options.workload
-        if workload is None or not options.has_members:
-            return
-        if not self._environment.network_pid and (callable(workload.write) or callable(workload.read)):
+        workload = options.workload if options.has_members else None
+        called = (workload.write, workload.read, workload.connect, workload.setup) if workload else ()
+        if any(map(callable, (options.leader, *called))) and not (self._environment.network_pid and IS_FORK_SAFE):
             raise InvalidFaultsError(
-                "this machine has no route to the Pods of a cluster in containers; "
-                "write and read with commands that use `kubectl exec $MEMBER`"
+                "functions cannot reach Pods from macOS, or in a cluster of Docker containers; "
+                "write and read with commands that use `kubectl exec $MEMBER`, and name a leader by its label"
             )
-        await check_members(self._api, PodSelection((options.namespace,), workload.members))
+        if workload is not None:
+            await check_members(self._api, PodSelection((options.namespace,), workload.members))
 
     async def _run_repeatedly(
         self, options: ChaosOptions, steps: Sequence[ScheduledFault], on_event: Callable[[Event], None]

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 
 from kubus.chaos.faults import PodFault, PodKillFault
 from kubus.chaos.history.checks import Judgement
-from kubus.chaos.history.operations import Kind, Status
+from kubus.chaos.history.operations import History, Status
 from kubus.chaos.observations import FAULT_REVERTED, FAULT_VERIFIED, UNPROVED, Observations, Outage
 from kubus.verdict import Evidence, Verdict, counted, decide
 
@@ -104,8 +104,8 @@ def _evidence(timeline: Observations) -> Evidence:
     if workload := timeline.workload:
         subject = (subject or "the application") if workload.selector else "the datastore"
         work = list(workload.check.work)
-        writes = (each for each in timeline.history if each.kind is Kind.WRITE and each.status is Status.ACKNOWLEDGED)
-        first_s = min((write.end_s for write in writes), default=math.inf)
+        acknowledged = History(timeline.history).writes(Status.ACKNOWLEDGED)
+        first_s = min((write.end_s for write in acknowledged), default=math.inf)
         too_early = {event.step for event in timeline.events if event.what == FAULT_REVERTED and event.at_s < first_s}
         faults = [fault for step, fault in zip(proved, faults, strict=True) if step not in too_early]
     elif roles := timeline.selected_roles:

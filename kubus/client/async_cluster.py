@@ -516,7 +516,7 @@ class AsyncCluster(AsyncConnection):
         duration_s: float = 30.0,
         faults: Sequence[str] | None = None,
         probe: str | Callable[[], object] = "",
-        gap_s: float = 0.0,
+        gap_s: float | None = None,
         steps: Sequence["ScheduledFault"] | None = None,
         shrink: bool = False,
         on_event: Callable[["Event"], None] | None = None,
@@ -552,11 +552,11 @@ class AsyncCluster(AsyncConnection):
         # `()` is a former default. The steps of a run are a list, so the replay of an empty one injects nothing.
         schedule = None if steps is None or steps == () else tuple(steps)
         wanted = ChaosOptions(
-            seed, duration_s, kinds, probe, gap_s, schedule, shrink, probe_s, _as_tuple(actors), pods, namespace, peers,
-            resolve_workload(workload), _as_tuple(targets), leader, fault_duration_s, repeat,
+            seed, duration_s, kinds, probe, gap_s or 0.0, schedule, shrink, probe_s, _as_tuple(actors), pods,
+            namespace, peers, resolve_workload(workload), _as_tuple(targets), leader, fault_duration_s, repeat,
         )  # fmt: skip
         if replay is not None:
-            wanted = replay_options(replay, wanted, probe_timeout_s)
+            wanted = replay_options(replay, wanted, gap_s, probe_timeout_s)
         if on_event is None:
             on_event = ProgressPrinter(partial(print, file=sys.stderr)) if wanted.workload else lambda event: None
         return await run_chaos(self._actor_client, self.data_dir, self._run_dir, wanted, on_event)

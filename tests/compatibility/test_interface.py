@@ -29,9 +29,12 @@ CHANGED_DEFAULTS = {
     # None selects the former value, without the faults that cannot affect the selected targets.
     "kubus:Cluster.chaos faults": "None",
     "command kubus chaos --faults": "None",
-    # None prints the progress of a run with a workload, and otherwise nothing.
-    **{f"kubus:{name}.chaos on_event": "None" for name in ("Cluster", "AsyncCluster", "TemporaryCluster")},
-    "kubus.testing.cluster:Cluster.chaos on_event": "None",
+    # None selects the former value, except in a replay and for the progress of a workload.
+    **{
+        f"{name}.chaos {parameter}": "None"
+        for name in ("kubus:Cluster", "kubus:AsyncCluster", "kubus:TemporaryCluster", "kubus.testing.cluster:Cluster")
+        for parameter in ("gap_s", "on_event")
+    },
     # None and () both generate a schedule.
     "kubus:Cluster.chaos steps": "None",
     "kubus.testing.cluster:Cluster.chaos steps": "None",

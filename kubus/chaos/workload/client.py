@@ -2,33 +2,49 @@
 
 import asyncio
 import contextlib
+import errno
 import inspect
 import itertools
+import mmap
 import os
 import random
 import subprocess
 import tempfile
 import time
 from collections.abc import AsyncIterable, Callable, Sequence
-from typing import Any, NamedTuple
+from typing import Any, Literal, NamedTuple
 
 import msgspec
 
 from kubus.chaos.history.operations import Kind, Operation, Status
+from kubus.chaos.workload.datastore import DATASTORE, DATASTORE_NAME
 from kubus.chaos.workload.definition import Member, Workload
-from kubus.chaos.workload.forked import MAX_ERROR_LENGTH, CallError, describe_error
 from kubus.thread_safety import prepared
+from kubus.verdict import last_lines
 
 RECONNECT_DELAY_S = 0.2  # keeps the clients of a member that is down or read-only from spinning
+MAX_ERROR_LENGTH = 300  # every failed operation of a history has such a text
+PERMANENT_ERRORS = ("NameError", "ModuleNotFoundError", "exit status 127")  # waiting for the application cannot help
 PENDING, COMPLETED = b"?", b"="
 
 Value = int | str | None
+
+
+class CallError(Exception):
+    """The function raised an exception or did not return in time, or its process died."""
 
 
 class CommandStatusError(CallError):
     def __init__(self, status: int, output: str) -> None:
         super().__init__(f"exit status {status}" + (output and f": {output}"))
         self.status = status
+
+
+def describe_error(error: BaseException) -> str:
+    text = " ".join(last_lines(str(error)[:MAX_ERROR_LENGTH]).split())
+    if isinstance(error, OSError) and error.errno == errno.ENOTSOCK:
+        text += "; each client must open its own connection, in `connect`"
+    return text if isinstance(error, CallError) else type(error).__name__ + (text and f": {text}")
 
 
 class Session:
@@ -104,24 +120,22 @@ class Journal:
     """The operations of one process, in a file, so that the process never waits for the reader.
 
     Before each call of the driver, the process appends the record that is true if it dies during that call. The reader
-    can therefore kill it at any moment without missing a write.
+    can therefore kill it at any moment without missing a write. With the first byte, the reader asks it to stop.
     """
 
     def __init__(self) -> None:
         self._file = tempfile.TemporaryFile(buffering=0)  # noqa: SIM115 - `close` closes it
         self._decode = msgspec.json.Decoder(prepared(Operation)).decode
-        self._offset = 0
+        self._offset = self._file.write(b"\0")
+        self.descriptor = self._file.fileno()
         self.pending: Operation | None = None  # as of the last read
 
-    def append(self, mark: bytes, operation: Operation) -> None:
-        line = mark + msgspec.json.encode(operation) + b"\n"
-        if self._file.write(line) != len(line):
-            raise OSError("the disk of the temporary directory is full")
+    def request_stop(self) -> None:
+        os.pwrite(self.descriptor, b"\1", 0)
 
     def read_completed(self) -> list[Operation]:
         """Return the operations that have completed since the last read."""
-        descriptor = self._file.fileno()
-        data = os.pread(descriptor, os.fstat(descriptor).st_size - self._offset, self._offset)
+        data = os.pread(self.descriptor, os.fstat(self.descriptor).st_size - self._offset, self._offset)
         *lines, incomplete = data.split(b"\n")
         self._offset += len(data) - len(incomplete)
         if lines:
@@ -143,17 +157,58 @@ class ClientPlan(NamedTuple):
     epoch_s: float  # the monotonic time at which the run began
 
 
-def run_client(
-    workload: Workload, member: Member, plan: ClientPlan, journal: Journal, is_stopped: Callable[[], object]
-) -> None:
+class Job(NamedTuple):
+    """What one process does with its member."""
+
+    action: Literal["setup", "write", "read", "leader", "client"]
+    workload: Any  # a `Workload`, its form as data, or None to ask for the leader without a connection
+    member: Member
+    key: str | None = None
+    value: int = 0
+    is_leader: Any = None
+    plan: ClientPlan | None = None
+    journal: int = -1  # a descriptor
+
+    def as_data(self) -> "Job":
+        """Return this job for a new interpreter. It must not call functions of the user's."""
+        if self.workload is DATASTORE:
+            return self._replace(workload=DATASTORE_NAME)
+        statuses = [each for each in self.workload.failures if isinstance(each, int)]
+        return self._replace(workload=vars(self.workload) | {"checks": (), "failures": statuses})
+
+    def run(self) -> object:
+        workload = self.workload
+        if isinstance(workload, dict | str):
+            workload = Workload(**workload) if isinstance(workload, dict) else DATASTORE
+        session = Session(self.member, workload and workload.connect)
+        match self.action:
+            case "leader":
+                return bool(session.call(self.is_leader))
+            case "read":
+                return session.read(workload, self.key)
+            case "write":
+                session.write(workload, self.key, self.value)
+            case "setup":
+                session.call(workload.setup)
+            case "client":
+                assert self.plan is not None
+                _run_client(workload, self.member, self.plan, self.journal)
+        return None
+
+
+def _run_client(workload: Workload, member: Member, plan: ClientPlan, journal: int) -> None:
+    stop_flag = mmap.mmap(journal, 1)
     session, is_broken = Session(member, workload.connect), False
 
     def record(mark: bytes, status: Status, error: str = "") -> None:
         end_s = time.monotonic() - plan.epoch_s
-        journal.append(mark, Operation(plan.kind, key, value, status, start_s, end_s, plan.number, member.name, error))
+        operation = Operation(plan.kind, key, value, status, start_s, end_s, plan.number, member.name, error)
+        line = mark + msgspec.json.encode(operation) + b"\n"
+        if os.write(journal, line) != len(line):
+            raise OSError("the disk of the temporary directory is full")
 
     for number in itertools.count(plan.next_value, plan.stride):
-        if is_stopped():
+        if stop_flag[0]:
             return
         key, start_s = random.choice(plan.keys), time.monotonic() - plan.epoch_s
         value: object = number if plan.kind is Kind.WRITE else None

@@ -1,12 +1,12 @@
-"""Calls a function of the user's in a child process.
+"""Runs a client's job in a child process.
 
 A thread would not do: it cannot be stopped when a driver hangs, and cannot join the user namespace of a rootless
-cluster. The child is forked, so the function can be a closure or a lambda.
+cluster. The child is forked, so the user's functions can be closures or lambdas. On macOS it becomes a new interpreter,
+which can receive only commands and the datastore's workload.
 """
 
 import asyncio
 import contextlib
-import errno
 import gc
 import os
 import signal
@@ -16,23 +16,18 @@ import sys
 import threading
 import time
 import warnings
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any, NoReturn
 
 import msgspec
 
+from kubus.chaos.workload.client import CallError, Job, describe_error
 from kubus.runtime.linux import libc
-from kubus.verdict import last_lines
+from kubus.runtime.process import forking
 
 PARENT_POLL_S = 1.0  # a child outlives a killed parent for at most this long
 CHUNK_BYTES = 2**16
-MAX_ERROR_LENGTH = 300  # every failed operation of a history has such a text
-PERMANENT_ERRORS = ("NameError", "ModuleNotFoundError", "exit status 127")  # waiting for the application cannot help
-
-
-class CallError(Exception):
-    """The function raised an exception or did not return in time, or its process died."""
 
 
 @dataclass(frozen=True)
@@ -52,15 +47,8 @@ class ClientEnvironment:
                     libc.setns(namespace.fileno(), path)
 
 
-def describe_error(error: BaseException) -> str:
-    text = " ".join(last_lines(str(error)[:MAX_ERROR_LENGTH]).split())
-    if isinstance(error, OSError) and error.errno == errno.ENOTSOCK:
-        text += "; each client must open its own connection, in `connect`"
-    return text if isinstance(error, CallError) else type(error).__name__ + (text and f": {text}")
-
-
-async def call_forked(function: Callable[[], object], environment: ClientEnvironment, timeout_s: float | None) -> Any:
-    """Return the function's result, which must be plain data. Raises CallError.
+async def call_forked(job: Job, environment: ClientEnvironment, timeout_s: float | None) -> Any:
+    """Return the job's result. Raises CallError.
 
     When this returns or is canceled, the child and the commands that it has started are killed.
     """
@@ -70,7 +58,7 @@ async def call_forked(function: Callable[[], object], environment: ClientEnviron
             warnings.simplefilter("ignore", DeprecationWarning)  # about threads; a deadlocked child only times out
             _flush_output()  # or else both processes would write what is buffered
             if (pid := os.fork()) == 0:
-                _run_child(function, environment, theirs, parent_pid)
+                _run_child(job, environment, theirs.fileno(), parent_pid)
         try:
             reply = await asyncio.wait_for(_read_reply(ours), timeout_s)
         except TimeoutError:
@@ -100,24 +88,29 @@ def _kill(pid: int) -> int:
     return os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1])
 
 
-def _run_child(
-    function: Callable[[], object], environment: ClientEnvironment, parent: socket.socket, parent_pid: int
-) -> NoReturn:
+def _run_child(job: Job, environment: ClientEnvironment, reply_descriptor: int, parent_pid: int) -> NoReturn:
     try:
         gc.freeze()  # the finalizers of the parent's garbage could close or delete what both processes share
         os.setsid()
         signal.set_wakeup_fd(-1)
-        try:
-            _release_connections(parent.fileno())
-            environment.enter()  # before any thread starts
-            threading.Thread(target=_exit_with_parent, args=(parent_pid,), daemon=True).start()
-            reply = msgspec.json.encode((function(), ""))
-        except BaseException as error:  # noqa: BLE001 - the parent reports it
-            reply = msgspec.json.encode((None, describe_error(error)))
-        _flush_output()
-        parent.sendall(reply + b"\n")
+        arguments = job if forking.IS_FORK_SAFE else job.as_data(), environment, reply_descriptor, parent_pid
+        forking.continue_child("kubus chaos client", {reply_descriptor, job.journal} - {-1}, _reply, *arguments)
     finally:
         os._exit(0)
+
+
+def _reply(job: Job, environment: ClientEnvironment, descriptor: int, parent_pid: int) -> int:
+    try:
+        _release_connections(descriptor)
+        environment.enter()  # before any thread starts
+        threading.Thread(target=_exit_with_parent, args=(parent_pid,), daemon=True).start()
+        reply = msgspec.json.encode((job.run(), ""))
+    except BaseException as error:  # noqa: BLE001 - the parent reports it
+        reply = msgspec.json.encode((None, describe_error(error)))
+    _flush_output()
+    with open(descriptor, "wb") as parent:
+        parent.write(reply + b"\n")
+    return 0
 
 
 def _release_connections(kept: int) -> None:

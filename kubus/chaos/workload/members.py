@@ -18,9 +18,9 @@ from kubus.chaos.pod_selection import list_pods, matching_pods, uid_of
 from kubus.chaos.pods import count_restarts, explain_selection
 from kubus.chaos.processes import NoEffectError, event_loop_time
 from kubus.chaos.timeline import TimelineRecorder
-from kubus.chaos.workload.client import Session
+from kubus.chaos.workload.client import PERMANENT_ERRORS, CallError, Job
 from kubus.chaos.workload.definition import Member, Workload
-from kubus.chaos.workload.forked import PERMANENT_ERRORS, CallError, ClientEnvironment, call_forked
+from kubus.chaos.workload.forked import ClientEnvironment, call_forked
 
 POLL_INTERVAL_S = 0.5
 LIST_TIMEOUT_S = 5.0
@@ -75,7 +75,7 @@ class LeaderFinder:
         self, api: ApiClient, leader: Leader, workload: Workload | None, environment: ClientEnvironment
     ) -> None:
         self._api, self._leader, self._environment = api, leader, environment
-        self._connect = workload.connect if workload else None
+        self._workload = workload
         self._timeout_s = (workload or Workload).timeout_s
 
     async def find(self, selection: PodSelection) -> str:
@@ -97,7 +97,7 @@ class LeaderFinder:
             return "yes" if parse_label_selector(leader).matches(dict(member.labels)) else "no"
         try:
             is_leader = await call_forked(
-                lambda: bool(Session(member, self._connect).call(leader)), self._environment, self._timeout_s
+                Job("leader", self._workload, member, is_leader=leader), self._environment, self._timeout_s
             )
         except CallError as error:
             return str(error)

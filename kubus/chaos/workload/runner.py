@@ -7,14 +7,13 @@ reads omit those of earlier runs.
 import asyncio
 import contextlib
 import itertools
-import mmap
 import random
 import time
 from collections import Counter
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from functools import partial
 from operator import attrgetter
-from typing import Any
+from typing import Any, Literal
 
 from msgspec.structs import replace
 
@@ -23,9 +22,9 @@ from kubus.chaos.history.operations import History, Kind, Operation, Status
 from kubus.chaos.observations import OPERATIONS_EVENT, WorkloadRecord
 from kubus.chaos.steady_state import NotSteady
 from kubus.chaos.timeline import TimelineRecorder
-from kubus.chaos.workload.client import ClientPlan, Journal, Session, Value, run_client
+from kubus.chaos.workload.client import PERMANENT_ERRORS, CallError, ClientPlan, Job, Journal, Value
 from kubus.chaos.workload.definition import Member, Workload
-from kubus.chaos.workload.forked import PERMANENT_ERRORS, CallError, ClientEnvironment, call_forked
+from kubus.chaos.workload.forked import ClientEnvironment, call_forked
 
 JOURNAL_POLL_S = 0.1
 RETRY_INTERVAL_S = 0.5  # also for listing the members
@@ -56,7 +55,7 @@ class WorkloadRunner:
         self._earlier_values: set[Value] = set()
         self._members: dict[str, Member] = {}  # the running ones
         self._seats: list[str] = []  # the member of each group of clients; a replacement takes over a vacant seat
-        self._stop_flag = mmap.mmap(-1, 1)  # shared with the clients' processes
+        self._is_stopped = False
         self._last_write_s = -1.0  # the latest start of an acknowledged write
         self._counts: Counter[Status] = Counter()
         self._last_errors: dict[str, str] = {}  # of a write, by member
@@ -75,7 +74,7 @@ class WorkloadRunner:
                 f"no running Pod matches {self._record.selector!r} in the namespace {self._record.namespace}"
             )
         if self._workload.setup is not None:
-            await self._retry("setup", self._set_up)
+            await self._retry("setup", partial(self._call, "setup"))
         await self._retry("the first write", self._write_first)
         values: set[Value] = set()
         for seat in range(len(self._seats)):
@@ -101,31 +100,25 @@ class WorkloadRunner:
             await self._refresh_members()
         raise NotSteady(f"{action} did not succeed ({_list_errors(errors)})")
 
-    async def _set_up(self, name: str) -> None:
-        def set_up(session: Session) -> None:
-            session.call(self._workload.setup or "")
-
-        await self._call(name, set_up)
-
     async def _write_first(self, name: str) -> None:
         self._earlier_values.add(value := self._random.choice(FIRST_WRITE_VALUES))
-        await self._call(name, lambda session: session.write(self._workload, self._first_key, value))
+        await self._call("write", name, self._first_key, value)
 
     async def _read_first(self, name: str) -> list[Value]:
-        result = await self._call(name, lambda session: session.read(self._workload, self._first_key))
+        result = await self._call("read", name, self._first_key)
         values: list[Value] = result if self._first_key is None else [result]
         if self._earlier_values.isdisjoint(values):
             raise CallError(f"read returned {result!r:.100}, which lacks the integer that was written")
         return values
 
-    async def _call(self, name: str, function: Callable[[Session], object]) -> Any:
+    async def _call(
+        self, action: Literal["setup", "write", "read"], name: str, key: str | None = None, value: int = 0
+    ) -> Any:
         """Call a function with a new connection. It gets more time than an operation, because it may read all data."""
         if (member := self._members.get(name)) is None:
             raise CallError("the Pod is not running")
         timeout_s = max(self._workload.timeout_s, self._workload.recovery_timeout_s / 2)
-        return await call_forked(
-            lambda: function(Session(member, self._workload.connect)), self._environment, timeout_s
-        )
+        return await call_forked(Job(action, self._workload, member, key, value), self._environment, timeout_s)
 
     async def _refresh_members(self) -> None:
         self._members = {member.name: member for member in await self._list_members()}
@@ -150,7 +143,7 @@ class WorkloadRunner:
                 plan = ClientPlan(number, kind, self._keys, value, len(clients), self._recorder.began_s)
                 tasks.create_task(self._keep_client_running(seat, plan))
             reported_s = 0.0
-            while not self._is_stopped():
+            while not self._is_stopped:
                 await asyncio.sleep(RETRY_INTERVAL_S)
                 await self._refresh_members()
                 if self._now_s() > reported_s + PROGRESS_INTERVAL_S:
@@ -158,13 +151,10 @@ class WorkloadRunner:
                     self._recorder.report_progress(", ".join(counts), OPERATIONS_EVENT)
 
     def stop_clients(self) -> None:
-        self._stop_flag[0] = 1
-
-    def _is_stopped(self) -> bool:
-        return bool(self._stop_flag[0])
+        self._is_stopped = True
 
     async def _keep_client_running(self, seat: int, plan: ClientPlan) -> None:
-        while not self._is_stopped():
+        while not self._is_stopped:
             if member := self._members.get(self._seats[seat]):
                 with contextlib.closing(Journal()) as journal:
                     count = await self._run_process(member, plan, journal)
@@ -173,14 +163,16 @@ class WorkloadRunner:
 
     async def _run_process(self, member: Member, plan: ClientPlan, journal: Journal) -> int:
         """Run a client until it exits or hangs, or its member moves. Return the number of its operations."""
-        loop = partial(run_client, self._workload, member, plan, journal, self._is_stopped)
-        process = asyncio.ensure_future(call_forked(loop, self._environment, None))
+        job = Job("client", self._workload, member, plan=plan, journal=journal.descriptor)
+        process = asyncio.ensure_future(call_forked(job, self._environment, None))
         count, error, timeout_s = 0, "", self._workload.timeout_s
         try:
             while not (error or process.done()):
+                if self._is_stopped:
+                    journal.request_stop()
                 await asyncio.wait([process], timeout=JOURNAL_POLL_S)
                 count += self._add(journal.read_completed())
-                if journal.pending is None and self._is_stopped():
+                if journal.pending is None and self._is_stopped:
                     error = "the run has ended"
                 elif journal.pending and self._now_s() > journal.pending.start_s + timeout_s:
                     error = f"no result within {timeout_s:g} s"
@@ -243,7 +235,7 @@ class WorkloadRunner:
     async def _read_final(self, name: str, key: str | None) -> Operation:
         read = Operation(Kind.READ, key, None, Status.UNKNOWN, self._now_s(), 0.0, member=name, final=True)
         try:
-            value = await self._call(name, lambda session: session.read(self._workload, key))
+            value = await self._call("read", name, key)
         except CallError as error:
             return replace(read, end_s=self._now_s(), error=str(error))
         if key is None:

@@ -17,11 +17,12 @@ from kubus.chaos.faults import DeletePods
 from kubus.chaos.observations import FAULT_REVERTED, Event, WorkloadRecord
 from kubus.chaos.options import ChaosOptions
 from kubus.chaos.plan import TARGETS, Aim, FaultTargets, generate_schedule
-from kubus.chaos.replay import plan_replay
+from kubus.chaos.replay import plan_replay, replay_options
 from kubus.chaos.timeline import Timeline, TimelineRecorder
 from kubus.chaos.verdict import evaluate_timeline
 from kubus.chaos.workload import client, runner
 from kubus.chaos.workload.forked import ClientEnvironment
+from kubus.runtime.process import forking
 from tests.kubus.chaos.timelines import timeline
 
 
@@ -96,6 +97,18 @@ def test_a_replay_needs_the_code_that_a_timeline_cannot_hold():
     assert (options["namespace"], options["workload"].members) == ("shop", "app=db")
     with pytest.raises(ValueError, match="was a function"):
         plan_replay(timeline(probe="<lambda>()"), may_run_command=True)
+
+
+def test_a_replay_uses_or_refuses_each_argument():
+    assert [replay_options(timeline(), ChaosOptions(0, 30.0, None), gap_s, None).gap_s for gap_s in (None, 0)] == [2, 0]
+    with pytest.raises(ValueError, match="cannot set seed"):
+        replay_options(timeline(), ChaosOptions(5, 30.0, None), None, None)
+
+
+def test_two_pods_have_no_minority():
+    targets = FaultTargets((), pods=("db", "app=db"), aim=Aim(("minority",)), pod_count=2)
+    with pytest.raises(ValueError, match="at least three Pods"):
+        generate_schedule(0, 60, ["kill"], targets)
 
 
 @pytest.mark.processes
@@ -181,6 +194,10 @@ class TestClients:
 
         assert self.run(write, read, model="register")
         assert "not linearizable" in str(self.run(write, read_cached, model="register", connect=lambda _: {}).result)
+
+    def test_commands_also_run_in_new_interpreters_as_on_macos(self, monkeypatch):
+        monkeypatch.setattr(forking, "IS_FORK_SAFE", False)
+        assert self.run("echo $VALUE >>$HOST", "cat $HOST", checks=[lambda history: True], failures=[3])
 
     def test_clients_follow_replacements(self):
         def replace_members():
