@@ -1,4 +1,4 @@
-"""Runs each example of docs/guides/chaos.md on a cluster, for one second instead of a minute."""
+"""Runs the examples of docs/guides/chaos.md on a cluster, each for one second."""
 
 import re
 import shlex
@@ -22,13 +22,14 @@ from tests.support.pages import examples
 
 pytestmark = [pytest.mark.chaos, pytest.mark.timeout(120)]
 
-MINUTE, SHORT = re.compile(r"(duration[ _s=]+)60"), r"\g<1>1"
-# long_pod_faults.py runs the four examples that need containers.
-PLAIN, WITH_PROBE, TARGETED, _, _, _, _, PAGE_OF_RUN, REPLAY, SHRINK, SCRIPT = examples("chaos.md")
+DURATION, SHORT = re.compile(r"(duration[ _s=]+)10"), r"\g<1>1"
+# long_workload.py runs the examples that need Redis.
+*_, WITH_PODS, DATASTORE, FAILPOINTS, PROBES, SCRIPT = examples("chaos.md")
+WITH_PROBE, REPLAY = PROBES.splitlines()
 
 
 def short(example: str) -> str:
-    made, count = MINUTE.subn(SHORT, example)
+    made, count = DURATION.subn(SHORT, example)
     assert count == 1
     return made
 
@@ -45,8 +46,14 @@ def ran(cluster: Cluster, example: str, place: Path) -> str:
 
 
 def test_documented_commands_work(shared_cluster: Cluster, tmp_path):
-    said = ran(shared_cluster, short(together(PLAIN, WITH_PROBE, PAGE_OF_RUN, SHRINK)), tmp_path)
-    assert said.startswith("seed 7\n") and "passed: the cluster" in said
+    said = ran(
+        shared_cluster,
+        short(together(DATASTORE, WITH_PROBE, " --page chaos.html --history chaos.edn --shrink")),
+        tmp_path,
+    )
+    assert said.startswith("seed 7\n") and "passed: the datastore" in said and "linearizable" in said
+    assert ":type :ok, :f :write" in (tmp_path / "chaos.edn").read_text()
+    assert "state.persisted" in ran(shared_cluster, FAILPOINTS, tmp_path)
     assert "kubectl get nodes" in (tmp_path / "chaos.html").read_text()
     timeline = msgspec.json.decode((tmp_path / "chaos.json").read_bytes(), type=Timeline)
     assert timeline.held and timeline.answers and FAULT_VERIFIED in {event.what for event in timeline.events}
@@ -69,12 +76,15 @@ def test_a_recorded_command_is_shown_but_not_run(shared_cluster: Cluster, tmp_pa
 def test_documented_targets_limit_the_faults(shared_cluster: Cluster):
     shared_cluster.kubectl("create", "namespace", "shop")
     try:
-        words = shlex.split(short(TARGETED))[1:]
+        words = [*shlex.split(short(WITH_PODS.splitlines()[-1]))[1:], "--namespace=shop"]
         assert "no ready Pod" in shared_cluster.kubus(*words, status=exits.USAGE).stderr
-        shared_cluster.kubectl("create", "deployment", "web", "--image=web", "-n", "shop")
-        shared_cluster.kubectl("rollout", "status", "deployment/web", "-n", "shop")
+        shared_cluster.kubectl("create", "deployment", "shop", "--image=web", "-n", "shop")
+        shared_cluster.kubectl("rollout", "status", "deployment/shop", "-n", "shop")
         output = shared_cluster.kubus(*words).stdout
-        assert re.search(r"\(Pod shop/web-\S+ was deleted\)", output) and "passed: " in output
+        assert (
+            re.search(r"\(Pod shop/shop-\S+ was deleted\)", output)
+            and "passed: Deployment shop/shop recovered" in output
+        )
     finally:
         shared_cluster.kubectl("delete", "namespace", "shop", "--wait=false")
 
