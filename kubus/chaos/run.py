@@ -212,7 +212,7 @@ class ChaosRunner:
         if any(map(callable, (options.leader, *called))) and not (self._environment.network_pid and IS_FORK_SAFE):
             raise InvalidFaultsError(
                 "functions cannot reach Pods from macOS, or in a cluster of Docker containers; "
-                "write and read with commands that use `kubectl exec $MEMBER`, and name a leader by its label"
+                "write and read with commands that use kubectl exec on $MEMBER, and name a leader by its label"
             )
         if workload is not None:
             await check_members(self._api, PodSelection((options.namespace,), workload.members))

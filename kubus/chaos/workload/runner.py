@@ -48,8 +48,8 @@ class WorkloadRunner:
         self._workload, self._record, self._list_members = workload, record, list_members
         self._environment, self._recorder, self._history = environment, recorder, recorder.timeline.history
         self._random = random.SystemRandom()  # a replay must not repeat the keys
-        prefix = f"k{self._random.getrandbits(24):06x}"
-        keys = [f"{prefix}_{number}" if workload.model == "register" else None for number in range(REGISTERS + 1)]
+        prefix = f"k{self._random.getrandbits(24):06x}"  # letters and digits are valid in nearly any kind of name
+        keys = [f"{prefix}r{number}" if workload.model == "register" else None for number in range(REGISTERS + 1)]
         self._first_key, self._keys = keys[0], list(dict.fromkeys(keys[1:]))
         self._first_value = 1
         self._earlier_values: set[Value] = set()
