@@ -1,0 +1,25 @@
+"""etcd's serializable reads can be stale. Usage: python etcd_reads.py SEED serializable|default"""
+
+import sys
+from pathlib import Path
+
+import etcd3gw
+
+import kubus
+
+options = {"default": {}, "serializable": {"serializable": True}}[sys.argv[2]]
+workload = kubus.Workload(
+    model="register",
+    connect=lambda member: etcd3gw.client(member.host, api_path="/v3/"),
+    write=lambda db, key, value: db.put(key, str(value)),
+    read=lambda db, key: db.get(key, **options),
+)
+
+with kubus.temporary_cluster(nodes="real") as cluster:
+    cluster.run("sh", "build-image", "etcd")
+    cluster.apply("etcd.yaml")
+    cluster.wait()
+    run = cluster.chaos(pods="app=etcd", workload=workload, faults=["partition"], seed=int(sys.argv[1]))
+Path("report.html").write_text(run.html())
+print(run.result)
+sys.exit(run.result.exit_status)
