@@ -20,7 +20,7 @@ from kubus.chaos.workload.runner import REGISTERS, WorkloadRunner
 from msgspec.structs import replace
 
 import kubus
-from kubus.api.etcd import rpc_pb2
+from kubus.api.etcd.proto import rpc_pb2
 from kubus.chaos.history.checks import judge
 from kubus.chaos.history.operations import History
 from kubus.chaos.observations import WorkloadRecord

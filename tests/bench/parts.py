@@ -56,6 +56,7 @@ OTHER_PARTS = {
     "pools": "bench_node_pools",
     "pools-real": "bench_real_pool",
     "explore": "bench_explore",
+    "history": "bench_history",
     "fork": "bench_fork",
     "fork-real": "bench_fork --real",
     "time": "bench_time",
