@@ -79,8 +79,8 @@ class _Object:
         if self.key is None:
             return missing
         # A register's write is lost only if the final value is certainly older, and so cannot have replaced it.
-        final_values = {read.value for read in self.final_reads}
-        written_s = max((each.deadline_s for each in self.writes if each.value in final_values), default=-math.inf)
+        deadlines_s = (max((each.deadline_s for each in self.writes_of(value)), default=math.inf) for value in found)
+        written_s = max(deadlines_s, default=-math.inf)
         return [each for each in missing if each.start_s > written_s]
 
 

@@ -56,6 +56,7 @@ def test_the_end_state_of_a_set(a, b, failed):
         (7, 7, ["lost", "linearizable"], [8, 9]),
         (None, None, ["lost", "linearizable"], VALUES),
         (9, 7, ["agree", "linearizable"], []),
+        ("garbage", "garbage", ["invented", "linearizable"], []),
         (9, FAILED, ["invented", "agree", "linearizable"], []),
     ],
 )
