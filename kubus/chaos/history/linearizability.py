@@ -14,6 +14,7 @@ import heapq
 import math
 from collections.abc import Iterable, Iterator, Sequence
 from operator import attrgetter
+from typing import NamedTuple
 
 from msgspec.structs import replace
 
@@ -98,6 +99,21 @@ def _conflicts(writes: Iterable[Operation], operations: Iterable[Operation]) -> 
         last_present.append(zone if is_last else last_present[-1])
 
 
+class _State(NamedTuple):
+    """A point of the search. Acknowledged operations are required, and unknown ones are optional."""
+
+    first: int  # the index of the first required operation that is not done
+    done: int  # a bit mask of the required operations from `first` on, which keeps it short
+    value: object
+    used: int  # a bit mask of the optional operations
+
+    def after(self, done: int, value: object, used: int = 0) -> "_State":
+        first, done = self.first, self.done | done
+        while done & 1:
+            first, done = first + 1, done >> 1
+        return _State(first, done, value, self.used | used)
+
+
 class _Search:
     """A depth-first search for a valid order. All its calls share one budget of steps."""
 
@@ -113,37 +129,43 @@ class _Search:
         """Return the end of the first operation that no valid order gets past, or None if there is a complete order."""
         required = sorted((each for each in operations if each.status is Status.ACKNOWLEDGED), key=_by_start)
         optional = _observable((each for each in operations if each.status is Status.UNKNOWN), operations)
-        # A state has the index of the first required operation that is not done, a bit mask of the done ones from
-        # there on, the register's value, and a bit mask of the optional operations that are used up.
-        stack: list[tuple[int, int, object, int]] = [(0, 0, None, 0)]
-        visited: dict[tuple[int, int, object], list[int]] = {}
-        reached_s = -math.inf
+        stack, reached_s = [_State(0, 0, None, 0)], -math.inf
+        seen: dict[tuple[int, int, object], list[int]] = {}
         while stack:
-            first, done, value, used = stack.pop()
-            while done & 1:
-                first, done = first + 1, done >> 1
-            if first == len(required):
+            if (state := stack.pop()).first == len(required):
                 return None
-            earlier_uses = visited.setdefault((first, done, value), [])
-            self.spend(1 + len(earlier_uses))
-            if any(earlier & used == earlier for earlier in earlier_uses):
-                continue  # an earlier visit had all the choices that this one has
-            earlier_uses.append(used)
-            candidates, horizon_s = _candidates(required, first, done)
+            candidates, horizon_s = _candidates(required, state.first, state.done)
             self.spend(len(candidates) + len(optional))
             reached_s = max(reached_s, horizon_s)
-            possible = [(bit, each) for bit, each in candidates if _is_possible(each, value)]
-            if observers := sum(bit for bit, each in possible if not _is_update(each)):
-                stack.append((first, done | observers, value, used))  # they change nothing, so waiting gains nothing
-                continue
-            if len(possible) < len(candidates):  # an optional operation can wait until a candidate needs another value
-                stack += [
-                    (first, done, each.value, used | 1 << index)
-                    for index, each in enumerate(optional)
-                    if each.start_s <= horizon_s and not used >> index & 1 and _is_possible(each, value)
-                ]
-            stack += [(first, done | bit, each.value, used) for bit, each in reversed(possible)]
+            for successor in _successors(state, candidates, optional, horizon_s):
+                # A state is redundant if another differs only in having more optional operations left.
+                earlier_uses = seen.setdefault(successor[:3], [])
+                self.spend(len(earlier_uses))
+                if all(earlier & ~successor.used for earlier in earlier_uses):
+                    earlier_uses.append(successor.used)
+                    stack.append(successor)
         return reached_s
+
+
+def _successors(
+    state: _State, candidates: Sequence[tuple[int, Operation]], optional: Sequence[Operation], horizon_s: float
+) -> Iterator[_State]:
+    """Yield the states that can follow, the most promising one last."""
+    possible = [(bit, each) for bit, each in candidates if _is_possible(each, state.value)]
+    if observers := sum(bit for bit, each in possible if not _is_update(each)):
+        yield state.after(observers, state.value)  # they change nothing, so waiting gains nothing
+        return
+    if blocked := [each for _, each in candidates if not _is_possible(each, state.value)]:
+        # An optional operation can wait until a candidate needs its value, or an optional CAS that leads to one does.
+        left = {
+            1 << at: each for at, each in enumerate(optional) if each.start_s <= horizon_s and ~state.used >> at & 1
+        }
+        compared = {each.expected for each in left.values() if each.kind is Kind.CAS}
+        for bit, update in left.items():
+            is_needed = update.value in compared or any(_is_possible(each, update.value) for each in blocked)
+            if is_needed and _is_possible(update, state.value):
+                yield state.after(0, update.value, bit)
+    yield from (state.after(bit, each.value) for bit, each in reversed(possible))
 
 
 def _candidates(required: Sequence[Operation], first: int, done: int) -> tuple[list[tuple[int, Operation]], float]:

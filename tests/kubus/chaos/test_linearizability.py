@@ -106,3 +106,8 @@ def test_thousands_of_unknown_writes_of_unique_values_need_no_search():
 def test_a_search_that_gives_up_says_so():
     with pytest.raises(SearchLimitError):
         find_counterexample([*(write(number // 2, 0, 1) for number in range(40)), read(99, 2, 3)], max_steps=1000)
+
+
+def test_the_search_does_not_try_every_subset_of_the_unknown_operations():
+    history = correct_register(random.Random(0), 1000, list(Kind), 0.05)
+    assert find_counterexample(history, max_steps=200_000) == []
