@@ -14,12 +14,12 @@ workload = kubus.Workload(
     write=lambda db, key, value: db.put(key, str(value)),
     read=lambda db, key: db.get(key, **options),
 )
-
+faults = {"faults": ["partition"], "targets": ["minority"], "fault_duration_s": 8}
 with kubus.temporary_cluster(nodes="real") as cluster:
     cluster.run("sh", "build-image", "etcd")
     cluster.apply("etcd.yaml")
     cluster.wait()
-    run = cluster.chaos(pods="app=etcd", workload=workload, faults=["partition"], seed=int(sys.argv[1]))
+    run = cluster.chaos(pods="app=etcd", workload=workload, duration_s=20, seed=int(sys.argv[1]), **faults)
 Path("report.html").write_text(run.html())
 print(run.result)
 sys.exit(run.result.exit_status)

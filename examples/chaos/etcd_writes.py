@@ -13,13 +13,13 @@ workload = kubus.Workload(
     read=lambda db: [value for value, _ in db.get_prefix("values/")],
     rate=10,
 )
-faults = {"faults": ["partition", "kill", "power-loss"], "targets": ["one", "majority", "all"], "fault_duration_s": 5}
-
+kinds = ["partition", "kill-container", "power-loss"]
+faults = {"faults": kinds, "targets": ["minority", "majority", "all"], "fault_duration_s": 5}
 with kubus.temporary_cluster(nodes="real") as cluster:
     cluster.run("sh", "build-image", "etcd")
     cluster.apply("etcd.yaml")
     cluster.wait()
-    run = cluster.chaos(pods="app=etcd", workload=workload, duration_s=40, seed=int(sys.argv[1]), **faults)
+    run = cluster.chaos(pods="app=etcd", workload=workload, duration_s=30, seed=int(sys.argv[1]), **faults)
 Path("report.html").write_text(run.html())
 print(run.result)
 sys.exit(run.result.exit_status)

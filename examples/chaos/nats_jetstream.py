@@ -1,4 +1,4 @@
-"""NATS JetStream survives kills, but not a power loss. Usage: python nats_jetstream.py SEED kill|power-loss"""
+"""JetStream survives kills, but not a power loss. Usage: python nats_jetstream.py SEED kill-container|power-loss"""
 
 import sys
 from pathlib import Path
@@ -21,12 +21,12 @@ async def read(stream):
 
 
 workload = kubus.Workload(lambda stream, value: stream.publish("values", b"%d" % value), read, connect=connect)
-
+faults = {"faults": [sys.argv[2]], "fault_duration_s": 1}
 with kubus.temporary_cluster(nodes="real") as cluster:
     cluster.run("sh", "build-image", "nats-server")
     cluster.apply("nats.yaml")
     cluster.wait()
-    run = cluster.chaos(pods="app=nats", workload=workload, faults=[sys.argv[2]], seed=int(sys.argv[1]))
+    run = cluster.chaos(pods="app=nats", workload=workload, duration_s=15, seed=int(sys.argv[1]), **faults)
 Path("report.html").write_text(run.html())
 print(run.result)
 sys.exit(run.result.exit_status)

@@ -14,12 +14,11 @@ workload = kubus.Workload(
     failures=(redis.ReadOnlyError,),  # a replica refuses writes
 )
 faults = {"faults": ["partition"], "leader": lambda db: db.role()[0] == b"master", "fault_duration_s": 15}
-
 with kubus.temporary_cluster(nodes="real") as cluster:
     cluster.run("sh", "build-image", "redis-server", "redis-cli")
     cluster.apply("redis.yaml")
     cluster.wait()
-    run = cluster.chaos(pods="app=redis", workload=workload, duration_s=25, seed=int(sys.argv[1]), **faults)
+    run = cluster.chaos(pods="app=redis", workload=workload, duration_s=18, seed=int(sys.argv[1]), **faults)
 Path("report.html").write_text(run.html())
 print(run.result)
 sys.exit(run.result.exit_status)

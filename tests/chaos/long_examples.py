@@ -31,7 +31,7 @@ FLAWED = {
 SAFE = {
     "etcd-writes": ("etcd_writes.py", "lost"),
     "etcd-reads": ("etcd_reads.py default", "linearizable"),
-    "nats": ("nats_jetstream.py kill", "lost"),
+    "nats": ("nats_jetstream.py kill-container", "lost"),
     "postgres": ("postgres_commits.py on", "lost"),
 }
 
