@@ -7,12 +7,12 @@ import etcd3gw
 
 import kubus
 
-options = {"default": {}, "serializable": {"serializable": True}}[sys.argv[2]]
 workload = kubus.Workload(
     model="register",
     connect=lambda member: etcd3gw.client(member.host, api_path="/v3/"),
     write=lambda db, key, value: db.put(key, str(value)),
-    read=lambda db, key: db.get(key, **options),
+    read=lambda db, key: db.get(key, serializable={"default": None, "serializable": True}[sys.argv[2]]),
+    rate=10,
 )
 faults = {"faults": ["partition"], "targets": ["minority"], "fault_duration_s": 8}
 with kubus.temporary_cluster(nodes="real") as cluster:

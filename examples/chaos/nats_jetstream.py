@@ -1,5 +1,6 @@
 """JetStream survives kills, but not a power loss. Usage: python nats_jetstream.py SEED kill-container|power-loss"""
 
+import logging
 import sys
 from pathlib import Path
 
@@ -20,6 +21,7 @@ async def read(stream):
     return [(await subscription.next_msg()).data for _ in range(count)]
 
 
+logging.getLogger("nats").setLevel(logging.CRITICAL)  # the driver logs a traceback for each refused connection
 workload = kubus.Workload(lambda stream, value: stream.publish("values", b"%d" % value), read, connect=connect)
 faults = {"faults": [sys.argv[2]], "fault_duration_s": 1}
 with kubus.temporary_cluster(nodes="real") as cluster:

@@ -3,7 +3,7 @@
 faults         the fault types
 fault_names    the aliases of faults
 plan           generates a fault schedule from a seed, and minimizes a failing schedule
-history        the operations of a workload, and their checks
+history/       the operations of a workload, and their checks
 observations   the data that a run records
 timeline       the result of a run, and its recorder
 report         renders a timeline as a summary or an HTML report
@@ -28,6 +28,6 @@ workflows      lays out its Workflows and Schedules in time
 hosts          resolves the Services and other hosts of a fault of packets
 options        the options of a run
 schedule       injects each fault when it is due
-workload       runs the user's writes and reads against an application
+workload/      runs the user's writes and reads against an application
 run            coordinates a run
 """

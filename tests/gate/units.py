@@ -46,6 +46,7 @@ COMPONENTS = [
 
 ADMINISTRATION = "chaos/long_concurrent_commands.py"
 ADMIN_SEED = Seeds("KUBUS_ADMIN_SEED", 1)
+DATABASE_SEED = Seeds("KUBUS_TEST_SEED", 3)  # the first with which all members of etcd lose power at once
 CLUSTERS = [
     *(
         Unit(
@@ -64,6 +65,8 @@ CLUSTERS = [
     Unit("faults", 6, "chaos chaos/long_pod_faults.py"),
     Unit("disks", 7, "chaos/long_disk_faults.py e2e/long_virtual_disks.py"),
     rotating("fault-pairs", 3, "chaos/long_fault_pairs.py"),
+    *series(Unit("databases-flawed", 4, "chaos/long_examples.py::test_flawed", seeds=DATABASE_SEED), 5),
+    *series(Unit("databases-safe", 4, "chaos/long_examples.py::test_safe", seeds=DATABASE_SEED), 10, required=0),
     *series(Unit("administration", 5, ADMINISTRATION, seeds=ADMIN_SEED), 4),
     *series(Unit("administration-alone", 4, f"{ADMINISTRATION}::*[one]", seeds=ADMIN_SEED), 4, required=0),
     rotating("advice", 10, "e2e/long_following_advice.py e2e/long_following_advice_on_machines.py"),
