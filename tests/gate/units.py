@@ -37,9 +37,9 @@ def booted(name: str, test_class: str, *, is_required: bool = False, prefix: str
 
 COMPONENTS = [
     Unit("raft", 3, each("sim/test_{}.py", "raft raft_crashing raft_damage state")),
-    Unit("controllers", 4, "actors/controller_manager"),
+    Unit("controllers", 2, "actors/controller_manager"),
     Unit("apiserver-on-etcd", 4, "actors/apiserver"),
-    Unit("inputs", 5, "fuzz large"),
+    Unit("inputs", 2, "fuzz large"),
     Unit("verdicts", 6, "sim verdicts operators operators/long_servers.py"),
     Unit("starvation", 3, "chaos/long_starvation.py"),
 ]
@@ -66,7 +66,7 @@ CLUSTERS = [
     Unit("disks", 7, "chaos/long_disk_faults.py e2e/long_virtual_disks.py"),
     rotating("fault-pairs", 3, "chaos/long_fault_pairs.py"),
     *series(Unit("databases-flawed", 4, "chaos/long_examples.py::test_flawed", seeds=DATABASE_SEED), 5),
-    *series(Unit("databases-safe", 4, "chaos/long_examples.py::test_safe", seeds=DATABASE_SEED), 10, required=0),
+    *series(Unit("databases-safe", 4, "chaos/long_examples.py::test_safe", seeds=DATABASE_SEED), 10),
     *series(Unit("administration", 5, ADMINISTRATION, seeds=ADMIN_SEED), 4),
     *series(Unit("administration-alone", 4, f"{ADMINISTRATION}::*[one]", seeds=ADMIN_SEED), 4, required=0),
     rotating("advice", 10, "e2e/long_following_advice.py e2e/long_following_advice_on_machines.py"),
@@ -176,7 +176,7 @@ COMPARISONS = [
     rotating("api-documents", 5, each(API, "cel_costs metrics openapi verdicts versions")),
     rotating("api-sequences", 6, API.format("sequences")),
     rotating("reference-programs", 9, each("differential/long_{}.py", "aggregation discovery envtest profiles")),
-    *series(Unit("scenarios", 7, GENERATED, seeds=Seeds("KUBUS_SCENARIO_SEEDS", 8820000, 100)), 10),
+    *series(Unit("scenarios", 2, GENERATED, seeds=Seeds("KUBUS_SCENARIO_SEEDS", 8820000, 100)), 10),
     rotating("scenarios-written", 10, each(SCENARIOS, "scenarios controller_gates deletion_watches denied_writes")),
     *series(Unit("pods", 5, PODS, seeds=Seeds("KUBUS_NODE_SEEDS", 145686920, 30)), 10),
     Unit("reference-kubelet", 3, "differential/node/long_node.py"),
