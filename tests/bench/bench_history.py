@@ -15,8 +15,6 @@ from functools import partial
 from pathlib import Path
 
 import grpc
-from kubus.chaos.workload.forked import ClientEnvironment, call_forked
-from kubus.chaos.workload.runner import REGISTERS, WorkloadRunner
 from msgspec.structs import replace
 
 import kubus
@@ -25,6 +23,8 @@ from kubus.chaos.history.checks import judge
 from kubus.chaos.history.operations import History
 from kubus.chaos.observations import WorkloadRecord
 from kubus.chaos.timeline import Timeline, TimelineRecorder
+from kubus.chaos.workload.forked import ClientEnvironment, call_forked
+from kubus.chaos.workload.runner import REGISTERS, WorkloadRunner
 from tests.bench.figures import SHORT_ROUNDS, Figures, medians, rounded, sized
 from tests.support.real_etcd import RealEtcd
 
