@@ -68,7 +68,7 @@ from kubus.cluster.client.machine import Tap
 from kubus.cluster.client.method_calls import NON_ACTOR_ROLE, NotRunning
 from kubus.runtime.clock import Clock, SystemClock
 from kubus.runtime.messages import FailpointsRequest
-from kubus.runtime.process.forking import IS_FORK_SAFE
+from kubus.runtime.process import forking
 from kubus.runtime.supervisor import messages
 from kubus.verdict import counted
 
@@ -209,10 +209,11 @@ class ChaosRunner:
         """Raise InvalidFaultsError if the user's functions cannot reach the Pods. Commands may use `kubectl exec`."""
         workload = options.workload if options.has_members else None
         called = (workload.write, workload.read, workload.connect, workload.setup) if workload else ()
-        if any(map(callable, (options.leader, *called))) and not (self._environment.network_pid and IS_FORK_SAFE):
+        can_call = self._environment.network_pid and forking.IS_FORK_SAFE
+        if any(map(callable, (options.leader, *called))) and not can_call:
             raise InvalidFaultsError(
                 "functions cannot reach Pods from macOS, or in a cluster of Docker containers; "
-                "write and read with commands that use kubectl exec on $MEMBER, and name a leader by its label"
+                "write and read with commands that use `kubectl exec $MEMBER`, and name a leader by its label"
             )
         if workload is not None:
             await check_members(self._api, PodSelection((options.namespace,), workload.members))

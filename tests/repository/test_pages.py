@@ -37,7 +37,8 @@ LEFT_OPEN = re.compile(r"Missing argument|requires an argument|does not exist|No
 
 def commands(page: Path) -> list[str]:
     """Return the `kubus` commands in a page's examples and inline code."""
-    typed = [command for each in all_examples() if each.page == page.name for command in COMMAND.findall(each.text)]
+    texts = [each.text.replace("\\\n", "") for each in all_examples() if each.page == page.name]
+    typed = [command for text in texts for command in COMMAND.findall(text)]
     return typed + [" ".join(command.split()) for command in IN_PROSE.findall(PART.sub("", page.read_text()))]
 
 
