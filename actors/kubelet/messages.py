@@ -151,6 +151,20 @@ class ExecStreamRequest(Request, frozen=True, array_like=True, gc=False):
     uid: str = ""
 
 
+class CheckStreamRequest(Request, frozen=True, array_like=True, gc=False):
+    """A request that fails as an exec of `command` would before it starts, or as an attach if that is empty."""
+
+    method: ClassVar[str] = "kubelet.check_stream"
+    roles: ClassVar[frozenset[str]] = ALLOWED_CALLERS
+    reply: ClassVar[Any] = Empty
+
+    namespace: str
+    pod: str
+    container: str
+    command: list[str]
+    uid: str = ""
+
+
 class AttachRequest(Request, frozen=True, array_like=True, gc=False):
     """A request to attach to the input and output of a container's main process."""
 

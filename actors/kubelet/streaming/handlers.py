@@ -22,6 +22,7 @@ from kubus.actors.kubelet.messages import (
     UNSUPPORTED,
     Accepted,
     AttachRequest,
+    CheckStreamRequest,
     ExecStreamRequest,
     Exited,
     HangUp,
@@ -61,11 +62,17 @@ class StreamHandlers:
     def register(self, server: Server) -> None:
         server.register(ExecStreamRequest, self.exec)
         server.register(AttachRequest, self.attach)
+        server.register(CheckStreamRequest, self._check)
         server.register(TunnelRequest, self.tunnel)
         server.register(ScriptRequest, self._set_script)
 
     def _set_script(self, request: ScriptRequest, context: Context) -> Empty:
         self._script = request
+        return Empty()
+
+    def _check(self, request: CheckStreamRequest, context: Context) -> Empty:
+        response = find_exec_response(self._script.exec, request.pod, request.command) if request.command else None
+        self._find_running(request, is_scripted=response is not None)
         return Empty()
 
     async def exec(
@@ -145,7 +152,7 @@ class StreamHandlers:
         return await connect(None, addresses, request.port)
 
     def _find_running(
-        self, request: ExecStreamRequest | AttachRequest, *, is_scripted: bool = False
+        self, request: ExecStreamRequest | AttachRequest | CheckStreamRequest, *, is_scripted: bool = False
     ) -> tuple[Container, ContainerStatus, RuntimeDriver]:
         pod, runtime_state, driver = find_pod(self._find, request.namespace, request.pod, request.uid)
         container = resolve_container(pod, request.container)

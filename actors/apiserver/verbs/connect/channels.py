@@ -45,14 +45,15 @@ class Protocol:
     is_base64: bool = False
     has_status: bool = False
     has_close: bool = False
+    priority: int = 0  # counts before the order of the client's offers
 
 
 COMMAND_PROTOCOLS = (
-    Protocol("v5.channel.k8s.io", has_status=True, has_close=True),
+    Protocol("v5.channel.k8s.io", has_status=True, has_close=True, priority=1),  # kube-apiserver looks for it first
     Protocol("v4.channel.k8s.io", has_status=True),
     Protocol("v4.base64.channel.k8s.io", is_base64=True, has_status=True),
-    Protocol("v3.channel.k8s.io"),
-    Protocol("v2.channel.k8s.io"),
+    Protocol("v3.channel.k8s.io", priority=-1),  # Kubernetes has these two only over SPDY
+    Protocol("v2.channel.k8s.io", priority=-1),
     Protocol("channel.k8s.io"),
     Protocol("base64.channel.k8s.io", is_base64=True),
     Protocol(""),
@@ -61,9 +62,10 @@ PORT_PROTOCOLS = (Protocol("v4.channel.k8s.io"), Protocol("v4.base64.channel.k8s
 
 
 def choose_protocol(offered: Sequence[str], known: Sequence[Protocol]) -> Protocol | None:
-    """Return the first supported WebSocket subprotocol that the client offers, or None. No offer selects the oldest."""
+    """Return the WebSocket subprotocol to use among the client's offers, or None. No offer selects the oldest."""
     by_name = {protocol.name: protocol for protocol in known}
-    return next((by_name[name] for name in offered or [""] if name in by_name), None)
+    supported = (by_name[name] for name in offered or [""] if name in by_name)
+    return max(supported, key=lambda protocol: protocol.priority, default=None)
 
 
 def encode_message(protocol: Protocol, channel: int, data: bytes) -> bytes:

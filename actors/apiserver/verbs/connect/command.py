@@ -6,8 +6,8 @@ still forwarded and the command keeps running. Clients that copy files into Pods
 
 import asyncio
 import json
-from collections.abc import AsyncGenerator, AsyncIterator
-from contextlib import aclosing
+from collections.abc import AsyncGenerator, AsyncIterator, Callable
+from contextlib import aclosing, suppress
 from typing import Any, Protocol
 
 from kubus.actors.apiserver.verbs.connect import channels
@@ -71,6 +71,7 @@ def kubelet_error(error: BusError, node: str, pod: str) -> errors.ApiError:
 
 
 STREAM_CREATION_TIMEOUT_S = 30.0  # timeout for an SPDY client to open its streams, as in Kubernetes
+SPDY_STREAM_TYPES = ("error", "stdin", "stdout", "stderr", "resize")
 
 
 class CommandClient(Protocol):
@@ -212,7 +213,7 @@ class WebSocketCommandClient:
 class SpdyCommandClient:
     """An exec or attach client that uses SPDY, as kubectl before 1.31 and many libraries do."""
 
-    def __init__(self, session: Session, streams: dict[str, SpdyStream], has_status: bool) -> None:
+    def __init__(self, session: Session, streams: "SpdyStreams", has_status: bool) -> None:
         self._session = session
         self._streams = streams
         self._has_status = has_status
@@ -239,31 +240,31 @@ class SpdyCommandClient:
         await items.put(None)
 
     async def _queue_stdin_data(self, items: "asyncio.Queue[ProcessInput | None]") -> None:
-        stream = self._streams.get("stdin")
+        stream = await self._streams.wait_for("stdin")
         if stream is not None:
             while data := await stream.read():
                 await items.put(Input(data))
             await items.put(InputEnd())
 
     async def _queue_resize_events(self, items: "asyncio.Queue[ProcessInput | None]") -> None:
-        stream = self._streams.get("resize")
+        stream = await self._streams.wait_for("resize")
         sizes = TerminalSizeReader()
         while stream is not None and (data := await stream.read()):
             for size in sizes.feed(data):
                 await items.put(size)
 
     async def send_output(self, data: bytes, is_stderr: bool) -> None:
-        stream = self._streams.get("stderr" if is_stderr else "stdout")
+        stream = self._streams.found.get("stderr" if is_stderr else "stdout")
         if stream is not None:
             await stream.write(data)
 
     async def finish(self, status: dict[str, Any]) -> None:
-        stream = self._streams["error"]
+        stream = self._streams.found["error"]
         if self._has_status:
             await stream.write(json.dumps(status).encode())
         elif status["status"] != "Success":
             await stream.write(status["message"].encode())
-        for one in self._streams.values():
+        for one in list(self._streams.found.values()):
             await one.end()
         await self._session.go_away()
 
@@ -272,33 +273,46 @@ class SpdyCommandClient:
 
 
 class SpdyStreams:
-    """The streams that an SPDY client has opened, by stream type."""
+    """The streams that an SPDY client has opened, by stream type.
 
-    def __init__(self, wanted: frozenset[str]) -> None:
-        self._wanted = wanted
+    client-go derives the URL and the streams from separate options, which can disagree. Kubernetes starts the command
+    when their numbers match, whatever the types are, and programs rely on that.
+    """
+
+    def __init__(self) -> None:
         self.found: dict[str, SpdyStream] = {}
-        self._complete = asyncio.Event()
+        self._changed = asyncio.Event()
+        self._has_session_ended = False
         self._unwanted: set[asyncio.Task[None]] = set()
 
     def on_stream(self, stream: SpdyStream) -> None:
         kind = stream.headers.get("streamtype", "")
-        if kind in self._wanted and kind not in self.found:
+        if kind in SPDY_STREAM_TYPES and kind not in self.found:
             self.found[kind] = stream
+            self._changed.set()
         else:
             task = asyncio.ensure_future(stream.reset())
             self._unwanted.add(task)
             task.add_done_callback(self._unwanted.discard)
-        if self.found.keys() == self._wanted:
-            self._complete.set()
 
     def stop_waiting(self) -> None:
-        self._complete.set()
+        self._has_session_ended = True
+        self._changed.set()
 
-    async def wait_for_all_streams(self) -> dict[str, SpdyStream] | None:
-        """Return the streams once all are open, or None if the client times out or disconnects."""
-        try:
+    async def wait_for(self, kind: str) -> SpdyStream | None:
+        """Return a stream once it is open, or None if the session ends without it."""
+        await self._wait_until(lambda: kind in self.found)
+        return self.found.get(kind)
+
+    async def wait_for_count(self, count: int) -> bool:
+        """Return whether the client opens this many streams in time, including the one for errors."""
+        with suppress(TimeoutError):
             async with asyncio.timeout(STREAM_CREATION_TIMEOUT_S):
-                await self._complete.wait()
-        except TimeoutError:
-            return None
-        return self.found if self.found.keys() == self._wanted else None
+                return await self._wait_until(lambda: "error" in self.found and len(self.found) >= count)
+        return False
+
+    async def _wait_until(self, condition: Callable[[], bool]) -> bool:
+        while not condition() and not self._has_session_ended:
+            self._changed.clear()
+            await self._changed.wait()
+        return condition()

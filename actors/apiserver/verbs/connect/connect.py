@@ -5,11 +5,13 @@ Status before the upgrade. WebSocket clients use GET, which is authorized as `ge
 also need `create`, like SPDY clients.
 """
 
-from collections.abc import Awaitable, Callable
 from contextlib import AbstractAsyncContextManager, AsyncExitStack
 from dataclasses import asdict, dataclass, replace
+from functools import partial
 from typing import Any
 from urllib.parse import parse_qs
+
+from msgspec import structs
 
 from kubus.actors.apiserver.admission import chain
 from kubus.actors.apiserver.admission.attributes import CONNECT, AdmissionAttributes
@@ -46,15 +48,15 @@ from kubus.actors.apiserver.verbs.connect.websocket import (
     offered_subprotocols,
 )
 from kubus.actors.apiserver.verbs.subresources.log import choose_container, find_external_kubelet
-from kubus.actors.kubelet.messages import AttachRequest, ExecStreamRequest, TunnelRequest
+from kubus.actors.kubelet.messages import AttachRequest, CheckStreamRequest, ExecStreamRequest, TunnelRequest
 from kubus.api import errors, features
 from kubus.api.spdy.connection import Role
 from kubus.api.spdy.session import Session
-from kubus.bus import BusError, Request
+from kubus.bus import BusError, Duplex, Refused
 
 WEBSOCKET, SPDY = "websocket", "spdy/3.1"
 
-ConnectionHandler = Callable[[UpgradedConnection], Awaitable[None]]
+CommandRequest = ExecStreamRequest | AttachRequest
 
 
 @dataclass(frozen=True, slots=True)
@@ -192,55 +194,76 @@ async def _authorize_and_admit(
 
 
 async def _start_command_session(
-    server: Server, call: ApiCall, pod: TargetPod, request: Request, stdio: StdioOptions
+    server: Server, call: ApiCall, pod: TargetPod, request: CommandRequest, stdio: StdioOptions
 ) -> UpgradeResponse:
-    """Negotiate a protocol, open the stream to the kubelet, and return the response that relays between them."""
+    """Negotiate a protocol, and return the response that relays between the client and the kubelet."""
     if _requested_upgrade_protocol(call) == SPDY:
         chosen = _negotiate_spdy_protocol(call, SPDY_COMMAND_PROTOCOLS)
-        headers = _spdy_headers(chosen)
-        serve = lambda kubelet: _make_spdy_relay(chosen, kubelet, pod, stdio)  # noqa: E731
-    else:
-        protocol = _negotiate_websocket_protocol(offered_subprotocols(call), channels.COMMAND_PROTOCOLS)
-        headers = handshake_response_headers(call, protocol.name)
-        serve = lambda kubelet: _make_websocket_relay(protocol, kubelet, pod, stdio)  # noqa: E731
-    stack = AsyncExitStack()
-    try:
-        kubelet = await stack.enter_async_context(server.kubelets.open_duplex_stream(pod.node, request))
-        await anext(aiter(kubelet))  # Accepted, or the kubelet's error
-    except BusError as error:
-        await stack.aclose()
-        raise outcome.kubelet_error(error, pod.node, pod.name) from error
-    except BaseException:
-        await stack.aclose()
-        raise
-    return UpgradeResponse(headers, serve(kubelet), stack.aclose)
+        await _check_command(server, pod, request)
+        return UpgradeResponse(_spdy_headers(chosen), partial(_relay_over_spdy, server, pod, request, stdio, chosen))
+    protocol = _negotiate_websocket_protocol(offered_subprotocols(call), channels.COMMAND_PROTOCOLS)
 
-
-def _make_websocket_relay(
-    protocol: channels.Protocol, kubelet: Any, pod: TargetPod, stdio: StdioOptions
-) -> ConnectionHandler:
     async def relay_over_websocket(wire: UpgradedConnection) -> None:
         client = WebSocketCommandClient(WebSocket(wire), protocol)
         await client.send_ready_message(stdio.first_output_channel)
         await relay_command_streams(client, kubelet, pod.node, pod.name)
 
-    return relay_over_websocket
+    async with AsyncExitStack() as stack:
+        kubelet = await _start_command(server, pod, request, stack)
+        headers = handshake_response_headers(call, protocol.name)
+        return UpgradeResponse(headers, relay_over_websocket, stack.pop_all().aclose)
 
 
-def _make_spdy_relay(chosen: str, kubelet: Any, pod: TargetPod, stdio: StdioOptions) -> ConnectionHandler:
-    async def relay_over_spdy(wire: UpgradedConnection) -> None:
-        streams = SpdyStreams(stdio.spdy_streams)
-        session = Session(Role.SERVER, wire, streams.on_stream)
+async def _check_command(server: Server, pod: TargetPod, request: CommandRequest) -> None:
+    """Raise the ApiError that `_start_command` would, without starting anything."""
+    command = request.command if isinstance(request, ExecStreamRequest) else []
+    check = CheckStreamRequest(pod.namespace, pod.name, request.container, command, pod.uid)
+    try:
+        await server.kubelets.request(pod.node, check)
+    except Refused:  # kubelets before 0.8.0 lack the method, so their errors follow the upgrade
+        return
+    except BusError as error:
+        raise outcome.kubelet_error(error, pod.node, pod.name) from error
 
-        async def relay_when_streams_open() -> None:
-            found = await streams.wait_for_all_streams()
-            if found is not None:
-                client = SpdyCommandClient(session, found, has_status=chosen.startswith("v4"))
+
+async def _start_command(server: Server, pod: TargetPod, request: CommandRequest, stack: AsyncExitStack) -> Duplex:
+    """Return the stream of a command that the kubelet has accepted. `stack` closes it. Raises ApiError."""
+    try:
+        kubelet = await stack.enter_async_context(server.kubelets.open_duplex_stream(pod.node, request))
+        await anext(aiter(kubelet))  # Accepted, or the kubelet's error
+    except BusError as error:
+        raise outcome.kubelet_error(error, pod.node, pod.name) from error
+    return kubelet
+
+
+async def _relay_over_spdy(
+    server: Server,
+    pod: TargetPod,
+    request: CommandRequest,
+    stdio: StdioOptions,
+    protocol: str,
+    wire: UpgradedConnection,
+) -> None:
+    """Start the command only when the client has opened its streams, because these decide what is connected."""
+    streams, expected = SpdyStreams(), stdio.spdy_streams(protocol)
+    session = Session(Role.SERVER, wire, streams.on_stream)
+    client = SpdyCommandClient(session, streams, has_status=protocol.startswith("v4"))
+
+    async def relay_when_streams_open() -> None:
+        try:
+            if not await streams.wait_for_count(len(expected)):
+                missing = ", ".join(sorted(expected.difference(streams.found)))
+                raise errors.bad_request(f"the client did not open the streams that its URL requests: {missing}")
+            outputs = {name: name in expected or name in streams.found for name in ("stdout", "stderr")}
+            connected = structs.replace(request, stdin="stdin" in streams.found, **outputs)
+            async with AsyncExitStack() as stack:
+                kubelet = await _start_command(server, pod, connected, stack)
                 await relay_command_streams(client, kubelet, pod.node, pod.name)
+        except errors.ApiError as error:
+            if "error" in streams.found:  # client-go takes a session that ends without a Status for a success
+                await client.finish(error.status())
 
-        await run_with_spdy_session(session, relay_when_streams_open(), streams.stop_waiting)
-
-    return relay_over_spdy
+    await run_with_spdy_session(session, relay_when_streams_open(), streams.stop_waiting)
 
 
 def _requested_upgrade_protocol(call: ApiCall) -> str:

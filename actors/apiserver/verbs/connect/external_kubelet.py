@@ -203,7 +203,7 @@ class _SpdyTransport:
 
 async def _relay_command(client: WebSocketCommandClient, session: Session, stdio: StdioOptions) -> None:
     """Relay a command's streams until it exits or the client disconnects."""
-    streams = {kind: await session.open({"streamtype": kind}) for kind in sorted(stdio.spdy_streams)}
+    streams = {kind: await session.open({"streamtype": kind}) for kind in sorted(stdio.spdy_streams())}
     await client.send_ready_message(stdio.first_output_channel)
     feeding = asyncio.ensure_future(_copy_input(client, streams))
     outputs = [_copy_output(client, streams[kind], kind == "stderr") for kind in streams.keys() & {"stdout", "stderr"}]

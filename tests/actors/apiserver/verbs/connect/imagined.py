@@ -236,4 +236,6 @@ class Kubelets:
 
     async def request(self, node: str, request):
         self.opened.append((node, request, None))
+        if isinstance(self.answer, BusError):
+            raise self.answer
         return self.answer

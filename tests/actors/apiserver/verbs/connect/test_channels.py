@@ -29,10 +29,12 @@ V5, V4, B64 = BY_NAME["v5.channel.k8s.io"], BY_NAME["v4.channel.k8s.io"], BY_NAM
         (["v5.channel.k8s.io"], "v5.channel.k8s.io"),
         (["v9.channel.k8s.io", "v4.channel.k8s.io"], "v4.channel.k8s.io"),
         (["base64.channel.k8s.io"], "base64.channel.k8s.io"),
+        (["v4.channel.k8s.io", "v5.channel.k8s.io"], "v5.channel.k8s.io"),
+        (["v3.channel.k8s.io", "channel.k8s.io", "v4.channel.k8s.io"], "channel.k8s.io"),
         ([], ""),
     ],
 )
-def test_first_supported_protocol_is_chosen(offered, chosen):
+def test_the_protocol_is_chosen_as_in_kubernetes(offered, chosen):
     assert choose_protocol(offered, channels.COMMAND_PROTOCOLS).name == chosen
 
 

@@ -7,6 +7,7 @@ import json
 import pytest
 
 from kubus.actors.apiserver.request.call import AUTHENTICATED, Identity
+from kubus.actors.apiserver.verbs.connect import command
 from kubus.actors.kubelet.messages import (
     NOT_RUNNING,
     UNREACHABLE,
@@ -24,9 +25,10 @@ from kubus.actors.kubelet.messages import (
 )
 from kubus.api.spdy.connection import Role
 from kubus.api.spdy.session import Session, SessionEnded
-from kubus.bus import RemoteError, StreamLost
+from kubus.bus import Refused, RemoteError, StreamLost
 from tests.actors.apiserver.api_harness import LIMIT_S, Api, pod, serving, with_account
 from tests.actors.apiserver.verbs.connect.imagined import WEBSOCKET, Client, Kubelets, WebSocketClient
+from tests.support.polling import until
 
 POD = "/api/v1/namespaces/default/pods/web"
 EXEC = f"{POD}/exec?command=sh&command=-c&command=echo%20hi&stdin=true&stdout=true&stderr=true"
@@ -294,6 +296,12 @@ async def spdy(api: Api, path: str, protocol: str) -> tuple[Session, asyncio.Tas
     return session, asyncio.ensure_future(session.run())
 
 
+async def started_command(kubelets: Kubelets):
+    """Return the request and the stream that follow the check of an SPDY session."""
+    await until(lambda: len(kubelets.opened) == 2)
+    return kubelets.opened[1][1:]
+
+
 async def all_of(stream) -> bytes:
     parts = []
     while data := await stream.read():
@@ -305,7 +313,7 @@ def test_exec_works_over_spdy():
     async def scenario(api, kubelets):
         session, running = await spdy(api, EXEC, V4)
         streams = {kind: await session.open({"streamtype": kind}) for kind in ("error", "stdin", "stdout", "stderr")}
-        kubelet = kubelets.opened[0][2]
+        _, kubelet = await started_command(kubelets)
         await streams["stdin"].write(b"in", fin=True)
         await kubelet.until(lambda: len(kubelet.received) == 2)
         assert kubelet.received == [Input(b"in"), InputEnd()]
@@ -322,7 +330,7 @@ def test_spdy_input_is_delivered_after_client_disconnects():
     async def scenario(api, kubelets):
         session, running = await spdy(api, EXEC, V4)
         streams = {kind: await session.open({"streamtype": kind}) for kind in ("error", "stdin", "stdout", "stderr")}
-        kubelet = kubelets.opened[0][2]
+        _, kubelet = await started_command(kubelets)
         for number in range(50):
             await streams["stdin"].write(b"%d" % number)
         session._transport._client.lose()
@@ -330,6 +338,57 @@ def test_spdy_input_is_delivered_after_client_disconnects():
         assert kubelet.received == [*(Input(b"%d" % number) for number in range(50)), InputEnd(), HangUp()]
         kubelet.feed(None)
         await kubelet.closed.wait()
+        await running
+
+    with_pod(scenario)
+
+
+@pytest.mark.parametrize(
+    ("protocol", "query", "opened"),
+    [
+        (V4, "stdout=1&stderr=1&tty=1", "stdout stderr"),
+        (V4, "stdout=1&stderr=1", "stdin stdout"),
+        (V4, "stdin=1", "stdout"),
+        (V4, "stdout=1", "stdin stdout resize"),
+        ("v2.channel.k8s.io", "stdout=1&tty=1", "stdout"),
+    ],
+)
+def test_spdy_streams_are_counted_and_decide_what_is_connected(protocol, query, opened):
+    async def scenario(api, kubelets):
+        session, running = await spdy(api, f"{POD}/exec?command=sh&{query}", protocol)
+        streams = {kind: await session.open({"streamtype": kind}) for kind in ("error", *opened.split())}
+        request, kubelet = await started_command(kubelets)
+        assert (request.stdin, request.stdout, request.tty) == ("stdin" in opened, True, "tty" in query)
+        kubelet.feed(Output(b"out"), Exited(4))
+        assert await all_of(streams["stdout"]) == b"out" and b"exit status 4" in await all_of(streams["error"])
+        await running
+
+    with_pod(scenario)
+
+
+def test_too_few_spdy_streams_start_nothing_and_get_a_failure(monkeypatch):
+    monkeypatch.setattr(command, "STREAM_CREATION_TIMEOUT_S", 1.0)
+
+    async def scenario(api, kubelets):
+        session, running = await spdy(api, f"{POD}/exec?command=sh&stdout=1&tty=1", V4)
+        status = json.loads(await all_of(await session.open({"streamtype": "error"})))
+        assert status["status"] == "Failure" and status["message"].endswith("requests: resize, stdout")
+        assert [request.method for _, request, _ in kubelets.opened] == ["kubelet.check_stream"]
+        await running
+
+    with_pod(scenario)
+
+
+def test_a_stopped_container_is_reported_before_an_spdy_upgrade_unless_the_kubelet_is_older():
+    async def scenario(api, kubelets):
+        client, error = Client(api), RemoteError("it is not running", kind=NOT_RUNNING)
+        kubelets.answer, kubelets.prepare = error, lambda request, stream: stream.feed(error)
+        client.send_request("POST", EXEC, {"Connection": "Upgrade", "Upgrade": "SPDY/3.1"})
+        assert (await client.status())["message"] == error.message
+        kubelets.answer = Refused("no such method")
+        session, running = await spdy(api, EXEC, V4)
+        streams = [await session.open({"streamtype": kind}) for kind in ("error", "stdin", "stdout", "stderr")]
+        assert json.loads(await all_of(streams[0]))["message"] == error.message
         await running
 
     with_pod(scenario)
