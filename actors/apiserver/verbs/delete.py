@@ -177,6 +177,7 @@ def read_delete_options(call: ApiCall, info: RequestInfo) -> DeleteOptions:
         if "propagationPolicy" in query:
             given["propagationPolicy"] = query["propagationPolicy"]
         given |= {name: is_true(query[name]) for name in ("orphanDependents", UNSAFE_OPTION) if name in query}
+        given["preconditions"] = {name: query[name] for name in ("uid", "resourceVersion") if query.get(name)} or None
     if query.get("dryRun"):
         given.setdefault("dryRun", [query["dryRun"]])
     return parse_delete_options(given)

@@ -30,8 +30,8 @@ ORPHANED_PODS_WARNING = (
 class DeleteOptions:
     grace_period_s: int | None = None
     propagation: str = ""
-    uid: str = ""
-    resource_version: str = ""
+    uid: str | None = None  # an empty precondition is still one, which no object meets
+    resource_version: str | None = None
     dry_run: bool = False
     deletes_dependents: bool = False  # the deprecated `orphanDependents: false`
     ignores_read_errors: bool = False
@@ -41,9 +41,9 @@ class DeleteOptions:
         result: Object = {"kind": "DeleteOptions", "apiVersion": "meta.k8s.io/v1"}
         if self.grace_period_s is not None:
             result["gracePeriodSeconds"] = self.grace_period_s
-        if self.uid or self.resource_version:
-            wanted = {"uid": self.uid, "resourceVersion": self.resource_version}
-            result["preconditions"] = {name: value for name, value in wanted.items() if value}
+        wanted = {"uid": self.uid, "resourceVersion": self.resource_version}
+        if preconditions := {name: value for name, value in wanted.items() if value is not None}:
+            result["preconditions"] = preconditions
         if self.propagation:
             result["propagationPolicy"] = self.propagation
         if self.dry_run:
@@ -75,8 +75,8 @@ def parse_delete_options(given: Object) -> DeleteOptions:
     return DeleteOptions(
         given.get("gracePeriodSeconds"),
         propagation or "",
-        preconditions.get("uid", ""),
-        preconditions.get("resourceVersion", ""),
+        preconditions.get("uid"),
+        preconditions.get("resourceVersion"),
         bool(dry_run),
         orphan is False,
         is_unsafe,
@@ -102,7 +102,7 @@ def check_preconditions(resource: Resource, obj: Object, options: DeleteOptions)
         (options.uid, metadata.get("uid", ""), "UID", "deleted and then recreated"),
         (options.resource_version, metadata.get("resourceVersion", ""), "ResourceVersion", "modified"),
     ):
-        if not wanted or wanted == actual:
+        if wanted in (None, actual):
             continue
         if resource.group_resource in ("namespaces", CRD_RESOURCE):  # Kubernetes has another message for these
             subject = resource.group_resource

@@ -1,6 +1,7 @@
 """Compares what dry runs cannot show: stored objects, watch events, field selectors, CRD upgrades and webhook calls."""
 
 import base64
+import itertools
 import json
 import random
 from collections.abc import Iterator
@@ -10,7 +11,7 @@ import pytest
 
 from kubus.actors.apiserver.resources.registry import REGISTRY
 from tests.differential.api.campaign import NAMESPACE, Campaign, started
-from tests.differential.api.cases import APPLY, DRY_RUN, PATCHES, TABLE, Case, Json
+from tests.differential.api.cases import APPLY, DRY_RUN, PATCHES, PROTOBUF, TABLE, Case, Json
 from tests.differential.api.sequences import Sequences
 from tests.envtest.contract import ADMISSION, CRDS, named, pod, webhook_server
 from tests.support.polling import eventually
@@ -62,6 +63,23 @@ def test_the_life_of_each_kind_has_the_same_responses_and_events(both: Sequences
             both.send(f"{kind} create anew", "POST", url, obj)
             both.send(f"{kind} merge no finalizers", "PATCH", own, NO_FINALIZERS)
             both.send(f"{kind} delete directly {query}", "DELETE", target, AT_ONCE, **query)
+    both.check()
+
+
+def test_delete_preconditions_count_also_when_empty_or_in_the_url(both: Sequences):
+    pods, name = f"{CORE}/pods", "preconditions"
+    assert both.send("Pod create first", "POST", pods, pod(name)).is_success
+    for field, value in itertools.product(("uid", "resourceVersion"), ("", "1", None)):
+        options = {"apiVersion": "v1", "kind": "DeleteOptions", "preconditions": {field: value}, "dryRun": ["All"]}
+        eviction = {"apiVersion": "policy/v1", "kind": "Eviction", "deleteOptions": options} | named(name)
+        both.send(f"Pod evict {field}={value}", "POST", f"{pods}/{name}/eviction", eviction)
+        for url, query in ((f"{pods}/{name}", {}), (pods, {"fieldSelector": f"metadata.name={name}"})):
+            label = f"Pod delete {url} {field}={value}"
+            both.send(label, "DELETE", url, options, **query)
+            if value is not None:
+                both.send(f"{label} in Protobuf", "DELETE", url, options, headers={"Content-Type": PROTOBUF}, **query)
+                both.send(f"{label} in the URL", "DELETE", url, **query, **DRY_RUN, **{field: value})
+    assert both.send("Pod delete last", "DELETE", f"{pods}/{name}").is_success
     both.check()
 
 

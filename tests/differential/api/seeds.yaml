@@ -66,7 +66,7 @@ options:
     gracePeriodSeconds: [-1, 0, 1, 5, 100000]
     propagationPolicy: [Orphan, Background, Foreground, Bogus, ""]
     orphanDependents: [true, false]
-    preconditions: [{uid: other}, {resourceVersion: "1"}, {}]
+    preconditions: [{uid: other}, {resourceVersion: "1"}, {}, {uid: ""}, {resourceVersion: ""}]
     ignoreStoreReadErrorWithClusterBreakingPotential: [false]
   write:
     fieldValidation: [Strict, Warn, Ignore]

@@ -88,8 +88,8 @@ async def _try_evict(
         budget = _find_pdb(server, info.namespace, pod)
     if budget is not None and not _can_bypass_pdb(budget, pod):
         await _consume_disruption(server, call, info.namespace, budget["metadata"]["name"], pod, options.dry_run)
-    elif budget is not None or _is_pending_and_not_terminating(pod):
-        guarded = replace(options, resource_version=options.resource_version or pod["metadata"]["resourceVersion"])
+    elif options.resource_version is None and (budget is not None or _is_pending_and_not_terminating(pod)):
+        guarded = replace(options, resource_version=pod["metadata"]["resourceVersion"])
     try:
         await delete_object(
             server,
@@ -99,7 +99,7 @@ async def _try_evict(
             call,
         )
     except errors.ApiError as error:
-        if error.reason != "Conflict" or guarded is options or options.resource_version:
+        if error.reason != "Conflict" or guarded is options:
             raise
         if budget is not None:
             raise _pdb_not_processed_error(budget["metadata"]["name"]) from error

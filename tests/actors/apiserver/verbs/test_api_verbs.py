@@ -153,6 +153,11 @@ async def test_delete_with_preconditions(api):
     options = {"kind": "DeleteOptions", "apiVersion": "v1"}
     assert (await api.delete(f"{CMS}/a", {**options, "preconditions": {"uid": "other"}}))[0] == 409
     assert (await api.delete(f"{CMS}/a", {**options, "preconditions": {"resourceVersion": "1"}}))[0] == 409
+    for name in ("uid", "resourceVersion"):
+        for path in (f"{CMS}/a", CMS):
+            assert (await api.delete(path, {**options, "preconditions": {name: ""}}))[0] == 409
+        for value, status in (("", 200), ("1", 409)):
+            assert (await api.delete(f"{CMS}/a?dryRun=All&{name}={value}"))[0] == status
     status, answer = await api.delete(f"{CMS}/a", {**options, "preconditions": {"uid": made["metadata"]["uid"]}})
     assert status == 200 and answer["status"] == "Success" and answer["details"]["name"] == "a"
     assert (await api.delete(f"{CMS}/a"))[0] == 404
