@@ -1,12 +1,17 @@
 """Compares the keywords from which clients derive types in the OpenAPI documents of Kubus and kube-apiserver."""
 
+import itertools
+import random
 from collections.abc import Iterator
+from functools import partial
 from typing import Any
 
 import pytest
 
 from tests.differential.api.campaign import started
-from tests.differential.api.cases import Case
+from tests.differential.api.cases import DRY_RUN, Case
+from tests.differential.api.schemas import DEFINITIONS, GROUP, definition, generate_schema
+from tests.support.polling import eventually
 
 KEYWORDS = ("type", "format", "enum")
 
@@ -48,3 +53,67 @@ def test_types_formats_enums_and_defaults_agree():
             compared += len(common)
         print(f"{compared} schemas and fields agree")
         assert compared > 5000
+
+
+def combined_schemas() -> Iterator[dict[str, Any]]:
+    """Yield each shape with each set of the keywords that decide what is published. Some of them are invalid."""
+    text, optional = {"type": "string"}, {"type": "string", "nullable": True}
+    shapes = [
+        {},
+        text,
+        {"anyOf": [{"minimum": 1}]},
+        {"type": "object"},
+        {"type": "object", "properties": {"a": text, "b": optional}, "required": ["a", "b"]},
+        {"type": "array", "items": text},
+        *({"type": "object", "additionalProperties": each, "required": ["a"]} for each in (text, optional, True)),
+    ]
+    flags = [
+        "nullable",
+        *(f"x-kubernetes-{each}" for each in ("preserve-unknown-fields", "embedded-resource", "int-or-string")),
+    ]
+    for shape, size in itertools.product(shapes, range(4)):
+        yield from (shape | dict.fromkeys(chosen, True) for chosen in itertools.combinations(flags, size))
+
+
+def leaves(value: Any, path: str = "") -> Iterator[tuple[str, Any]]:
+    if isinstance(value, dict) and value:
+        for key in value.keys() - {"description"}:
+            yield from leaves(value[key], f"{path}.{key}")
+    else:
+        yield path, value
+
+
+@pytest.mark.timeout(600)
+def test_custom_resources_are_published_alike():
+    rng = random.Random(0)
+    with started() as campaign:
+
+        def create(body: dict[str, Any], query: dict[str, str]) -> bool:
+            for server in campaign.servers:
+                server.send(Case("create", "POST", DEFINITIONS, query=query), body)
+            return {server.receive().is_success for server in campaign.servers} == {True}
+
+        def published(server, path: str) -> dict[str, Any] | None:
+            document = server.get(path) or {}
+            schemas = document.get("definitions") or document.get("components", {}).get("schemas", {})
+            own = {name: schema for name, schema in schemas.items() if name.startswith("com.example.generated.")}
+            return dict(leaves(own)) if len(own) == 2 * len(bodies) else None
+
+        candidates = [*combined_schemas(), *(generate_schema(rng) for _ in range(400))]
+        # Both accept this keyword inside anyOf, where it has no meaning. Kubus publishes it as it was written.
+        candidates = [each for each in candidates if "[{'additionalProperties': False}]" not in str(each)]
+        valid = [schema for schema in candidates if create(definition("samples", schema), DRY_RUN)]
+        assert len(valid) > 300
+        bodies = [definition(plural, {"type": "string"}) for plural in ("opens", "selectables")]
+        bodies[0]["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["x-kubernetes-preserve-unknown-fields"] = True
+        bodies[1]["spec"]["versions"][0]["selectableFields"] = [{"jsonPath": ".spec"}]
+        for start in range(0, len(valid), 25):
+            fields = {f"f{number}": schema for number, schema in enumerate(valid[start : start + 25])}
+            bodies.append(definition(f"part{start}s", {"type": "object", "properties": fields, "required": [*fields]}))
+        assert all(create(body, {}) for body in bodies)
+        differences = []
+        for path in ("/openapi/v2", f"/openapi/v3/apis/{GROUP}/v1"):
+            own, expected = (eventually(partial(published, server, path), path, 120) for server in campaign.servers)
+            keys = sorted(key for key in own | expected if own.get(key) != expected.get(key))
+            differences += [f"{path} {key}: {own.get(key)} instead of {expected.get(key)}" for key in keys]
+        assert not differences, "\n".join(differences)

@@ -375,3 +375,27 @@ def test_custom_objects_survive_a_restart():
             assert len(rest["items"]) == count - 10
 
     asyncio.run(main())
+
+
+@with_api()
+async def test_openapi_v2_omits_what_would_make_kubectl_reject_a_valid_object(api: Api):
+    """tests/differential/api/long_openapi.py compares more schemas with Kubernetes."""
+    sized = {"type": "object", "properties": {"size": {"type": "integer"}}}
+    preserve = {"x-kubernetes-preserve-unknown-fields": True}
+    fields = {
+        "open": sized | preserve,
+        "openItems": {"type": "array", "items": sized} | preserve,
+        "optional": sized | {"nullable": True},
+        "embedded": sized | {"x-kubernetes-embedded-resource": True},
+    }
+    roots = {"v1": {"type": "object", "properties": fields, "required": ["open", "optional"]}, "v2": sized | preserve}
+    versions = [
+        {"name": name, "served": True, "storage": name == "v1", "schema": {"openAPIV3Schema": root}}
+        for name, root in roots.items()
+    ]
+    await established(api, definition(versions=versions))
+    definitions = (await api.must("GET", "/openapi/v2"))["definitions"]
+    strict, free = (definitions[f"com.example.stable.{name}.CronTab"] for name in roots)
+    assert "properties" not in free and strict["required"] == ["open"]
+    assert [strict["properties"][name] for name in ("open", "openItems", "optional")] == [preserve, preserve, {}]
+    assert strict["properties"]["embedded"]["properties"].keys() == {"size", "apiVersion", "kind", "metadata"}
