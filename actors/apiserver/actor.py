@@ -257,7 +257,8 @@ class ApiServerActor(Actor):
             identity = IdentityLease(self.setup.node, self.cache, self.clock, self._write_as_apiserver)
             self.spawn(identity.run(), "identity Lease")
         own = self._advertised
-        self.spawn(recreate_deleted_objects(self._server, self._handler, own), "bootstrap objects")
+        auth = [self._extensions.auth_config_map] if self._extensions.auth_config_map else []
+        self.spawn(recreate_deleted_objects(self._server, self._handler, own, auth), "bootstrap objects")
         if is_reachable_from_pods(own.host):
             others = peer_api_servers(config, self.setup.node, own)
             self._endpoints = EndpointReconciler(

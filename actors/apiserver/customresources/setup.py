@@ -32,21 +32,21 @@ class ApiExtensions:
         self.aggregator = Aggregator(server.registry, server.cache, proxy)
         server.aggregator = server.discovery.others = self.aggregator
         self.availability = AvailabilityController(server, server.registry, self.aggregator)
-        self._auth_config_map = None
+        self.auth_config_map = None
         if pki and proxy and proxy.authority.exists():  # under envtest, the flags define this ConfigMap
-            self._auth_config_map = authentication_info.build_config_map(pki / "ca.crt", proxy)
+            self.auth_config_map = authentication_info.build_config_map(pki / "ca.crt", proxy)
 
     async def ensure_extension_auth_config_map(self, write: WriteFunction) -> None:
         """Create or update the ConfigMap with which extension API servers authenticate requests from this server.
 
         The function `write` sends a request with the identity of the API server.
         """
-        if self._auth_config_map is None:
+        if self.auth_config_map is None:
             return
         path = f"/api/v1/namespaces/{authentication_info.NAMESPACE}/configmaps"
-        status, _ = await write("POST", path, self._auth_config_map)
+        status, _ = await write("POST", path, self.auth_config_map)
         if status == 409:
-            await write("PUT", f"{path}/{authentication_info.NAME}", self._auth_config_map)
+            await write("PUT", f"{path}/{authentication_info.NAME}", self.auth_config_map)
 
     async def run(self) -> None:
         async with asyncio.TaskGroup() as tasks:

@@ -14,7 +14,7 @@ from kubus.actors.apiserver.resources.resource import Resource
 from kubus.api import errors
 from kubus.api.meta import Object
 
-UNDELETABLE_NAMESPACES = frozenset({"default", "kube-system", "kube-public", "kube-node-lease"})
+UNDELETABLE_NAMESPACES = frozenset({"default", "kube-system", "kube-public"})
 CACHE_SIZE = 256  # number of namespace bodies for which the terminating check is cached
 _TERMINATING_MARKER = b'"deletionTimestamp":'
 

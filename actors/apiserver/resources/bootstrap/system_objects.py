@@ -1,11 +1,12 @@
 """Create the objects that every cluster starts with, and reconcile the default RBAC policy after an upgrade.
 
 Every API server does this at startup, possibly concurrently, so objects that already exist are not an error. Afterwards
-it recreates the system Namespaces and Services if they are deleted. Writes go through the normal request handler as
+it recreates the deleted ones that the cluster cannot work without. Writes go through the normal request handler as
 system:apiserver.
 """
 
 import asyncio
+from collections.abc import Sequence
 from pathlib import Path
 
 import orjson
@@ -180,8 +181,8 @@ async def _ensure_default_service_cidr(server: Server, handler: RequestHandler) 
         await _send_loopback_or_raise(handler, "PUT", _object_path(wanted), larger, accept=(200, 409))
 
 
-async def _ensure_dns_service(server: Server, handler: RequestHandler) -> bool:
-    """Create the kube-dns Service, or delete it if the cluster has no DNS server. Return whether it exists.
+async def _ensure_dns_service(server: Server, handler: RequestHandler) -> None:
+    """Create the kube-dns Service, or delete it if the cluster has no DNS server.
 
     In an upgraded cluster, another Service may already have its cluster IP.
     """
@@ -190,12 +191,10 @@ async def _ensure_dns_service(server: Server, handler: RequestHandler) -> bool:
         try:
             await _create_or_reconcile_object(server, handler, wanted)
             await _add_ipv6_to_dns_service(server, handler, wanted)
-            return True
         except BootstrapError as error:
             server.log.warning("cannot create the kube-dns Service; set dns.address to a free IP", why=str(error))
     elif (entry := _find_stored_entry(server, wanted)) is not None and is_builtin_dns(entry.decode()):
         await _send_loopback_or_raise(handler, "DELETE", _object_path(wanted), {}, accept=(200, 404))
-    return False
 
 
 async def _add_ipv6_to_dns_service(server: Server, handler: RequestHandler, made: Object) -> None:
@@ -224,27 +223,33 @@ async def _ensure_rbac_policy(server: Server, handler: RequestHandler) -> None:
             await _send_loopback_or_raise(handler, "DELETE", _object_path(binding), {}, accept=(200, 404))
 
 
-async def recreate_deleted_objects(server: Server, handler: RequestHandler, address: tuple[str, int]) -> None:
-    """Recreate the system Namespaces and Services whenever they are deleted. Runs until cancelled.
+async def recreate_deleted_objects(
+    server: Server, handler: RequestHandler, address: tuple[str, int], others: Sequence[Object] = ()
+) -> None:
+    """Recreate the system Namespaces, Services, ServiceCIDR and `others` whenever they are deleted, until cancelled.
 
-    The Services for metrics are created only at startup.
+    The Services for metrics are created only at startup, as are the default roles in Kubernetes.
     """
-    has_dns = _find_stored_entry(server, build_dns_service(server.config)) is not None
+    dns_service = build_dns_service(server.config)
+    has_dns = is_dns_enabled(server.config) and _find_stored_entry(server, dns_service) is not None
     for obj in build_metrics_services(server.config):  # not earlier, because the cluster can start without them
         try:
             await _create_or_reconcile_object(server, handler, obj)
         except BootstrapError as error:
             server.log.warning("cannot create a Service for metrics", why=str(error))
+    wanted = [*_system_namespaces(), service_network.build_service_cidr(server.config), *others]
+    wanted += kubernetes_service.build_service_and_endpoints(server.config, address)
+    wanted += [dns_service] if has_dns else []
     while True:
         await asyncio.sleep(CHECK_INTERVAL_S)
-        for obj in (*_system_namespaces(), *kubernetes_service.build_service_and_endpoints(server.config, address)):
+        for obj in wanted:
             if _find_stored_entry(server, obj) is None:
                 try:
                     await _create_or_reconcile_object(server, handler, obj)
+                    if obj is dns_service:
+                        await _add_ipv6_to_dns_service(server, handler, obj)
                 except BootstrapError as error:
                     server.log.warning("cannot recreate a deleted system object; retrying", why=str(error))
-        if has_dns and _find_stored_entry(server, build_dns_service(server.config)) is None:
-            has_dns = await _ensure_dns_service(server, handler)
 
 
 async def _mark_service_cidr_ready(server: Server, handler: RequestHandler) -> None:
