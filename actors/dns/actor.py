@@ -29,7 +29,7 @@ from kubus.actors.dns.records import HOST_NAME, ClusterRecords
 from kubus.actors.dns.sockets import TcpServer, UdpServer, bind_socket
 from kubus.api.addresses import DNS_LISTEN_PORT, NAME_SERVER_PORT, Address, dns_addresses, name_server, nodes_gateway
 from kubus.api.client import ApiClient
-from kubus.api.cluster_dns import COREDNS, SYSTEM_NAMESPACE, builtin_dns_settings
+from kubus.api.cluster_dns import COREDNS, SYSTEM_NAMESPACE, builtin_dns_settings, default_dns_settings
 from kubus.api.config import DnsConfig, cluster_config_from_settings, node_config_from_settings
 from kubus.api.machine.nftables import can_rewrite_packets
 from kubus.api.machine.resolver import NO_LOOKUPS, Dns, forwarding_dns
@@ -194,6 +194,8 @@ class DnsActor(Actor):
         while True:
             self._has_corefile_changed.clear()
             data = builtin_dns_settings(self._config_maps.get(f"{SYSTEM_NAMESPACE}/{COREDNS}"))
+            if data == default_dns_settings(self._records.domain):
+                data = {}  # has the same effect, without loading the parser
             cause = ""
             if data != applied:
                 try:
@@ -210,7 +212,7 @@ class DnsActor(Actor):
             await self._has_corefile_changed.wait()
 
     def _build_router(self, data: Mapping[str, str]) -> "CorefileRouter":
-        from kubus.actors.dns.corefile_routes import CorefileRouter  # most clusters have no Corefile
+        from kubus.actors.dns.corefile_routes import CorefileRouter  # most clusters keep the default Corefile
         from kubus.api.corefile.directives import read_corefile
 
         return CorefileRouter(read_corefile(data, self._records.domain, self._addresses))

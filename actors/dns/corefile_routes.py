@@ -1,4 +1,4 @@
-"""Applies the rules of a Corefile to a query. Only clusters with the ConfigMap kube-system/coredns load this module."""
+"""Applies the rules of a Corefile to a query. Only clusters with an edited Corefile load this module."""
 
 from typing import NamedTuple
 

@@ -18,6 +18,29 @@ COREFILE_KEY = "Corefile"
 # On a Service that asked for the cluster IP of kube-dns, and got another one.
 REQUESTED_ADDRESS_ANNOTATION = "kubus.io/requested-cluster-ip"
 FOLLOWS_ANNOTATION = "kubus.io/follows"  # on kube-dns: the name of the Service whose selector it has
+# Scripts edit the Corefile with sed, so it keeps kubeadm's layout.
+_DEFAULT_COREFILE = """\
+.:53 {{
+    errors
+    health {{
+       lameduck 5s
+    }}
+    ready
+    kubernetes {domain} in-addr.arpa ip6.arpa {{
+       pods insecure
+       fallthrough in-addr.arpa ip6.arpa
+       ttl 30
+    }}
+    prometheus :9153
+    forward . /etc/resolv.conf {{
+       max_concurrent 1000
+    }}
+    cache 30
+    loop
+    reload
+    loadbalance
+}}
+"""
 
 
 def is_builtin_dns(service: ReadOnlyObject) -> bool:
@@ -43,6 +66,11 @@ def replaces_builtin_dns(service: ReadOnlyObject) -> bool:
 def followed_service(service: ReadOnlyObject | None) -> str:
     """Return the name of the Service to which kube-dns has been handed over, or ""."""
     return "" if service is None else str((service["metadata"].get("annotations") or {}).get(FOLLOWS_ANNOTATION, ""))
+
+
+def default_dns_settings(domain: str) -> dict[str, str]:
+    """Return the data of a new ConfigMap coredns, which describes what the built-in server does without one."""
+    return {COREFILE_KEY: _DEFAULT_COREFILE.format(domain=domain)}
 
 
 def builtin_dns_settings(config_map: ReadOnlyObject | None) -> Mapping[str, str]:

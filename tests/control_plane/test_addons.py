@@ -103,9 +103,14 @@ async def helm_apply(api: Api, path: str, kind: str, **fields: Any) -> Object:
 
 
 @with_api
-async def test_other_clusters_get_only_the_access_of_the_dns_server(api: Api):
+async def test_other_clusters_get_only_the_corefile_and_the_access_of_the_dns_server(api: Api):
     await start(api, ClusterConfig(NODES))
-    assert (await api.must("GET", f"{APPS}/deployments"))["items"] == [] and (await api.get(COREFILE))[0] == 404
+    assert (await api.must("GET", f"{APPS}/deployments"))["items"] == []
+    assert "forward . /etc/resolv.conf" in (await api.must("GET", COREFILE))["data"]["Corefile"]
+    edited = {"Corefile": ".:53 {\n}"}
+    await api.patch(COREFILE, {"data": edited})
+    await start(api, ClusterConfig(NODES))
+    assert (await api.must("GET", COREFILE))["data"] == edited
     server = Identity("system:kube-dns", ())
     for query, status in (("fieldSelector=metadata.name=coredns", 200), ("", 403)):
         assert (await api.get(f"{CORE}/configmaps?{query}", identity=server))[0] == status

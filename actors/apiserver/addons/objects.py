@@ -1,4 +1,4 @@
-"""Builds the objects that scripts expect in a cluster of kind, and the DNS server's access to its ConfigMap.
+"""Builds the objects that scripts expect in a cluster of kind, and the DNS server's ConfigMap and Role.
 
 Scripts edit the ConfigMaps with sed, so they keep kubeadm's layout. The descriptive ones state only what is true.
 """
@@ -12,33 +12,11 @@ from kubus.actors.apiserver.resources.bootstrap.rules import policy_rule
 from kubus.api import features
 from kubus.api.addons import ADDONS, Addon
 from kubus.api.addresses import DNS, Address, nodes_of_role
-from kubus.api.cluster_dns import COREDNS, COREFILE_KEY, OWNER, OWNER_LABEL, SYSTEM_NAMESPACE
+from kubus.api.cluster_dns import COREDNS, OWNER, OWNER_LABEL, SYSTEM_NAMESPACE, default_dns_settings
 from kubus.api.config import ClusterConfig
 from kubus.api.meta import Object
 
 DIGEST_ANNOTATION = "kubus.io/config-digest"  # of a descriptive ConfigMap's data as Kubus wrote it
-COREFILE = """\
-.:53 {{
-    errors
-    health {{
-       lameduck 5s
-    }}
-    ready
-    kubernetes {domain} in-addr.arpa ip6.arpa {{
-       pods insecure
-       fallthrough in-addr.arpa ip6.arpa
-       ttl 30
-    }}
-    prometheus :9153
-    forward . /etc/resolv.conf {{
-       max_concurrent 1000
-    }}
-    cache 30
-    loop
-    reload
-    loadbalance
-}}
-"""
 CLUSTER_CONFIGURATION = """\
 apiVersion: kubeadm.k8s.io/v1beta4
 clusterName: {name}
@@ -66,6 +44,10 @@ clusters:
     server: https://{address}
   name: default
 """
+
+
+def build_dns_config_map(config: ClusterConfig) -> Object:
+    return _build_config_map(COREDNS, default_dns_settings(config.network.domain))
 
 
 def build_dns_access() -> list[Object]:
@@ -102,7 +84,7 @@ def build_addon_objects(config: ClusterConfig, address: Address) -> list[Object]
     addons = running_addons(config)
     objects = [_build_workload(addon) for addon in addons]
     if nodes_of_role(config, DNS):
-        objects.append(_build_config_map(COREDNS, {COREFILE_KEY: COREFILE.format(domain=config.network.domain)}))
+        objects.append(build_dns_config_map(config))
     if any(addon.name == "kube-proxy" for addon in addons):
         settings = PROXY_CONFIGURATION.format(network=config.network)
         data = {"config.conf": settings, "kubeconfig.conf": PROXY_KUBECONFIG.format(address=address)}

@@ -32,8 +32,11 @@ class AddonSetup:
 
     async def run_once(self) -> None:
         self._failures = []
-        access = objects.build_dns_access() if is_dns_enabled(self._deps.config) else []
-        self.is_complete = all(await asyncio.gather(self._create_missing(access), self._ensure_objects_of_kind()))
+        config = self._deps.config
+        dns = objects.build_dns_access() if is_dns_enabled(config) else []
+        if dns and not config.kind_name:
+            dns.append(objects.build_dns_config_map(config))
+        self.is_complete = all(await asyncio.gather(self._create_missing(dns), self._ensure_objects_of_kind()))
 
     async def run_until_complete(self) -> None:
         while not self.is_complete:

@@ -105,7 +105,7 @@ async def warn_about_config_map(attrs: AdmissionAttributes, config_map: Object |
 
 
 def _corefile_warnings(data: Object, before: Object, domain: str, own_addresses: list[str]) -> list[str]:
-    from kubus.api.corefile.warnings import corefile_warnings  # most clusters have no Corefile
+    from kubus.api.corefile.warnings import corefile_warnings  # most clusters keep the default Corefile
 
     return corefile_warnings(data, before, domain, own_addresses)
 
