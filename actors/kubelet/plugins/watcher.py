@@ -8,6 +8,7 @@ others.
 from __future__ import annotations
 
 import asyncio
+import math
 import os
 import stat
 from collections.abc import Callable, Coroutine, Iterator, Mapping
@@ -41,12 +42,24 @@ class DeregisterAction:
     plugin: Plugin
 
 
+@dataclass(frozen=True, slots=True)
+class NotifyAction:
+    """Tell a plugin that it is registered. Some plugins are not ready until they know."""
+
+    socket: Path
+    plugin: Plugin
+
+
+Action = RegisterAction | DeregisterAction | NotifyAction
+
+
 @dataclass(slots=True)
 class _SocketState:
     identity: SocketIdentity
     plugin: Plugin | None = None  # once it is registered
     is_busy: bool = False
     due_s: float = 0.0
+    notification_due_s: float = math.inf  # apart from `due_s`, so that its backoff does not delay a deregistration
 
 
 class PluginRegistrationTracker:
@@ -60,15 +73,17 @@ class PluginRegistrationTracker:
         self._sockets: dict[Path, _SocketState] = {}
         self._limiter = RetryLimiter(*RETRY_DELAY_RANGE_S)
 
-    def reconcile(self, found: Mapping[Path, SocketIdentity], now_s: float) -> list[RegisterAction | DeregisterAction]:
-        """Return the plugin sockets to register or deregister, and mark those operations as in progress."""
-        actions: list[RegisterAction | DeregisterAction] = []
+    def reconcile(self, found: Mapping[Path, SocketIdentity], now_s: float) -> list[Action]:
+        """Return the plugin sockets to register, deregister or notify, and mark those operations as in progress."""
+        actions: list[Action] = []
         for path, known in list(self._sockets.items()):
             if not known.is_busy and found.get(path) != known.identity:
                 if known.plugin is None:
                     self.mark_deregistered(path)
                 elif known.due_s <= now_s:
                     actions.append(DeregisterAction(path, known.plugin))
+            elif not known.is_busy and known.plugin is not None and known.notification_due_s <= now_s:
+                actions.append(NotifyAction(path, known.plugin))
         for path, identity in found.items():
             self._sockets.setdefault(path, _SocketState(identity))
         for path, known in self._sockets.items():
@@ -80,8 +95,15 @@ class PluginRegistrationTracker:
 
     def mark_registered(self, socket: Path, plugin: Plugin) -> None:
         self._sockets[socket].plugin = plugin
+        self._sockets[socket].notification_due_s = math.inf
         self._sockets[socket].is_busy = False
         self._limiter.forget(socket)
+
+    def mark_unnotified(self, socket: Path, plugin: Plugin, now_s: float) -> None:
+        """Record that a plugin is registered but does not know it, and schedule another notification."""
+        self._sockets[socket].plugin = plugin
+        self._sockets[socket].notification_due_s = now_s + self._limiter.delay_s(socket)
+        self._sockets[socket].is_busy = False
 
     def mark_failed(self, socket: Path, now_s: float) -> None:
         """Record that registering or deregistering a plugin socket failed, and schedule a retry."""
@@ -120,11 +142,19 @@ class PluginWatcher:
         while True:
             found = dict(find_sockets(self._paths.plugins_registry))
             for action in self._registrations.reconcile(found, self._clock.monotonic()):
-                work = self._register(action) if isinstance(action, RegisterAction) else self._deregister(action)
-                self._spawn(work, f"driver at {action.socket.name}")
+                self._spawn(self._perform(action), f"driver at {action.socket.name}")
             self._errors = {socket: error for socket, error in self._errors.items() if socket in found}
             set_problem("cannot register a plugin", *(f"{socket}: {error}" for socket, error in self._errors.items()))
             await asyncio.sleep(POLL_INTERVAL_S)
+
+    async def _perform(self, action: Action) -> None:
+        match action:
+            case RegisterAction():
+                await self._register(action)
+            case NotifyAction():
+                await self._notify(action)
+            case DeregisterAction():
+                await self._deregister(action)
 
     async def _register(self, action: RegisterAction) -> None:
         try:
@@ -134,9 +164,16 @@ class PluginWatcher:
             self._errors[action.socket] = str(error)
             self._registrations.mark_failed(action.socket, self._clock.monotonic())
         else:
-            self._errors.pop(action.socket, None)
             self._log.info("registered a plugin", kind=plugin.kind, name=plugin.name)
-            self._registrations.mark_registered(action.socket, plugin)
+            await self._notify(NotifyAction(action.socket, plugin))
+
+    async def _notify(self, action: NotifyAction) -> None:
+        if failure := await self._send_status(action.socket):
+            self._errors[action.socket] = f"NotifyRegistrationStatus: {failure}"
+            self._registrations.mark_unnotified(action.socket, action.plugin, self._clock.monotonic())
+        else:
+            self._errors.pop(action.socket, None)
+            self._registrations.mark_registered(action.socket, action.plugin)
 
     async def _deregister(self, action: DeregisterAction) -> None:
         plugin = action.plugin
@@ -150,27 +187,34 @@ class PluginWatcher:
             self._registrations.mark_deregistered(action.socket)
 
     async def _run_registration_handshake(self, socket: Path) -> Plugin:
-        """Call GetInfo on a socket, register the plugin with its handler, and notify the plugin of the result."""
+        """Call GetInfo on a socket, register the plugin with its handler, and notify the plugin of a rejection."""
         from kubus.actors.kubelet.plugins.connection import PluginConnection  # must not load before the fork
         from kubus.actors.kubelet.plugins.proto import registration_pb2 as messages
 
         async with PluginConnection(socket, messages) as driver:
             info = await driver.call("GetInfo", messages.InfoRequest(), CALL_TIMEOUT_S)
-            plugin = self._build_plugin(socket, info.type, info.name, info.endpoint, tuple(info.supported_versions))
-            rejection = ""
-            try:
-                await self._register_with_handler(socket, plugin)
-            except (PluginCallError, PluginRejectedError) as error:
-                rejection = f"RegisterPlugin error -- {error}"
-            status = messages.RegistrationStatus(plugin_registered=not rejection, error=rejection)
-            try:
-                await driver.call("NotifyRegistrationStatus", status, CALL_TIMEOUT_S)
-            except PluginCallError as error:
-                # The handler's decision stands. It would keep forever a plugin that is not recorded as registered.
-                self._log.warning("could not notify a plugin", socket=str(socket), error=str(error))
-        if rejection:
-            raise PluginRejectedError(rejection)
+        plugin = self._build_plugin(socket, info.type, info.name, info.endpoint, tuple(info.supported_versions))
+        try:
+            await self._register_with_handler(socket, plugin)
+        except PluginRejectedError as error:
+            rejection = f"RegisterPlugin error -- {error}"
+            await self._send_status(socket, rejection)  # the whole handshake is retried anyway
+            raise PluginRejectedError(rejection) from error
         return plugin
+
+    async def _send_status(self, socket: Path, rejection: str = "") -> str:
+        """Tell a plugin the result of its registration. Return why that failed, or ""."""
+        from kubus.actors.kubelet.plugins.connection import PluginConnection
+        from kubus.actors.kubelet.plugins.proto import registration_pb2 as messages
+
+        status = messages.RegistrationStatus(plugin_registered=not rejection, error=rejection)
+        try:
+            async with PluginConnection(socket, messages) as driver:
+                await driver.call("NotifyRegistrationStatus", status, CALL_TIMEOUT_S)
+        except PluginCallError as error:
+            self._log.warning("could not notify a plugin", socket=str(socket), error=str(error))
+            return str(error)
+        return ""
 
     async def _register_with_handler(self, socket: Path, plugin: Plugin) -> None:
         handler = self._handlers.get(plugin.kind)

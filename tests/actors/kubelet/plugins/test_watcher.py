@@ -104,6 +104,38 @@ def test_a_plugin_that_exits_during_its_notification_is_deregistered(tmp_path):
     asyncio.run(scenario())
 
 
+def test_a_failed_notification_is_repeated(tmp_path, monkeypatch):
+    monkeypatch.setattr(watcher, "RETRY_DELAY_RANGE_S", (0.01, 0.01))
+    places, statuses = KubeletPaths(tmp_path), []
+
+    def fail_twice(status):
+        statuses.append(status.plugin_registered)
+        if len(statuses) <= 2:
+            raise Refusal(grpc.StatusCode.UNAVAILABLE, "busy")
+        return messages.RegistrationStatusResponse()
+
+    async def scenario():
+        info = messages.PluginInfo(type="CSIPlugin", name="disk")
+        answers = {"GetInfo": lambda request: info, "NotifyRegistrationStatus": fail_twice}
+        async with watching(places) as handler, serving(places.plugins_registry / "disk-reg.sock", messages, answers):
+            await until(lambda: statuses == [True] * 3)
+            assert "disk" in handler.there
+
+    asyncio.run(scenario())
+
+
+def test_notifications_back_off_until_one_succeeds_or_the_socket_is_gone():
+    tracker, path, plugin = watcher.PluginRegistrationTracker(), Path("a"), Plugin("CSIPlugin", "disk", Path("a"))
+    found = {path: (1, 1)}
+    tracker.reconcile(found, 0)
+    tracker.mark_unnotified(path, plugin, 0)
+    assert [tracker.reconcile(found, now_s) for now_s in (0, 1, 1)] == [[], [watcher.NotifyAction(path, plugin)], []]
+    tracker.mark_registered(path, plugin)
+    assert tracker.reconcile(found, 1000) == []
+    tracker.mark_unnotified(path, plugin, 1000)
+    assert tracker.reconcile({}, 1000) == [watcher.DeregisterAction(path, plugin)]
+
+
 def test_rejected_plugin_is_notified_of_the_reason(tmp_path):
     async def scenario():
         places = KubeletPaths(tmp_path)
