@@ -2,11 +2,16 @@
 
 The plugins of a profile are merged as in kube-scheduler. The profile's `multiPoint` changes the default plugins, and
 each extension point then changes the result for itself. Custom plugins count as default plugins with the weight 1.
+
+A setting that Kubus does not implement is accepted with its default value. Another value gets a warning if it only
+tunes kube-scheduler, and is an error if it would change the policy.
 """
 
-from collections.abc import Collection, Iterator, Mapping
+import copy
+import json
+from collections.abc import Callable, Collection, Iterator, Mapping
 from dataclasses import dataclass, field
-from typing import Any, TypeVar
+from typing import Any, NamedTuple, TypeVar
 
 from kubus.runtime.config import suggest_key
 from kubus.runtime.user_files.documents import KeyPath
@@ -51,7 +56,55 @@ REQUIRED_PLUGINS = ("SchedulingGates", "PrioritySort", "NodeResourcesFit", "Volu
                     "VolumeZone", "DynamicResources", "DefaultBinder")  # fmt: skip
 DEFAULT_RESOURCE_WEIGHTS = (("cpu", 1), ("memory", 1))
 
+# kube-scheduler no longer has these, and ignores them in a list of disabled plugins.
+REMOVED_PLUGINS = ("AzureDiskLimits", "CinderLimits", "EBSLimits", "GCEPDLimits", "SelectorSpread")
+
 T = TypeVar("T")
+
+
+class _Unimplemented(NamedTuple):
+    default: Any
+    why_harmless: str = ""  # empty if another value would change the policy
+
+
+_PERCENTAGE = "percentageOfNodesToScore"
+_OWN_TIMES, _NO_PROFILER = "Kubus has fixed delays and timeouts", "Kubus does not have Go's profiler"
+_UNIMPLEMENTED_FIELDS = {
+    "clientConnection": _Unimplemented({}, "Kubus connects its scheduler"),
+    "leaderElection": _Unimplemented({}, "Kubus elects the leader"),
+    "delayCacheUntilActive": _Unimplemented(False, "Kubus decides when its scheduler loads objects"),
+    "parallelism": _Unimplemented(16, "Kubus evaluates all nodes at once"),
+    "podInitialBackoffSeconds": _Unimplemented(1, _OWN_TIMES),
+    "podMaxBackoffSeconds": _Unimplemented(10, _OWN_TIMES),
+    "enableProfiling": _Unimplemented(True, _NO_PROFILER),
+    "enableContentionProfiling": _Unimplemented(True, _NO_PROFILER),
+    "extenders": _Unimplemented([]),
+}
+_UNIMPLEMENTED_ARGUMENTS = {
+    "DefaultPreemption": {
+        "minCandidateNodesPercentage": _Unimplemented(10, "Kubus chooses the number of candidates"),
+        "minCandidateNodesAbsolute": _Unimplemented(100, "Kubus chooses the number of candidates"),
+    },
+    "DynamicResources": {
+        "filterTimeout": _Unimplemented("10s", _OWN_TIMES),
+        "bindingTimeout": _Unimplemented("10m0s", _OWN_TIMES),
+    },
+    "InterPodAffinity": {
+        "hardPodAffinityWeight": _Unimplemented(1),
+        "ignorePreferredTermsOfExistingPods": _Unimplemented(False),
+    },
+    "NodeAffinity": {"addedAffinity": _Unimplemented({})},
+    "NodeResourcesBalancedAllocation": {
+        "resources": _Unimplemented([{"name": name, "weight": weight} for name, weight in DEFAULT_RESOURCE_WEIGHTS])
+    },
+    "NodeResourcesFit": {"ignoredResources": _Unimplemented([]), "ignoredResourceGroups": _Unimplemented([])},
+    "PodTopologySpread": {"defaultingType": _Unimplemented("System"), "defaultConstraints": _Unimplemented([])},
+    "VolumeBinding": {
+        "bindTimeoutSeconds": _Unimplemented(600, _OWN_TIMES),
+        "shape": _Unimplemented([{"utilization": 0, "score": 10}, {"utilization": 100, "score": 0}]),
+    },
+}
+_TYPE_NAMES = {bool: "true or false", int: "an integer from 0", str: "a string", list: "a list", dict: "a map"}
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -78,11 +131,21 @@ class InvalidProfilesError(Exception):
 
 def parse_profiles(document: Any, custom_plugins: Collection[str] = ()) -> dict[str, Profile]:
     """Return the profiles by scheduler name, or the default one for None. Raises InvalidProfilesError."""
+    return _Parser(custom_plugins).parse(document)
+
+
+def without_tuning(document: Any, warn: Callable[[KeyPath, str], None], custom_plugins: Collection[str] = ()) -> Any:
+    """Warn about each setting that has no effect, and return a copy without them. Raises InvalidProfilesError."""
     parser = _Parser(custom_plugins)
-    profiles = parser.parse({"apiVersion": API_VERSION, "kind": KIND} if document is None else document)
-    if parser.problems:
-        raise InvalidProfilesError(parser.problems)
-    return profiles
+    parser.parse(document)
+    result = copy.deepcopy(document)
+    for place, reason in parser.ignored:
+        warn(place, f"has no effect, because {reason}")
+        parent = result
+        for key in place[:-1]:
+            parent = parent[key]
+        parent.pop(place[-1], None)  # with a YAML alias, two places have one parent
+    return result
 
 
 class _Parser:
@@ -90,15 +153,18 @@ class _Parser:
 
     def __init__(self, custom_plugins: Collection[str]) -> None:
         self.problems: list[tuple[KeyPath, str]] = []
+        self.ignored: list[tuple[KeyPath, str]] = []  # with the reasons
         self._custom = custom_plugins
         self._points = BUILTIN_PLUGINS | dict.fromkeys(custom_plugins, CUSTOM_PLUGIN_POINTS)
 
     def parse(self, document: Any) -> dict[str, Profile]:
-        fields = self._fields(document, (), "apiVersion", "kind", "profiles", "percentageOfNodesToScore")
+        document = {"apiVersion": API_VERSION, "kind": KIND} if document is None else document
+        fields = self._fields(document, (), "apiVersion", "kind", "profiles", _PERCENTAGE, *_UNIMPLEMENTED_FIELDS)
+        self._check_unimplemented(fields, (), _UNIMPLEMENTED_FIELDS)
         self._check_constant(fields.get("apiVersion"), ("apiVersion",), API_VERSION)
         self._check_constant(fields.get("kind"), ("kind",), KIND)
         self._check_percentage(fields, ())
-        known = ("schedulerName", "plugins", "pluginConfig", "percentageOfNodesToScore")
+        known = ("schedulerName", "plugins", "pluginConfig", _PERCENTAGE)
         entries = list(self._entries(fields.get("profiles") or [{}], ("profiles",), *known))
         profiles: dict[str, Profile] = {}
         for place, entry in entries:
@@ -107,6 +173,8 @@ class _Parser:
                 self._report((*place, "schedulerName"), "expected a name that no other profile has")
             self._check_percentage(entry, place)
             profiles[str(name)] = self._parse_profile(str(name), entry, place)
+        if self.problems:
+            raise InvalidProfilesError(self.problems)
         return profiles
 
     def _parse_profile(self, name: str, entry: dict[str, Any], place: KeyPath) -> Profile:
@@ -139,7 +207,7 @@ class _Parser:
         """Return the weights of the inherited plugins that a set does not disable, and of those that it enables."""
         place = (*place, point)
         fields = self._fields(sets.get(point), place, "enabled", "disabled")
-        disabled = dict(self._plugins(fields.get("disabled"), (*place, "disabled"), "weight", allows_all=True))
+        disabled = dict(self._plugins(fields.get("disabled"), (*place, "disabled"), "weight", is_disabling=True))
         enabled: dict[str, int] = {}
         for name, (entry, at) in self._plugins(fields.get("enabled"), (*place, "enabled"), "weight"):
             if name in enabled:
@@ -167,17 +235,36 @@ class _Parser:
         for name, (entry, at) in self._plugins(value, place, "args"):
             if name in found:
                 self._report(at, f"{name} is listed twice")
-            elif name != "NodeResourcesFit" and name not in self._custom:
-                self._report(at, f"Kubus does not support the arguments of {name}; remove them")
-            found[name] = self._typed(entry.get("args"), (*at, "args"), dict, "a map"), (*at, "args")
+            at = (*at, "args")
+            arguments = self._typed(entry.get("args"), at, dict, "a map")
+            found[name] = arguments if name in self._custom else self._builtin_arguments(name, arguments, at), at
         return found
 
-    def _parse_scoring_strategy(
-        self, arguments: dict[str, Any], place: KeyPath
-    ) -> tuple[bool, tuple[tuple[str, int], ...]]:
-        fields = self._fields(arguments, place, "apiVersion", "kind", "scoringStrategy")
-        for key, expected in (("apiVersion", API_VERSION), ("kind", "NodeResourcesFitArgs")):
+    def _builtin_arguments(self, plugin: str, arguments: dict[str, Any], place: KeyPath) -> dict[str, Any]:
+        unimplemented = _UNIMPLEMENTED_ARGUMENTS.get(plugin, {})
+        implemented = ["scoringStrategy"] if plugin == "NodeResourcesFit" else []
+        fields = self._fields(arguments, place, "apiVersion", "kind", *implemented, *unimplemented)
+        for key, expected in (("apiVersion", API_VERSION), ("kind", f"{plugin}Args")):
             self._check_constant(fields.get(key, expected), (*place, key), expected)
+        self._check_unimplemented(fields, place, unimplemented)
+        return fields
+
+    def _check_unimplemented(self, fields: dict[str, Any], place: KeyPath, known: Mapping[str, _Unimplemented]) -> None:
+        for key, (default, why_harmless) in known.items():
+            value, at = fields.get(key, default), (*place, key)
+            if type(value) is not type(default) or (isinstance(value, int) and value < 0):
+                self._report(at, f"expected {_TYPE_NAMES[type(default)]}")
+            elif value in (default, [], ""):  # kube-scheduler replaces an empty value with the default
+                continue
+            elif why_harmless:
+                self.ignored.append((at, why_harmless))
+            else:
+                problem = f"Kubus does not support a value other than {json.dumps(default)}"
+                self._report(at, f"{problem}; remove it, or write that policy as a plugin in scheduler.plugins")
+
+    def _parse_scoring_strategy(
+        self, fields: dict[str, Any], place: KeyPath
+    ) -> tuple[bool, tuple[tuple[str, int], ...]]:
         place = (*place, "scoringStrategy")
         strategy = self._fields(fields.get("scoringStrategy", {"type": "LeastAllocated"}), place, "type", "resources")
         self._check_constant(strategy.get("type"), (*place, "type"), "LeastAllocated", "MostAllocated")
@@ -193,12 +280,12 @@ class _Parser:
         return strategy.get("type") == "MostAllocated", tuple(weights) or DEFAULT_RESOURCE_WEIGHTS
 
     def _plugins(
-        self, value: Any, place: KeyPath, other_key: str, *, allows_all: bool = False
+        self, value: Any, place: KeyPath, other_key: str, *, is_disabling: bool = False
     ) -> Iterator[tuple[str, tuple[dict[str, Any], KeyPath]]]:
         """Yield the name, fields and key path of each entry of a list that names a known plugin."""
         for at, entry in self._entries(value, place, "name", other_key):
             name = str(entry.get("name", ""))
-            if name in self._points or (allows_all and name == "*"):
+            if name in self._points or (is_disabling and name in ("*", *REMOVED_PLUGINS)):
                 yield name, (entry, at)
             else:
                 hint = suggest_key(name, self._points)
@@ -213,8 +300,11 @@ class _Parser:
         return weight or 1
 
     def _check_percentage(self, fields: dict[str, Any], place: KeyPath) -> None:
-        if fields.get("percentageOfNodesToScore", 100) != 100:
-            self._report((*place, "percentageOfNodesToScore"), "Kubus scores all nodes; use 100, or remove it")
+        percentage, at = fields.get(_PERCENTAGE, 0), (*place, _PERCENTAGE)
+        if percentage not in range(101):
+            self._report(at, f"expected an integer from 0 to 100, got {percentage!r}")
+        elif percentage not in (0, 100):  # 0 leaves the choice to the scheduler
+            self.ignored.append((at, "Kubus scores all nodes"))
 
     def _check_constant(self, value: Any, place: KeyPath, *allowed: str) -> None:
         if value not in allowed:
@@ -232,7 +322,7 @@ class _Parser:
         fields = self._typed(value, place, dict, "a map")
         for key in fields:
             if key not in known:
-                self._report((*place, key), f"Kubus does not support this field; use only {', '.join(known)}")
+                self._report((*place, key), f"Kubus does not support this field; {suggest_key(str(key), known)}")
         return {key: item for key, item in fields.items() if item is not None}
 
     def _typed(self, value: Any, place: KeyPath, kind: type[T], description: str) -> T:

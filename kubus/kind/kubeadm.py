@@ -11,7 +11,7 @@ from typing import Any
 import orjson
 
 from kubus.api.quantity import parse_quantity
-from kubus.api.scheduler_profiles import InvalidProfilesError, parse_profiles
+from kubus.api.scheduler_profiles import InvalidProfilesError, without_tuning
 from kubus.kind import schema, settings, unapplied
 from kubus.kind.draft import Draft, Settings, assign, host_file, merged, mount_source
 from kubus.kind.settings import APISERVER_FLAG, CLUSTER, KUBELET, KUBELET_FLAG, PROXY, SCHEDULER_FLAG
@@ -244,11 +244,8 @@ def _translate_scheduler_config(draft: Draft, path: str) -> None:
         document = read_settings(Path(path), warn=lambda warning: draft.warn(SCHEDULER_CONFIG, warning)).value or {}
     except OSError as error:
         raise ValueError(f"{path}: {error.strerror}") from error
-    for key in ("clientConnection", "leaderElection"):  # kube-scheduler needs them there, so most files have them
-        if isinstance(document, dict) and document.pop(key, None):
-            draft.warn(f"{path}: {key}", "has no effect, because Kubus connects its scheduler and elects the leader")
     try:
-        parse_profiles(document)
+        document = without_tuning(document, lambda place, text: draft.warn(f"{path}: {format_key_path(place)}", text))
     except InvalidProfilesError as error:
         for place, problem in error.problems:
             draft.reject(f"{path}: {format_key_path(place)}", problem)

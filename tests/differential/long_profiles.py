@@ -15,8 +15,9 @@ from pathlib import Path
 from random import Random
 
 import pytest
+import yaml
 
-from kubus.api.scheduler_profiles import InvalidProfilesError, parse_profiles
+from kubus.api.scheduler_profiles import DEFAULT_PROFILE, InvalidProfilesError, parse_profiles, without_tuning
 from kubus.cluster.up.plan import load_cluster
 from kubus.harness import network
 from kubus.simulation.cluster import InProcessCluster
@@ -70,6 +71,16 @@ def accepts(reference: Reference, file: Path, profiles: list[Object]) -> bool:
     file.write_text(json.dumps(configuration(*profiles)))
     with kube_scheduler(reference, file, f"--write-config-to={file}.out") as process:
         return process.wait(60) == 0
+
+
+def test_the_defaults_of_kube_scheduler_are_accepted(reference: Reference, tmp_path: Path):
+    assert accepts(reference, tmp_path / "scheduler.json", [{}])
+    document, warnings = yaml.safe_load((tmp_path / "scheduler.json.out").read_text()), {}
+    assert len(document["profiles"][0]["pluginConfig"]) >= 7
+    (profile,) = parse_profiles(without_tuning(document, warnings.__setitem__)).values()
+    assert list(warnings) == [("clientConnection",), ("leaderElection",)]
+    assert profile.filters == DEFAULT_PROFILE.filters
+    assert {name for name, _ in profile.weights.items() ^ DEFAULT_PROFILE.weights.items()} <= NEWER_SCORES
 
 
 def test_plugins_and_weights_are_merged_alike(reference: Reference, tmp_path: Path):

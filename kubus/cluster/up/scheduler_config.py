@@ -10,8 +10,8 @@ import msgspec
 
 from kubus.api.config import ClusterConfig, SchedulerConfig
 from kubus.runtime.config import ConfigError, LoadedConfig
-from kubus.runtime.user_files.documents import format_key_path, read_settings
-from kubus.runtime.user_files.files import UserFileError
+from kubus.runtime.user_files.documents import KeyPath, format_key_path, read_settings
+from kubus.runtime.user_files.files import UserFileError, log_warning
 
 _CLASS_PATTERN = re.compile(r"\w+(\.\w+)*:\w+")
 
@@ -21,7 +21,7 @@ def with_checked_scheduler(loaded: LoadedConfig[ClusterConfig], base: Path) -> C
     section = loaded.value.scheduler
     if not section:
         return loaded.value
-    from kubus.api.scheduler_profiles import BUILTIN_PLUGINS, InvalidProfilesError, parse_profiles
+    from kubus.api.scheduler_profiles import BUILTIN_PLUGINS, InvalidProfilesError, without_tuning
 
     errors: list[Exception] = []
     for name, target in section.plugins.items():
@@ -38,15 +38,16 @@ def with_checked_scheduler(loaded: LoadedConfig[ClusterConfig], base: Path) -> C
     except UserFileError as error:
         raise ConfigError(str(error)) from error
     document = (file.value or {}) if file else section.config or None
+
+    def located(place: KeyPath, problem: str) -> Exception:
+        if file:
+            return file.error(place, f"{format_key_path(place) or 'the document'}: {problem}")
+        return loaded.error(["scheduler", "config", *place], problem)
+
     try:
-        parse_profiles(document, section.plugins)
+        document = without_tuning(document, lambda *each: log_warning(str(located(*each))), section.plugins)
     except InvalidProfilesError as error:
-        errors += [
-            file.error(place, f"{format_key_path(place) or 'the document'}: {problem}")
-            if file
-            else loaded.error(["scheduler", "config", *place], problem)
-            for place, problem in error.problems
-        ]
+        errors += [located(*each) for each in error.problems]
     if errors:
         raise ConfigError("\n".join(map(str, errors)))
     return msgspec.structs.replace(loaded.value, scheduler=SchedulerConfig(section.plugins, document or {}))

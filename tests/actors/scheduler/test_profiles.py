@@ -15,6 +15,10 @@ from tests.actors.scheduler.objects import Object, affinity, configuration, disa
 from tests.actors.scheduler.random_policies import GPU, random_node, random_pod, random_profile
 
 
+def arguments(plugin: str, **args: object) -> Object:
+    return {"pluginConfig": [{"name": plugin, "args": args}]}
+
+
 def strategy(kind: str, **weights: int) -> Object:
     resources = [{"name": name.replace("gpu", GPU), "weight": weight} for name, weight in weights.items()]
     args = {"scoringStrategy": {"type": kind, "resources": resources}}
@@ -40,14 +44,17 @@ def test_an_extension_point_overrides_multi_point_which_overrides_the_defaults()
     [
         ([{"schedulerName": "a"}, {}], "profiles.1.schedulerName: expected a name"),
         ([{"schedulerName": "a"}] * 2, "profiles.1.schedulerName: expected a name"),
-        ([{"percentageOfNodesToScore": 5}], "Kubus scores all nodes"),
+        ([{"percentageOfNodesToScore": 101}], "expected an integer from 0 to 100"),
         ([disabling(score="ImageLocal")], "did you mean ImageLocality?"),
         ([disabling(multiPoint="*")], "cannot disable PrioritySort at queueSort; enable it; "),
         ([disabling(preScore="TaintToleration")], "also disable it at score"),
         ([disabling(filter="NodeAffinity")], "also disable it at preFilter"),
         ([{"plugins": {"score": {"enabled": [{"name": "NodePorts"}]}}}], "NodePorts is not a score plugin"),
         ([{"plugins": {"score": {"enabled": [{"name": "NodeAffinity", "weight": -1}]}}}], "expected an integer"),
-        ([{"pluginConfig": [{"name": "PodTopologySpread"}]}], "the arguments of PodTopologySpread"),
+        ([arguments("PodTopologySpread", defaultingType="List")], 'a value other than "System"'),
+        ([arguments("NodeResourcesFit", ignoredResources=[GPU])], "ignoredResources: Kubus does not support"),
+        ([arguments("VolumeBinding", bindTimeoutSeconds="1m")], "expected an integer"),
+        ([arguments("VolumeBinding", bindTimeoutSecond=1)], "did you mean bindTimeoutSeconds?"),
         ([strategy("RequestedToCapacityRatio")], "got 'RequestedToCapacityRatio'"),
         ([strategy("MostAllocated", cpus=1)], "got 'cpus'"),
     ],
@@ -81,7 +88,7 @@ def test_loading_a_config_inlines_the_file_or_reports_all_problems_with_their_li
     section = load_cluster(config).value.scheduler
     assert (section.config, section.config_file) == (configuration({}), "")
     config.write_text(config.read_text().replace("{config_file", "{plugins: {Pack: pack.py}, config_file"))
-    file.write_text("kind: KubeSchedulerConfiguration\nextenders: []\nprofiles:\n- plugin: {}\n")
+    file.write_text("kind: KubeSchedulerConfiguration\nextenders: [{}]\nprofiles:\n- plugin: {}\n")
     with pytest.raises(ConfigError) as raised:
         load_cluster(config)
     assert [line.split(": ")[:2] for line in str(raised.value).replace(f"{tmp_path}/", "").splitlines()] == [
@@ -90,6 +97,19 @@ def test_loading_a_config_inlines_the_file_or_reports_all_problems_with_their_li
         ["scheduler.yaml:1", "apiVersion"],
         ["scheduler.yaml:4", "profiles[0].plugin"],
     ]
+
+
+def test_defaults_are_accepted_and_tuning_is_dropped_with_a_warning(tmp_path: Path, caplog):
+    def document(**args: int) -> Object:
+        profile = arguments("DefaultPreemption", minCandidateNodesAbsolute=100, **args) | disabling(filter="EBSLimits")
+        return configuration(profile | {"percentageOfNodesToScore": 0}) | {"parallelism": 16, "extenders": []}
+
+    tuning = {"leaderElection": {"leaderElect": False}, "podMaxBackoffSeconds": 60, "percentageOfNodesToScore": 5}
+    section = {"config": document(minCandidateNodesPercentage=50) | tuning}
+    (tmp_path / "c").write_text(json.dumps({"nodes": {"m1": {"roles": ["state", "apiserver"]}}, "scheduler": section}))
+    assert load_cluster(tmp_path / "c").value.scheduler.config == document()
+    names = [message.partition(": has no effect, because ")[0].rpartition(".")[2] for message in caplog.messages]
+    assert names == [*tuning, "minCandidateNodesPercentage"]
 
 
 def test_pods_that_differ_only_in_their_scheduler_follow_their_own_profiles():
