@@ -64,8 +64,8 @@ def translate_patches(draft: Draft, patches: Sequence[str], mounts: Mounts) -> s
                 case ("registry", "configs", host, "tls", "ca_file" | "cert_file" | "key_file" as key):
                     draft.spend(len(mounts))
                     _registry(draft, host)[key] = host_file(settings.text(value), mounts)
-                case ("registry", "config_path") if draft.has_containers and value == HOSTS_DIRECTORY:
-                    pass  # each container has that directory, into which a script can write
+                case ("registry", "config_path") if value == HOSTS_DIRECTORY:
+                    pass  # each node reads that directory, into which a Pod or a script can write
                 case ("registry", "config_path"):
                     if value and not translate_hosts_files(draft, settings.text(value), mounts):
                         draft.warn(name, f"extraMounts puts no hosts.toml there; to add a registry, {SETTINGS_ADVICE}")

@@ -15,6 +15,8 @@ STATIC_POD_DIR = Path("/etc/kubernetes/manifests")
 KERNEL_PATHS = ("/dev", "/proc", "/sys")  # even in a private node, they reach the machine
 RUN = Path("/run")
 CONTAINERD_RUN_DIR = RUN / "containerd"
+# Only a private node has its own version of these. On any other, they may belong to the machine's containerd.
+CONTAINERD_ROOT, REGISTRY_HOSTS_DIR = Path("/var/lib/containerd"), Path("/etc/containerd/certs.d")
 NETWORK_NAMESPACES_DIR = RUN / "netns"
 # A node with its own mount namespace has its own version of these.
 NODE_DIRECTORIES = (KUBELET_ROOT, LOG_DIR, CNI_CONF_DIR, CNI_BIN_DIR, CNI_STATE_DIR, RUN)

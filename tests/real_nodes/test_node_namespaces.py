@@ -234,6 +234,19 @@ def test_a_private_node_follows_its_config_and_protects_the_machine(tmp_path: Pa
     assert [path.name for path in sorted(tmp_path.glob("*/data/*"))] == ["new", "old"]
 
 
+def test_a_mirror_on_a_private_node_reads_the_images_and_gets_the_pulls():
+    with running(config(private_host_paths=True)) as cluster:
+        start(cluster, {"mirror": agent("w1", {"/hosts": "/etc/containerd/certs.d", "/store": "/var/lib/containerd"})})
+        assert in_pod(cluster, "mirror", "ls /store/io.containerd.content.v1.content/blobs/sha256")
+        address = cluster.get("pod", "mirror")["status"]["podIP"]
+        registry, hosts = f"{address}:8000", f'[host."http://{address}:8001"]'
+        in_pod(cluster, "mirror", f"mkdir /hosts/{registry}; echo '{hosts}' >/hosts/{registry}/hosts.toml")
+        in_pod(cluster, "mirror", "httpd -f -vv -p 8001 -h /www >/tmp/requests 2>&1 &")
+        spec = {"nodeName": "w1", "containers": [{"name": "main", "image": f"{registry}/app:1"}]}
+        create(cluster, "v1", "Pod", "user", spec=spec)
+        eventually(lambda: "/v2/app/manifests" in in_pod(cluster, "mirror", "cat /tmp/requests"), "a request")
+
+
 def test_nodes_wait_for_a_cni_plugin():
     with running(config(network={"builtin_cni": False}, proxy={"services": False})) as cluster:
         nodes = {node: cluster.get("node", node) for node in NODES}

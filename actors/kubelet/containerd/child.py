@@ -82,7 +82,7 @@ def detect_machine_features(paths: ContainerdPaths, handler: str = "") -> Machin
 
 
 def prepare_directories_and_config(
-    paths: ContainerdPaths, handler: str = "", registries: NodeRegistries | None = None
+    paths: ContainerdPaths, handler: str = "", registries: NodeRegistries | None = None, *, is_private: bool = False
 ) -> None:
     """Create containerd's directories and write its config. Idempotent, and safe while containers run."""
     for directory in (paths.root, paths.state_dir, paths.cni_conf, paths.registry_hosts, paths.socket_dir):
@@ -90,7 +90,7 @@ def prepare_directories_and_config(
     for private in (paths.base_dir, paths.socket_dir):
         private.chmod(0o711)  # non-root Pods must traverse it; the subdirectories are stricter
     handlers.delete_seccomp_cache(paths)
-    machine = detect_machine_features(paths, handler)
+    machine = replace(detect_machine_features(paths, handler), has_private_root=is_private and paths.has_namespaces)
     handlers.save_handlers(paths.handlers_file, machine.handlers)
     machine = replace(machine, handlers=spec_edits.wrap_handlers(machine.handlers, paths, has_cgroups=machine.cgroups))
     write_if_changed(paths.config, render_config(paths, machine), 0o600)
@@ -114,7 +114,9 @@ def containerd_process_spec(data_dir: Path, run_dir: Path, node: str, config: Cl
         "command": [program, "--config", str(paths.config)],
         "env": containerd_env() | registries.proxy_environment(),
         "socket": paths.socket,
-        "prepare": functools.partial(prepare_directories_and_config, paths, handler, registries),
+        "prepare": functools.partial(
+            prepare_directories_and_config, paths, handler, registries, is_private=bool(config.private_host_paths)
+        ),
     }
 
 

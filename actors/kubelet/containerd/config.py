@@ -14,7 +14,7 @@ from kubus.containerd.handlers import OciRuntime, OciRuntimes
 from kubus.containerd.snapshotter import OVERLAYFS
 from kubus.containerd.toml import to_toml, to_toml_table
 from kubus.node.images.image_names import PAUSE_IMAGE
-from kubus.node.standard_paths import CNI_BIN_DIR
+from kubus.node.standard_paths import CNI_BIN_DIR, REGISTRY_HOSTS_DIR
 
 FORMAT_VERSIONS = {2: (0, 0), 3: (2, 0), 4: (2, 3)}  # the first release that gets each version of the format
 RUNC_SHIM_TYPE = "io.containerd.runc.v2"  # the shim for all runc-compatible runtimes
@@ -52,6 +52,7 @@ class MachineFeatures:
     handlers: OciRuntimes = OciRuntimes()
     cgroups: bool = True
     snapshotter: str = OVERLAYFS
+    has_private_root: bool = False  # whether the node has its own /etc
 
 
 def render_config(paths: ContainerdPaths, machine: MachineFeatures) -> str:
@@ -133,7 +134,7 @@ def _plugin_tables_v2(paths: ContainerdPaths, machine: MachineFeatures) -> list[
         (f"{cri}.cni", _cni_settings(paths, machine)),
         (f"{cri}.containerd", {"snapshotter": machine.snapshotter, "default_runtime_name": machine.handlers.default}),
         *_runtime_handler_tables(f"{cri}.containerd", paths, machine),
-        (f"{cri}.registry", {"config_path": str(paths.registry_hosts)}),
+        (f"{cri}.registry", _registry_settings(paths, machine)),
     ]
 
 
@@ -145,7 +146,7 @@ def _plugin_tables_v3(paths: ContainerdPaths, machine: MachineFeatures) -> list[
     return [
         (images, {"snapshotter": machine.snapshotter, "max_concurrent_downloads": PARALLEL_DOWNLOADS, **pulls}),
         (f"{images}.pinned_images", {"sandbox": PAUSE_IMAGE}),
-        (f"{images}.registry", {"config_path": str(paths.registry_hosts)}),
+        (f"{images}.registry", _registry_settings(paths, machine)),
         (runtime, _common_cri_settings(paths, machine)),
         (f"{runtime}.cni", _cni_settings(paths, machine)),
         (f"{runtime}.containerd", {"default_runtime_name": machine.handlers.default}),
@@ -155,6 +156,15 @@ def _plugin_tables_v3(paths: ContainerdPaths, machine: MachineFeatures) -> list[
             {"disable_tcp_service": True, "stream_server_address": "127.0.0.1", "stream_server_port": "0"},
         ),
     ]
+
+
+def _registry_settings(paths: ContainerdPaths, machine: MachineFeatures) -> dict[str, Any]:
+    """At each pull, containerd uses the first directory that knows the registry.
+
+    The generated files stay out of the standard directory, because mirrors that run on nodes replace all its content.
+    """
+    directories = [paths.registry_hosts, *([REGISTRY_HOSTS_DIR] if machine.has_private_root else [])]
+    return {"config_path": ":".join(map(str, directories))}
 
 
 def _cni_settings(paths: ContainerdPaths, machine: MachineFeatures) -> dict[str, Any]:

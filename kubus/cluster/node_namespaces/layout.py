@@ -126,7 +126,7 @@ def private_layout(
     top_links = [link for link in machine.links if link.path.parent == link.path.parent.parent]
     parents = {parent for mount in configured for parent in _real_parents(mount.path) if parent.is_relative_to(USR)}
     files: list[Step] = [*machine.links, *copies, *_standard_files(paths, machine, socket)]
-    own = [*_standard_mounts(paths, socket), *_identity_mounts(paths)]
+    own = [Mount(standard.CONTAINERD_ROOT, paths.root), *_standard_mounts(paths, socket), *_identity_mounts(paths)]
     steps: list[Step] = [
         *top_links,
         *(Directory(Path(name)) for name in DIRECTORIES if all(link.path != Path(name) for link in top_links)),

@@ -89,7 +89,8 @@ def _prepare_layout(config: ClusterConfig, data_dir: Path, paths: ContainerdPath
         return layout.shared_layout(paths, machine)
     socket = runtime_socket(node.kubelet.container_runtime_endpoint or "")
     steps = layout.private_layout(paths, machine, node.mounts or (), socket)
-    for source in (paths.private_root, *(Path(mount.host_path) for mount in node.mounts or ())):
+    own = (paths.private_root, paths.state_dir, paths.root)  # a root without a state directory would look damaged
+    for source in (*own, *(Path(mount.host_path) for mount in node.mounts or ())):
         if not source.exists():
             source.mkdir(parents=True, exist_ok=True)
     return steps

@@ -206,14 +206,13 @@ def test_deletion_keeps_the_context_of_a_cluster_that_an_engine_has(monkeypatch,
     assert bool(real_kind.why_cluster_may_exist("a", is_silence_enough=False)) == (nodes != b"")  # as `create` asks
 
 
-def test_the_directory_for_registries_gets_no_warning_if_the_nodes_are_containers():
+def test_the_directory_for_registries_gets_no_warning():
     patch = "[plugins.'io.containerd.grpc.v1.cri'.registry]\nconfig_path = '/etc/containerd/certs.d'"
     config = yaml.safe_dump(
         {"kind": "Cluster", "apiVersion": "kind.x-k8s.io/v1alpha4", "containerdConfigPatches": [patch]}
     )
-    for provider, has_warning in (("native", True), ("docker", False)):
-        result = kind("convert --config -", input=config, env={"KUBUS_PROVIDER": provider})
-        assert ("config_path" in result.stderr) == has_warning
+    result = kind("convert --config -", input=config)
+    assert result.exit_code == 0 and "config_path" not in result.stderr
 
 
 def test_deletion_keeps_the_context_of_a_namesake_in_another_data_home():

@@ -148,7 +148,7 @@ def test_the_scheduler_config_is_read_through_volumes_and_mounts(tmp_path: Path)
     result = translate(text)
     assert result.loaded.value.scheduler.config == document
     assert any("clientConnection: has no effect" in warning for warning in result.warnings)
-    (tmp_path / "s.yaml").write_text(json.dumps(document | {"extenders": []}))
+    (tmp_path / "s.yaml").write_text(json.dumps(document | {"extenders": [{"filterVerb": "filter"}]}))
     with pytest.raises(KindError, match=r"s\.yaml: extenders: Kubus does not support"):
         translate(text)
 
@@ -250,7 +250,7 @@ def test_a_rejection_names_the_setting(text: str, message: str):
         "featureGates: {EventedPLEG: true}",
         "featureGates: {InPlacePodVerticalScalingAllocatedStatus: true}",
         containerd(f"[{CRI}.containerd]\ndiscard_unpacked_layers = false"),
-        containerd(f"[{CRI}.registry]\nconfig_path = '/etc/containerd/certs.d'"),
+        containerd(f"[{CRI}.registry]\nconfig_path = '/etc/registries'"),
     ],
 )
 def test_a_setting_without_effect_gets_a_warning(text: str):

@@ -4,6 +4,7 @@ import contextlib
 import subprocess
 import sys
 import tomllib
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -38,6 +39,13 @@ def test_version_2_of_the_format_for_containerd_1():
     assert cri["cni"] == {"bin_dir": "/usr/lib/cni", "conf_dir": "/data/nodes/w1/cni/net.d", "max_conf_num": 1}
     runc = cri["containerd"]["runtimes"]["runc"]["options"]
     assert runc == {"SystemdCgroup": False, "Root": "/data/nodes/w1/containerd/state/runc"}
+
+
+@pytest.mark.parametrize("machine", [V16, V20])
+def test_only_a_private_node_also_reads_the_standard_directory_of_registries(machine: MachineFeatures):
+    assert "/etc/containerd" not in render_config(PLACES, machine)
+    private = render_config(PLACES, replace(machine, has_private_root=True))
+    assert f'config_path = "{PLACES.registry_hosts}:/etc/containerd/certs.d"' in private
 
 
 def test_containerd_2_1_gets_a_list_of_cni_directories_and_pulls_without_the_transfer_service():
