@@ -18,8 +18,9 @@ from kubus.images.context import read_text
 from kubus.images.errors import BuildError
 from kubus.images.instructions import flag_values, parse_flags, validate_instruction
 from kubus.images.mounts import parse_mount_options
-from kubus.node.images.archive import ArchiveError, go_architecture
+from kubus.node.images.archive import ArchiveError
 from kubus.node.images.image_names import full_repository_of, is_valid_reference
+from kubus.runtime.system.architecture import go_architecture
 
 
 @dataclass(frozen=True)

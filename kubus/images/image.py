@@ -15,8 +15,9 @@ import msgspec
 from kubus.images.errors import BuildError
 from kubus.images.files import FileTree
 from kubus.images.layers import Layer
-from kubus.node.images.archive import FIXED_TIMESTAMP, LAYER_MEDIA_TYPE, Blob, go_architecture
+from kubus.node.images.archive import FIXED_TIMESTAMP, LAYER_MEDIA_TYPE, Blob
 from kubus.node.images.tar_reader import compression_of
+from kubus.runtime.system.architecture import go_architecture
 from kubus.thread_safety import prepared
 
 MEDIA_TYPES = {"": LAYER_MEDIA_TYPE, "gzip": f"{LAYER_MEDIA_TYPE}+gzip", "zstd": f"{LAYER_MEDIA_TYPE}+zstd"}

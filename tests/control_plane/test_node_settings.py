@@ -37,3 +37,10 @@ def test_without_resource_metrics_discovery_has_no_second_group_with_pods(start_
     cluster = start_cluster(NODES + ("" if is_served else "resource_metrics: false"))
     assert (b"metrics.k8s.io" in cluster.request("GET", "/apis").body) == is_served
     assert cluster.request("GET", "/apis/metrics.k8s.io/v1beta1").status == (200 if is_served else 404)
+
+
+def test_simulated_nodes_have_the_architecture_of_the_machine(start_cluster, monkeypatch):
+    monkeypatch.setattr("platform.machine", lambda: "aarch64")
+    cluster = start_cluster(nodes=1)
+    (node,) = cluster.run(cluster.api.list("nodes"))["items"]
+    assert node["metadata"]["labels"]["kubernetes.io/arch"] == node["status"]["nodeInfo"]["architecture"] == "arm64"

@@ -19,7 +19,6 @@ from kubus.api.quantity import format_quantity
 from kubus.node.machine import read_text_or_empty
 from kubus.runtime.system.user_namespace import is_in_user_namespace
 
-ARCHITECTURES = {"x86_64": "amd64", "AMD64": "amd64", "aarch64": "arm64", "arm64": "arm64", "armv7l": "arm"}
 APPARMOR_ENABLED_PATH = Path("/sys/module/apparmor/parameters/enabled")
 HUGEPAGES_SYSFS_DIR = Path("/sys/kernel/mm/hugepages")
 
@@ -45,7 +44,6 @@ def detect_machine(
         swap_bytes=psutil.swap_memory().total,
         is_in_user_namespace=is_in_user_namespace(),
         os=platform.system().lower(),
-        arch=ARCHITECTURES.get(platform.machine(), platform.machine()),
     )
 
 

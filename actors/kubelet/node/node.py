@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import platform
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Final, cast
@@ -18,6 +19,7 @@ from kubus.api.objects.effective_resources import is_extended_resource
 from kubus.api.objects.nodes import MANAGED_ATTACHMENTS_ANNOTATION
 from kubus.api.quantity import bytes_of, cpu_millis, format_quantity, parse_quantity
 from kubus.runtime.objects import ReadOnlyObject
+from kubus.runtime.system.architecture import go_architecture
 
 if TYPE_CHECKING:
     from kubus.api_types.coordination_v1 import Lease
@@ -59,7 +61,7 @@ class Machine:
     swap_bytes: int = 0
     is_in_user_namespace: bool = False
     os: str = "linux"
-    arch: str = "amd64"
+    arch: str = field(default_factory=lambda: go_architecture(platform.machine()))
 
 
 @dataclass(frozen=True, slots=True)

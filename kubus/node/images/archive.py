@@ -19,6 +19,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from kubus.node.images.image_names import PAUSE_IMAGE
+from kubus.runtime.system.architecture import go_architecture
 
 TOOLBOX_IMAGE = "kubus.local/toolbox:latest"
 FIXED_TIMESTAMP = "1970-01-01T00:00:00Z"  # used for all timestamps, so that equal content gives equal digests
@@ -26,8 +27,6 @@ MANIFEST_MEDIA_TYPE = "application/vnd.oci.image.manifest.v1+json"
 CONFIG_MEDIA_TYPE = "application/vnd.oci.image.config.v1+json"
 LAYER_MEDIA_TYPE = "application/vnd.oci.image.layer.v1.tar"
 APPLETS_TIMEOUT_S = 60.0  # for `busybox --list` on a cold, slow disk
-
-_GO_ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64", "armv7l": "arm", "ppc64le": "ppc64le", "s390x": "s390x"}
 
 
 class ArchiveError(Exception):
@@ -68,11 +67,6 @@ class ImageDescription:
     command: tuple[str, ...] = ()
     env: tuple[str, ...] = ()
     labels: Mapping[str, str] = field(default_factory=dict)
-
-
-def go_architecture(machine: str) -> str:
-    """Return the OCI architecture name, such as amd64, for a machine type such as x86_64."""
-    return _GO_ARCHITECTURES.get(machine, machine)
 
 
 def build_image_archive(description: ImageDescription) -> bytes:

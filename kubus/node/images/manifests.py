@@ -8,7 +8,8 @@ from typing import TypeVar
 
 import msgspec
 
-from kubus.node.images.archive import ArchiveError, Blob, go_architecture
+from kubus.node.images.archive import ArchiveError, Blob
+from kubus.runtime.system.architecture import go_architecture
 from kubus.thread_safety import prepared
 
 MAX_DOCUMENT_BYTES = 20 * 1024 * 1024  # for an index, manifest or config, as in containerd's importer

@@ -24,9 +24,9 @@ from kubus.actors.apiserver.resources.discovery.priorities import (
 )
 from kubus.actors.apiserver.resources.resource import Registry, Resource, Subresource
 from kubus.api import features
+from kubus.runtime.system.architecture import go_architecture
 
 _SOURCE_DIRECTORY = Path(__file__).resolve().parents[2]
-_GO_ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64"}
 
 
 def version_info() -> dict[str, str]:
@@ -47,7 +47,7 @@ def version_info() -> dict[str, str]:
         "buildDate": "1970-01-01T00:00:00Z",
         "goVersion": f"{platform.python_implementation().lower()}{platform.python_version()}",
         "compiler": platform.python_implementation(),
-        "platform": f"{platform.system().lower()}/{_GO_ARCHITECTURES.get(platform.machine(), platform.machine())}",
+        "platform": f"{platform.system().lower()}/{go_architecture(platform.machine())}",
     }
 
 

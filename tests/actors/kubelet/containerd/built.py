@@ -27,10 +27,10 @@ from kubus.node.images.archive import (
     LayerEntry,
     build_tar,
     encode_canonical_json,
-    go_architecture,
     metadata_files,
 )
 from kubus.node.images.archive import build_image_archive as archive_of
+from kubus.runtime.system.architecture import go_architecture
 
 DEBIAN = ImageDescription(  # as distributions have it: /bin is a link
     "debian:1",

@@ -8,9 +8,10 @@ import tarfile
 from collections.abc import Sequence
 from typing import Any
 
-from kubus.node.images.archive import CONFIG_MEDIA_TYPE, LAYER_MEDIA_TYPE, MANIFEST_MEDIA_TYPE, go_architecture
+from kubus.node.images.archive import CONFIG_MEDIA_TYPE, LAYER_MEDIA_TYPE, MANIFEST_MEDIA_TYPE
 from kubus.node.images.manifests import NAME_ANNOTATION
 from kubus.node.images.tar_reader import zstd
+from kubus.runtime.system.architecture import go_architecture
 from tests.actors.kubelet.containerd.built import tar_with
 
 NATIVE = go_architecture(platform.machine())

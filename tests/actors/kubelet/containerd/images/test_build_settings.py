@@ -11,7 +11,7 @@ from kubus.cli.nodes.image import command
 from kubus.images.dockerfile import load_dockerfile
 from kubus.images.errors import BuildError
 from kubus.images.mounts import parse_mount, tmpfs_size_bytes
-from kubus.node.images.archive import go_architecture
+from kubus.runtime.system.architecture import go_architecture
 from tests.actors.kubelet.containerd.built import DEBIAN, Built, changed, folder_of, image_with_layer, refused, tar_with
 
 LABELED = "FROM scratch\nARG A=default\nLABEL a=$A\n"
