@@ -22,7 +22,6 @@ class Draft:
     warnings: list[str] = field(default_factory=list)
     rejections: list[str] = field(default_factory=list)  # both lists can have repeated lines
     expanded_bytes: int = 0
-    has_containers: bool = False  # whether the nodes will be Docker containers
 
     def warn(self, setting: str, difference: str) -> None:
         self.warnings.append(f"{setting}: {difference}")

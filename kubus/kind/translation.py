@@ -51,14 +51,12 @@ def translate(
     image: str,
     variables: Mapping[str, str],
     problems: Sequence[str] = (),
-    *,
-    has_containers: bool = False,
 ) -> Translation:
     """Raises KindError with all rejected settings and the `problems` of parsing, or the errors of `read_settings`."""
     name = name or cluster.name or "kind"
     clusters.check_name(name)
     cluster = msgspec.structs.replace(cluster, nodes=cluster.nodes or [schema.Node()])
-    draft = Draft(_base_config(name, cluster), rejections=list(problems), has_containers=has_containers)
+    draft = Draft(_base_config(name, cluster), rejections=list(problems))
     if not any(node.role == "control-plane" for node in cluster.nodes):
         draft.reject("nodes", "must have at least one control-plane node")
         cluster = msgspec.structs.replace(cluster, nodes=[*cluster.nodes, schema.Node()])

@@ -15,6 +15,7 @@ from kubus.cli.shared_options import DATA_DIR_KEY, echo_data, join_cluster_names
 from kubus.kind import KindError
 from kubus.runtime import release
 from kubus.runtime.supervisor.datadir import has_provider
+from kubus.runtime.system.architecture import go_architecture
 
 if TYPE_CHECKING:
     from kubus.kind.translation import Translation
@@ -95,8 +96,7 @@ def version() -> None:
 
 
 def _version_line() -> str:
-    machine = os.uname().machine
-    architecture = {"x86_64": "amd64", "aarch64": "arm64"}.get(machine, machine)
+    architecture = go_architecture(os.uname().machine)
     return f"kind v{KIND_VERSION} kubus{release.VERSION} {sys.platform}/{architecture}"
 
 
@@ -106,13 +106,12 @@ def _version_line() -> str:
 @image_option
 def convert(name: str, config: str, image: str) -> None:
     """Print the Kubus config for a kind config, and start nothing."""
-    from kubus.cli.program.kind_lifecycle import prefers_containers
     from kubus.runtime.user_files.writing import dump_yaml
 
-    echo_data(dump_yaml(_translate(name, config, image, in_docker=prefers_containers()).settings), nl=False)
+    echo_data(dump_yaml(_translate(name, config, image).settings), nl=False)
 
 
-def _translate(name: str, config: str, image: str, *, in_docker: bool) -> "Translation":
+def _translate(name: str, config: str, image: str) -> "Translation":
     from kubus.kind import schema, translation
     from kubus.runtime.config import ConfigError
     from kubus.runtime.user_files.files import MAX_SETTINGS_BYTES, UserFileError, read_bytes
@@ -124,7 +123,7 @@ def _translate(name: str, config: str, image: str, *, in_docker: bool) -> "Trans
         elif config:
             content = read_bytes(Path(config), MAX_SETTINGS_BYTES, allow_pipe=True)
             cluster, problems = schema.parse_cluster(content, config)
-        translated = translation.translate(cluster, name, image, os.environ, problems, has_containers=in_docker)
+        translated = translation.translate(cluster, name, image, os.environ, problems)
     except (ConfigError, UserFileError) as error:
         raise KindError(str(error)) from error
     except OSError as error:
@@ -154,7 +153,7 @@ def create_cluster(name: str, config: str, image: str, kubeconfig: str, retain: 
 
     try:
         in_docker = kind_lifecycle.uses_containers()
-        translated = _translate(name, config, image, in_docker=in_docker)
+        translated = _translate(name, config, image)
         kind_lifecycle.create_cluster(
             translated.name, translated.loaded, kubeconfig, duration, retain=retain, in_docker=in_docker
         )
