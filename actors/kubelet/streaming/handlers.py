@@ -104,6 +104,9 @@ class StreamHandlers:
         yield Accepted()
         stdin = request.stdin and bool(container.get("stdin"))  # input is dropped if the container has no stdin
         stdio = Stdio(stdin, request.stdout, request.stderr and not tty, tty)
+        if not (stdio.stdin or stdio.stdout or stdio.stderr):  # a runtime would reject this
+            yield Exited(0)
+            return
         start = driver.streams.attach(status.container.id, stdio)
         async with aclosing(_run_process(start, inputs)) as items:
             async for item in items:

@@ -98,6 +98,7 @@ async def handle_attach(
     options = {"kind": "PodAttachOptions", "apiVersion": "v1", **_admission_options(fields, stdio)}
     pod = await _authorize_and_admit(server, call, info, pods, options)
     container = choose_container(pod.document, options["container"])
+    stdio = replace(stdio, tty=stdio.tty and _has_terminal(pod.document, container))  # no other can be resized
     if kubelet := find_external_kubelet(server, pod.node):
         _requested_upgrade_protocol(call)
         return await kubelet.run_command(call, f"/attach/{pod.namespace}/{pod.name}/{container}", (), stdio)
@@ -153,6 +154,11 @@ def _parse_stdio_options(fields: dict[str, list[str]]) -> StdioOptions:
     if not (stdin or stdout or stderr):
         raise errors.bad_request("you must specify at least 1 of stdin, stdout, stderr")
     return StdioOptions(stdin, stdout, stderr, tty)
+
+
+def _has_terminal(pod: dict[str, Any], container: str) -> bool:
+    lists = (pod["spec"].get(name) or () for name in ("containers", "initContainers", "ephemeralContainers"))
+    return any(each["name"] == container and each.get("tty") for containers in lists for each in containers)
 
 
 def _admission_options(fields: dict[str, list[str]], stdio: StdioOptions) -> dict[str, Any]:
@@ -254,8 +260,8 @@ async def _relay_over_spdy(
             if not await streams.wait_for_count(len(expected)):
                 missing = ", ".join(sorted(expected.difference(streams.found)))
                 raise errors.bad_request(f"the client did not open the streams that its URL requests: {missing}")
-            outputs = {name: name in expected or name in streams.found for name in ("stdout", "stderr")}
-            connected = structs.replace(request, stdin="stdin" in streams.found, **outputs)
+            # The client may still open more streams. Output without a stream is dropped.
+            connected = structs.replace(request, stdin="stdin" in streams.found, stdout=True, stderr=True)
             async with AsyncExitStack() as stack:
                 kubelet = await _start_command(server, pod, connected, stack)
                 await relay_command_streams(client, kubelet, pod.node, pod.name)

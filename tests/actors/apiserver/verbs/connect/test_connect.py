@@ -366,6 +366,18 @@ def test_spdy_streams_are_counted_and_decide_what_is_connected(protocol, query, 
     with_pod(scenario)
 
 
+def test_an_attach_to_a_container_without_a_terminal_needs_no_resize_stream():
+    async def scenario(api, kubelets):
+        session, running = await spdy(api, f"{POD}/attach?stdout=1&tty=1", V4)
+        _, stdout = [await session.open({"streamtype": kind}) for kind in ("error", "stdout")]
+        _, kubelet = await started_command(kubelets)
+        kubelet.feed(Output(b"out"), Exited(0))
+        assert await all_of(stdout) == b"out"
+        await running
+
+    with_pod(scenario)
+
+
 def test_too_few_spdy_streams_start_nothing_and_get_a_failure(monkeypatch):
     monkeypatch.setattr(command, "STREAM_CREATION_TIMEOUT_S", 1.0)
 
