@@ -23,6 +23,7 @@ INSTALLATION, CACHE = Path("/opt/kubus"), Path("/var/cache/kubus")
 MOUNTED_PATHS = (
     *map(Path, (*standard.KERNEL_PATHS, "/etc/machine-id")),
     *(path for path in standard.NODE_DIRECTORIES if path != standard.LOG_DIR),
+    standard.CONTAINERD_ROOT,
     INSTALLATION,
     CACHE,
 )
