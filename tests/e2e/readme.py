@@ -28,7 +28,7 @@ NOT_RUN = (
 
 # For the line that starts with each key: a pattern, and how often the output contains it.
 OUTPUTS = {
-    "python revision.py": (r"revision [1-9]", 1),
+    "python restart.py": (r"state@m1 serving\nstill here", 1),
     "kubus chaos": (r"passed: ", 1),
     "kubus ui": (r"(?s)http://127\.0\.0\.1:.*", 1),
     "kubectl -n web get pods": (r" 2/2 +Running ", 3),
@@ -72,20 +72,26 @@ def run_until_interrupted(terminal: Terminal, line: str) -> None:
         eventually(has_output, line)
 
 
-def run_line(terminal: Terminal, line: str) -> None:
+def run_line(terminal: Terminal, line: str) -> str:
+    """Return the output of a command that runs once and ends by itself."""
+    output = ""
     if line.endswith("until Ctrl-C"):
         run_until_interrupted(terminal, line)
     elif line.startswith(REPEATED):
         eventually(lambda: check_output(line, terminal.type(line)), line)
     else:
-        check_output(line, terminal.type(line, STARTUP_TIMEOUT_S))
+        check_output(line, output := terminal.type(line, STARTUP_TIMEOUT_S))
+    return output
 
 
-def run_blocks(terminal: Terminal, blocks: list[str]) -> None:
+def run_blocks(terminal: Terminal, blocks: list[str]) -> dict[str, str]:
+    """Return the first output of each line."""
+    outputs: dict[str, str] = {}
     for block in blocks:
         if file_name := FILE_NAME.match(block):
             (terminal.folder / file_name[1]).write_text(f"{block}\n")
             continue
         for line in filter(None, map(runnable_part, block.splitlines())):
             print(f"$ {line}")
-            run_line(terminal, line)
+            outputs.setdefault(line, run_line(terminal, line))
+    return outputs

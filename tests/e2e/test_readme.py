@@ -1,5 +1,6 @@
 """Follows the README and the rest of its tour from top to bottom as root, with the wheel, in one shell."""
 
+import re
 import shutil
 from collections.abc import Iterator
 
@@ -9,7 +10,13 @@ from tests.e2e.readme import BLOCKS, NOT_RUN, OUTPUTS, run_blocks, runnable_part
 from tests.support import traces
 from tests.support.pages import PART, ROOT
 from tests.support.real_tier import need_real
-from tests.support.terminal import Machine, Terminal
+from tests.support.terminal import Machine, Terminal, output_pattern
+
+SHOWN = dict(re.findall(r"(?m)^    (.+)\n\n```\n([^`]+)```", (ROOT / "README.md").read_text()))  # by command
+
+
+def without_counts(output: str) -> str:
+    return re.sub(r"\d+ (acknowledged object|rollout)s?", r"\1", output).strip()
 
 
 @pytest.fixture
@@ -35,14 +42,16 @@ def test_readme_works_from_top_to_bottom(machine: Machine):
     shutil.copy(ROOT / "setup.cfg", clone)  # which disables the pytest plugin
     terminal = Terminal(machine, clone)
     terminal.type(f"export HOME={home}")
-    run_blocks(terminal, BLOCKS)
+    outputs = run_blocks(terminal, BLOCKS)
+    for line, shown in SHOWN.items():
+        assert re.fullmatch(output_pattern(without_counts(shown)), without_counts(outputs[line]), re.S), outputs[line]
     assert list(machine.data_dir.glob("kubus-clusters/*/")) == []
     assert traces.of_cluster(machine.data_dir / "kubus", machine.namespace) == []
 
 
 def test_every_block_and_expectation_is_used():
     parts = PART.finditer((ROOT / "README.md").read_text() + (ROOT / "docs/getting-started/tour.md").read_text())
-    assert [part["fenced"] for part in parts if part["fenced"] and not part["language"]] == [], "these would not run"
+    assert [part["fenced"] for part in parts if part["fenced"] and not part["language"]] == list(SHOWN.values())
     lines = "\n".join(BLOCKS).splitlines()
     assert set(NOT_RUN) <= {command for line in lines for command in line.split(" && ")}
     assert [start for start in OUTPUTS if not any(runnable_part(line).startswith(start) for line in lines)] == []

@@ -139,7 +139,7 @@ def test_documented_command_starts_one_actor(tmp_path):
 
 def test_documented_extras_environments_and_paths_exist():
     """The extras, tox environments and paths that these sections name exist. `.ci/machine` runs the commands."""
-    parts = [("README.md", "Start"), ("README.md", "Next steps"), ("CONTRIBUTING.md", "Set up")]
+    parts = [("README.md", "Start"), ("README.md", "Test"), ("CONTRIBUTING.md", "Set up")]
     parts += [("CONTRIBUTING.md", "Running the tests"), ("benchmarks.md", "Running the benchmarks")]
     typed = "\n".join(each for part in parts for each in examples(*part))
     tox, setup = ConfigParser(), ConfigParser()
@@ -157,7 +157,7 @@ def test_documented_extras_environments_and_paths_exist():
 
 @pytest.mark.processes
 def test_machine_script_finds_the_readme_commands_or_fails(tmp_path: Path):
-    blocks = [*examples("README.md", "Start"), *examples("README.md", "Next steps")]
+    blocks = [*examples("README.md", "Start"), *examples("README.md", "Test")]
     expected = "\n".join(blocks).replace(" && kubus up", "\nkubus up")
     assert subprocess.check_output([ROOT / ".ci/machine", "print"], text=True).strip() == expected
     shutil.copytree(ROOT / ".ci", tmp_path / ".ci")
