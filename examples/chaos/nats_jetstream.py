@@ -23,7 +23,7 @@ async def read(stream):
 
 logging.getLogger("nats").setLevel(logging.CRITICAL)  # the driver logs a traceback for each refused connection
 workload = kubus.Workload(lambda stream, value: stream.publish("values", b"%d" % value), read, connect=connect)
-faults = {"faults": [sys.argv[2]], "fault_duration_s": 1}
+faults: dict = {"faults": [sys.argv[2]], "fault_duration_s": 1}
 with kubus.temporary_cluster(nodes="real") as cluster:
     cluster.run("sh", "build-image", "nats-server")
     cluster.apply("nats.yaml")
@@ -31,4 +31,4 @@ with kubus.temporary_cluster(nodes="real") as cluster:
     run = cluster.chaos(pods="app=nats", workload=workload, duration_s=15, seed=int(sys.argv[1]), **faults)
 Path("report.html").write_text(run.html())
 print(run.result)
-sys.exit(run.result.exit_status)
+sys.exit(0 if run else 1)

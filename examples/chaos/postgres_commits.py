@@ -14,7 +14,7 @@ workload = kubus.Workload(
     write=lambda db, value: db.execute("INSERT INTO numbers VALUES (%s)", [value]),
     read=lambda db: db.execute("SELECT value FROM numbers").fetchall(),
 )
-faults = {"faults": ["power-loss"], "fault_duration_s": 1}
+faults: dict = {"faults": ["power-loss"], "fault_duration_s": 1}
 with kubus.temporary_cluster(nodes="real") as cluster:
     cluster.run("sh", "build-image", "postgres", "initdb")
     cluster.apply("postgres.yaml")
@@ -22,4 +22,4 @@ with kubus.temporary_cluster(nodes="real") as cluster:
     run = cluster.chaos(pods="app=postgres", workload=workload, duration_s=15, seed=int(sys.argv[1]), **faults)
 Path("report.html").write_text(run.html())
 print(run.result)
-sys.exit(run.result.exit_status)
+sys.exit(0 if run else 1)

@@ -247,7 +247,7 @@ def _run_function(check: Callable[[History], object], history: History) -> Itera
     """Run a check of the user's. A bug in the check says nothing about the application, so it is only a doubt."""
     name = _name_of(check)
     try:
-        result = check(History(list(history.operations), history.members))
+        result: Any = check(History(list(history.operations), history.members))
         if isinstance(result, Iterable) and not isinstance(result, str):
             result = list(result)  # a generator has not run yet
     except AssertionError as error:
@@ -260,7 +260,7 @@ def _run_function(check: Callable[[History], object], history: History) -> Itera
             pass
         case False:
             yield Anomaly(name, f"the check {name} failed")
-        case [*operations] if all(isinstance(each, Operation) for each in operations):
+        case list(operations) if all(isinstance(each, Operation) for each in operations):
             yield Anomaly(name, f"the check {name} failed", tuple(operations))
         case str(reason) | [str(reason), *_]:
             yield Anomaly(name, f"the check {name} failed: {reason}")
