@@ -36,6 +36,7 @@ class Evidence(msgspec.Struct, frozen=True):
     subject: str
     work: tuple[str, ...]
     faults: tuple[str, ...] | None
+    scope: str = ""  # how much of its plan the test has covered, such as "tried 9 of 137 planned faults"
 
     @property
     def gap(self) -> str:
@@ -85,9 +86,8 @@ class Verdict(msgspec.Struct, frozen=True):
         return self.passed
 
     def __str__(self) -> str:
-        if self.passed:
-            return f"{self.outcome}: {self.evidence}"
-        text = f"{self.outcome}: {'; '.join(self.reasons)}"
+        parts = [str(self.evidence)] if self.passed else self.reasons
+        text = f"{self.outcome}: {'; '.join(filter(None, [*parts, self.evidence.scope]))}"
         if self.output:
             text += f"\n  Last output of {self.evidence.subject}:\n{textwrap.indent(self.output, '    ')}"
         return text

@@ -3,8 +3,11 @@
 exploration  runs the fault-free runs and all faults on several clusters, and confirms findings
 options      the options that the command line and pytest share
 workers      the threads, each with its own cluster
-schedule     the order of faults and changed fields
-progress     the remaining work and its expected end
+schedule     the order of faults and changed fields, and their expected end
+journal      saves an unfinished exploration, and recognizes the same inputs
+baseline     the fault-free runs, and the proof that they can be the reference
+completion   decides whether an operator has finished a step
+advice       the entries of a scenario that supply what an operator waits for
 health       finds the signs that an operator does not work without faults
 inputs       combines a scenario, manifests and samples
 scenario     the user's setup, steps and checks
@@ -24,6 +27,7 @@ observer     follows the API server's recording, and measures for how long the c
 faults       the names of faults, and the choice of faults from fault-free runs
 equivalence  finds the faults that would only repeat another one
 states       normalizes and compares the objects of a cluster
+excuses      the differences that do not count, by step and field
 causes       guesses which findings are the same bug
 report       the result, its verdict and its text
 report_files the result as JUnit XML and as HTML

@@ -7,11 +7,12 @@ so it also covers the faults that a budget or a shard has left out.
 
 import re
 from collections.abc import Iterable, Sequence
+from enum import IntEnum
 from typing import NamedTuple
 
 from kubus.explore.faults import REQUEST_FAULT_TYPES, Fault
 from kubus.explore.scenario import ExplorationError
-from kubus.explore.states import REPLACED, SKIPPED, Difference
+from kubus.explore.states import MISSING, REPLACED, SKIPPED, SURPLUS, UNSET, Difference
 from kubus.verdict import counted
 
 PREFIX = "cause:"
@@ -44,6 +45,26 @@ _QUESTIONS = {
 }
 
 
+class Harm(IntEnum):
+    """What a difference means for the user, the worst first."""
+
+    DATA_LOSS, LOSS, OTHER, LEAK = range(4)
+
+
+def holds_data(difference: Difference) -> bool:
+    return difference.resource in ("persistentvolumeclaims", "persistentvolumes", "secrets")
+
+
+def harm_of(difference: Difference) -> Harm:
+    counts = re.fullmatch(r"(\d+) objects?, expected (\d+)", difference.message)
+    if difference.message == SURPLUS or (counts and int(counts[1]) > int(counts[2])):
+        return Harm.LEAK
+    is_overwritten = difference.path.startswith("data.") and not difference.message.endswith(UNSET)
+    if counts or is_overwritten or difference.message in (MISSING, REPLACED):
+        return Harm.DATA_LOSS if holds_data(difference) else Harm.LOSS
+    return Harm.OTHER
+
+
 class Suspect(NamedTuple):
     """What the findings of one bug have in common."""
 
@@ -67,7 +88,7 @@ def cause_of(fault: Fault, differences: Sequence[Difference], *, has_invalid_wri
 
 def parse_cause(name: str) -> str:
     """Return the name if it is valid. Raises ExplorationError."""
-    found = re.fullmatch(rf"{PREFIX}([\w-]+):[\w./-]+", name)
+    found = re.fullmatch(rf"{PREFIX}([\w-]+):[\w./-]+(:leak)?", name)
     if found is None or found[1] not in (*_TYPES_BY_FAULT.values(), CRASH, REJECTED_UPDATE, EXIT_AT_START):
         raise ExplorationError(f"{name} is not the name of a cause; copy the name from the report of an exploration")
     return name
@@ -79,12 +100,13 @@ def question_about(cause: str) -> str:
 
 
 def suspect_of(cause: str, fault: str, first: Difference) -> Suspect:
-    """Separate the bugs that share a cause by the kind of damage. A pattern to confirm is reported once."""
+    """Separate the bugs that share a cause by the kind of damage. A pattern to confirm separates only losses."""
     if question_about(cause):
-        return Suspect(cause, "")
+        return Suspect(cause, "loss" if harm_of(first) <= Harm.LOSS and not first.path else "")
     if first.resource == "operator":  # each field has its own code, whereas all faults can reach the same
         return Suspect(cause, fault.partition("@")[2] if fault.startswith("update:") else "")
-    return Suspect(cause, f"{first.resource} {first.message if first.message in (REPLACED, SKIPPED) else ''}")
+    damage = first.message if first.message in (REPLACED, SKIPPED) else harm_of(first).name
+    return Suspect(cause, f"{first.resource} {damage}")
 
 
 def find_races(findings: Iterable[tuple[Suspect, tuple[Difference, ...]]]) -> dict[Suspect, Suspect]:

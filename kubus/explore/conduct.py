@@ -141,7 +141,7 @@ def _describe(request: RecordedRequest) -> str:
         return f"{request.verb} {request.path}"
     resource = "/".join(filter(None, (request.group_resource, request.subresource)))
     if request.name:
-        return f"{request.verb} {resource} {'/'.join(filter(None, (request.namespace, request.name)))}"
+        return f"{request.verb} {resource} {request.key}"
     return f"{request.verb} {resource}" + (f" in {request.namespace}" if request.namespace else "")
 
 

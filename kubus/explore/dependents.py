@@ -21,10 +21,10 @@ def is_restorable(resource: str, obj: Object) -> bool:
 def has_finished_owner(obj: Object, objects: Iterable[Object]) -> bool:
     """Return whether an owner has run to completion, and so no longer needs the object."""
     uids = {owner.get("uid") for owner in obj["metadata"].get("ownerReferences") or ()}
-    return any(_is_finished(owner) for owner in objects if owner["metadata"].get("uid") in uids)
+    return any(is_finished(owner) for owner in objects if owner["metadata"].get("uid") in uids)
 
 
-def _is_finished(obj: Object) -> bool:
+def is_finished(obj: Object) -> bool:
     status = obj.get("status")
     return (isinstance(status, dict) and bool(status.get("completionTime"))) or any(
         condition.get("type") in _FINAL_CONDITIONS and condition.get("status") == "True"

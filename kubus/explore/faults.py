@@ -11,29 +11,20 @@ from dataclasses import dataclass, field
 from operator import itemgetter
 from typing import cast, get_args
 
-from kubus.actors.apiserver.fault_injection.messages import (
-    BACKGROUND_RESOURCES,
-    RecordedRequest,
-    WriteFault,
-    WriteFaultType,
-)
+from kubus.actors.apiserver.fault_injection import messages
+from kubus.actors.apiserver.fault_injection.messages import BACKGROUND_RESOURCES, RecordedRequest, WriteFault
+from kubus.api.meta import Object
+from kubus.explore import states
 from kubus.explore.dependents import edit_of, has_finished_owner, is_restorable
 from kubus.explore.scenario import ExplorationError
-from kubus.explore.states import (
-    DERIVED_RESOURCES,
-    GENERATED_SUFFIX_CHARS,
-    Identity,
-    Normalizer,
-    Snapshot,
-    without_generated_values,
-)
+from kubus.explore.states import GENERATED_SUFFIX_CHARS, Difference, Identity, Normalizer, Snapshot
 
 SCENARIO_FAULT_TYPES = (
     "kill", "lost-response", "stale-cache", "stale-restart", "down", "missed-events", "500", "409", "429", "read-error",
 )  # fmt: skip
 DEPENDENT_FAULT_TYPES = ("deleted", "edited")  # not tried by default in a scenario, whose steps can do the same
 FAULT_TYPES = (*SCENARIO_FAULT_TYPES, *DEPENDENT_FAULT_TYPES, "update")
-WRITE_FAULT_TYPES = get_args(WriteFaultType)
+WRITE_FAULT_TYPES = get_args(messages.WriteFaultType)
 REQUEST_FAULT_TYPES = (*WRITE_FAULT_TYPES, "read-error")
 _FAULT_NAME = re.compile(
     r"(?P<type>[\w-]+):(?P<step>\d+)(?:-(?P<last>\d+))?(?::(?P<target>.+?))?(?:@(?P<field>[^:]+))?"
@@ -65,6 +56,13 @@ class StepTrace:
     snapshot: Snapshot = field(default_factory=dict)
     output: str = ""  # only in a run without faults
     has_crashed: bool = False  # whether the operator has crashed in this step or an earlier one
+    versions: list[tuple[Identity, Object]] = field(default_factory=list)  # each state that an object has had
+    unfinished: dict[Difference, str] = field(default_factory=dict)  # with UIDs; only in a run without faults
+    duration_s: float = 0.0
+
+    @property
+    def foreground_requests(self) -> list[RecordedRequest]:
+        return [each for each in self.requests if each.resource and each.group_resource not in BACKGROUND_RESOURCES]
 
     @property
     def writes(self) -> list[RecordedRequest]:
@@ -88,9 +86,8 @@ class Fault:
 
     def __str__(self) -> str:
         steps = str(self.step) if self.step == self.last else f"{self.step}-{self.last}"
-        return ":".join(filter(None, (self.type, steps, self.target))) + (
-            self.changed_field and f"@{self.changed_field}"
-        )
+        name = ":".join(filter(None, (self.type, steps, self.target)))
+        return f"{name}@{self.changed_field}" if self.changed_field else name
 
     @property
     def resource(self) -> str:
@@ -100,7 +97,7 @@ class Fault:
         found = _WRITE_TARGET.fullmatch(self.target)
         assert found is not None, "parse_fault validates the target"
         verb, resource, subresource, namespace, name, occurrence = found.groups("")
-        fault_type = cast(WriteFaultType, "500" if self.type == "read-error" else self.type)
+        fault_type = cast(messages.WriteFaultType, "500" if self.type == "read-error" else self.type)
         return WriteFault(fault_type, verb, resource, subresource, namespace, name, int(occurrence))
 
     def describe(self) -> str:
@@ -112,9 +109,8 @@ class Fault:
         if self.type in REQUEST_FAULT_TYPES:
             write = self.write()
             resource, name = f"{write.resource}/{write.subresource}".strip("/"), f"{write.namespace}/{write.name}"
-            text = f"`{write.verb} {resource} {name.strip('/')}`" + f" number {write.occurrence}" * (
-                write.occurrence > 1
-            )
+            number = f" number {write.occurrence}" * (write.occurrence > 1)
+            text = f"`{write.verb} {resource} {name.strip('/')}`{number}"
             return f"in {steps}, {_WRITE_OUTCOMES[self.type].format(text)}"
         if self.type == "stale-restart":
             seen = f"the {self.target or 'state'} of step {self.step}"
@@ -176,17 +172,16 @@ def written_objects(run: Sequence[StepTrace], normalizer: Normalizer) -> set[Ide
     }
 
 
-def abandoned_objects(trace: StepTrace, normalizer: Normalizer) -> set[Identity]:
-    """Return the objects that the operator has kept up to date only until their owner finished.
-
-    Their content depends on how far the operator had got by then, and simulated work finishes at once.
-    """
-    updated = {write.uid for write in trace.writes if write.verb in ("update", "patch") and write.code != 201}
-    return {
-        normalizer.identity(resource, obj)
-        for (resource, _), obj in trace.snapshot.items()
-        if obj["metadata"].get("uid") in updated and has_finished_owner(obj, trace.snapshot.values())
-    }
+def transient_objects(trace: StepTrace, snapshot: Snapshot, normalizer: Normalizer) -> Snapshot:
+    """Return the content with which the operator has last created each object that is gone by the end of the step."""
+    gone = {write.uid for write in trace.writes if write.code == 201}
+    lasting, found = {normalizer.identity(key[0], obj) for key, obj in snapshot.items()}, {}
+    for (resource, _), obj in trace.versions:
+        if obj["metadata"].get("uid") in gone and (identity := normalizer.identity(resource, obj)) not in lasting:
+            gone.remove(obj["metadata"]["uid"])
+            names = {key: obj["metadata"].get(key, "") for key in ("name", "namespace", "generateName")}
+            found[identity] = obj | {"metadata": names, "status": {}}
+    return found
 
 
 def reaction_to_change(run: Sequence[StepTrace], normalizer: Normalizer) -> frozenset[str]:
@@ -216,11 +211,11 @@ def transient_actions(trace: StepTrace, normalizer: Normalizer) -> set[tuple[str
     generated, actions = generated_prefixes([trace]), set()
     for request in trace.requests:
         name = _qualified_name(request, normalizer, generated)
-        is_creation = request.verb == "create" and request.changed and not request.subresource
+        is_creation = (request.verb == "create" or request.code == 201) and request.changed and not request.subresource
         if request.subresource == "exec" and request.code < 300:
-            command = without_generated_values(request.command)
+            command = states.without_generated_values(request.command)
             actions |= {(request.group_resource, name, action) for action in ("exec", f"exec {command}".strip())}
-        elif is_creation and request.group_resource not in BACKGROUND_RESOURCES | DERIVED_RESOURCES:
+        elif is_creation and request.group_resource not in BACKGROUND_RESOURCES | states.DERIVED_RESOURCES:
             actions.add((request.group_resource, name, "create"))
     lasting = {(*normalizer.identity(resource, obj), "create") for (resource, _), obj in trace.snapshot.items()}
     return actions - lasting
@@ -288,10 +283,8 @@ def _read_faults(runs: Sequence[Sequence[StepTrace]], normalizer: Normalizer) ->
         return {
             (step, _request_target(request, normalizer, generated))
             for step, trace in enumerate(run[1:], 1)
-            for request in trace.requests
+            for request in trace.foreground_requests
             if request.verb in ("get", "list")
-            and request.resource
-            and request.group_resource not in BACKGROUND_RESOURCES
         }
 
     for step, target in sorted(set.intersection(*map(reads, runs))):

@@ -7,17 +7,20 @@ correct operators log transient errors. An error therefore counts only if it rec
 settled state, or if the operator has created and deleted nothing. Output never causes a finding or a pass.
 """
 
+import json
 import re
 from collections import Counter
 from collections.abc import Iterable, Sequence
 
+from kubus.explore.completion import left_unfinished
 from kubus.explore.conduct import stuck_requests
-from kubus.explore.faults import StepTrace, written_objects
-from kubus.explore.reference import Reference, RunResult
-from kubus.explore.scenario import OUTPUT, Scenario, output_pattern
-from kubus.explore.states import Difference, conditions_of
+from kubus.explore.faults import CREATION_STEP, StepTrace
+from kubus.explore.reference import RunResult
+from kubus.explore.scenario import Scenario
+from kubus.explore.states import Difference
 from kubus.verdict import counted
 
+OUTPUT = "output"  # the resource of a difference whose name is a line of the operator's output
 MAX_ERROR_CHARS = 500  # reaches the error in a JSON record of controller-runtime, but not its stack trace
 _ERROR_LINE = re.compile(
     r"\b(ERROR|SEVERE)\b|^E\d{4} |[a-z](Error|Exception)([:(]|$)|^Exception\b"
@@ -26,6 +29,26 @@ _ERROR_LINE = re.compile(
 )
 _CONFLICT = "the object has been modified"  # can recur in any reconcile that starts from a cache
 _ROUTINE_ERROR = re.compile(r"(?i)not ?found|already ?exists|conflict")
+
+
+def ignore_entry(difference: Difference) -> str:
+    """Return the entry of `ignore` that accepts a difference, as YAML."""
+    name = output_pattern(difference.name) if difference.resource == OUTPUT else difference.name
+    fields = {"resource": difference.resource, "name": name, "path": difference.path}
+    quoted = {key: json.dumps(value, ensure_ascii=False) for key, value in fields.items() if value}
+    return "{" + ", ".join(f"{key}: {value}" for key, value in quoted.items()) + "}"
+
+
+def output_pattern(line: str) -> str:
+    """Return a line with `*` for the words that contain digits, such as times, addresses and IDs."""
+    masked = re.sub(r"[\w-]+", lambda word: "*" if re.search(r"\d", word[0]) else word[0], line)
+    return re.sub(r"\*\W*\*", "*", masked)
+
+
+def describe_problem(problem: Difference) -> str:
+    """Return why a problem of a fault-free run makes the result inconclusive, and how to accept it."""
+    text = f"the operator keeps reporting `{problem.name}`" if problem.resource == OUTPUT else str(problem)
+    return f"without any fault, {text} (to accept that, add `{ignore_entry(problem)}` to the scenario's `ignore`)"
 
 
 def describe_work(run: RunResult, check_count: int) -> tuple[str, ...]:
@@ -44,31 +67,26 @@ def explain_idleness(runs: Sequence[RunResult]) -> str:
     """Return why the operator counts as idle, or "". What it does at its start is no reaction to the steps."""
     if any(step.actions for run in runs for step in run.steps[1:] or run.steps):
         return ""
-    has_started_work = any(run.steps[0].actions for run in runs)
-    return (
-        f"the operator changed nothing{' after its start' * has_started_work} (check that the steps create objects "
-        "that it handles; if it acts on a timer, set --quiet above the timer's interval)"
-    )
+    advice = "check that the steps create objects that it handles; for a timer, set --quiet above its interval"
+    watches = [request for request in runs[0].requests if request.verb == "watch"]
+    for resource, key in (key for step in runs[0].steps[1:] for key, _ in step.changes):
+        watched = {watch.namespace for watch in watches if watch.group_resource == resource}
+        if watched and watched.isdisjoint(["", key.partition("/")[0]]):
+            advice = f"it does not watch the namespace of {resource} {key}; set `metadata.namespace: {min(watched)}`"
+    return f"the operator changed nothing{' after its start' * any(run.steps[0].actions for run in runs)} ({advice})"
 
 
-def find_problems(reference: Reference) -> list[Difference]:
-    """Return the crashes of any fault-free run, and the failures that all of them show in the API."""
-    runs, normalizer = reference.runs, reference.expectations.normalizer
-    written = written_objects(runs[0].steps, normalizer)
+def reacts_after_creation(run: RunResult) -> bool:
+    """Return whether the operator attempts a write or a new command after the first of the generated steps."""
+    polled = {"", *(request.command for request in run.steps[CREATION_STEP].requests)}
+    later = [request for step in run.steps[CREATION_STEP + 1 :] for request in step.foreground_requests]
+    return any(request.command not in polled if request.command else request.is_write for request in later)
 
-    def error_conditions(run: RunResult) -> list[Difference]:
-        return [
-            Difference(*identity, f"status.conditions[{condition.get('type')}]", f"has the reason {reason}")
-            for step in run.steps
-            for (resource, _), obj in step.snapshot.items()
-            if (identity := normalizer.identity(resource, obj)) in written
-            for condition in conditions_of(obj)
-            if condition.get("status") != "True" and "error" in (reason := str(condition.get("reason"))).lower()
-        ]
 
-    first, *others = map(error_conditions, runs)
-    lasting = [problem for problem in dict.fromkeys(first) if all(problem in other for other in others)]
-    return [*stuck_requests([run.requests for run in runs]), *find_crashes(runs), *lasting]
+def find_problems(runs: Sequence[RunResult]) -> list[Difference]:
+    """Return the crashes and the unfinished work of any fault-free run, and the requests that fail in all of them."""
+    unfinished = {problem.place: problem for run in runs for problem in left_unfinished(run.steps)}
+    return [*stuck_requests([run.requests for run in runs]), *find_crashes(runs), *unfinished.values()]
 
 
 def find_crashes(runs: Iterable[RunResult]) -> list[Difference]:
@@ -88,10 +106,10 @@ def fruitless_errors(run: RunResult, step: int, scenario: Scenario) -> list[Diff
     return [error for error in _errors_in(run, step, scenario) if not _ROUTINE_ERROR.search(error.name)]
 
 
-def recurring_errors(restarted: RunResult, scenario: Scenario) -> list[Difference]:
-    """Return the errors that occur both in the last step before a restart, and after it."""
+def recurring_errors(run: RunResult, restarted: RunResult, scenario: Scenario) -> list[Difference]:
+    """Return the errors that occur both in a step of a run, and in a restart after that step."""
     repeated = set(map(output_pattern, _error_lines(restarted.steps[-1])))
-    errors = _errors_in(restarted, len(restarted.steps) - 2, scenario)
+    errors = _errors_in(run, len(restarted.steps) - 1, scenario)
     return [error for error in errors if output_pattern(error.name) in repeated]
 
 

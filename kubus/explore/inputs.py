@@ -46,13 +46,14 @@ def read_samples(manifests: Sequence[Manifest]) -> list[Object]:
     """Read samples such as Kubebuilder's, whose directory has a kustomization and one file for each API version."""
     sources: list[Manifest] = []
     for manifest in manifests:
-        files = []
+        found = []
         if isinstance(manifest, str | os.PathLike) and os.path.isdir(manifest):
             try:
                 files = [file for file in find_files(Path(manifest), log_warning) if file.stem != "kustomization"]
+                found = [obj for file in files for obj in parse_manifest(file)]
             except (OSError, ValueError) as error:
                 raise ExplorationError(str(error)) from error
-        sources += files or [manifest]
+        sources.append(found or manifest)
     objects = read_manifests(sources)
     return list({(obj["apiVersion"].rpartition("/")[0], obj["kind"], key_of(obj)): obj for obj in objects}.values())
 
@@ -146,7 +147,7 @@ def explore_in_test(
         lambda fault: f"KUBUS_EXPLORE_REPLAY={shlex.quote(fault)} pytest {shlex.quote(test)}",
         on_status=lambda status: print(status, file=sys.stderr),
     ).run()
-    if report.conduct is None:  # the operator has not got through the scenario, so there is no report to examine
+    if report.conduct is None and not report.is_cut_short:  # the operator has not got through the scenario
         raise ExplorationError(str(report))
     if not report.verdict.passed and raise_on_finding:
         raise AssertionError(str(report))

@@ -15,25 +15,13 @@ from datetime import UTC, datetime
 
 import orjson
 
-from kubus.actors.apiserver.fault_injection.messages import (
-    BACKGROUND_RESOURCES,
-    ObjectChange,
-    RecordedRequest,
-    RecordingReply,
-    RecordingRequest,
-)
+from kubus.actors.apiserver.fault_injection import messages
+from kubus.actors.apiserver.fault_injection.messages import BACKGROUND_RESOURCES, RecordedRequest
 from kubus.api.meta import Object
+from kubus.explore import states
 from kubus.explore.faults import StepTrace
 from kubus.explore.processes import is_runnable
-from kubus.explore.states import (
-    DERIVED_RESOURCES,
-    MAX_CACHED_OBJECTS,
-    TIMESTAMP,
-    Identity,
-    Normalizer,
-    State,
-    changed_fields,
-)
+from kubus.explore.states import CRD_RESOURCE, TIMESTAMP, Identity, Normalizer, State
 from kubus.explore.testbed import Testbed
 
 POLL_RANGE_S = (0.025, 0.2)  # between two checks of the processes; the interval grows while the cluster is quiet
@@ -48,9 +36,8 @@ MAX_ANNOUNCED_DELAY_S = 90.0  # covers kopf's default retry delay and the defaul
 RETRY_GRACE_S = 2.0  # for which a retry stays pending after its time, because the handler has yet to run
 MAX_RETRY_DELAY_S = 3600.0  # a later time is a schedule or an expiry rather than a retry
 _RETRY_TIME = re.compile(rf"(?i:delayed|(?<!last)retry|backoff)[^,{{}}]{{0,40}}?({TIMESTAMP.pattern})")  # in JSON
-CRD_RESOURCE = "customresourcedefinitions.apiextensions.k8s.io"
 _API_SERVER_BUNDLE_PREFIX = "kubernetes.io:kube-apiserver-serving:"  # followed by a hash of each cluster's own CA
-_UNOBSERVED_RESOURCES = DERIVED_RESOURCES | {
+_UNOBSERVED_RESOURCES = states.DERIVED_RESOURCES | {
     "apiservices.apiregistration.k8s.io",
     "flowschemas.flowcontrol.apiserver.k8s.io",
     "ipaddresses.networking.k8s.io",
@@ -68,6 +55,7 @@ class Observer:
         self.field_changes: Counter[tuple[Identity, str]] = Counter()
         self.requests_since_fault = 0
         self.has_operator_started = False
+        self.changed_at = time.monotonic()  # an operator's timers run at full speed on a busy machine too
         self._unchanged_s = 0.0  # unlike quiet_s, a request does not reset it
         self._unpolled_s: float | None = 0.0  # since the last change or fault, or None after the operator's next poll
         self._testbed = testbed
@@ -76,12 +64,13 @@ class Observer:
         self._state: State = {}
         self._state_version = 0
         self._retry_times: dict[Identity, list[str]] = {}
-        self.reply: RecordingReply = testbed.request(RecordingRequest(0))
+        self.reply: messages.RecordingReply = testbed.request(messages.RecordingRequest(0))
         for change in self.reply.changes:
             self._apply(change)
 
     def begin_wait(self) -> None:
         self.quiet_s = self.waited_s = self._unchanged_s = self._unpolled_s = 0.0
+        self.changed_at = time.monotonic()
         self._repeats.clear()
         self.field_changes.clear()
 
@@ -98,15 +87,18 @@ class Observer:
             slept_s += pause_s
             passed_s += pause_s * (BUSY_TIME_WEIGHT if self._testbed.is_busy(is_runnable) else 1)
         was_in_flight = self.reply.in_flight
-        self.reply = self._testbed.request(RecordingRequest(self.reply.revision))
+        self.reply = self._testbed.request(messages.RecordingRequest(self.reply.revision))
         for change in self.reply.changes:
             self._apply(change)
             self.trace.changes.append(((change.resource, change.key), change.revision))
+            if obj := self.objects.get((change.resource, change.key)):
+                self.trace.versions.append(((change.resource, change.key), obj))
         if was_in_flight or self.reply.in_flight:
             passed_s = slept_s * BUSY_TIME_WEIGHT
         self.waited_s += passed_s
         has_new_request = any([self._note_request(each) for each in self.reply.requests])
         if self._has_state_changed():
+            self.changed_at = time.monotonic()
             self.longest_pause_s = max(self.longest_pause_s, self._unchanged_s)
             self.quiet_s = self._unchanged_s = self._unpolled_s = 0.0
         else:
@@ -164,14 +156,14 @@ class Observer:
             return True
         return self._repeats[kind] <= REPEATS_OF_POLLING or bool(request.fault)
 
-    def _apply(self, change: ObjectChange) -> None:
+    def _apply(self, change: messages.ObjectChange) -> None:
         key = (change.resource, change.key)
         if change.resource in _UNOBSERVED_RESOURCES:
             return
         self.version += 1
         obj = _decode(change.body) if change.body else None
         if obj is not None:
-            self._testbed.operator.observe(change.resource, obj)
+            self._testbed.observe(change.resource, obj)
         if obj is not None and not _is_bootstrap_object(obj) and not self._testbed.operator.is_own_object(obj):
             self.objects[key], self._retry_times[key] = obj, _find_retry_times(obj)
             return
@@ -183,14 +175,14 @@ class Observer:
         if self._state_version == self.version:
             return False
         before, self._state, self._state_version = self._state, self._normalizer.state(self.objects), self.version
-        changed = changed_fields(before, self._state) - self.periodic
+        changed = states.changed_fields(before, self._state) - self.periodic
         self.field_changes.update(changed)
         if self.waited_s > PERIODIC_AFTER_S:
             self.periodic |= {key for key in changed if key[1] and self.field_changes[key] >= PERIODIC_CHANGES}
         return bool(changed)
 
 
-@functools.lru_cache(maxsize=MAX_CACHED_OBJECTS)
+@functools.lru_cache(maxsize=states.MAX_CACHED_OBJECTS)
 def _decode(body: bytes) -> Object:
     """Return the same dict in each run for an object that survives the resets, so that it is normalized only once."""
     obj: Object = orjson.loads(body)

@@ -10,7 +10,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 import psutil
 
@@ -143,7 +143,7 @@ class Operator:
         """Delete the Leases of the killed process, so that its successor need not wait until they expire."""
         while self.leases:
             namespace, name = self.leases.pop()
-            _delete_if_exists(self.cluster, "leases.coordination.k8s.io", name, namespace)
+            delete_if_exists(self.cluster, "leases.coordination.k8s.io", name, namespace)
 
 
 class Command(Operator):
@@ -395,7 +395,7 @@ class _Deployment(Operator):
         self._ended_pods.update(pod["metadata"]["uid"] for pod in pods)
         kill_pod_processes(self.cluster.data_dir, [pod["metadata"]["uid"] for pod in pods])
         for pod in pods:
-            _delete_if_exists(self.cluster, "pods", pod["metadata"]["name"], self._namespace)
+            delete_if_exists(self.cluster, "pods", pod["metadata"]["name"], self._namespace, grace_period_s=0)
         return not pods
 
 
@@ -424,11 +424,9 @@ def belongs_to_deployment(obj: Object, deployment: Object) -> bool:
     return obj["kind"] in ("Pod", "ReplicaSet") and labels.items() <= (metadata.get("labels") or {}).items()
 
 
-def _delete_if_exists(cluster: Cluster, resource: str, name: str, namespace: str) -> None:
+def delete_if_exists(cluster: Cluster, resource: str, name: str, namespace: str | None, **options: Any) -> None:
     try:
-        cluster._with_api(
-            partial(ApiClient.delete, resource=resource, name=name, namespace=namespace, grace_period_s=0)
-        )
+        cluster._with_api(partial(ApiClient.delete, resource=resource, name=name, namespace=namespace, **options))
     except ApiError as error:
         if error.code != 404:
             raise

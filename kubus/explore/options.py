@@ -45,9 +45,9 @@ class Options:
     def least_patience_s(self) -> float:
         return PATIENCE_S if self.patience_s is None else self.patience_s
 
-    def timing(self, quiet_s: float, patience_s: float = 0.0) -> Timing:
+    def timing(self, quiet_s: float, patience_s: float = 0.0, timer_s: float = 0.0) -> Timing:
         timeouts = self.startup_timeout_s, self.step_timeout_s, self.command_timeout_s
-        return Timing(quiet_s, patience_s or self.least_patience_s, *timeouts)
+        return Timing(quiet_s, patience_s or self.least_patience_s, *timeouts, timer_s)
 
     def is_in_shard(self, fault: Fault) -> bool:
         """Decide by name and not by position, because timing makes the plans of two shards differ slightly."""

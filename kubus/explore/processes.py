@@ -41,6 +41,12 @@ def is_runnable(pid: int) -> bool:
         return False
 
 
+def resident_bytes(pid: int) -> int:
+    with contextlib.suppress(psutil.Error):  # it has exited
+        return int(psutil.Process(pid).memory_info().rss)
+    return 0
+
+
 def _thread_state(pid: int, thread: str) -> bytes:
     descriptor = os.open(f"/proc/{pid}/task/{thread}/stat", os.O_RDONLY)  # a file object costs several times as much
     try:

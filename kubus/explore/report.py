@@ -12,6 +12,7 @@ import msgspec
 from kubus.actors.apiserver.fault_injection.messages import BACKGROUND_RESOURCES, RecordedRequest
 from kubus.explore import causes
 from kubus.explore.conduct import ROUTINE_ERRORS, ConductReport
+from kubus.explore.excuses import Excuse, describe_excuses
 from kubus.explore.reference import RunResult
 from kubus.explore.states import Difference, Identity
 from kubus.verdict import Evidence, Verdict, counted, decide
@@ -19,7 +20,7 @@ from kubus.verdict import Evidence, Verdict, counted, decide
 MAX_DIFFERENCES = MAX_RELATED_FAULTS = 10  # in the text; the JSON has all of them
 WRITES_BEFORE_FAULT, MAX_WRITES = 8, 25
 
-FaultVerdict = Literal["passed", "finding", "accepted", "not triggered", "not reproduced", "slow"]
+FaultVerdict = Literal["passed", "finding", "accepted", "not triggered", "not reproduced", "unconfirmed", "slow"]
 Timeline = tuple[tuple[tuple[float, str], ...], ...]  # for each step, the time and description of each write
 
 
@@ -45,6 +46,11 @@ class Outcome:
     @property
     def suspect(self) -> causes.Suspect:
         return causes.suspect_of(self.cause, self.fault, self.differences[0])
+
+    @property
+    def accepting_line(self) -> str:
+        """Whoever accepts a leak has not accepted a loss with the same cause."""
+        return self.cause + ":leak" * (causes.harm_of(self.differences[0]) == causes.Harm.LEAK)
 
     def __str__(self) -> str:
         if self.verdict != "finding":
@@ -80,7 +86,7 @@ class FindingGroup:
 
     @property
     def accepting_lines(self) -> list[str]:
-        return sorted({finding.cause for finding in self.findings if finding.cause})
+        return sorted({finding.accepting_line for finding in self.findings if finding.cause})
 
     @property
     def headline(self) -> str:
@@ -115,6 +121,18 @@ class Report:
     doubts: list[str] = field(default_factory=list)  # the causes of an inconclusive result
     log: str = ""  # the operator's last output in a fault-free run
     equivalent: int = 0  # planned faults that were skipped, because they would only repeat another one
+    pending: set[str] = field(default_factory=set)  # planned faults without a final result
+    excuses: set[Excuse] = field(default_factory=set)
+    advice: str = ""  # how to get a conclusive result
+    is_cut_short: bool = False  # by the budget
+
+    @property
+    def tried_types(self) -> set[str]:
+        return {each.fault.partition(":")[0] for each in self.outcomes if each.verdict != "not triggered"}
+
+    @property
+    def seen_once(self) -> list[Outcome]:
+        return [each for each in self.outcomes if each.verdict in ("not reproduced", "unconfirmed")]
 
     @property
     def untried(self) -> int:
@@ -151,13 +169,18 @@ class Report:
         groups: dict[causes.Suspect, list[Outcome]] = {}
         for suspect, finding in suspected:
             groups.setdefault(races.get(suspect, suspect), []).append(finding)
-        return [FindingGroup(tuple(findings)) for findings in groups.values()]
+        worst_first = sorted(groups.values(), key=lambda findings: causes.harm_of(findings[0].differences[0]))
+        return [FindingGroup(tuple(findings)) for findings in worst_first]
 
     @property
     def verdict(self) -> Verdict:
         decided = [each for each in self.outcomes if each.verdict in ("passed", "accepted", "finding")]
         struck = tuple(each.fault for each in decided if each.struck_during_work)
-        evidence = Evidence("the operator", self.work, struck)
+        tried = sum(bool(each.fault) for each in self.outcomes)
+        scope = f"tried {tried} of {counted(self.planned - self.equivalent, 'planned fault')}" * bool(self.planned)
+        scope += " before the budget ended" * bool(scope and self.is_cut_short)
+        scope += f", of which {len(self.seen_once)} differed once" * bool(self.seen_once)
+        evidence = Evidence("the operator", self.work, struck, scope)
         if self.findings:
             bugs, patterns = len(self.bugs), len(self.to_confirm)
             failures = [bugs and counted(bugs, "bug"), patterns and f"{counted(patterns, 'behaviour')} to confirm"]
@@ -165,11 +188,15 @@ class Report:
         return decide(evidence, doubts=self.doubts or self._explain_lack_of_faults(), output=self.log)
 
     def _explain_lack_of_faults(self) -> list[str]:
+        if any(each.verdict == "unconfirmed" for each in self.outcomes):
+            return ["the time ran out before the replay of a difference; raise --budget"]
+        if self.outcomes and (types := {fault.partition(":")[0] for fault in self.pending} - self.tried_types):
+            return [f"the time ran out before any fault of type {', '.join(sorted(types))}; raise --budget"]
         if self.outcomes:
             struck = {each.verdict for each in self.outcomes if each.struck_during_work}
             is_open = bool(struck) and struck.isdisjoint(["passed", "accepted"])
             return [f"each fault that struck is {' or '.join(sorted(struck))}"] * is_open
-        if self.planned:
+        if self.planned or self.is_cut_short:
             return ["the time ran out before the first fault; raise --budget"]
         return ["no fault applies to this operator and scenario; check --faults, --replay and --shards"]
 
@@ -192,7 +219,13 @@ class Report:
             "\n  ".join([f"{title}: {group.headline}.", *group.instructions()]) + "\n"
             for title, group in self.titled_groups().items()
         ]
-        return "\n".join([*entries, self.summary(), str(self.verdict)])
+        return "\n".join([*entries, *self.remarks(), self.summary(), str(self.verdict)])
+
+    def remarks(self) -> list[str]:
+        """Return paragraphs about the differences that are no findings, and the advice."""
+        once = [f"Seen once: {FindingGroup((each,)).headline}.\n  Replay: {each.replay}\n" for each in self.seen_once]
+        excused = "".join(f"  {line}\n" for line in describe_excuses(self.excuses))
+        return [*once, *filter(None, [excused and f"Excused differences:\n{excused}", self.advice])]
 
     def as_json(self) -> dict[str, Any]:
         outcomes = [
@@ -208,6 +241,8 @@ class Report:
             "outcomes": outcomes,
             "unstable_counts": self.unstable_counts,
             "stuck_requests": self.stuck_requests,
+            "excuses": msgspec.to_builtins(sorted(self.excuses)),
+            "advice": self.advice,
         }
 
     def __str__(self) -> str:

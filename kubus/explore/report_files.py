@@ -37,7 +37,7 @@ def render_junit(report: Report) -> str:
 
     for outcome in report.outcomes:
         if outcome.verdict == "finding":
-            acceptance = outcome.cause and f"\n  Line for --accepted:\n    {outcome.cause}"
+            acceptance = outcome.cause and f"\n  Line for --accepted:\n    {outcome.accepting_line}"
             add_case(outcome.fault or "no fault", "failure", outcome.description, outcome.details() + acceptance)
         else:
             add_case(outcome.fault, "" if outcome.verdict == "passed" else "skipped", outcome.verdict)
@@ -46,8 +46,8 @@ def render_junit(report: Report) -> str:
     if report.untried:
         add_case("remaining faults", "skipped", f"{report.untried} not tried")
     if not report.findings:
-        verdict = report.verdict
-        add_case("verdict", "system-out" if verdict.passed else "error", "; ".join(verdict.reasons), str(verdict))
+        verdict, text = report.verdict, "\n".join([*report.remarks(), str(report.verdict)])
+        add_case("verdict", "system-out" if verdict.passed else "error", "; ".join(verdict.reasons), text)
     for total, tag in (("tests", "testcase"), ("failures", "failure"), ("errors", "error"), ("skipped", "skipped")):
         suite.set(total, str(len(suite.findall(f".//{tag}"))))
     ElementTree.indent(suite)
@@ -63,7 +63,7 @@ def render_html(report: Report) -> str:
     lines = [
         f'<html lang="en"><meta charset="utf-8"><title>Fault exploration</title><style>{STYLE}</style>',
         f"<h1>Fault exploration: {report.verdict.outcome}</h1><p>{html.escape(report.summary())}</p>",
-        f"<pre>{html.escape(str(report.verdict))}</pre>",
+        *(f"<pre>{html.escape(text)}</pre>" for text in (str(report.verdict), *report.remarks())),
         f"<nav><ul>{''.join(index)}</ul></nav>",
         *(f'<h2 id="{number}">{title}</h2>{_group_section(group)}' for number, (title, group) in groups),
     ]

@@ -10,27 +10,22 @@ by then can end there. A replay takes neither shortcut.
 
 import threading
 import time
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from concurrent.futures import ThreadPoolExecutor, wait
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
 from kubus.actors.apiserver.fault_injection.messages import ALL_RESOURCES, InjectRequest, WatchFault
 from kubus.api.meta import Object
+from kubus.explore import completion, excuses
+from kubus.explore.causes import holds_data
 from kubus.explore.conduct import stuck_requests
 from kubus.explore.dependents import edit_of
 from kubus.explore.faults import AFTER_WRITE, CREATION_STEP, REQUEST_FAULT_TYPES, Fault, StepTrace, written_objects
 from kubus.explore.observer import MAX_ANNOUNCED_DELAY_S, RETRY_GRACE_S, Observer
+from kubus.explore.processes import resident_bytes
 from kubus.explore.reference import Reference, RunResult
-from kubus.explore.scenario import (
-    Action,
-    ActionError,
-    CancelledError,
-    OperatorError,
-    Scenario,
-    StepFailedError,
-    describe_problem,
-)
-from kubus.explore.states import REPLACED, Difference, Normalizer
+from kubus.explore.scenario import Action, ActionError, CancelledError, OperatorError, Scenario, StepFailedError
+from kubus.explore.states import REPLACED, Difference, Identity, Normalizer
 from kubus.explore.testbed import Testbed
 from kubus.explore.updates import DirectCreation, records_history
 
@@ -43,6 +38,7 @@ MAX_EXITS_AT_STARTUP = 3
 MAX_ACTIVE_S = 30.0  # in addition to the quiet periods, for which one step may keep changing objects
 POLLING_ACTIVE_FACTOR = 4  # extends that for an operator without watches, which may make one change in each poll
 MAX_RETRYING_S = 200.0  # after a fault; three of kopf's default delays. An operator that needs more keeps failing.
+MAX_PAUSES = 2  # by which an unfinished step may exceed its timeout; a status may change in each futile attempt
 CHECK_INTERVAL_S = 1.0
 WAITING_STEP_S = 1.0  # a step that takes longer may be waiting for the operator
 
@@ -54,15 +50,7 @@ class Timing:
     startup_timeout_s: float
     step_timeout_s: float
     command_timeout_s: float
-
-
-@dataclass(frozen=True)
-class Shortcuts:
-    may_resume: bool = False  # from the state after the creation, if the previous run has left it
-    may_end_early: bool = False  # once the state after the creation is as expected
-
-
-NO_SHORTCUTS = Shortcuts()
+    timer_s: float = 0.0  # the longest pause in unfinished work, if that is longer than the patience
 
 
 class Run:
@@ -82,11 +70,14 @@ class Run:
         self._exits = 0
         self._crash_log = ""
         self._earlier_output = ""
+        self._examined: tuple[int, dict[Difference, str]] = -1, {}  # a version of the state, and its unfinished work
 
-    def execute(self) -> RunResult:
+    def execute(self, *, may_resume: bool = False, may_end_early: bool = False) -> RunResult:
         """Raises ExplorationError if the scenario cannot run, and CancelledError."""
-        began = time.monotonic()
-        if not self._resume():
+        if self._cancelled.is_set():
+            raise CancelledError
+        began, self._may_end_early = time.monotonic(), may_end_early
+        if not (may_resume and self._resume()):
             self._testbed.begin_run(self._cancelled, self._timing.command_timeout_s)
         self._testbed.is_resumable = False
         try:
@@ -97,6 +88,7 @@ class Run:
                 self._observer.trace = trace = StepTrace()
                 self._result.steps.append(trace)
                 should_continue = self._run_step(step)
+                trace.duration_s = self._observer.waited_s
                 trace.snapshot, trace.watched = dict(self._observer.objects), frozenset(self._observer.reply.watched)
                 trace.output, trace.has_crashed = self._new_output(), bool(self._operator.crashes)
                 if not should_continue:
@@ -105,6 +97,7 @@ class Run:
                 self._result.differences = self._run_checks()
             self._result.crash = next(iter(self._operator.crashes), "")
             self._result.differences += self._unexpected_crashes()
+            self._result.memory_bytes = sum(map(resident_bytes, self._operator.pids()))
             self._result.log = self._crash_log or self._operator.log()
             self._testbed.is_resumable = self._scenario.is_resumable and self._has_ended_well()
         finally:
@@ -137,32 +130,50 @@ class Run:
         try:
             self._perform(step)
         except ActionError as error:
-            log = (
-                f"\nThe operator's last output was:\n{self._operator.log()}" if "calling webhook" in str(error) else ""
-            )
+            log = f"\nThe operator's last output was:\n{self._operator.log()}" * ("calling webhook" in str(error))
             raise StepFailedError(step, f"step {step} failed without any fault: {error}{log}") from error
+        self._wait_for_end(step, terminating)
+        return True
+
+    def _wait_for_end(self, step: int, terminating: set[Identity]) -> None:
         observer, deadline, delay_s = self._observer, None, 0.0
         observer.begin_wait()
+        began, limit_s = time.monotonic(), 0.0
         while True:
             # Like `kubectl delete`, wait for finalizers. Otherwise the next step would update the terminating object.
-            is_finalizing = bool(observer.finalizing_objects() - terminating)
-            needed_s = max(self._quiet_s, self._patience_s) if is_finalizing else self._quiet_s
-            if observer.quiet_s >= needed_s and not observer.is_poll_due() and not self._is_delayed(step, deadline):
-                return True
-            longest_pause_s = observer.longest_pause_s
+            allowed_s = self._patience_s if observer.finalizing_objects() - terminating else 0.0
+            changed_at, longest_pause_s, now = observer.changed_at, observer.longest_pause_s, time.monotonic()
+            if now - changed_at >= self._quiet_s / 2 and (unfinished := self._find_unfinished()):
+                allowed_s = self._allowed_pause_s(unfinished)
+            limit_s = max(limit_s, allowed_s and self._timing.step_timeout_s + MAX_PAUSES * allowed_s)
+            is_over = observer.quiet_s >= self._quiet_s and now >= min(changed_at + allowed_s, began + limit_s)
+            if is_over and not observer.is_poll_due() and not self._is_delayed(step, deadline):
+                observer.trace.unfinished = dict(self._find_unfinished())
+                return
             self._poll()
-            if is_finalizing:  # this pause needs no longer quiet period
-                self._result.finalization_s = max(self._result.finalization_s, observer.quiet_s)
+            if allowed_s:  # this pause needs no longer quiet period
+                self._result.awaited_s = max(self._result.awaited_s, observer.changed_at - changed_at)
                 observer.longest_pause_s = longest_pause_s
             if deadline is None and (delay_s := observer.announced_delay_s()):
                 deadline = time.monotonic() + delay_s
             active_s = self._timing.step_timeout_s * (1 if observer.reply.watched else POLLING_ACTIVE_FACTOR)
-            is_overdue = observer.waited_s > active_s + delay_s + self._quiet_s
+            is_overdue = observer.waited_s > active_s + delay_s + limit_s + self._quiet_s
             if is_overdue and not observer.quiet_s and observer.field_changes:
                 (resource, name), _ = observer.field_changes.most_common(1)[0][0]
                 cause = f"{resource} {name} keeps changing (--step-timeout)"
                 where = self._scenario.describe_step(step)
                 raise StepFailedError(step, f"the cluster does not become quiet after {where}: {cause}")
+
+    def _find_unfinished(self) -> dict[Difference, str]:
+        if self._examined[0] != self._observer.version:
+            found = completion.find_unfinished(self._result.steps, self._observer.objects, time.time())
+            step = len(self._result.steps) - 1
+            remaining, self._result.excused[step] = excuses.apply(self._scenario, step, list(found), [])
+            self._examined = self._observer.version, {problem: found[problem] for problem in remaining}
+        return self._examined[1]
+
+    def _allowed_pause_s(self, unfinished: Collection[Difference]) -> float:
+        return max(self._patience_s, self._timing.timer_s)
 
     def _is_delayed(self, step: int, deadline: float | None) -> bool:
         """Return whether an announced time has yet to come.
@@ -211,11 +222,6 @@ class Run:
         self._operator.kill()
         self._is_down = True
 
-    def _restart_operator(self) -> None:
-        self._take_operator_down()
-        self._exits = 0
-        self._start_operator()
-
     def _poll(self, needed_quiet_s: float = 0.0) -> None:
         if self._cancelled.is_set():
             raise CancelledError
@@ -230,10 +236,8 @@ class Run:
                 self._crash_log = self._operator.log()
             if self._exits <= MAX_EXITS_AT_STARTUP:  # after that, an operator in a crash loop may count as quiet
                 observer.has_operator_started, self._started_at = False, time.monotonic()
-        is_late = (
-            self._exits > MAX_EXITS_AT_STARTUP or time.monotonic() > self._started_at + self._timing.startup_timeout_s
-        )
-        if is_late and not observer.has_operator_started and not self._is_down:
+        is_late = time.monotonic() > self._started_at + self._timing.startup_timeout_s
+        if (is_late or self._exits > MAX_EXITS_AT_STARTUP) and not observer.has_operator_started and not self._is_down:
             self._handle_failed_start()
 
     def _handle_failed_start(self) -> None:
@@ -258,30 +262,9 @@ class Run:
                 self._poll()
 
 
-class MainRun(Run):
-    """A run of the main scenario without faults. It is not compared with anything, so it has to finish each step."""
-
-    def _abandon_retry(self, step: int, retry: Difference) -> None:
-        raise OperatorError(step, describe_problem(retry), self._operator.log())
-
-
-class RestartRun(Run):
-    """A run without faults up to `last_step`. In one further step, the operator restarts and handles all objects."""
-
-    def __init__(
-        self, testbed: Testbed, scenario: Scenario, cancelled: threading.Event, timing: Timing, last_step: int
-    ) -> None:
-        steps = [*scenario.steps[:last_step], Action("restart the operator", lambda cluster: None)]
-        super().__init__(testbed, replace(scenario, steps=steps, checks=[]), cancelled, timing)
-
-    def _perform(self, step: int, faults: InjectRequest | None = None) -> None:
-        if step < len(self._scenario.steps):
-            super()._perform(step, faults)
-        else:
-            self._restart_operator()
-
-
 class FaultRun(Run):
+    first_resumed_step = CREATION_STEP + 1
+
     def __init__(
         self,
         testbed: Testbed,
@@ -290,17 +273,14 @@ class FaultRun(Run):
         timing: Timing,
         reference: Reference,
         fault: Fault,
-        shortcuts: Shortcuts = NO_SHORTCUTS,
     ) -> None:
         super().__init__(testbed, scenario, cancelled, timing)
         self._reference = reference
         self._fault = fault
-        self._shortcuts = shortcuts
         self._is_active = False  # whether the operator is down, or its watch is delayed
 
     def _resume(self) -> bool:
-        first_step = self._first_resumed_step()
-        if not (self._shortcuts.may_resume and self._testbed.is_resumable and self._fault.step >= first_step):
+        if not (self._testbed.is_resumable and self._fault.step >= self.first_resumed_step):
             return False
         self._testbed.request(InjectRequest(begins_run=True))
         observer = self._create_observer()
@@ -308,12 +288,9 @@ class FaultRun(Run):
             return False
         self._observer, observer.has_operator_started = observer, True
         self._is_down, self._started_at = False, time.monotonic()
-        self._result.steps = self._reference.runs[0].steps[:first_step]
+        self._result.steps = self._reference.runs[0].steps[: self.first_resumed_step]
         self._result.settled, self._result.is_resumed = (CREATION_STEP, dict(observer.objects)), True
         return True
-
-    def _first_resumed_step(self) -> int:
-        return CREATION_STEP + 1
 
     def _has_ended_well(self) -> bool:
         settled = self._result.settled
@@ -359,7 +336,7 @@ class FaultRun(Run):
             self._restart_with_older_state()
             if not self._settle(step):
                 return False
-        if self._shortcuts.may_end_early and step == CREATION_STEP >= fault.last:
+        if self._may_end_early and step == CREATION_STEP >= fault.last:
             return False
         return self._result.fired or step < fault.last
 
@@ -417,7 +394,9 @@ class FaultRun(Run):
             self._testbed.request(InjectRequest())
 
     def _restart_with_older_state(self) -> None:
+        heartbeats = {identity for identity, _ in self._reference.expectations.periodic}  # they can precede the step
         writes = self._result.steps[self._fault.step].writes
+        writes = [write for write in writes if (write.group_resource, write.key) not in heartbeats] or writes
         if writes:
             self._take_operator_down()
             watch = WatchFault(self._fault.target or ALL_RESOURCES, stale_revision=writes[0].revision)
@@ -473,15 +452,18 @@ class FaultRun(Run):
     def _compare(self, step: int) -> list[Difference]:
         expectations, fault = self._reference.expectations, self._fault
         differences = self._reference.compare(step, self._result, self._observer.objects)
-        has_skipped_step = fault.step < fault.last <= step and fault.type != "stale-restart"
-        if has_skipped_step:
-            differences = expectations.without_retained_claims(step, differences)
-        if fault.type == "stale-restart" and fault.changed_field:  # applying an older spec briefly replaces the Pods
+        excused = self._reference.excuses_for(step, self._result, differences)
+        if fault.step < fault.last <= step and fault.type != "stale-restart":
+            existed = {key for trace in self._result.steps for key, _ in trace.changes}  # such a claim has been lost
+            absent = [each for each in differences if (each.resource, each.name) not in existed]
+            retained = set(absent).difference(expectations.without_retained_claims(step, absent))
+            excused += excuses.excuse(excuses.MISSED_STEP, step, retained)
+        if fault.type == "stale-restart" and fault.changed_field:
             written = written_objects(self._result.steps, expectations.normalizer)
-            differences = [
-                each for each in differences if each.message != REPLACED or (each.resource, each.name) in written
-            ]
-        return self._scenario.without_ignored(differences)
+            replaced = [each for each in differences if each.message == REPLACED and each.place[:2] not in written]
+            excused += excuses.excuse(excuses.OLD_SPEC, step, (each for each in replaced if not holds_data(each)))
+        differences, self._result.excused[step] = excuses.apply(self._scenario, step, differences, excused)
+        return differences
 
     def _needed_quiet_s(self, step: int) -> float:
         """Return for how long the expected state must last, which depends on what the operator may still do."""
@@ -503,8 +485,7 @@ class DependentRun(FaultRun):
     Other objects are not compared, because the operator may rightly restart Pods or record the repair.
     """
 
-    def _first_resumed_step(self) -> int:
-        return CREATION_STEP  # applying the samples again changes nothing, and the fault follows it
+    first_resumed_step = CREATION_STEP  # applying the samples again changes nothing, and the fault follows it
 
     def _run_step(self, step: int) -> bool:
         should_continue = super()._run_step(step)
@@ -529,11 +510,12 @@ class DependentRun(FaultRun):
     def _compare(self, step: int) -> list[Difference]:
         if not self._result.fired:
             return super()._compare(step)
-        return self._scenario.without_ignored(
-            difference
-            for difference in self._reference.expectations.compare(step, self._observer.objects)
-            if f"{difference.resource}:{difference.name}" == self._fault.target and not records_history(difference)
-        )
+        differences = self._reference.expectations.compare(step, self._observer.objects)
+        differences = [each for each in differences if f"{each.resource}:{each.name}" == self._fault.target]
+        excused = excuses.excuse(excuses.HISTORY, step, filter(records_history, differences))
+        excused += self._reference.excuses_for(step, self._result, differences)
+        differences, self._result.excused[step] = excuses.apply(self._scenario, step, differences, excused)
+        return differences
 
 
 class UpdateRun(Run):
@@ -547,12 +529,13 @@ class UpdateRun(Run):
 
     def _run_checks(self) -> list[Difference]:
         observer, version, differences = self._observer, -1, list[Difference]()
-        observer.begin_wait()
+        began_s = observer.waited_s
         while True:
             if version != observer.version:
                 version = observer.version
-                differences = self._scenario.without_ignored(self._direct.compare(self._result.steps, observer.objects))
-            is_overdue = observer.waited_s > self._timing.step_timeout_s + self._patience_s
+                step, compared = len(self._scenario.steps), self._direct.compare(self._result.steps, observer.objects)
+                differences, self._result.excused[step] = excuses.apply(self._scenario, step, *compared)
+            is_overdue = observer.waited_s > began_s + self._timing.step_timeout_s + self._patience_s
             if not differences or observer.quiet_s >= self._patience_s or is_overdue:
                 observer.trace.snapshot = dict(observer.objects)
                 return differences

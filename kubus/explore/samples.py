@@ -7,37 +7,40 @@ its own, so that a fault does not have to wait for the changes of all other fiel
 import copy
 import itertools
 import json
+import re
 from collections.abc import Sequence
 from dataclasses import replace
 from functools import partial
 
 from kubus.actors.apiserver.resources.patch.patch import merge_patch
-from kubus.api.client import ApiClient
 from kubus.api.meta import Object
-from kubus.cluster.client.manifests import DISCOVERY_TIMEOUT_S, discover_resource
 from kubus.explore.changes import Change, choose_changes
-from kubus.explore.scenario import Action, ExplorationError, Scenario, Variant, apply_action, missing_namespaces
+from kubus.explore.operators import delete_if_exists
+from kubus.explore.scenario import Action, ExplorationError, Scenario, Variant, apply_action, locate, missing_namespaces
 from kubus.harness.cluster import Cluster
 from kubus.runtime.user_files.files import shorten
 
 DEFAULT_CHANGES = 20  # each costs two runs; this many cover the top two levels of a typical spec
+_CUSTOM_GROUP = re.compile(r".*\..*(?<!\.k8s\.io)/")  # some operators install their own CRDs
 
 
 def with_generated_steps(
     scenario: Scenario, samples: Sequence[Object], installed: Sequence[Object], max_changes: int
 ) -> Scenario:
     """Return the scenario with steps for the samples before its own. Raises ExplorationError."""
-    existing = [*installed, *(obj for action in scenario.setup for obj in action.objects)]
+    existing = [*installed, *samples, *(obj for action in scenario.setup for obj in action.objects)]
     try:
         # Other objects, such as a Secret that a custom resource names, are only created.
-        subjects = [sample for sample in samples if _find_schema(sample, existing) is not None] or list(samples)
+        subjects = [sample for sample in samples if _find_schema(sample, existing) is not None]
+        subjects = subjects or [sample for sample in samples if _CUSTOM_GROUP.match(sample["apiVersion"])]
+        subjects = subjects or [sample for sample in samples if sample["kind"] != "Namespace"] or list(samples)
         choices = [
             [(sample, change) for change in choose_changes(sample, _find_schema(sample, existing) or {})]
             for sample in subjects
         ]
     except (AttributeError, KeyError, TypeError) as error:
         raise ExplorationError(f"the CRD of a sample is invalid: {type(error).__name__}: {error}") from error
-    prerequisites = [*missing_namespaces([*existing, *samples]), *(obj for obj in samples if obj not in subjects)]
+    prerequisites = [*missing_namespaces(existing), *(obj for obj in samples if obj not in subjects)]
     prerequisites.sort(key=lambda obj: obj["kind"] != "Namespace")
     base = replace(scenario, setup=[*scenario.setup, apply_action(prerequisites)], checks=[])
     base = replace(base, is_resumable=not scenario.servers)
@@ -73,19 +76,10 @@ def _variant(base: Scenario, subjects: Sequence[Object], sample: Object, change:
 
 def _patch(sample: Object, patch: Object, cluster: Cluster) -> None:
     """Send a merge patch. An apply could not remove a field that the operator has also written."""
-    resource, name, namespace = _locate(sample, cluster)
+    resource, name, namespace = locate(sample, cluster)
     cluster._with_api(lambda api: api.patch(resource, name, patch, namespace))
 
 
 def _delete(samples: Sequence[Object], cluster: Cluster) -> None:
-    for sample in reversed(samples):
-        resource, name, namespace = _locate(sample, cluster)
-        cluster._with_api(
-            partial(ApiClient.delete, resource=resource, name=name, namespace=namespace, propagation="Background")
-        )
-
-
-def _locate(sample: Object, cluster: Cluster) -> tuple[str, str, str | None]:
-    resource, is_namespaced = cluster._with_api(lambda api: discover_resource(api, sample, DISCOVERY_TIMEOUT_S))
-    metadata = sample["metadata"]
-    return resource, metadata["name"], (metadata.get("namespace") or "default") if is_namespaced else None
+    for sample in reversed(samples):  # the operator may delete one sample together with another
+        delete_if_exists(cluster, *locate(sample, cluster), propagation="Background")

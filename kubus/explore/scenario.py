@@ -2,7 +2,6 @@
 
 import contextlib
 import inspect
-import json
 import os
 import re
 import signal
@@ -17,10 +16,11 @@ from typing import Any
 
 import msgspec
 
+from kubus.actors.apiserver.resources.patch.patch import merge_patch
 from kubus.actors.kubelet.messages import ExecResponse, HttpResponse
 from kubus.api.errors import ApiError
 from kubus.api.meta import Object
-from kubus.cluster.client.manifests import parse_manifest
+from kubus.cluster.client.manifests import DISCOVERY_TIMEOUT_S, discover_resource, parse_manifest
 from kubus.explore.states import Difference
 from kubus.harness.cluster import Cluster
 from kubus.harness.guardian import guard_process_group
@@ -32,7 +32,6 @@ COMMAND_TIMEOUT_S = 600.0  # allows for an image build in the setup
 CANCELLATION_POLL_S = 0.2
 MAX_OUTPUT_CHARS = 2000  # of a failed command
 SECTIONS = ("setup", "steps", "checks", "ignore", "responses", "servers")
-OUTPUT = "output"  # the resource of a difference whose name is a line of the operator's output
 
 Function = Callable[[Cluster], object]
 
@@ -112,6 +111,16 @@ class IgnoreRule(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         )
 
 
+class PodLabels(msgspec.Struct, frozen=True):
+    """The labels that the matching Pods give themselves once they run."""
+
+    labels: dict[str, str]
+    pod: str = "*"
+
+
+Response = ExecResponse | HttpResponse | PodLabels
+
+
 @dataclass(frozen=True)
 class Server:
     """A shell command that stands in for a TCP port of the matching Pods."""
@@ -123,33 +132,13 @@ class Server:
     directory: Path = Path()
 
 
-def ignore_entry(difference: Difference) -> str:
-    """Return the entry of `ignore` that accepts a difference, as YAML."""
-    name = output_pattern(difference.name) if difference.resource == OUTPUT else difference.name
-    fields = {"resource": difference.resource, "name": name, "path": difference.path}
-    quoted = {key: json.dumps(value, ensure_ascii=False) for key, value in fields.items() if value}
-    return "{" + ", ".join(f"{key}: {value}" for key, value in quoted.items()) + "}"
-
-
-def output_pattern(line: str) -> str:
-    """Return a line with `*` for the words that contain digits, such as times, addresses and IDs."""
-    masked = re.sub(r"[\w-]+", lambda word: "*" if re.search(r"\d", word[0]) else word[0], line)
-    return re.sub(r"\*\W*\*", "*", masked)
-
-
-def describe_problem(problem: Difference) -> str:
-    """Return why a problem of a fault-free run makes the result inconclusive, and how to accept it."""
-    text = f"the operator keeps reporting `{problem.name}`" if problem.resource == OUTPUT else str(problem)
-    return f"without any fault, {text} (to accept that, add `{ignore_entry(problem)}` to the scenario's `ignore`)"
-
-
 @dataclass(frozen=True)
 class Scenario:
     setup: Sequence[Action]
     steps: Sequence[Action]
     checks: Sequence[Action]
     ignore: Sequence[IgnoreRule] = ()
-    responses: Sequence[ExecResponse | HttpResponse] = ()
+    responses: Sequence[Response] = ()
     servers: Sequence[Server] = ()
     variants: "Sequence[Variant] | None" = None  # set if the steps are generated
     # Whether the API objects are all the state that the steps leave, and the first step creates the samples.
@@ -252,7 +241,31 @@ def build_scenario(directory: Path, **sections: Sequence[Function | Mapping[str,
 
 def apply_action(objects: Sequence[Object]) -> Action:
     names = ", ".join(f"{obj['kind']} {obj['metadata']['name']}" for obj in objects)
-    return Action(f"apply {names}", lambda cluster: cluster.apply(objects), objects)
+    return Action(f"apply {names}", lambda cluster: [apply_leniently(cluster, obj) for obj in objects], objects)
+
+
+def apply_leniently(cluster: Cluster, obj: Object) -> object:
+    """Apply an object. Unlike `kubectl apply`, server-side apply refuses nulls, repeated list keys and an old UID."""
+    try:
+        return cluster.apply(obj)
+    except ApiError as error:
+        if "webhook" in error.message:
+            raise
+        resource, name, namespace = locate(obj, cluster)
+        unset = dict.fromkeys(("uid", "resourceVersion", "managedFields", "namespace"))
+        plain = merge_patch({}, obj | {"metadata": obj["metadata"] | unset})
+        try:
+            return cluster.create(resource, plain, namespace)
+        except ApiError as refusal:
+            if refusal.reason != "AlreadyExists":
+                raise
+            return cluster._with_api(lambda api: api.patch(resource, name, plain, namespace))
+
+
+def locate(obj: Object, cluster: Cluster, timeout_s: float = DISCOVERY_TIMEOUT_S) -> tuple[str, str, str | None]:
+    """Return the resource, name and namespace of an object. Raises LookupError if its kind is not served."""
+    resource, is_namespaced = cluster._with_api(lambda api: discover_resource(api, obj, timeout_s))
+    return resource, obj["metadata"]["name"], (obj["metadata"].get("namespace") or "default") if is_namespaced else None
 
 
 def missing_namespaces(objects: Sequence[Object]) -> list[Object]:
@@ -262,13 +275,14 @@ def missing_namespaces(objects: Sequence[Object]) -> list[Object]:
     return [{"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}} for name in sorted(names)]
 
 
-def _parse_response(entry: object) -> ExecResponse | HttpResponse:
-    if not isinstance(entry, Mapping) or ("exec" in entry) == ("http" in entry):
-        raise ValueError("expected either `exec: COMMAND` or `http: METHOD PATH`")
-    kind: Any = ExecResponse if "exec" in entry else HttpResponse
+def _parse_response(entry: object) -> Response:
+    kinds: dict[str, Any] = {"exec": ExecResponse, "http": HttpResponse, "labels": PodLabels}
+    if not isinstance(entry, Mapping) or len(keys := kinds.keys() & entry.keys()) != 1:
+        raise ValueError("expected either `exec: COMMAND`, `http: METHOD PATH` or `labels: {...}`")
+    kind = kinds[keys.pop()]
     if unknown := [key for key in entry if key not in kind.__struct_fields__]:
         raise ValueError(f"unknown key {shorten(str(unknown[0]))}; expected {', '.join(kind.__struct_fields__)}")
-    response: ExecResponse | HttpResponse = msgspec.convert(entry, prepared(kind))
+    response: Response = msgspec.convert(entry, prepared(kind))
     for key, (lowest, highest) in {"exit_code": (0, 255), "port": (0, 65535), "status": (200, 599)}.items():
         if not lowest <= entry.get(key, lowest) <= highest:
             raise ValueError(f"{key} must be between {lowest} and {highest}")

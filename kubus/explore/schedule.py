@@ -5,15 +5,16 @@ Changed fields and faults take turns, so that both begin at once and both get a 
 
 import heapq
 import itertools
+import math
 import threading
 import time
 from collections import deque
 from collections.abc import Callable
 from contextlib import AbstractContextManager
+from dataclasses import dataclass
 
 import psutil
 
-from kubus.explore.progress import Phase
 from kubus.explore.workers import Worker
 from kubus.runtime.system.capacity import available_memory_bytes, usable_cores
 
@@ -24,6 +25,30 @@ MIN_IDLE_CPUS, MIN_FREE_BYTES = 0.3, 2 << 30
 MIN_TASKS_PER_JOB, MIN_REMAINING_S = 4, 30.0
 
 Task = Callable[[Worker], None]
+
+
+@dataclass
+class Phase:
+    """A part of an exploration, which consists of similar tasks."""
+
+    name: str
+    began: float
+    total: int = 0  # 0 if the number of tasks is unknown
+    task_s: float = 0.0  # the expected time between two finished tasks, until the first ones have finished
+    deadline: float = math.inf  # after which no further task starts
+    done: int = 0
+
+    def describe(self, now: float) -> str:
+        if not self.total:
+            return self.name
+        # The expectation counts as one more task, because all jobs finish their first task at about the same time.
+        task_s = (now - self.began + self.task_s) / (self.done + 1) if self.done else self.task_s
+        remaining_s = min((self.total - self.done) * task_s, max(self.deadline - now, task_s))
+        return f"{self.name}, {self.done} of {self.total} done, about {format_duration(remaining_s)} left"
+
+
+def format_duration(seconds: float) -> str:
+    return f"{seconds:.0f} s" if seconds < 100 else f"{seconds / 60:.0f} min"
 
 
 class Schedule:
@@ -57,13 +82,14 @@ class Schedule:
         while task := self._take():
             try:
                 task(worker)
+                with self._changed:
+                    self.phase.done += 1
             except BaseException:
                 self._cancelled.set()  # before the waiting jobs wake up
                 raise
             finally:
                 with self._changed:
                     self._running -= 1
-                    self.phase.done += 1
                     self._changed.notify_all()
 
     def work_as_spare(self, worker: Worker) -> None:

@@ -27,12 +27,13 @@ State = dict[Identity, list[Fields]]
 
 # Built-in controllers derive these from other objects, or keep them as a history.
 DERIVED_RESOURCES = frozenset({"endpoints", "endpointslices.discovery.k8s.io", "controllerrevisions.apps"})
+CRD_RESOURCE = "customresourcedefinitions.apiextensions.k8s.io"
 GENERATED_SUFFIX_CHARS = 5
 MIN_RANDOM_CHARS = 8  # shorter values can be equal by chance
 MAX_SHOWN_CHARS = 100
 # Successive states share most objects, and all runs share most texts. Beyond these limits, work is repeated.
 MAX_CACHED_OBJECTS, MAX_CACHED_TEXTS = 1024, 16_384
-MISSING, UNSET = "is missing", "not set"
+MISSING, SURPLUS, UNSET = "is missing", "exists, but should not", "not set"
 REPLACED = "was deleted and created again, but survives without the fault"
 SKIPPED = "happens only without the fault"
 _IGNORED_PATH = re.compile(
@@ -47,7 +48,7 @@ _IGNORED_PATH_BY_RESOURCE = {
     "services": re.compile(r".*\.(nodePort|healthCheckNodePort)$"),
     "persistentvolumeclaims": re.compile(r".*/selected-node$"),
     "persistentvolumes": re.compile(r"spec\.(nodeAffinity|local|hostPath|claimRef\.resourceVersion)|metadata\.annot"),
-    "customresourcedefinitions.apiextensions.k8s.io": re.compile(r"status$|.*\.schema$"),
+    CRD_RESOURCE: re.compile(r"status$|.*\.schema$"),
 }
 TIMESTAMP = re.compile(r"\d{4}-\d\d-\d\d[T ]\d\d:\d\d:\d\d(?:\.\d+)?(?:Z|[+-]\d\d:?\d\d)?")
 _UID = re.compile(r"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}")
@@ -66,12 +67,16 @@ class Difference:
     path: str
     message: str
 
+    @property
+    def place(self) -> tuple[str, str, str]:
+        return self.resource, self.name, self.path
+
     def __str__(self) -> str:
         return ": ".join(filter(None, (f"{self.resource} {self.name}".strip(), self.path, self.message)))
 
 
 def places_of(differences: Sequence[Difference]) -> set[tuple[str, str, str]]:
-    return {(each.resource, each.name, each.path) for each in differences}
+    return {each.place for each in differences}
 
 
 class _NormalizedObject:
@@ -114,11 +119,7 @@ class Normalizer:
         self._objects: dict[int, _NormalizedObject] = {}  # by `id`, which stays unique because an entry has its object
 
     def name(self, name: str, generate_name: str = "") -> str:
-        if (
-            generate_name
-            and name.startswith(generate_name)
-            and len(name) - len(generate_name) == GENERATED_SUFFIX_CHARS
-        ):
+        if generate_name and name[:-GENERATED_SUFFIX_CHARS] == generate_name:
             name = f"{generate_name}*"
         name = _UID.sub("*", name)
         if name in self._stable_names:
@@ -235,15 +236,10 @@ def _secret_digest(value: bytes) -> str:
 def learn_names(runs: Sequence[Sequence[Snapshot]], written: Sequence[Collection[Identity]]) -> Normalizer:
     """Return a normalizer for the names that differ between runs. `written` adds the objects that did not last."""
     plain = Normalizer()
-    seen = [
-        {
-            (resource, plain.identity(resource, obj)[1].rpartition("/")[2])
-            for each in run
-            for (resource, _), obj in each.items()
-        }
-        | set(more)
-        for run, more in zip(runs, written, strict=True)
-    ]
+    seen = [set(identities) for identities in written]
+    for run, names in zip(runs, seen, strict=True):
+        identities = (plain.identity(resource, obj) for snapshot in run for (resource, _), obj in snapshot.items())
+        names.update((resource, name.rpartition("/")[2]) for resource, name in identities)
     stable = set.intersection(*seen)
     patterns = set()
     for names, others in zip(seen, [*seen[1:], seen[0]], strict=True):
@@ -261,36 +257,37 @@ def _merge_names(name: str, other: str) -> str:
 
 
 class Expectations:
-    """What fault-free runs have in common. Each run has one snapshot for the operator's start and for each step."""
+    """What fault-free runs have in common. Each run has one snapshot for the operator's start and for each step.
+
+    A field that differs between the runs is excused in that step. `periodic` and `random` fields are excused in all.
+    """
 
     def __init__(
         self,
         runs: Sequence[Sequence[Snapshot]],
         normalizer: Normalizer,
         periodic: Collection[tuple[Identity, str]] = (),
+        random: Collection[tuple[Identity, str]] = (),
     ) -> None:
         self.normalizer = normalizer
         self.periodic = frozenset(periodic)
         self._runs = runs
         self._states = [[normalizer.state(snapshot) for snapshot in step] for step in zip(*runs, strict=True)]
-        self.varying = set(periodic)
+        self.varying_by_step: list[set[tuple[Identity, str]]] = []
         for states in self._states:
+            varying = {field for field in (*periodic, *random) if any(field[0] in state for state in states)}
+            self.varying_by_step.append(varying)
             for identity in {identity for state in states for identity in state}:
                 groups = [state[identity] for state in states if identity in state]
                 for path in {path for group in groups for fields in group for path in fields}:
                     if len({frozenset(fields.get(path) for fields in group) for group in groups}) > 1:
-                        self.varying.add((identity, path))
+                        varying.add((identity, path))
+        self.varying = set(periodic).union(*self.varying_by_step)
 
     def unstable_counts(self) -> list[Identity]:
         """Return the objects of which the fault-free runs have different numbers."""
-        return sorted(
-            {
-                identity
-                for states in self._states
-                for identity in {identity for state in states for identity in state}
-                if len({len(state.get(identity, ())) for state in states}) > 1
-            }
-        )
+        present = [(key, states) for states in self._states for key in set[Identity]().union(*states)]
+        return sorted({key for key, states in present if len({len(state.get(key, ())) for state in states}) > 1})
 
     def compare(self, step: int, snapshot: Snapshot, earlier: tuple[int, Snapshot] | None = None) -> list[Difference]:
         """Return the differences after a step. `earlier` is the last step and snapshot that were as expected."""
@@ -302,13 +299,11 @@ class Expectations:
             if not counts[0] <= len(group) <= counts[-1]:
                 found.append(Difference(*identity, "", _describe_count(len(group), counts[0])))
             elif group not in groups:
-                found += self._compare_fields(identity, group, [fields for each in groups for fields in each])
+                found += self._compare_fields(step, identity, group, [fields for each in groups for fields in each])
         found += self._broken_copies(step, state)
         if earlier is not None:
             known = {(each.resource, each.name) for each in found if not each.path}
-            found += [
-                each for each in self._replaced(step, snapshot, *earlier) if (each.resource, each.name) not in known
-            ]
+            found += [each for each in self._replaced(step, snapshot, *earlier) if each.place[:2] not in known]
         return list(dict.fromkeys(found))
 
     def without_retained_claims(self, step: int, differences: list[Difference]) -> list[Difference]:
@@ -330,13 +325,17 @@ class Expectations:
         ]
         return kept if kept == differences else [each for each in kept if each.resource != "persistentvolumes"]
 
-    def _compare_fields(self, identity: Identity, group: list[Fields], allowed: list[Fields]) -> Iterator[Difference]:
+    def _compare_fields(
+        self, step: int, identity: Identity, group: list[Fields], allowed: list[Fields]
+    ) -> Iterator[Difference]:
+        varying = self.varying_by_step[step]
+
         def differing(fields: Fields, other: Fields) -> list[str]:
             return [
                 path
                 for path in sorted({*fields, *other})
                 if fields.get(path) != other.get(path)
-                and ((identity, path) not in self.varying or (path not in fields and all(path in x for x in allowed)))
+                and ((identity, path) not in varying or (path not in fields and all(path in x for x in allowed)))
             ]
 
         for fields in group:
@@ -416,11 +415,7 @@ def changed_fields(before: State, after: State) -> set[tuple[Identity, str]]:
 def _describe_count(count: int, expected: int) -> str:
     if (count, expected) == (0, 1):
         return MISSING
-    return (
-        "exists, but should not"
-        if (count, expected) == (1, 0)
-        else f"{count} object{'s' * (count != 1)}, expected {expected}"
-    )
+    return SURPLUS if (count, expected) == (1, 0) else f"{count} object{'s' * (count != 1)}, expected {expected}"
 
 
 def _describe_values(value: str | None, expected: str | None) -> str:

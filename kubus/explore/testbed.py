@@ -2,10 +2,9 @@
 
 import contextlib
 import itertools
-import tempfile
 import threading
 from collections.abc import Callable, Iterator, Sequence
-from pathlib import Path
+from fnmatch import fnmatchcase
 from typing import Any
 
 import msgspec
@@ -16,13 +15,15 @@ from kubus.api.config import ClusterConfig
 from kubus.api.errors import ApiError
 from kubus.api.meta import Object
 from kubus.bus import Client, Request
+from kubus.cluster.machine.node_choice import NodesUnavailableError
 from kubus.explore.operators import CLASS_ROLE, OperatorSpec
 from kubus.explore.pod_proxy import PodProxy
-from kubus.explore.scenario import COMMAND_TIMEOUT_S, Action, ActionError, ExplorationError, Scenario
+from kubus.explore.scenario import Action, ActionError, ExplorationError, PodLabels, Scenario, apply_leniently
 from kubus.explore.stand_in.operator import StandIn
 from kubus.harness.clean_state import CleanState
 from kubus.harness.cluster import Cluster
 from kubus.harness.launched_cluster import CommandFailedError
+from kubus.harness.temporary import start_on_chosen_nodes
 
 REQUEST_TIMEOUT_S = 60.0  # generous, because a busy machine must not end an exploration
 _REACTING_ROLES = ("state", "controller-manager", "scheduler", "kubelet")
@@ -56,13 +57,13 @@ def split_definitions(setup: Sequence[Action]) -> tuple[list[Object], Sequence[A
 
 def start_cluster(config: ClusterConfig, *, real: bool) -> Cluster:
     """Start a temporary cluster. Raises ExplorationError."""
-    with tempfile.NamedTemporaryFile(suffix=".yaml") as file:
-        file.write(msgspec.json.encode(config))
-        file.flush()
-        try:
-            return Cluster(real=real, config=Path(file.name))
-        except CommandFailedError as error:
-            raise ExplorationError(f"cannot start a cluster: {error}") from error
+    nodes, obstacle = "real" if real else "simulated", "an exploration cannot use nodes in Docker containers"
+    try:
+        return start_on_chosen_nodes(Cluster, nodes, msgspec.to_builtins(config), docker_obstacle=obstacle)
+    except NodesUnavailableError as error:
+        raise ExplorationError(f"real nodes are required, but {error}") from error
+    except CommandFailedError as error:
+        raise ExplorationError(f"cannot start a cluster: {error}") from error
 
 
 class Testbed:
@@ -109,7 +110,7 @@ class Testbed:
     def is_busy(self, is_runnable: Callable[[int], bool]) -> bool:
         return any(map(is_runnable, (*self.operator.pids(), *self._pids))) or self.operator.is_starting()
 
-    def begin_run(self, cancelled: threading.Event, command_timeout_s: float = COMMAND_TIMEOUT_S) -> None:
+    def begin_run(self, cancelled: threading.Event, command_timeout_s: float) -> None:
         """Reset the cluster, run the setup, and begin a recording. The operator is not running afterwards."""
         if self.is_resumable:
             self.end_run()
@@ -127,6 +128,23 @@ class Testbed:
         self.operator.prepare()
         self.request(RecordRequest(self.operator.user, self.operator.service_ports))
         self.operator.kill()
+
+    def observe(self, resource: str, obj: Object) -> None:
+        """Take note of a new or changed object. A running Pod gets those of its scripted labels that it lacks."""
+        self.operator.observe(resource, obj)
+        if resource != "pods" or obj.get("status", {}).get("phase") != "Running":
+            return
+        name, namespace, labels = obj["metadata"]["name"], obj["metadata"]["namespace"], dict[str, str]()
+        for entry in self.scenario.responses:
+            if isinstance(entry, PodLabels) and fnmatchcase(name, entry.pod):
+                labels = entry.labels | labels
+        if missing := {key: labels[key] for key in labels.keys() - obj["metadata"].get("labels", {}).keys()}:
+            patch = {"metadata": {"labels": missing}}
+            try:
+                self.operator.cluster._with_api(lambda api: api.patch("pods", name, patch, namespace))
+            except ApiError as error:
+                if error.code != 404:
+                    raise ExplorationError(f"cannot label the Pod {namespace}/{name}: {error}") from error
 
     def disturb(self, resource: str, obj: Object, patch: Object | None) -> bool:
         """Patch an object as another client, or delete it if there is no patch. Return False if that is rejected."""
@@ -157,7 +175,8 @@ class Testbed:
     def install_definitions(self) -> None:
         """Apply the setup's CRDs before the first run, so that they survive each reset and are compiled only once."""
         definitions, self._setup = split_definitions(self.scenario.setup)
-        self.cluster.apply(definitions)
+        for definition in definitions:
+            apply_leniently(self.cluster, definition)
 
     def _send_script(self, script: ScriptRequest) -> None:
         if self.scenario.responses:

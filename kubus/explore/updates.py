@@ -6,10 +6,12 @@ operator may respell when it writes one back.
 """
 
 import re
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
+from dataclasses import replace
 
 from kubus.api.meta import Object
-from kubus.explore.faults import CREATION_STEP, Fault, StepTrace, written_objects
+from kubus.explore.excuses import HISTORY, TIMER, Excuse, excuse
+from kubus.explore.faults import CREATION_STEP, Fault, StepTrace, transient_objects, written_objects
 from kubus.explore.states import MISSING, UNSET, Difference, Expectations, Snapshot, conditions_of, learn_names
 
 _HISTORY_PATH = re.compile(
@@ -22,13 +24,20 @@ _RETAINED_RESOURCES = ("persistentvolumeclaims", "jobs.batch")
 
 
 class DirectCreation:
-    """What runs have in common that create a spec in their first step. `main` knows which values are random."""
+    """What runs have in common that create a spec in their first step.
 
-    def __init__(self, runs: Sequence[Sequence[StepTrace]], main: Expectations) -> None:
+    `main` knows which values are random, and `known` has the excuses of the main scenario.
+    """
+
+    def __init__(self, runs: Sequence[Sequence[StepTrace]], main: Expectations, known: Collection[Excuse] = ()) -> None:
+        self._known = [each for each in known if (each.step, each.reason) == (CREATION_STEP, TIMER)]
         self._traces = [run[CREATION_STEP] for run in runs]
         snapshots = [[trace.snapshot] for trace in self._traces]
         self._normalizer = learn_names(snapshots, [()] * len(runs)) if len(runs) > 1 else main.normalizer
         self._expectations = Expectations(snapshots, self._normalizer, main.varying)
+        gone = [[transient_objects(trace, trace.snapshot, self._normalizer)] for trace in self._traces]
+        self._transient = Expectations(gone, self._normalizer)
+        self._present = {*gone[0][0], *self._normalizer.state(snapshots[0][0])}
         trace, before = self._traces[0], runs[0][CREATION_STEP - 1].snapshot
         created = {write.uid for write in trace.writes if write.code == 201}
         self._samples = {
@@ -38,16 +47,23 @@ class DirectCreation:
             if obj["metadata"].get("uid") not in created and not _has_owner(obj)
         }
 
-    def compare(self, run: Sequence[StepTrace], snapshot: Snapshot) -> list[Difference]:
-        """Return how `snapshot`, which `run` has reached by an update, differs."""
+    def compare(self, run: Sequence[StepTrace], snapshot: Snapshot) -> tuple[list[Difference], list[Excuse]]:
+        """Return how `snapshot`, which `run` has reached by an update, differs, and the excuses for that."""
         written = written_objects([*self._traces, *run], self._normalizer)
-        return [
+        lasting = [
             difference
             for difference in self._expectations.compare(0, snapshot)
             if (identity := (difference.resource, difference.name)) in written
-            and not records_history(difference)
             and not (identity in self._samples and difference.path.startswith("spec."))
         ]
+        gone = self._transient.compare(0, transient_objects(run[-1], snapshot, self._normalizer))
+        gone = [each for each in gone if each not in lasting]
+        history = [each for each in lasting + gone if records_history(each) or (each in gone and not each.path)]
+        known = [replace(each, step=len(run) - 1) for each in self._known if any(map(each.covers, lasting))]
+        return lasting + gone, [*known, *excuse(HISTORY, len(run) - 1, history)]
+
+    def shares_object_with(self, update: StepTrace) -> bool:
+        return not self._present.isdisjoint(written_objects([update], self._normalizer))
 
 
 def comparable_faults(
@@ -61,11 +77,8 @@ def comparable_faults(
     if reversal >= len(run):  # it was rejected
         return list(faults)
     traces = expected.without_retained_claims(reversal, expected.compare(reversal, run[reversal - 2].snapshot))
-    return [
-        fault
-        for fault in faults
-        if not (traces and fault.step < fault.last == reversal) or fault.type == "stale-restart"
-    ]
+    hiding = [fault for fault in faults if fault.step < fault.last == reversal and fault.type != "stale-restart"]
+    return [fault for fault in faults if not (traces and fault in hiding)]
 
 
 def is_unusable(changed: StepTrace, original: StepTrace, *, is_guess: bool) -> bool:
@@ -77,7 +90,7 @@ def is_unusable(changed: StepTrace, original: StepTrace, *, is_guess: bool) -> b
     reasons = [reason for reason, _ in _false_conditions(changed) - _false_conditions(original)]
     is_suspect = is_guess or any(map(_ERROR_REASON.search, reasons))
     has_given_up = is_suspect and count_creations(changed) < count_creations(original)
-    return has_given_up or (has_invalid_write(changed) and not has_invalid_write(original))
+    return has_given_up or bool(changed.unfinished) or (has_invalid_write(changed) and not has_invalid_write(original))
 
 
 def find_refusal(updated: Sequence[StepTrace], direct: Sequence[StepTrace]) -> str:

@@ -1,16 +1,30 @@
 """The threads of an exploration. Each has its own cluster."""
 
+import itertools
 import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor, wait
 from typing import Any
 
 from kubus.explore.scenario import CancelledError
 from kubus.explore.testbed import Testbed
 from kubus.harness.cluster import Cluster
+from kubus.runtime.system.capacity import available_memory_bytes
 
 FIRST_TICK_S, TICK_PERIOD_S = 3.0, 15.0  # early enough to show a sign of life, and rare enough for the log of a CI job
+CLUSTER_BYTES, OPERATOR_BYTES = 350 << 20, 200 << 20  # of one job; the second is a guess until an operator has run
+
+
+class Cancellation(threading.Event):
+    """An event that also counts as set after a deadline. All runs poll it."""
+
+    def __init__(self, is_overdue: Callable[[], bool]) -> None:
+        super().__init__()
+        self.is_overdue = is_overdue
+
+    def is_set(self) -> bool:
+        return super().is_set() or self.is_overdue()
 
 
 class Worker:
@@ -50,15 +64,20 @@ class WorkerPool:
     def __init__(
         self, size: int, create: Callable[[Worker], Testbed], cancelled: threading.Event, on_tick: Callable[[], None]
     ) -> None:
-        self.workers = [Worker(create) for _ in range(size)]
+        self._all = [Worker(create) for _ in range(size)]
+        self._memory_bytes = available_memory_bytes()
+        self.fit_into_memory(OPERATOR_BYTES)
         self._cancelled = cancelled
         self._on_tick = on_tick
         self._next_tick = time.monotonic() + FIRST_TICK_S
 
-    def run(self, work: Callable[[Worker], Any], count: int) -> list[Any]:
-        """Call `work` `count` times, on different workers if possible. A cancelled call returns None."""
+    def fit_into_memory(self, operator_bytes: int) -> None:
+        self.workers = self._all[: max(1, self._memory_bytes // (CLUSTER_BYTES + operator_bytes))]
 
-        def guarded(worker: Worker) -> Any:
+    def run(self, tasks: Sequence[Callable[[Worker], Any]], jobs: int = 0) -> list[Any]:
+        """Divide the tasks among the first `jobs` workers, or all. Raises a task's error, or else CancelledError."""
+
+        def guarded(work: Callable[[Worker], Any], worker: Worker) -> Any:
             if self._cancelled.is_set():  # a worker whose testbed has failed must not start a second cluster
                 return None
             try:
@@ -69,16 +88,19 @@ class WorkerPool:
                 self._cancelled.set()
                 raise
 
-        workers = [self.workers[number % len(self.workers)] for number in range(count)]
-        calls = [worker.thread.submit(guarded, worker) for worker in workers]
+        workers = itertools.cycle(self.workers[: jobs or None])
+        calls = [worker.thread.submit(guarded, task, worker) for task, worker in zip(tasks, workers, strict=False)]
         while wait(calls, max(self._next_tick - time.monotonic(), 0.0)).not_done:
             self._next_tick = time.monotonic() + TICK_PERIOD_S
             self._on_tick()
-        return [call.result() for call in calls]
+        results = [call.result() for call in calls]
+        if self._cancelled.is_set():
+            raise CancelledError
+        return results
 
     def close(self) -> None:
         self._cancelled.set()
-        for closed in [worker.thread.submit(worker.close) for worker in self.workers]:
+        for closed in [worker.thread.submit(worker.close) for worker in self._all]:
             closed.result()
-        for worker in self.workers:
+        for worker in self._all:
             worker.thread.shutdown()

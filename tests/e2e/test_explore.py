@@ -133,7 +133,7 @@ class RecordedClient:
 
     def __init__(self, cluster: Cluster) -> None:
         self.bed = testbed.Testbed(cluster, Scenario([], [], []), OperatorSpec([sys.executable]))
-        self.bed.begin_run(threading.Event())
+        self.bed.begin_run(threading.Event(), 60.0)
         config = yaml.safe_load((cluster.data_dir / "admin" / "operator.kubeconfig").read_text())
         self._server, self._token = config["clusters"][0]["cluster"]["server"], config["users"][0]["user"]["token"]
         tls = ssl.create_default_context(cafile=cluster.data_dir / "pki" / "ca.crt")
@@ -194,7 +194,7 @@ def test_simulated_pods_give_the_scripted_responses(cluster, tmp_path):
     scenario = build_scenario(tmp_path, **yaml.safe_load(example))
     cluster.clean()
     bed = testbed.Testbed(cluster, scenario, OperatorSpec([sys.executable]))
-    bed.begin_run(threading.Event())
+    bed.begin_run(threading.Event(), 60.0)
     try:
         spec = {"containers": [{"name": "db", "image": "db"}]}
         pod = cluster.wait(

@@ -40,7 +40,9 @@ COMPONENTS = [
     Unit("controllers", 2, "actors/controller_manager"),
     Unit("apiserver-on-etcd", 4, "actors/apiserver"),
     Unit("inputs", 2, "fuzz large"),
-    Unit("verdicts", 6, "sim verdicts operators operators/long_servers.py"),
+    Unit("verdicts", 6, "sim verdicts"),
+    Unit("operators", 8, "operators operators/long_servers.py"),
+    rotating("operators-first-run", 9, "operators/long_first_run.py"),
     Unit("starvation", 3, "chaos/long_starvation.py"),
 ]
 
@@ -158,6 +160,10 @@ SIMULATIONS = [
             is_required=number == 1,
         )
         for number in range(1, 21)
+        for group, names in OPERATOR_GROUPS.items()
+    ),
+    *(
+        rotating(f"planted-traits-{group}", 8, each("operators/long_traits.py::test_bug_is_found[{}]", names))
         for group, names in OPERATOR_GROUPS.items()
     ),
     rotating("workloads", 7, "operators/long_workloads.py"),

@@ -107,6 +107,8 @@ class FaultInjector:
             else:
                 response = await self._watches.read(call, info, dispatch)
             fields["code"] = response.status
+            if info.verb == "list" and (selector := info.query.get("labelSelector")) and _is_empty_list(response):
+                fields["unmatched_selector"] = selector
         except errors.ApiError as error:
             fields["code"] = error.code
             raise
@@ -195,6 +197,11 @@ class FaultInjector:
                 changes = [(event.entry, b"" if event.kind == DELETED else event.entry.body) for event in events]
             for entry, body in changes:
                 yield ObjectChange(resource, entry.key[len(cache.prefix) :].decode(), entry.revision, body)
+
+
+def _is_empty_list(response: Response) -> bool:
+    body = _decode(response.body) if isinstance(response, ApiResponse) and response.status == 200 else {}
+    return bool(body) and not body.get("items") and not body.get("rows")
 
 
 def _is_foreground_write(info: RequestInfo) -> bool:

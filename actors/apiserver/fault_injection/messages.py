@@ -34,6 +34,11 @@ class RecordedRequest(Record, frozen=True, gc=False):
     allows_stale: bool = False  # whether a list or watch accepted any resourceVersion
     streaming_list: bool = False  # whether a watch replaced a list (sendInitialEvents)
     command: str = ""  # of an exec, with spaces between its words
+    unmatched_selector: str = ""  # the label selector of a list that has returned no object
+
+    @property
+    def key(self) -> str:
+        return f"{self.namespace}/{self.name}".strip("/")
 
     @property
     def is_write(self) -> bool:

@@ -19,12 +19,12 @@ from kubus.actors.kubelet.volumes import atomic, content
 from kubus.api.errors import ApiError
 from kubus.api.meta import Object, key_of
 from kubus.api.objects.pods import init_and_regular_containers
-from kubus.cluster.client.manifests import DISCOVERY_TIMEOUT_S, apply_object
+from kubus.cluster.client.manifests import DISCOVERY_TIMEOUT_S
 from kubus.cluster.keys.pki import issue_serving_certificate
 from kubus.cluster.keys.pki_files import PkiPaths
 from kubus.cluster.up.records import recorded_config
 from kubus.explore.operators import Command, OperatorSpec, belongs_to_deployment
-from kubus.explore.scenario import ExplorationError, Server
+from kubus.explore.scenario import ExplorationError, Server, apply_leniently, locate
 from kubus.explore.stand_in.installation import WEBHOOK_KINDS, Installation, main_container
 from kubus.explore.stand_in.pod_network import PodNetwork
 from kubus.explore.stand_in.pod_servers import PodServers
@@ -88,7 +88,8 @@ class StandIn(Command):
                 if obj["kind"] in WEBHOOK_KINDS:
                     self._webhooks.append(obj)
                 else:
-                    self.cluster._with_api(partial(apply_object, obj=obj, discovery_timeout_s=timeout_s))
+                    locate(obj, self.cluster, timeout_s)
+                    apply_leniently(self.cluster, obj)
             except LookupError as error:
                 notes.append(f"Skipped {subject}: {error}.")
             except ApiError as error:
@@ -103,7 +104,8 @@ class StandIn(Command):
     def prepare(self) -> None:
         super().prepare()
         try:  # only now, because the webhooks would reject the setup while the operator is not running
-            self.cluster.apply(self._webhooks)
+            for webhook in self._webhooks:
+                apply_leniently(self.cluster, webhook)
         except (ApiError, LookupError) as error:
             raise ExplorationError(f"cannot install the webhooks: {error}") from error
         if self._volumes.exists():

@@ -27,6 +27,7 @@ class PodNetwork:
     def __init__(self, cluster: Cluster, config: NetworkConfig) -> None:
         self._cluster = cluster._connect_again()
         self._lock = threading.Lock()
+        self.kubeconfig = str(cluster.kubeconfig)
         self._domain = config.domain
         self.cidrs = (config.pod_cidrs[0], config.service_cidrs[0])  # only IPv4
 

@@ -36,7 +36,7 @@ START_TIMEOUT_S = 60.0  # until a server listens; allows for a JVM on a busy mac
 class _Process:
     """The server of one port of one Pod."""
 
-    def __init__(self, server: Server, pod: "Pod", directory: Path) -> None:
+    def __init__(self, server: Server, pod: "Pod", directory: Path, kubeconfig: str) -> None:
         metadata = pod["metadata"]
         self.subject = f"the server `{server.run}` of Pod {key_of(pod)}"
         self.has_listened = False
@@ -47,7 +47,7 @@ class _Process:
         with socket.create_server((LOOPBACK, 0)) as free:
             self._port = free.getsockname()[1]
         variables = {"POD_NAME": metadata["name"], "POD_NAMESPACE": metadata["namespace"], "PORT": str(self._port)}
-        variables |= {"POD_IP": pod["status"]["podIP"], "DATA_DIR": str(data_dir)}
+        variables |= {"POD_IP": pod["status"]["podIP"], "DATA_DIR": str(data_dir), "KUBECONFIG": kubeconfig}
         with self._log.open("ab") as log:
             self._process = subprocess.Popen(
                 ["sh", "-c", server.run],
@@ -146,7 +146,7 @@ class PodServers:
                 raise ConnectionRefusedError("the run has ended")
             self._used.add(server)
             if (key := (pod["metadata"]["uid"], server.port)) not in self._processes:
-                self._processes[key] = _Process(server, pod, self._directory)
+                self._processes[key] = _Process(server, pod, self._directory, self.network.kubeconfig)
             return self._processes[key]
 
     def pids(self) -> list[int]:

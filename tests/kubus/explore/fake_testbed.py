@@ -15,15 +15,18 @@ from kubus.actors.apiserver.fault_injection.messages import (
     RecordedRequest,
     RecordingReply,
 )
-from kubus.explore import exploration, observer, run, schedule
+from kubus.explore import baseline, exploration, observer, run, schedule, timers
 from kubus.explore.exploration import Exploration
 from kubus.explore.operators import Operator, OperatorSpec
 from kubus.explore.options import Options
 from kubus.explore.report import Report
-from kubus.explore.scenario import Action, Scenario
+from kubus.explore.scenario import Action, IgnoreRule, Scenario
+from kubus.explore.states import CRD_RESOURCE
 
 SPEC = OperatorSpec(["operator"])
 VIRTUAL_TIMEOUT_S = 2000.0
+WIDGETS = "widgets.example.com"
+WITHOUT_DELETION = IgnoreRule("operator", path="reaction")  # for generated steps that delete nothing
 
 
 class FakeTestbed(Operator):
@@ -53,6 +56,9 @@ class FakeTestbed(Operator):
 
     def kill(self) -> None:
         self._running = iter(())
+
+    def pids(self) -> list[int]:
+        return []
 
     def print(self, text: str) -> None:
         self._output += f"{text}\n"
@@ -90,10 +96,8 @@ class FakeTestbed(Operator):
         changes = changes if request.revision else list(self._latest.values())
         return RecordingReply(self._revision, requests, changes, self.watched, 0, self.is_blocked, self._has_fired)
 
-    def send(self, verb: str, name: str = "a", subresource: str = "", **outcome) -> None:
-        self._requests.append(
-            RecordedRequest(self.now, verb, "", "configmaps", subresource, "default", name, **outcome)
-        )
+    def send(self, verb: str, name: str = "a", subresource: str = "", resource: str = "configmaps", **outcome) -> None:
+        self._requests.append(RecordedRequest(self.now, verb, "", resource, subresource, "default", name, **outcome))
 
     def write(self, annotations: dict[str, str]) -> bool:
         if self._has_fault:
@@ -122,6 +126,18 @@ class FakeTestbed(Operator):
         body = orjson.dumps({"metadata": metadata, "data": data, "status": status}) if data else b""
         self._changes.append(ObjectChange("configmaps", f"default/{name}", self._revision, body))
 
+    def put(self, resource: str, name: str, *, verb: str = "", metadata=None, **content) -> None:
+        """Store an object of any resource, or delete it if it has no content. With `verb`, the operator has done so."""
+        self._revision += 1
+        if resource == WIDGETS:
+            self._changes.append(ObjectChange(CRD_RESOURCE, WIDGETS, 1, orjson.dumps({"metadata": {"name": WIDGETS}})))
+        metadata = {"name": name, "namespace": "default", "uid": name, "creationTimestamp": "", **(metadata or {})}
+        body = orjson.dumps({"apiVersion": "example.com/v1", "kind": "Widget", "metadata": metadata, **content})
+        self._changes.append(ObjectChange(resource, f"default/{name}", self._revision, body * bool(content)))
+        self.stored[name] = content
+        if verb:
+            self.send(verb, name, resource=resource, code=201 if verb == "create" else 200, changed=True, uid=name)
+
     def disturb(self, resource, obj, patch) -> bool:
         self.store(patch and patch["data"])
         return True
@@ -138,16 +154,18 @@ def explore_script(
 ) -> Report:
     scenario = options.pop("scenario", None) or Scenario([], [Action("step", step)] if step else [], checks, ignore)
     if variants:
-        scenario = replace(scenario, steps=[*scenario.steps] * 3, variants=variants)
+        scenario = replace(scenario, steps=[*scenario.steps] * 3, variants=variants, ignore=[WITHOUT_DELETION])
     testbed = FakeTestbed(script, scenario)
     testbed.watched *= watches
     monkeypatch.setattr(exploration, "Testbed", lambda *arguments: testbed)
-    for module in (exploration, observer, run, schedule):
-        monkeypatch.setattr(module, "time", SimpleNamespace(sleep=testbed.sleep, monotonic=lambda: testbed.now))
+    clock = SimpleNamespace(sleep=testbed.sleep, monotonic=lambda: testbed.now, time=lambda: testbed.date().timestamp())
+    for module in (baseline, exploration, observer, run, schedule, timers):
+        monkeypatch.setattr(module, "time", clock)
     calendar = SimpleNamespace(now=lambda zone: testbed.date(), fromisoformat=datetime.fromisoformat)
     monkeypatch.setattr(observer, "datetime", calendar)
+    journal = options.pop("journal", None)
     chosen = Options(faults=fault.split() or None, **options)
-    return Exploration(scenario, SPEC, lambda: SimpleNamespace(end=list), chosen, str).run()
+    return Exploration(scenario, SPEC, lambda: SimpleNamespace(end=list), chosen, str, journal_file=journal).run()
 
 
 def request_work(api):

@@ -45,7 +45,7 @@ def test_a_signal_to_the_process_group_does_not_reach_a_purge(tmp_path):
 @pytest.mark.parametrize(("role", "expected"), [("databases", [("leader", "default")]), ("controller-manager", [])])
 def test_a_killed_custom_actor_loses_its_lease(monkeypatch, tmp_path, role, expected):
     deleted = []
-    monkeypatch.setattr(operators, "_delete_if_exists", lambda cluster, resource, *name: deleted.append(name))
+    monkeypatch.setattr(operators, "delete_if_exists", lambda cluster, resource, *name: deleted.append(name))
     actors = {f"{role}@m1": SimpleNamespace(role=role)}
     cluster = SimpleNamespace(status=lambda: actors, kill=lambda name, number: 1, data_dir=tmp_path)
     operator = OperatorSpec(actor=role).create(cluster)

@@ -8,6 +8,7 @@ from kubus.explore.faults import Fault, StepTrace, plan_faults
 from kubus.explore.reference import RunResult
 from kubus.explore.scenario import Action, Scenario
 from kubus.explore.states import Difference, Normalizer
+from tests.kubus.explore.fake_testbed import WITHOUT_DELETION
 
 
 def write(resource: str, time: float = 0.0, **outcome) -> RecordedRequest:
@@ -91,7 +92,9 @@ def test_runs_end_after_the_creation_unless_a_fault_has_a_later_effect(explore, 
         if not (is_hurt and has_failed):
             api.store({"size": "large"})
 
-    scenario = Scenario([], [set_spec("small"), set_spec("large")], [], variants=[], is_resumable=True)
+    scenario = Scenario(
+        [], [set_spec("small"), set_spec("large")], [], [WITHOUT_DELETION], variants=[], is_resumable=True
+    )
     outcomes = explore(script, scenario=scenario, fault=fault).outcomes
     assert [each.verdict for each in outcomes if each.fault.startswith("500:1")] == [verdict] * 3
     assert len(runs) == whole_runs

@@ -1,43 +1,20 @@
 """What keeps an exploration from passing although no fault changes the state. See also tests/verdicts/."""
 
 import itertools
-import re
 import threading
 from pathlib import Path
 from xml.etree import ElementTree
 
 import pytest
-import yaml
 
-from kubus.explore.progress import Phase
 from kubus.explore.report_files import render_html, render_junit
 from kubus.explore.scenario import Action, ExplorationError, IgnoreRule, build_scenario
+from kubus.explore.schedule import Phase
 from kubus.explore.workers import WorkerPool
-from tests.kubus.explore.fake_testbed import request_work
+from tests.kubus.explore.fake_testbed import WIDGETS, request_work
+from tests.kubus.explore.scripts import CORRECT, offered_rules, reconciling
 
 GO_ERROR = '{}\tERROR\tReconciler error\t{{"reconcileID": "7f3a-{}", "error": "dial tcp 10.0.0.7:2181: i/o timeout"}}'
-
-
-def reconciling(handle):
-    """Return an operator that writes once the step has asked for it, and then calls `handle`, also after a restart."""
-
-    def script(api):
-        api.send("list")
-        while not api.is_requested:
-            yield 0.1
-        while not api.write({"state": "done"}):
-            yield 0.1
-        yield from handle(api) or ()
-
-    return script
-
-
-CORRECT = reconciling(lambda api: None)
-
-
-def offered_rules(verdict) -> list[IgnoreRule]:
-    entries = [re.search(r"add `(\{.*\})` to", reason)[1] for reason in verdict.reasons]
-    return [*build_scenario(Path(), ignore=[yaml.safe_load(entry) for entry in entries]).ignore]
 
 
 def fail_after_a_creation(api):
@@ -64,7 +41,7 @@ def lose_connections(api):
 
 def report_an_error(api):
     api.send("patch", "b", "status", changed=True)
-    api.store({"size": "1"}, status={"conditions": [{"type": "Ready", "status": "False", "reason": "ReconcileError"}]})
+    api.put(WIDGETS, "b", status={"conditions": [{"type": "Ready", "status": "False", "reason": "ReconcileError"}]})
 
 
 @pytest.mark.parametrize(
@@ -74,7 +51,7 @@ def report_an_error(api):
         (raise_once, "keeps reporting `KeyError: 'size'`"),
         (retry_forever, "configmaps default/a: retry: is still pending"),
         (lose_connections, "default/db: get portforward: keeps failing with status 500"),
-        (report_an_error, "status.conditions[Ready]: has the reason ReconcileError"),
+        (report_an_error, "its condition Ready is False: ReconcileError"),
         (lambda api: api.send("list", "", code=403), "configmaps default: list: is denied"),
         (lambda api: api.crashes.append("exited with status 1"), "operator: exited with status 1"),
     ],
@@ -197,7 +174,7 @@ def test_busy_workers_cause_status_lines(monkeypatch):
     monkeypatch.setattr("kubus.explore.workers.FIRST_TICK_S", 0.0)
     ticked = threading.Event()
     pool = WorkerPool(1, None, threading.Event(), ticked.set)
-    assert pool.run(lambda worker: ticked.wait(60), 1) == [True]
+    assert pool.run([lambda worker: ticked.wait(60)]) == [True]
     pool.close()
 
 

@@ -9,17 +9,23 @@ from xml.etree import ElementTree
 
 import pytest
 
-from kubus.explore import run, timers
+from kubus.explore import run
 from kubus.explore import schedule as schedule_module
 from kubus.explore.exploration import Exploration
 from kubus.explore.options import Options
-from kubus.explore.progress import Phase
 from kubus.explore.report import Outcome, Report
 from kubus.explore.report_files import render_html, render_junit
 from kubus.explore.scenario import Action, ExplorationError, IgnoreRule, Scenario, Variant
-from kubus.explore.schedule import Schedule
+from kubus.explore.schedule import Phase, Schedule
 from kubus.explore.states import REPLACED, SKIPPED, Difference
 from tests.kubus.explore.fake_testbed import SPEC, request_work
+from tests.kubus.explore.scripts import (
+    explore_variants,
+    give_up_after_an_error,
+    on_each_spec,
+    report_of_variants,
+    set_spec,
+)
 
 
 @pytest.mark.parametrize(("delay_s", "verdict"), [(0.5, "passed"), (8.0, "passed"), (20.0, "finding")])
@@ -207,13 +213,6 @@ def test_an_operator_that_is_stuck_without_a_fault_is_reported(explore, codes, i
     assert ("configmaps default/b: create: keeps failing with status 422" in str(explore(script).verdict)) == is_stuck
 
 
-def give_up_after_an_error(api):
-    for number in range(3):
-        if not api.write({"state": str(number)}):
-            return
-        yield 0.1
-
-
 def test_the_findings_of_one_cause_are_one_bug_that_the_offered_line_accepts(explore):
     report = explore(give_up_after_an_error, fault="500 429 lost-response")
     (bug,) = report.bugs
@@ -328,8 +327,8 @@ def test_a_deleted_or_edited_dependent_must_be_restored(explore, needs_write, ve
     assert [outcome.verdict for outcome in outcomes] == verdicts
 
 
-@pytest.mark.parametrize(("finalization_s", "faults"), [(5.0, 1), (60.0, 0)])
-def test_a_step_waits_for_a_finalizer_within_the_patience(explore, finalization_s, faults):
+@pytest.mark.parametrize(("finalization_s", "faults"), [(5.0, 1), (60.0, 1), (90.0, 0)])
+def test_a_step_waits_for_a_finalizer_as_long_as_for_a_timer(explore, finalization_s, faults):
     def delete(api):
         api.store({"size": "1"}, deletionTimestamp="2020-01-01T00:00:00Z", finalizers=["example.com/drain"])
 
@@ -354,14 +353,6 @@ def test_the_startup_timeout_is_adjustable(explore):
     assert "changed nothing" in str(explore(script, startup_timeout_s=120).verdict)
 
 
-def set_spec(value: str) -> Action:
-    def work(api):
-        assert value != "rejected" and api.spec_value != "final", "the webhook denied the request"
-        api.spec_value = value
-
-    return Action(f"set {value}", work)
-
-
 def explore_changes(explore, render, *values, delay_s=0.0, **options) -> dict[str, str]:
     """`render` returns the ConfigMap's annotations for the specs that the operator has seen."""
 
@@ -378,21 +369,6 @@ def explore_changes(explore, render, *values, delay_s=0.0, **options) -> dict[st
             yield 0.1
 
     return explore_variants(explore, script, *values, **options)
-
-
-def report_of_variants(explore, script, *values, **options):
-    create = set_spec("small")
-    variants = [
-        Variant(value, Scenario([], [create, set_spec(value), create], []), Scenario([], [set_spec(value)], []))
-        for value in values
-    ]
-    return explore(script, step=create.work, variants=variants, **{"fault": "update"} | options)
-
-
-def explore_variants(explore, script, *values, **options) -> dict[str, str]:
-    report = report_of_variants(explore, script, *values, **options)
-    assert report.planned == len(report.outcomes)
-    return {outcome.fault: outcome.verdict for outcome in report.outcomes}
 
 
 def latest(seen):
@@ -480,21 +456,6 @@ def test_a_spare_job_starts_only_with_capacity_and_a_backlog(monkeypatch, idle_c
         schedule.work_as_spare(spare)
         regular.result()
     assert (True in used, schedule.phase.done) == (works, tasks)
-
-
-def on_each_spec(handle):
-    """`handle` receives the previous spec, and may return a generator of pauses."""
-
-    def script(api):
-        api.send("list")
-        seen = ""
-        while True:
-            if api.spec_value != seen:
-                previous, seen = seen, api.spec_value
-                yield from handle(api, previous) or ()
-            yield 0.1
-
-    return script
 
 
 def test_updates_without_effect_are_one_behaviour_to_confirm_but_a_crash_or_an_invalid_write_is_a_bug(explore):
@@ -666,10 +627,9 @@ def test_progress_that_the_operators_timer_would_bring_is_no_finding(explore, ti
     assert [each.verdict for each in explore(script, step=request_work, fault="kill").outcomes] == [verdict]
 
 
-@pytest.mark.parametrize(("pause_s", "warnings"), [(0.1, 0), (30.0, 1)])
-def test_progress_that_only_varies_between_runs_is_no_timer(explore, monkeypatch, pause_s, warnings):
-    detection, creations = timers.TimerDetection(threading.Event()), itertools.count(1)
-    monkeypatch.setattr(timers, "TimerDetection", lambda cancelled: detection)
+@pytest.mark.parametrize("pause_s", [0.1, 30.0])
+def test_progress_that_only_later_runs_make_is_excused(explore, pause_s):
+    creations = itertools.count(1)
 
     def script(api):
         api.send("list")
@@ -682,12 +642,12 @@ def test_progress_that_only_varies_between_runs_is_no_timer(explore, monkeypatch
         api.store({"size": "1"}, status={"phase": "Ready"})
         api.write({"state": "created"})
 
-    assert [each.verdict for each in explore(script, step=request_work, fault="kill").outcomes] == ["passed"]
-    assert detection.warning.count("only after a pause") == warnings
+    report = explore(script, step=request_work, fault="kill")
+    assert [each.verdict for each in report.outcomes] == ["passed"]
+    assert [(each.step, each.path) for each in report.excuses] == [(1, "status.phase")]
 
 
-def test_a_known_timer_does_not_excuse_another_difference(explore, monkeypatch):
-    monkeypatch.setattr(timers.TimerDetection, "warning", property(lambda _: "timer", lambda *_: None), raising=False)
+def test_a_difference_that_is_seen_once_is_reported(explore):
     faults = []
 
     def script(api):
@@ -697,7 +657,10 @@ def test_a_known_timer_does_not_excuse_another_difference(explore, monkeypatch):
             api.store({"raced": "once"} if len(faults) == 1 else None)
             yield 0.1
 
-    assert [each.verdict for each in explore(script).outcomes] == ["not reproduced"]
+    report = explore(script)
+    assert [each.verdict for each in report.outcomes] == ["not reproduced"]
+    assert report.conclusion().startswith("Seen once: ") and "default/b exists, but should not" in render_html(report)
+    assert "of which 1 differed once" in str(report.verdict)
 
 
 @pytest.mark.parametrize(
@@ -740,7 +703,7 @@ def test_one_cause_is_several_bugs_if_the_damage_differs():
             finding = Outcome(fault, "", "finding", differences=(difference,), cause=cause)
             report.outcomes.append(replace(finding, same_as=report.first_of_same_bug(finding)))
         groups = [[finding.fault for finding in bug.findings] for bug in report.bugs]
-        assert [each.fault for each in report.findings if not each.same_as] == [group[0] for group in groups]
+        assert [each.fault for each in report.findings if not each.same_as] == sorted(group[0] for group in groups)
         return groups
 
     damages = {
@@ -748,7 +711,13 @@ def test_one_cause_is_several_bugs_if_the_damage_differs():
         "kill:2": Difference("pods", "default/db", "exec", SKIPPED),
         "kill:3": Difference("pods", "default/db", "", REPLACED),
         "kill:4": Difference("persistentvolumeclaims", "default/logs", "", "is missing"),
+        "kill:5": Difference("persistentvolumeclaims", "default/logs", "spec.resources", "is 1, expected 2"),
     }
-    assert bugs("cause:interruption:statefulsets.apps", damages) == [["kill:1", "kill:4"], ["kill:2"], ["kill:3"]]
+    assert bugs("cause:interruption:statefulsets.apps", damages) == [
+        ["kill:4"],
+        ["kill:3"],
+        ["kill:1", "kill:5"],
+        ["kill:2"],
+    ]
     crashes = dict.fromkeys(["update:2@a", "update:3@a", "update:2@b"], Difference("operator", "", "", "crashed"))
     assert bugs("cause:crash:update", crashes) == [["update:2@a", "update:3@a"], ["update:2@b"]]

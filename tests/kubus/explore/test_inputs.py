@@ -18,7 +18,6 @@ from kubus.explore.changes import Change, choose_changes
 from kubus.explore.faults import Fault, StepTrace, parse_fault, plan_faults
 from kubus.explore.inputs import complete_scenario, read_manifests, read_samples
 from kubus.explore.operators import OperatorSpec
-from kubus.explore.reference import RunResult, build_reference
 from kubus.explore.samples import with_generated_steps
 from kubus.explore.scenario import Action, ExplorationError, Scenario, apply_action, build_scenario
 from kubus.explore.stand_in.installation import plan_installation
@@ -287,23 +286,6 @@ def test_the_objects_of_a_finished_owner_are_not_deleted(condition, status, coun
     assert len(plan_faults([[trace]], Normalizer(), ["deleted"])) == count
 
 
-@pytest.mark.parametrize(
-    ("status", "verb", "differences"),
-    [({"completionTime": "now"}, "update", 0), ({"completionTime": "now"}, "create", 1), ({}, "update", 1)],
-)
-def test_content_that_follows_the_progress_of_a_finished_owner_is_not_compared(status, verb, differences):
-    def snapshot(hosts):
-        metadata = {"name": "a", "uid": "2", "ownerReferences": [{"uid": "1"}]}
-        owner = {"metadata": {"name": "a", "uid": "1"}, "status": status}
-        return {("tasks", "a"): owner, ("configmaps", "a"): {"metadata": metadata, "data": {"hosts": hosts}}}
-
-    write = RecordedRequest(0, verb, resource="configmaps", name="a", code=200, changed=True, uid="2")
-    reference = build_reference([RunResult([StepTrace([write], snapshot=snapshot("worker"))])] * 2)
-    assert len(reference.compare(0, RunResult([StepTrace()]), snapshot(""))) == differences
-    without_hosts = {("tasks", "a"): snapshot("")["tasks", "a"]}
-    assert [each.message for each in reference.compare(0, RunResult([StepTrace()]), without_hosts)] == ["is missing"]
-
-
 def test_an_irreversible_change_is_not_hidden_from_the_operator_together_with_its_reversal():
     faults = [Fault("down", 2, 2), Fault("stale-restart", 2, 3), Fault("down", 2, 3)]
 
@@ -347,7 +329,7 @@ def test_an_update_does_not_compare_the_spec_of_a_sample(resource, code, is_comp
     write = RecordedRequest(0.0, "update", group, plural, "", "default", "db", code, changed=True, uid="1")
     run = [StepTrace(), StepTrace([write], snapshot=snapshot({}))]
     creation = DirectCreation([run], Expectations([], Normalizer()))
-    assert bool(creation.compare(run, snapshot({"isEnabled": False}))) == is_compared
+    assert bool(creation.compare(run, snapshot({"isEnabled": False}))[0]) == is_compared
 
 
 def test_a_stale_restart_first_shows_only_the_resource_that_the_step_has_changed():

@@ -18,7 +18,7 @@ class Buggy(DatabaseActor):
 
     async def sync(self, database):
         await self.jobs.synced()
-        if not self.jobs.list():
+        if not any(name_of(job).startswith("backup") for job in self.jobs.list()):
             await self.create_job(database)
         if "status" not in database:
             status = {"status": {"backup": "Started"}}

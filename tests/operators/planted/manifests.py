@@ -1,5 +1,7 @@
 """The objects that the operators create."""
 
+from traits import RANDOM
+
 FINALIZER = "example.com/cleanup"
 CONTAINERS = [{"name": "main", "image": "database:1"}]
 VOLUME = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Mi"}}}
@@ -14,7 +16,7 @@ def child(database, kind, name, api_version="v1", **content):
         "labels": {"database": name_of(database)},
         "ownerReferences": [owner | {"uid": database["metadata"]["uid"]}],
     }
-    return {"apiVersion": api_version, "kind": kind, "metadata": metadata, **content}
+    return {"apiVersion": api_version, "kind": kind, "metadata": metadata | RANDOM, **content}
 
 
 def finalizers_patch(database, finalizers):

@@ -1,0 +1,73 @@
+"""Excuses: the differences that do not count against an operator. Each names a step and a field, and is reported."""
+
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass
+
+from kubus.explore.dependents import has_finished_owner
+from kubus.explore.faults import StepTrace
+from kubus.explore.scenario import Scenario
+from kubus.explore.states import Difference, Normalizer, changed_fields
+
+MAX_SHOWN_FIELDS = 4  # of one object in the text; the JSON has all of them
+
+VARIES = "varies without any fault"
+TIMER = "the operator's timer makes the same change; a longer --quiet would explore it"
+FINISHED_OWNER = "was still changing when its owner finished"
+MISSED_STEP = "only a step that the operator has missed creates it"
+OLD_SPEC = "its controller has briefly seen an older spec"
+HISTORY = "records how the state was reached"
+UNFINISHED = "the operator does not finish a generated change, which therefore gets no faults"
+IGNORED = "the scenario ignores it"
+
+
+@dataclass(frozen=True, order=True)
+class Excuse:
+    reason: str
+    resource: str
+    name: str
+    path: str  # empty for the existence of the object, which does not include its fields
+    step: int
+    message: str = ""  # if set, any other value of the field still counts
+    changed_field: str = ""  # selects a generated scenario instead of the main one
+
+    def covers(self, difference: Difference) -> bool:
+        return difference.place == (self.resource, self.name, self.path) and self.message in ("", difference.message)
+
+
+def excuse(reason: str, step: int, differences: Iterable[Difference]) -> list[Excuse]:
+    return [Excuse(reason, *difference.place, step, difference.message) for difference in differences]
+
+
+def apply(
+    scenario: Scenario, step: int, differences: Sequence[Difference], excuses: Sequence[Excuse]
+) -> tuple[list[Difference], list[Excuse]]:
+    """Return the differences that count, and the excuses together with those of the scenario's `ignore`."""
+    unexcused = [difference for difference in differences if not any(each.covers(difference) for each in excuses)]
+    remaining = scenario.without_ignored(unexcused)
+    return remaining, [*excuses, *excuse(IGNORED, step, set(unexcused).difference(remaining))]
+
+
+def of_finished_owners(run: Sequence[StepTrace], normalizer: Normalizer) -> Iterator[Excuse]:
+    """Yield the fields that the operator has kept up to date only until their object's owner finished.
+
+    Their values depend on how far the operator had got by then, and simulated work finishes at once.
+    """
+    for step, trace in enumerate(run):
+        updated = {write.uid for write in trace.writes if write.verb in ("update", "patch") and write.code != 201}
+        before, after = run[step - 1].snapshot.values() if step else (), trace.snapshot.values()
+        for key, obj in trace.versions:
+            is_updated = obj["metadata"].get("uid") in updated and key in trace.snapshot
+            if is_updated and has_finished_owner(obj, after) and not has_finished_owner(obj, before):
+                changed = changed_fields(normalizer.state({key: obj}), normalizer.state({key: trace.snapshot[key]}))
+                yield from (Excuse(FINISHED_OWNER, *identity, path, step) for identity, path in changed if path)
+
+
+def describe_excuses(excuses: Iterable[Excuse]) -> Iterator[str]:
+    """Yield one line for each reason and object."""
+    groups: dict[tuple[str, str], list[Excuse]] = {}
+    for each in sorted(excuses):
+        groups.setdefault((f"{each.resource} {each.name}".strip(), each.reason), []).append(each)
+    for (subject, reason), group in groups.items():
+        steps, paths = sorted({each.step for each in group}), sorted({each.path or "existence" for each in group})
+        fields = ", ".join(paths[:MAX_SHOWN_FIELDS]) + ", ..." * (len(paths) > MAX_SHOWN_FIELDS)
+        yield f"step{'s' * (len(steps) > 1)} {', '.join(map(str, steps))}: {subject}: {fields} ({reason})"

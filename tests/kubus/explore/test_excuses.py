@@ -1,0 +1,118 @@
+"""Each excuse covers its harmless trait, and not the damage right beside it."""
+
+import itertools
+
+import pytest
+
+from kubus.explore import excuses
+from kubus.explore.scenario import Scenario
+from tests.kubus.explore.fake_testbed import WIDGETS
+from tests.kubus.explore.scripts import explore_variants, on_each_spec, set_spec
+
+TWO_STEPS = Scenario([], [set_spec("1"), set_spec("2")], [])
+NUMBERS = itertools.count()
+
+
+def timer(api, store, is_restart):
+    store("early")
+    yield 0.1 if is_restart else 30.0
+    store("late")
+
+
+def finished_owner(api, store, is_restart):
+    store("early")
+    store("early" if is_restart else "late")
+    api.put(WIDGETS, "owner", status={"completionTime": "now"})
+    yield 0.1
+
+
+def random_value(api, store, is_restart):
+    store(str(next(NUMBERS)))
+    yield 0.1
+
+
+@pytest.mark.parametrize("damage", [None, ("1", "rows"), ("2", "rows"), ("2", "trait")])
+@pytest.mark.parametrize(
+    ("trait", "reason"),
+    [(timer, excuses.TIMER), (finished_owner, excuses.FINISHED_OWNER), (random_value, excuses.VARIES)],
+)
+def test_an_excuse_covers_one_field_in_one_step(explore, trait, reason, damage):
+    def script(api):
+        is_restart = bool(api.spec_value)
+
+        def store(value):
+            data = {"trait": value, "rows": "kept"}
+            if is_restart and damage and damage[0] == api.spec_value:
+                data[damage[1]] = "wiped"
+            api.put("tables", "t", verb="patch", metadata={"ownerReferences": [{"uid": "owner"}]}, data=data)
+
+        api.send("list")
+        while not api.spec_value:
+            yield 0.1
+        api.write({})
+        for pause_s in trait(api, store, is_restart):
+            until = api.now + pause_s
+            while api.now < until and api.spec_value == "1":
+                yield 0.1
+        while api.spec_value == "1":
+            yield 0.1
+        store("final")
+
+    report = explore(script, scenario=TWO_STEPS, replay="kill:1:patch:configmaps:default/a:1")
+    found = [(each.after.split()[1], one.path[5:]) for each in report.findings for one in each.differences]
+    assert found == [damage] * bool(damage) and report.verdict.passed == (not damage)
+    assert f"step 1: tables default/t: data.trait ({reason})" in report.conclusion()
+
+
+@pytest.mark.parametrize(("keeps_image", "verdict"), [(False, "passed"), (True, "finding")])
+def test_an_update_compares_a_job_that_is_deleted_at_once(explore, keeps_image, verdict):
+    def handle(api, previous):
+        api.put("jobs.batch", "work", verb="create", spec={"image": (keeps_image and previous) or api.spec_value})
+        api.put("jobs.batch", "work")
+
+    assert explore_variants(explore, on_each_spec(handle), "large")["update:2@large"] == verdict
+
+
+def test_a_fault_compares_a_job_that_is_deleted_at_once(explore):
+    def script(api):
+        is_retry = not api.write({}) and api.write({})
+        api.put("jobs.batch", "work", verb="create", spec={"command": "format" if is_retry else "check"})
+        api.put("jobs.batch", "work")
+        yield 0.1
+
+    (finding,) = explore(script, replay="500:0:patch:configmaps:default/a:1").findings
+    assert [each.path for each in finding.differences] == ["spec.command"]
+
+
+@pytest.mark.parametrize(("creation", "verdict"), [("2", "passed"), ("1", "finding")])
+def test_a_missed_step_excuses_only_a_claim_that_has_never_existed(explore, creation, verdict):
+    def handle(api, previous):
+        if api.spec_value == creation:
+            api.put("persistentvolumeclaims", "data", verb="create", spec={})
+        elif "data" in api.stored and not previous:
+            api.put("persistentvolumeclaims", "data", verb="delete")
+
+    report = explore(on_each_spec(handle), scenario=Scenario([], [*map(set_spec, "123")], []), replay="down:2-3")
+    assert [each.verdict for each in report.outcomes] == [verdict]
+
+
+def test_a_loss_comes_before_the_leak_of_the_same_run(explore):
+    def script(api):
+        is_retry = not api.write({}) and api.write({})
+        api.put(*(("configmaps", "leak") if is_retry else ("secrets", "key")), verb="create", data={})
+        yield 0.1
+
+    (bug,) = explore(script, replay="500:0:patch:configmaps:default/a:1").bugs
+    assert "secrets default/key is missing" in bug.headline
+    assert explore(script, replay=bug.findings[0].fault, accepted=[f"{bug.findings[0].cause}:leak"]).bugs
+
+
+def test_the_offered_line_accepts_a_leak(explore):
+    def script(api):
+        while not api.write({}):
+            api.store({"left": "over"})
+            yield 0.1
+
+    (bug,) = explore(script).bugs
+    assert bug.accepting_lines == ["cause:write-error:configmaps:leak"]
+    assert explore(script, accepted=bug.accepting_lines).verdict
