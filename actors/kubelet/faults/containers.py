@@ -26,6 +26,7 @@ from kubus.actors.kubelet.pods.kuberuntime.observed import is_running
 from kubus.actors.kubelet.runtime.runtime import Container
 from kubus.bus import RemoteError
 from kubus.node.machine import CGROUP_ROOT, read_text_or_empty, uses_cgroups
+from kubus.runtime.system.deletion import cgroup_pids
 
 STRESSED_V1_CONTROLLERS = ("memory", "cpu", "cpuacct")
 KILL_WAIT_S = 1.0  # without a grace period, Docker would ignore the chosen signal and send SIGTERM first
@@ -131,8 +132,8 @@ async def _pause_instance(target: Target, container: Container) -> AsyncIterator
 
 def _is_being_killed(cgroup: Path) -> bool:
     """Return whether SIGKILL is pending for a container's main process, which is its oldest."""
-    pids = read_text_or_empty(cgroup / "cgroup.procs").split()
-    stats = {int(pid): read_text_or_empty(Path("/proc", pid, "stat")).rpartition(")")[2].split() for pid in pids}
+    pids = cgroup_pids(cgroup, inside=cgroup)
+    stats = {pid: read_text_or_empty(Path(f"/proc/{pid}/stat")).rpartition(")")[2].split() for pid in pids}
     _, oldest = min(((int(fields[START_TIME_FIELD]), pid) for pid, fields in stats.items() if fields), default=(0, 0))
     pending = re.search(r"^ShdPnd:\s+(\w+)", read_text_or_empty(Path(f"/proc/{oldest}/status")), re.MULTILINE)
     return pending is not None and bool(int(pending[1], 16) >> (signal.SIGKILL - 1) & 1)
