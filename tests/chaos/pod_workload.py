@@ -55,7 +55,7 @@ class Workload:
         return self.connection.get("services", app)["spec"]["clusterIP"]
 
     def shell(self, app: str, script: str) -> str:
-        return self.connection.exec(self.pod(app)["metadata"]["name"], "sh", "-c", script, timeout_s=120).strip()
+        return self.cluster.kubectl("exec", self.pod(app)["metadata"]["name"], "--", "sh", "-c", script).strip()
 
     def reachable(self, app: str, *addresses: str, limit_s: float = 1) -> list[bool]:
         attempts = [
