@@ -8,24 +8,29 @@ import contextlib
 import json
 import re
 import shlex
+import subprocess
+import tempfile
 from collections.abc import Iterator
+from pathlib import Path
 
 import pytest
 
 from tests.e2e.cluster_kinds import KINDS, limits_of
 from tests.e2e.readme import FILE_NAME, run_blocks, runnable_part
+from tests.support import installed
 from tests.support.advice import commands_in
 from tests.support.docker_desktop import laptop_with_docker_desktop
 from tests.support.ordinary_user import user_session
-from tests.support.pages import ROOT, examples
+from tests.support.pages import ROOT, examples, session
 from tests.support.polling import eventually
-from tests.support.real_tier import need_real
+from tests.support.real_tier import installing, need_real
 from tests.support.terminal import Machine, Terminal, output_pattern
 
 pytestmark = [pytest.mark.real, pytest.mark.timeout(1800)]
 
 LIMIT_S = 600.0  # for one command, which may build the node image
 MARKERS = {"native": [], "rootless": ["rootless"], "docker": ["docker.json"]}  # in the data directory
+REDIS_PACKAGES = ("redis-server", "redis-tools", "libjemalloc2", "liblzf1")
 COLLECTOR = """
 import http.server
 
@@ -110,7 +115,7 @@ def run_example(terminal: Terminal, text: str) -> str:
     print(text)
     if file_name := FILE_NAME.match(text):
         (terminal.folder / file_name[1]).write_text(f"{text}\n")
-        return terminal.type(f"pytest {file_name[1]}", LIMIT_S) if file_name[1].startswith("test_") else ""
+        return ""
     is_python = text.lstrip().startswith(("import ", "from "))
     return terminal.type(f"python -c {shlex.quote(text)}" if is_python else f"set -e\n{text}", LIMIT_S)
 
@@ -148,10 +153,38 @@ def test_tracing_guide(terminal: Terminal, kind: str):
     assert run_example(terminal, stop) == "Tracing is off.\n"
 
 
-def test_chaos_guide(terminal: Terminal, kind: str):
+@pytest.fixture(scope="module")
+def redis() -> Iterator[str]:
+    """A command that provides Redis and its driver to any user. Installing the packages would start a server."""
+    with tempfile.TemporaryDirectory(dir="/var/tmp") as directory:
+        root = Path(directory)
+        root.chmod(0o755)
+        with installing():
+            subprocess.run(["apt-get", "-qq", "download", *REDIS_PACKAGES], cwd=root, check=True)
+            for package in root.glob("*.deb"):
+                installed.run("dpkg", "-x", package, root)
+            installed.run(*installed.PIP, "install", "--quiet", "--target", root / "drivers", "redis")
+        (libraries,) = root.glob("usr/lib/*-linux-gnu")
+        modules = f"{root}/drivers${{PYTHONPATH:+:$PYTHONPATH}}"
+        yield f"export PATH=$PATH:{root}/usr/bin LD_LIBRARY_PATH={libraries} PYTHONPATH={modules}"
+
+
+def test_chaos_guide(terminal: Terminal, kind: str, redis: str):
     start(terminal, kind)
+    terminal.type(redis)
     for example in examples("chaos.md"):
-        run_example(terminal, example)
+        if example.startswith("def write"):  # the reader edits the workload
+            store = terminal.folder / "store.py"
+            store.write_text(re.sub(r"def write.*\n.*", example, store.read_text()))
+        elif example.startswith("$ "):
+            ((command, shown),) = session(example.replace("\\\n", ""))
+            if kind == "docker" and "--replay" in command:  # the refused run has recorded nothing
+                continue
+            printed = run_example(terminal, f"{command} 2>&1 || true")
+            verdict = "acknowledged writes were lost" if "\nfailed: " in shown else "\npassed: "
+            assert ("use `kubectl exec $MEMBER" if kind == "docker" else verdict) in printed, printed
+        else:
+            run_example(terminal, example)
 
 
 def test_faults_of_nodes(terminal: Terminal, kind: str):
@@ -161,13 +194,18 @@ def test_faults_of_nodes(terminal: Terminal, kind: str):
     terminal.type("kubectl wait pod/web --for='jsonpath={.status.containerStatuses[0].restartCount}=1'")
 
 
-def test_python_examples(terminal: Terminal, kind: str):
+def test_example_of_a_failover(terminal: Terminal):
     assert {path.stem for path in (ROOT / "examples").glob("*.py")} == {"compare_policies", "failover", "sites"}
     printed = terminal.type("python examples/failover.py", LIMIT_S)
     assert re.search(r"killed state@m\d.* packets were dropped.*StartContainer", printed, re.S), printed
+
+
+def test_example_of_two_policies(terminal: Terminal):
     printed = terminal.type("python examples/compare_policies.py --nodes 6 2>&1; ls", LIMIT_S)
     assert "3 of 3 large Pods fit" in printed and ("policies.png" in printed or "pip install matplotlib" in printed)
 
+
+def test_example_of_an_operator(terminal: Terminal, kind: str):
     (terminal.folder / "sites.yaml").write_text(SITES_CONFIG)
     start(terminal, kind, "--config sites.yaml")
     terminal.type(examples("python.md", "Write an operator")[-1])

@@ -98,7 +98,11 @@ PLATFORMS = [
     ),
     *(
         on_current(f"{name}-{kind}", minutes, f"e2e/long_cluster_kinds.py::{tests}[{kind}]")
-        for name, minutes, tests in (("manual", 5, "*"), ("chaos-guide", 6, "test_chaos_guide"))
+        for name, minutes, tests in (
+            ("manual", 5, "*"),
+            ("examples", 3, "test_example*"),
+            ("chaos-guide", 7, "test_chaos_guide"),
+        )
         for kind in ("native", "rootless", "docker")
     ),
     on_current("provider", 9, PROVIDER),
