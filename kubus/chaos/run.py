@@ -422,6 +422,8 @@ class ChaosRunner:
             working = [tasks.create_task(clients.run_clients())] if clients else []
             loops = (background.run_write_loop(), background.run_rollout_loop()) if background else ()
             load = list(map(tasks.create_task, loops))
+            if clients is not None:
+                await clients.wait_for_write()  # a fault before the first write would test nothing
             await schedule.run(actors)
             for task in load:
                 task.cancel()

@@ -111,7 +111,7 @@ def test_paused_actors_resume_when_the_run_is_interrupted(shared_cluster: Cluste
 def test_invalid_options_are_rejected_before_any_fault(shared_cluster: Cluster):
     with kubus.connect(shared_cluster.data_dir) as cluster:
         with pytest.raises(
-            ValueError, match="unknown fault 'nonsense'; valid faults are kill, stop, .* state.persisted"
+            ValueError, match="unknown fault 'nonsense'; valid faults are kill, pause, .* state.persisted"
         ):
             cluster.chaos(seed=1, faults=["kill", "nonsense"])
         with pytest.raises(ValueError, match="neither on this machine nor in the cluster"):
