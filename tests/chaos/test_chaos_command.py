@@ -23,7 +23,7 @@ from tests.support.pages import examples
 pytestmark = [pytest.mark.chaos, pytest.mark.timeout(120)]
 
 DURATION, SHORT = re.compile(r"(duration[ _s=]+)10"), r"\g<1>1"
-# long_workload.py runs the examples that need Redis.
+# e2e/long_cluster_kinds.py runs the examples that need Redis.
 *_, WITH_PODS, DATASTORE, FAILPOINTS, PROBES, SCRIPT = examples("chaos.md")
 WITH_PROBE, REPLAY = PROBES.splitlines()
 

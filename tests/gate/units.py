@@ -65,7 +65,7 @@ CLUSTERS = [
     Unit("node-pressure", 3, "real_nodes/test_node_pressure.py"),
     rotating("node-pools", 9, each("real_nodes/test_pool_{}.py", "hook losses sizes")),
     Unit("faults", 6, "chaos chaos/long_pod_faults.py"),
-    Unit("chaos-workload", 7, "chaos/long_workload.py", is_required=False),
+    Unit("chaos-workload", 2, "chaos/long_workload.py", is_required=False),
     Unit("disks", 7, "chaos/long_disk_faults.py e2e/long_virtual_disks.py"),
     rotating("fault-pairs", 3, "chaos/long_fault_pairs.py"),
     *series(Unit("databases-flawed", 4, "chaos/long_examples.py::test_flawed", seeds=DATABASE_SEED), 5),
