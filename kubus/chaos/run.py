@@ -180,7 +180,7 @@ class ChaosRunner:
         processes: ActorProcesses,
         listen: EventListener,
     ) -> None:
-        self._environment = ClientEnvironment(layout.network_pid, layout.environment)
+        self._environment = ClientEnvironment(layout.network_pid, layout.environment, layout.dns)
         self._client = client
         self._layout = layout
         self._clock = clock

@@ -7,6 +7,7 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
 
+from kubus.api.addresses import DNS, dns_address, nodes_of_role
 from kubus.api.config import ClusterConfig
 from kubus.api.simulated_nodes import kubelet_by_simulated_node
 from kubus.bus import BusError, Client, Directory
@@ -51,6 +52,7 @@ class LocalClusterLayout:
     omitted: Sequence[str] = ()  # the other machines, each with the reason
     nodes: Mapping[str, IsolatedNode] = field(default_factory=dict)
     network_pid: int = 0  # a process that has routes to the Pods, or 0 if this machine has none
+    dns: tuple[str, str] | None = None  # the address of the cluster's DNS server, and its domain
     lock_dir: Path | None = None  # what all runs on this cluster lock, if that is not the run directory
 
     async def is_running(self) -> bool:
@@ -122,6 +124,7 @@ def read_cluster_layout(data_dir: Path, run_dir: Path) -> LocalClusterLayout:
         prefix,
         {"KUBUS_DATA_DIR": str(data_dir), "KUBECONFIG": str(data_dir / "kubeconfig"), "PATH": path},
         {role for node in config.nodes.values() for role in node.actors},
+        dns=(dns_address(config), network.domain) if nodes_of_role(config, DNS) else None,
         kubelets=kubelet_endpoints(config, load_actor_directory(data_dir, run_dir)),
         nodes={each.node: NamespaceNode(each.node, networks, prefix) for each in networks.nodes} if networks else {},
     )

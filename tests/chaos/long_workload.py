@@ -20,7 +20,7 @@ import kubus
 direct = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 workload = kubus.Workload(
     write='kubectl exec $MEMBER -- sh -c "echo $VALUE >>/tmp/values"',
-    read=lambda member: direct.open(f"http://{member.host}/values").read(),
+    read=lambda member: direct.open("http://store/values").read(),
     clients=1,
     rate=5,
 )
@@ -35,6 +35,7 @@ print(*(step.fault for step in run.steps), run.result, sep="\\n")
 def test_a_loss_in_a_rootless_cluster_shrinks_to_its_fault():
     with user_session() as user:
         user.type(f"kubus up --detach && export KUBECONFIG={user.data_dir}/kubeconfig && {SERVER}")
+        user.type("kubectl expose deployment store --port 80")
         (user.home / "store.py").write_text(PROGRAM)
         output = user.terminal.type("python store.py 2>&1", limit_s=400)
     print(output)

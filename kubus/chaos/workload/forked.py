@@ -13,6 +13,7 @@ import signal
 import socket
 import stat
 import sys
+import tempfile
 import threading
 import time
 import warnings
@@ -28,6 +29,7 @@ from kubus.runtime.process import forking
 
 PARENT_POLL_S = 1.0  # a child outlives a killed parent for at most this long
 CHUNK_BYTES = 2**16
+RESOLV_CONF = "/etc/resolv.conf"
 
 
 @dataclass(frozen=True)
@@ -36,8 +38,9 @@ class ClientEnvironment:
 
     network_pid: int = 0
     variables: Mapping[str, str] = field(default_factory=dict)
+    dns: tuple[str, str] | None = None  # the address of the cluster's DNS server, and its domain
 
-    def enter(self) -> None:
+    def enter(self, pod_namespace: str) -> None:
         """Raises OSError."""
         os.environ.update(self.variables)
         for kind in ("user", "net") if self.network_pid else ():
@@ -45,6 +48,16 @@ class ClientEnvironment:
             if os.path.exists(own := f"/proc/self/ns/{kind}") and not os.path.samefile(path, own):
                 with open(path, "rb") as namespace:
                     libc.setns(namespace.fileno(), path)
+        if self.network_pid and self.dns and pod_namespace and os.geteuid() == 0 and os.path.exists(RESOLV_CONF):
+            _resolve_as_pod(*self.dns, pod_namespace)
+
+
+def _resolve_as_pod(server: str, domain: str, namespace: str) -> None:
+    """Replace resolv.conf for this process alone, because many drivers follow the host names that members advertise."""
+    libc.unshare_mounts()
+    with tempfile.NamedTemporaryFile("w", buffering=1) as file:
+        file.write(f"nameserver {server}\nsearch {namespace}.svc.{domain} svc.{domain} {domain}\noptions ndots:5\n")
+        libc.mount(file.name, RESOLV_CONF, libc.MS_BIND)
 
 
 async def call_forked(job: Job, environment: ClientEnvironment, timeout_s: float | None) -> Any:
@@ -102,7 +115,7 @@ def _run_child(job: Job, environment: ClientEnvironment, reply_descriptor: int, 
 def _reply(job: Job, environment: ClientEnvironment, descriptor: int, parent_pid: int) -> int:
     try:
         _release_connections(descriptor)
-        environment.enter()  # before any thread starts
+        environment.enter(job.member.namespace)  # before any thread starts
         threading.Thread(target=_exit_with_parent, args=(parent_pid,), daemon=True).start()
         reply = msgspec.json.encode((job.run(), ""))
     except BaseException as error:  # noqa: BLE001 - the parent reports it
