@@ -6,6 +6,7 @@ with later times and new values on the same keys. The exit status is 1 if a targ
 """
 
 import asyncio
+import dataclasses
 import random
 import sys
 import tempfile
@@ -23,6 +24,7 @@ from kubus.chaos.history.checks import judge
 from kubus.chaos.history.operations import History
 from kubus.chaos.observations import WorkloadRecord
 from kubus.chaos.timeline import Timeline, TimelineRecorder
+from kubus.chaos.workload.client import Job
 from kubus.chaos.workload.forked import ClientEnvironment, call_forked
 from kubus.chaos.workload.runner import REGISTERS, WorkloadRunner
 from tests.bench.figures import SHORT_ROUNDS, Figures, medians, rounded, sized
@@ -54,15 +56,16 @@ WORKLOAD = kubus.Workload(Driver.write, Driver.read, connect=Driver, model="regi
 async def measure_bare_rate(member: kubus.Member) -> float:
     keys = [f"bare-{random.random()}" for _ in range(REGISTERS)]
 
-    def count_calls(is_writer: bool) -> int:
-        driver, count, end_s = Driver(member), 0, time.monotonic() + BARE_S
+    def count_calls(is_writer: bool, driver: Driver, _key: str) -> int:
+        count, end_s = 0, time.monotonic() + BARE_S
         while time.monotonic() < end_s:
             count += 1
             driver.write(keys[count % REGISTERS], count) if is_writer else driver.read(keys[count % REGISTERS])
         return count
 
     loops = [partial(count_calls, is_writer) for is_writer in [True, False] * WORKLOAD.clients]
-    return sum(await asyncio.gather(*(call_forked(loop, ClientEnvironment(), None) for loop in loops))) / BARE_S
+    jobs = [Job("read", dataclasses.replace(WORKLOAD, read=loop), member, "") for loop in loops]  # one unrecorded call
+    return sum(await asyncio.gather(*(call_forked(job, ClientEnvironment(), None) for job in jobs))) / BARE_S
 
 
 async def record(member: kubus.Member, count: int) -> tuple[History, float]:
