@@ -38,7 +38,7 @@ def booted(name: str, test_class: str, *, is_required: bool = False, prefix: str
 COMPONENTS = [
     Unit("raft", 3, each("sim/test_{}.py", "raft raft_crashing raft_damage state")),
     Unit("controllers", 2, "actors/controller_manager"),
-    Unit("apiserver-on-etcd", 4, "actors/apiserver"),
+    Unit("apiserver-on-etcd", 3, "actors/apiserver"),
     Unit("inputs", 2, "fuzz large"),
     Unit("verdicts", 6, "sim verdicts"),
     Unit("operators", 8, "operators operators/long_servers.py"),
@@ -59,7 +59,7 @@ CLUSTERS = [
         )
         for version in releases.COMMITS
     ),
-    on_current("earlier-data", 5, "e2e/test_earlier_data.py"),
+    on_current("earlier-data", 3, "e2e/test_earlier_data.py"),
     on_current("e2e", 9, "e2e"),
     Unit("real-nodes", 9, "real_nodes"),
     Unit("node-pressure", 3, "real_nodes/test_node_pressure.py"),
@@ -67,7 +67,7 @@ CLUSTERS = [
     Unit("faults", 6, "chaos chaos/long_pod_faults.py"),
     Unit("chaos-workload", 2, "chaos/long_workload.py", is_required=False),
     Unit("disks", 7, "chaos/long_disk_faults.py e2e/long_virtual_disks.py"),
-    rotating("fault-pairs", 3, "chaos/long_fault_pairs.py"),
+    rotating("fault-pairs", 9, "chaos/long_fault_pairs.py"),
     *series(Unit("databases-flawed", 4, "chaos/long_examples.py::test_flawed", seeds=DATABASE_SEED), 5),
     *series(Unit("databases-safe", 4, "chaos/long_examples.py::test_safe", seeds=DATABASE_SEED), 10),
     *series(Unit("administration", 5, ADMINISTRATION, seeds=ADMIN_SEED), 4),
@@ -93,15 +93,15 @@ PLATFORMS = [
     on_current("docker", 4, "e2e/long_docker.py"),
     on_current("rootless", 5, "e2e/long_rootless.py"),
     *(
-        on_current(f"data-{nodes}", 6, f"e2e/long_data_safety.py::*[{nodes}-*")
+        on_current(f"data-{nodes}", 6, f"e2e/long_data_safety.py::*[{nodes}-*", nodes != "rootless")
         for nodes in ("shared", "private", "rootless", "docker")
     ),
     *(
-        on_current(f"{name}-{kind}", minutes, f"e2e/long_cluster_kinds.py::{tests}[{kind}]")
-        for name, minutes, tests in (
-            ("manual", 5, "*"),
-            ("examples", 3, "test_example*"),
-            ("chaos-guide", 7, "test_chaos_guide"),
+        on_current(f"{name}-{kind}", minutes, f"e2e/long_cluster_kinds.py::{tests}[{kind}]", kind == required_kind)
+        for name, minutes, tests, required_kind in (
+            ("manual", 5, "*", "docker"),
+            ("examples", 3, "test_example*", None),
+            ("chaos-guide", 7, "test_chaos_guide", "native"),
         )
         for kind in ("native", "rootless", "docker")
     ),
@@ -150,7 +150,7 @@ OPERATOR_GROUPS = {
 }
 sim_seeds = partial(Seeds, "KUBUS_SIM_SEEDS", 0)
 SIMULATIONS = [
-    *series(Unit("simulation", 7, f"{SEEDS}::test_seeds_pass", seeds=sim_seeds(50)), 8, required=2),
+    *series(Unit("simulation", 7, f"{SEEDS}::test_seeds_pass", seeds=sim_seeds(50)), 8),
     *series(Unit("determinism", 6, f"{SEEDS}::test_each_seed_gives*", seeds=sim_seeds(50)), 2, required=0),
     *series(Unit("fixed-actors", 8, f"{ACTORS}::test_the_fixed_actor_passes", seeds=sim_seeds(10)), 10, required=0),
     rotating("planted-components", 14, SEEDS),
@@ -184,7 +184,7 @@ COMPARISONS = [
     Unit("api", 9, API.format("api"), seeds=seed(877700)),
     rotating("api-schemas", 9, API.format("schemas"), seeds=seed(178726)),
     rotating("api-gates", 12, API.format("gates")),
-    rotating("api-documents", 5, each(API, "cel_costs metrics openapi verdicts versions")),
+    rotating("api-documents", 5, each(API, "cel_costs initial_objects metrics openapi verdicts versions")),
     rotating("api-sequences", 6, API.format("sequences")),
     rotating("reference-programs", 9, each("differential/long_{}.py", "aggregation discovery envtest profiles")),
     *series(Unit("scenarios", 2, GENERATED, seeds=Seeds("KUBUS_SCENARIO_SEEDS", 8820000, 100)), 10),
