@@ -239,3 +239,48 @@
   patterns:
     - '^deleted: only in kubus: status\.conditions\.(Containers)?Ready\.reason = "PodFailed"'
     - '^deleted: only in reference: status\.conditions\.(Containers)?Ready\.(reason = "ContainersNotReady|message = "containers with)'
+
+# Exec and attach. A difference is described as "streams: SIDE CASE: FIELD is VALUE, not VALUE"; see node/long_streams.py.
+
+- id: too-few-spdy-streams
+  suite: node
+  reason: upstream-bug
+  summary: An exec or attach that opens fewer SPDY streams than its URL requests fails after 30 seconds.
+  evidence: With kubelet 1.34.3, nothing runs, and the session stays open without an error
+  patterns:
+    - "^streams: kubus .* [(]lacking.*: (ended is True|status is '(Failure BadRequest|the client did not open .*)', not '')"
+
+- id: too-many-spdy-streams
+  suite: node
+  reason: upstream-bug
+  summary: An exec or attach that opens more SPDY streams than its URL requests gets its output.
+  evidence: With kubelet 1.34.3, a race decides which streams are connected, and the session outlives its command
+  patterns:
+    - "^streams: kubus .*surplus.*: (std(out|err) is .*, not ''|container is 'received')"
+    - "^streams: kubus exec .*surplus.*: (ended is True|container is 'ran .*, not 'ran )"
+    - "^streams: kubus attach .*surplus.*: (ended is False|status is '', not 'Success')"
+
+- id: attach-with-the-wrong-tty
+  suite: node
+  reason: upstream-bug
+  summary: An attach works even if its `tty` option differs from that of the container.
+  evidence: With kubelet 1.34.3, it hangs, loses a stream or fails with an internal error
+  patterns:
+    - "^streams: .*wrong-tty.*: (std(out|err) is .*, not ''|container is 'received'|code is .*, not 500)"
+    - "^streams: .* websocket offer=v5.*wrong-tty.*: (ended is|code is 500|status is '(Success)?', not 'Failure Internal)"
+
+- id: errors-of-the-first-spdy-protocol
+  suite: node
+  reason: upstream-bug
+  summary: A failed command is also reported with the oldest SPDY protocol, `channel.k8s.io`.
+  evidence: With kubelet 1.34.3, the client receives nothing on the error stream
+  patterns: ["^streams: kubus .* SPDY/3.1 offer=channel.* status is '(command terminated|Internal error).*, not ''"]
+
+- id: websocket-without-stdin
+  suite: node
+  reason: upstream-bug
+  summary: Over WebSocket, an attach or an exec with a terminal returns its output even without stdin.
+  evidence: With kubelet 1.34.3, the output is lost unless the protocol is `v5.channel.k8s.io`
+  patterns:
+    - "^streams: kubus exec .* websocket (?!.*(v5|stdin)).*tty .* stdout is 'OUT ERR', not ''"
+    - "^streams: kubus attach (pipes|terminal) websocket (?!.*(v5|stdin)).*: (ended is False|status is '', not 'Success'|std(out|err) is .*, not '')"

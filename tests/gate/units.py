@@ -184,13 +184,14 @@ COMPARISONS = [
     Unit("api", 9, API.format("api"), seeds=seed(877700)),
     rotating("api-schemas", 9, API.format("schemas"), seeds=seed(178726)),
     rotating("api-gates", 12, API.format("gates")),
-    rotating("api-documents", 5, each(API, "cel_costs initial_objects metrics openapi verdicts versions")),
+    rotating("api-documents", 7, each(API, "cel_costs initial_objects metrics openapi verdicts versions")),
     rotating("api-sequences", 6, API.format("sequences")),
     rotating("reference-programs", 9, each("differential/long_{}.py", "aggregation discovery envtest profiles")),
     *series(Unit("scenarios", 2, GENERATED, seeds=Seeds("KUBUS_SCENARIO_SEEDS", 8820000, 100)), 10),
     rotating("scenarios-written", 10, each(SCENARIOS, "scenarios controller_gates deletion_watches denied_writes")),
     *series(Unit("pods", 5, PODS, seeds=Seeds("KUBUS_NODE_SEEDS", 145686920, 30)), 10),
     Unit("reference-kubelet", 3, "differential/node/long_node.py"),
+    rotating("reference-streams", 6, "differential/node/long_streams.py", has_current_programs=True),
     *(
         Unit(f"libraries-{version}", 9, f"{LIBRARIES}::*[{version}]", version == "1.37", seed(479753))
         for version in ("1.35", "1.36", "1.37", "1.38")
