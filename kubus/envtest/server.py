@@ -111,7 +111,8 @@ class EnvtestApiServer(ApiServerActor):
         server.tokens.default_audiences = options.audiences
         if options.allows_anonymous and not self._configures_anonymous_access():
             server.anonymous_paths = None
-        for obj in (self._client_ca_config_map(), *self._endpoint_objects()):
+        self._extensions.auth_config_map = self._client_ca_config_map()  # so that it returns after a deletion
+        for obj in (self._extensions.auth_config_map, *self._endpoint_objects()):
             path = _COLLECTION_PATHS[obj["kind"]]
             if await self._write_as_apiserver("POST", path, obj) == 409:
                 await self._write_as_apiserver("PUT", f"{path}/{obj['metadata']['name']}", obj)
