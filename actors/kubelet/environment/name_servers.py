@@ -5,13 +5,13 @@ If the Service belongs to the built-in DNS server and none runs on this machine,
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
 from kubus.api.addresses import has_dns
 from kubus.api.cluster_dns import address_of, is_builtin_dns
 from kubus.api.config import ClusterConfig, NodeConfig
-from kubus.api.machine.resolver import Dns, node_dns
+from kubus.api.machine.resolver import Dns, is_unreachable, node_dns
 
 if TYPE_CHECKING:
     from kubus.api_types.core_v1 import Service
@@ -36,6 +36,18 @@ class NameServers:
 
     def node_dns_config(self) -> Dns:
         return node_dns(self.resolver)
+
+    def node_dns_for_pod_network(self, service: Service | None) -> Dns:
+        """Return the node's settings for a Pod with its own network, in which a loopback address is the Pod itself.
+
+        Docker's name server has such an address. The built-in DNS server stands in for it, because it runs in the
+        node's network and forwards to it. Another cluster DNS server is a Pod, and would forward to itself.
+        """
+        node = self.node_dns_config()
+        if self.resolver is not None or not is_unreachable(node.servers):
+            return node
+        address = address_of(service) if service is not None and self.has_dns and is_builtin_dns(service) else ""
+        return replace(node, servers=(address,)) if address else node
 
 
 def name_servers(cluster: ClusterConfig, name: str, node: NodeConfig) -> NameServers:

@@ -236,7 +236,9 @@ class PodFiles(PodFileManager):
         if is_missing and uses_cluster_dns(pod) and self._record_event is not None:
             message = f"The Service {DNS_SERVICE} does not exist, so this Pod gets the name servers of its node."
             self._record_event(pod, "Warning", "MissingClusterDNS", message)
-        return pod_dns_config(pod, cluster, self._domain, self._name_servers.node_dns_config())
+        servers = self._name_servers
+        node = servers.node_dns_config() if pods.is_host_network(pod) else servers.node_dns_for_pod_network(service)
+        return pod_dns_config(pod, cluster, self._domain, node)
 
     def image_pull_credentials(self, pod: Pod, reference: str) -> Sequence[ImageAuth]:
         return credentials_for_image(reference, (secret for _, secret in self._pull_secrets(pod) if secret is not None))
