@@ -5,6 +5,7 @@ from collections.abc import Sequence
 
 from kubus.containerd.call import READ_TIMEOUT_S, Call
 from kubus.containerd.proto import cri_pb2 as cri
+from kubus.containerd.proto import images_pb2
 from kubus.node.errors import ContainerRuntimeError, NotInRuntimeError, RuntimeRejectedError
 from kubus.node.images.image_names import PAUSE_IMAGE
 from kubus.node.images.pull_errors import classify_pull_error
@@ -48,6 +49,11 @@ class ImageStore:
             await self._call(
                 "RemoveImage", cri.RemoveImageRequest(image=cri.ImageSpec(image=image_id)), REMOVE_TIMEOUT_S
             )
+
+    async def remove_tag(self, tag: str) -> None:
+        """Remove one name of an image. The CRI can only remove all of them."""
+        with contextlib.suppress(NotInRuntimeError):
+            await self._call("Images.Delete", images_pb2.DeleteImageRequest(name=tag), REMOVE_TIMEOUT_S)
 
 
 def parse_image(message: cri.Image) -> Image:

@@ -22,6 +22,7 @@ from kubus.images.stale_builds import scratch_directory
 from kubus.node.errors import ContainerRuntimeError
 from kubus.node.images.image_names import full_name_of, is_valid_reference
 from kubus.node.images.tar_reader import CHUNK_BYTES
+from kubus.runtime.process.open_files import CONTAINER_OPEN_FILES, raise_open_files_limit
 from kubus.runtime.system.output_files import check_can_overwrite, open_output_file
 
 OUTPUT_FILE_MODE = 0o666  # before the umask
@@ -84,6 +85,7 @@ def build_image(
     uses the syntax of `--secret`. A RUN moves the whole process into a node's network namespace and a private mount
     namespace, so the process should do nothing else.
     """
+    raise_open_files_limit(CONTAINER_OPEN_FILES)  # RUN inherits it
     try:
         plan = load_dockerfile(folder, dockerfile, arguments, target)
         known = read_secrets(secrets)

@@ -30,12 +30,12 @@ class BuildContext:
     def __init__(self, folder: Path, dockerfile: Path | None) -> None:
         """Load the context's .dockerignore, which excludes itself if there is no Dockerfile. Raises BuildError."""
         self.folder = folder.resolve()
-        self._ignore_file = _find_ignore_file(folder, dockerfile)
-        patterns = read_text(self._ignore_file).split("\n") if self._ignore_file else []
+        self.ignore_file = _find_ignore_file(folder, dockerfile)
+        patterns = read_text(self.ignore_file).split("\n") if self.ignore_file else []
         try:
             self._ignored = PatternMatcher(patterns if dockerfile else [*patterns, IGNORE_FILE])
         except ValueError as error:
-            raise BuildError(f"{self._ignore_file}: {error}") from error
+            raise BuildError(f"{self.ignore_file}: {error}") from error
         self._inodes: dict[tuple[int, int], Path] = {}
 
     def match_source(self, source: str) -> list[tuple[str, str]]:
@@ -53,7 +53,7 @@ class BuildContext:
         if not self.exists(wanted):
             raise BuildError(f'"/{wanted}": not found in {self.folder}')
         if self._is_excluded(wanted):
-            raise BuildError(f'"/{wanted}": not found in {self.folder} ({self._ignore_file} excludes it)')
+            raise BuildError(f'"/{wanted}": not found in {self.folder} ({self.ignore_file} excludes it)')
         return [(wanted, self._follow_unless_excluded(wanted))]
 
     def exists(self, path: str) -> bool:
@@ -106,7 +106,7 @@ class BuildContext:
     def _follow_unless_excluded(self, path: str) -> str:
         target = self.resolve_links(path)
         if self._is_excluded(target):
-            raise BuildError(f'"/{path}" leads to "/{target}", which {self._ignore_file} excludes')
+            raise BuildError(f'"/{path}" leads to "/{target}", which {self.ignore_file} excludes')
         return target
 
     def _is_real_directory(self, path: str) -> bool:

@@ -263,14 +263,14 @@ def load_dockerfile(
     """Return the validated Dockerfile for a build context. Raises BuildError."""
     if not folder.is_dir():
         raise BuildError(f"{folder} is not a directory")
-    path = dockerfile or _find_default_dockerfile(folder)
+    path = dockerfile or find_default_dockerfile(folder)
     plan = _parse_dockerfile(read_text(path) if path else IMPLICIT_DOCKERFILE, path, arguments or {}, target)
     plan.required_stages()
     plan.source_date_epoch()
     return replace(plan, mtime=(path or folder).stat().st_mtime)
 
 
-def _find_default_dockerfile(folder: Path) -> Path | None:
+def find_default_dockerfile(folder: Path) -> Path | None:
     """Return the default Dockerfile, or None.
 
     Raises BuildError if only a similarly named file exists, because the build would silently just copy the directory.

@@ -8,7 +8,7 @@ import contextlib
 import time
 from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
 from contextlib import asynccontextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -22,7 +22,7 @@ from kubus.containerd.unsynced_images import flush_layers_to_disk
 from kubus.images.stale_builds import scratch_directory
 from kubus.node.errors import ContainerRuntimeError
 from kubus.node.images.archive import ArchiveError
-from kubus.node.images.image_names import PAUSE_IMAGE
+from kubus.node.images.image_names import PAUSE_IMAGE, full_name_of
 from kubus.node.images.pull_records import PullRecords
 from kubus.node.paths import PULL_RECORDS_DIR
 from kubus.node.records import Container, Image, image_ids_in_use
@@ -152,36 +152,50 @@ async def list_images(data_dir: Path) -> list[ImageListRow]:
 
 
 async def remove_images(data_dir: Path, names: Sequence[str], *, force: bool = False) -> list[ImageListRow]:
-    """Remove images from every node that has them, and return the removed images.
+    """Remove tags or images from every node that has them, and return the removed names.
 
     Raises ImageCommandError without removing anything if no node has one of them, or if one is in use and `force` is
     not set.
     """
-    nodes, found = find_containerd_nodes(data_dir, allow_docker_only=True), dict[str, list[Image]]()
+    nodes, found = find_containerd_nodes(data_dir, allow_docker_only=True), dict[str, dict[str, Image]]()
     missing, docker_nodes = set(names), _docker_images_by_node(data_dir)
     for node, docker in docker_nodes.items():
         with _add_node_name_to_errors(node):
             by_name = await docker.find_removable(names)
         missing -= by_name.keys()
-        found[node] = list({image.id: image for image in by_name.values()}.values())
+        found[node] = by_name
     for paths in nodes:
         async with connect_to_containerd(paths) as call:
             by_name = {name: image for name in names if (image := await ImageStore(call).status(name)) is not None}
             if not force and (reason := await _fetch_image_in_use_reason(call, by_name)):
                 raise ImageCommandError(f"node {paths.node}: {reason}; use --force to remove it anyway")
         missing -= by_name.keys()
-        found[paths.node] = list({image.id: image for image in by_name.values()}.values())
+        found[paths.node] = by_name
     if missing:
         raise ImageCommandError(f"no node of {data_dir} has {', '.join(sorted(missing))}; see `kubus image list`")
+    rows: list[ImageListRow] = []
     for paths in nodes:
         async with connect_to_containerd(paths) as call:
-            for image in found[paths.node]:
-                await ImageStore(call).remove(image.id)
+            rows += image_list_rows(paths.node, await _remove_names(ImageStore(call), found[paths.node]))
     for node, docker in docker_nodes.items():
         with _add_node_name_to_errors(node):
-            for image in found[node]:
-                await docker.remove(image.id)
-    return [row for node, images in found.items() for row in image_list_rows(node, images)]
+            rows += image_list_rows(node, await _remove_names(docker, found[node]))
+    return rows
+
+
+async def _remove_names(store: "ImageStore | DockerImages", by_name: Mapping[str, Image]) -> list[Image]:
+    """Return the images with the tags that they have lost. An image stays if only some of its tags are named."""
+    removed = []
+    for image in {image.id: image for image in by_name.values()}.values():
+        named = {full_name_of(name) for name in by_name if by_name[name].id == image.id}
+        if named < set(map(full_name_of, image.tags)):
+            for tag in named:
+                await store.remove_tag(tag)
+            removed.append(replace(image, tags=sorted(named)))
+        else:
+            await store.remove(image.id)
+            removed.append(image)
+    return removed
 
 
 async def _fetch_image_in_use_reason(call: Call, wanted: Mapping[str, Image]) -> str:

@@ -195,6 +195,12 @@ class DockerImages:
             if record.image_id == image_id:
                 await self._remove_name(record)
 
+    async def remove_tag(self, tag: str) -> None:
+        """Remove one tag that Kubus gave to an image."""
+        for record in self._read_records():
+            if record.name == full_name_of(tag):
+                await self._remove_name(record)
+
     async def remove_all(self) -> None:
         """Remove all image tags that Kubus added, except the last tag of an image that a container still uses."""
         for record in sorted(self._read_records(), key=lambda record: not record.name):

@@ -103,7 +103,8 @@ def build(
     echo(f"{name}  {image_id}")
     if output is None:
         _warn_about_latest_tag(name)
-        _restart_outdated_workloads(data_dir, name, image_id, restart)
+        if restart or lock_holder_pid(data_dir):  # Docker runs without the cluster
+            restart_outdated_workloads(data_dir, name, image_id, restart)
 
 
 def _warn_about_latest_tag(name: str) -> None:
@@ -113,7 +114,7 @@ def _warn_about_latest_tag(name: str) -> None:
         echo(warning, err=True)
 
 
-def _restart_outdated_workloads(data_dir: Path, name: str, image_id: str, restart: bool | None) -> None:
+def restart_outdated_workloads(data_dir: Path, name: str, image_id: str, restart: bool | None) -> None:
     """Report the workloads that run an earlier build of an image, and restart them if the user agrees."""
     from kubus.api.client import ApiClient
     from kubus.api.errors import ApiError
@@ -144,7 +145,7 @@ def _restart_outdated_workloads(data_dir: Path, name: str, image_id: str, restar
             await workloads.restart_workload(api, workload)
             echo(f"Restarted {workload}.", err=True)
 
-    if restart is False or (restart is None and not lock_holder_pid(data_dir)):  # Docker runs without the cluster
+    if restart is False:
         return
     run_with_api_client(data_dir, find_outdated)
     if outdated and (restart or _confirm_restart(", ".join(map(str, outdated)))):
@@ -212,8 +213,9 @@ def list_images(data_dir: Path) -> None:
 def remove_images(names: tuple[str, ...], data_dir: Path, force: bool) -> None:
     """Remove images from every node.
 
-    All names of each image are removed. An image that a running or stopped container uses is removed only with --force.
-    On a node that uses Docker, --force has no effect.
+    A tag removes only that tag, and the image with its last one. An ID removes the image with all its names. An image
+    that a running or stopped container uses is removed only with --force. On a node that uses Docker, --force has no
+    effect.
     """
     from kubus.images import image_commands
 

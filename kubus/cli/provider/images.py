@@ -2,15 +2,23 @@
 
 import os
 import shutil
+import subprocess
+import sys
 import tempfile
+from pathlib import Path
+from typing import IO
 
 import click
 
 from kubus.cli.provider.invocation import Invocation
+from kubus.cli.shared_options import echo_data, exit_on_error
 from kubus.cluster import exits
 from kubus.cluster.provider import docker
 from kubus.cluster.provider.docker import ProviderError
+from kubus.cluster.provider.resources import csv_row
 from kubus.node.images.image_names import with_default_tag
+
+MAX_SECRET_BYTES = 100 * 1024  # a secret travels in an environment variable, which Linux limits to 128 KiB
 
 
 def on_each_worker(call: Invocation) -> int:
@@ -27,25 +35,72 @@ def import_image(call: Invocation) -> int:
             with click.open_file(source, "rb") as stream:
                 shutil.copyfileobj(stream, archive)
             archive.flush()
-        else:
-            docker.run("save", f"--output={archive.name}", "--", with_default_tag(source))
+        # The `docker` of a snap package cannot open this process's temporary files.
+        elif subprocess.call(docker.command("save", "--", with_default_tag(source)), stdout=archive):
+            raise ProviderError(f"{source} is not a file, and `docker save` did not export it")
         call.values["archive"] = archive.name
         return on_each_worker(call)
 
 
 def build_image(call: Invocation) -> int:
-    """Build on the first worker. With several workers, pass the image to each as an archive."""
-    from kubus.cli.nodes.image import import_archive
+    """Build on the first worker, and restart the workloads from here, because a worker may not."""
+    from kubus.cli.nodes.image import restart_outdated_workloads
+    from kubus.images.errors import BuildError
 
     call.variables |= {name: os.environ[name] for name in call.values.get("arguments", ()) if name in os.environ}
-    builder, *others = call.machines("kubelet")
-    if not others or "output" in call.values:
-        return call.run(builder)
-    if call.values.get("restart"):
-        raise ProviderError("--restart is not available with several workers in containers", exits.USAGE)
+    with exit_on_error(BuildError, OSError):
+        _select_context(call)
+        _pass_secrets(call)
+    if "output" in call.values:
+        return call.run(call.first("kubelet"))
+    name, restart = call.values["name"], call.values.get("restart")
+    call.values["restart"] = False
+    with tempfile.TemporaryFile() as output:
+        if failure := _build_for_all_workers(call, output):
+            return failure
+        output.seek(0)
+        echo_data(result := output.read().decode(), nl=False)
+    restart_outdated_workloads(call.data_dir, name, result.split()[-1], restart)
+    return exits.OK
+
+
+def _build_for_all_workers(call: Invocation, output: IO[bytes]) -> int:
+    """With several workers, pass the image to each as an archive. `output` receives the image's name and ID."""
+    from kubus.cli.nodes.image import import_archive
+
+    if len(call.machines("kubelet")) == 1:
+        return call.run(call.first("kubelet"), output=output)
     with tempfile.NamedTemporaryFile(prefix="kubus-", suffix=".tar") as archive:
         call.values["output"] = archive.name
-        if failure := call.run(builder):
+        if failure := call.run(call.first("kubelet"), output=output):
             return failure
         call.name, call.command, call.values = "image import", import_archive, {"archive": archive.name}
-        return on_each_worker(call)
+        call.variables, call.members = {}, {}
+        return call.run_on_each("kubelet", output=sys.stderr.buffer)
+
+
+def _select_context(call: Invocation) -> None:
+    """Send only what the ignore file leaves, with that file and the Dockerfile. Raises BuildError and OSError."""
+    from kubus.images.context import BuildContext
+    from kubus.images.dockerfile import find_default_dockerfile
+
+    folder, named = Path(os.path.abspath(call.values["folder"])), call.values.get("file")
+    dockerfile = Path(os.path.abspath(named)) if named else find_default_dockerfile(folder)
+    context = BuildContext(folder, dockerfile)
+    call.members = {path: [] for path in (dockerfile, context.ignore_file) if path}
+    call.members[folder] = [name for name in context.walk(".") if folder / name not in call.members]
+
+
+def _pass_secrets(call: Invocation) -> None:
+    """Use environment variables, so that no secret is written to a container's disk. Raises BuildError."""
+    from kubus.images.build_secrets import read_secrets
+
+    options = []
+    for number, (name, secret) in enumerate(read_secrets(call.values.get("secrets", ())).items()):
+        text, variable = secret.decode(errors="replace"), f"KUBUS_SECRET_{number}"
+        if text.encode() != secret or "\0" in text or len(secret) > MAX_SECRET_BYTES:
+            limit = f"UTF-8 text of at most {MAX_SECRET_BYTES} bytes"
+            raise ProviderError(f"--secret {name}: with nodes in containers, a secret must be {limit}")
+        call.variables[variable] = text
+        options.append(csv_row([f"id={name}", f"env={variable}"]))
+    call.values["secrets"] = options

@@ -62,12 +62,14 @@ class Invocation:
 
     values     the typed parameters, which a route may change
     variables  the environment variables that the command receives
+    members    paths that the command receives, each with only these relative paths below it
     """
 
     def __init__(self, context: click.Context, data_dir: Path) -> None:
         self.name, self.command, self.data_dir = command_name(context), context.command, data_dir
         self.record, self.values = record.load(data_dir), typed_values(context)
         self.variables = {name: os.environ[name] for name in PASSED_VARIABLES if name in os.environ}
+        self.members: dict[Path, list[str]] = {}
         if warning := self.record.describe_release_mismatch():
             echo(warning, err=True)
         self._running = resources.running_containers(self.record)
@@ -104,21 +106,21 @@ class Invocation:
             with forwarding_signals(sessions):
                 return max([session.finish() for session in sessions])
 
-    def run_on_each(self, role: str = "") -> int:
+    def run_on_each(self, role: str = "", output: IO[bytes] | None = None) -> int:
         """Run on one machine after the other, also if one fails, with headings on the standard error."""
         machines, status = self.machines(role), exits.OK
         for machine in machines:
             is_running = self.is_running(machine)
             if len(machines) > 1:
                 echo(f"== {self.record.container(machine)}{'' if is_running else ' is not running'}", err=True)
-            status = max(status, self.run(machine) if is_running else exits.FAILURE)
+            status = max(status, self.run(machine, output=output) if is_running else exits.FAILURE)
         return status
 
     @contextlib.contextmanager
     def _sessions(self, machines: Sequence[Machine]) -> Iterator[list[Session]]:
         containers = list(map(self.container, machines))
         with contextlib.ExitStack() as stack:
-            yield [stack.enter_context(Session(container)) for container in containers]
+            yield [stack.enter_context(Session(container, self.members)) for container in containers]
 
 
 def _is_foreground_terminal() -> bool:

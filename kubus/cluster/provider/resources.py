@@ -114,14 +114,21 @@ class Creator:
     def run_in_volume(self, volume: str, program: str, *arguments: str) -> bytes:
         """Run a program of the node image in an existing volume, which needs no running node. Return its output."""
         record = self._record
-        mount = _csv_row(["type=volume", f"source={volume}", f"target={record.data_dir}"])
+        mount = csv_row(["type=volume", f"source={volume}", f"target={record.data_dir}"])
         options = [f"--label={_label(record)}", f"--label={DOCKER_MACHINE_LABEL}={NO_MACHINE}", f"--mount={mount}"]
         options += ["--rm", "--network=none", "--pull=never", f"--workdir={record.data_dir}", f"--entrypoint={program}"]
         return self.run("run", *options, record.image, *arguments)
 
     def create_kind_network(self) -> None:
-        if KIND_NETWORK not in docker.lines("network", "ls", "--format={{.Name}}"):
-            self.run("network", "create", *docker.mtu_options(), KIND_NETWORK)
+        def exists() -> bool:
+            return KIND_NETWORK in docker.lines("network", "ls", "--format={{.Name}}")
+
+        try:
+            if not exists():
+                self.run("network", "create", *docker.mtu_options(), KIND_NETWORK)
+        except ProviderError:
+            if not exists():  # otherwise another cluster was faster
+                raise
 
     def connect_to_kind_network(self, container: str) -> None:
         """The cluster's own traffic stays on its network, because kind's allows no fixed addresses."""
@@ -146,7 +153,7 @@ def container_options(record: Record, machine: Machine) -> list[str]:
         f"--hostname={machine.name}",
         f"--network={record.network}",
         f"--ip={layout.address_of(record.subnet, machine.number)}",
-        f"--mount={_csv_row(volume)}",
+        f"--mount={csv_row(volume)}",
         f"--volume={KERNEL_MODULES}:{KERNEL_MODULES}:ro",
         *("--privileged", "--cgroupns=private", "--init=false", "--tmpfs=/run:exec", "--pull=never"),
         *("--restart=unless-stopped", f"--stop-timeout={STOP_TIMEOUT_S}"),
@@ -163,7 +170,7 @@ def _label(record: Record) -> str:
     return f"{DOCKER_CLUSTER_LABEL}={record.cluster_id}"
 
 
-def _csv_row(fields: Sequence[str]) -> str:
+def csv_row(fields: Sequence[str]) -> str:
     text = io.StringIO()
     csv.writer(text, lineterminator="").writerow(fields)
     return text.getvalue()

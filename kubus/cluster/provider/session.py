@@ -27,7 +27,9 @@ class Session:
     A file that the command may replace is copied in too, so that it decides by its own rules whether it may.
     """
 
-    def __init__(self, container: str) -> None:
+    def __init__(self, container: str, members: Mapping[Path, Sequence[str]] | None = None) -> None:
+        """`members` names further paths to copy in, each with the only relative paths to take from it."""
+        self._members = members or {}
         self._container, self._directory = container, f"/var/tmp/kubus-{secrets.token_hex(4)}"
         self._files: dict[Path, object] = {}  # with their fingerprints before the command
         self._process: subprocess.Popen[bytes] | None = None
@@ -52,7 +54,9 @@ class Session:
         output: IO[Any] | None = None,
     ) -> None:
         if self._files:
-            copy_into(self._container, f"{self._directory}/files", self._files)
+            copy_into(
+                self._container, f"{self._directory}/files", {**self._files, **self._members}, members=self._members
+            )
         options = ["--interactive"] * (has_terminal or reads_input) + ["--tty"] * has_terminal
         options += [f"--env={name}" for name in variables]  # the values stay out of the process list
         run = ("kubus-node", "run", self._directory, os.getcwd(), "kubus", *words)

@@ -58,3 +58,13 @@ class UpdateImageRequest(_message.Message):
 class UpdateImageResponse(_message.Message):
     __slots__ = ()
     def __init__(self) -> None: ...
+
+class DeleteImageRequest(_message.Message):
+    __slots__ = ("name",)
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    name: str
+    def __init__(self, name: _Optional[str] = ...) -> None: ...
+
+class DeleteImageResponse(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...

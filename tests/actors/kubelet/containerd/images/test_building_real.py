@@ -49,6 +49,10 @@ def test_pod_runs_an_image_built_from_a_directory(real_cluster: Cluster, tmp_pat
     assert "Dockerfile:5: RUN mv hello run" in stderr and "\nmoved\nDockerfile:6: RUN" in stderr
     build = ("image", "build", str(tmp_path), "second:1", "--file", str(tmp_path / "second"))
     assert real_cluster.kubus(*build).stdout.startswith("second:1  sha256:")
+    real_cluster.kubus(*(word.replace("second:1", "second:alias") for word in build))
+    assert real_cluster.kubus("image", "remove", "second:alias").stdout.split()[1:] == [
+        "docker.io/library/second:alias"
+    ]
     try:
         real_cluster.apply(POD)
         eventually(lambda: real_cluster.get("pod", "built")["status"]["phase"] == "Succeeded", "it has run", 20)
