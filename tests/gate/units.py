@@ -109,6 +109,7 @@ PLATFORMS = [
     on_current("provider-data", 8, each(PROVIDER + "::test_{}*", "a_default a_snapshot a_nodes_files a_removed")),
     on_current("provider-upgrade", 9, each(PROVIDER + "::test_{}*", "an_upgrade files_that_an_earlier_release")),
     on_current("provider-commands", 6, each(PROVIDER + "::test_{}*", "three_control commands")),
+    on_current("provider-platforms", 6, f"e2e/long_provider_platforms.py {PROVIDER}::test_a_cluster_survives*"),
     on_current("provider-killed", 4, f"{PROVIDER}::test_up_and_purge*", seeds=Seeds("KUBUS_TEST_SEED", 1)),
     rotating("system-docker", 5, "e2e/long_docker.py", repeats="--tier long", variables=ON_DOCKER),
     rotating("system-docker-conformance", 12, "conformance", repeats="-m real", variables=ON_DOCKER),

@@ -3,6 +3,7 @@
 Works on any system that psutil supports. Unavailable values are left empty.
 """
 
+import os
 import platform
 import shutil
 from collections.abc import Mapping
@@ -17,8 +18,11 @@ from kubus.api.machine.data_dir_location import MACHINE_ID
 from kubus.api.machine.own_address import ipv6_on_same_interface, own_address
 from kubus.api.quantity import format_quantity
 from kubus.node.machine import read_text_or_empty
+from kubus.node.standard_paths import MACHINE_NETWORK_NAMESPACE
 from kubus.runtime.system.user_namespace import is_in_user_namespace
 
+ARCHITECTURES = {"x86_64": "amd64", "AMD64": "amd64", "aarch64": "arm64", "arm64": "arm64", "armv7l": "arm"}
+PRODUCT_UUID = Path("/sys/class/dmi/id/product_uuid")
 APPARMOR_ENABLED_PATH = Path("/sys/module/apparmor/parameters/enabled")
 HUGEPAGES_SYSFS_DIR = Path("/sys/kernel/mm/hugepages")
 
@@ -65,9 +69,10 @@ def has_apparmor() -> bool:
 
 def system_info() -> dict[str, str]:
     machine_id = read_text_or_empty(MACHINE_ID)
+    shares_hardware = os.path.exists(MACHINE_NETWORK_NAMESPACE)  # only a node with its own namespaces has this file
     return {
         "machineID": machine_id,
-        "systemUUID": read_text_or_empty(Path("/sys/class/dmi/id/product_uuid")) or machine_id,  # as in Kubernetes
+        "systemUUID": (not shares_hardware and read_text_or_empty(PRODUCT_UUID)) or machine_id,
         "bootID": read_text_or_empty(Path("/proc/sys/kernel/random/boot_id")),
         "kernelVersion": platform.release(),
         "osImage": _os_image(),

@@ -13,6 +13,7 @@ from kubus.cli.shared_options import (
     data_dir_option,
     echo,
     echo_data,
+    exit_on_error,
     fail,
     require_running_cluster,
     with_selected_cluster,
@@ -47,6 +48,8 @@ def command(config: Path | None, data_dir: Path, output: str) -> None:
     Each local node of a running cluster starts a test sandbox with a network. Without a running cluster, a temporary
     cluster does so, unless a sandbox has started before with the same kernel and programs.
 
+    On macOS and with KUBUS_PROVIDER=docker, a new cluster runs in Docker, so the daemon is checked instead.
+
     The exit status is 1 if this machine cannot run real nodes. Simulated nodes run on any machine.
     """
     from kubus.cluster.keys import key_checks
@@ -72,6 +75,9 @@ def command(config: Path | None, data_dir: Path, output: str) -> None:
     resolver = next((wish for wish in wishes if wish is not None), None)
     dual_stack = len(cluster.network.pod_cidrs) > 1
     facts = machine_facts.gather_facts(data_dir, ports, resolver, dual_stack=dual_stack)
+    if existing is None and _prefers_containers():
+        _report(doctor.check_docker_provider(facts, version), output)
+        return
     checks = doctor.evaluate_machine(facts, version)
     if (wanted := cluster if config else recorded) is not None:
         checks += _docker_checks(wanted, data_dir)
@@ -82,6 +88,19 @@ def command(config: Path | None, data_dir: Path, output: str) -> None:
     checks += key_checks.run_credential_checks(data_dir.absolute(), datetime.datetime.now(datetime.UTC))
     if is_up:
         checks += [doctor.Check("firewall", doctor.Verdict.DEGRADED, each) for each in _firewall_problems(data_dir)]
+    _report(checks, output)
+
+
+def _prefers_containers() -> bool:
+    from kubus.cluster.machine import node_choice
+
+    with exit_on_error(node_choice.NodesUnavailableError):
+        return node_choice.preferred_provider() == "docker"
+
+
+def _report(checks: "list[Check]", output: str) -> None:
+    from kubus.cluster.machine import doctor
+
     if output == "json":
         echo_data(json.dumps(with_selected_cluster([check.to_json() for check in checks]), indent=2))
     else:

@@ -24,6 +24,8 @@ MIN_KERNEL = (5, 2)  # for the nftables maps that the proxy uses, and for parts 
 MIN_FREE_BYTES = MAX_DEFAULT_DISK_THRESHOLD_BYTES  # with less, the kubelet can report DiskPressure
 MIN_MEMORY_BYTES = 1024**3  # control plane, containerd and a few pods
 MIN_PROCESS_LIMIT = 4096  # each Pod's shim uses about a dozen threads
+MIN_OPEN_FILES = 16_384  # databases and proxies commonly ask for 10,000 connections
+MAX_INOTIFY_SHARE = 0.75  # of the instances, which all nodes and Pods of a machine share
 IPV6_DISABLED_MESSAGE = "network.pod_cidr and service_cidr include IPv6 networks, but IPv6 is disabled on this machine"
 
 
@@ -68,10 +70,23 @@ def evaluate_machine(facts: MachineFacts, kubernetes_version: str = DEFAULT_VERS
         _check_ipv6(facts),
         _check_name_servers(facts),
         *_check_disk_and_memory(facts),
+        *_check_file_limits(facts),
         _check_ports(facts),
         _check_cel(facts),
         _check_kubectl(facts, kubernetes_version),
     ]
+
+
+def check_docker_provider(facts: MachineFacts, kubernetes_version: str) -> list[Check]:
+    """Return the checks for a new cluster whose nodes are containers. They ask the daemon, as `kubus up` does."""
+    from kubus.cluster.provider import daemon
+
+    checks = [
+        Check("Docker", Verdict.MISSING if problem.is_fatal else Verdict.DEGRADED, problem.cause, problem.remedy)
+        for problem in daemon.find_problems()
+    ]
+    usable = Check("Docker", Verdict.OK, "the daemon can run the nodes as containers")
+    return [*(checks or [usable]), _check_kubectl(facts, kubernetes_version)]
 
 
 def _make_check_result(
@@ -289,7 +304,7 @@ def _check_name_servers(facts: MachineFacts) -> Check:
     bad = f"{facts.resolver} lists no name servers: Pods cannot resolve external names"
     if servers:
         bad = (
-            f"Pods with dnsPolicy Default cannot query {servers} from {facts.resolver}: inside a Pod, that address "
+            f"only the built-in DNS server lets Pods query {servers} from {facts.resolver}: inside a Pod, that address "
             "is the Pod itself"
         )
     return _make_check_result(
@@ -327,6 +342,28 @@ def _check_disk_and_memory(facts: MachineFacts) -> list[Check]:
             "high enough",
             f"at most {facts.process_limit} processes: a few dozen Pods can reach this limit",
             "ulimit -u unlimited",
+            Verdict.DEGRADED,
+        ),
+    ]
+
+
+def _check_file_limits(facts: MachineFacts) -> list[Check]:
+    used, allowed = facts.inotify_instances
+    return [
+        _make_check_result(
+            "open files",
+            facts.open_files_limit < 0 or facts.open_files_limit >= MIN_OPEN_FILES,
+            "high enough",
+            f"a process in a Pod can open at most {facts.open_files_limit} files",
+            "raise the hard limit `nofile` in /etc/security/limits.conf, or in Docker's default-ulimits",
+            Verdict.DEGRADED,
+        ),
+        _make_check_result(
+            "inotify",
+            used <= allowed * MAX_INOTIFY_SHARE,
+            f"{used} of {allowed} instances are in use",
+            f'{used} of {allowed} instances are in use, and further Pods can fail with "too many open files"',
+            f"sysctl fs.inotify.max_user_instances={4 * allowed}",
             Verdict.DEGRADED,
         ),
     ]

@@ -3,6 +3,8 @@
 A fact that cannot be determined gets its usual value, or the worse value if that only causes a warning.
 """
 
+import contextlib
+import glob
 import os
 import platform
 import shutil
@@ -58,6 +60,8 @@ class MachineFacts:
     ipv6: bool = True
     dual_stack: bool = False  # whether the config is dual-stack
     process_limit: int = -1  # -1 means unlimited
+    open_files_limit: int = -1  # the hard one
+    inotify_instances: tuple[int, int] = (0, 0)  # that this user has, and may have
     data_dir: str = ""
     package_manager: str = "apt-get"
     kubectl_path: str = ""
@@ -84,7 +88,7 @@ def gather_facts(
 
     base = _nearest_existing_path(data_dir)
     common: dict[str, Any] = {
-        "system": platform.system(),
+        "system": "macOS" if sys.platform == "darwin" else platform.system(),
         "root": os.name == "posix" and os.geteuid() == 0,
         "free_bytes": shutil.disk_usage(base).free,
         "ports_taken": [port for address, port in ports if port and not _is_port_free(address, port)],
@@ -123,7 +127,17 @@ def gather_facts(
         forward_policy_drop="-P FORWARD DROP" in _command_output("iptables", "-w", "-S", "FORWARD"),
         ipv6=has_ipv6(),
         process_limit=resource.getrlimit(resource.RLIMIT_NPROC)[0],
+        open_files_limit=resource.getrlimit(resource.RLIMIT_NOFILE)[1],
+        inotify_instances=_count_inotify_instances(),
     )
+
+
+def _count_inotify_instances() -> tuple[int, int]:
+    count, limit = 0, Path("/proc/sys/fs/inotify/max_user_instances")
+    for descriptor in glob.iglob("/proc/[0-9]*/fd/*"):
+        with contextlib.suppress(OSError):  # it was closed meanwhile
+            count += os.readlink(descriptor) == "anon_inode:inotify" and os.lstat(descriptor).st_uid == os.geteuid()
+    return count, int(limit.read_text()) if limit.exists() else 0
 
 
 _VERSION_COMMANDS = {

@@ -12,7 +12,8 @@ MOVE_LIMIT_S=3600 # for moving a tree into the node; socat's default would end t
 # The container's main process. It does what a machine's init system would do.
 boot() {
   trap 'kubus down || true; exit' TERM
-  if has_joined; then kubus-node up & fi # if this fails, the host's `kubus up` tries again, and shows the error
+  # A new container waits for the host's settings. After a failure, the host's `kubus up` tries again, and shows the error.
+  if has_joined && [ -e $network/variables ]; then kubus-node up & fi
   sleep infinity &
   wait $!
 }

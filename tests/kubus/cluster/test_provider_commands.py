@@ -48,6 +48,7 @@ def test_the_node_image_is_built_once_from_the_installation_and_overwrites_no_fo
 
 def test_a_start_that_cannot_work_creates_nothing(kubus, tmp_path: Path):
     assert "the daemon is down" in kubus("up --provider docker", status=1)
+    assert "down: start Docker" in kubus("doctor", status=1, KUBUS_PROVIDER="docker")
     assert "not simulated" in kubus("up --provider docker --config simulated", status=5)
     assert "--join is not available" in kubus("up --provider docker --join", status=2)
     assert not (tmp_path / "data").exists()

@@ -1,0 +1,185 @@
+"""The provider `docker` in a company's network, with images built on the host, and with Podman in Docker's place."""
+
+import contextlib
+import os
+import re
+import shutil
+import subprocess
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from tests.actors.kubelet.containerd.images import private_registry
+from tests.e2e import provider_fixtures
+from tests.support import installed
+from tests.support.docker_daemon import docker_search_path
+from tests.support.docker_desktop import Laptop
+from tests.support.polling import eventually
+
+pytestmark = [pytest.mark.real, pytest.mark.timeout(1800)]
+
+desktop, laptop, program = provider_fixtures.desktop, provider_fixtures.laptop, private_registry.program
+
+INTERNET = "198.51.100.7"  # no route leads there
+BEHIND_PROXY = "export https_proxy=http://192.0.2.1:3128 SSL_CERT_FILE=$PWD/company.crt"
+# Ends TLS with the company's certificate, and passes the request to the same port on its loopback interface.
+INTERCEPTING_PROXY = """
+import asyncio, ssl
+
+async def copy(reader, writer):
+    while data := await reader.read(65536):
+        writer.write(data)
+    writer.close()
+
+async def serve(reader, writer):
+    port = (await reader.readuntil(b"\\r\\n\\r\\n")).split()[1].rpartition(b":")[2]
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain("tls.crt", "tls.key")
+    writer.write(b"HTTP/1.1 200 OK\\r\\n\\r\\n")
+    await writer.start_tls(context)
+    responses, requests = await asyncio.open_connection("127.0.0.1", int(port))
+    await asyncio.gather(copy(reader, requests), copy(responses, writer))
+
+async def main():
+    await (await asyncio.start_server(serve, "192.0.2.1", 3128)).serve_forever()
+
+asyncio.run(main())
+"""
+# The build from this base image must download one package.
+BASE_WITH_REMOTE_INDEX = f"""
+RUN pip uninstall --yes sortedcontainers && sed -i 's,/mirror,https://{INTERNET}:8000/,' /etc/pip.conf
+"""
+SECRET_DOCKERFILE = """FROM kubus.local/toolbox
+COPY . /app
+RUN --mount=type=secret,id=word cp /run/secrets/word /app/
+"""
+PODMAN_SCRIPT = """
+for directory in /run /var/lib /dev/shm; do mount -t tmpfs tmpfs $directory; done
+podman system service --time 0 unix:///run/podman.sock &
+until [ -S /run/podman.sock ]; do kill -0 $!; sleep 0.1; done
+export DOCKER_HOST=unix:///run/podman.sock
+for path in "$PATH" "$PWD/alias:$PATH"; do
+  for command in 'up --provider docker' 'kind create cluster' doctor; do
+    PATH=$path kubus $command || echo "status $?"
+  done
+done
+echo "objects:" $(podman ps --all --quiet; podman volume ls --quiet; podman images --quiet; podman network ls --quiet)
+"""
+
+
+@contextlib.contextmanager
+def running(command: list[str], directory: Path) -> Iterator[None]:
+    with subprocess.Popen(command, cwd=directory) as process:
+        try:
+            yield
+        finally:
+            process.terminate()
+
+
+@pytest.fixture
+def company_network(laptop: Laptop, program: str, tmp_path: Path) -> Iterator[None]:
+    namespace = laptop.docker.namespace
+    private_registry.create_credentials(tmp_path, INTERNET)
+    private_registry.push_images(program, tmp_path, ["first", "second"])
+    shutil.copy(tmp_path / "tls.crt", laptop.home / "company.crt")
+    laptop.docker.extra_settings["mtu"] = 1380
+    laptop.restart_docker()
+    with (
+        running(namespace.inside([sys.executable, "-c", INTERCEPTING_PROXY]), tmp_path),
+        running(namespace.inside([sys.executable, "-m", "http.server", "-b", "127.0.0.1"]), laptop.home / "index"),
+        private_registry.serve_images(namespace, program, tmp_path, "127.0.0.1:5000"),
+    ):
+        yield
+
+
+def test_the_build_and_the_nodes_use_the_proxy_the_ca_and_the_mtu(laptop: Laptop, company_network: None):
+    def pulls(name: str) -> None:
+        laptop.type(f"kubectl run {name} --restart Never --image {INTERNET}:5000/{name}:1")
+        laptop.type(f"kubectl wait --for jsonpath=.status.phase=Succeeded pod/{name} --timeout 1m || ! kubectl events")
+
+    laptop.write("base", f"FROM {laptop.type('kubus node image').split()[-1]}{BASE_WITH_REMOTE_INDEX}")
+    laptop.type("docker build --tag company-base - <base")
+    output = laptop.type(
+        f"{BEHIND_PROXY}; docker rmi $(KUBUS_NODE_BASE_IMAGE=company-base kubus node image) company-base"
+    )
+    assert f"Downloading https://{INTERNET}:8000/sortedcontainers" in output
+
+    laptop.write("config.json", '{"proxies": {"default": {"httpsProxy": "http://192.0.2.1:9"}}}')  # it is down
+    laptop.type("DOCKER_CONFIG=$PWD kubus up --detach; kubus kubeconfig -o kubeconfig")
+    assert laptop.type("kubus shell printenv https_proxy") == "http://192.0.2.1:9\n"
+    laptop.type("kubus shell curl -fsk https://10.96.0.1/healthz")
+    laptop.type(
+        """kubectl run a --image kubus.local/toolbox --overrides '{"spec":{"dnsPolicy":"Default"}}' sleep 999"""
+    )
+    laptop.type("kubectl wait --for condition=Ready pod/a --timeout 2m")
+    assert laptop.type("kubectl exec a -- cat /sys/class/net/eth0/mtu") == "1380\n"
+    name = laptop.type("docker ps --format {{.Names}}").split()[0]  # only Docker's name server knows it
+    assert "Name:" in laptop.type(f"kubectl exec a -- nslookup -type=a {name}.")
+
+    assert "w1: restarting" in laptop.type(f"{BEHIND_PROXY}; kubus up --detach")
+    assert "restarting" not in laptop.type(f"{BEHIND_PROXY}; kubus up --detach")
+    assert laptop.type("kubectl get pod a -o jsonpath={..restartCount}") == "0"
+    pulls("first")
+    laptop.type("kubus shell --node w1 curl -fsk https://10.96.0.1/healthz")
+    laptop.restart_docker()
+    eventually(lambda: laptop.type("kubectl exec a -- echo up"), "the daemon has started the cluster", 120)
+    pulls("second")
+
+
+def test_built_images_reach_added_workers_and_restart_their_workloads(laptop: Laptop):
+    def build(edition: str, arguments: str) -> str:
+        return laptop.type(
+            f"echo {edition} >app/edition; WORD=hush kubus image build --secret id=word,env=WORD {arguments}"
+        )
+
+    def serves(edition: str) -> None:
+        read = "kubectl exec deployment/app -- sh -c 'ls -A /app; cat /app/*'"
+        eventually(lambda: laptop.type(read).split() == ["edition", "word", edition, "hush"], edition, 60)
+
+    laptop.type("mkdir -p app/unreadable; chmod 0 app/unreadable; printf '*\\n!edition\\n' >app/.dockerignore")
+    laptop.write("app/Dockerfile", SECRET_DOCKERFILE)
+    laptop.type("kubus up --detach; kubus kubeconfig -o kubeconfig")
+    assert build("one", "app app:1").split()[-1] == laptop.type("WORD=hush kubus image build app app:2").split()[-1]
+    laptop.type("kubectl cordon w1; kubectl create deployment app --image app:1 -- httpd -f; kubus node add w2")
+    serves("one")
+    assert "Pulling" not in laptop.type("kubectl events")
+    laptop.type("kubus image remove --force app:2")
+    assert re.findall(r"(w\d) .*/(app:\d)", laptop.type("kubus image list")) == [("w1", "app:1"), ("w2", "app:1")]
+
+    assert "this build yet: Deployment default/app" in build("two", "$PWD/app app:1")
+    assert "Restarted Deployment default/app" in build("two", "app app:1 --restart --file app/Dockerfile")
+    serves("two")
+    laptop.type("kubectl scale deployment app --replicas 0; kubectl delete pods --all --now")
+    laptop.type("kubus node remove w2")
+    build("three", "app app:1")
+    laptop.type("kubectl scale deployment app --replicas 1; kubus node add w2")  # its volume has the earlier build
+    serves("three")
+
+
+def test_podman_is_refused_before_anything_is_created(tmp_path: Path):
+    """Debian's Podman is unpacked, and reached both through its socket and under the name `docker`."""
+    search_path = f"{tmp_path}/bin:{docker_search_path()}:{installed.search_path()}"
+    simulation = ["apt-get", "install", "--simulate", "--reinstall", "--no-install-recommends", "podman", "conmon"]
+    packages = re.findall(r"^Inst (\S+)", subprocess.check_output(simulation, text=True), re.M)
+    subprocess.run(["apt-get", "-qq", "download", *packages], cwd=tmp_path, check=True)
+    for package in tmp_path.glob("*.deb"):
+        subprocess.run(["dpkg", "-x", package, tmp_path], check=True)
+    options = f"--conmon {tmp_path}/usr/bin/conmon --network-config-dir /run/networks --storage-driver vfs"
+    options += " --cgroup-manager cgroupfs --events-backend none"
+    libraries = os.pathsep.join(map(str, tmp_path.glob("**/lib/*-linux-gnu")))
+    for script in (tmp_path / "bin/podman", tmp_path / "alias/docker"):
+        script.parent.mkdir(exist_ok=True)
+        script.write_text(f'#!/bin/sh\nLD_LIBRARY_PATH={libraries} exec {tmp_path}/usr/bin/podman {options} "$@"\n')
+        script.chmod(0o755)
+    variables = {
+        "PATH": search_path,
+        "HOME": tmp_path,
+        "KUBUS_PROVIDER": "docker",
+        "KUBUS_DATA_HOME": tmp_path / "data",
+    }
+    command = ["unshare", "--net", "--pid", "--kill-child", "--mount-proc", "sh", "-ec", f"exec 2>&1{PODMAN_SCRIPT}"]
+    output = subprocess.run(command, env=variables, cwd=tmp_path, stdout=subprocess.PIPE, text=True, timeout=120).stdout
+    assert output.count("leads to Podman") == output.count("status 1\n") == 6, output
+    assert output.endswith("objects: podman\n") and not list(tmp_path.glob("data/*")), output
