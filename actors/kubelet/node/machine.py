@@ -21,7 +21,6 @@ from kubus.node.machine import read_text_or_empty
 from kubus.node.standard_paths import MACHINE_NETWORK_NAMESPACE
 from kubus.runtime.system.user_namespace import is_in_user_namespace
 
-ARCHITECTURES = {"x86_64": "amd64", "AMD64": "amd64", "aarch64": "arm64", "arm64": "arm64", "armv7l": "arm"}
 PRODUCT_UUID = Path("/sys/class/dmi/id/product_uuid")
 APPARMOR_ENABLED_PATH = Path("/sys/module/apparmor/parameters/enabled")
 HUGEPAGES_SYSFS_DIR = Path("/sys/kernel/mm/hugepages")
