@@ -3,7 +3,9 @@
 import os
 import signal
 import sys
+from contextlib import closing
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 import click
 
@@ -11,6 +13,9 @@ from kubus.cli.parameter_types import PathType
 from kubus.cli.shared_options import data_dir_option, echo, echo_data, exit_on_error, fail, in_cluster_namespaces
 from kubus.cluster import exits
 from kubus.runtime.supervisor.datadir import lock_holder_pid
+
+if TYPE_CHECKING:
+    from kubus.runtime.objects import Object
 
 MIB = 1024 * 1024
 
@@ -116,40 +121,50 @@ def _warn_about_latest_tag(name: str) -> None:
 
 def restart_outdated_workloads(data_dir: Path, name: str, image_id: str, restart: bool | None) -> None:
     """Report the workloads that run an earlier build of an image, and restart them if the user agrees."""
+    if restart is False:
+        return
+    import asyncio
+
     from kubus.api.client import ApiClient
     from kubus.api.errors import ApiError
     from kubus.bus.errors import BusError
     from kubus.cli.running_cluster import run_with_api_client
+    from kubus.cluster.client.method_calls import NotRunning
     from kubus.images import workloads
 
+    try:
+        found, pulling = workloads.outdated_workloads(asyncio.run(_list_pods(data_dir.absolute())), name, image_id)
+    except (ApiError, BusError) as error:  # a worker machine may not list Pods, and the control plane may be down
+        if restart:
+            fail(error.message, exits.NOT_RUNNING if isinstance(error, NotRunning) else exits.FAILURE)
+        echo(f"Warning: cannot check which workloads use {name}: {error.message}", err=True)
+        return
+    for workload in pulling:
+        echo(f"Warning: {workload} has imagePullPolicy Always, so it does not use this build.", err=True)
     outdated: list[workloads.Workload] = []
-
-    async def find_outdated(api: ApiClient) -> None:
-        try:
-            found, pulling = workloads.outdated_workloads((await api.list("pods"))["items"], name, image_id)
-        except (ApiError, BusError) as error:  # a worker machine may not list Pods
-            if restart:
-                raise
-            echo(f"Warning: cannot check which workloads use {name}: {error.message}", err=True)
-            return
-        for workload in pulling:
-            echo(f"Warning: {workload} has imagePullPolicy Always, so it does not use this build.", err=True)
-        for workload in found:
-            if workload.kind in workloads.RESOURCE_BY_KIND:
-                outdated.append(workload)
-            else:
-                echo(f"{workload} does not run this build yet. To update it, delete and recreate it.", err=True)
+    for workload in found:
+        if workload.kind in workloads.RESOURCE_BY_KIND:
+            outdated.append(workload)
+        else:
+            echo(f"{workload} does not run this build yet. To update it, delete and recreate it.", err=True)
 
     async def restart_outdated(api: ApiClient) -> None:
         for workload in outdated:
             await workloads.restart_workload(api, workload)
             echo(f"Restarted {workload}.", err=True)
 
-    if restart is False:
-        return
-    run_with_api_client(data_dir, find_outdated)
     if outdated and (restart or _confirm_restart(", ".join(map(str, outdated)))):
         run_with_api_client(data_dir, restart_outdated)
+
+
+async def _list_pods(data_dir: Path) -> "list[Object]":
+    """Raises ApiError or BusError."""
+    from kubus.api.client import ApiClient
+    from kubus.cluster.client.connection import create_async_client, load_actor_directory, open_run_dir
+
+    with open_run_dir(data_dir) as run_dir, closing(create_async_client(data_dir)) as client:
+        api = ApiClient(client, load_actor_directory(data_dir, run_dir).work_of_role("apiserver"))
+        return list((await api.list("pods"))["items"])
 
 
 def _confirm_restart(workloads: str) -> bool:
