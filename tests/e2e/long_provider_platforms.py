@@ -16,6 +16,7 @@ from tests.e2e import provider_fixtures
 from tests.support import installed
 from tests.support.docker_daemon import docker_search_path
 from tests.support.docker_desktop import Laptop
+from tests.support.pages import examples
 from tests.support.polling import eventually
 
 pytestmark = [pytest.mark.real, pytest.mark.timeout(1800)]
@@ -23,7 +24,7 @@ pytestmark = [pytest.mark.real, pytest.mark.timeout(1800)]
 desktop, laptop, program = provider_fixtures.desktop, provider_fixtures.laptop, private_registry.program
 
 INTERNET = "198.51.100.7"  # no route leads there
-BEHIND_PROXY = "export https_proxy=http://192.0.2.1:3128 SSL_CERT_FILE=$PWD/company.crt"
+BEHIND_PROXY = "export https_proxy=http://192.0.2.1:3128 SSL_CERT_FILE=$PWD/company-ca.pem"
 # Ends TLS with the company's certificate, and passes the request to the same port on its loopback interface.
 INTERCEPTING_PROXY = """
 import asyncio, ssl
@@ -83,7 +84,7 @@ def company_network(laptop: Laptop, program: str, tmp_path: Path) -> Iterator[No
     namespace = laptop.docker.namespace
     private_registry.create_credentials(tmp_path, INTERNET)
     private_registry.push_images(program, tmp_path, ["first", "second"])
-    shutil.copy(tmp_path / "tls.crt", laptop.home / "company.crt")
+    shutil.copy(tmp_path / "tls.crt", laptop.home / "company-ca.pem")
     laptop.docker.extra_settings["mtu"] = 1380
     laptop.restart_docker()
     with (
@@ -118,7 +119,8 @@ def test_the_build_and_the_nodes_use_the_proxy_the_ca_and_the_mtu(laptop: Laptop
     name = laptop.type("docker ps --format {{.Names}}").split()[0]  # only Docker's name server knows it
     assert "Name:" in laptop.type(f"kubectl exec a -- nslookup -type=a {name}.")
 
-    assert "w1: restarting" in laptop.type(f"{BEHIND_PROXY}; kubus up --detach")
+    (example,) = examples("docker-provider.md", "Proxies and private CAs")
+    assert "w1: restarting" in laptop.type(example.replace("proxy.example.com", "192.0.2.1"))
     assert "restarting" not in laptop.type(f"{BEHIND_PROXY}; kubus up --detach")
     assert laptop.type("kubectl get pod a -o jsonpath={..restartCount}") == "0"
     pulls("first")
@@ -156,6 +158,17 @@ def test_built_images_reach_added_workers_and_restart_their_workloads(laptop: La
     build("three", "app app:1")
     laptop.type("kubectl scale deployment app --replicas 1; kubus node add w2")  # its volume has the earlier build
     serves("three")
+
+
+def test_the_installation_page_works_for_an_ordinary_user_and_offline(laptop: Laptop):
+    (start,) = examples("installation.md", "As an ordinary user, or on macOS")
+    output = laptop.type(f"cd repository\n{start}")
+    assert "the daemon can run the nodes" in output and "w1 is ready in the container" in output
+
+    collect, install = examples("installation.md", "Offline")
+    laptop.type(f"cd repository; . ~/.venvs/kubus/bin/activate; {collect}")
+    laptop.type(f"cd repository; unset PIP_FIND_LINKS; python3 -m venv ~/offline; . ~/offline/bin/activate; {install}")
+    assert " Ready" in laptop.type("offline/bin/kubus kubeconfig -o kubeconfig; offline/bin/kubectl get nodes")
 
 
 def test_podman_is_refused_before_anything_is_created(tmp_path: Path):

@@ -12,7 +12,7 @@ from kubus.cluster.machine import runtime_choice
 from kubus.cluster.machine.node_choice import NodesUnavailableError, choose_nodes
 from kubus.cluster.provider import daemon, docker, host_network, layout, lifecycle, record, resources
 from kubus.cluster.provider.docker import ProviderError
-from tests.kubus.test_provider import builtin, planned
+from kubus.cluster.up.plan import load_cluster
 from tests.support.pages import ROOT
 
 INFO = {
@@ -27,6 +27,10 @@ INFO = {
 }
 ROOTLESS = {"SecurityOptions": ["name=rootless"]}
 CERTIFICATE = b"-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n"
+
+
+def new_record(data_dir: Path) -> record.Record:
+    return record.Record("ab" * 16, "daemon", str(data_dir), "image", load_cluster(None).value)
 
 
 @pytest.mark.parametrize(
@@ -45,7 +49,7 @@ CERTIFICATE = b"-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n"
 )
 def test_real_nodes_run_containers_by_any_provider_or_fail(monkeypatch, platform, variable, working, auto, real):
     def choose(nodes: str, config: str = "single", **obstacles: str) -> str | None:
-        loaded = builtin(config)
+        loaded = load_cluster(Path(config)).value
         with monkeypatch.context() as patch:
             patch.setattr(sys, "platform", platform)
             try:
@@ -92,7 +96,7 @@ def test_only_another_default_platform_is_refused():
 
 
 def test_a_daemon_whose_id_has_changed_is_recognized_by_the_clusters_objects(tmp_path: Path, monkeypatch):
-    record.save(tmp_path, planned(builtin("single"), str(tmp_path)))
+    record.save(tmp_path, new_record(tmp_path))
     monkeypatch.setattr(docker, "info", lambda: {"ID": "new"})
     monkeypatch.setattr(docker, "run", lambda *words, **_: b"")
     with pytest.raises(ProviderError, match="another Docker daemon"), lifecycle.locked(tmp_path, print):
@@ -112,7 +116,7 @@ def test_a_daemon_whose_id_has_changed_is_recognized_by_the_clusters_objects(tmp
     ],
 )
 def test_dockers_subnet_must_fit_the_cluster(subnet: str, conflict: str):
-    found = layout.describe_subnet_conflict(builtin("single"), subnet)
+    found = layout.describe_subnet_conflict(load_cluster(None).value, subnet)
     assert conflict in found and bool(found) == bool(conflict)
 
 
@@ -152,7 +156,7 @@ def test_two_clusters_can_create_kinds_network_at_once(monkeypatch):
     failure = ProviderError("not created")
     monkeypatch.setattr(docker, "mtu_options", list)
     monkeypatch.setattr(docker, "run", mock.Mock(side_effect=[b"", failure, b"kind\n", b"", failure, b""]))
-    creator = resources.Creator(planned(builtin("single")), 0)
+    creator = resources.Creator(new_record(Path("/data")), 0)
     creator.create_kind_network()
     with pytest.raises(ProviderError, match="not created"):
         creator.create_kind_network()
