@@ -416,6 +416,7 @@ class StatsRequest(Request, frozen=True, array_like=True, gc=False):
 FAULT_LEASE_S = 10.0  # a fault that is not renewed for this long is reverted; long enough for several renewals
 MAX_STRESS_WORKERS = 64  # threads for each container; more of them would add no load on most machines
 MAX_DISK_IOPS, MAX_DISK_BYTES_S = 10_000, 2**30  # a higher limit cannot be told from the speed of a loop device
+SPARED_VOLUME = "could not lose power, because it is no virtual disk"  # in evidence, after "volume NAME"
 MAX_DELAY_MS = 3_600_000
 EVERY_ADDRESS = ("0.0.0.0/0", "::/0")
 

@@ -287,7 +287,7 @@ def build_pod_fault(fields: Mapping[str, Any]) -> PodFault:
     try:
         fault: PodFault = msgspec.convert(fields, prepared(PodFault))
     except msgspec.ValidationError as error:
-        raise ValueError(f"invalid fault: {error}") from None
+        raise ValueError(f"invalid fault: {error}".removesuffix(" - at `$.effect`")) from None
     return fault
 
 

@@ -182,7 +182,9 @@ def generate_schedule(
     if not wanted:
         raise InvalidFaultsError("the list of faults is empty")
     if targets.pods is not None and {"kill", *POD_EFFECTS}.isdisjoint(wanted):
-        raise InvalidFaultsError(f"no fault affects the Pods; add one of kill, {', '.join(POD_EFFECTS)}")
+        raise InvalidFaultsError(
+            f"no fault affects the Pods; add one of kill, {', '.join(POD_EFFECTS)} (you have {', '.join(wanted)})"
+        )
     if targets.peers and set(PACKET_FAULT_KINDS).isdisjoint(wanted):
         raise InvalidFaultsError(f"no fault affects the peers; add one of {', '.join(PACKET_FAULT_KINDS)}")
     if "minority" in targets.aim.targets and targets.pod_count in (1, 2):
@@ -193,9 +195,9 @@ def generate_schedule(
     recovers_at: dict[str, float] = {}
     work_s = MIN_WORK_TIME_S if targets.aim.targets else 0.0
     at_s = round(work_s + _random_in_range(rng, FIRST_FAULT_DELAY_RANGE_S), 1)
-    # An aimed run has only a few faults, so it uses every kind before it repeats one.
+    # An aimed run has only a few faults, so it uses every kind before it repeats one or ends.
     unused: list[FaultGenerator] = []
-    while at_s < duration_s or not steps:
+    while at_s < duration_s or len(steps) < (len(kinds) if targets.aim.targets else 1):
         unused = unused or list(kinds)
         generate = rng.choice(unused)
         fault = _apply_aim(rng, generate(rng), targets)

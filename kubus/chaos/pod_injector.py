@@ -227,7 +227,7 @@ class _HeldFault:
 
     def _summarize(self, evidence: Mapping[str, str]) -> FaultProof:
         listed = [f"{pod}: {text}" for pod, text in evidence.items()]
-        more = [f"and {len(listed) - MAX_LISTED_PODS} more Pods"] * (len(listed) > MAX_LISTED_PODS)
+        more = [f"and {len(listed) - MAX_LISTED_PODS} more"] * (len(listed) > MAX_LISTED_PODS)
         proof = FaultProof([key_of(each.pod) for each in self._assignments], "; ".join(listed[:MAX_LISTED_PODS] + more))
         proof.struck = list(map(key_of, self._sides[0].pods))
         return proof

@@ -171,6 +171,8 @@ class RecoveryCheck:
         """Return which workload has not recovered, or ""."""
         began_s, limit_s = event_loop_time(), 0.0
         diagnostician = Diagnostician(self._api, min_uptime_s)
+        if self._ready_before:
+            await asyncio.sleep(min_uptime_s)  # the uptime that a container had before the faults ended does not count
         while self._ready_before:
             try:
                 pods = await list_pods(self._api, self._selections)

@@ -4,8 +4,10 @@ The subjects of a test are the application or the custom actors that the user ha
 """
 
 import math
+import re
 from collections.abc import Iterator
 
+from kubus.actors.kubelet.messages import SPARED_VOLUME
 from kubus.chaos.faults import PodFault, PodKillFault
 from kubus.chaos.history.checks import Judgement
 from kubus.chaos.history.operations import History, Status
@@ -127,4 +129,5 @@ def _evidence(timeline: Observations) -> Evidence:
         work.append(f"passed {counted(len(timeline.answers), 'probe')} ({times})")
     if work and timeline.repeats:
         work.append(f"passed in {timeline.repeats.count('passed')} of {counted(len(timeline.repeats), 'run')}")
-    return Evidence(subject, tuple(work), tuple(faults))
+    spared = {text for event in timeline.events for text in re.findall(rf"volume \S+ {SPARED_VOLUME}", event.text)}
+    return Evidence(subject, tuple(work), tuple(faults), "; ".join(sorted(spared)))

@@ -125,6 +125,17 @@ def test_a_replacement_that_gives_up_after_some_seconds_has_not_recovered(cluste
     assert "had only 0 of 2 Pods ready" in outcome and "exited with status 1" in cause
 
 
+def test_the_check_waits_for_a_container_that_exits_soon_after_the_faults(cluster: InProcessCluster):
+    annotations = {"simulated.kubus.dev/exit-code": "1", "simulated.kubus.dev/run-seconds": "40"}
+    patch = {"spec": {"template": {"metadata": {"annotations": annotations}}}}
+    cluster.run(cluster.api.patch("deployments.apps", "rollout", patch, "default"))
+    cluster.advance(35)
+    check = RecoveryCheck(cluster.api, [PodFault(APP, KillContainers())])
+    cluster.run(check.take_baseline())
+    cluster.run(check.wait())
+    assert [pod["status"]["containerStatuses"][0]["restartCount"] for pod in pods_of(cluster)] == [1, 1]
+
+
 def test_a_run_proves_each_fault_and_summarizes_them():
     one = PodSelection(("default",), "app=rollout", count=1)
     faults = PodFault(one, KillContainers()), PodFault(one, StopContainers(), 3), PodFault(APP, DeletePods())

@@ -10,7 +10,7 @@ the guard reverts steps 1 and 2. No process can run on a disk that was shut down
 """
 
 import asyncio
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Iterator, Sequence
 from contextlib import AsyncExitStack, ExitStack, asynccontextmanager, suppress
 from pathlib import Path
 
@@ -18,10 +18,11 @@ from kubus.actors.kubelet.faults import containers
 from kubus.actors.kubelet.faults.disks import PodDisk, disks_of, select_disks
 from kubus.actors.kubelet.faults.guard import reverting
 from kubus.actors.kubelet.faults.target import Observer, Target, require_program
-from kubus.actors.kubelet.messages import FAILED, NOT_RUNNING, HoldFaultRequest, PowerLoss
+from kubus.actors.kubelet.messages import FAILED, NOT_RUNNING, SPARED_VOLUME, HoldFaultRequest, PowerLoss
 from kubus.actors.kubelet.node.paths import KubeletPaths
 from kubus.actors.kubelet.pods import pod as pods
 from kubus.actors.kubelet.pods.kuberuntime.compute import backoff_prefix
+from kubus.actors.kubelet.volumes.claims import claim_volumes
 from kubus.api.errors import ApiError
 from kubus.api.meta import has_true_condition
 from kubus.bus import BusError, RemoteError
@@ -69,11 +70,16 @@ async def cut_power(target: Target) -> AsyncIterator[Observer]:
 
         async def observe(request: HoldFaultRequest) -> str:
             stopped = await keep_stopped(request)
-            return stopped and ", ".join(
-                [*(f"volume {disk.volume} lost its unsynced writes" for disk in disks), stopped]
-            )
+            return stopped and ", ".join([*_describe_volumes(target, disks), stopped])
 
         yield observe
+
+
+def _describe_volumes(target: Target, disks: Sequence[PodDisk]) -> Iterator[str]:
+    """Also name the claims that were spared, because the application's data may be in one of them."""
+    for name in claim_volumes(pods.without_unused_volumes(target.pod)):
+        is_disk = any(disk.volume == name for disk in disks)
+        yield f"volume {name} {'lost its unsynced writes' if is_disk else SPARED_VOLUME}"
 
 
 @asynccontextmanager

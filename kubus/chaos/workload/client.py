@@ -111,7 +111,7 @@ def parse_value(item: object) -> Value:
         return parse_value(item[0]) if item else None
     text = "" if item is None else str(item).strip()
     try:
-        return int(text.removesuffix(".0"))
+        return int(text.rstrip("0").removesuffix(".") if "." in text else text)
     except ValueError:
         return text or None
 

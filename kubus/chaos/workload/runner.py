@@ -207,7 +207,7 @@ class WorkloadRunner:
         while self._last_write_s < began_s and not self._record.unavailable:
             if self._now_s() > began_s + limit_s:
                 errors = _list_errors(self._last_errors)
-                self._record.unavailable = f"no write was acknowledged in {limit_s:g} s without a fault ({errors})"
+                self._record.unavailable = f"no write was acknowledged in {limit_s:g} s of recovery ({errors})"
             await asyncio.sleep(JOURNAL_POLL_S)
         return not self._record.unavailable
 

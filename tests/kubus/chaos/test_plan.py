@@ -9,6 +9,7 @@ from kubus.chaos.plan import (
     FAULT_GENERATORS,
     NODE_FAULT_KINDS,
     POD_EFFECTS,
+    Aim,
     FaultTargets,
     InvalidFaultsError,
     ScheduledFault,
@@ -142,3 +143,9 @@ def test_failpoints_spare_actors_that_are_not_selected():
 def test_faults_that_cannot_affect_the_targets_are_rejected(actors, pods, kinds, message):
     with pytest.raises(InvalidFaultsError, match=message):
         generate_schedule(1, 10, kinds, restrict_targets(TARGETS, actors, pods))
+
+
+def test_a_short_aimed_run_has_each_named_kind():
+    targets = FaultTargets((), {}, (), pods=("default", "app=db"), aim=Aim(("one",)))
+    steps = generate_schedule(1, 1, ["disk-slow", "power-loss"], targets)
+    assert sorted(type(step.fault.effect).__name__ for step in steps) == ["PowerLoss", "SlowDisk"]

@@ -4,6 +4,7 @@ import msgspec
 import pytest
 from msgspec.structs import replace
 
+from kubus.actors.kubelet.messages import SPARED_VOLUME
 from kubus.chaos.observations import CustomActorRecord, Outage
 from kubus.chaos.timeline import Timeline
 from kubus.chaos.verdict import evaluate_timeline
@@ -60,3 +61,9 @@ def test_the_field_verdict_keeps_its_released_form(changes, word):
     run.conclude(evaluate_timeline(run))
     stored = msgspec.json.decode(run.json())["verdict"]
     assert stored["outcome"] == word and str(run.verdict) == f"{word}: {'; '.join(stored['reasons'])}"
+
+
+def test_a_verdict_names_the_volumes_that_a_power_loss_has_spared():
+    run = timeline()
+    run.events = [replace(event, text=f"db-0: volume data {SPARED_VOLUME}, stopped") for event in run.events]
+    assert str(evaluate_timeline(run)).endswith("; volume data could not lose power, because it is no virtual disk")

@@ -74,7 +74,7 @@ def test_invalid_options_are_refused(arguments, message):
 
 
 def test_values_are_understood_as_drivers_return_them():
-    assert set(map(client.parse_value, (7, "7\n", b"7", (7,), [(b"7",)], 7.0, Decimal(7)))) == {7}
+    assert set(map(client.parse_value, (7, "7\n", b"7", (7,), [(b"7",)], 7.0, Decimal("7.00")))) == {7}
     assert set(map(client.parse_value, (None, "", b"\n", []))) == {None}
     assert list(map(client.parse_value, (7.5, (7, 8), True))) == ["7.5", "(7, 8)", "True"]
 
@@ -209,7 +209,7 @@ class TestClients:
     def test_a_missing_member_is_inconclusive_and_a_read_only_application_fails(self):
         broken = self.file.with_name("broken")
         run = self.run(lambda *call: not broken.exists() and append(*call), fault=broken.touch, recovery_timeout_s=1)
-        assert str(run.result).startswith("failed: no write was acknowledged in 1 s without a fault (a, b: write ret")
+        assert str(run.result).startswith("failed: no write was acknowledged in 1 s of recovery (a, b: write ret")
         run = self.run(fault=self.running.pop, recovery_timeout_s=2)
         assert str(run.result) == "inconclusive: the end state of b could not be read: the Pod is not running"
 
