@@ -71,6 +71,8 @@ class Disk:
         """Unmount the file system, and wait until no other mount namespace uses it."""
         unmount = ["umount", self.at]
         eventually(lambda: subprocess.run(unmount, check=True), "nothing uses the disk any more")
+        self.at.rmdir()  # removes the copies of the mount in namespaces that other tests have created meanwhile
+        self.at.mkdir()
         eventually(lambda: not self._devices(), "nobody has the disk any more")
 
     def _devices(self) -> str:
