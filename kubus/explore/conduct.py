@@ -6,7 +6,7 @@ from dataclasses import dataclass
 
 from kubus.actors.apiserver.fault_injection.messages import RecordedRequest
 from kubus.api.meta import Object, key_of
-from kubus.explore.least_rbac import least_rbac
+from kubus.explore.least_rbac import RBAC_GROUP, least_rbac
 from kubus.explore.states import Difference
 
 # A hot loop repeats a request this often within the window. That is the rate to which client-go limits retries.
@@ -21,6 +21,7 @@ _REVIEW_GROUPS = frozenset({"authentication.k8s.io", "authorization.k8s.io"})
 _ACTION_SUBRESOURCES = frozenset({"attach", "exec", "portforward", "proxy", "token"})
 ROUTINE_ERRORS = (404, 409)  # from operators that create or delete an object in each reconcile
 _UNOWNED_BY_DESIGN = frozenset({"events", "leases"})  # Events expire, and the next leader reuses the Lease
+Requests = Sequence[RecordedRequest]
 
 
 @dataclass(frozen=True)
@@ -51,22 +52,23 @@ class ConductReport:
 
 
 def conduct_report(
-    recording: Sequence[RecordedRequest],
+    recording: Requests,
     objects: Iterable[Object],
     *,
     user: str,
-    faulted: Iterable[RecordedRequest] = (),
+    faulted: Requests = (),
+    usual: Requests = (),
 ) -> ConductReport:
     """Describe the conduct of the operator that authenticates as `user`.
 
     `recording` is a run without faults, and `objects` are the cluster's objects at its end. `faulted` holds the
     requests of the other runs. They count only for RBAC and denials, because a repeated write is a correct reaction to
-    a fault.
+    a fault. `usual` is the part of them that occurred without one.
     """
-    objects, faulted = list(objects), list(faulted)
+    objects = list(objects)
     denied = Counter(_describe(request) for request in faulted if request.code == 403)
     return ConductReport(
-        rbac=least_rbac(recording, faulted, objects, user),
+        rbac=least_rbac([*recording, *(each for each in usual if each.group != RBAC_GROUP)], faulted, objects, user),
         denied={**denied, **Counter(_describe(request) for request in recording if request.code == 403)},
         unchanged_writes=dict(Counter(_describe(request) for request in recording if _changed_nothing(request))),
         hot_loops=_hot_loops(recording),
@@ -74,13 +76,13 @@ def conduct_report(
     )
 
 
-def stuck_requests(recordings: Sequence[Sequence[RecordedRequest]]) -> list[Difference]:
+def stuck_requests(recordings: Sequence[Requests]) -> list[Difference]:
     """Return the requests that are denied in every fault-free run, and the actions whose retries keep failing."""
     first, *others = map(_repeated_failures, recordings)
     return [failure for failure in first if all(failure in other for other in others)]
 
 
-def _repeated_failures(recording: Sequence[RecordedRequest]) -> list[Difference]:
+def _repeated_failures(recording: Requests) -> list[Difference]:
     codes: dict[tuple[str, str, str], list[int]] = defaultdict(list)
     for request in recording:
         is_action = request.is_write or request.subresource in _ACTION_SUBRESOURCES
@@ -101,7 +103,7 @@ def _changed_nothing(request: RecordedRequest) -> bool:
     return request.is_write and can_store and request.code < 300 and not request.changed
 
 
-def _hot_loops(recording: Sequence[RecordedRequest]) -> dict[str, int]:
+def _hot_loops(recording: Requests) -> dict[str, int]:
     """Return the requests that the operator repeats rapidly without progress, with their total numbers.
 
     The first change of an object is progress: an operator may read its custom resource once for each of many Pods.
@@ -123,7 +125,7 @@ def _hot_loops(recording: Sequence[RecordedRequest]) -> dict[str, int]:
     return dict(Counter(description for description in map(_describe, recording) if description in hot))
 
 
-def _left_behind(recording: Sequence[RecordedRequest], objects: Sequence[Object]) -> list[str]:
+def _left_behind(recording: Requests, objects: Sequence[Object]) -> list[str]:
     created = {
         request.uid: request.group_resource
         for request in recording
@@ -140,7 +142,7 @@ def _describe(request: RecordedRequest) -> str:
     if not request.resource:
         return f"{request.verb} {request.path}"
     resource = "/".join(filter(None, (request.group_resource, request.subresource)))
-    if request.name:
+    if request.name and request.resource != "events":  # their random names would crowd out all other requests
         return f"{request.verb} {resource} {request.key}"
     return f"{request.verb} {resource}" + (f" in {request.namespace}" if request.namespace else "")
 

@@ -26,11 +26,8 @@ def without_repeated_step(
     writes = writes_by_step(run, normalizer)
     if repetition >= len(run) or writes[repetition] != writes[original]:
         return list(faults)
-    skipped = {
-        replace(fault, step=repetition, last=repetition)
-        for fault in faults
-        if fault.step == original and fault.type in REQUEST_FAULT_TYPES
-    }
+    originals = (fault for fault in faults if fault.step == original and fault.type in REQUEST_FAULT_TYPES)
+    skipped = {replace(fault, step=repetition, last=repetition) for fault in originals}
     return [fault for fault in faults if fault not in skipped]
 
 
@@ -74,9 +71,8 @@ class ThrottlingRetries:
             if throttled.fault != "429":
                 continue
             kind = (throttled.verb, throttled.group_resource, throttled.subresource)
-            later = (
-                each for each in requests[index + 1 :] if (each.verb, each.group_resource, each.subresource) == kind
-            )
+            same_verb = (each for each in requests[index + 1 :] if each.verb == throttled.verb)
+            later = (each for each in same_verb if (each.group_resource, each.subresource) == kind[1:])
             retry = next((each for each in later if each.name.startswith(throttled.name)), None)
             is_retried = retry is not None and 0 <= retry.time - throttled.time - RETRY_AFTER_S <= RETRY_TOLERANCE_S
             with self._lock:

@@ -16,7 +16,7 @@ FINISHED_OWNER = "was still changing when its owner finished"
 MISSED_STEP = "only a step that the operator has missed creates it"
 OLD_SPEC = "its controller has briefly seen an older spec"
 HISTORY = "records how the state was reached"
-UNFINISHED = "the operator does not finish a generated change, which therefore gets no faults"
+UNFINISHED = "no faults are tried in this change, which the operator does not finish"
 IGNORED = "the scenario ignores it"
 
 
@@ -66,7 +66,8 @@ def describe_excuses(excuses: Iterable[Excuse]) -> Iterator[str]:
     """Yield one line for each reason and object."""
     groups: dict[tuple[str, str], list[Excuse]] = {}
     for each in sorted(excuses):
-        groups.setdefault((f"{each.resource} {each.name}".strip(), each.reason), []).append(each)
+        reason = each.reason + f": {each.changed_field}" * (each.reason == UNFINISHED)
+        groups.setdefault((f"{each.resource} {each.name}".strip(), reason), []).append(each)
     for (subject, reason), group in groups.items():
         steps, paths = sorted({each.step for each in group}), sorted({each.path or "existence" for each in group})
         fields = ", ".join(paths[:MAX_SHOWN_FIELDS]) + ", ..." * (len(paths) > MAX_SHOWN_FIELDS)

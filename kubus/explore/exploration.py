@@ -241,8 +241,9 @@ class Exploration:
         report.stuck_requests = [str(request) for request in stuck]
         *earlier, last = runs
         objects, user = last.steps[-1].snapshot.values(), self._pool.workers[0].testbed.operator.user
-        self._journal.requests += [request for other in (*earlier, *changes) for request in other.requests]
-        report.conduct = conduct_report(last.requests, objects, user=user, faulted=self._journal.requests)
+        others = [request for other in (*earlier, *changes) for request in other.requests]
+        self._journal.requests += others
+        report.conduct = conduct_report(last.requests, objects, user=user, faulted=self._journal.requests, usual=others)
 
     def _schedule_changes(self, schedule: Schedule) -> None:
         selection = _FieldSelection([variant.field for variant in self._variants])
@@ -276,6 +277,7 @@ class Exploration:
 
     def _is_finished(self, case: Case, changed_field: str) -> bool:
         """Return whether the runs of a changed field can be a reference, and otherwise report why not."""
+        self._note_panic(case.reference.runs[0], f"a change of {changed_field}")
         steps = [(step, trace.unfinished) for run in case.reference.runs for step, trace in enumerate(run.steps)]
         self._note(changed_field, *(excuses.excuse(excuses.UNFINISHED, *step) for step in steps))
         return not any(unfinished for _, unfinished in steps)
@@ -283,6 +285,12 @@ class Exploration:
     def _note(self, changed_field: str, *groups: Iterable[excuses.Excuse]) -> None:
         used = [replace(each, message="", changed_field=changed_field) for group in groups for each in group]
         self.report.excuses.update(used)
+
+    def _note_panic(self, run: RunResult, occasion: str) -> None:
+        """Only the output shows such a panic, so it prevents a pass but is no finding."""
+        problem = Difference("operator", "", "panic", run.panic)
+        if run.panic and self._scenario.without_ignored([problem]):
+            self.report.panics[occasion] = run.panic
 
     def _add_to_plan(self, faults: Sequence[Fault], equivalent: int = 0) -> None:
         with self._report_lock:
@@ -347,10 +355,11 @@ class Exploration:
         direct = list(main.runs)
         if fault.step == CHANGE_STEP:
             direct = [self._baseline.run(worker, variant.direct, case.quiet_s)]
+            self._note_panic(direct[0], f"a change of {variant.field}")
             if direct[0].crash and (crash := self._confirm_crash(worker, case, fault, variant.direct)):
                 return crash
             if is_unusable(direct[0].steps[CREATION_STEP], updated[CREATION_STEP], is_guess=variant.is_guess):
-                raise StepFailedError(CREATION_STEP, "the operator cannot use the generated value")
+                raise StepFailedError(CREATION_STEP, direct[0].panic or "the operator cannot use the generated value")
         if updated[-1].actions and health.explain_idleness([*main.runs, *direct]):
             raise StepFailedError(CREATION_STEP, "the operator acts only on changes, so no creation is comparable")
         creation, differences = self._compare_with_creation(case, fault, direct)
@@ -455,6 +464,7 @@ class Exploration:
         result = run.execute(**shortcuts)
         self._journal.requests.extend(result.requests)
         self._note(fault.changed_field, *result.excused.values())
+        self._note_panic(result, str(fault))
         return result
 
     def _confirm(self, worker: Worker, case: Case, fault: Fault, first: RunResult) -> Outcome:

@@ -167,9 +167,8 @@ def _request_target(request: RecordedRequest, normalizer: Normalizer, generated:
 
 def written_objects(run: Sequence[StepTrace], normalizer: Normalizer) -> set[Identity]:
     generated = generated_prefixes(run)
-    return {
-        (write.group_resource, _qualified_name(write, normalizer, generated)) for step in run for write in step.writes
-    }
+    writes = (write for step in run for write in step.writes)
+    return {(write.group_resource, _qualified_name(write, normalizer, generated)) for write in writes}
 
 
 def transient_objects(trace: StepTrace, snapshot: Snapshot, normalizer: Normalizer) -> Snapshot:
@@ -317,9 +316,8 @@ def _view_faults(run: Sequence[StepTrace]) -> Iterator[Fault]:
             lasts = sorted({final, min(step + 1, final)})
             # Each resource has its own cache in the API server. If only the cause of the writes is stale, the
             # resourceVersions of their targets are current, and so do not protect them.
-            causes = [
-                key[0] for key, revision in sorted(trace.changes, key=itemgetter(1)) if revision <= writes[0].revision
-            ]
+            in_order = sorted(trace.changes, key=itemgetter(1))
+            causes = [key[0] for key, revision in in_order if revision <= writes[0].revision]
             for resource in [each for each in causes if step and each in trace.watched][:1]:
                 yield from (Fault("stale-restart", step, last, resource) for last in lasts if last > step)
             yield from (Fault("stale-restart", step, last) for last in lasts)

@@ -17,7 +17,7 @@ import orjson
 
 from kubus.actors.apiserver.fault_injection import messages
 from kubus.actors.apiserver.fault_injection.messages import BACKGROUND_RESOURCES, RecordedRequest
-from kubus.api.meta import Object
+from kubus.api.meta import Object, is_terminating
 from kubus.explore import states
 from kubus.explore.faults import StepTrace
 from kubus.explore.processes import is_runnable
@@ -113,11 +113,7 @@ class Observer:
 
     def finalizing_objects(self) -> set[Identity]:
         """Return the objects whose deletion waits for a finalizer."""
-        return {
-            key
-            for key, obj in self.objects.items()
-            if obj["metadata"].get("deletionTimestamp") and obj["metadata"].get("finalizers")
-        }
+        return {key for key, obj in self.objects.items() if is_terminating(obj) and obj["metadata"].get("finalizers")}
 
     def announced_delay_s(self) -> float:
         """Return the time until the last retry, or other time in an object's metadata, that is worth waiting for."""

@@ -20,6 +20,7 @@ class RunResult:
     periodic: set[tuple[Identity, str]] = field(default_factory=set)
     log: str = ""
     crash: str = ""  # how the first process ended that failed by itself
+    panic: str = ""  # from which the operator has recovered
     duration_s: float = 0.0
     distant_retry_s: float = 0.0  # the time until an announced retry that was too far away to wait for
     settled: tuple[int, Snapshot] | None = None  # the last step and state that were as expected

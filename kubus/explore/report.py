@@ -15,7 +15,7 @@ from kubus.explore.conduct import ROUTINE_ERRORS, ConductReport
 from kubus.explore.excuses import Excuse, describe_excuses
 from kubus.explore.reference import RunResult
 from kubus.explore.states import Difference, Identity
-from kubus.verdict import Evidence, Verdict, counted, decide
+from kubus.verdict import Evidence, Verdict, counted, decide, last_lines
 
 MAX_DIFFERENCES = MAX_RELATED_FAULTS = 10  # in the text; the JSON has all of them
 WRITES_BEFORE_FAULT, MAX_WRITES = 8, 25
@@ -56,7 +56,8 @@ class Outcome:
         if self.verdict != "finding":
             return f"{self.verdict}: {self.fault}" + (self.reason and f" ({self.reason})")
         if self.same_as:
-            return f"FINDING: {self.fault} probably has the same cause as {self.same_as}"
+            differences = "".join(f"\n    {each}" for each in self.differences[:MAX_DIFFERENCES])
+            return f"FINDING: {self.fault} probably has the same cause as {self.same_as}{differences}"
         return self.details()
 
     def details(self) -> str:
@@ -97,9 +98,8 @@ class FindingGroup:
     def instructions(self) -> list[str]:
         first, *others = self.findings
         lines = [self.question, first.replay and f"Replay: {first.replay}"]
-        lines += [
-            f"Also {other.fault}: {causes.describe_loss(other.differences)}" for other in others[:MAX_RELATED_FAULTS]
-        ]
+        for other in others[:MAX_RELATED_FAULTS]:
+            lines.append(f"Also {other.fault}: {causes.describe_loss(other.differences)}")
         if len(others) > MAX_RELATED_FAULTS:
             lines.append(f"Also {counted(len(others) - MAX_RELATED_FAULTS, 'further fault')}")
         lines += [f"To accept it, add to the file of --accepted: {line}" for line in self.accepting_lines]
@@ -123,6 +123,7 @@ class Report:
     equivalent: int = 0  # planned faults that were skipped, because they would only repeat another one
     pending: set[str] = field(default_factory=set)  # planned faults without a final result
     excuses: set[Excuse] = field(default_factory=set)
+    panics: dict[str, str] = field(default_factory=dict)  # from which the operator has recovered, by their occasion
     advice: str = ""  # how to get a conclusive result
     is_cut_short: bool = False  # by the budget
 
@@ -185,9 +186,14 @@ class Report:
             bugs, patterns = len(self.bugs), len(self.to_confirm)
             failures = [bugs and counted(bugs, "bug"), patterns and f"{counted(patterns, 'behaviour')} to confirm"]
             return decide(evidence, failures=[failure for failure in failures if failure])
-        return decide(evidence, doubts=self.doubts or self._explain_lack_of_faults(), output=self.log)
+        doubts, log = self.doubts or self._doubts_about_faults(), self.log
+        if self.advice and "\nignore:" not in self.advice:  # a long log would push it off the screen
+            doubts, log = [f"see the advice above, because {doubts[0]}", *doubts[1:]], last_lines(log, 3)
+        return decide(evidence, doubts=doubts, output=log)
 
-    def _explain_lack_of_faults(self) -> list[str]:
+    def _doubts_about_faults(self) -> list[str]:
+        if self.panics:
+            return ["the operator has panicked (to accept that, add `{resource: operator, path: panic}` to `ignore`)"]
         if any(each.verdict == "unconfirmed" for each in self.outcomes):
             return ["the time ran out before the replay of a difference; raise --budget"]
         if self.outcomes and (types := {fault.partition(":")[0] for fault in self.pending} - self.tried_types):
@@ -204,10 +210,8 @@ class Report:
         counts = Counter(each.verdict for each in self.outcomes if each.verdict != "finding")
         parts = [counted(len(self.findings), "finding")]
         parts += [f"{count} {verdict}" for verdict, count in counts.most_common()]
-        if self.equivalent:
-            parts.append(f"{self.equivalent} skipped as equivalent")
-        if self.untried:
-            parts.append(f"{self.untried} not tried")
+        parts += [f"{self.equivalent} skipped as equivalent"] * bool(self.equivalent)
+        parts += [f"{self.untried} not tried"] * bool(self.untried)
         result = f"{counted(self.planned, 'fault')}: {', '.join(parts)}"
         if self.unstable_counts:
             result += f" (warning: the number of {', '.join(self.unstable_counts)} varies even without a fault)"
@@ -225,7 +229,8 @@ class Report:
         """Return paragraphs about the differences that are no findings, and the advice."""
         once = [f"Seen once: {FindingGroup((each,)).headline}.\n  Replay: {each.replay}\n" for each in self.seen_once]
         excused = "".join(f"  {line}\n" for line in describe_excuses(self.excuses))
-        return [*once, *filter(None, [excused and f"Excused differences:\n{excused}", self.advice])]
+        panics = "".join(f"Recovered panic after {occasion}: {text}\n" for occasion, text in self.panics.items())
+        return [*once, *filter(None, [panics, excused and f"Excused differences:\n{excused}", self.advice])]
 
     def as_json(self) -> dict[str, Any]:
         outcomes = [
@@ -242,6 +247,7 @@ class Report:
             "unstable_counts": self.unstable_counts,
             "stuck_requests": self.stuck_requests,
             "excuses": msgspec.to_builtins(sorted(self.excuses)),
+            "panics": self.panics,
             "advice": self.advice,
         }
 
@@ -255,9 +261,7 @@ def describe_writes(result: RunResult, fault_step: int) -> tuple[str, ...]:
 
     Of many writes, only those remain that failed, or that concern the object of the fault or of a difference.
     """
-    writes = [
-        (step, request) for step, trace in enumerate(result.steps) for request in trace.requests if _is_shown(request)
-    ]
+    writes = [(step, each) for step, trace in enumerate(result.steps) for each in filter(_is_shown, trace.requests)]
     total = len(writes)
     if total > WRITES_BEFORE_FAULT:
         objects = {(difference.resource, difference.name) for difference in result.differences}

@@ -8,6 +8,7 @@ the operator of the job's previous run. That saves a reset, a start and a creati
 by then can end there. A replay takes neither shortcut.
 """
 
+import re
 import threading
 import time
 from collections.abc import Collection, Sequence
@@ -41,6 +42,7 @@ MAX_RETRYING_S = 200.0  # after a fault; three of kopf's default delays. An oper
 MAX_PAUSES = 2  # by which an unfinished step may exceed its timeout; a status may change in each futile attempt
 CHECK_INTERVAL_S = 1.0
 WAITING_STEP_S = 1.0  # a step that takes longer may be waiting for the operator
+_RECOVERED_PANIC = re.compile(r'Observed a panic(?:.*?"?panic"?[:=]|.*?:) ?"?([^"\n]+)')  # by controller-runtime
 
 
 @dataclass(frozen=True)
@@ -98,6 +100,7 @@ class Run:
             self._result.crash = next(iter(self._operator.crashes), "")
             self._result.differences += self._unexpected_crashes()
             self._result.memory_bytes = sum(map(resident_bytes, self._operator.pids()))
+            self._result.panic = "".join(_RECOVERED_PANIC.findall(self._operator.output())[:1])
             self._result.log = self._crash_log or self._operator.log()
             self._testbed.is_resumable = self._scenario.is_resumable and self._has_ended_well()
         finally:
@@ -112,7 +115,7 @@ class Run:
         return False
 
     def _has_ended_well(self) -> bool:
-        return not (self._result.differences or self._result.crash or self._is_down)
+        return not (self._result.differences or self._result.crash or self._result.panic or self._is_down)
 
     def _new_output(self) -> str:
         earlier, self._earlier_output = self._earlier_output, self._operator.output()
@@ -189,10 +192,8 @@ class Run:
 
     def _pending_retries(self) -> dict[Difference, float]:
         """Return the time until each announced retry that the scenario does not ignore."""
-        delays = {
-            Difference(*identity, "retry", "is still pending after --step-timeout"): delay_s
-            for identity, delay_s in self._observer.retry_delays().items()
-        }
+        pending, message = self._observer.retry_delays(), "is still pending after --step-timeout"
+        delays = {Difference(*identity, "retry", message): delay_s for identity, delay_s in pending.items()}
         return {retry: delays[retry] for retry in self._scenario.without_ignored(delays)}
 
     def _abandon_retry(self, step: int, retry: Difference) -> None:
@@ -412,9 +413,8 @@ class FaultRun(Run):
         active_s = self._timing.step_timeout_s * (1 if self._reference.watched(step) else POLLING_ACTIVE_FACTOR)
         while True:
             is_compared = version == observer.version  # otherwise the state is still changing
-            self._poll(
-                (self._patience_s if differences else self._needed_quiet_s(step)) if is_compared else BRIEF_QUIET_S / 2
-            )
+            needed_s = self._patience_s if differences else self._needed_quiet_s(step)
+            self._poll(needed_s if is_compared else BRIEF_QUIET_S / 2)
             result.fired = result.fired or observer.reply.fired
             is_overdue = observer.has_operator_started and observer.waited_s > active_s + 2 * self._patience_s
             if observer.quiet_s < BRIEF_QUIET_S and not is_overdue:

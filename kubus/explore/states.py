@@ -318,11 +318,8 @@ class Expectations:
             for volume in pod["spec"].get("volumes") or ()
             if "persistentVolumeClaim" in volume
         }
-        kept = [
-            each
-            for each in differences
-            if (each.resource, each.message) != ("persistentvolumeclaims", MISSING) or each.name in used
-        ]
+        missing = [each for each in differences if (each.resource, each.message) == ("persistentvolumeclaims", MISSING)]
+        kept = [each for each in differences if each not in missing or each.name in used]
         return kept if kept == differences else [each for each in kept if each.resource != "persistentvolumes"]
 
     def _compare_fields(

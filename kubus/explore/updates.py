@@ -16,7 +16,7 @@ from kubus.explore.states import MISSING, UNSET, Difference, Expectations, Snaps
 
 _HISTORY_PATH = re.compile(
     r"(?i)(status|.*\b(annotations|labels))\..*(generation|revision|resourceVersion|history|previous|last)"
-    r"|status\.conditions\[.*\]\.reason"
+    r"|status\.conditions\[.*\]\.reason|metadata\.labels\..*replica-?index$"  # a scale-down may remove any replica
 )
 _REFUSAL = re.compile(r"(?i)unsupported|not ?(supported|allowed)")
 _ERROR_REASON = re.compile(r"(?i)error|invalid")
@@ -59,11 +59,20 @@ class DirectCreation:
         gone = self._transient.compare(0, transient_objects(run[-1], snapshot, self._normalizer))
         gone = [each for each in gone if each not in lasting]
         history = [each for each in lasting + gone if records_history(each) or (each in gone and not each.path)]
+        history += [each for each in lasting if _is_swapped(each, lasting)]
         known = [replace(each, step=len(run) - 1) for each in self._known if any(map(each.covers, lasting))]
         return lasting + gone, [*known, *excuse(HISTORY, len(run) - 1, history)]
 
     def shares_object_with(self, update: StepTrace) -> bool:
         return not self._present.isdisjoint(written_objects([update], self._normalizer))
+
+
+def _is_swapped(difference: Difference, differences: Sequence[Difference]) -> bool:
+    """Return whether two Pods have exchanged a label or annotation, as in the failover of a rolling update."""
+    actual, _, expected = difference.message.removeprefix("is ").partition(", expected ")
+    peers = [each.message for each in differences if (each.resource, each.path) == ("pods", difference.path)]
+    is_mutual = peers.count(f"is {expected}, expected {actual}") == peers.count(difference.message)
+    return difference.resource == "pods" and difference.path.startswith("metadata.") and is_mutual
 
 
 def comparable_faults(
@@ -83,13 +92,10 @@ def comparable_faults(
 
 def is_unusable(changed: StepTrace, original: StepTrace, *, is_guess: bool) -> bool:
     """Return whether the operator fails to create a changed sample, so that there is no state to compare with."""
-
-    def count_creations(trace: StepTrace) -> int:
-        return sum(write.code == 201 for write in trace.writes)
-
+    created, expected = (sum(write.code == 201 for write in trace.writes) for trace in (changed, original))
     reasons = [reason for reason, _ in _false_conditions(changed) - _false_conditions(original)]
     is_suspect = is_guess or any(map(_ERROR_REASON.search, reasons))
-    has_given_up = is_suspect and count_creations(changed) < count_creations(original)
+    has_given_up = is_suspect and created < expected
     return has_given_up or bool(changed.unfinished) or (has_invalid_write(changed) and not has_invalid_write(original))
 
 
@@ -110,11 +116,8 @@ def find_refusal(updated: Sequence[StepTrace], direct: Sequence[StepTrace]) -> s
 
 def _unreachable_servers(trace: StepTrace) -> set[str]:
     """Return the objects to which the operator's last connection through the API server has failed."""
-    codes = {
-        f"{request.resource} {request.namespace}/{request.name}": request.code
-        for request in trace.requests
-        if request.subresource in ("portforward", "proxy")
-    }
+    connections = (request for request in trace.requests if request.subresource in ("portforward", "proxy"))
+    codes = {f"{request.resource} {request.key}": request.code for request in connections}
     return {target for target, code in codes.items() if code >= 400}
 
 

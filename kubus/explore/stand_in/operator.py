@@ -96,10 +96,8 @@ class StandIn(Command):
                 raise ExplorationError(f"cannot install {subject}: {error}") from error
         self._pod = cast("Pod", eventually(self._find_pod, "the operator's Deployment has a Pod", POD_TIMEOUT_S))
         spec, main = self._pod["spec"], main_container(self._pod)
-        others = [container for container in init_and_regular_containers(spec) if container != main]
-        return notes + [
-            f"The container {container['name']} of the operator's Pod does not run." for container in others
-        ]
+        others = [container["name"] for container in init_and_regular_containers(spec) if container != main]
+        return notes + [f"The container {name} of the operator's Pod does not run." for name in others]
 
     def prepare(self) -> None:
         super().prepare()

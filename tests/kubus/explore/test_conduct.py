@@ -71,6 +71,7 @@ def test_rules_that_only_a_faulted_run_needs_are_marked():
     rbac = report(create(), faulted=[create(), request("get")]).rbac
     usual, after_faults = rbac.split("# Needed only after a fault:")
     assert '["create"]' in usual and '["get"]' in after_faults
+    assert "after a fault" not in conduct_report([], [], user="ada", faulted=[create()], usual=[create()]).rbac
 
 
 def test_author_of_a_role_holds_its_rules_and_needs_neither_escalate_nor_bind():
@@ -155,3 +156,9 @@ def test_access_reviews_are_a_hot_loop_only_if_they_outlast_the_start(count, is_
     review = ("create", "authorization.k8s.io", "selfsubjectaccessreviews")
     recording = [RecordedRequest(30 + number / 50, *review, code=201) for number in range(count)]
     assert bool(conduct_report(recording, [], user="operator").hot_loops) == is_hot
+
+
+def test_denied_events_are_one_entry():
+    assert report(*(request("create", "events", name, code=403) for name in "ab")).denied == {
+        "create events in default": 2
+    }

@@ -12,7 +12,7 @@ from kubus.explore.scenario import Action, ExplorationError, IgnoreRule, build_s
 from kubus.explore.schedule import Phase
 from kubus.explore.workers import WorkerPool
 from tests.kubus.explore.fake_testbed import WIDGETS, request_work
-from tests.kubus.explore.scripts import CORRECT, offered_rules, reconciling
+from tests.kubus.explore.scripts import CORRECT, offered_rules, on_each_spec, reconciling, report_of_variants
 
 GO_ERROR = '{}\tERROR\tReconciler error\t{{"reconcileID": "7f3a-{}", "error": "dial tcp 10.0.0.7:2181: i/o timeout"}}'
 
@@ -183,4 +183,24 @@ def test_busy_workers_cause_status_lines(monkeypatch):
 )
 def test_the_expected_end_follows_the_speed_and_the_budget(done, deadline, left):
     phase = Phase("trying faults", 0.0, 100, 4.0, deadline, done)
-    assert phase.describe(28.0) == f"trying faults, {done} of 100 done, about {left} left"
+    assert phase.describe(28.0) == f"trying faults, {done} of 100 tasks done, about {left} left" + " of the budget" * (
+        deadline < 1e9
+    )
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        '{"level":"error","msg":"Observed a panic","name":"db","panic":"runtime error: nil pointer","stacktrace":""}',
+        'ERROR\tObserved a panic\t{"name": "db", "panic": "runtime error: nil pointer"}',
+        "INFO\tObserved a panic in reconciler: runtime error: nil pointer",
+    ],
+)
+def test_a_recovered_panic_prevents_a_pass(explore, line):
+    def handle(api, previous):
+        api.print(line * (api.spec_value == "empty"))
+        api.write({"size": api.spec_value})
+
+    report = report_of_variants(explore, on_each_spec(handle), "large", "empty")
+    assert report.verdict.outcome == "inconclusive"
+    assert report.remarks() == ["Recovered panic after a change of empty: runtime error: nil pointer\n"]

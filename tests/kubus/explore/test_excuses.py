@@ -116,3 +116,12 @@ def test_the_offered_line_accepts_a_leak(explore):
     (bug,) = explore(script).bugs
     assert bug.accepting_lines == ["cause:write-error:configmaps:leak"]
     assert explore(script, accepted=bug.accepting_lines).verdict
+
+
+@pytest.mark.parametrize(("roles", "verdict"), [("replica primary", "passed"), ("primary primary", "finding")])
+def test_pods_may_exchange_their_roles_in_an_update(explore, roles, verdict):
+    def handle(api, previous):
+        for name, role in zip("ab", (roles if previous else "primary replica").split(), strict=True):
+            api.put("pods", name, verb="patch", metadata={"labels": {"role": role}}, spec={})
+
+    assert explore_variants(explore, on_each_spec(handle), "large")["update:2@large"] == verdict
