@@ -6,7 +6,9 @@ import os
 import shlex
 import signal
 import sys
+import time
 from collections.abc import Callable
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, NamedTuple
@@ -143,6 +145,7 @@ def command(**given: Any) -> None:
     The exit status is 1 if there is a finding, 2 if the exploration could not run, and 7 if the result is
     inconclusive: the operator does not finish its work even without faults, or a type of fault was not tried.
     """
+    began = time.monotonic()  # the budget includes the imports and the reading of the inputs
     from kubus.bus import BusError
     from kubus.explore.scenario import ExplorationError
     from kubus.harness.clean_state import ResetTimeoutError
@@ -156,7 +159,7 @@ def command(**given: Any) -> None:
             signal.signal(number, _interrupt)
     exploration = None
     try:
-        exploration = _create_exploration(**given)
+        exploration = _create_exploration(began=began, **given)
         report = exploration.run()
     except ConfigError as error:
         fail(str(error), exits.BAD_CONFIG)
@@ -208,7 +211,7 @@ def _interrupt(number: int, frame: object) -> None:
     raise KeyboardInterrupt
 
 
-def _create_exploration(scenario: Path | None, words: tuple[str, ...], **given: Any) -> "Exploration":
+def _create_exploration(began: float, scenario: Path | None, words: tuple[str, ...], **given: Any) -> "Exploration":
     from kubus.explore.exploration import Exploration
     from kubus.explore.inputs import choose_operator, complete_scenario
     from kubus.explore.options import MAX_DEFAULT_JOBS, Options, default_jobs
@@ -249,6 +252,7 @@ def _create_exploration(scenario: Path | None, words: tuple[str, ...], **given: 
     actions = complete_scenario(actions, operator, given["samples"], changes)
     start = partial(start_cluster, config, real=real)
     journal = _choose_journal(actions, operator, given | {"scenario": scenario})
+    options = replace(options, budget_s=options.budget_s - (time.monotonic() - began))
     return Exploration(actions, operator, start, options, _replay_command, _print, partial(echo, err=True), journal)
 
 
