@@ -26,7 +26,17 @@ from kubus.runtime.system.output_files import open_output_file
 RELEASE_LABEL = "dev.kubus.release"
 IMAGE_VARIABLE = "KUBUS_NODE_IMAGE"
 BASE_IMAGE_VARIABLE = "KUBUS_NODE_BASE_IMAGE"
-PACKAGES = (*packages_of(PREREQUISITES), "python3-venv", "ca-certificates", "curl", "kmod", "procps", "socat", "tini")
+PACKAGES = (
+    *packages_of(PREREQUISITES),
+    "python3-venv",
+    "ca-certificates",
+    "curl",
+    "e2fsprogs",
+    "kmod",
+    "procps",
+    "socat",
+    "tini",
+)
 
 
 def requirements() -> list[str]:
