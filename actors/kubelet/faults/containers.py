@@ -68,7 +68,8 @@ async def _kill_all(target: Target, containers: Sequence[Container]) -> None:
 def require_cgroups(target: Target) -> None:
     target.require_real_node()
     if not uses_cgroups():
-        raise RemoteError("this fault needs cgroups, and the rootless node has none", kind=UNSUPPORTED)
+        message = "this fault needs cgroups, and the rootless node has none; delegate them to your user"
+        raise RemoteError(message, kind=UNSUPPORTED)
 
 
 @asynccontextmanager

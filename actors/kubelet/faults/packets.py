@@ -18,6 +18,7 @@ from kubus.actors.kubelet.faults.queues import (
     RESENT_MARKS,
     IpNetwork,
     can_void_frames,
+    is_accepted,
     is_in_kernel,
     only_loses,
     open_queue,
@@ -142,7 +143,10 @@ def _destinations(request: HoldFaultRequest) -> list[IpNetwork]:
 
 
 async def _loss_statement(namespace: PodNetworkNamespace, effect: PacketEffect) -> str:
-    lose = f"{void_frame(LOST)} counter" if await can_void_frames(namespace) else "counter drop"
+    if await can_void_frames(namespace):
+        lose = f"{void_frame(LOST)} counter"
+    elif not await is_accepted(namespace, lose := 'counter fwd to "lo"'):
+        lose = "counter drop"
     if isinstance(effect, EmulateNetwork):
         return f"numgen random mod {LOSS_STEPS} <= {math.ceil(LOSS_STEPS * effect.loss_percent / 100) - 1} {lose}"
     return lose

@@ -113,9 +113,23 @@ async def is_in_kernel(effect: PacketEffect) -> bool:
 
 
 async def can_void_frames(namespace: PodNetworkNamespace) -> bool:
-    """Other kinds of interface ignore the Ethernet header, or would put the frames on a real wire."""
+    """Other kinds of interface ignore the Ethernet header, or would put the frames on a real wire.
+
+    Some kernels do not let nftables change a packet in a user namespace, and so on a rootless node.
+    """
     (link,) = json.loads(await namespace.run("ip", "-json", "-details", "link", "show", POD_INTERFACE))
-    return bool(link.get("linkinfo", {}).get("info_kind") == "veth")
+    is_veth = link.get("linkinfo", {}).get("info_kind") == "veth"
+    return is_veth and await is_accepted(namespace, void_frame(queue_worker.LOST))
+
+
+async def is_accepted(namespace: PodNetworkNamespace, statement: str) -> bool:
+    """Return whether the kernel would accept an nftables statement for outgoing packets."""
+    chain = f'chain test {{ type filter hook egress device "{POD_INTERFACE}" priority 0; {statement}; }}'
+    try:
+        await namespace.run("nft", "--check", f"table netdev test {{ {chain}; }}")
+    except CommandError:
+        return False
+    return True
 
 
 def void_frame(fate: int) -> str:
@@ -198,7 +212,8 @@ async def _kernel_queue(
 async def _worker_queue(namespace: PodNetworkNamespace, effect: PacketEffect, number: int) -> AsyncIterator[Queue]:
     if not await can_void_frames(namespace):
         message = (
-            "without a veth interface, this fault needs sch_htb, sch_tbf and sch_netem, and cannot overlap another"
+            "without root or without a veth interface, this fault needs sch_htb, sch_tbf and sch_netem, "
+            "and cannot overlap another"
         )
         raise RemoteError(message, kind=UNSUPPORTED)
     settings = msgspec.structs.asdict(_with_sizes(effect) if isinstance(effect, LimitBandwidth) else effect)
