@@ -85,7 +85,11 @@ def login(kind: str) -> Iterator[Terminal]:
             machine = Machine(real=True)
             stack.callback(machine.forget)
             machine.data_dir.chmod(0o755)  # the control plane runs as another user
-            yield Terminal(machine, machine.data_dir)
+            home = machine.data_dir / "root"  # beside the data directory `kubus`, Python would import that
+            home.mkdir()
+            terminal = Terminal(machine, home)
+            terminal.type(f"export HOME={home}")
+            yield terminal
 
 
 @pytest.fixture
@@ -224,7 +228,7 @@ def test_refusals_name_alternatives_that_work(terminal: Terminal, kind: str):
     for limit in limits:
         for line in limit.refused:
             message = terminal.type(f"! {filled(line)} 2>&1")
-            advised = tuple(map(filled, commands_in(message)))
+            advised = tuple(filled(each).partition(" --kubeconfig")[0] for each in commands_in(message))
             assert all(filled(each).startswith(advised) for each in limit.alternatives), f"$ {line}\n{message}"
     terminal.type("rm extra.snapshot")
 
