@@ -189,7 +189,8 @@ def test_tcp_repairs_what_the_network_does_to_its_packets(workload: Workload):
     spec = "action: netem, selector: {labelSelectors: {app: db}}, delay: {latency: 10ms, jitter: 5ms}"
     spec += ", corrupt: {corrupt: '10'}, duplicate: {duplicate: '30'}"
     with pod_faults.hold(workload.connection, steps_of(manifest("NetworkChaos", spec))[0].fault):
-        assert "DUP!" in workload.shell("web", f"ping -c 100 -i 0.01 -W 1 {workload.ip('db')}")
+        # After a count, ping waits for twice its longest round trip, which a corrupted timestamp can make minutes.
+        assert "DUP!" in workload.shell("web", f"ping -w 3 -i 0.01 {workload.ip('db')}")
         assert workload.shell("web", "wget -qO- http://db/big | md5sum") == workload.shell("db", "md5sum </tmp/www/big")
 
 
