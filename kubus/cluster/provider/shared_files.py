@@ -15,6 +15,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from kubus.node import standard_paths as standard
+from kubus.runtime.linux import unavailable
 
 ROOT, USR = Path("/"), Path("/usr")
 OWN_USR_DIRECTORIES = (USR / "local", USR / "src")  # the node gets the others from the image
@@ -149,6 +150,8 @@ def _listing(path: Path) -> object:
 def _is_open_for_writing(tree: Path) -> bool:
     import psutil
 
+    if sys.platform != "linux":
+        raise unavailable("the mode of an open file")
     for process in psutil.process_iter():
         with contextlib.suppress(psutil.Error):  # it has exited, or is outside the container
             if any(file.mode != "r" and Path(file.path).is_relative_to(tree) for file in process.open_files()):

@@ -39,5 +39,7 @@ def descriptions(api: Api, custom: Custom, of_version: str) -> tuple[str, str]:
     return v2.get("description", ""), schemas.get(name, {}).get("description", "")
 
 
-def is_published(api: Api, custom: Custom, of_version: str, text: str) -> None:
-    api.wait_for(lambda: descriptions(api, custom, of_version) == (text, text), f"{of_version} is published", 15)
+def is_published(api: Api, custom: Custom, of_version: str, text: str, *, is_free_form: bool = False) -> None:
+    """Kubernetes publishes a kind that preserves unknown fields as a bare object in v2."""
+    expected = "" if is_free_form else text, text
+    api.wait_for(lambda: descriptions(api, custom, of_version) == expected, f"{of_version} is published", 15)

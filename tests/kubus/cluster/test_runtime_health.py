@@ -57,7 +57,7 @@ def shim_of(data_dir):
 
 def start(data_dir, runtime="containerd"):
     config = ClusterConfig(nodes={"w1": NodeConfig(roles=["kubelet"], runtime=runtime)})
-    _kill_unrecorded_containers(data_dir, config, ())
+    _kill_unrecorded_containers(data_dir, config, (), print)
 
 
 def test_copy_with_a_linked_node_kills_only_its_own_shims(tmp_path):

@@ -91,7 +91,7 @@ def test_custom_resource_openapi_publish_with_preserve_unknown_fields_in_object(
     with established(
         whole, definition(version(schema=schema | {"x-kubernetes-preserve-unknown-fields": True}))
     ) as custom:
-        is_published(api, custom, "v1", schema["description"])
+        is_published(api, custom, "v1", schema["description"], is_free_form=True)
         kubectl = Kubectl(space, custom)
         kubectl.accepts(custom.object("any", a={"b": ["c"]}), custom.object("any", a={"b": 1}))
         assert f"DESCRIPTION:\n    {schema['description']}" in kubectl.explain()
@@ -103,7 +103,7 @@ def test_custom_resource_openapi_publish_with_preserve_unknown_fields_at_root(sp
     with established(
         whole, definition(version(schema=schema | {"x-kubernetes-preserve-unknown-fields": True}))
     ) as custom:
-        is_published(api, custom, "v1", schema["description"])
+        is_published(api, custom, "v1", schema["description"], is_free_form=True)
         kubectl = Kubectl(space, custom)
         kubectl.accepts(custom.object("any", spec={}, unknown={"b": "c"}), custom.object("any", spec={}, unknown=1))
         assert f"KIND:       {custom.kind}" in kubectl.explain()
