@@ -188,12 +188,19 @@ class CleanState:
     """A saved baseline of the cluster's objects, which can be restored."""
 
     def __init__(
-        self, client: Client, directory: Directory, data_dir: Path, *, resets_custom_objects: bool = False
+        self,
+        client: Client,
+        directory: Directory,
+        data_dir: Path,
+        *,
+        resets_custom_objects: bool = False,
+        inspector: Client | None = None,
     ) -> None:
+        """`client` writes to the datastore. Without an `inspector`, it also asks the actors whether they are idle."""
         self._resets_custom_objects = resets_custom_objects
         members = {name: directory.work(name) for name in directory.of_role("state")}
         self._state = BusStateClient(client, members)
-        self._caller = MethodCaller(client, directory)
+        self._caller = MethodCaller(inspector or client, directory)
         self._directory = directory
         self._data_dir = data_dir
         self._clean: Objects = {}

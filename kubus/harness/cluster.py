@@ -14,6 +14,7 @@ from kubus.harness.temporary import TemporaryCluster, adapt_config_for_tests, lo
 __all__ = ["Cluster", "adapt_config_for_tests", "load_cluster_config"]
 
 DATASTORE_WRITER_IDENTITY = "apiserver@clean-state"  # a bus identity with an API server's write access to the datastore
+INSPECTOR_IDENTITY = "cli@clean-state"  # the supervisor of a container relays only the requests of this role
 
 
 class Cluster(TemporaryCluster):
@@ -33,6 +34,9 @@ class Cluster(TemporaryCluster):
         )
         try:
             self._writer = self._opened.enter_context(BlockingClient(DATASTORE_WRITER_IDENTITY))
+            self._inspector = Client(INSPECTOR_IDENTITY) if in_docker else None
+            if self._inspector is not None:
+                self._opened.callback(self._writer.run, self._close_inspector)
             self._clean: CleanState | None = None
             self.keep()
             self._mark_start_of_test()
@@ -61,8 +65,13 @@ class Cluster(TemporaryCluster):
 
     def _get_clean_state(self, client: Client) -> CleanState:
         if self._clean is None:
-            self._clean = CleanState(client, self._names, self.data_dir)
+            self._clean = CleanState(client, self._names, self.data_dir, inspector=self._inspector)
         return self._clean
+
+    async def _close_inspector(self, _writer: Client) -> None:
+        """Its sockets belong to the writer's event loop."""
+        assert self._inspector is not None
+        self._inspector.close()
 
     def _mark_start_of_test(self) -> None:
         """Keep the log entries and writes of earlier tests out of `picture`."""
