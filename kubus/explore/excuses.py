@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from kubus.explore.dependents import has_finished_owner
 from kubus.explore.faults import StepTrace
 from kubus.explore.scenario import Scenario
-from kubus.explore.states import Difference, Normalizer, changed_fields
+from kubus.explore.states import Difference, Expectations, Normalizer
 
 MAX_SHOWN_FIELDS = 4  # of one object in the text; the JSON has all of them
 
@@ -48,9 +48,9 @@ def apply(
 
 
 def of_finished_owners(run: Sequence[StepTrace], normalizer: Normalizer) -> Iterator[Excuse]:
-    """Yield the fields that the operator has kept up to date only until their object's owner finished.
+    """Yield the values that fields have passed through while the operator updated them until their owner finished.
 
-    Their values depend on how far the operator had got by then, and simulated work finishes at once.
+    Which of them remains depends on how far the operator had got by then, and simulated work finishes at once.
     """
     for step, trace in enumerate(run):
         updated = {write.uid for write in trace.writes if write.verb in ("update", "patch") and write.code != 201}
@@ -58,8 +58,8 @@ def of_finished_owners(run: Sequence[StepTrace], normalizer: Normalizer) -> Iter
         for key, obj in trace.versions:
             is_updated = obj["metadata"].get("uid") in updated and key in trace.snapshot
             if is_updated and has_finished_owner(obj, after) and not has_finished_owner(obj, before):
-                changed = changed_fields(normalizer.state({key: obj}), normalizer.state({key: trace.snapshot[key]}))
-                yield from (Excuse(FINISHED_OWNER, *identity, path, step) for identity, path in changed if path)
+                earlier = Expectations([[trace.snapshot]], normalizer).compare(0, {**trace.snapshot, key: obj})
+                yield from excuse(FINISHED_OWNER, step, (difference for difference in earlier if difference.path))
 
 
 def describe_excuses(excuses: Iterable[Excuse]) -> Iterator[str]:

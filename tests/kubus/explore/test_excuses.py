@@ -31,12 +31,17 @@ def random_value(api, store, is_restart):
     yield 0.1
 
 
-@pytest.mark.parametrize("damage", [None, ("1", "rows"), ("2", "rows"), ("2", "trait")])
+REASONS = {timer: excuses.TIMER, finished_owner: excuses.FINISHED_OWNER, random_value: excuses.VARIES}
+
+
 @pytest.mark.parametrize(
-    ("trait", "reason"),
-    [(timer, excuses.TIMER), (finished_owner, excuses.FINISHED_OWNER), (random_value, excuses.VARIES)],
+    ("trait", "damage"),
+    [
+        *itertools.product(REASONS, [None, ("1", "rows"), ("2", "rows"), ("2", "trait")]),
+        (finished_owner, ("1", "trait")),  # a value that the field never has without a fault
+    ],
 )
-def test_an_excuse_covers_one_field_in_one_step(explore, trait, reason, damage):
+def test_an_excuse_covers_one_field_in_one_step(explore, trait, damage):
     def script(api):
         is_restart = bool(api.spec_value)
 
@@ -61,7 +66,7 @@ def test_an_excuse_covers_one_field_in_one_step(explore, trait, reason, damage):
     report = explore(script, scenario=TWO_STEPS, replay="kill:1:patch:configmaps:default/a:1")
     found = [(each.after.split()[1], one.path[5:]) for each in report.findings for one in each.differences]
     assert found == [damage] * bool(damage) and report.verdict.passed == (not damage)
-    assert f"step 1: tables default/t: data.trait ({reason})" in report.conclusion()
+    assert f"step 1: tables default/t: data.trait ({REASONS[trait]})" in report.conclusion()
 
 
 @pytest.mark.parametrize(("keeps_image", "verdict"), [(False, "passed"), (True, "finding")])
