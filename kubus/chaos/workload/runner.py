@@ -30,7 +30,7 @@ JOURNAL_POLL_S = 0.1
 RETRY_INTERVAL_S = 0.5  # also for listing the members
 PROGRESS_INTERVAL_S = 10.0
 REGISTERS = 3  # few, so that clients often meet on one
-# Members that agree, but lack writes, may still be loading their data. They get this long to change.
+# Members that agree may still load their data, or discard it to follow a new leader. They get this long to change.
 SETTLE_TIME_S = 10.0
 VALUE_GAP = 1_000_000  # between the values of two runs, because the last writes of a run can appear late
 FIRST_WRITE_VALUES = range(2_000_000_000, 2**31)  # above the clients' values, and within a column of 32 bits
@@ -214,7 +214,7 @@ class WorkloadRunner:
     # -- after the faults
 
     async def read_and_check(self) -> None:
-        """Read from every member until they have caught up or the time is over, and judge the history."""
+        """Read from every member until their data has settled or the time is over, and judge the history."""
         self._history.sort(key=attrgetter("start_s"))
         changed_s, previous = self._now_s(), None
         deadline_s = changed_s + self._workload.recovery_timeout_s
@@ -224,13 +224,12 @@ class WorkloadRunner:
             reads = await asyncio.gather(*itertools.starmap(self._read_final, itertools.product(names, self._keys)))
             if (state := _agreed_state(reads)) != previous:
                 changed_s, previous = self._now_s(), state
-            history = History([*self._history, *reads], names)
-            is_settled = self._now_s() > changed_s + SETTLE_TIME_S
-            if self._now_s() > deadline_s or (state and (is_settled or not judge(history, ["lost"]).lost)):
+            if self._now_s() > deadline_s or (state and self._now_s() > changed_s + SETTLE_TIME_S):
                 break
             await asyncio.sleep(2 * RETRY_INTERVAL_S)
         self._history.extend(reads)
-        self._record.members, self._record.check = names, judge(history, self._workload.all_checks)
+        self._record.members = names
+        self._record.check = judge(History(self._history, names), self._workload.all_checks)
 
     async def _read_final(self, name: str, key: str | None) -> Operation:
         read = Operation(Kind.READ, key, None, Status.UNKNOWN, self._now_s(), 0.0, member=name, final=True)
