@@ -212,6 +212,7 @@ class ContainerdDriver(LinuxDriver):
         self._surviving_connection = CrashSurvivingConnection(Connection, self.socket, LONG_OPERATION_TIMEOUT_S)
 
     async def close(self) -> None:
+        await self._orphaned_shims.close()
         if self._connection is not None:
             await self.streams.close()
             await self._connection.close()

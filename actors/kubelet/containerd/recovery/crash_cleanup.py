@@ -20,7 +20,12 @@ from pathlib import Path
 
 import psutil
 
-from kubus.actors.kubelet.runtime.runtime import NotInRuntimeError, RuntimeRejectedError, RuntimeUnreachableError
+from kubus.actors.kubelet.runtime.runtime import (
+    ContainerRuntimeError,
+    NotInRuntimeError,
+    RuntimeRejectedError,
+    RuntimeUnreachableError,
+)
 from kubus.containerd import handlers
 from kubus.containerd.call import READ_TIMEOUT_S, Call
 from kubus.containerd.paths import SHIM_PROGRAM, ContainerdPaths, shim_socket
@@ -28,7 +33,10 @@ from kubus.containerd.proto import containers_pb2, tasks_pb2
 from kubus.containerd.proto import cri_pb2 as cri
 from kubus.containerd.proto import leases_pb2 as leases
 from kubus.runtime.linux.sockets import listener_pid
+from kubus.runtime.process.logging import get_logger
 from kubus.runtime.system import command, deletion
+
+LOG = get_logger("kubelet.containerd")
 
 LEASE_DELETION_TIMEOUT_S = 60.0  # the last deletion waits for garbage collection
 
@@ -107,6 +115,7 @@ def _containerd_start_ns(socket: Path) -> int:
 
 TASK_BUNDLES_SUBDIR = "io.containerd.runtime.v2.task/k8s.io"  # relative to containerd's state and root directories
 RUNTIME_DELETE_TIMEOUT_S = 10.0  # for the OCI runtime's `delete --force`
+SWEEP_WAIT_S = 2.0  # a bundle is removed much faster unless it is stuck; its sweep then continues in the background
 UNIX_SOCKET_SCHEME = "unix://"
 
 
@@ -117,22 +126,41 @@ class OrphanedShimCleaner:
         self._call, self._paths = call, paths
         self._bundles = paths.bundles_dir
         self._records = {name: paths.runtime_state_dir(name) / "k8s.io" for name in handlers.HANDLER_NAMES}
+        self._sweeps: dict[str, asyncio.Task[None]] = {}  # at most one for each bundle
+
+    async def close(self) -> None:
+        if cancelled := [sweep for sweep in self._sweeps.values() if sweep.cancel()]:
+            await asyncio.wait(cancelled)
 
     async def clean_up_container(self, owner_id: str) -> None:
         """Remove the shim and OCI bundle that remain of a deleted container, if any. Raises ContainerRuntimeError.
 
-        This includes all bundles that never reached the OCI runtime. An interrupted start can leave one with its root
-        mounted, for a sandbox whose ID no caller has learned.
+        This also sweeps the bundles that never reached the OCI runtime. An interrupted start can leave one with its
+        root mounted, for a sandbox whose ID no caller has learned. Such a bundle cannot fail or block this call.
         """
-        for name in sorted(self._bundle_ids() - (self._recorded_ids() - {owner_id})):
-            if not await self._is_known_to_containerd(name):
-                await self._kill_shim_and_delete_state(name)
+        if owner_id in self._bundle_ids():
+            await self._remove_if_unknown(owner_id)
         address = shim_socket(self._paths.socket, owner_id)
         _remove_dead_socket(address)  # left by a killed shim
         # containerd 2 never shuts down the shim of a Pod whose pause container has exited before the other containers.
         if address.exists() and not await self._is_known_to_containerd(owner_id):
             await self._kill_shim_and_delete_state(owner_id)
             address.unlink(missing_ok=True)
+        if others := self._bundle_ids() - self._recorded_ids() - {owner_id, *self._sweeps}:
+            self._sweeps |= {name: asyncio.create_task(self._sweep(name)) for name in others}
+            await asyncio.wait([self._sweeps[name] for name in others], timeout=SWEEP_WAIT_S)
+
+    async def _sweep(self, owner_id: str) -> None:
+        try:
+            await self._remove_if_unknown(owner_id)
+        except (ContainerRuntimeError, OSError) as error:  # the next removal tries again
+            LOG.warning("could not remove a leftover bundle", id=owner_id, error=str(error))
+        finally:
+            del self._sweeps[owner_id]
+
+    async def _remove_if_unknown(self, owner_id: str) -> None:
+        if not await self._is_known_to_containerd(owner_id):
+            await self._kill_shim_and_delete_state(owner_id)
 
     async def kill_idle_shim(self, sandbox_id: str) -> None:
         """Kill the shim that containerd 2 has left of a stopped sandbox. Removing the sandbox deletes its files."""
