@@ -196,3 +196,18 @@ def test_podman_is_refused_before_anything_is_created(tmp_path: Path):
     output = subprocess.run(command, env=variables, cwd=tmp_path, stdout=subprocess.PIPE, text=True, timeout=120).stdout
     assert output.count("leads to Podman") == output.count("status 1\n") == 6, output
     assert output.endswith("objects: podman\n") and not list(tmp_path.glob("data/*")), output
+
+
+def test_up_and_doctor_warn_about_a_vpn_that_connects_later(laptop: Laptop):
+    def ip(line: str) -> None:
+        subprocess.run(laptop.namespace.inside(["ip", *line.split()]), check=True)
+
+    assert "overlaps" not in laptop.type("kubus up --detach")
+    ip("link add vpn0 up type bridge")
+    try:
+        ip("route add 172.16.0.0/12 dev vpn0 table 52")
+        assert "overlaps 172.16.0.0/12 on vpn0" in laptop.type("PYTHONPATH= kubus up --detach")  # as on Linux
+        ip("address add 172.16.0.9/12 dev vpn0")
+        assert "overlaps 172.16.0.0/12 on vpn0" in laptop.type("kubus doctor")
+    finally:
+        ip("link delete vpn0")

@@ -77,6 +77,7 @@ def test_real_nodes_run_containers_by_any_provider_or_fail(monkeypatch, platform
         (ROOTLESS | {"CgroupDriver": "none"}, "delegated", True),
         (ROOTLESS | {"CPUShares": False}, "delegated", True),
         (ROOTLESS, "untested", False),
+        ({"KernelVersion": "5.15.167.4-microsoft-standard-WSL2", "CgroupVersion": "1"}, "WSL2", False),
         ({"MemoryLimit": False}, "resource limits", False),
         ({"MemTotal": 512 << 20}, "512 MiB", False),
         ({"Architecture": "riscv64"}, "wheels", False),
@@ -175,4 +176,5 @@ def test_the_tests_for_kinds_host_conditions_exist():
     for conditions in yaml.safe_load((ROOT / "tests/kubus/kind/host_conditions.yaml").read_text()).values():
         for ((outcome, text),) in map(dict.items, conditions.values()):
             file, _, name = text.partition("::")
-            assert outcome in ("absent", "open") or f"def {name}(" in (ROOT / "tests" / file).read_text(), text
+            assert outcome in ("handled", "reported", "absent")
+            assert outcome == "absent" or f"def {name}(" in (ROOT / "tests" / file).read_text(), text

@@ -16,7 +16,7 @@ from kubus.cli.provider.lifecycle import exit_on_provider_error, print_data_of, 
 from kubus.cli.provider.refusals import refuse_if_unavailable
 from kubus.cli.shared_options import echo
 from kubus.cluster import exits
-from kubus.cluster.provider import FORWARDED_VARIABLE, lifecycle, record, sockets
+from kubus.cluster.provider import FORWARDED_VARIABLE, daemon, host_checks, lifecycle, record, sockets
 from kubus.cluster.provider.docker import ProviderError
 from kubus.runtime.release import is_older
 
@@ -45,7 +45,15 @@ def run_in_containers(context: click.Context, data_dir: Path) -> None:
     if name in ON_HOST:
         return
     with exit_on_provider_error():
+        if name == "doctor":
+            warn_about_host(record.load(data_dir).subnet)
         raise SystemExit(ROUTES[name](Invocation(context, data_dir.absolute())))
+
+
+def warn_about_host(subnet: str) -> None:
+    """Print the problems that no node can see. They may be the reason why no container runs."""
+    for problem in (*daemon.find_problems(), *(host_checks.of_subnet(subnet) if subnet else ())):
+        print_note(f"Warning: {problem}.")
 
 
 def on_control_plane(call: Invocation) -> int:

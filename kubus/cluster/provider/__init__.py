@@ -8,6 +8,7 @@ a container, the same path is the machine's real data directory, so that message
 
 docker       runs the `docker` command
 daemon       decides whether a daemon can run nodes
+host_checks  warns about the host's security modules, firewall and routes
 host_network passes the host's proxies and CAs on
 node_image   builds the containers' image from the Dockerfile, whose entry point is kubus-node.sh
 layout       decides which containers a config gets, and what they run with

@@ -7,10 +7,10 @@ import os
 import re
 from collections.abc import Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
-from typing import Any, NamedTuple
+from typing import Any
 
-from kubus.cluster.provider import docker
-from kubus.cluster.provider.docker import ProviderError
+from kubus.cluster.provider import docker, host_checks
+from kubus.cluster.provider.docker import Problem, ProviderError
 
 MIN_DOCKER = (20, 10)  # the first release with `--cgroupns`
 MIN_KERNEL = (4, 6)  # the first release with cgroup namespaces
@@ -18,17 +18,6 @@ MIN_MEMORY_BYTES = 1024**3  # two containers with a few Pods
 ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64"}  # for which all dependencies have wheels, with Docker's names
 PLATFORM_VARIABLE = "DOCKER_DEFAULT_PLATFORM"
 OTHER_DAEMON = "select another daemon with `docker context use`"
-
-
-class Problem(NamedTuple):
-    cause: str
-    remedy: str
-    is_fatal: bool = True
-
-    def __str__(self) -> str:
-        return f"{self.cause}; {self.remedy}"
-
-
 PODMAN = Problem("`docker` leads to Podman, which cannot run the nodes", f"install Docker, or {OTHER_DAEMON}")
 
 
@@ -45,7 +34,7 @@ def find_problems() -> list[Problem]:
                 return [PODMAN]
     except ProviderError as error:
         return [Problem(str(error), "start Docker, and check that `docker info` works without sudo")]
-    return list(evaluate(docker.info(), os.environ))
+    return [*evaluate(docker.info(), os.environ), *host_checks.of_daemon_machine(docker.info())]
 
 
 def require_usable() -> list[Problem]:
@@ -65,6 +54,9 @@ def evaluate(info: Mapping[str, Any], variables: Mapping[str, str]) -> Iterator[
         yield Problem(f"Docker {version} is too old", "install Docker {}.{} or newer".format(*MIN_DOCKER))
     if _is_older(kernel := info.get("KernelVersion", ""), MIN_KERNEL):
         yield Problem(f"Docker's kernel, Linux {kernel}, has no cgroup namespaces", "upgrade the operating system")
+    if "microsoft" in kernel.lower() and info.get("CgroupVersion") == "1":
+        remedy = "if Pods fail, add cgroup_no_v1=all to kernelCommandLine in .wslconfig, and run `wsl --shutdown`"
+        yield Problem("WSL2 with cgroup v1 can refuse the processes of nested containers", remedy, is_fatal=False)
     yield from _evaluate_isolation(info)
     architecture, platform = architecture_of(info), variables.get(PLATFORM_VARIABLE)
     if architecture and platform and {architecture, info["Architecture"]}.isdisjoint(platform.split("/")):

@@ -9,7 +9,7 @@ import json
 import shutil
 import subprocess
 from collections.abc import Sequence
-from typing import Any
+from typing import Any, NamedTuple
 
 from kubus.cluster import exits
 
@@ -24,6 +24,17 @@ class ProviderError(Exception):
     def __init__(self, message: str, status: int = exits.FAILURE) -> None:
         super().__init__(message)
         self.status = status
+
+
+class Problem(NamedTuple):
+    """A condition of the daemon or the host that can keep nodes from working."""
+
+    cause: str
+    remedy: str
+    is_fatal: bool = True
+
+    def __str__(self) -> str:
+        return f"{self.cause}; {self.remedy}"
 
 
 def command(*words: str) -> list[str]:

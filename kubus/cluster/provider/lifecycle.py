@@ -29,6 +29,7 @@ from kubus.cluster.provider import (
     contents,
     daemon,
     docker,
+    host_checks,
     host_files,
     host_network,
     layout,
@@ -223,6 +224,8 @@ class Cluster:
                 self.plan(is_port_fixed=is_port_fixed)
         elif not self._docker.existing("network"):  # `docker system prune` removes that of a stopped cluster
             self._docker.create_network(recorded.subnet)
+        for problem in host_checks.of_subnet(recorded.subnet):
+            self._report(f"Warning: {problem}.")
         with ThreadPoolExecutor(len(recorded.machines) + 1) as threads:
             bundling = threads.submit(self._provide_bundles)
             start_container = functools.partial(self.start_container, existing=self.prepare_containers(is_new=is_new))

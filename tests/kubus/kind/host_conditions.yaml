@@ -4,7 +4,6 @@
 #   handled   the test that shows it
 #   reported  the test of the refusal or warning; `up` and `doctor` share the checks of the daemon
 #   absent    why it cannot arise
-#   open      it can arise, and no test covers it
 
 known issues:
   kubectl is too old or too new: {reported: &doctor kubus/cluster/test_doctor.py::test_one_problem_fails_exactly_one_check}
@@ -18,17 +17,19 @@ known issues:
   Another architecture: {reported: *daemon}
   An emulated architecture: {reported: kubus/test_platforms.py::test_only_another_default_platform_is_refused}
   An image is loaded into the wrong cluster: {absent: "It is a missing --name, and no condition of the host."}
-  Docker runs in an unprivileged LXC container, as on ChromeOS: {open: A failure of the test sandbox is reported.}
-  The host's AppArmor profiles confine programs in Pods: {open: The troubleshooting guide has the remedy.}
+  Docker runs in an unprivileged LXC container, as on ChromeOS:
+    reported: &host kubus/cluster/test_provider_host_checks.py::test_a_setting_of_a_local_daemons_machine_is_a_warning
+  The host's AppArmor profiles confine programs in Pods: {reported: *host}
   Docker forwards no IPv6 ports: {absent: The cluster's Docker network has only IPv4.}
   The root file system's device is missing: {absent: The kubelet measures a file system by its path.}
-  firewalld drops the traffic between containers: {open: "`up` names the node that did not start."}
-  SELinux of Fedora 33 refuses privileged containers: {open: "`up` prints Docker's error."}
+  firewalld drops the traffic between containers: {reported: *host}
+  SELinux of Fedora 33 refuses privileged containers: {reported: *host}
   The host has no route to containers: {handled: &default e2e/long_provider.py::test_a_default_cluster_serves_the_host_and_survives_restarts}
   The kernel has no cgroup namespaces: {reported: *daemon}
-  WSL2's cgroups refuse a process: {open: "`up` prints the error of Docker or of the test sandbox."}
+  WSL2's cgroups refuse a process: {reported: *daemon}
   Docker's subnet overlaps the cluster's: {reported: kubus/test_platforms.py::test_dockers_subnet_must_fit_the_cluster}
-  Docker's subnet overlaps a VPN's: {open: The troubleshooting guide has the remedy.}
+  Docker's subnet overlaps a VPN's:
+    reported: e2e/long_provider_platforms.py::test_up_and_doctor_warn_about_a_vpn_that_connects_later
 
 provider:
   The shell has a proxy: {handled: &company e2e/long_provider_platforms.py::test_the_build_and_the_nodes_use_the_proxy_the_ca_and_the_mtu}
@@ -54,7 +55,8 @@ entry point:
   The root of cgroup v2 has processes:
     handled: kubus/cluster/test_provider_commands.py::test_a_containers_cgroup_gets_its_controllers_although_a_command_enters_it_meanwhile
   cgroup v1 without a namespace: {absent: "A container is created with --cgroupns=private."}
-  cgroup v1 has the controller misc: {open: A failure of the test sandbox is reported.}
+  cgroup v1 has the controller misc:
+    handled: actors/kubelet/containerd/test_node.py::test_a_pods_cgroup_is_also_removed_from_a_hierarchy_that_only_the_oci_runtime_knows
   Nodes share the image's machine ID: {handled: real_nodes/test_node_namespaces.py::test_a_node_has_its_own_identity_and_logs}
   Nodes share the product UUID: {handled: kubus/test_platforms.py::test_nodes_that_share_hardware_report_their_own_uuid}
   The product name suggests a cloud: {absent: Kubus has no code for cloud providers.}

@@ -83,6 +83,12 @@ def test_cgroup_v1_gets_a_pods_limits(v1, tmp_path):
     assert v1.remove_pod("u1")
 
 
+def test_a_pods_cgroup_is_also_removed_from_a_hierarchy_that_only_the_oci_runtime_knows(v1, tmp_path):
+    pod = tmp_path / "misc" / v1.ensure_pod_cgroup("u1", Resources(), "BestEffort").lstrip("/")
+    (pod / "c1").mkdir(parents=True)
+    assert v1.remove_pod("u1") and not pod.exists() and v1.pod_uids() == set()
+
+
 @pytest.mark.parametrize(("limit", "written"), [(0, "max"), (100, "100")])
 def test_pod_pid_limit_is_set(tmp_path, limit, written):
     for controller in ("cpu", "memory", "pids"):
