@@ -9,6 +9,7 @@ import yaml
 from tests.support.cluster import Cluster
 from tests.support.pages import examples
 from tests.support.polling import eventually
+from tests.support.report import excuse
 
 GATEWAY_GROUP = "gateway.networking.k8s.io"
 GATEWAY_KINDS = {
@@ -62,10 +63,14 @@ def test_gateway_api_recipe(cluster: Cluster, build_image: Callable[[str], None]
 
 def test_ingress_follows_the_pods_of_its_service(cluster: Cluster, build_image: Callable[[str], None]) -> None:
     build_image("traefik")
-    cluster.apply(Path(__file__).with_name("traefik.yaml").read_text())
+    workloads, _, ingress = Path(__file__).with_name("traefik.yaml").read_text().rpartition("\n---\n")
+    cluster.apply(workloads)
     cluster.kubectl(
         "-n", "traefik", "wait", "--for=condition=Available", "deploy", "--all", "--timeout=3m", limit_s=200
     )
+    ready = "--for=jsonpath={.endpoints[0].conditions.ready}=true"
+    cluster.kubectl("-n", "traefik", "wait", "endpointslices", "--all", ready)
+    cluster.apply(ingress)  # Traefik logs an error for an Ingress without endpoints
 
     def published_address() -> str:
         return str(cluster.get("-n", "traefik", "ingress", "site")["status"]["loadBalancer"]["ingress"][0]["ip"])
@@ -89,5 +94,8 @@ def test_ingress_follows_the_pods_of_its_service(cluster: Cluster, build_image: 
     eventually(lambda: is_balanced_over(3), "responses from the three new Pods", 60)
     cluster.kubectl("-n", "traefik", "delete", "ingress", "site")
     eventually(lambda: fetch("site.test") == "404 page not found", "the route to be removed")
-    assert "ERR" not in cluster.kubectl("-n", "traefik", "logs", "deploy/traefik")
+    errors = [line for line in cluster.kubectl("-n", "traefik", "logs", "deploy/traefik").splitlines() if "ERR" in line]
+    # Traefik repeats its write of the status if another event arrives before the one of that write.
+    assert [line for line in errors if "Operation cannot be fulfilled on ingresses" not in line] == []
+    excuse("conflicts of Traefik with its own write", errors, limit=1)
     cluster.kubectl("delete", "namespace", "traefik", limit_s=120)
