@@ -41,10 +41,13 @@ def script_of(unit: Unit, *, exit_first: bool = False) -> str:
     if unit.has_current_programs:
         variables[programs.VARIABLE] = str(programs.current_directory() or PROGRAMS_DIRECTORY)
         lines.append(shlex.join([".ci/current-programs", variables[programs.VARIABLE]]))
+    options = f"--verbose -raP --timeout {60 * unit.limit_minutes:g}" + " --exitfirst" * exit_first
+    if unit.workers > 1:
+        variables["KUBUS_TEST_PROCESS_WORKERS"] = str(unit.workers)
+        options += f" --numprocesses {unit.workers} --dist {'worksteal' if unit.splits_files else 'loadfile'}"
     lines.append(shlex.join(["export", *map("=".join, variables.items())]))
     runner = f"tox run -e {unit.tox_environment} --" if unit.tox_environment else "pytest"
     selection = unit.repeats or f"--tier long -p tests.gate.plugin --unit {unit.name.partition('@')[0]}"
-    options = f"--verbose -raP --timeout {60 * unit.limit_minutes:g}" + " --exitfirst" * exit_first
     paths = shlex.join(f"tests/{path}" for path in unit.paths)
     return "\n".join([*lines, unit.command or f"exec python -m {runner} {options} {selection} {paths}"])
 

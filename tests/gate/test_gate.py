@@ -20,7 +20,7 @@ pytestmark = pytest.mark.processes
 GATE = [sys.executable, "-m", "tests.gate"]
 FILES = {
     ".gitignore": ".gate\n.pytest_cache\n__pycache__\n",
-    "pytest.ini": "[pytest]\naddopts = --disable-plugin-autoload -p timeout\nmarkers = processes\n",
+    "pytest.ini": "[pytest]\naddopts = --disable-plugin-autoload -p timeout -p xdist\nmarkers = processes\n",
     "docs/guide.md": "",
     "product.py": "",
     "tests/__init__.py": "",
@@ -161,9 +161,11 @@ def test_bad_input_is_refused():
     assert "record.json is damaged" in gate(status=1)
 
 
-def test_a_parallel_run_reports_the_duration_of_each_test_once():
-    define(a="pass", b="pass")
-    command = [sys.executable, "-m", "pytest", "-p", "xdist", "-n1", "tests/long_a.py", "tests/long_b.py"]
-    subprocess.run(command, env=os.environ | {"KUBUS_TEST_REPORT": "report"}, check=True)
-    summary = subprocess.check_output([sys.executable, ROOT / "tests/tools/durations.py", "report"], text=True)
-    assert summary.startswith("2 tests took") and " 1  long_a.py::test_it\n" in summary
+def test_a_unit_with_workers_records_each_test_and_excuse_once():
+    in_worker = "assert os.environ['PYTEST_XDIST_WORKER']; excuse('retries', 'a', limit=1)"
+    define("Unit('all', 1, each('long_{}.py', 'a b c'), workers=2)", a=in_worker, b=in_worker, c="pytest.skip()")
+    gate(status=1)
+    assert recorded("passed_tests") == {"all": 2} and recorded("excuses") == {"all": {"retries": 2}}
+    assert recorded("failures") == {"all": ["unlisted skip: tests/long_c.py::test_it"]}
+    summary = subprocess.check_output([sys.executable, ROOT / "tests/tools/durations.py", ".gate/all.jsonl"], text=True)
+    assert summary.startswith("3 tests took") and " 1  long_a.py::test_it\n" in summary

@@ -41,6 +41,10 @@ class Unit:
     pages: Sequence[str] = ()  # the names of the manual's pages that `command` reads
     allowed_skips: Sequence[str] = ()  # selectors
     limit_minutes: float = LIMIT_MINUTES
+    workers: int = (
+        1  # pytest processes, each of which takes whole files; clusters mostly wait, so several fit on a core
+    )
+    splits_files: bool = False  # the workers take single tests, which must not depend on each other
 
     @property
     def paths(self) -> list[str]:

@@ -11,6 +11,7 @@ KUBUS_NODE_IMAGE can name one of those images, which saves a build after a chang
 import contextlib
 import fcntl
 import http.client
+import itertools
 import json
 import os
 import pwd
@@ -240,6 +241,20 @@ class Laptop:
 
 
 @contextlib.contextmanager
+def unused_directory(cache: Path) -> Iterator[Path]:
+    """Lock the first free directory of the cache, because two daemons cannot share a data root."""
+    for number in itertools.count():
+        (directory := cache / str(number)).mkdir(exist_ok=True)
+        with (directory / "lock").open("w") as lock:
+            try:
+                fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            except BlockingIOError:
+                continue
+            yield directory
+            return
+
+
+@contextlib.contextmanager
 def laptop_with_docker_desktop() -> Iterator[Laptop]:
     with contextlib.ExitStack() as stack:
         temporary = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="laptop-", dir="/var/tmp")))
@@ -247,21 +262,22 @@ def laptop_with_docker_desktop() -> Iterator[Laptop]:
         home, cache = temporary / "home", Path(os.environ.get("KUBUS_TEST_NODE_CACHE") or temporary / "cache")
         for directory in (home, cache):
             directory.mkdir(exist_ok=True)
-        fcntl.flock(stack.enter_context((cache / "lock").open("w")), fcntl.LOCK_EX)  # it is one daemon's data root
         os.chown(home, USER.pw_uid, USER.pw_gid)
         machine, laptop = (network.plain(f"kubus-{name}-{os.getpid()}") for name in ("desktop", "laptop"))
         stack.callback(machine.remove)
         stack.callback(laptop.remove)
-        if not os.path.exists(KERNEL_MODULES):  # Docker creates the source of a mount
+        with contextlib.suppress(FileExistsError):  # Docker creates the source of a mount
             os.mkdir(KERNEL_MODULES)
             stack.callback(os.rmdir, KERNEL_MODULES)
-        docker = DesktopDaemon(machine, cache, hidden=home)
+        docker = DesktopDaemon(machine, stack.enter_context(unused_directory(cache)), hidden=home)
         stack.callback(docker.remove)
         docker.start()
         if not docker.run("image", "ls", "--quiet", BASE_IMAGE):
-            write_base_image(cache / "base.tar")
+            with (cache / "base.lock").open("w") as lock:
+                fcntl.flock(lock, fcntl.LOCK_EX)
+                if not (cache / "base.tar").exists():
+                    write_base_image(cache / "base.tar")
             docker.run("import", str(cache / "base.tar"), BASE_IMAGE)
-            (cache / "base.tar").unlink()
         forwarder = PortForwarder(docker, laptop)
         forwarder.start()
         stack.callback(forwarder.join)
