@@ -283,8 +283,7 @@ function measuredEdges() {
   const edges = new Map();
   for (const pair of trafficPairs()) {
     const [from, to] = [cardOfActor.get(pair.from) ?? (isExternalClient(pair.from) && cards.get(CLIENTS)), cardOfActor.get(pair.to)];
-    // A load balancer sends only health checks, to every API server. Their arrows would cross most others.
-    if (!from || !to || from === to || from.element.dataset.role === "balancer") continue;
+    if (!from || !to || from === to) continue;
     const key = `${from.id} ${to.id}`;
     edges.set(key, { from, to, rate: (edges.get(key)?.rate ?? 0) + pair.rate });
   }

@@ -133,7 +133,8 @@ def test_arrows_of_the_ha_config_can_be_told_apart(page, servers):
     page.set_viewport_size(WINDOWS[0])
     show(page, rows)
     check_geometry(page)
-    assert page.locator("#arrows .arrow").count() == 15 + 3 * len(set(servers))
+    assert page.locator("#arrows .arrow").count() == 18 + 3 * len(set(servers))
+    assert page.locator('#arrows [data-from="balancer@w1"]').count() == 3
     assert page.evaluate(CROWDED_ARROWS) == []
 
 
