@@ -5,7 +5,7 @@ import os
 
 import pytest
 
-from tests.differential.api.comparison import MAX_RESULT_SHARE, MAX_VERDICT_SHARE, RESULT, VERDICT
+from tests.differential.api.comparison import MAX_VERDICT_SHARE, RESULT, VERDICT
 from tests.differential.api.schemas import describe
 from tests.libraries import servers
 from tests.libraries.__main__ import compare
@@ -33,9 +33,7 @@ def test_kubus_agrees_with_the_libraries(version, program_of):
     excuse("undecided cases", campaign.undecided, limit=int(MAX_UNDECIDED_SHARE * campaign.total()))
     for kind, counts in campaign.counts.items():
         assert min(counts["accepted"], counts["rejected"]) >= MIN_OUTCOME_SHARE * counts["cases"], kind
-    assert campaign.total("c") == 0, report
-    assert campaign.total(VERDICT) <= MAX_VERDICT_SHARE * campaign.total(), report
-    assert campaign.total(RESULT) <= MAX_RESULT_SHARE * campaign.total(), report
+    campaign.check_agreement()
 
 
 def test_the_libraries_of_another_version_disagree(program_of):

@@ -31,7 +31,10 @@ from tests.differential.api.cases import APPLY, DRY_RUN, PATCHES, PROTOBUF, TABL
 from tests.differential.api.comparison import (
     CLASSES,
     ERROR_PATH,
+    EXCUSES,
     MAX_ERROR_PATH_SHARE,
+    MAX_RESULT_SHARE,
+    MAX_VERDICT_SHARE,
     MAX_WORDING_SHARE,
     RESULT,
     VERDICT,
@@ -43,6 +46,7 @@ from tests.differential.api.comparison import (
 from tests.differential.reference import VERSION, Reference, entered, feature_flags, feature_set, with_features
 from tests.support.cluster import Cluster
 from tests.support.polling import eventually
+from tests.support.report import excuse
 
 NAMESPACE = "differ"
 CONFIG = "{apiserver: {port: 0}, nodes: {m1: {roles: [state, apiserver]}}}"
@@ -134,12 +138,23 @@ class Campaign:
         """Return the number of cases in some classes, or of all cases."""
         return sum(counts[name] for counts in self.counts.values() for name in letters or ["cases"])
 
+    def check_agreement(self) -> None:
+        """Assert that Kubus never fails, and that few verdicts and results differ. The gate records how many do."""
+        assert self.total("c") == 0, self.summary()
+        self._excuse(VERDICT, self.total(VERDICT), MAX_VERDICT_SHARE * self.total())
+        self._excuse(RESULT, self.total(RESULT), MAX_RESULT_SHARE * self.total())
+
+    def _excuse(self, letters: str, count: int, limit: float) -> None:
+        if count > limit:
+            print(describe(self.records, letters))
+        excuse(EXCUSES[letters], range(count), limit=int(limit))
+
     def check_errors(self, kinds: str = ".*") -> None:
         """Assert that few errors differ for the kinds that match a pattern. Older references have other wordings."""
         counts = sum((counts for kind, counts in self.counts.items() if re.fullmatch(kinds, kind)), Counter[str]())
         if feature_set().version == "1.34":
             for letter, share in ((ERROR_PATH, MAX_ERROR_PATH_SHARE), (WORDING, MAX_WORDING_SHARE)):
-                assert counts[letter] <= share * counts["cases"], describe(self.records, letter)
+                self._excuse(letter, counts[letter], share * counts["cases"])
 
     def table(self) -> str:
         columns = ("cases", "rejected", *CLASSES)

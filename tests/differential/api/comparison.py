@@ -23,6 +23,13 @@ CLASSES = {
 }
 VERDICT, RESULT = "cab", "dmz"
 ERROR_PATH, WORDING = "e", "f"
+# The names under which the gate records the counts, and tests/tools/agreement.py publishes them.
+EXCUSES = {
+    VERDICT: "different verdicts",
+    RESULT: "different results",
+    ERROR_PATH: "different codes or paths",
+    WORDING: "different wordings",
+}
 MAX_VERDICT_SHARE, MAX_RESULT_SHARE = 0.0005, 0.002  # of all requests
 MAX_ERROR_PATH_SHARE, MAX_WORDING_SHARE = 0.01, 0.03  # of all requests, beside a reference with the wording of 1.34
 

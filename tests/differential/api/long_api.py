@@ -5,7 +5,6 @@ import os
 import pytest
 
 from tests.differential.api import campaign
-from tests.differential.api.comparison import MAX_RESULT_SHARE, MAX_VERDICT_SHARE, RESULT, VERDICT
 
 COUNT = 40_000  # with fewer requests, chance alone can exceed the limits
 
@@ -17,7 +16,6 @@ def test_verdicts_and_results_agree():
     with campaign.started() as run:
         run.run(seed, COUNT)
     print(campaign.describe(run.records), run.summary(), sep="\n")
-    assert run.total("c") == 0
-    assert run.total(VERDICT) <= MAX_VERDICT_SHARE * run.total()
-    assert run.total(RESULT) <= MAX_RESULT_SHARE * run.total()
+    assert run.total() >= COUNT
+    run.check_agreement()
     run.check_errors()

@@ -5,8 +5,9 @@ import os
 import pytest
 
 from tests.differential.api.campaign import started
-from tests.differential.api.comparison import MAX_RESULT_SHARE, MAX_VERDICT_SHARE, RESULT, VERDICT
 from tests.differential.api.schemas import SchemaCampaign, describe
+
+SCHEMAS, EXPRESSIONS = 1_500, 3_000
 
 
 @pytest.mark.timeout(3600)
@@ -14,11 +15,8 @@ def test_schemas_values_and_expressions_agree():
     seed = int(os.environ.get("KUBUS_TEST_SEED", "1000"))
     with started() as general:
         campaign = SchemaCampaign(general.servers)
-        campaign.run_schemas(seed, 1_500)
-        campaign.run_expressions(seed, 3_000)
-    print(f"\nseed {seed}", campaign.table(), campaign.summary(), sep="\n")
-    report = f"seed {seed}: {campaign.summary()}\n{describe(campaign)}"
-    assert campaign.total("c") == 0, report
-    assert campaign.total(VERDICT) <= MAX_VERDICT_SHARE * campaign.total(), report
-    assert campaign.total(RESULT) <= MAX_RESULT_SHARE * campaign.total(), report
+        campaign.run_schemas(seed, SCHEMAS)
+        campaign.run_expressions(seed, EXPRESSIONS)
+    print(f"\nseed {seed}", describe(campaign), campaign.table(), campaign.summary(), sep="\n")
+    campaign.check_agreement()
     campaign.check_errors("Schema|Value")
