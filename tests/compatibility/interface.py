@@ -41,7 +41,7 @@ PROMISED_NAMES = (
 )
 FIXTURE_CLASS = "kubus.testing.cluster:Cluster"  # only the members that the manual names; the fixture constructs it
 PYTHON_API_PAGE = Path("docs/reference/python-api.md")
-ROUTE_PAGES = (Path("docs/reference/kubelet.md"), Path("docs/guides/monitoring.md"))
+ROUTE_PAGES = (Path("docs/reference/kubelet.md"), *Path("docs").glob("*/monitoring.md"))
 KUBELET_PROXY = "/api/v1/nodes/w1/proxy"
 
 

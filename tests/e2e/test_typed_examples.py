@@ -33,7 +33,7 @@ def test_inline_kubectl_commands_work(terminal: Terminal):
     looks = {" ".join(line.split()) for line in re.findall(r"`(kubectl (?:describe|get) [^`]+)`", text)}
     assert "kubectl get componentstatuses" in looks
     for line in sorted(looks):
-        terminal.type(line.replace("NODE/proxy/PATH", "w1-0/proxy/metrics"))
+        terminal.type(line)
 
 
 def test_access_guide_commands_work(terminal: Terminal):

@@ -10,7 +10,7 @@ from kubus.runtime.release import VERSION
 from tests import releases
 from tests.bench import page as benchmarks
 from tests.support.pages import PAGES, ROOT, prose
-from tests.tools import reference
+from tests.tools import agreement, reference
 
 DOCS = ROOT / "docs"
 INDEX = DOCS / "README.md"
@@ -30,12 +30,12 @@ def test_each_limitation_names_its_tests_or_why_it_has_none():
     assert [name for path, name in tests if f"def {name}(" not in (ROOT / "tests" / path).read_text()] == []
 
 
-def test_access_guide_lists_the_roles_that_kubus_adds():
+def test_access_reference_lists_the_roles_that_kubus_adds():
     names = set()
     for version in features.VERSIONS:
         with features.using(features.FeatureSet(version)):
             names |= {obj["metadata"]["name"] for obj in default_roles_and_bindings() if obj["kind"].endswith("Role")}
-    listed = re.findall(r"^\| `(kubus:\S+)`", (DOCS / "guides/access.md").read_text(), re.M)
+    listed = re.findall(r"^\| `(kubus:\S+)`", (DOCS / "reference/access.md").read_text(), re.M)
     assert set(listed) == {name for name in names if name.startswith("kubus:")}
 
 
@@ -73,10 +73,11 @@ def test_guides_are_short():
 
 
 def test_the_manual_is_short():
-    """A page is generated if a program writes all of it."""
+    """Pages and sections that a program writes do not count."""
     generated = {benchmarks.PAGE, *(reference.DOCS / name for name in reference.pages())}
     written = {ROOT / "README.md", *DOCS.rglob("*.md")} - generated
-    assert sum(len(prose(page.read_text()).split()) for page in written) <= MAX_MANUAL_WORDS
+    texts = [agreement.SECTION.sub("", page.read_text()) for page in written]
+    assert sum(len(prose(text).split()) for text in texts) <= MAX_MANUAL_WORDS
 
 
 def test_code_and_output_do_not_count_as_words():

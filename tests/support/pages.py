@@ -52,6 +52,26 @@ def session(block: str) -> list[tuple[str, str]]:
     return [(command, shown) for command, _, shown in steps]
 
 
+def transcript(guide: str, heading: str) -> list[tuple[str, str]]:
+    """Return the commands in a section of a guide, with the output that it shows.
+
+    They are those of console examples, and indented blocks, whose output is the next fenced block without a language.
+    """
+    steps, current = [], ""
+    for part in PART.finditer((ROOT / "docs/guides" / guide).read_text()):
+        current = part["heading"] or current
+        if current != heading:
+            continue
+        if part["language"] == "console":
+            steps += session(part["fenced"])
+        elif part["language"] == "":
+            steps[-1] = (steps[-1][0], part["fenced"])
+        elif commands := textwrap.dedent(part["indented"] or "").strip():
+            steps.append((commands, "..."))
+    assert steps, f"{guide} has no commands under {heading!r}"
+    return steps
+
+
 def prose(markdown: str) -> str:
     """Return a page without its blocks of code and output."""
     return PART.sub(lambda part: part["heading"] or "", markdown)

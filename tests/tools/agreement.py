@@ -1,0 +1,62 @@
+"""Writes the gate's results into the page on agreement with Kubernetes: python -m tests.tools.agreement
+
+Run it in the checkout after the gate. No test compares the page with the record, which changes between releases.
+"""
+
+import re
+from collections.abc import Mapping
+
+from tests.differential.api import long_api, long_schemas
+from tests.gate import record
+from tests.gate.keys import Checkout
+from tests.gate.unit import Unit
+from tests.gate.units import COMPARISONS, all_units
+from tests.libraries import long_libraries
+from tests.support.pages import ROOT
+
+PAGE = ROOT / "docs/reference/kubernetes-agreement.md"
+SECTION = re.compile(r"(?<=<!-- generated -->\n).*?(?=\n## )", re.S)
+# The input of each series of units that generate theirs. `{}` is the number of seeds.
+INPUTS = {
+    "api": f"At least {long_api.COUNT:,} requests",
+    "api-schemas": f"{long_schemas.SCHEMAS:,} schemas and {long_schemas.EXPRESSIONS:,} expressions",
+    "libraries": f"At least {long_libraries.MIN_CASES:,} cases",
+    "scenarios": "{} scenarios",
+    "pods": "{} Pods",
+}
+
+
+def series_of(unit: Unit) -> str:
+    return re.sub(r"-[\d.]+$", "", unit.name)
+
+
+def row(unit: Unit, result: record.Result, key: str) -> str:
+    size = (
+        f"{INPUTS[series_of(unit)].format(unit.seeds.count)}, from seed {unit.seeds.first}" if unit.seeds else "Fixed"
+    )
+    outcome = "passed for earlier source" if record.state(result, key) == "outdated" else result.outcome
+    counts = "".join(f"; {kind}: {count:,}" for kind, count in result.excuses.items())
+    return f"| `{unit.name}` | {size} | {outcome.capitalize()}{counts} | {result.commit} |\n"
+
+
+def render(page: str, results: Mapping[str, record.Result], keys: Mapping[str, str]) -> str:
+    """Return the page with the last result of each comparison. `keys` has the units' keys for the present source."""
+    units = [unit for unit in COMPARISONS if unit.tests.startswith(("differential/", "libraries/"))]
+    recorded = [unit for unit in units if unit.name in results]
+    text = "\n| Unit | Input | Result | Commit |\n|---|---|---|---|\n"
+    text += "".join(row(unit, results[unit.name], keys[unit.name]) for unit in recorded)
+    text += f"\nThey ran on {' and on '.join(sorted({results[unit.name].machine for unit in recorded}))}.\n"
+    if len(recorded) < len(units):
+        text += f"The other {len(units) - len(recorded)} units of this page have no recorded run.\n"
+    before, after = SECTION.split(page)
+    return before + text + after
+
+
+def main() -> None:
+    checkout = Checkout(list(all_units().values()))
+    keys = {unit.name: checkout.key(unit) for unit in COMPARISONS}
+    PAGE.write_text(render(PAGE.read_text(), record.load(), keys))
+
+
+if __name__ == "__main__":
+    main()
