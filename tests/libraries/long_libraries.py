@@ -5,13 +5,12 @@ import os
 
 import pytest
 
-from tests.differential.api.comparison import MAX_VERDICT_SHARE, RESULT, VERDICT
+from tests.differential.api.comparison import MAX_VERDICT_SHARE, MIN_LIBRARY_CASES, RESULT, VERDICT
 from tests.differential.api.schemas import describe
 from tests.libraries import servers
 from tests.libraries.__main__ import compare
 from tests.support.report import excuse
 
-MIN_CASES = 10_000
 MAX_UNDECIDED_SHARE = 0.002  # of all cases; only the iteration of a map with several keys has a random outcome
 MIN_OUTCOME_SHARE = 0.05  # of each kind's cases, for both the accepted and the rejected ones
 
@@ -29,7 +28,7 @@ def test_kubus_agrees_with_the_libraries(version, program_of):
     campaign = compare(version, program_of(version), seed)
     print(f"\n{version}, seed {seed}", describe(campaign), campaign.table(), campaign.summary(), sep="\n")
     report = f"seed {seed}: {campaign.summary()}\n{describe(campaign)}"
-    assert campaign.total() >= MIN_CASES, report
+    assert campaign.total() >= MIN_LIBRARY_CASES, report
     excuse("undecided cases", campaign.undecided, limit=int(MAX_UNDECIDED_SHARE * campaign.total()))
     for kind, counts in campaign.counts.items():
         assert min(counts["accepted"], counts["rejected"]) >= MIN_OUTCOME_SHARE * counts["cases"], kind
@@ -40,7 +39,7 @@ def test_the_libraries_of_another_version_disagree(program_of):
     oldest, *_, newest = servers.VERSIONS
     campaign = compare(oldest, program_of(newest), seed=1, parts=("rules", "managed-fields", "pod-security"), scale=0.5)
     print(f"\n{oldest} beside the libraries of {newest}", campaign.table(), campaign.summary(), sep="\n")
-    assert campaign.total(VERDICT) > MAX_VERDICT_SHARE * MIN_CASES
+    assert campaign.total(VERDICT) > MAX_VERDICT_SHARE * MIN_LIBRARY_CASES
     assert all(
         sum(campaign.counts[kind][letter] for letter in VERDICT + RESULT)
         for kind in ("Rule", "Evaluation", "ManagedFields", "PodSecurity")

@@ -6,21 +6,20 @@ Run it in the checkout after the gate. No test compares the page with the record
 import re
 from collections.abc import Mapping
 
-from tests.differential.api import long_api, long_schemas
+from tests.differential.api.comparison import EXPRESSIONS, MIN_LIBRARY_CASES, REQUESTS, SCHEMAS
 from tests.gate import record
 from tests.gate.keys import Checkout
 from tests.gate.unit import Unit
 from tests.gate.units import COMPARISONS, all_units
-from tests.libraries import long_libraries
 from tests.support.pages import ROOT
 
 PAGE = ROOT / "docs/reference/kubernetes-agreement.md"
 SECTION = re.compile(r"(?<=<!-- generated -->\n).*?(?=\n## )", re.S)
 # The input of each series of units that generate theirs. `{}` is the number of seeds.
 INPUTS = {
-    "api": f"At least {long_api.COUNT:,} requests",
-    "api-schemas": f"{long_schemas.SCHEMAS:,} schemas and {long_schemas.EXPRESSIONS:,} expressions",
-    "libraries": f"At least {long_libraries.MIN_CASES:,} cases",
+    "api": f"At least {REQUESTS:,} requests",
+    "api-schemas": f"{SCHEMAS:,} schemas and {EXPRESSIONS:,} expressions",
+    "libraries": f"At least {MIN_LIBRARY_CASES:,} cases",
     "scenarios": "{} scenarios",
     "pods": "{} Pods",
 }

@@ -32,6 +32,8 @@ EXCUSES = {
 }
 MAX_VERDICT_SHARE, MAX_RESULT_SHARE = 0.0005, 0.002  # of all requests
 MAX_ERROR_PATH_SHARE, MAX_WORDING_SHARE = 0.01, 0.03  # of all requests, beside a reference with the wording of 1.34
+# The sizes of the long comparisons. With fewer cases, chance alone can exceed the limits.
+REQUESTS, SCHEMAS, EXPRESSIONS, MIN_LIBRARY_CASES = 40_000, 1_500, 3_000, 10_000
 
 # What each server generates or is configured with: these texts, the values of these fields unless the request set them,
 # and these fields as a whole.

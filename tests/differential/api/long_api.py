@@ -5,17 +5,16 @@ import os
 import pytest
 
 from tests.differential.api import campaign
-
-COUNT = 40_000  # with fewer requests, chance alone can exceed the limits
+from tests.differential.api.comparison import REQUESTS
 
 
 @pytest.mark.timeout(3600)
 def test_verdicts_and_results_agree():
     seed = int(os.environ.get("KUBUS_TEST_SEED", "1000"))
-    print(f"\npython -m tests.differential.api.campaign --seed {seed} --count {COUNT}")
+    print(f"\npython -m tests.differential.api.campaign --seed {seed} --count {REQUESTS}")
     with campaign.started() as run:
-        run.run(seed, COUNT)
+        run.run(seed, REQUESTS)
     print(campaign.describe(run.records), run.summary(), sep="\n")
-    assert run.total() >= COUNT
+    assert run.total() >= REQUESTS
     run.check_agreement()
     run.check_errors()

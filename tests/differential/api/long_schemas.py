@@ -5,9 +5,8 @@ import os
 import pytest
 
 from tests.differential.api.campaign import started
+from tests.differential.api.comparison import EXPRESSIONS, SCHEMAS
 from tests.differential.api.schemas import SchemaCampaign, describe
-
-SCHEMAS, EXPRESSIONS = 1_500, 3_000
 
 
 @pytest.mark.timeout(3600)
