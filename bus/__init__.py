@@ -10,6 +10,7 @@ relay                                requests to a socket that only its own mach
 pubsub                               best-effort notifications (hints)
 keys                                 CURVE keys that authenticate actors across machines
 transport, zeromq/                   the transport interface and its ZeroMQ implementation
+direct                               the same protocol on Unix sockets, without libzmq's I/O thread
 
 wire.md specifies the protocol. This package does not depend on Kubernetes concepts. It treats a role only as the
 part of an actor's name before the `@`.

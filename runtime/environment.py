@@ -12,7 +12,7 @@ import signal
 import socket
 import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from contextvars import ContextVar
 from pathlib import Path
 from queue import SimpleQueue
@@ -50,10 +50,14 @@ class Environment:
         """Return the CPU time that the calling thread has used."""
         return time.thread_time()
 
-    def create_transport(self, keyring: "Keyring | None") -> "Transport":
+    def create_transport(self, keyring: "Keyring | None", direct_endpoints: Collection[str] = ()) -> "Transport":
         from kubus.bus import ZmqTransport
 
-        return ZmqTransport(keyring)
+        if not direct_endpoints:
+            return ZmqTransport(keyring)
+        from kubus.bus.direct import DirectTransport
+
+        return DirectTransport(direct_endpoints, ZmqTransport(keyring))
 
     def has_unix_socket(self, path: str) -> bool:
         return os.path.exists(path)
