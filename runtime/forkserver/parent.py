@@ -39,6 +39,7 @@ from kubus.runtime.forkserver.messages import (
     encode_message,
     request_decoder,
 )
+from kubus.runtime.linux import libc
 from kubus.runtime.process import forking
 from kubus.runtime.system import node_init
 
@@ -195,6 +196,7 @@ def _preload_module(module: str) -> None:
         importlib.import_module(module)
     except Exception:
         log.exception("import of %s failed", module)
+    libc.release_free_memory()  # otherwise the children would keep the buffers that the import has freed
 
 
 def main() -> None:

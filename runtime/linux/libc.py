@@ -167,6 +167,12 @@ def set_seccomp_filter(program: bytes) -> None:
     _call("prctl", PR_SET_SECCOMP, SECCOMP_MODE_FILTER, reference, 0, 0, action="prctl(PR_SET_SECCOMP)")
 
 
+def release_free_memory() -> None:
+    """Return the free pages in the middle of the C heap to the kernel. This does nothing without glibc."""
+    if sys.platform == "linux" and hasattr(_load_library(), "malloc_trim"):
+        _call("malloc_trim", 0)
+
+
 # -- files
 
 

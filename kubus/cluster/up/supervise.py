@@ -37,6 +37,7 @@ from kubus.cluster.up.report import ProgressReport
 from kubus.node.verified_runtimes import can_verify, record_path
 from kubus.runtime.clock import SystemClock
 from kubus.runtime.forkserver.link import ForkServerClient
+from kubus.runtime.linux import libc
 from kubus.runtime.problems import set_problem
 from kubus.runtime.supervisor.datadir import DataDir
 from kubus.runtime.supervisor.events import AnnounceLifecycleChange
@@ -143,6 +144,7 @@ async def run_supervisor(
         api = ReadinessWaiter(client, cluster.directory.work_of_role("apiserver"), math.inf)
         maintenance["manifests"] = _apply_late_manifests(config.manifests, watching, api, observer, supervisor, report)
     tasks = [watching, *(asyncio.create_task(work, name=name) for name, work in maintenance.items())]
+    watching.add_done_callback(lambda _: libc.release_free_memory())  # starting needs more memory than supervising
     watching.add_done_callback(lambda task: _on_readiness_done(task, supervisor, report, observer))
     try:
         await supervisor.run(link)
