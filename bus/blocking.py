@@ -5,8 +5,11 @@ blocks the caller's loop until it returns.
 """
 
 import asyncio
+import contextvars
+import signal
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterator
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from typing import Any, Self, TypeVar
 
 from kubus.bus.client import Client, Endpoints
@@ -39,6 +42,7 @@ class BlockingClient:
         self.sender = sender
         self._keyring = keyring
         self._runner = asyncio.Runner(loop_factory=loop_factory)
+        self._context = contextvars.copy_context()  # shared by all calls, because a generator spans several
         self._client: Client | None = None
         self._subscribers: list[Subscriber] = []
         self._closed = False
@@ -110,14 +114,14 @@ class BlockingClient:
         return await work(client)
 
     def _run_coroutine(self, work: Coroutine[Any, Any, Result]) -> Result:
-        tasks: list[asyncio.Task[Any]] = []
+        tasks: list[asyncio.Task[Result]] = []
 
-        async def run_as_known_task() -> Result:
-            tasks.extend(filter(None, [asyncio.current_task()]))
-            return await work
+        def run_as_known_task() -> Result:
+            tasks.append(self._runner.get_loop().create_task(work, context=self._context))
+            return _run_interruptibly(tasks[0])
 
         try:
-            return self._run_outside_loop(lambda: self._runner.run(run_as_known_task()))
+            return self._run_outside_loop(run_as_known_task)
         except KeyboardInterrupt:  # as in a notebook; a call that went on in the other thread would block the next one
             for task in tasks:
                 task.get_loop().call_soon_threadsafe(task.cancel)
@@ -158,6 +162,36 @@ class BlockingClient:
         finally:
             if not self._closed:
                 self._run_coroutine(items.aclose())
+
+
+def _run_interruptibly(task: asyncio.Task[Result]) -> Result:
+    """Run a task. The first Ctrl-C cancels it and raises KeyboardInterrupt once it has ended; a second does not wait.
+
+    `asyncio.Runner.run` behaves alike, but the `repr` of its handler includes the task's result. The `signal` module
+    of Python 3.11 formats that twice for each call, which takes longer than a request.
+    """
+    loop, is_interrupted = task.get_loop(), False
+
+    def interrupt(_number: int, _frame: object) -> None:
+        nonlocal is_interrupted
+        if is_interrupted or task.done():
+            raise KeyboardInterrupt
+        is_interrupted = True
+        task.cancel()
+        loop.call_soon_threadsafe(lambda: None)  # wakes the selector
+
+    if signal.getsignal(signal.SIGINT) is signal.default_int_handler:
+        with suppress(ValueError):  # only the main thread receives signals
+            signal.signal(signal.SIGINT, interrupt)
+    try:
+        return loop.run_until_complete(task)
+    except asyncio.CancelledError:
+        if is_interrupted:
+            raise KeyboardInterrupt from None
+        raise
+    finally:
+        if signal.getsignal(signal.SIGINT) is interrupt:
+            signal.signal(signal.SIGINT, signal.default_int_handler)
 
 
 def has_running_loop() -> bool:
