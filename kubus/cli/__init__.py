@@ -1,6 +1,8 @@
 """The `kubus` command line. Each command is a module that defines a click `command`.
 
-main              the entry point, which imports each command on first use
+main              the entry point
+overview          the list of commands, and the text of `kubus --help`
+root              the click group, which imports each command on first use
 lifecycle/        start, stop and back up a cluster
 debugging/        inspect a cluster and inject faults
 nodes/            manage nodes, datastore members, bundles and images
@@ -14,6 +16,6 @@ running_cluster   connections to the running cluster
 snapshot_contents  the output about a snapshot's volumes and images
 """
 
-# The keys of what `main` passes to the commands in click's `Context.meta`
+# The keys of what `root` passes to the commands in click's `Context.meta`
 ARGUMENTS_KEY = "arguments"  # the command line after `kubus`
 ROUTER_KEY = "router"  # runs a command in a cluster's containers; it depends on the commands, so they cannot import it

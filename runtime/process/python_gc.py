@@ -14,7 +14,6 @@ objects again.
 import atexit
 import gc
 import time
-from typing import Any
 
 MIN_THRESHOLD, MAX_THRESHOLD = 700, 10_000  # Python's default threshold, and the value above which nothing is gained
 MIN_THRESHOLD_DIVISOR = 20  # the threshold is at least the number of live objects divided by this
@@ -67,7 +66,7 @@ def tune_for_command() -> None:
     """
     thresholds = gc.get_threshold()
 
-    def restore_threshold(_phase: str, _info: dict[str, Any]) -> None:
+    def restore_threshold(_phase: str, _info: dict[str, int]) -> None:
         gc.set_threshold(*thresholds)
         gc.callbacks.remove(restore_threshold)
 
@@ -83,7 +82,7 @@ def collect_frozen_garbage() -> None:
         gc.collect()
 
 
-def _on_gc_event(phase: str, info: dict[str, Any]) -> None:
+def _on_gc_event(phase: str, info: dict[str, int]) -> None:
     is_full = info["generation"] == 2
     if phase == "start":
         since_s = _state.frozen_since_s

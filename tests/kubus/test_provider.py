@@ -8,9 +8,9 @@ import pytest
 
 from kubus.api.addresses import Address, advertised_address, apiserver_bind
 from kubus.api.config import ClusterConfig, PortMappingConfig
-from kubus.cli.main import ARGUMENTS_KEY, kubus
 from kubus.cli.provider import invocation, routes
 from kubus.cli.provider.refusals import REFUSALS
+from kubus.cli.root import ARGUMENTS_KEY, kubus
 from kubus.cluster.backup.snapshot_restore import RestoreError
 from kubus.cluster.keys.machine_bundle import parse_bundle
 from kubus.cluster.provider import bundles, container_layer, layout, record, resources, snapshots

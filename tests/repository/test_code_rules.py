@@ -89,7 +89,7 @@ def test_the_command_line_has_no_import_cycle():
         for module, enclosed, inline in IMPORTED.findall(path.read_text()):
             names = re.findall(r"\w+", enclosed or inline.partition("#")[0])
             imported |= {module, *(f"{module}.{name}" for name in names)}
-    assert "kubus.cli.program.version" in graph["kubus.cli.main"]
+    assert "kubus.cli.program.version" in graph["kubus.cli.root"]
     graphlib.TopologicalSorter(graph).prepare()
 
 

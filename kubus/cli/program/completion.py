@@ -14,7 +14,7 @@ def command(shell: str) -> None:
     """
     from click.shell_completion import get_completion_class
 
-    from kubus.cli.main import kubus
+    from kubus.cli.root import kubus
 
     kind = get_completion_class(shell)
     assert kind is not None, "click has no completion script for this shell"

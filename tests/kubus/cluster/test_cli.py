@@ -16,7 +16,7 @@ import yaml
 from click.testing import CliRunner
 from cryptography import x509
 
-from kubus.cli import main
+from kubus.cli import main, overview
 from kubus.cluster import exits
 from kubus.cluster.up.control_plane_user import DEFAULT_USER_ID
 from tests.kubus.cluster.command_runner import HERE, Kubus
@@ -276,10 +276,11 @@ def test_help_completion_and_usage(kubus):
     assert "..." not in help_text.partition("Commands:")[2]
     for name in ("up", "down", "status", "logs", "call", "tap", "kill", "kubeconfig", "image", "doctor"):
         assert f"\n  {name} " in help_text
-    for name in main.COMMANDS:
+    for name in overview.COMMANDS:
         shown = CliRunner().invoke(main.kubus, [name, "--help"], prog_name="kubus")
         assert f"Usage: kubus {name}" in shown.output and "..." not in shown.output.partition("Commands:")[2], name
     assert "Exit status" in help_text
+    assert all(option in help_text for parameter in main.kubus.params for option in parameter.opts)
     assert "_KUBUS_COMPLETE" in kubus.run("completion", "bash").stdout
     assert "did you mean status?" in kubus.run("statsu", check=2).stderr
     kubus.run("kill", "state", "--signal", "NOPE", check=2)
