@@ -22,6 +22,7 @@ PAGE_PARTS = {
     "simulation": "bench_testing:simulation_figures",
     "fault-cost": "bench_release:fault_figures",
     "size": "bench_size:figures",
+    "client": "bench_client:figures",
     "operations": "bench_kubernetes:operations_figures",
     "distinct": "bench_kubernetes:distinct_figures",
     "throughput": "bench_kubernetes:throughput_figures",
