@@ -9,6 +9,7 @@ import contextlib
 import functools
 import operator
 import os
+import sys
 from collections.abc import Callable
 from pathlib import Path
 from socket import AF_UNIX, SOMAXCONN
@@ -16,7 +17,6 @@ from socket import socket as Socket
 from typing import Protocol
 
 import zmq
-from zmq.utils.monitor import parse_monitor_message
 
 from kubus.bus.address import check_plaintext_allowed, split_server_name, with_server_name
 from kubus.bus.errors import BusError
@@ -212,7 +212,7 @@ class _ConnectingPort(_ZmqPort):
         return True
 
     def _on_monitor_event(self, message: list[bytes]) -> None:
-        event = parse_monitor_message(message)["event"]
+        event = int.from_bytes(message[0][:2], sys.byteorder)  # pyzmq's parser would import its asyncio layer
         if event == zmq.EVENT_HANDSHAKE_SUCCEEDED:
             if self._drop_if_untrusted():
                 return

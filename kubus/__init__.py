@@ -68,7 +68,7 @@ _PLACES = {
     "TemporaryCluster": "kubus.harness.temporary",
     "Trace": "kubus.tracing.model",
     "Unavailable": "kubus.bus.errors",
-    "WaitError": "kubus.client.wait_loop",
+    "WaitError": "kubus.client.wait_timeout",
     "WatchEvent": "kubus.client.watch",
     "WorkQueue": "kubus.runtime.workqueue",
     "Workload": "kubus.chaos.workload.definition",
@@ -83,9 +83,16 @@ __all__ = list(_PLACES)
 def __getattr__(name: str) -> object:
     if name not in _PLACES:
         raise AttributeError(f"module 'kubus' has no attribute {name!r}")
+    import gc
     from importlib import import_module
 
-    found = globals()[name] = getattr(import_module(_PLACES[name]), name)
+    was_collecting = gc.isenabled()
+    gc.disable()  # imports create many objects and almost no garbage
+    try:
+        found = globals()[name] = getattr(import_module(_PLACES[name]), name)
+    finally:
+        if was_collecting:
+            gc.enable()
     return found
 
 

@@ -22,7 +22,7 @@ from kubus.client.async_cluster import connect_async as connect_async
 from kubus.client.cluster import Cluster as Cluster
 from kubus.client.cluster import connect as connect
 from kubus.client.commands import CommandFailedError as CommandFailedError
-from kubus.client.wait_loop import WaitError as WaitError
+from kubus.client.wait_timeout import WaitError as WaitError
 from kubus.client.watch import WatchEvent as WatchEvent
 from kubus.cluster.client.method_calls import NotRunning as NotRunning
 from kubus.diagnosis.model import Diagnosis as Diagnosis

@@ -11,11 +11,19 @@ collection is watched in the meantime, because the list's version could otherwis
 import asyncio
 import builtins
 from collections.abc import AsyncIterator, Callable, Collection, Iterable, Mapping
-from typing import Any, Generic, NamedTuple, Protocol, runtime_checkable
+from typing import Any, Generic
 
 from kubus.bus import BusError
 from kubus.runtime import cluster_time, environment, tracing
 from kubus.runtime.clock import Clock
+from kubus.runtime.lister_watcher import (
+    ListedPage,
+    ListerWatcher,
+    ListWatchError,
+    Lookup,
+    PagedLister,
+    VersionExpiredError,
+)
 from kubus.runtime.objects import Object, ObjectT, ReadOnlyObject
 from kubus.runtime.offload import is_large_data, run_in_thread_if
 from kubus.runtime.process.logging import get_logger
@@ -28,44 +36,6 @@ HEALTHY_AFTER_S = 5.0  # a watch that lasted this long resets the backoff
 
 Handler = Callable[[str, ObjectT | None, ObjectT | None], None]
 Transform = Callable[[Object], Object]
-Lookup = Callable[[str], Any]  # returns the cached object for a key, or None
-
-
-class VersionExpiredError(Exception):
-    """The version to resume the watch from has expired, so the collection must be relisted."""
-
-
-class ListWatchError(Exception):
-    """A list or watch request failed or was rejected. The informer retries it later."""
-
-
-class ListerWatcher(Protocol[ObjectT]):
-    """A collection that can be listed and watched. Keys are strings, versions opaque."""
-
-    async def list(self) -> tuple[dict[str, ObjectT], str]:
-        """Return all objects by key, and the version to watch from. Raises ListWatchError or BusError."""
-
-    def watch(self, version: str) -> AsyncIterator[tuple[str, ObjectT | None, str]]:
-        """Yield a (key, object, version) tuple for each change. The object is None for a deletion.
-
-        A tuple with an empty key is a bookmark. Raises VersionExpiredError, ListWatchError or BusError.
-        """
-
-
-class ListedPage(NamedTuple):
-    """A part of a list. All pages of one list have the same version."""
-
-    objects: dict[str, Any]
-    version: str
-    is_last: bool
-
-
-@runtime_checkable
-class PagedLister(Protocol):
-    """An optional interface of a ListerWatcher whose collection can be large."""
-
-    def list_pages(self, cached: Lookup) -> AsyncIterator[ListedPage]:
-        """Yield the collection in pages. An object that has not changed may be taken from `cached`."""
 
 
 async def _list_pages(source: ListerWatcher[Any], cached: Lookup) -> AsyncIterator[ListedPage]:

@@ -64,7 +64,8 @@ from kubus.node.verified_runtimes import can_verify, record_path
 from kubus.runtime.actor import Actor
 from kubus.runtime.clock import ClusterClock, wall_clock_jumps
 from kubus.runtime.http_server import StartableServer
-from kubus.runtime.informer import Informer, ListerWatcher
+from kubus.runtime.informer import Informer
+from kubus.runtime.lister_watcher import ListerWatcher
 from kubus.runtime.objects import ObjectT, ResourceName
 from kubus.runtime.system.files import write_if_changed
 from kubus.runtime.task_throttle import TaskThrottle

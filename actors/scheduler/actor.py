@@ -52,7 +52,8 @@ from kubus.runtime import cluster_time, environment, tracing
 from kubus.runtime.actor import Actor, CannotServe, Setup
 from kubus.runtime.clock import ClusterClock
 from kubus.runtime.cluster_time import Pace
-from kubus.runtime.informer import Handler, Informer, ListerWatcher, TransformingListerWatcher
+from kubus.runtime.informer import Handler, Informer, TransformingListerWatcher
+from kubus.runtime.lister_watcher import ListerWatcher
 from kubus.runtime.objects import ObjectT, ResourceName
 from kubus.runtime.user_modules import UnloadableClassError
 

@@ -219,11 +219,6 @@ def parse_field_selector(text: str) -> tuple[FieldRequirement, ...]:
     return tuple(found)
 
 
-def is_blank(selector: object) -> bool:
-    """Return whether a label or field selector has no key, as `f"{key}={value}"` with empty variables."""
-    return not isinstance(selector, str) or re.fullmatch(r"[\s,=!]*", selector) is not None
-
-
 def fields_match(requirements: tuple[FieldRequirement, ...], read: Callable[[str], str]) -> bool:
     """Return whether an object meets all requirements. `read` returns the value of one of its fields."""
     return all((read(requirement.field) == requirement.value) == requirement.equal for requirement in requirements)

@@ -23,7 +23,8 @@ from kubus.actors.kubelet.messages import (
     StopContainers,
     Stress,
 )
-from kubus.api.selectors import is_blank, parse_label_selector
+from kubus.api.client.paths import is_blank
+from kubus.api.selectors import parse_label_selector
 from kubus.bus.address import node_of
 from kubus.runtime.names import parse_namespace
 from kubus.thread_safety import prepared

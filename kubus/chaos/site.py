@@ -19,8 +19,8 @@ from kubus.cluster.client.fork_safety import fork_lock
 from kubus.cluster.client.machine import Machine
 from kubus.cluster.client.machines import Machines
 from kubus.cluster.client.method_calls import NotRunning
-from kubus.cluster.compose import actor_names, local_nodes
 from kubus.cluster.node_network.desired_state import NodeNetworks, node_networks
+from kubus.cluster.placement import actor_names, local_nodes
 from kubus.cluster.rootless import namespaces
 from kubus.cluster.up.records import config_if_started, recorded_local_nodes
 from kubus.runtime.supervisor.datadir import has_provider, lock_holder_pid

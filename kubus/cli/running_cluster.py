@@ -9,7 +9,6 @@ from typing import Any, TypeVar
 from kubus.bus.address import ipc_endpoint
 from kubus.bus.blocking import BlockingClient
 from kubus.bus.errors import BusError, RemoteError
-from kubus.cli.admin_lock import lease_identity
 from kubus.cli.shared_options import exit_on_error, fail, require_running_cluster
 from kubus.cluster import exits
 from kubus.cluster.client import method_calls
@@ -131,6 +130,7 @@ def run_with_key_client(data_dir: Path, work: Callable[[Any], Awaitable[Any]]) -
     run_dir, _ = require_running_cluster(data_dir)
     import asyncio
 
+    from kubus.cli.admin_lock import lease_identity
     from kubus.cluster.keys.masters import KeyChangeClient, KeyChangeError
     from kubus.cluster.up.records import recorded_local_nodes, running_config
 

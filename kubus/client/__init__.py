@@ -2,10 +2,12 @@
 
 cluster         `Cluster`, the synchronous form, and `connect`
 async_cluster   `AsyncCluster`, which adds objects, Pods, images and chaos to the bus-level connection
+deferred        the modules that only some methods need, imported on first use
 api             the API client that queues requests and issues warnings
 updates         the retry of `update`
 watch           a watch that resumes after a failover
 wait_loop       `wait` and its verdict
+wait_timeout    the default limit of `wait`, and `WaitError`
 waiting         the conditions of `wait`
 resource_names  resolves names such as `deploy` through API discovery
 pod_access      logs, exec and port forwarding

@@ -1,5 +1,7 @@
 """`AsyncCluster`, the implementation of the Python client. See docs/reference/python-api.md."""
 
+from __future__ import annotations
+
 import asyncio
 import os
 import sys
@@ -18,24 +20,19 @@ from kubus.api.meta import key_of
 from kubus.bus.blocking import has_running_loop
 from kubus.bus.errors import Unavailable
 from kubus.chaos import disk_faults, pod_faults
-from kubus.client import failure_report, pod_access
+from kubus.client import deferred
 from kubus.client.api import QueueingApiClient, warn_caller
 from kubus.client.commands import COMMAND_LINE, COMMAND_TIMEOUT_S, CommandFailedError, environment_for, run_command
 from kubus.client.resource_names import names_object, request_resource
-from kubus.client.updates import change_object
-from kubus.client.wait_loop import DEFAULT_WAIT_TIMEOUT_S, MIN_CHECK_S, Waiter
-from kubus.client.watch import Watch
+from kubus.client.wait_timeout import DEFAULT_WAIT_TIMEOUT_S
 from kubus.cluster.client.connection import AsyncConnection, operation, select_data_dir
 from kubus.cluster.client.fork_safety import LazyAttribute, fork_lock
-from kubus.cluster.client.manifests import Manifest, apply_object, parse_manifest
 from kubus.cluster.client.targets import OMITTED, Omitted, check_namespace, parse_target, resource_of, target_of
 from kubus.cluster.client.time_limits import requests_within, time_left_s
-from kubus.cluster.machine.simulate import has_real_nodes
 from kubus.cluster.up.records import running_config
 from kubus.runtime.names import parse_actor_name
 from kubus.runtime.objects import Object, ObjectT, ReadOnlyObject, ResourceName
 from kubus.runtime.supervisor.datadir import ROOTLESS_DIR, has_provider
-from kubus.verdict import Verdict
 
 if TYPE_CHECKING:
     from kubus.api_types.core_v1 import Pod
@@ -44,7 +41,10 @@ if TYPE_CHECKING:
     from kubus.chaos.pod_injector import FaultProof
     from kubus.chaos.timeline import Timeline
     from kubus.chaos.workload.definition import Workload
+    from kubus.client.watch import Watch
+    from kubus.cluster.client.manifests import Manifest
     from kubus.tracing.model import Trace
+    from kubus.verdict import Verdict
 
 IMAGE_TIMEOUT_S = 600.0  # allows for an image of several GiB on a slow disk
 RESTART_TIMEOUT_S = 600.0  # longer than the limits of `kubus restart` for one actor, whose errors name the cause
@@ -76,7 +76,7 @@ class AsyncCluster(AsyncConnection):
     @property
     def real(self) -> bool:
         """Whether containers run. Otherwise, the nodes are simulated."""
-        return has_real_nodes(running_config(self.data_dir))
+        return deferred.simulate.has_real_nodes(running_config(self.data_dir))
 
     # -- objects
 
@@ -89,13 +89,13 @@ class AsyncCluster(AsyncConnection):
         Conflicting fields are taken over, as with `kubectl apply --server-side --force-conflicts`. Raises ValueError
         before any change if an object names another namespace than `namespace`.
         """
-        objects = parse_manifest(manifest, warnings.warn)
+        objects = deferred.manifests.parse_manifest(manifest, warnings.warn)
         if namespace is not None:
             path_segment("namespace", namespace)
             for obj in objects:
                 check_namespace(obj, namespace)
                 obj["metadata"] = {**obj["metadata"], "namespace": namespace}
-        return [await apply_object(self._user_api, obj) for obj in objects]
+        return [await deferred.manifests.apply_object(self._user_api, obj) for obj in objects]
 
     @operation
     async def create(
@@ -170,7 +170,11 @@ class AsyncCluster(AsyncConnection):
 
         def send(served: str, scope: str | None) -> Awaitable[ObjectT]:
             api, path = self._user_api, object_path(served, scope, target.name, subresource)
-            return api.call("PUT", path, body=body) if change is None else change_object(api, path, change)
+            return (
+                api.call("PUT", path, body=body)
+                if change is None
+                else deferred.updates.change_object(api, path, change)
+            )
 
         return await self._request(target.resource, target.namespace, send)
 
@@ -245,7 +249,7 @@ class AsyncCluster(AsyncConnection):
         name = None
         if isinstance(resource, Mapping):
             resource, name, namespace = parse_target(resource, OMITTED, "default" if namespace is None else namespace)
-        watch = Watch[ObjectT](
+        watch = deferred.watch.Watch[ObjectT](
             self._user_api, str(resource), namespace, label_selector, field_selector, timeout_s, name=name
         )
         if has_running_loop():
@@ -288,12 +292,12 @@ class AsyncCluster(AsyncConnection):
 
         A Job passes while it still runs. To wait for its result, pass `condition="Complete"`.
         """
-        actors = partial(failure_report.describe_custom_actors, self._actor_client, self._names, self.data_dir)
-        waiter = Waiter(self._api, actors, self.verdicts.append)
+        actors = partial(deferred.failure_report.describe_custom_actors, self._actor_client, self._names, self.data_dir)
+        waiter = deferred.wait_loop.Waiter(self._api, actors, self.verdicts.append)
         limit_s = limit_s if timeout_s is None else timeout_s
         await self._begin_call()
         if isinstance(target, str) and "/" in target:
-            with requests_within(max(limit_s, MIN_CHECK_S)):
+            with requests_within(max(limit_s, deferred.wait_loop.MIN_CHECK_S)):
                 is_object = name is None or await names_object(self._api, target)
             if is_object and name is not None:
                 if condition is not None or (type(name) is str and not name[:1].isupper()):  # it could be a namespace
@@ -331,8 +335,8 @@ class AsyncCluster(AsyncConnection):
         timeout_s: float | None = None,
     ) -> str:
         """Return a container's log. `pod` is a Pod's name, or names a Pod, Service or workload as for `get`."""
-        found, _ = await pod_access.find_pod(self._api, pod, name, namespace)
-        return await pod_access.read_log(self._api, found, container, previous=previous, tail=tail)
+        found, _ = await deferred.pod_access.find_pod(self._api, pod, name, namespace)
+        return await deferred.pod_access.read_log(self._api, found, container, previous=previous, tail=tail)
 
     @operation
     async def exec(
@@ -350,9 +354,9 @@ class AsyncCluster(AsyncConnection):
         if not command or not all(isinstance(word, str) for word in command):
             raise TypeError('pass the command as separate strings, as in exec("web", "ls", "/")')
         limit_s = limit_s if timeout_s is None else timeout_s
-        found, _ = await pod_access.find_pod(self._api, pod, name, namespace)
+        found, _ = await deferred.pod_access.find_pod(self._api, pod, name, namespace)
         endpoint = await self._kubelet_endpoint(found)
-        status, stdout, stderr = await pod_access.run_in_container(
+        status, stdout, stderr = await deferred.pod_access.run_in_container(
             self._actor_client, endpoint, found, container, command, stdin, time_left_s(limit_s)
         )
         if status != 0:
@@ -372,9 +376,9 @@ class AsyncCluster(AsyncConnection):
         timeout_s: float | None = None,
     ) -> AbstractContextManager[int]:
         """Return a context manager that forwards a free port at 127.0.0.1 to a Pod, and provides the port's number."""
-        found, named = await pod_access.find_pod(self._api, pod, name, namespace)
-        number = pod_access.container_port(found, named, port)
-        return pod_access.forward_port(self.data_dir, await self._kubelet_endpoint(found), found, number)
+        found, named = await deferred.pod_access.find_pod(self._api, pod, name, namespace)
+        number = deferred.pod_access.container_port(found, named, port)
+        return deferred.pod_access.forward_port(self.data_dir, await self._kubelet_endpoint(found), found, number)
 
     # -- images
 
@@ -402,11 +406,8 @@ class AsyncCluster(AsyncConnection):
         With simulated nodes, the Dockerfile is only validated. Raises BuildError, a ValueError, if it is invalid or
         unsupported.
         """
-        with fork_lock:
-            from kubus.images.dockerfile import load_dockerfile  # few programs build images
-
         named = Path(dockerfile) if dockerfile is not None else None
-        load_dockerfile(Path(folder), named, arguments, target)
+        deferred.dockerfile.load_dockerfile(Path(folder), named, arguments, target)
         if self.real:
             words = [os.fspath(folder), name]
             words += ["--file", os.fspath(named)] if named is not None else []
@@ -438,10 +439,7 @@ class AsyncCluster(AsyncConnection):
     @operation
     async def set_tracing(self, enabled: bool = True, *, timeout_s: float | None = None) -> None:
         """Start recording traces, or stop and discard them. Raises Unavailable if an actor does not respond."""
-        with fork_lock:
-            from kubus.tracing.collector import Collector
-
-        states = await Collector(self._actor_client, await self._current_names()).switch(enabled)
+        states = await deferred.collector.Collector(self._actor_client, await self._current_names()).switch(enabled)
         if others := [name for name, is_on in states.items() if is_on is not enabled]:
             raise Unavailable(f"tracing is now {'on' if enabled else 'off'}, except in {', '.join(others)}")
 
@@ -453,18 +451,15 @@ class AsyncCluster(AsyncConnection):
         *,
         name: str | Omitted = OMITTED,
         timeout_s: float | None = None,
-    ) -> "Trace":
+    ) -> Trace:
         """Return what the latest change to an object such as "deployment/web" has caused. `str()` of it is a tree.
 
         Raises NoTraceError if no such change was recorded, and ValueError for an invalid target.
         """
-        with fork_lock:
-            from kubus.tracing.reader import find_trace
-
         if not isinstance(target, str) or name is not OMITTED:
             named = parse_target(target, name, namespace)
             target, namespace = f"{named.unversioned_resource}/{named.name}", named.namespace or ""
-        return await find_trace(self._actor_client, await self._current_names(), target, namespace)
+        return await deferred.reader.find_trace(self._actor_client, await self._current_names(), target, namespace)
 
     # -- faults
 
@@ -488,7 +483,7 @@ class AsyncCluster(AsyncConnection):
         namespace: str = "default",
         count: int | None = None,
         timeout_s: float | None = None,
-    ) -> "FaultProof":
+    ) -> FaultProof:
         """Cut the power as `power_off` does, and restore it at once. The Pods then start as after a reboot."""
         await self._begin_call()
         async with self.power_off(pods, node=node, namespace=namespace, count=count, timeout_s=timeout_s) as proof:
@@ -502,7 +497,7 @@ class AsyncCluster(AsyncConnection):
         namespace: str = "default",
         count: int | None = None,
         timeout_s: float | None = None,
-    ) -> "FaultProof":
+    ) -> FaultProof:
         """Kill the Pods' containers, or the named ones, and return when they have exited."""
         kill = partial(pod_faults.kill_containers, self, pods, containers, namespace=namespace, count=count)
         await self._begin_call()
@@ -517,22 +512,22 @@ class AsyncCluster(AsyncConnection):
         faults: Sequence[str] | None = None,
         probe: str | Callable[[], object] = "",
         gap_s: float | None = None,
-        steps: Sequence["ScheduledFault"] | None = None,
+        steps: Sequence[ScheduledFault] | None = None,
         shrink: bool = False,
-        on_event: Callable[["Event"], None] | None = None,
+        on_event: Callable[[Event], None] | None = None,
         probe_timeout_s: float | None = None,
         actors: str | Sequence[str] = (),
         pods: str = "",
         namespace: str = "default",
         peers: str = "",
-        workload: "Workload | Literal['datastore'] | None" = None,
+        workload: Workload | Literal["datastore"] | None = None,
         targets: str | Sequence[str] = (),
         leader: str | Callable[..., object] = "",
         fault_duration_s: float | tuple[float, float] | None = None,
-        replay: "Timeline | str | os.PathLike[str] | None" = None,
+        replay: Timeline | str | os.PathLike[str] | None = None,
         repeat: int = 1,
         timeout_s: float | None = None,
-    ) -> "Timeline":
+    ) -> Timeline:
         """Inject faults, and return the timeline, which is true if the test has passed. See docs/guides/chaos.md.
 
         `workload` writes to the `pods` and reads from them meanwhile. `replay` repeats an earlier run or its JSON file,
@@ -582,8 +577,8 @@ class AsyncCluster(AsyncConnection):
     ) -> Result:
         return await request_resource(self._api, resource, namespace, send)
 
-    async def _kubelet_endpoint(self, pod: "Pod") -> str:
-        await self._look_for(kubelet := await pod_access.find_real_kubelet(self._api, pod))
+    async def _kubelet_endpoint(self, pod: Pod) -> str:
+        await self._look_for(kubelet := await deferred.pod_access.find_real_kubelet(self._api, pod))
         return self._names.work(kubelet)
 
     async def _run_command(self, *command: str, stdin: str = "", timeout_s: float) -> str:

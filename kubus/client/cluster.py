@@ -1,23 +1,27 @@
 """`kubus.connect()` and `Cluster`, the synchronous form of `AsyncCluster`."""
 
+from __future__ import annotations
+
 import os
 from collections import deque
 from collections.abc import Awaitable, Callable
 from functools import partial
 from pathlib import Path
-from typing import Literal, TypeVar, overload
+from typing import TYPE_CHECKING, Literal, TypeVar, overload
 
 from kubus.api.client import ApiClient
 from kubus.bus.address import Directory
 from kubus.chaos import disk_faults, pod_faults
 from kubus.client.async_cluster import AsyncCluster, Patch
 from kubus.client.commands import CommandFailedError
-from kubus.client.wait_loop import DEFAULT_WAIT_TIMEOUT_S, WaitError
+from kubus.client.wait_timeout import DEFAULT_WAIT_TIMEOUT_S, WaitError
 from kubus.cluster.client import connection
 from kubus.cluster.client.connection import blocking, blocking_iterator, select_data_dir
 from kubus.cluster.client.targets import OMITTED, Omitted
 from kubus.runtime.objects import ObjectT, ReadOnlyObject, ResourceName
-from kubus.verdict import Verdict
+
+if TYPE_CHECKING:
+    from kubus.verdict import Verdict
 
 Result = TypeVar("Result")
 

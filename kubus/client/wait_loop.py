@@ -17,28 +17,20 @@ from kubus.api.errors import ApiError
 from kubus.bus.errors import BusError
 from kubus.client import failure_report, waiting
 from kubus.client.resource_names import request_resource
+from kubus.client.wait_timeout import DEFAULT_WAIT_TIMEOUT_S, WaitError
 from kubus.cluster.client.manifests import discover_resource, parse_manifest
 from kubus.cluster.client.time_limits import requests_within
-from kubus.diagnosis.model import Diagnosis
 from kubus.diagnosis.reader import Diagnostician, list_workloads
 from kubus.diagnosis.rules import diagnose
 from kubus.runtime.objects import Object
 from kubus.verdict import Evidence, Verdict, decide
 
-DEFAULT_WAIT_TIMEOUT_S = 60.0
 POLL_INTERVAL_RANGE_S = (0.0125, 0.1)  # initial and maximum; backing off leaves CPU time for the cluster
 MIN_CHECK_S = 2.0  # for the requests of the last check, so that even a limit of 0 gets an answer
 MAX_CHECK_S = 60.0  # for those of any check, as for a list
 NOTHING_TO_WAIT_FOR = "there is nothing to wait for, because no Pod exists and no workload asks for one"
 
 logger = logging.getLogger("kubus")
-
-
-class WaitError(AssertionError):
-    """`wait` has timed out. `verdict` has the causes and the last output of the subject."""
-
-    verdict: Verdict
-    diagnoses: tuple[Diagnosis, ...] = ()  # of the awaited objects that do not work
 
 
 class _Observation(NamedTuple):

@@ -1,6 +1,7 @@
 """Composes the actors into a running cluster, and administers that cluster.
 
 exits            exit statuses of `kubus`
+placement        the actors of a config, and the nodes on this machine
 compose          turns a config into the supervisor's child specs
 named_clusters   maps cluster names to data directories
 client/          the client for a running cluster, used by the Python API and the command line

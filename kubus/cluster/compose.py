@@ -22,6 +22,7 @@ from kubus.cluster.keys import bus_keys
 from kubus.cluster.node_namespaces.selection import has_namespaces
 from kubus.cluster.node_namespaces.selection import needs_containerd as needs_containerd
 from kubus.cluster.node_network.desired_state import namespace_path
+from kubus.cluster.placement import actor_names, local_nodes
 from kubus.containerd.paths import containerd_paths
 from kubus.runtime.forkserver.messages import PrivilegeDropSpec, SandboxSpec
 from kubus.runtime.supervisor.spec import ActorLaunchSpec, ChildSpec, CommandLaunchSpec
@@ -92,19 +93,6 @@ class MachineProcesses:
     custom_users: dict[str, int] = field(default_factory=dict)  # user IDs of the confined custom roles
 
 
-def actor_names(config: ClusterConfig, here: Collection[str] = ()) -> list[str]:
-    """Return the names of a cluster's components in config order, optionally only for the nodes in `here`."""
-    nodes = local_nodes(config, here)
-    return [
-        actor for name, node in nodes.items() for role in roles_of(node) for actor in processes_of(config, role, name)
-    ]
-
-
-def possible_kubelet_processes(config: ClusterConfig) -> list[str]:
-    """Return the additional kubelet processes that simulated nodes can have, which `actor_names` omits."""
-    return [actor for name in config.nodes for actor in additional_kubelet_processes(config, name)]
-
-
 def compose(
     config: ClusterConfig,
     data_dir: Path,
@@ -163,16 +151,6 @@ def _inside_node(spec: ChildSpec, config: ClusterConfig, data_dir: Path) -> Chil
 def _is_first_process_of_component(name: str) -> bool:
     """Return whether a name is that of a component's first process: `apiserver@m1`, but not `apiserver@m1.2`."""
     return name.partition("@")[2] == node_of(name)
-
-
-def local_nodes(config: ClusterConfig, here: Collection[str]) -> dict[str, NodeConfig]:
-    """Return the nodes that run on this machine: those named in `here`, or all nodes if `here` is empty."""
-    return {name: node for name, node in config.nodes.items() if not here or name in here}
-
-
-def is_multi_machine(config: ClusterConfig) -> bool:
-    """Return whether the cluster spans several machines. A node with `own_network` has an address on this machine."""
-    return any(node.address and not node.own_network for node in config.nodes.values())
 
 
 def modules_to_preload(config: ClusterConfig, here: Collection[str] = ()) -> tuple[str, ...]:

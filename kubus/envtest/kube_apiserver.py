@@ -10,7 +10,7 @@ from typing import Any
 import msgspec
 
 from kubus.api.config import ClusterConfig
-from kubus.cluster.compose import actor_names
+from kubus.cluster.placement import actor_names
 from kubus.envtest import components, controllers, credentials, options, process, report, requested_version
 from kubus.envtest.assets import CACHE_VARIABLE
 from kubus.envtest.etcd import parse_client_url

@@ -1,5 +1,6 @@
 """The cluster object that tests use: a temporary cluster that is reset between tests, and describes itself."""
 
+from functools import partial
 from pathlib import Path
 
 from kubus.api.config import ClusterConfig
@@ -94,7 +95,7 @@ class Cluster(TemporaryCluster):
             return [f"the supervisor did not respond: {error}"]
         lines = []
         for actor in actors:
-            problems = fetch_problems(self._actor_client, self._names, actor)
+            problems = self._actor_client.run(partial(fetch_problems, directory=self._names, actor=actor))
             lines += [f"{actor.name}: {problem}" for problem in problems]
             if actor.health != "serving" and not problems:
                 lines.append(f"{actor.name}: {actor.health}" + (actor.reason and f": {actor.reason}"))

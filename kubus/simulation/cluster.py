@@ -21,7 +21,8 @@ from kubus.api.client.client_servers import Servers
 from kubus.api.config import ClusterConfig
 from kubus.bus import BusError, Directory
 from kubus.bus.address import node_of
-from kubus.cluster.compose import actor_names, compose
+from kubus.cluster.compose import compose
+from kubus.cluster.placement import actor_names
 from kubus.cluster.time_advance import quiet
 from kubus.runtime.actor import Actor
 from kubus.runtime.messages import Activity, ActivityRequest

@@ -15,13 +15,13 @@ from collections import deque
 from kubus.runtime.supervisor.events import (
     Action,
     AnnounceLifecycleChange,
-    CpuTime,
     ForkChild,
     KillForkServer,
     ProbeChild,
     ProbeResult,
     SignalChild,
 )
+from kubus.runtime.supervisor.process import CpuTime
 from kubus.runtime.supervisor.spec import ChildSpec, RestartPolicy
 
 

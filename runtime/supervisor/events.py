@@ -2,6 +2,7 @@
 
 from msgspec import Struct
 
+from kubus.runtime.supervisor.process import CpuTime
 from kubus.runtime.supervisor.spec import ChildSpec
 
 
@@ -44,13 +45,6 @@ class Exited(Struct, frozen=True):
     signal: int
     failure_reason: str = ""
     cause: str = ""
-
-
-class CpuTime(Struct, frozen=True):
-    """The total seconds that a process has run on a CPU, and has waited for one while runnable."""
-
-    ran_s: float
-    waited_s: float
 
 
 class ProbeResult(Struct, frozen=True):

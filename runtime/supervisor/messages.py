@@ -164,3 +164,8 @@ class LogRequest(Request, frozen=True, array_like=True, gc=False):
     name: str
     tail: int | None = None
     follow: bool = False
+
+
+def has_actor_publishers(topic: str) -> bool:
+    """Return whether a subscriber needs more than the supervisor. An actor that is down would delay its start."""
+    return not topic.startswith(f"{SUPERVISOR_NAME}.")

@@ -10,11 +10,18 @@ import time
 from pathlib import Path
 from typing import Any
 
-from kubus.runtime.supervisor.events import CpuTime
+from msgspec import Struct
 
 _IS_LINUX = sys.platform == "linux"
 POLL_INTERVAL_S = 0.005  # poll interval for the exit of a process that is not a child of this one
 _STATE_FIELD, _START_TIME_FIELD = 0, 19  # field indexes in /proc/PID/stat, counted after the command name
+
+
+class CpuTime(Struct, frozen=True):
+    """The total seconds that a process has run on a CPU, and has waited for one while runnable."""
+
+    ran_s: float
+    waited_s: float
 
 
 def start_time(pid: int) -> int:

@@ -19,12 +19,8 @@ from kubus.runtime.supervisor.messages import (
     LogLines,
     LogRequest,
     RelayedHint,
+    has_actor_publishers,
 )
-
-
-def has_actor_publishers(topic: str) -> bool:
-    """Return whether a subscriber needs more than the supervisor. An actor that is down would delay its start."""
-    return not topic.startswith(f"{SUPERVISOR_NAME}.")
 
 
 class Relay:

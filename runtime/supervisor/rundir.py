@@ -3,11 +3,9 @@
 The shorter path is derived from the data directory and recorded in DATA/run.path, where the command line finds it.
 """
 
-import hashlib
 import os
 import stat
 import sys
-import tempfile
 from collections.abc import Iterable
 from pathlib import Path
 
@@ -67,10 +65,14 @@ def is_named_after(run_dir: Path, real_path: Path) -> bool:
 
 
 def _path_tag(real_path: Path) -> str:
+    import hashlib  # every client imports this module, but only reads the record
+
     return hashlib.sha256(os.fsencode(real_path)).hexdigest()[:12]
 
 
 def _short_run_dir_path(data_dir: Path) -> Path:
+    import tempfile
+
     tag = _path_tag(data_dir.resolve())
     if is_root() and sys.platform == "linux" and os.path.isdir("/run"):
         return Path("/run") / f"kubus-{tag}"

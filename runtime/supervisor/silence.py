@@ -3,7 +3,7 @@
 from kubus.runtime.clock import Clock
 from kubus.runtime.supervisor import process
 from kubus.runtime.supervisor.child import is_cpu_starved
-from kubus.runtime.supervisor.events import CpuTime
+from kubus.runtime.supervisor.process import CpuTime
 from kubus.runtime.supervisor.spec import RestartPolicy
 
 

@@ -22,7 +22,7 @@ from kubus.chaos.faults import PodSelection
 from kubus.chaos.pods import explain_selection
 from kubus.cli.running_cluster import load_actor_directory
 from kubus.cli.shared_options import require_running_cluster
-from kubus.client.wait_loop import WaitError
+from kubus.client.wait_timeout import WaitError
 from kubus.cluster.client.connection import create_async_client
 from kubus.dashboard.details import DetailReader
 from tests.support.cluster import NODE_ADDRESS, Cluster

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from kubus.cluster.backup import schedule
+from kubus.cluster.backup import schedule_status
 from tests import releases
 from tests.support import installed
 from tests.support.cluster import SIMULATED_CONFIG, Cluster, undeclared_paths
@@ -170,7 +170,9 @@ def test_a_service_takes_scheduled_snapshots_and_reports_failures(cluster: Clust
                 assert "the hook sh" in json.loads(cluster.kubus("status", "-o", "json").stdout)["snapshot_problem"]
                 copies.mkdir()
                 eventually(
-                    lambda: not schedule.read_schedule_status(cluster.data_dir).error, "the next one succeeds", 90
+                    lambda: not schedule_status.read_schedule_status(cluster.data_dir).error,
+                    "the next one succeeds",
+                    90,
                 )
                 assert "snapshot" not in cluster.kubus("status").stderr
                 saved, *listing = Terminal(cluster, tmp_path).type(commands).splitlines()

@@ -9,6 +9,7 @@ import re
 import shutil
 import signal
 import subprocess
+import sys
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
@@ -24,6 +25,9 @@ from tests.support.polling import eventually
 
 pytestmark = [pytest.mark.processes, pytest.mark.timeout(300)]
 PYTHON = str(installed.bin_directory() / "python")
+COMMAND = "from kubus.cli.main import main\nmain()"
+SCRIPT = "import kubus\nwith kubus.connect() as cluster: cluster.objects('nodes')"
+BUS_LIBRARIES = {"msgpack", "msgspec", "orjson", "typing_extensions", "zmq"}
 
 
 @pytest.fixture(scope="module")
@@ -45,6 +49,27 @@ def test_both_forms_have_the_same_methods():
         return {name: [*inspect.signature(each).parameters] for name, each in functions if not name.startswith("_")}
 
     assert signatures(kubus.AsyncCluster).items() <= signatures(kubus.Cluster).items()
+
+
+@pytest.mark.parametrize(
+    ("words", "libraries", "max_own_modules"),
+    [
+        ([COMMAND, "--help"], set(), 10),
+        ([COMMAND, "status"], {"click", *BUS_LIBRARIES}, 125),
+        ([SCRIPT], BUS_LIBRARIES, 125),
+    ],
+    ids=["help", "status", "script"],
+)
+def test_a_short_program_imports_only_what_it_needs(temporary, words, libraries, max_own_modules):
+    """Imports take most of its time. `python -X importtime` shows what has caused a new one."""
+    report = """import atexit, sys
+before = set(sys.modules)
+atexit.register(lambda: print(*(name for name in {*sys.modules} - before if hasattr(sys.modules[name], "__file__"))))
+"""
+    modules = temporary.run(PYTHON, "-I", "-c", report + words[0], *words[1:]).splitlines()[-1].split()
+    packages = [name.partition(".")[0] for name in modules if not name.startswith("_")]
+    assert set(packages) - sys.stdlib_module_names <= {"kubus", *libraries}
+    assert 0 < packages.count("kubus") <= max_own_modules
 
 
 def test_objects_are_created_patched_and_watched(cluster):

@@ -7,7 +7,8 @@ import pytest
 
 from kubus.bus import StreamLost
 from kubus.runtime.clock import SystemClock
-from kubus.runtime.informer import RELIST_BATCH_SIZE, Informer, ListedPage, ListWatchError, VersionExpiredError
+from kubus.runtime.informer import RELIST_BATCH_SIZE, Informer
+from kubus.runtime.lister_watcher import ListedPage, ListWatchError, VersionExpiredError
 from tests.sim import virtual_time
 
 

@@ -10,7 +10,8 @@ from typing import Any
 from kubus.api.client import ApiClient
 from kubus.api.meta import Object
 from kubus.runtime.clock import Clock
-from kubus.runtime.informer import Informer, ListerWatcher, TransformingListerWatcher
+from kubus.runtime.informer import Informer, TransformingListerWatcher
+from kubus.runtime.lister_watcher import ListerWatcher
 from kubus.runtime.objects import ObjectT, ResourceName
 
 # The fields that the ownership graph needs. Annotations and managedFields, the largest parts, are dropped.

@@ -4,7 +4,7 @@ from collections.abc import AsyncIterator, Callable
 from typing import Generic
 
 from kubus.api.client.list_watch import ListWatch
-from kubus.runtime.informer import ListedPage, Lookup
+from kubus.runtime.lister_watcher import ListedPage, Lookup
 from kubus.runtime.objects import ObjectT
 
 

@@ -17,7 +17,8 @@ from kubus.api.client.election import LeaderElector
 from kubus.api.errors import ApiError, none_if_not_found
 from kubus.bus import BusError, Client
 from kubus.runtime.clock import Clock
-from kubus.runtime.informer import INITIAL_BACKOFF_S, Informer, ListerWatcher
+from kubus.runtime.informer import INITIAL_BACKOFF_S, Informer
+from kubus.runtime.lister_watcher import ListerWatcher
 from kubus.runtime.objects import ObjectT
 
 MAX_DENIALS = 16  # each has an open stream; further denials are reported once these are granted

@@ -11,6 +11,8 @@ Resources are named `plural[.group][/version]`, for example `pods` or `deploymen
 A `ResourceName` also gives the objects a static type.
 """
 
+from __future__ import annotations
+
 import asyncio
 import time
 from collections import Counter
@@ -23,13 +25,12 @@ import orjson
 from kubus.actors.apiserver.messages import STATUS, ApiReply, ApiRequest, ApiStreamRequest, RenewLeasesRequest
 from kubus.api.client.client_servers import Servers, endpoints_for
 from kubus.api.client.list_watch import Decode, ListWatch
-from kubus.api.client.paths import object_path, path_of
+from kubus.api.client.paths import is_blank, object_path, path_of
 from kubus.api.client.request_batcher import BATCHED_FLOWS, RequestBatcher
 from kubus.api.client.request_window import RequestWindow
 from kubus.api.client.trigger import current_trigger
 from kubus.api.errors import ApiError, bad_request
 from kubus.api.meta import Object
-from kubus.api.selectors import is_blank
 from kubus.bus import BusError, Client, Directory, Overloaded, RemoteError
 from kubus.bus.address import role_of
 from kubus.runtime import tracing
@@ -81,7 +82,7 @@ class ApiClient:
         self.on_warning: Callable[[str], None] | None = None  # receives each warning of the API server
 
     @classmethod
-    def of_node(cls, client: Client, directory: Directory, node: str) -> "ApiClient":
+    def of_node(cls, client: Client, directory: Directory, node: str) -> ApiClient:
         """Create a client for an actor on `node`. It prefers the API servers on that node."""
         return cls(client, endpoints_for(directory, node, client.sender))
 

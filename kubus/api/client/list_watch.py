@@ -12,7 +12,7 @@ import orjson
 from kubus.api.client.shared_values import RawObject, SharingDecoder
 from kubus.api.errors import ApiError
 from kubus.api.meta import Object, key_of
-from kubus.runtime.informer import ListedPage, ListWatchError, Lookup, VersionExpiredError
+from kubus.runtime.lister_watcher import ListedPage, ListWatchError, Lookup, VersionExpiredError
 from kubus.runtime.objects import ObjectT
 from kubus.thread_safety import prepared
 

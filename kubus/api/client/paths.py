@@ -79,3 +79,8 @@ def _parse_resource(resource: str) -> tuple[str, str]:
         raise InvalidPathError(f'invalid resource type "{resource}": expected NAME[.GROUP][/VERSION]')
     prefix = f"/apis/{match['group']}" if match["group"] else "/api"
     return f"{prefix}/{match['version'] or 'v1'}", match["plural"]
+
+
+def is_blank(selector: object) -> bool:
+    """Return whether a label or field selector has no key, as `f"{key}={value}"` with empty variables."""
+    return not isinstance(selector, str) or re.fullmatch(r"[\s,=!]*", selector) is not None

@@ -146,7 +146,7 @@ def _firewall_problems(data_dir: Path) -> list[str]:
             status = fetch_status(blocking, run_dir, memory=False)
         except BusError as error:
             return [f"could not check the firewall, because the cluster did not respond: {error.message}"]
-        return fetch_network_status(blocking, run_dir, status)["firewall_problems"]
+        return blocking.run(lambda client: fetch_network_status(client, run_dir, status))["firewall_problems"]
 
 
 def _print_check_results(rows: list[tuple[str, str, str, str]]) -> None:

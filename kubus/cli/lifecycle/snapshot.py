@@ -108,7 +108,7 @@ def trigger(data_dir: Path) -> None:
     snapshots, and runs the command in `snapshots.hook`. An incomplete snapshot counts as a failure, and displaces no
     complete one. The cluster runs this command on schedule; run it yourself to test the hook.
     """
-    from kubus.cluster.backup import schedule
+    from kubus.cluster.backup import schedule, schedule_status
     from kubus.cluster.backup.snapshot_writer import SaveError
     from kubus.runtime.config import ConfigError
 
@@ -120,10 +120,10 @@ def trigger(data_dir: Path) -> None:
             file = _save_scheduled_snapshot(data_dir, config)
         if settings.hook:
             schedule.run_hook(settings, file)
-        schedule.update_schedule_status(data_dir, error="", failed_at=0.0)
+        schedule_status.update_schedule_status(data_dir, error="", failed_at=0.0)
     except (SaveError, schedule.ScheduleError, ConfigError, OSError) as error:
         try:
-            schedule.update_schedule_status(data_dir, error=str(error), failed_at=time.time())
+            schedule_status.update_schedule_status(data_dir, error=str(error), failed_at=time.time())
         except OSError as second_error:
             echo(f"Warning: `kubus status` will not show this failure: {second_error}", err=True)
         fail(str(error))
@@ -131,7 +131,7 @@ def trigger(data_dir: Path) -> None:
 
 def _save_scheduled_snapshot(data_dir: Path, config: "ClusterConfig") -> Path:
     """Save and verify a snapshot, and apply the retention. Raises SaveError, ScheduleError, ConfigError and OSError."""
-    from kubus.cluster.backup import inventory, schedule, verification
+    from kubus.cluster.backup import inventory, schedule, schedule_status, verification
     from kubus.cluster.backup.snapshot_restore import RestoreError
     from kubus.cluster.up.records import recorded_local_nodes
 
@@ -152,7 +152,7 @@ def _save_scheduled_snapshot(data_dir: Path, config: "ClusterConfig") -> Path:
     if not problems:
         file = schedule.mark_complete(file)
     # Also for an incomplete snapshot: an early retry would lack the same data, and pause the Pods again.
-    schedule.update_schedule_status(data_dir, saved_at=time.time())
+    schedule_status.update_schedule_status(data_dir, saved_at=time.time())
     _print_save_summary(file, data_dir, saved)
     for path in (*expired, *schedule.prune_snapshots(file, settings.retention)):
         echo(f"Removed {path}.")
@@ -169,7 +169,7 @@ def list_snapshots(data_dir: Path) -> None:
     This command also works after `kubus down --purge`. The exit status is 1 if the last scheduled snapshot failed or
     one is overdue.
     """
-    from kubus.cluster.backup import schedule
+    from kubus.cluster.backup import schedule, schedule_status
     from kubus.cluster.backup.inventory import format_size
     from kubus.cluster.up.records import recorded_config_if_readable
     from kubus.runtime.supervisor.datadir import lock_holder_pid
@@ -182,8 +182,8 @@ def list_snapshots(data_dir: Path) -> None:
             f"{path}  {format_size(path.stat().st_size)}" + ("  incomplete" if schedule.is_incomplete(path) else "")
             for path in schedule.list_snapshots(directory)
         ]
-        warning = schedule.schedule_warning(
-            schedule.read_schedule_status(data_dir), lock_holder_pid(data_dir), time.time()
+        warning = schedule_status.schedule_warning(
+            schedule_status.read_schedule_status(data_dir), lock_holder_pid(data_dir), time.time()
         )
     except OSError as error:
         fail(f"cannot list the snapshots: {error}")

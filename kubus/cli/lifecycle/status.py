@@ -102,7 +102,6 @@ def _exit_if_rootlesskit_has_exited(data_dir: Path) -> None:
 
 
 def _print_notes(data_dir: Path, document: dict[str, Any]) -> None:
-    """This runs after the table is printed, because its imports are slow."""
     warnings = [*document["firewall_problems"], *document["access_problems"], *document["warnings"]]
     if has_provider(data_dir):
         from kubus.cli.provider.lifecycle import describe_ports

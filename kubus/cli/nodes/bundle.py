@@ -108,8 +108,8 @@ def revoke(nodes: tuple[str, ...], data_dir: Path) -> None:
 
 def _revoke_keys(data_dir: Path, nodes: Sequence[str]) -> None:
     from kubus.bus import keys
-    from kubus.cluster.compose import local_nodes
     from kubus.cluster.keys import bus_keys
+    from kubus.cluster.placement import local_nodes
     from kubus.cluster.up.records import recorded_local_nodes
     from kubus.runtime.key_messages import TrustKeysRequest
 
@@ -172,9 +172,9 @@ def accept(file: IO[bytes], data_dir: Path) -> None:
 def _announce_keys(data_dir: Path, config: Any, about: Collection[str], request: Any) -> None:
     """Send new or revoked keys to the other machines of a running cluster, and print the unreachable machines."""
     from kubus.api.addresses import bus_endpoints
-    from kubus.cluster.compose import local_nodes
     from kubus.cluster.keys import key_distribution
     from kubus.cluster.keys.machine_bundle import is_control_plane_node
+    from kubus.cluster.placement import local_nodes
     from kubus.cluster.up.records import recorded_local_nodes
     from kubus.runtime.supervisor.datadir import lock_holder_pid
 

@@ -303,7 +303,7 @@ def _warn_about_local_volumes(data_dir: Path, target: "NodeToRemove", *, is_loca
 def _is_local_node(data_dir: Path, name: str) -> bool:
     """Return whether a node runs on this machine. Exit if it is a control-plane node or part of a simulated group."""
     from kubus.api.addresses import MASTER_ROLES
-    from kubus.cluster.compose import local_nodes
+    from kubus.cluster.placement import local_nodes
     from kubus.cluster.up.pool_nodes import node_names
     from kubus.cluster.up.records import recorded_local_nodes
 

@@ -6,7 +6,8 @@ snapshot_restore     creates a data directory from a snapshot file
 restore_transaction  records what a restore creates, and removes it after a failure
 untracked_volumes    makes Pods wait for the static volumes that an earlier release's snapshot lacks
 verification         checks that a snapshot is complete and readable
-schedule             files, retention, hook and status of scheduled snapshots
+schedule             files, retention and hook of scheduled snapshots
+schedule_status      the result of the last scheduled snapshot
 scheduler            starts scheduled snapshots in the supervisor
 file_trees           converts volumes to archive parts and back
 node_files           finds what Pods wrote to the own file trees of nodes

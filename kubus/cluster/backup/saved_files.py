@@ -22,8 +22,8 @@ from kubus.api.machine.state_inventory import (
     StatePath,
     Use,
 )
-from kubus.cluster.compose import local_nodes
 from kubus.cluster.node_namespaces.user_files import user_paths
+from kubus.cluster.placement import local_nodes
 from kubus.cluster.up.records import CONFIG_RECORD
 from kubus.containerd.registries import is_generated_directory
 from kubus.runtime.system.output_files import PARTIAL_SUFFIX

@@ -1,4 +1,4 @@
-"""Scheduled snapshots: their files, their retention, the hook, and the record of the last result.
+"""Scheduled snapshots: their files, their retention and the hook.
 
 The snapshots are kept outside the data directory, so they survive `kubus down --purge` and the loss of its disk. A file
 name identifies the cluster and the machine, and retention removes only files with the same identity. A new cluster in
@@ -21,18 +21,14 @@ import time
 from collections.abc import Sequence
 from pathlib import Path
 
-import msgspec
-
 from kubus.api.config import ClusterConfig, SnapshotsConfig
 from kubus.api.machine.state_inventory import SNAPSHOT_SERIES
-from kubus.api.meta import rfc3339
+from kubus.cluster.backup.schedule_status import ScheduleStatus
 from kubus.runtime.names import InvalidNameError, parse_snapshot_name
-from kubus.runtime.system.files import atomic_write, sync_directory
+from kubus.runtime.system.files import sync_directory
 from kubus.runtime.system.output_files import MAX_NAME_CHARS, PARTIAL_SUFFIX
 from kubus.runtime.system.user_namespace import check_not_in_memory
-from kubus.thread_safety import prepared
 
-STATUS_FILE = "snapshots.json"  # in the data directory
 RETRY_DELAY_S = 600.0  # after a failed save, unless the interval is shorter
 MAX_HOOK_OUTPUT_BYTES = 1000  # of the end of a failed hook's output
 INCOMPLETE_SUFFIX = ".incomplete"
@@ -41,16 +37,6 @@ _SNAPSHOT_NAME_PATTERN = re.compile(r"[^.].*-[0-9a-f]{8}-(\d{8}T\d{6}Z)\.snapsho
 
 class ScheduleError(Exception):
     """A step of a scheduled snapshot failed. The message is for the user."""
-
-
-class ScheduleStatus(msgspec.Struct, frozen=True):
-    """The result of the last scheduled snapshot. Times are in seconds since the epoch."""
-
-    saved_at: float = 0.0
-    error: str = ""  # of the last attempt
-    failed_at: float = 0.0
-    scheduler_pid: int = 0  # the supervisor that follows the schedule
-    overdue_at: float = 0.0  # when the absence of a newer snapshot becomes a warning
 
 
 def snapshot_settings(config: ClusterConfig | None) -> SnapshotsConfig:
@@ -186,25 +172,3 @@ def seconds_until_next_snapshot(record: ScheduleStatus, interval_s: float, now_s
     """Return the seconds until the next snapshot is due. Recorded times that lie in the future are ignored."""
     saved_at, failed_at = (at if at <= now_s else 0.0 for at in (record.saved_at, record.failed_at))
     return max(0.0, saved_at + interval_s - now_s, failed_at + min(interval_s, RETRY_DELAY_S) - now_s)
-
-
-def read_schedule_status(data_dir: Path) -> ScheduleStatus:
-    with contextlib.suppress(FileNotFoundError, msgspec.DecodeError):  # the next snapshot writes it again
-        return msgspec.json.decode((data_dir / STATUS_FILE).read_bytes(), type=prepared(ScheduleStatus))
-    return ScheduleStatus()
-
-
-def update_schedule_status(data_dir: Path, **changes: float | str) -> None:
-    """Update fields in the file that records the result of the last scheduled snapshot. Raises OSError."""
-    record = msgspec.structs.replace(read_schedule_status(data_dir), **changes)
-    atomic_write(data_dir / STATUS_FILE, msgspec.json.encode(record), 0o600, beside=f"{os.getpid()}.new")
-
-
-def schedule_warning(record: ScheduleStatus, supervisor_pid: int, now_s: float) -> str:
-    """Return a warning if the last scheduled snapshot failed or is overdue, otherwise an empty string."""
-    if record.error:
-        return f"The scheduled snapshot failed at {rfc3339(record.failed_at)}: {record.error}"
-    if supervisor_pid and record.scheduler_pid == supervisor_pid and now_s > record.overdue_at:
-        last = f"the last one is from {rfc3339(record.saved_at)}" if record.saved_at else ""
-        return f"The scheduled snapshot is overdue: {last or 'no snapshot has been saved yet'}"
-    return ""

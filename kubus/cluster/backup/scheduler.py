@@ -10,7 +10,7 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 
-from kubus.cluster.backup import schedule
+from kubus.cluster.backup import schedule, schedule_status
 from kubus.runtime.system.command import python_subprocess_env
 
 MAX_SLEEP_S = 60.0  # the longest sleep, because the monotonic clock stops while the machine is suspended
@@ -20,15 +20,17 @@ OVERDUE_GRACE_S = 600.0  # a snapshot is overdue after one more interval, but at
 async def run_snapshot_schedule(data_dir: Path, interval_s: float, report: Callable[[str], None]) -> None:
     """Take snapshots until cancelled. `report` receives each failure."""
     first_delay_s = schedule.seconds_until_next_snapshot(
-        schedule.read_schedule_status(data_dir), interval_s, time.time()
+        schedule_status.read_schedule_status(data_dir), interval_s, time.time()
     )
     _update_status_file(data_dir, report, **_next_overdue_status_fields(first_delay_s, interval_s))
     attempted_at = 0.0  # limits the retries even if the record cannot be written
     while True:
         now_s = time.time()
         delay_s = max(
-            schedule.seconds_until_next_snapshot(schedule.read_schedule_status(data_dir), interval_s, now_s),
-            schedule.seconds_until_next_snapshot(schedule.ScheduleStatus(failed_at=attempted_at), interval_s, now_s),
+            schedule.seconds_until_next_snapshot(schedule_status.read_schedule_status(data_dir), interval_s, now_s),
+            schedule.seconds_until_next_snapshot(
+                schedule_status.ScheduleStatus(failed_at=attempted_at), interval_s, now_s
+            ),
         )
         if delay_s:
             await asyncio.sleep(min(delay_s, MAX_SLEEP_S))
@@ -48,7 +50,7 @@ def _next_overdue_status_fields(delay_s: float, interval_s: float) -> dict[str, 
 
 def _update_status_file(data_dir: Path, report: Callable[[str], None], **changes: float | str) -> None:
     try:
-        schedule.update_schedule_status(data_dir, **changes)
+        schedule_status.update_schedule_status(data_dir, **changes)
     except OSError as error:
         report(f"Cannot write the status file of the scheduled snapshots: {error}")
 

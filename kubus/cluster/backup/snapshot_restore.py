@@ -39,7 +39,8 @@ from kubus.cluster.backup.inventory import PersistentVolume
 from kubus.cluster.backup.restore_transaction import STAGED_NAMES, RestoreTransaction
 from kubus.cluster.backup.saved_files import IMAGE_RECORDS_DIR, may_store_config_file
 from kubus.cluster.backup.snapshot_writer import PKI_DIR
-from kubus.cluster.compose import local_nodes, needs_containerd
+from kubus.cluster.compose import needs_containerd
+from kubus.cluster.placement import local_nodes
 from kubus.cluster.up.changes import ConfigChangeError, check_networks
 from kubus.cluster.up.free_settings import with_saved_ports_and_cidrs
 from kubus.cluster.up.kubernetes_version import is_older, version_of, with_version

@@ -42,10 +42,11 @@ from kubus.cluster.backup import file_trees, freezer, image_stores, inventory, n
 from kubus.cluster.backup.inventory import PersistentVolume
 from kubus.cluster.client.connection import default_sender_name, load_actor_directory
 from kubus.cluster.client.identity import create_bus_client
-from kubus.cluster.compose import local_nodes, needs_containerd, uses_docker
+from kubus.cluster.compose import needs_containerd, uses_docker
 from kubus.cluster.control_plane.founders import members_with_data
 from kubus.cluster.keys import encryption
 from kubus.cluster.keys.masters import KeyChangeClient, KeyChangeError
+from kubus.cluster.placement import local_nodes
 from kubus.cluster.up.records import RESTORE_IN_PROGRESS_DIR, recorded_local_nodes
 from kubus.containerd.paths import containerd_paths
 from kubus.node import disk_images

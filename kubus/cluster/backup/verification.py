@@ -33,7 +33,7 @@ from kubus.cluster.backup.snapshot_restore import (
     read_saved_config,
     read_snapshot,
 )
-from kubus.cluster.compose import is_multi_machine
+from kubus.cluster.placement import is_multi_machine
 from kubus.cluster.up.records import CONFIG_RECORD
 
 

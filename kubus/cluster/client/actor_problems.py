@@ -9,7 +9,7 @@ from typing import Any
 
 from kubus.api.addresses import DNS, ROLES
 from kubus.bus.address import Directory
-from kubus.bus.blocking import BlockingClient
+from kubus.bus.client import Client
 from kubus.bus.errors import BusError
 from kubus.cluster.client.method_calls import NON_ACTOR_ROLE
 from kubus.runtime.messages import HealthRequest
@@ -26,12 +26,12 @@ STANDARD_LOG_FIELDS = frozenset({"actor", "event", "exception", "level", "timest
 BUILT_IN_ROLES = frozenset({*ROLES, DNS, NON_ACTOR_ROLE})
 
 
-def fetch_problems(client: BlockingClient, directory: Directory, actor: ChildStatus) -> list[str]:
+async def fetch_problems(client: Client, directory: Directory, actor: ChildStatus) -> list[str]:
     """Return one line for each problem of a running actor."""
     if actor.role == NON_ACTOR_ROLE or actor.health not in ("starting", "serving") or not actor.pid:
         return []
     try:
-        health: Any = client.request(directory.control(actor.name), HealthRequest(), timeout_s=HEALTH_TIMEOUT_S)
+        health = await client.request(directory.control(actor.name), HealthRequest(), timeout_s=HEALTH_TIMEOUT_S)
     except BusError:  # the supervisor's health checks report an actor that does not respond
         return []
     return [_printable(line) for line in health.detail.splitlines()]

@@ -73,7 +73,7 @@ async def _fetch_findings(data_dir: Path, found: MachineStatus) -> Findings:
     if found.status is None:
         return Findings()
     if found.machine.is_local:
-        return await asyncio.to_thread(check_machine, data_dir, found.status)
+        return await check_machine(found.machine.client, data_dir, found.status)
     try:
         findings: Findings = await found.machine.request(CheckRequest(), CHECK_TIMEOUT_S)
     except Refused:

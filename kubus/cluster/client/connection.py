@@ -6,6 +6,8 @@ Any user who can open the data directory can call and kill every actor. In a mul
 of a control-plane machine has the keys to reach the actors on all machines.
 """
 
+from __future__ import annotations
+
 import asyncio
 import copy
 import datetime
@@ -65,7 +67,7 @@ def operation(method: Method) -> Method:
     """Make a method of a connection keep the limit of its keyword `timeout_s`, and explain the failures of the bus."""
 
     @wraps(method)
-    async def run(self: "AsyncConnection", /, *arguments: object, **options: object) -> object:
+    async def run(self: AsyncConnection, /, *arguments: object, **options: object) -> object:
         __tracebackhide__ = True
         timeout_s = cast(float | None, options.get("timeout_s"))
         with requests_within(timeout_s):
@@ -206,7 +208,7 @@ class AsyncConnection:
         show_secrets: bool = False,
         limit: int = 1000,
         timeout_s: float | None = None,
-    ) -> "History":
+    ) -> History:
         """Return the latest revisions of an object, oldest first. The object may have been deleted.
 
         `resource` is a type as kubectl accepts it, such as `deploy`. See docs/guides/history.md. Raises LookupError for
@@ -223,7 +225,7 @@ class AsyncConnection:
     @operation
     async def recent_history(
         self, limit: int = 50, *, show_secrets: bool = False, timeout_s: float | None = None
-    ) -> "History":
+    ) -> History:
         """Return the latest revisions of all objects, oldest first. Raises BusError if no API server responds."""
         with fork_lock:
             from kubus.cluster.history.reader import recent_history
@@ -368,11 +370,11 @@ def open_run_dir(data_dir: Path) -> Iterator[Path]:
 
 def blocking(
     method: Callable[Concatenate[Any, Parameters], Coroutine[Any, Any, Result]],
-) -> Callable[Concatenate["Cluster", Parameters], Result]:
+) -> Callable[Concatenate[Cluster, Parameters], Result]:
     """Return a method of `Cluster` with the parameters, result and docstring of a coroutine of its connection."""
 
     @wraps(method)
-    def run(self: "Cluster", /, *arguments: Parameters.args, **options: Parameters.kwargs) -> Result:
+    def run(self: Cluster, /, *arguments: Parameters.args, **options: Parameters.kwargs) -> Result:
         __tracebackhide__ = True
         return self._run(lambda connection: method(connection, *arguments, **options))
 
@@ -381,11 +383,11 @@ def blocking(
 
 def blocking_iterator(
     method: Callable[Concatenate[Any, Parameters], AsyncGenerator[Result] | Awaitable[AsyncGenerator[Result]]],
-) -> Callable[Concatenate["Cluster", Parameters], Iterator[Result]]:
+) -> Callable[Concatenate[Cluster, Parameters], Iterator[Result]]:
     """Like `blocking`, for a method that returns an asynchronous generator. If that can be awaited, it starts now."""
 
     @wraps(method)
-    def iterate(self: "Cluster", /, *arguments: Parameters.args, **options: Parameters.kwargs) -> Iterator[Result]:
+    def iterate(self: Cluster, /, *arguments: Parameters.args, **options: Parameters.kwargs) -> Iterator[Result]:
         async def start(connection: AsyncConnection) -> AsyncGenerator[Result]:
             items = method(connection, *arguments, **options)
             return await items if isinstance(items, Awaitable) else items
@@ -510,7 +512,7 @@ def load_actor_directory(data_dir: Path, run_dir: Path) -> Directory:
     """Return the table that maps each component of the cluster in `data_dir` to its message bus endpoints."""
     with fork_lock:
         from kubus.api.addresses import bus_endpoints
-        from kubus.cluster.compose import actor_names, possible_kubelet_processes
+        from kubus.cluster.placement import actor_names, possible_kubelet_processes
         from kubus.cluster.up.records import config_if_started, recorded_local_nodes
 
     config = config_if_started(Path(data_dir).absolute())

@@ -5,7 +5,7 @@ import contextlib
 import signal
 import sys
 from collections.abc import AsyncGenerator, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from pathlib import Path
 from typing import Any, Self
 
@@ -27,8 +27,8 @@ from kubus.runtime.supervisor.messages import (
     LogRequest,
     Status,
     StatusRequest,
+    has_actor_publishers,
 )
-from kubus.runtime.supervisor.relay import has_actor_publishers
 
 SUPERVISOR_TIMEOUT_S = 5.0  # for a status or a signal, also on a busy machine
 RESUBSCRIBE_DELAY_S = 0.5  # after a machine's hints have ended
@@ -40,8 +40,7 @@ ABSENT = "absent"  # it does not respond, but it has no Node either: it may not 
 UNSUPPORTED = "unsupported"  # its actors run, but its supervisor does not serve other machines
 
 
-@dataclass(frozen=True, slots=True)
-class Machine:
+class Machine(msgspec.Struct, frozen=True):
     """The methods raise BusError."""
 
     client: Client
@@ -105,8 +104,7 @@ class Machine:
                 yield replace(hint, sender=self.name) if hint.sender == SUPERVISOR_NAME else hint
 
 
-@dataclass(frozen=True, slots=True)
-class MachineStatus:
+class MachineStatus(msgspec.Struct, frozen=True):
     machine: Machine
     status: Status | None  # None unless it is serving
     health: str = SERVING

@@ -6,9 +6,10 @@ nor a datastore without quorum keeps a client from the other machines of the con
 
 import asyncio
 from collections.abc import Callable
-from dataclasses import replace
 from pathlib import Path
 from typing import Protocol
+
+from msgspec.structs import replace
 
 from kubus.bus.address import Directory, node_of, role_of
 from kubus.bus.client import Client
@@ -156,7 +157,7 @@ class Machines:
 
             return ContainerMachines(self._run_dir, self._get_client())
         with fork_lock:
-            from kubus.cluster.compose import is_multi_machine, local_nodes
+            from kubus.cluster.placement import is_multi_machine, local_nodes
             from kubus.cluster.up.records import recorded_config_if_readable, recorded_local_nodes
 
         config = recorded_config_if_readable(self._data_dir)

@@ -3,7 +3,6 @@
 Built-in components declare their methods in message modules. User-written components report theirs on request.
 """
 
-import difflib
 import importlib
 import importlib.util
 import inspect
@@ -108,6 +107,9 @@ def find_actor(names: Collection[str], wanted: str) -> str:
         return matches[0]
     if matches:
         raise UnknownActorError(f"{wanted} is ambiguous; specify one of {', '.join(matches)}")
+    with fork_lock:
+        import difflib
+
     close = difflib.get_close_matches(wanted, names, 1)
     hint = f"; did you mean {close[0]}?" if close else (f"; known actors: {', '.join(names)}")
     raise UnknownActorError(f"no actor {wanted}{hint}")

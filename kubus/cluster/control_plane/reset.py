@@ -28,11 +28,11 @@ from kubus.api.config import ClusterConfig
 from kubus.bus import keys
 from kubus.bus.address import node_of, with_server_name
 from kubus.cluster.client.identity import create_bus_client
-from kubus.cluster.compose import local_nodes
 from kubus.cluster.control_plane import founders, reset_record, state_copies
 from kubus.cluster.control_plane.datastore_health import fetch_member_statuses
 from kubus.cluster.control_plane.reset_record import ResetRecord
 from kubus.cluster.keys import bus_keys
+from kubus.cluster.placement import local_nodes
 
 PEER_RESPONSE_TIMEOUT_S = 3.0  # for another member to respond; longer than one attempt to connect to a machine
 

@@ -10,11 +10,12 @@ from kubus.api.config import ClusterConfig
 from kubus.api.machine.config_files import named_files, path_in_data_dir
 from kubus.api.machine.network import instance_id
 from kubus.api.machine.state_inventory import Use
-from kubus.cluster.compose import is_multi_machine, uses_docker
+from kubus.cluster.compose import uses_docker
 from kubus.cluster.fork import addresses
 from kubus.cluster.fork.addresses import AddressMap
 from kubus.cluster.machine.collisions import networks_in_use
 from kubus.cluster.machine.simulate import has_real_nodes
+from kubus.cluster.placement import is_multi_machine
 from kubus.cluster.up import free_settings
 from kubus.cluster.up.free_settings import PortAndCidrReservations
 from kubus.thread_safety import prepared

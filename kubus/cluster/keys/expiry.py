@@ -6,21 +6,18 @@ that another machine must supply, or a stopped cluster.
 
 import base64
 import datetime
-from dataclasses import dataclass
 from pathlib import Path
 
-from cryptography import x509
+import msgspec
 
-from kubus.cluster.keys import kubeconfig
-from kubus.runtime.user_files.documents import LARGE_SETTINGS, read_settings
+from kubus.cluster.keys.certificate_fields import read_issuer_and_expiry
 
 EXPIRY_WARNING_DAYS = 90  # less than RENEW_BEFORE_DAYS, so that automatic renewal comes first
 CA_EXPIRY_WARNING_DAYS = 365  # replacing a CA requires new kubeconfigs for all users, which takes planning
 KUBECONFIG = "kubeconfig"
 
 
-@dataclass(frozen=True, slots=True)
-class CertificateExpiry:
+class CertificateExpiry(msgspec.Struct, frozen=True):
     name: str  # the file name without its suffix, such as apiserver or etcd/server, or "kubeconfig"
     end: datetime.datetime
     authority: str  # the issuer's common name
@@ -43,9 +40,8 @@ def read_expiries(data_dir: Path) -> list[CertificateExpiry]:
     pki = data_dir / "pki"
     files = [*pki.glob("*.crt"), *pki.glob("etcd/*.crt"), *pki.glob("kubelet.pem")]
     found = [_parse_expiry(str(path.relative_to(pki).with_suffix("")), path.read_bytes(), path) for path in files]
-    if (path := kubeconfig.path(data_dir)).exists():
-        user = read_settings(path, LARGE_SETTINGS).value["users"][0]["user"]
-        found.append(_parse_expiry(KUBECONFIG, base64.b64decode(user["client-certificate-data"]), path))
+    if (path := data_dir / KUBECONFIG).exists():
+        found.append(_parse_expiry(KUBECONFIG, _read_client_certificate(path, pki), path))
     return sorted(found, key=lambda each: (each.is_ca, each.name))
 
 
@@ -59,8 +55,19 @@ def expiry_warnings(data_dir: Path, now: datetime.datetime) -> list[str]:
 
 def _parse_expiry(name: str, content: bytes, path: Path) -> CertificateExpiry:
     try:
-        certificate = x509.load_pem_x509_certificate(content)
+        issuer, end = read_issuer_and_expiry(content)
     except ValueError as error:
         raise ValueError(f"{path} does not contain a valid certificate: {error}") from error
-    issuer = certificate.issuer.get_attributes_for_oid(x509.NameOID.COMMON_NAME)[0].value
-    return CertificateExpiry(name, certificate.not_valid_after_utc, str(issuer))
+    return CertificateExpiry(name, end, issuer)
+
+
+def _read_client_certificate(kubeconfig: Path, pki: Path) -> bytes:
+    """Return the certificate in a kubeconfig. Only an outdated or edited file needs the YAML parser, a slow import."""
+    text = kubeconfig.read_bytes()
+    for certificate in map(Path.read_bytes, pki.glob("admin*.crt")):
+        if b" client-certificate-data: %b\n" % base64.b64encode(certificate) in text:
+            return certificate
+    from kubus.runtime.user_files.documents import LARGE_SETTINGS, read_settings
+
+    user = read_settings(kubeconfig, LARGE_SETTINGS).value["users"][0]["user"]
+    return base64.b64decode(user["client-certificate-data"])

@@ -6,7 +6,7 @@ from pathlib import Path
 
 from kubus.api.addresses import bus_endpoints, nodes_of_role
 from kubus.api.config import ClusterConfig
-from kubus.cluster.compose import actor_names
+from kubus.cluster.placement import actor_names
 
 
 def prepare_keys(data_dir: Path, config: ClusterConfig, here: Collection[str]) -> None:

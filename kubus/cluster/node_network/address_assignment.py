@@ -13,10 +13,10 @@ from kubus.api.addresses import DNS, has_node_networks, nodes_gateway, nodes_of_
 from kubus.api.config import ClusterConfig, NodeConfig
 from kubus.api.machine.network import instance_id
 from kubus.api.machine.state_inventory import nodes_with_runtime_state
-from kubus.cluster.compose import is_multi_machine
 from kubus.cluster.machine.collisions import networks_in_use
 from kubus.cluster.machine.simulate import runs_containers
 from kubus.cluster.node_network.addressing import assign_node_addresses
+from kubus.cluster.placement import is_multi_machine
 
 
 def with_own_network_if_supported(config: ClusterConfig, name: str, node: NodeConfig) -> NodeConfig:

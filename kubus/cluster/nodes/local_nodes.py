@@ -23,13 +23,14 @@ from kubus.api.machine.resolver import RESOLV_CONF
 from kubus.api.objects.node_pools import POOL_LABEL
 from kubus.bus import BadAddress, BusError, Context, Empty, RemoteError
 from kubus.bus.address import ipc_endpoint
-from kubus.cluster.compose import CONTAINERD, compose, local_nodes
+from kubus.cluster.compose import CONTAINERD, compose
 from kubus.cluster.keys import bus_keys
 from kubus.cluster.machine.simulate import runs_containers
 from kubus.cluster.node_network import address_assignment
 from kubus.cluster.node_network.addressing import AddressesExhaustedError
 from kubus.cluster.node_network.desired_state import NodeNetworks, node_networks
 from kubus.cluster.nodes import node_tasks
+from kubus.cluster.placement import local_nodes
 from kubus.cluster.up import control_plane_user
 from kubus.cluster.up.changes import store_bridge_numbers
 from kubus.cluster.up.checks import check

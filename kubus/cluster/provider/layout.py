@@ -12,8 +12,8 @@ from kubus.api.config import ClusterConfig, NodeConfig, PortMappingConfig
 from kubus.api.machine.config_files import named_files, path_in_data_dir
 from kubus.api.machine.state_inventory import ACTOR_MODULES, AUDIT_LOG, MANIFESTS
 from kubus.cluster import exits
-from kubus.cluster.compose import is_multi_machine
 from kubus.cluster.keys.generation import bootstrap_node
+from kubus.cluster.placement import is_multi_machine
 from kubus.cluster.provider.docker import ProviderError
 from kubus.cluster.provider.record import Machine, Record
 

@@ -20,7 +20,7 @@ from kubus.bus.client import Client
 from kubus.cluster.client.machine import SUPERVISOR_TIMEOUT_S, UNREACHABLE, Machine, MachineStatus
 from kubus.cluster.client.method_calls import NotRunning
 from kubus.cluster.client.time_limits import step_timeout_s
-from kubus.cluster.compose import actor_names
+from kubus.cluster.placement import actor_names
 from kubus.cluster.provider import docker, layout, record, resources
 from kubus.runtime.release import is_older
 from kubus.runtime.supervisor.messages import SUPERVISOR_NAME

@@ -23,7 +23,7 @@ from kubus.api.addresses import (
 )
 from kubus.api.config import ClusterConfig, PortMappingConfig
 from kubus.api.machine.free_port import NON_EPHEMERAL_PORTS, TRIES
-from kubus.cluster.compose import local_nodes
+from kubus.cluster.placement import local_nodes
 from kubus.cluster.rootless.namespaces import API_SOCKET_FILE
 from kubus.runtime.system.user_namespace import ROOTLESS_LINK
 

@@ -13,8 +13,8 @@ from kubus.api.config import ClusterConfig
 from kubus.api.supervisor_messages import BAD_ADVANCE, AdvanceTimeRequest, SettleRequest, TimeProgress
 from kubus.bus import Context, RemoteError
 from kubus.bus.record import Empty
-from kubus.cluster.compose import is_multi_machine
 from kubus.cluster.machine.simulate import has_real_nodes
+from kubus.cluster.placement import is_multi_machine
 from kubus.runtime.supervisor.shell import Supervisor
 
 

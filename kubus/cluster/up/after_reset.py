@@ -9,10 +9,10 @@ import msgspec
 from kubus.actors.state.group import group
 from kubus.bus import BusError, Client, keys
 from kubus.bus.address import node_of, role_of
-from kubus.cluster.compose import local_nodes
 from kubus.cluster.control_plane import founders, reset_record, state_copies
 from kubus.cluster.control_plane.reset_record import ResetRecord
 from kubus.cluster.keys import bus_keys
+from kubus.cluster.placement import local_nodes
 from kubus.cluster.up.changes import ConfigChangeError
 from kubus.cluster.up.options import UpOptions
 from kubus.runtime.supervisor.shell import ClusterSettings

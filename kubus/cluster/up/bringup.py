@@ -32,12 +32,9 @@ from kubus.bus.keys import BadKeys
 from kubus.cluster import exits
 from kubus.cluster.compose import (
     MachineProcesses,
-    actor_names,
     compose,
-    local_nodes,
     modules_to_preload,
     needs_containerd,
-    possible_kubelet_processes,
     setup_steps,
     uses_docker,
 )
@@ -54,6 +51,7 @@ from kubus.cluster.locking.machine_lock import LockError, machine_lock
 from kubus.cluster.machine.simulate import runs_containers
 from kubus.cluster.named_clusters import create_clusters_directory
 from kubus.cluster.node_network.desired_state import node_networks
+from kubus.cluster.placement import actor_names, local_nodes, possible_kubelet_processes
 from kubus.cluster.up import changes, control_plane_user, custom_users
 from kubus.cluster.up.changes import ConfigChangeError
 from kubus.cluster.up.dns_placement import nodes_without_dns_key, without_dns_role

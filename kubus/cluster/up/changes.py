@@ -16,8 +16,8 @@ from kubus.api.addresses import nodes_of_role
 from kubus.api.config import ClusterConfig
 from kubus.api.machine.network import NUMBERS, default_node_numbers, read_node_numbers
 from kubus.api.machine.state_inventory import nodes_with_runtime_state
-from kubus.cluster.compose import local_nodes
 from kubus.cluster.control_plane.founders import members_with_data
+from kubus.cluster.placement import local_nodes
 from kubus.runtime.system.files import make_directory, write_if_changed
 
 NEW_CLUSTER_ADVICE = "to start a new cluster instead, run `kubus down --purge` and `kubus up --config NEW`"

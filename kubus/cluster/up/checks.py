@@ -17,7 +17,7 @@ from kubus.api.addresses import (
     nodes_of_role,
 )
 from kubus.api.config import ClusterConfig, ControllerConfig, NodeConfig
-from kubus.cluster.compose import is_multi_machine
+from kubus.cluster.placement import is_multi_machine
 from kubus.cluster.up.dns_placement import check_dns
 from kubus.cluster.up.network_checks import check_ipv6_networks, check_load_balancer
 from kubus.cluster.up.node_checks import OWN_NETWORK_REQUIREMENT, check_node, is_ip_address, may_have_own_network

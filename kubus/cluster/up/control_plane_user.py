@@ -21,8 +21,9 @@ from kubus.api.config import ClusterConfig
 from kubus.api.machine.config_files import named_files
 from kubus.api.machine.state_inventory import Use
 from kubus.bus.address import role_of
-from kubus.cluster.compose import UNPRIVILEGED_ROLES, actor_names
+from kubus.cluster.compose import UNPRIVILEGED_ROLES
 from kubus.cluster.keys.child_process import ChildProcess, ForkedTaskError
+from kubus.cluster.placement import actor_names
 from kubus.runtime.forkserver.drop_privileges import drop_privileges
 from kubus.runtime.forkserver.link import IMPORT_ROOT
 from kubus.runtime.forkserver.messages import PrivilegeDropSpec

@@ -20,10 +20,10 @@ import msgspec
 from kubus.api.addresses import nodes_of_role, parse_address
 from kubus.api.config import ClusterConfig
 from kubus.api.machine.network import instance_id
-from kubus.cluster.compose import is_multi_machine
 from kubus.cluster.machine.collisions import networks_in_use
 from kubus.cluster.machine.simulate import has_real_nodes
 from kubus.cluster.named_clusters import cluster_name, find_clusters
+from kubus.cluster.placement import is_multi_machine
 from kubus.cluster.up.records import recorded_config_if_readable
 from kubus.runtime.config import KeyPath
 from kubus.runtime.supervisor.datadir import default_data_dir

@@ -11,7 +11,7 @@ import msgspec
 
 from kubus.api.addresses import Address, apiserver_bind, balancer_bind, nodes_of_role
 from kubus.api.config import ClusterConfig
-from kubus.cluster.compose import is_multi_machine
+from kubus.cluster.placement import is_multi_machine
 from kubus.cluster.up.checks import check
 from kubus.cluster.up.dns_placement import with_dns_role
 from kubus.cluster.up.node_checks import OWN_NETWORK_REQUIREMENT, may_have_own_network

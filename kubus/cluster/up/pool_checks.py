@@ -5,7 +5,7 @@ import ipaddress
 from kubus.api import names
 from kubus.api.addresses import MASTER_ROLES, nodes_of_role
 from kubus.api.config import ClusterConfig, PoolConfig
-from kubus.cluster.compose import is_multi_machine
+from kubus.cluster.placement import is_multi_machine
 from kubus.cluster.up.node_checks import check_node
 from kubus.cluster.up.pool_nodes import with_pool_network_settings, without_pool_nodes
 from kubus.runtime.config import LoadedConfig, suggest_key

@@ -7,7 +7,6 @@ import msgspec
 
 from kubus.api.config import ClusterConfig
 from kubus.bus.errors import Unavailable
-from kubus.runtime.config import ConfigError
 from kubus.runtime.system.files import write_if_changed
 from kubus.thread_safety import prepared
 
@@ -58,6 +57,8 @@ def recorded_local_nodes(data_dir: Path) -> tuple[str, ...]:
     except FileNotFoundError:
         return ()
     except msgspec.DecodeError as error:
+        from kubus.runtime.config import ConfigError  # imports the YAML parser, which a client does not need
+
         raise ConfigError(
             f"{data_dir / LOCAL_NODES_RECORD} is damaged; select this machine's nodes with --only"
         ) from error

@@ -15,7 +15,7 @@ from kubus.bus.client import Client
 from kubus.bus.errors import BusError
 from kubus.cluster import exits
 from kubus.cluster.client.identity import create_bus_client
-from kubus.cluster.compose import MachineProcesses, is_multi_machine, local_nodes
+from kubus.cluster.compose import MachineProcesses
 from kubus.cluster.control_plane import members
 from kubus.cluster.fork import marker
 from kubus.cluster.keys import kubeconfig
@@ -23,6 +23,7 @@ from kubus.cluster.keys.generation import is_bootstrap_machine
 from kubus.cluster.keys.renewal import renew_after_machine_changes, renew_in_subprocess, renew_periodically
 from kubus.cluster.node_network.desired_state import NodeNetworks
 from kubus.cluster.nodes.local_nodes import LocalNodeManager
+from kubus.cluster.placement import is_multi_machine, local_nodes
 from kubus.cluster.time_advance.service import serve_time_advances
 from kubus.cluster.up import after_reset, other_machines
 from kubus.cluster.up.control_plane_user import maintain_key_ownership

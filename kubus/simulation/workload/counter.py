@@ -14,7 +14,7 @@ from kubus.api.client import ApiClient
 from kubus.api.errors import ApiError, none_if_not_found
 from kubus.api.meta import Object
 from kubus.bus import BusError
-from kubus.runtime.informer import ListWatchError, VersionExpiredError
+from kubus.runtime.lister_watcher import ListWatchError, VersionExpiredError
 from kubus.simulation.invariants import Violation
 from kubus.simulation.workload.retries import GIVE_UP_AFTER_S, RETRY_PERIOD_S, retry, run_concurrently
 from kubus.simulation.workload.step import Step

@@ -9,7 +9,8 @@ import pytest
 from kubus.actors.scheduler.actor import SchedulerActor
 from kubus.api.meta import get_condition
 from kubus.bus.address import node_of
-from kubus.runtime.informer import Informer, ListedPage, VersionExpiredError
+from kubus.runtime.informer import Informer
+from kubus.runtime.lister_watcher import ListedPage, VersionExpiredError
 from kubus.simulation.cluster import InProcessCluster
 from tests.actors.scheduler.api_objects import a_pod, add_node, bound_to, events
 from tests.actors.scheduler.objects import node

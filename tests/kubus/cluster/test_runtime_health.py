@@ -16,7 +16,7 @@ from kubus.cluster.up.bringup import StartupError, _kill_unrecorded_containers
 from kubus.containerd.paths import SHIM_PROGRAM, containerd_paths
 from kubus.runtime.supervisor import process
 from kubus.runtime.supervisor.datadir import DataDir
-from kubus.runtime.supervisor.events import CpuTime
+from kubus.runtime.supervisor.process import CpuTime
 
 pytestmark = [pytest.mark.processes, pytest.mark.skipif(sys.platform != "linux", reason="real nodes need Linux")]
 

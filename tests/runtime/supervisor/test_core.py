@@ -12,7 +12,6 @@ from kubus.runtime.supervisor.events import (
     AllStopped,
     AnnounceLifecycleChange,
     ChildRemoved,
-    CpuTime,
     Exited,
     ForkChild,
     Forked,
@@ -31,6 +30,7 @@ from kubus.runtime.supervisor.events import (
     StopRequested,
     TimerFired,
 )
+from kubus.runtime.supervisor.process import CpuTime
 from kubus.runtime.supervisor.spec import ActorLaunchSpec, ChildSpec, RestartPolicy, SpecError
 
 POLICY = RestartPolicy()

@@ -6,7 +6,7 @@ import pytest
 
 from kubus.api.client.list_watch import ListWatch
 from kubus.api.meta import owner_reference
-from kubus.runtime.informer import VersionExpiredError
+from kubus.runtime.lister_watcher import VersionExpiredError
 from kubus.simulation.cluster import InProcessCluster
 
 CLAIMS = "persistentvolumeclaims"

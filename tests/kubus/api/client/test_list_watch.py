@@ -10,7 +10,7 @@ import pytest
 from kubus.api import errors
 from kubus.api.client import ListWatch
 from kubus.api.client.list_watch import LIST_PAGE
-from kubus.runtime.informer import VersionExpiredError
+from kubus.runtime.lister_watcher import VersionExpiredError
 
 ENTRY = {"manager": "kubectl", "operation": "Update", "apiVersion": "v1", "fieldsType": "FieldsV1", "fieldsV1": {}}
 

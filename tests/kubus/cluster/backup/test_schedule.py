@@ -10,8 +10,8 @@ import msgspec
 import pytest
 
 from kubus.api.config import ClusterConfig
-from kubus.cluster.backup import file_trees, schedule
-from kubus.cluster.backup.schedule import ScheduleStatus
+from kubus.cluster.backup import file_trees, schedule, schedule_status
+from kubus.cluster.backup.schedule_status import ScheduleStatus
 from kubus.cluster.up.checks import check
 from kubus.runtime.config import ConfigError, parse
 from kubus.runtime.system.output_files import open_output_file
@@ -70,8 +70,12 @@ def test_when_the_next_snapshot_is_due(record, expected_s):
 
 def test_a_snapshot_is_overdue_only_while_its_scheduler_runs():
     record = ScheduleStatus(scheduler_pid=7, overdue_at=1000)
-    assert "overdue: no snapshot has been saved" in schedule.schedule_warning(record, 7, 1001)
-    assert [schedule.schedule_warning(record, *case) for case in ((7, 999), (8, 1001), (0, 1001))] == ["", "", ""]
+    assert "overdue: no snapshot has been saved" in schedule_status.schedule_warning(record, 7, 1001)
+    assert [schedule_status.schedule_warning(record, *case) for case in ((7, 999), (8, 1001), (0, 1001))] == [
+        "",
+        "",
+        "",
+    ]
 
 
 def test_retention_removes_only_the_oldest_of_this_cluster_and_a_purge_keeps_all(stopped, kubus, monkeypatch):
@@ -153,7 +157,7 @@ def test_incomplete_snapshots_fail_and_displace_only_each_other(stopped, trigger
     trigger(1), trigger(2)
     (data_dir / "volumes/db").rmdir()
     assert [trigger(day, status=1) for day in (3, 4, 5)][-1] == ["1", "2", "4!", "5!"]
-    assert "lacks the data of volume db" in schedule.read_schedule_status(data_dir).error
+    assert "lacks the data of volume db" in schedule_status.read_schedule_status(data_dir).error
     assert Path("hooked").read_text() == "\n" * 2
     (data_dir / "volumes/db").mkdir()
     assert trigger(6) == ["2", "4!", "5!", "6"]

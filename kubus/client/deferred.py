@@ -1,0 +1,42 @@
+"""The modules that only some methods of the client need. Each is imported on first use, as `deferred.NAME`.
+
+Together they would double the time that a short script takes.
+"""
+
+from importlib import import_module
+from types import ModuleType
+from typing import TYPE_CHECKING
+
+from kubus.cluster.client.fork_safety import fork_lock
+
+_PACKAGES = {
+    "collector": "kubus.tracing",
+    "dockerfile": "kubus.images",
+    "failure_report": "kubus.client",
+    "manifests": "kubus.cluster.client",
+    "pod_access": "kubus.client",
+    "reader": "kubus.tracing",
+    "simulate": "kubus.cluster.machine",
+    "updates": "kubus.client",
+    "wait_loop": "kubus.client",
+    "watch": "kubus.client",
+}
+
+if TYPE_CHECKING:
+    from kubus.client import failure_report as failure_report
+    from kubus.client import pod_access as pod_access
+    from kubus.client import updates as updates
+    from kubus.client import wait_loop as wait_loop
+    from kubus.client import watch as watch
+    from kubus.cluster.client import manifests as manifests
+    from kubus.cluster.machine import simulate as simulate
+    from kubus.images import dockerfile as dockerfile
+    from kubus.tracing import collector as collector
+    from kubus.tracing import reader as reader
+else:
+
+    def __getattr__(name: str) -> ModuleType:
+        if name not in _PACKAGES:
+            raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+        with fork_lock:
+            return import_module(f"{_PACKAGES[name]}.{name}")
