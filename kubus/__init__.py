@@ -83,17 +83,25 @@ __all__ = list(_PLACES)
 def __getattr__(name: str) -> object:
     if name not in _PLACES:
         raise AttributeError(f"module 'kubus' has no attribute {name!r}")
+    found = globals()[name] = getattr(_import_without_collections(_PLACES[name]), name)
+    return found
+
+
+def _import_without_collections(module: str) -> object:
+    """An import creates many objects and almost no garbage, so examining them would only delay a short script."""
     import gc
     from importlib import import_module
 
-    was_collecting = gc.isenabled()
-    gc.disable()  # imports create many objects and almost no garbage
+    if module in sys.modules or not gc.isenabled():
+        return import_module(module)
+    gc.disable()
     try:
-        found = globals()[name] = getattr(import_module(_PLACES[name]), name)
+        return import_module(module)
     finally:
-        if was_collecting:
-            gc.enable()
-    return found
+        if not gc.get_freeze_count():  # what the program itself has frozen must stay so
+            gc.freeze()
+            gc.unfreeze()  # the pair moves all objects to the oldest generation without examining them
+        gc.enable()
 
 
 def __dir__() -> list[str]:

@@ -55,8 +55,8 @@ def test_both_forms_have_the_same_methods():
     ("words", "libraries", "max_own_modules"),
     [
         ([COMMAND, "--help"], set(), 10),
-        ([COMMAND, "status"], {"click", *BUS_LIBRARIES}, 125),
-        ([SCRIPT], BUS_LIBRARIES, 125),
+        ([COMMAND, "status"], {"click", *BUS_LIBRARIES}, 115),
+        ([SCRIPT], BUS_LIBRARIES, 105),
     ],
     ids=["help", "status", "script"],
 )
@@ -70,6 +70,13 @@ atexit.register(lambda: print(*(name for name in {*sys.modules} - before if hasa
     packages = [name.partition(".")[0] for name in modules if not name.startswith("_")]
     assert set(packages) - sys.stdlib_module_names <= {"kubus", *libraries}
     assert 0 < packages.count("kubus") <= max_own_modules
+
+
+@pytest.mark.parametrize("setup", ["pass", "gc.disable()", "gc.freeze()"])
+def test_the_import_keeps_the_settings_of_the_garbage_collector(setup):
+    state = "(gc.isenabled(), any(each is own for each in gc.get_objects()))"
+    script = f"import gc, kubus; own = []; {setup}; before = {state}; kubus.ApiError; assert before == {state}"
+    subprocess.run([PYTHON, "-I", "-c", script], check=True)
 
 
 def test_objects_are_created_patched_and_watched(cluster):
