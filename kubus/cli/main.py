@@ -18,6 +18,7 @@ def main() -> None:
     try:
         _run_command_line()
     except BrokenPipeError:  # as in `kubus logs x | head`
+        os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())  # the flush at exit would fail again
         sys.stderr.close()
         sys.exit(exits.OK)
     except PermissionError as error:

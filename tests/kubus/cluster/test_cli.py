@@ -20,7 +20,7 @@ from kubus.cli import main, overview
 from kubus.cluster import exits
 from kubus.cluster.up.control_plane_user import DEFAULT_USER_ID
 from tests.kubus.cluster.command_runner import HERE, Kubus
-from tests.support import polling
+from tests.support import installed, polling
 
 ROOT = HERE.parents[2]
 BEGINNER = """
@@ -284,6 +284,14 @@ def test_help_completion_and_usage(kubus):
     assert "_KUBUS_COMPLETE" in kubus.run("completion", "bash").stdout
     assert "did you mean status?" in kubus.run("statsu", check=2).stderr
     kubus.run("kill", "state", "--signal", "NOPE", check=2)
+
+
+def test_help_ends_silently_at_a_closed_pipe():
+    reader, writer = os.pipe()
+    os.close(reader)
+    with open(writer) as pipe:
+        done = subprocess.run(installed.command("--help"), stdout=pipe, stderr=subprocess.PIPE, env={})
+    assert (done.returncode, done.stderr) == (0, b"")
 
 
 def test_supervisor_does_not_import_cryptography():
