@@ -25,6 +25,7 @@ PAGE_PARTS = {
     "client": "bench_client:figures",
     "operations": "bench_kubernetes:operations_figures",
     "distinct": "bench_kubernetes:distinct_figures",
+    "requests": "bench_requests:figures",
     "throughput": "bench_kubernetes:throughput_figures",
     "scheduling": "bench_kubernetes:scheduling_figures",
     "large-release": "bench_release:release_figures",

@@ -27,6 +27,7 @@ def check_prerequisites() -> None:
     prerequisites = {
         "root": os.geteuid() == 0,
         "containerd": shutil.which("containerd"),
+        "valgrind": shutil.which("valgrind"),
         "etcd": etcd_programs.find("etcd"),
         "conda-forge's kubernetes-server in $KUBUS_REFERENCE_BIN": reference.find("kube-apiserver"),
     }
