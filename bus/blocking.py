@@ -4,9 +4,9 @@ A thread can run only one event loop. If the caller already has one running, the
 blocks the caller's loop until it returns.
 """
 
+import _signal  # `signal` tries to convert each handler to an enum, at the cost of an exception and a `repr`
 import asyncio
 import contextvars
-import signal
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
@@ -168,7 +168,7 @@ def _run_interruptibly(task: asyncio.Task[Result]) -> Result:
     """Run a task. The first Ctrl-C cancels it and raises KeyboardInterrupt once it has ended; a second does not wait.
 
     `asyncio.Runner.run` behaves alike, but the `repr` of its handler includes the task's result. The `signal` module
-    of Python 3.11 formats that twice for each call, which takes longer than a request.
+    of Python 3.11 formats that twice for each call, which for a large result takes longer than the request.
     """
     loop, is_interrupted = task.get_loop(), False
 
@@ -180,9 +180,9 @@ def _run_interruptibly(task: asyncio.Task[Result]) -> Result:
         task.cancel()
         loop.call_soon_threadsafe(lambda: None)  # wakes the selector
 
-    if signal.getsignal(signal.SIGINT) is signal.default_int_handler:
+    if _signal.getsignal(_signal.SIGINT) is _signal.default_int_handler:
         with suppress(ValueError):  # only the main thread receives signals
-            signal.signal(signal.SIGINT, interrupt)
+            _signal.signal(_signal.SIGINT, interrupt)
     try:
         return loop.run_until_complete(task)
     except asyncio.CancelledError:
@@ -190,8 +190,8 @@ def _run_interruptibly(task: asyncio.Task[Result]) -> Result:
             raise KeyboardInterrupt from None
         raise
     finally:
-        if signal.getsignal(signal.SIGINT) is interrupt:
-            signal.signal(signal.SIGINT, signal.default_int_handler)
+        if _signal.getsignal(_signal.SIGINT) is interrupt:
+            _signal.signal(_signal.SIGINT, _signal.default_int_handler)
 
 
 def has_running_loop() -> bool:

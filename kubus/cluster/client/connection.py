@@ -70,8 +70,14 @@ def operation(method: Method) -> Method:
     async def run(self: AsyncConnection, /, *arguments: object, **options: object) -> object:
         __tracebackhide__ = True
         timeout_s = cast(float | None, options.get("timeout_s"))
+        if timeout_s is None:
+            try:
+                await self._begin_call()
+                return await method(self, *arguments, **options)
+            except CONNECTION_ERRORS as error:
+                raise await self._explain(error) from None
         with requests_within(timeout_s):
-            limit = asyncio.timeout(None if timeout_s is None else timeout_s + CANCELLATION_DELAY_S)
+            limit = asyncio.timeout(timeout_s + CANCELLATION_DELAY_S)
             try:
                 async with limit:
                     await self._begin_call()
