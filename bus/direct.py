@@ -2,7 +2,7 @@
 
 libzmq passes each message through an I/O thread in both processes, so a round trip wakes six threads instead of two.
 In return, that thread connects and transfers data while the event loop is busy or not running. Direct sockets therefore
-suit only actors whose event loop never blocks for long.
+suit only actors whose event loop never blocks for long, and clients whose loop runs while they wait for a reply.
 """
 
 import asyncio
@@ -15,11 +15,14 @@ from collections.abc import Callable, Collection
 from pathlib import Path
 
 from kubus.bus.errors import ProtocolViolation
-from kubus.bus.transport import (
+from kubus.bus.ports import (
+    MAX_MESSAGES_PER_DRAIN,
+    MAX_QUEUED_MESSAGES,
     RECONNECT_MAX_MS,
     RECONNECT_MS,
     CannotSend,
     EndpointTaken,
+    Frames,
     OnChange,
     OnFrames,
     Port,
@@ -27,7 +30,6 @@ from kubus.bus.transport import (
     Transport,
 )
 from kubus.bus.zeromq import zmtp
-from kubus.bus.zeromq.socket import MAX_MESSAGES_PER_DRAIN, MAX_QUEUED_MESSAGES, Frames
 
 READ_BYTES = 96 << 10  # each read allocates this much, and malloc would map a block of 128 KiB separately
 SEND_BUFFER_BYTES = 4 << 20  # a stream's window, so that it can pass in one iteration; the kernel may grant less
@@ -53,7 +55,7 @@ class DirectTransport:
     def connect(self, endpoint: str, on_frames: OnFrames, on_up: OnChange, on_down: OnChange) -> Port:
         if endpoint not in self._paths:
             return self._fallback.connect(endpoint, on_frames, on_up, on_down)
-        return _Dealer(self._paths[endpoint], on_frames, on_up, on_down)
+        return Dealer(self._paths[endpoint], on_frames, on_up, on_down)
 
 
 class _Link:
@@ -257,7 +259,7 @@ class _Router:
         del self._links[peer]
 
 
-class _Dealer:
+class Dealer:
     """A connecting port. Each connection has its own queue, so a restarted server gets no request that has failed."""
 
     def __init__(self, path: str, on_frames: OnFrames, on_up: OnChange, on_down: OnChange) -> None:

@@ -21,7 +21,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 if TYPE_CHECKING:
     from kubus.bus import Keyring, Publisher
-    from kubus.bus.transport import Transport
+    from kubus.bus.ports import Transport
     from kubus.runtime.system.disk import Disk
 
 State = TypeVar("State")

@@ -11,7 +11,8 @@ import pytest
 from kubus.bus import Client, EndpointTaken, ProtocolViolation, Server, Unavailable, direct
 from kubus.bus.direct import DirectTransport
 from kubus.bus.frames import MAX_BODY_BYTES
-from kubus.bus.transport import ZMQ, CannotSend, QueueFull
+from kubus.bus.ports import CannotSend, QueueFull
+from kubus.bus.transport import ZMQ
 from kubus.bus.zeromq import zmtp
 from tests.bus.echo_server import LIMIT_S, Count, Counter, Echo, Text, run
 from tests.support.polling import until
