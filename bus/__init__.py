@@ -9,21 +9,16 @@ streams/                             streaming replies with credit-based flow co
 relay                                requests to a socket that only its own machine can reach
 pubsub                               best-effort notifications (hints)
 keys                                 CURVE keys that authenticate actors across machines
-ports, transport, zeromq/            the transport interface and its ZeroMQ implementation
-direct                               the same protocol on Unix sockets, without libzmq's I/O thread
+transport, zeromq/                   the transport interface and its ZeroMQ implementation
 
 wire.md specifies the protocol. This package does not depend on Kubernetes concepts. It treats a role only as the
 part of an actor's name before the `@`.
 """
 
-from importlib import import_module
-from typing import TYPE_CHECKING
-
 from kubus.bus.address import BadAddress, Directory, ipc_endpoint, role_of
 from kubus.bus.blocking import BlockingClient
 from kubus.bus.client import Client, Duplex
 from kubus.bus.errors import (
-    BadKeys,
     BusError,
     DeadlineExceeded,
     Overloaded,
@@ -33,31 +28,11 @@ from kubus.bus.errors import (
     StreamLost,
     Unavailable,
 )
-from kubus.bus.ports import CannotSend, EndpointTaken
+from kubus.bus.keys import BadKeys, Keyring
+from kubus.bus.pubsub import Hint, Publisher, Subscriber
 from kubus.bus.record import ANYONE, Empty, Record, Request
-
-if TYPE_CHECKING:
-    from kubus.bus.keys import Keyring
-    from kubus.bus.pubsub import Hint, Publisher, Subscriber
-    from kubus.bus.server import Context, Server
-    from kubus.bus.transport import ZmqTransport
-else:
-    # These modules load libzmq, which a client of local actors does not need.
-    _DEFERRED = {
-        "Context": "server",
-        "Hint": "pubsub",
-        "Keyring": "keys",
-        "Publisher": "pubsub",
-        "Server": "server",
-        "Subscriber": "pubsub",
-        "ZmqTransport": "transport",
-    }
-
-    def __getattr__(name: str) -> object:
-        if name not in _DEFERRED:
-            raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-        return getattr(import_module(f"kubus.bus.{_DEFERRED[name]}"), name)
-
+from kubus.bus.server import Context, Server
+from kubus.bus.transport import CannotSend, EndpointTaken, ZmqTransport
 
 __all__ = [
     "ANYONE",

@@ -4,23 +4,19 @@ A thread can run only one event loop. If the caller already has one running, the
 blocks the caller's loop until it returns.
 """
 
-from __future__ import annotations
-
 import _signal  # `signal` tries to convert each handler to an enum, at the cost of an exception and a `repr`
 import asyncio
 import contextvars
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any, Self, TypeVar
+from typing import Any, Self, TypeVar
 
 from kubus.bus.client import Client, Endpoints
-from kubus.bus.ports import Transport
+from kubus.bus.keys import Keyring
+from kubus.bus.pubsub import Hint, Subscriber
 from kubus.bus.record import Request
-
-if TYPE_CHECKING:
-    from kubus.bus.keys import Keyring
-    from kubus.bus.pubsub import Hint, Subscriber
+from kubus.bus.transport import ZmqTransport
 
 # The private event loop is idle between calls. It needs one iteration to notice events such as a disconnected peer, and
 # another to handle them.
@@ -42,14 +38,8 @@ class BlockingClient:
         *,
         keyring: Keyring | None = None,
         loop_factory: Callable[[], asyncio.AbstractEventLoop] | None = None,
-        transport: Transport | None = None,
     ):
-        if transport is None:
-            from kubus.bus.transport import ZmqTransport  # another transport may not need libzmq
-
-            transport = ZmqTransport(keyring)
         self.sender = sender
-        self._transport = transport
         self._keyring = keyring
         self._runner = asyncio.Runner(loop_factory=loop_factory)
         self._context = contextvars.copy_context()  # shared by all calls, because a generator spans several
@@ -114,7 +104,7 @@ class BlockingClient:
 
     def _async_client(self) -> Client:
         if self._client is None:
-            self._client = Client(self.sender, self._transport)
+            self._client = Client(self.sender, ZmqTransport(self._keyring))
         return self._client
 
     async def _call_with_client(self, work: Callable[[Client], Coroutine[Any, Any, Result]]) -> Result:
@@ -146,8 +136,6 @@ class BlockingClient:
         return self._thread.submit(step).result()
 
     async def _subscribe(self, endpoints: list[str], topic: str) -> Subscriber:
-        from kubus.bus.pubsub import Subscriber
-
         subscriber = Subscriber(endpoints, [topic], keyring=self._keyring)
         self._subscribers.append(subscriber)
         await subscriber.joined(SUBSCRIBE_TIMEOUT_S)

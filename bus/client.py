@@ -14,12 +14,13 @@ from typing import Any
 
 from kubus.bus import frames, relay
 from kubus.bus.connection import Connection, ReplyCallback
-from kubus.bus.errors import BadKeys, BusError, DeadlineExceeded, Overloaded, ProtocolViolation, Refused, Unavailable
+from kubus.bus.errors import BusError, DeadlineExceeded, Overloaded, ProtocolViolation, Refused, Unavailable
 from kubus.bus.frames import MessageKind
-from kubus.bus.ports import Transport
+from kubus.bus.keys import BadKeys
 from kubus.bus.record import Record, Request, decode, encode
 from kubus.bus.streams.client_stream import ClientOutStream
 from kubus.bus.streams.stream_in import WINDOW_BYTES, InStream, Records
+from kubus.bus.transport import ZMQ, Transport
 
 CONNECT_TIMEOUT_FRACTION = 0.5  # of the remaining time, to wait for a connection before trying the next endpoint
 ATTEMPT_TIMEOUT_FRACTION = 0.5  # fraction of the remaining time for each attempt except the last
@@ -36,12 +37,8 @@ class Client:
     """A bus client for one actor. Every request carries the actor's name as its sender."""
 
     def __init__(
-        self, sender: str, transport: Transport | None = None, new_message_id: Callable[[], str] = frames.new_message_id
+        self, sender: str, transport: Transport = ZMQ, new_message_id: Callable[[], str] = frames.new_message_id
     ):
-        if transport is None:
-            from kubus.bus.transport import ZMQ  # another transport may not need libzmq
-
-            transport = ZMQ
         self.sender = sender
         self._transport = transport
         self._new_message_id = new_message_id

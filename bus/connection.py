@@ -11,9 +11,9 @@ from typing import Any
 from kubus.bus import frames
 from kubus.bus.errors import BusError, ProtocolViolation, StreamLost, Unavailable
 from kubus.bus.frames import MessageKind
-from kubus.bus.ports import CannotSend, Port, QueueFull, Transport
 from kubus.bus.streams.client_stream import ClientOutStream
 from kubus.bus.streams.stream_in import InStream
+from kubus.bus.transport import CannotSend, Port, QueueFull, Transport
 
 
 class ReplyCallback:

@@ -47,12 +47,6 @@ class Refused(BusError):
     code = "refused"
 
 
-class BadKeys(BusError):
-    """A key is missing or invalid."""
-
-    code = "bad_keys"
-
-
 class ProtocolViolation(BusError):
     """A peer sent a message that violates the protocol."""
 

@@ -15,13 +15,19 @@ from pathlib import Path
 import zmq
 from zmq.utils import z85
 
-from kubus.bus.errors import BadKeys
+from kubus.bus.errors import BusError
 
 SECRET_SUFFIX, PUBLIC_SUFFIX = ".key", ".pub"
 KEY_BYTES = 32
 KEY_CHARACTERS = 40  # length of a Z85-encoded key
 MTIME_SETTLE_NS = 1_000_000_000  # a directory's mtime reliably reveals further changes once it is this old
 ACTOR_NAME_PATTERN = re.compile(r"[a-z0-9][a-z0-9-]*@[a-zA-Z0-9][a-zA-Z0-9._-]*")  # role@node; excludes path traversal
+
+
+class BadKeys(BusError):
+    """A key is missing or invalid."""
+
+    code = "bad_keys"
 
 
 class Keyring:

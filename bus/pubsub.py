@@ -20,8 +20,7 @@ from kubus.bus import frames
 from kubus.bus.errors import BusError, ProtocolViolation
 from kubus.bus.frames import MessageKind
 from kubus.bus.keys import Keyring
-from kubus.bus.ports import OnChange
-from kubus.bus.transport import bind_socket, prepare_connect
+from kubus.bus.transport import OnChange, bind_socket, prepare_connect
 from kubus.bus.zeromq.socket import LoopSocket, open_socket
 
 BOOKMARK_EVERY_S = 2.0  # maximum delay before a subscriber detects that it missed the latest hint

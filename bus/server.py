@@ -16,11 +16,11 @@ from kubus.bus import frames
 from kubus.bus.address import role_of
 from kubus.bus.errors import BusError, DeadlineExceeded, Overloaded, ProtocolViolation, Refused
 from kubus.bus.frames import MessageKind
-from kubus.bus.ports import CannotSend, Frames, OnFrames, Port, Transport
 from kubus.bus.record import ANYONE, Record, Request, decode, encode
 from kubus.bus.streams.stream_in import InStream, Records
 from kubus.bus.streams.stream_out import OutStream
-from kubus.bus.transport import ZMQ
+from kubus.bus.transport import ZMQ, CannotSend, OnFrames, Port, Transport
+from kubus.bus.zeromq.socket import Frames
 
 
 class MultiEndpointPort:

@@ -1,4 +1,8 @@
-"""The ZeroMQ implementation of `Transport`."""
+"""The `Transport` interface, which carries bus messages between processes, and its ZeroMQ implementation.
+
+`Server` and `Client` depend only on the interface, so tests on the simulated network run the real protocol code.
+Sending never blocks.
+"""
 
 import asyncio
 import contextlib
@@ -6,29 +10,22 @@ import functools
 import operator
 import os
 import sys
+from collections.abc import Callable
 from pathlib import Path
 from socket import AF_UNIX, SOMAXCONN
 from socket import socket as Socket
+from typing import Protocol
 
 import zmq
 
 from kubus.bus.address import check_plaintext_allowed, split_server_name, with_server_name
-from kubus.bus.errors import BadKeys, BusError
-from kubus.bus.keys import Keyring
-from kubus.bus.ports import (
-    RECONNECT_MAX_MS,
-    RECONNECT_MS,
-    CannotSend,
-    EndpointTaken,
-    Frames,
-    OnChange,
-    OnFrames,
-    Port,
-    QueueFull,
-)
+from kubus.bus.errors import BusError
+from kubus.bus.keys import BadKeys, Keyring
 from kubus.bus.zeromq.authentication import authenticator
-from kubus.bus.zeromq.socket import AuthenticatedLoopSocket, LoopSocket, open_socket
+from kubus.bus.zeromq.socket import AuthenticatedLoopSocket, Frames, LoopSocket, open_socket
 
+RECONNECT_MS = 10  # initial reconnect delay; doubles each time
+RECONNECT_MAX_MS = 200
 HANDSHAKE_TIMEOUT_MS = 5_000  # time for a remote peer to authenticate before it is disconnected
 HEARTBEAT_MS = 1_000  # heartbeat interval for remote peers; three missed heartbeats close the connection
 HANDSHAKE_RETRY_DELAY_S = 1.0  # delay before retrying a rejected handshake; the key may be trusted by then
@@ -42,8 +39,59 @@ UNTRUSTED_SENDER = "nobody"  # replaces the name of a peer whose key was revoked
 HANDSHAKE_REJECTION_EVENTS = functools.reduce(operator.or_, HANDSHAKE_FAILURE_REASONS)
 MONITORED_EVENTS = zmq.EVENT_HANDSHAKE_SUCCEEDED | zmq.EVENT_DISCONNECTED | HANDSHAKE_REJECTION_EVENTS
 
+OnFrames = Callable[..., None]  # (frames), or (frames, peer name) on an encrypted socket
+OnChange = Callable[[], None]
 
 _prebound_sockets: dict[str, int] = {}  # file descriptors of listening sockets, by endpoint
+
+
+class CannotSend(BusError):
+    """The peer is not connected, or its queue is full."""
+
+    code = "unavailable"
+
+
+class QueueFull(CannotSend):
+    """The peer is connected, but its queue is full."""
+
+
+class EndpointTaken(BusError):
+    """The endpoint is already in use, or this process is not allowed to bind it."""
+
+    code = "endpoint_taken"
+
+
+class Port(Protocol):
+    """A listening or connecting socket of a `Transport`."""
+
+    @property
+    def closed(self) -> bool: ...
+
+    @property
+    def handshake_error(self) -> str:
+        """The reason why the handshake with the peer failed, or an empty string."""
+
+    def send(self, frames: Frames) -> None:
+        """Queue a message. Raises CannotSend if the peer is not connected or its queue is full."""
+
+    def deliver_received_messages(self) -> None:
+        """Deliver all received messages synchronously."""
+
+    def close(self) -> None: ...
+
+
+class Transport(Protocol):
+    def listen(self, endpoint: str, on_frames: OnFrames) -> tuple[Port, str]:
+        """Bind an endpoint and return the port and the bound endpoint. Raises EndpointTaken, BadAddress or BadKeys.
+
+        The first frame of each sent or received message is the peer's identity.
+        """
+
+    def connect(self, endpoint: str, on_frames: OnFrames, on_up: OnChange, on_down: OnChange) -> Port:
+        """Connect to an endpoint and reconnect after every disconnect. Raises BadAddress or BadKeys.
+
+        Messages that are still queued when `on_down` is called are discarded.
+        """
 
 
 class _ZmqPort:

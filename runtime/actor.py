@@ -63,9 +63,6 @@ if TYPE_CHECKING:
 STOP_DEADLINE_S = 8.0  # for a graceful stop; then the process exits anyway
 ORPHAN_DEADLINE_S = 2.0  # the shorter deadline that applies when the supervisor has died
 TRACING_MARKER = "tracing.on"  # in the actor's directory, from `kubus trace --on` until `kubus trace --off`
-# For each role, the role whose work sockets it uses through `kubus.bus.direct`. Almost every API request waits for a
-# round trip to the datastore.
-DIRECT_PEERS = {"apiserver": "state", "state": "state"}
 
 
 class CannotServe(Exception):
@@ -156,8 +153,7 @@ class Actor:
             cluster_time.of_process().raise_offset(cluster_time.read_offset_s(Path(setup.data_dir)))
         self.clock: Clock = self.clock_type()
         self.__metrics = CollectorRegistry()
-        direct = setup.directory.work_of_role(DIRECT_PEERS[setup.role]) if setup.role in DIRECT_PEERS else ()
-        self.__transport = provider.create_transport(setup.keyring, direct)
+        self.__transport = provider.create_transport(setup.keyring)
         self.__client = Client(setup.name, self.__transport, provider.message_id_source())
         self.__server = self.__create_server("work")
         self.__publisher = provider.create_publisher(

@@ -12,7 +12,7 @@ import signal
 import socket
 import threading
 import time
-from collections.abc import Callable, Collection
+from collections.abc import Callable
 from contextvars import ContextVar
 from pathlib import Path
 from queue import SimpleQueue
@@ -21,7 +21,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 if TYPE_CHECKING:
     from kubus.bus import Keyring, Publisher
-    from kubus.bus.ports import Transport
+    from kubus.bus.transport import Transport
     from kubus.runtime.system.disk import Disk
 
 State = TypeVar("State")
@@ -50,14 +50,10 @@ class Environment:
         """Return the CPU time that the calling thread has used."""
         return time.thread_time()
 
-    def create_transport(self, keyring: "Keyring | None", direct_endpoints: Collection[str] = ()) -> "Transport":
+    def create_transport(self, keyring: "Keyring | None") -> "Transport":
         from kubus.bus import ZmqTransport
 
-        if not direct_endpoints:
-            return ZmqTransport(keyring)
-        from kubus.bus.direct import DirectTransport
-
-        return DirectTransport(direct_endpoints, ZmqTransport(keyring))
+        return ZmqTransport(keyring)
 
     def has_unix_socket(self, path: str) -> bool:
         return os.path.exists(path)

@@ -1,1 +1,1 @@
-"""ZeroMQ sockets on the asyncio event loop, authentication of their peers, and their wire protocol."""
+"""ZeroMQ sockets on the asyncio event loop, and authentication of their peers."""

@@ -5,15 +5,16 @@ whether it consumed a wake-up. A drain handles a bounded number of messages befo
 """
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import Any
 
 import zmq
 from zmq import backend
 
 from kubus.bus.frames import MAX_BODY_BYTES
-from kubus.bus.ports import MAX_MESSAGES_PER_DRAIN, MAX_QUEUED_MESSAGES, Frames
 
+MAX_MESSAGES_PER_DRAIN = 256  # per socket and event-loop iteration
+MAX_QUEUED_MESSAGES = 10_000  # ZeroMQ's queue limit per peer and direction; beyond it a send fails
 LINGER_MS = 200  # time to flush unsent messages on close
 # Poll before the first few reads of a drain. Most drains are short, and catching zmq.Again costs twice as much as a
 # poll.
@@ -21,6 +22,7 @@ POLLED_READS = 3
 
 ZERO_COPY_THRESHOLD_BYTES = 65_536  # a shorter last frame is copied, which is cheaper than sharing it with libzmq
 
+Frames = Sequence[bytes]
 
 # The hot path calls pyzmq's backend with plain integers. The wrappers combine enums for every frame, which takes a
 # third of a request's time in the client.

@@ -43,9 +43,6 @@ CHANGED_DEFAULTS = {
     # None taints the Nodes of a control-plane machine if other machines have workers.
     "actors.api.config:NodeConfig taints": "None",
     "config.nodes taints": "None",
-    # None selects the former value, which is then imported.
-    "bus:Client transport": "None",
-    "kubus.bus:Client transport": "None",
     # The first release lacked imagefs.inodesFree.
     "config.nodes.kubelet eviction_hard": "{'memory.available': '100Mi', 'nodefs.available': '10%', "
     "'nodefs.inodesFree': '5%', 'imagefs.available': '15%', 'imagefs.inodesFree': '5%', 'pid.available': '5%'}",

@@ -27,7 +27,7 @@ pytestmark = [pytest.mark.processes, pytest.mark.timeout(300)]
 PYTHON = str(installed.bin_directory() / "python")
 COMMAND = "from kubus.cli.main import main\nmain()"
 SCRIPT = "import kubus\nwith kubus.connect() as cluster: cluster.objects('nodes')"
-BUS_LIBRARIES = {"msgpack", "msgspec", "orjson", "typing_extensions"}
+BUS_LIBRARIES = {"msgpack", "msgspec", "orjson", "typing_extensions", "zmq"}
 
 
 @pytest.fixture(scope="module")
@@ -202,13 +202,6 @@ def test_an_actor_is_restarted_and_its_log_is_read(cluster):
     assert failed.value.status == 1 and "did you mean scheduler@m1" in failed.value.stderr
 
 
-def test_an_idle_client_can_write_after_a_restart_of_the_api_server(temporary, cluster):
-    """A write is never repeated, so the client must notice the lost connection before it sends one."""
-    cluster.get("ns/default")
-    temporary.restart("apiserver")
-    assert cluster.create("configmaps", {"metadata": {"generateName": "idle-"}})["metadata"]["uid"]
-
-
 def test_a_call_fails_at_its_limit_and_names_the_cause():
     with kubus.temporary_cluster({"nodes": {"solo": {"roles": ["state", "apiserver"]}}}, nodes="simulated") as cluster:
         with pytest.raises(TimeoutError, match="the tap has reached its limit"):
@@ -333,7 +326,6 @@ def use():
     with connect() as cluster:
         cluster.call("state", "status")
         cluster.history(cluster.get("ns/default"))
-        cluster.tap("supervisor.").close()
 threading.settrace(pause)
 threading.Thread(target=use).start()
 assert arrived.wait(30)

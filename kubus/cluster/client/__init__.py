@@ -6,7 +6,6 @@ network_machines  those that are reached through the network
 machine        one machine's supervisor, sockets, hints and logs
 cluster_status the document of `kubus status`
 pool           runs that connection's coroutines for threads and forked processes
-transport      connects to Unix sockets without loading libzmq
 fork_safety    keeps a forked child from inheriting a held lock
 time_limits    the deadline that the requests of one call share
 causes         names actors and their state in errors

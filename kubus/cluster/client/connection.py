@@ -26,8 +26,12 @@ from kubus.bus.address import SOCKET_NAMES, Directory, role_of, socket_file_name
 from kubus.bus.blocking import BlockingClient
 from kubus.bus.client import Client
 from kubus.bus.errors import BusError, DeadlineExceeded, RemoteError, StreamLost, Unavailable
+from kubus.bus.keys import Keyring
+from kubus.bus.pubsub import Hint
+from kubus.bus.transport import ZmqTransport
+from kubus.bus.zeromq.socket import context
 from kubus.cluster.client import causes
-from kubus.cluster.client.fork_safety import LazyAttribute, fork_lock, load_zmq_transport
+from kubus.cluster.client.fork_safety import LazyAttribute, fork_lock
 from kubus.cluster.client.machine import QUICK_STATUS, Tap
 from kubus.cluster.client.machines import Machines
 from kubus.cluster.client.method_calls import (
@@ -39,7 +43,6 @@ from kubus.cluster.client.method_calls import (
 from kubus.cluster.client.pool import ConnectionPool
 from kubus.cluster.client.targets import OMITTED, Omitted, parse_target
 from kubus.cluster.client.time_limits import requests_within, with_deadline
-from kubus.cluster.client.transport import ClientTransport
 from kubus.cluster.named_clusters import DEFAULT_NAME, address_cluster, data_dir_for
 from kubus.runtime.objects import ObjectT, ResourceName
 from kubus.runtime.supervisor.datadir import has_provider, lock_holder_pid
@@ -47,8 +50,6 @@ from kubus.runtime.supervisor.messages import SUPERVISOR_NAME, ChildStatus, Stat
 from kubus.runtime.supervisor.rundir import find_run_dir
 
 if TYPE_CHECKING:
-    from kubus.bus.keys import Keyring
-    from kubus.bus.pubsub import Hint
     from kubus.cluster.history.revisions import History
 
 Parameters = ParamSpec("Parameters")
@@ -101,7 +102,9 @@ class AsyncConnection:
         self._starting: set[asyncio.Task[object]] = set()  # subscriptions that later calls must not overtake
         self._opened = ExitStack()
         self._run_dir = self._opened.enter_context(open_run_dir(self.data_dir))
-        self._supervisor_client = self._opened.enter_context(closing(Client(default_sender_name(), ClientTransport())))
+        with fork_lock:
+            context()  # pyzmq holds a lock while it creates the context of a process
+        self._supervisor_client = self._opened.enter_context(closing(Client(default_sender_name())))
         self._machines = Machines(self.data_dir, self._run_dir, self._supervisor_client, lambda: self._actor_client)
 
     @operation
@@ -188,7 +191,7 @@ class AsyncConnection:
                         yield hint
 
         await anext(started := receive())
-        return cast("AsyncGenerator[Hint]", started)
+        return cast(AsyncGenerator[Hint], started)
 
     @operation
     async def status(self, *, timeout_s: float | None = None) -> dict[str, ChildStatus]:
@@ -268,9 +271,7 @@ class AsyncConnection:
     def _actor_client(self) -> Client:
         """The client for all actors. Unlike that for the supervisor, it has the keys for other machines."""
         sender, keyring = _load_identity(self.data_dir)
-        # A connection to a container is slow to open, and libzmq restores it while the event loop is idle.
-        transport = load_zmq_transport(keyring) if has_provider(self.data_dir) else ClientTransport(keyring)
-        return self._opened.enter_context(closing(Client(sender, transport)))
+        return self._opened.enter_context(closing(Client(sender, ZmqTransport(keyring))))
 
     @LazyAttribute
     def _names(self) -> Directory:
@@ -491,7 +492,7 @@ def default_sender_name() -> str:
 def create_blocking_client(data_dir: Path) -> BlockingClient:
     """Return a synchronous message bus client for the components of the cluster in a data directory."""
     sender, keyring = _load_identity(data_dir)
-    return BlockingClient(sender, keyring=keyring, transport=load_zmq_transport(keyring))
+    return BlockingClient(sender, keyring=keyring)
 
 
 def _load_identity(data_dir: Path) -> tuple[str, Keyring | None]:

@@ -6,29 +6,15 @@ import logging  # noqa: F401
 import os
 import threading
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any, Generic, TypeVar
+from typing import Any, Generic, TypeVar
 
 import kubus.thread_safety  # noqa: F401
-from kubus.bus.ports import Transport
-
-if TYPE_CHECKING:
-    from kubus.bus.keys import Keyring
 
 Value = TypeVar("Value")
 
 # A fork waits for this lock. Hold it around code that takes a process-wide lock, as each first import does.
 fork_lock = threading.RLock()
 os.register_at_fork(before=fork_lock.acquire, after_in_parent=fork_lock.release, after_in_child=fork_lock.release)
-
-
-def load_zmq_transport(keyring: "Keyring | None" = None) -> Transport:
-    """Load libzmq, and return its transport. Call this before the first use of any ZeroMQ socket."""
-    with fork_lock:
-        from kubus.bus.transport import ZmqTransport
-        from kubus.bus.zeromq.socket import context
-
-        context()  # pyzmq holds a lock while it creates the context of a process
-    return ZmqTransport(keyring)
 
 
 class LazyAttribute(Generic[Value]):

@@ -5,18 +5,12 @@ control-plane machine has a dedicated key for the command line. A worker machine
 kubelet's permissions.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from kubus.api.config import ClusterConfig
-from kubus.bus import BadKeys, Client
-from kubus.cluster.client.fork_safety import fork_lock, load_zmq_transport
-
-if TYPE_CHECKING:
-    from kubus.bus.keys import Keyring
+from kubus.bus import BadKeys, Client, Keyring, ZmqTransport
+from kubus.cluster.keys import bus_keys
 
 API_CLIENT_ROLES = ("cli", "kubelet", "proxy")  # roles that may call an API server, most privileged first
 
@@ -24,17 +18,13 @@ API_CLIENT_ROLES = ("cli", "kubelet", "proxy")  # roles that may call an API ser
 def create_bus_client(data_dir: Path, config: ClusterConfig, here: Collection[str], local_name: str) -> Client:
     """Return a message bus client. `local_name` is its sender name if the cluster runs on a single machine."""
     keyring = load_keyring(data_dir, config, here)
-    return Client(keyring.name if keyring is not None else local_name, load_zmq_transport(keyring))
+    return Client(keyring.name, ZmqTransport(keyring)) if keyring is not None else Client(local_name)
 
 
 def load_keyring(data_dir: Path, config: ClusterConfig, here: Collection[str]) -> Keyring | None:
     """Return the keyring that authenticates calls to other machines, or None if this machine has no keyring."""
     if not any(node.address for node in config.nodes.values()):
         return None
-    with fork_lock:
-        from kubus.bus.keys import Keyring
-        from kubus.cluster.keys import bus_keys
-
     directory = bus_keys.key_directory(data_dir)
     for role in API_CLIENT_ROLES:
         for node in here or config.nodes:

@@ -1,7 +1,5 @@
 """One machine of a cluster as a client reaches it: its supervisor, and the sockets, hints and logs of its actors."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import signal
@@ -9,7 +7,7 @@ import sys
 from collections.abc import AsyncGenerator, Sequence
 from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Self
+from typing import Any, Self
 
 import msgspec
 
@@ -17,9 +15,9 @@ from kubus.bus.address import ipc_endpoint
 from kubus.bus.blocking import SUBSCRIBE_TIMEOUT_S
 from kubus.bus.client import Client
 from kubus.bus.errors import BusError
+from kubus.bus.pubsub import Hint, Subscriber
 from kubus.bus.record import Request
 from kubus.bus.relay import relayed_endpoint
-from kubus.cluster.client.fork_safety import fork_lock, load_zmq_transport
 from kubus.cluster.client.method_calls import NON_ACTOR_ROLE, NotRunning
 from kubus.cluster.client.time_limits import time_left_s
 from kubus.runtime.supervisor.messages import (
@@ -31,9 +29,6 @@ from kubus.runtime.supervisor.messages import (
     StatusRequest,
     has_actor_publishers,
 )
-
-if TYPE_CHECKING:
-    from kubus.bus.pubsub import Hint
 
 SUPERVISOR_TIMEOUT_S = 5.0  # for a status or a signal, also on a busy machine
 RESUBSCRIBE_DELAY_S = 0.5  # after a machine's hints have ended
@@ -92,10 +87,6 @@ class Machine(msgspec.Struct, frozen=True):
 
     async def hints(self, topic: str) -> AsyncGenerator[Hint]:
         """Yield an empty hint as soon as no later one can be missed, and then those under a topic prefix."""
-        with fork_lock:
-            from kubus.bus.pubsub import Hint, Subscriber
-
-        load_zmq_transport()
         if self.obstacle:
             raise NotRunning(self.obstacle)
         if self.run_dir is None:
@@ -159,9 +150,6 @@ class Tap:
             self._hints.put_nowait(None)
 
     async def _follow(self, machine: Machine) -> None:
-        with fork_lock:
-            from kubus.bus.pubsub import Hint
-
         attempted = self._attempted[machine.endpoint]
         while True:
             with contextlib.suppress(BusError):  # the gap reports it

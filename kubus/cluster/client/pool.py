@@ -16,7 +16,6 @@ from typing import Generic, Protocol, Self, TypeVar, cast
 
 from kubus.bus.blocking import BlockingClient
 from kubus.bus.client import Client
-from kubus.cluster.client.transport import ClientTransport
 
 CLOSED_MESSAGE = "the client is closed"
 
@@ -40,7 +39,7 @@ class _Worker(Generic[ConnectionT]):
 
     def __init__(self, connection: ConnectionT) -> None:
         self._connection = connection
-        self._runner = BlockingClient("", loop_factory=_create_loop, transport=ClientTransport())  # used for its loop
+        self._runner = BlockingClient("", loop_factory=_create_loop)  # only its loop is used
         self._running = threading.RLock()
         self._task: asyncio.Task[object] | None = None
         self._pid = os.getpid()

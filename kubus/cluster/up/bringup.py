@@ -28,7 +28,7 @@ from kubus.api.config import ClusterConfig
 from kubus.api.machine.added_nodes import with_added
 from kubus.api.machine.state_inventory import ENCRYPTION_IN_USE
 from kubus.api.shared_keys import ENCRYPTION_FILE
-from kubus.bus.errors import BadKeys
+from kubus.bus.keys import BadKeys
 from kubus.cluster import exits
 from kubus.cluster.compose import (
     MachineProcesses,

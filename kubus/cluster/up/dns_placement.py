@@ -13,8 +13,7 @@ import msgspec
 from kubus.api import names
 from kubus.api.addresses import DNS, dns_address, name_server, nodes_of_role
 from kubus.api.config import ClusterConfig, NodeConfig
-from kubus.bus.errors import BadKeys
-from kubus.bus.keys import Keyring
+from kubus.bus.keys import BadKeys, Keyring
 from kubus.cluster.keys import bus_keys
 from kubus.cluster.up.node_checks import is_ip_address
 from kubus.runtime.config import LoadedConfig

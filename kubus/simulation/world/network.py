@@ -13,7 +13,8 @@ import random
 from collections import Counter, deque
 from collections.abc import Callable, Iterable
 
-from kubus.bus.ports import RECONNECT_MAX_MS, RECONNECT_MS, CannotSend, EndpointTaken, Frames, OnChange, OnFrames, Port
+from kubus.bus.transport import RECONNECT_MAX_MS, RECONNECT_MS, CannotSend, EndpointTaken, OnChange, OnFrames, Port
+from kubus.bus.zeromq.socket import Frames
 
 IDENTITY_PREFIX = b"peer-"
 CONNECT_DELAY_S = 0.001  # time to establish a connection

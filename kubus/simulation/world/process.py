@@ -8,7 +8,7 @@ import signal
 import socket
 import threading
 from collections import deque
-from collections.abc import Callable, Collection, Coroutine, MutableMapping
+from collections.abc import Callable, Coroutine, MutableMapping
 from pathlib import Path
 from random import Random
 from typing import Any, NamedTuple, NoReturn, TypeVar, cast
@@ -139,7 +139,7 @@ class SimulatedProcess(environment.Environment):
     def cpu_time(self) -> float:
         return 0.0
 
-    def create_transport(self, keyring: Keyring | None, direct_endpoints: Collection[str] = ()) -> SimulatedTransport:
+    def create_transport(self, keyring: Keyring | None) -> SimulatedTransport:
         return self._transport
 
     def has_unix_socket(self, path: str) -> bool:
