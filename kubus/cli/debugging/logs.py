@@ -69,13 +69,15 @@ async def _locate_log(machines: "Machines", actor: str) -> tuple["Machine", str]
 
 
 def _print_from_machine(cluster: "Cluster", machine: "Machine", name: str, tail: int | None, *, follow: bool) -> None:
-    from kubus.bus.errors import Refused, Unavailable
+    from kubus.bus.errors import Refused, StreamLost, Unavailable
     from kubus.cli.running_cluster import with_machines
     from kubus.runtime.supervisor.messages import LogRequest
 
     try:
         with_machines(cluster, lambda machines: machines.status_of(machine))
         cluster._run(lambda _: _print_log(machine.read_log(LogRequest(name, tail, follow))))
+    except StreamLost:
+        fail(f"lost the connection to {machine.name}, which sends the log of {name}; see `kubus status`")
     except (Refused, Unavailable):
         if not has_provider(cluster.data_dir):
             raise

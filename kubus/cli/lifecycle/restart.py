@@ -25,9 +25,9 @@ def command(names: tuple[str, ...], masters: bool, data_dir: Path) -> None:
     """Restart actors gracefully, one at a time.
 
     Each of NAMES is the name of a component, such as scheduler@m1, or the name of a node, which selects all components
-    of that node. Each actor must be serving again before the next one is stopped, so `kubus restart m1 m2 m3` restarts
-    three control-plane nodes without a failed request. If an actor fails to start or keeps crashing, the command prints
-    the cause and restarts no further actors.
+    of that node except containerd and custom actors. Each actor must be serving again before the next one is stopped,
+    so `kubus restart m1 m2 m3` restarts three control-plane nodes without a failed request. If an actor fails to start
+    or keeps crashing, the command prints the cause and restarts no further actors.
     """
     if not names and not masters:
         raise click.UsageError("specify an actor, a node, or --masters")

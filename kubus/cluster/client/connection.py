@@ -180,7 +180,9 @@ class AsyncConnection:
         survey = await self._machines.survey()
 
         async def receive() -> AsyncGenerator[Hint | None]:
-            tap = Tap([each.machine for each in survey], topic)
+            present = [each.machine for each in survey if not each.machine.obstacle]
+            tap = Tap(present, topic)
+            tap.extend(self._machines.arrivals(present))
             self._opened.callback(tap.close)
             with closing(tap):
                 await tap.joined([each.machine for each in survey if each.status])
@@ -195,14 +197,16 @@ class AsyncConnection:
 
     @operation
     async def status(self, *, timeout_s: float | None = None) -> dict[str, ChildStatus]:
-        """Return the status of the processes on all machines that respond, by name. A PID is that on its machine."""
+        """Return the status of the processes on all machines, by name. A PID is that on its machine.
+
+        The actors of a machine that does not respond have the health `unreachable`.
+        """
         return {actor.name: actor for actor in (await self.full_status(memory=False)).actors}
 
     @operation
     async def full_status(self, *, memory: bool = True, timeout_s: float | None = None) -> Status:
         """Return the status of the nearest supervisor and of all processes. With `memory`, also measure memory use."""
-        statuses = await self._statuses(StatusRequest(memory=memory))
-        return Status(statuses[0].supervisor, [actor for status in statuses for actor in status.actors])
+        return await self._merged_status(StatusRequest(memory=memory))
 
     @operation
     async def history(
@@ -281,11 +285,12 @@ class AsyncConnection:
     def _caller(self) -> MethodCaller:
         return MethodCaller(self._actor_client, self._names)
 
-    async def _statuses(self, request: StatusRequest) -> list[Status]:
+    async def _merged_status(self, request: StatusRequest) -> Status:
         survey = await self._machines.survey(request)
         if not (statuses := [each.status for each in survey if each.status]):
             raise Unavailable(address_cluster(survey[0].reason, self.data_dir))
-        return statuses
+        actors = [actor for status in statuses for actor in status.actors]
+        return Status(statuses[0].supervisor, actors + self._machines.unreachable_actors(survey))
 
     async def _look_for(self, actor: str) -> None:
         """Make a supervisor callable, or an actor that the config did not have when this client connected."""
@@ -325,8 +330,8 @@ class AsyncConnection:
             return kind(address_cluster(stopped, self.data_dir))
         try:
             with requests_within(EXPLANATION_TIMEOUT_S):
-                statuses = await self._statuses(QUICK_STATUS)
-            states = causes.describe_states((actor for each in statuses for actor in each.actors), unresponsive)
+                status = await self._merged_status(QUICK_STATUS)
+            states = causes.describe_states(status.actors, unresponsive)
         except BusError:
             states = ["the supervisor does not respond; see `kubus status`"]
         message, _ = self._name_actors("; ".join([message, *states]))  # the supervisor's reasons name sockets too

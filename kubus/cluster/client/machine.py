@@ -4,7 +4,7 @@ import asyncio
 import contextlib
 import signal
 import sys
-from collections.abc import AsyncGenerator, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Coroutine, Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import Any, Self
@@ -118,9 +118,23 @@ class Tap:
         self._topic, self._is_closed = topic, False
         self._hints: asyncio.Queue[Hint | None] = asyncio.Queue(1)  # the subscribers buffer, and report an overflow
         self._attempted = {machine.endpoint: asyncio.Event() for machine in machines}
-        self._tasks = [asyncio.create_task(self._follow(machine)) for machine in machines]
-        for task in self._tasks:
-            task.add_done_callback(lambda _: self.close())
+        self._tasks: list[asyncio.Task[None]] = []
+        for machine in machines:
+            self._start(self._follow(machine, self._attempted[machine.endpoint]))
+
+    def extend(self, machines: AsyncIterator[Machine]) -> None:
+        """Also follow each machine that an endless iterator yields. Its hints begin with a gap."""
+
+        async def follow_each() -> None:
+            (attempted := asyncio.Event()).set()
+            async for machine in machines:
+                self._start(self._follow(machine, attempted))
+
+        self._start(follow_each())
+
+    def _start(self, work: Coroutine[Any, Any, None]) -> None:
+        self._tasks.append(task := asyncio.create_task(work))
+        task.add_done_callback(lambda _: self.close())
 
     async def joined(self, machines: Sequence[Machine]) -> None:
         """Wait for the subscriptions to these machines. All other machines begin with a gap."""
@@ -149,8 +163,7 @@ class Tap:
         if self._hints.empty():
             self._hints.put_nowait(None)
 
-    async def _follow(self, machine: Machine) -> None:
-        attempted = self._attempted[machine.endpoint]
+    async def _follow(self, machine: Machine, attempted: asyncio.Event) -> None:
         while True:
             with contextlib.suppress(BusError):  # the gap reports it
                 async with contextlib.aclosing(machine.hints(self._topic)) as hints:

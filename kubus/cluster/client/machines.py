@@ -5,7 +5,8 @@ nor a datastore without quorum keeps a client from the other machines of the con
 """
 
 import asyncio
-from collections.abc import Callable
+import contextlib
+from collections.abc import AsyncIterator, Callable, Sequence
 from pathlib import Path
 from typing import Protocol
 
@@ -18,7 +19,9 @@ from kubus.cluster.client.fork_safety import LazyAttribute, fork_lock
 from kubus.cluster.client.machine import QUICK_STATUS, UNREACHABLE, Machine, MachineStatus
 from kubus.cluster.client.method_calls import NON_ACTOR_ROLE, NotRunning, UnknownActorError, find_actor
 from kubus.runtime.supervisor.datadir import has_provider
-from kubus.runtime.supervisor.messages import SUPERVISOR_NAME, Status, StatusRequest
+from kubus.runtime.supervisor.messages import SUPERVISOR_NAME, ChildStatus, Status, StatusRequest
+
+DISCOVERY_INTERVAL_S = 2.0  # a machine takes about this long to start; a discovery can cost an API or Docker request
 
 
 class OtherMachines(Protocol):
@@ -75,6 +78,28 @@ class Machines:
             found[key] = replace(first, machine=replace(first.machine, nodes=nodes))
         return list(found.values())
 
+    async def arrivals(self, present: Sequence[Machine]) -> AsyncIterator[Machine]:
+        """Yield each other machine once, when it has joined or started and responds. The iterator never ends."""
+        nodes = {node for machine in present for node in machine.nodes}
+        while True:
+            await asyncio.sleep(DISCOVERY_INTERVAL_S)
+            with contextlib.suppress(BusError):  # the cluster or Docker is down, and may be back in the next round
+                if any(not each.obstacle and not nodes.issuperset(each.nodes) for each in await self.discover()):
+                    for machine in [each.machine for each in await self.survey() if each.status]:
+                        if nodes.isdisjoint(machine.nodes):
+                            yield machine
+                        nodes.update(machine.nodes)
+
+    def unreachable_actors(self, survey: Sequence[MachineStatus]) -> list[ChildStatus]:
+        """Return a status for each actor that the config has on a machine that should have responded."""
+        reasons = {node: each.reason for each in survey if each.health == UNREACHABLE for node in each.machine.nodes}
+        return [
+            ChildStatus(actor, role_of(actor), node, 0, UNREACHABLE, None, 0.0, 0, 0.0, reasons[node])
+            for machine in self.known()
+            for actor in machine.actors
+            if (node := node_of(actor)) in reasons
+        ]
+
     async def status_of(self, machine: Machine) -> Status:
         found = await self._ask(machine, QUICK_STATUS)
         if found.status is None:
@@ -99,6 +124,8 @@ class Machines:
 
     async def locate(self, wanted: str) -> tuple[Machine, str]:
         """Return the machine and the name of a process. For a role, the client's own machine comes first."""
+        if role_of(wanted) == SUPERVISOR_NAME:
+            raise UnknownActorError(f"{wanted} is not an actor; only `kubus down` and `kubus up` restart a supervisor")
         if self._local:
             names = [child.name for child in (await self._local.processes()).actors]
             if wanted in (*names, *map(role_of, names)):

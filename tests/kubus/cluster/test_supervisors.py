@@ -10,10 +10,15 @@ import pytest
 
 from kubus.api.addresses import ROLES, bus_endpoints, supervisor_address
 from kubus.api.config import ClusterConfig, NodeConfig
+from kubus.bus.errors import StreamLost, Unavailable
+from kubus.bus.pubsub import Hint
+from kubus.cli.debugging import logs
 from kubus.cluster.client import machine
-from kubus.cluster.client.machine import Machine
+from kubus.cluster.client.machine import Machine, MachineStatus, Tap
 from kubus.cluster.client.machines import Machines
+from kubus.cluster.client.method_calls import UnknownActorError
 from kubus.runtime.supervisor.messages import ChildStatus, KillRequest, Status, SupervisorStatus
+from tests.sim import virtual_time
 
 
 @pytest.mark.parametrize(("roles", "custom", "port"), [(ROLES, 6, 7453), (["kubelet"], 7, 7452), (ROLES, 7, None)])
@@ -50,3 +55,49 @@ def test_a_mac_sends_the_signal_numbers_of_linux_to_a_container(monkeypatch, on_
     client = AsyncMock()
     asyncio.run(Machine(client, "supervisor@w1", "endpoint").kill("kubelet@w1", on_macos))
     assert client.request.call_args.args[1] == KillRequest("kubelet@w1", on_linux)
+
+
+def worker(node: str, obstacle: str = "") -> Machine:
+    name, actor = f"supervisor@{node}", f"kubelet@{node}"
+    return Machine(reporting(name, actor), name, node, (node,), (actor,), obstacle=obstacle)
+
+
+def with_workers(data_dir: Path, workers: list[Machine]) -> Machines:
+    machines = Machines(data_dir, Path("/run"), reporting("supervisor@m1", "state@m1"), Mock())
+    machines._others = Mock(known=lambda: workers, discover=AsyncMock(), connect=AsyncMock(return_value=None))
+    return machines
+
+
+def test_a_tap_follows_each_machine_that_starts_or_joins_later_once(tmp_path, monkeypatch):
+    async def hints(self, topic):
+        for sender in ("", self.name):
+            yield Hint(topic, sender, 0, 0, None, gap=False)
+        await asyncio.Future()
+
+    async def scenario():
+        machines = with_workers(tmp_path, workers := [worker("w1", "stopped")])
+        tap = Tap(present := [(await machines.survey())[0].machine], "")
+        tap.extend(machines.arrivals(present))
+        later = asyncio.get_running_loop().call_later
+        machines._others.discover.side_effect = [Unavailable("Docker restarts"), *[None] * 100]
+        later(10, workers.__setitem__, 0, worker("w1"))
+        later(20, workers.append, worker("w2"))
+        later(60, tap.close)
+        return [(hint.sender[-2:], hint.gap) async for hint in tap.receive()]
+
+    monkeypatch.setattr(Machine, "hints", hints)
+    assert virtual_time.run(scenario()) == [("m1", False), ("w1", True), ("w1", False), ("w2", True), ("w2", False)]
+
+
+def test_only_a_machine_that_should_respond_has_unreachable_actors(tmp_path):
+    survey = [MachineStatus(worker(health), None, health, "why") for health in ("unreachable", "absent", "unsupported")]
+    (actor,) = with_workers(tmp_path, [each.machine for each in survey]).unreachable_actors(survey)
+    assert (actor.name, actor.health, actor.reason) == ("kubelet@unreachable", "unreachable", "why")
+
+
+def test_errors_about_a_supervisor_name_it_and_the_next_step(tmp_path, capsys):
+    with pytest.raises(UnknownActorError, match=r"supervisor@w1 is not an actor.*`kubus up`"):
+        asyncio.run(with_workers(tmp_path, [worker("w1")]).locate("supervisor@w1"))
+    with pytest.raises(SystemExit):
+        logs._print_from_machine(Mock(_run=Mock(side_effect=StreamLost("ipc://"))), worker("w1"), "dns", 0, follow=True)
+    assert "lost the connection to supervisor@w1" in capsys.readouterr().err
