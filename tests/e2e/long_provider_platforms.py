@@ -56,6 +56,18 @@ SECRET_DOCKERFILE = """FROM kubus.local/toolbox
 COPY . /app
 RUN --mount=type=secret,id=word cp /run/secrets/word /app/
 """
+LATE_WORKERS_SCRIPT = """
+import os, kubus
+
+with kubus.connect() as cluster:
+    assert cluster.status()["kubelet@w2"].health == "unreachable"
+    hints = cluster.tap("supervisor.lifecycle", timeout_s=300)
+    for node, command in (("w2", "kubus up --detach"), ("w3", "kubus node add w3")):
+        assert os.system(command) == 0
+        assert next(hint for hint in hints if hint.sender == f"supervisor@{node}").gap
+        cluster.kill(f"dns@{node}")
+        next(hint for hint in hints if hint.sender == f"supervisor@{node}" and "exited" in str(hint.body))
+"""
 PODMAN_SCRIPT = """
 for directory in /run /var/lib /dev/shm; do mount -t tmpfs tmpfs $directory; done
 podman system service --time 0 unix:///run/podman.sock &
@@ -211,3 +223,15 @@ def test_up_and_doctor_warn_about_a_vpn_that_connects_later(laptop: Laptop):
         assert "overlaps 172.16.0.0/12 on vpn0" in laptop.type("kubus doctor")
     finally:
         ip("link delete vpn0")
+
+
+def test_a_stopped_worker_misses_no_image_and_clients_notice_it_and_its_return(laptop: Laptop):
+    laptop.type("kubus up --detach --nodes 2; docker kill $(docker ps --quiet --filter label=dev.kubus.machine=w2)")
+    for change in ("build site site:1", "import site/Dockerfile", "remove kubus.local/toolbox"):
+        assert "w2 is not running; run `kubus up" in laptop.type(f"kubus image {change}", status=3)
+    laptop.write("late.py", LATE_WORKERS_SCRIPT)
+    assert "site:1" not in laptop.type("python late.py; kubus image list")
+    assert "==" not in laptop.type("kubus image build site site:1")
+    assert laptop.type("kubus image list").count("site:1") == 3
+    laptop.type("docker pause $(docker ps --quiet); kubus up --detach; kubus image list")
+    laptop.type("docker pause $(docker ps --quiet); kubus down")

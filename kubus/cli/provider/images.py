@@ -3,7 +3,6 @@
 import os
 import shutil
 import subprocess
-import sys
 import tempfile
 from pathlib import Path
 from typing import IO
@@ -25,8 +24,20 @@ def on_each_worker(call: Invocation) -> int:
     return call.run_on_each("kubelet")
 
 
+def _require_all_workers(call: Invocation) -> None:
+    """A stopped worker would come back with an earlier image under the same name, and run it unnoticed."""
+    for machine in call.machines("kubelet"):
+        call.container(machine)
+
+
+def remove_image(call: Invocation) -> int:
+    _require_all_workers(call)
+    return on_each_worker(call)
+
+
 def import_image(call: Invocation) -> int:
     """Every worker reads the archive, so a pipe or an image of Docker becomes a file first."""
+    _require_all_workers(call)
     source = call.values["archive"]
     if source != "-" and os.path.isfile(source):
         return on_each_worker(call)
@@ -53,6 +64,7 @@ def build_image(call: Invocation) -> int:
         _pass_secrets(call)
     if "output" in call.values:
         return call.run(call.first("kubelet"))
+    _require_all_workers(call)
     name, restart = call.values["name"], call.values.get("restart")
     call.values["restart"] = False
     with tempfile.TemporaryFile() as output:
@@ -76,7 +88,11 @@ def _build_for_all_workers(call: Invocation, output: IO[bytes]) -> int:
             return failure
         call.name, call.command, call.values = "image import", import_archive, {"archive": archive.name}
         call.variables, call.members = {}, {}
-        return call.run_on_each("kubelet", output=sys.stderr.buffer)
+        with open(os.devnull, "wb") as names:  # the build has printed the name
+            failed = [machine.name for machine in call.machines("kubelet") if call.run(machine, output=names)]
+    if failed:
+        raise ProviderError(f"the new image did not reach {', '.join(failed)}; remove the cause, and build again")
+    return exits.OK
 
 
 def _select_context(call: Invocation) -> None:

@@ -106,14 +106,14 @@ class Invocation:
             with forwarding_signals(sessions):
                 return max([session.finish() for session in sessions])
 
-    def run_on_each(self, role: str = "", output: IO[bytes] | None = None) -> int:
+    def run_on_each(self, role: str = "") -> int:
         """Run on one machine after the other, also if one fails, with headings on the standard error."""
         machines, status = self.machines(role), exits.OK
         for machine in machines:
             is_running = self.is_running(machine)
             if len(machines) > 1:
                 echo(f"== {self.record.container(machine)}{'' if is_running else ' is not running'}", err=True)
-            status = max(status, self.run(machine, output=output) if is_running else exits.FAILURE)
+            status = max(status, self.run(machine) if is_running else exits.FAILURE)
         return status
 
     @contextlib.contextmanager

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import click
 
-from kubus.cli.provider.images import build_image, import_image, on_each_worker
+from kubus.cli.provider.images import build_image, import_image, on_each_worker, remove_image
 from kubus.cli.provider.invocation import Invocation, command_name
 from kubus.cli.provider.lifecycle import exit_on_provider_error, print_data_of, print_note
 from kubus.cli.provider.refusals import refuse_if_unavailable
@@ -111,11 +111,12 @@ ROUTES: dict[str, Route] = {
     ),
     **{f"encryption {verb}": on_control_plane for verb in ("status", "enable", "disable", "rotate", "rewrite")},
     **dict.fromkeys(("node list", "node drain", "node cordon", "node uncordon"), on_control_plane),
-    **dict.fromkeys(("image list", "image remove"), on_each_worker),
     **dict.fromkeys(("doctor", "certs check-expiration"), Invocation.run_on_each),
     "snapshot save": save_snapshot,
     "shell": shell,
     "ui": ui,
+    "image list": on_each_worker,
+    "image remove": remove_image,
     "image import": import_image,
     "image build": build_image,
     "node add": add_node,

@@ -247,7 +247,7 @@ class Cluster:
         found = resources.containers(self.record).values()
         if found:  # also those that the daemon is about to restart
             self._docker.run("stop", "-t", str(round(timeout_s)), *(container.id for container in found))
-        return any(container.is_running for container in found)
+        return any(container.is_running or container.is_paused for container in found)
 
     def objects(self) -> dict[str, list[str]]:
         """Return what `remove_objects` removes as "KIND NAME", each with the user's data in it."""
@@ -366,7 +366,7 @@ class Cluster:
         if config.kind_name:
             self._docker.connect_to_kind_network(container)
         host_files.copy_config_files(container, config)
-        self._docker.run("start", container)
+        self._docker.run("unpause" if found and found.is_paused else "start", container)
         return container
 
     def _provide_bundles(self) -> None:

@@ -29,13 +29,18 @@ STOP_TIMEOUT_S = 60  # the default of `kubus down`; the daemon also allows this 
 class Container(NamedTuple):
     id: str  # used instead of the name, which a container of the real kind may have taken
     is_running: bool
+    is_paused: bool
 
 
 def containers(record: Record) -> dict[str, Container]:
     """Return the cluster's containers by the names of their machines. Raises ProviderError."""
     template = f'{{{{.Label "{DOCKER_MACHINE_LABEL}"}}}} {{{{.ID}}}} {{{{.State}}}}'
     rows = map(str.split, docker.lines("ps", "--all", f"--filter=label={_label(record)}", f"--format={template}"))
-    return {name: Container(identifier, state == "running") for name, identifier, state in rows if name != NO_MACHINE}
+    return {
+        name: Container(identifier, state == "running", state == "paused")
+        for name, identifier, state in rows
+        if name != NO_MACHINE
+    }
 
 
 def running_containers(record: Record) -> dict[str, str]:
