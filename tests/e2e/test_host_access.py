@@ -158,7 +158,9 @@ def create_tls_secret(cluster: Cluster, directory: Path, host: str, key_type: st
 
 def test_ingress_runs_only_while_it_is_needed(cluster: Cluster, tmp_path: Path):
     cluster.kubectl("create", "ingress", "published", "--class=nginx", "--rule=/=web:80")
-    eventually(lambda: "add nginx to ingress_classes" in cluster.kubectl("describe", "ingress"), "an Event")
+    eventually(
+        lambda: "kubus.io/ingress, add nginx to ingress_classes" in cluster.kubectl("describe", "ingress"), "an Event"
+    )
     cluster.kubectl("delete", "ingress/published")
     assert haproxies(cluster) == []
     (create,), (verify,) = examples("ingress.md", "Create an Ingress"), examples("ingress.md", "TLS")

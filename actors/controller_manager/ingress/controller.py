@@ -198,6 +198,7 @@ class IngressController(Controller):
             return []
         message = (
             f"no IngressClass is named {name}; for the built-in controller to serve this Ingress, "
+            f"create that class with the controller {CONTROLLER_NAME}, "
             f"add {name} to ingress_classes in the cluster config, or use the class {contract.CLASS_NAME}"
         )
         return [("UnknownIngressClass", message)]
