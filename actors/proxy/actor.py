@@ -541,16 +541,18 @@ class ProxyActor(Actor):
         return nftables.has_rules(self.table, "services", family.number)
 
     async def _maintain_service_routes(self) -> None:
-        last_error = ""
+        """Only a repeated failure is reported, because a new bridge is down for a moment."""
+        last_error, has_failed = "", False
         while True:
             try:
                 self._routed = all([await self._ensure_service_route(table.service_cidr) for table in self.tables])
-                last_error = ""
+                last_error, has_failed = "", False
             except CommandError as error:
                 self._routed = False
-                if str(error) != last_error:
+                if has_failed and str(error) != last_error:
                     last_error = str(error)
                     self.log.warning("could not add a route to the Service CIDR", error=last_error)
+                has_failed = True
             set_problem("cannot add a route to the Service CIDR", last_error)
             await asyncio.sleep(ROUTE_CHECK_PERIOD_S)
 
