@@ -1,5 +1,6 @@
 """Connections from commands to a running cluster. Request errors become error messages and exit statuses."""
 
+import operator
 import os
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import closing, contextmanager
@@ -13,6 +14,7 @@ from kubus.cli.shared_options import exit_on_error, fail, require_running_cluste
 from kubus.cluster import exits
 from kubus.cluster.client import method_calls
 from kubus.cluster.client.connection import (
+    CONNECTION_ERRORS,
     Cluster,
     create_async_client,
     default_sender_name,
@@ -44,7 +46,10 @@ def connect_to_cluster(data_dir: Path) -> Iterator[Cluster]:
     with exit_on_error(NotRunning, status=exits.NOT_RUNNING):
         cluster = Cluster(data_dir)
     with cluster, exit_on_bus_error():
-        yield cluster
+        try:
+            yield cluster
+        except CONNECTION_ERRORS as error:  # a command's own requests name sockets instead of actors and causes
+            raise cluster._run(operator.methodcaller("_explain", error)) from None
 
 
 def with_machines(cluster: Cluster, work: Callable[[Machines], Awaitable[Result]]) -> Result:
