@@ -15,7 +15,7 @@ from kubus.api.errors import ApiError
 from kubus.api.meta import Object, is_terminating
 from kubus.bus import BusError, Client, Directory, RemoteError
 from kubus.bus.address import node_of
-from kubus.cluster.client.connection import AsyncConnection, Cluster, blocking_iterator
+from kubus.cluster.client.connection import CONNECTION_ERRORS, AsyncConnection, Cluster, blocking_iterator
 from kubus.diagnosis.model import Diagnosis, subject_of
 from kubus.diagnosis.reader import Diagnostician
 from kubus.diagnosis.rules import without_dependents
@@ -193,6 +193,12 @@ def _revision(commit: Span) -> int:
 
 def _run(cluster: Cluster, work: Callable[[Client, Directory], Coroutine[Any, Any, Result]]) -> Result:
     async def run(connection: AsyncConnection) -> Result:
-        return await work(connection._actor_client, await connection._current_names())
+        try:
+            return await work(connection._actor_client, await connection._current_names())
+        except NoTraceError as error:
+            if not isinstance(failure := error.__cause__, CONNECTION_ERRORS):
+                raise
+            explained = await connection._explain(failure)
+            raise NoTraceError(str(error).replace(failure.message, explained.message)) from explained
 
     return cluster._run(run)

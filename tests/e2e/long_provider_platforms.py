@@ -234,6 +234,7 @@ def test_a_stopped_worker_misses_no_image_and_clients_notice_it_and_its_return(l
     assert "==" not in laptop.type("kubus image build site site:1")
     assert laptop.type("kubus image list").count("site:1") == 3
     laptop.type("docker pause $(docker ps --quiet --filter label=dev.kubus.machine=m1)")
-    assert "m1 is not running; run `kubus up" in laptop.type("kubus trace node/w1", status=1)
+    for line in ("kubus trace node/w1", "kubus trace --on || true; kubus trace node/w1"):
+        assert "m1 is not running; run `kubus up" in laptop.type(line, status=1)
     laptop.type("kubus up --detach; kubus node list")
     laptop.type("docker pause $(docker ps --quiet); kubus down")
