@@ -65,6 +65,7 @@ def run_job(terminal: Terminal) -> None:
         _check_images(terminal)
         run(f"kubus kind export logs logs && grep started logs/{NODE}/pods/default_web_*/web/0.log")
         run("kubus kind get kubeconfig >printed && kubus kind export kubeconfig --kubeconfig exported")
+        assert re.search(r"^kind-dev +Running +containerd", run("kubus list"), re.M)
     finally:
         run("kubus kind delete cluster --name dev --kubeconfig printed")
     assert "kind-dev" not in run("cat printed exported ~/.kube/config")

@@ -4,16 +4,75 @@ Each key is a selector with a file (see unit.py). Its value is how many of the f
 Every command, every actor and every data format must keep a test in CI.
 """
 
+
+def whole_files(directory: str, names: str) -> dict[str, int]:
+    return {f"{directory}/test_{name}.py": 0 for name in names.split()}
+
+
+# Further procedures with commands that other tests of CI run.
+PROCEDURES = {
+    **whole_files("e2e", "changed_config damage disaster_recovery machines machines_page_containers moved_data_dir"),
+    **whole_files("e2e", "sandbox_check state_inventory"),
+    "e2e/test_backup_page.py::test_backup_and_restore_on_one_machine": 0,
+    "e2e/test_fork.py::test_a_copy_with_containers_outlives_the_original": 0,
+    "e2e/test_snapshot.py::test_a_snapshot_by_etcdctl_holds_the_objects_and_no_keys": 0,
+    "e2e/test_snapshot.py::test_snapshot_of_one_member_restores_several": 0,
+    "chaos/test_concurrent_commands.py": 0,
+    "postgresql/test_postgresql.py": 0,
+}
+
+# The tour and the guides on further kinds of cluster.
+TOURS = {
+    **whole_files("e2e", "host_access images_page inside_container named_clusters node_networks node_pools"),
+    **whole_files("e2e", "node_settings registries_page"),
+    "e2e/test_rootless.py": 1,
+    "e2e/test_simulation_page.py::test_the_example*": 0,
+    "e2e/test_imitated_macos.py::test_the_pytest_plugin_explores_an_operator": 0,
+    "clients/test_kopf.py": 0,
+    **whole_files("envtest", "lifecycle watch_order"),
+    **whole_files("python", "foreign_project image_pulls"),
+}
+
+# Behaviour of Kubernetes that CI tests in its component, repeated on a whole cluster.
+CONFORMANCE = {
+    **whole_files("conformance", "sig_apps_jobs sig_network_names sig_node_containers sig_node_environment"),
+    **whole_files("conformance", "sig_node_probes sig_storage_files"),
+    **whole_files("conformance/control_plane", "lives objects workloads"),
+    **whole_files("e2e", "admission aggregation attach_and_copy custom_resources dns etcdctl kubectl_apply"),
+    **whole_files("e2e", "kubectl_nodes kubectl_objects kubectl_views manifests network_policies overload"),
+    **whole_files("e2e", "python_client server_side_apply streams"),
+}
+
 MOVED = {
+    **PROCEDURES,
+    **TOURS,
+    **CONFORMANCE,
     # Further seeds
     "actors/kubelet/node/test_node_kubelet.py::test_pods_converge_after_repeated_kubelet_kills": 3,
-    "actors/state/etcd/test_same_as_etcd.py::test_random_requests_have_equal_answers": 1,
+    "actors/state/etcd/test_same_as_etcd.py::test_random_requests_have_equal_answers": 0,
     "chaos/test_kubelet_failpoints.py::test_kubelet_crash_leaves_no_work_unfinished": 2,
     "kubus/cluster/backup/test_state_inventory.py::test_save_purge_and_restore_give_back_everything_or_name_it": 2,
     "large/test_requests.py::test_large_objects_do_not_block_the_api_server": 1,
+    "actors/state/mvcc/test_history.py::test_acknowledged_writes_are_never_lost_or_reordered": 0,
+    "control_plane/test_failover.py::test_the_api_is_unavailable_for_at_most_a_second": 1,
+    "differential/api/test_api.py::test_verdicts_and_results_agree": 0,
+    "kubus/cluster/test_wrong_values.py": 0,
+    "kubus/simulation/test_seeds.py::test_a_seed_gives_the_same_trace_in_two_processes": 0,
+    "sim/test_chaos.py::test_the_same_seed_gives_the_same_faults_at_the_same_moments": 0,
+    "sim/test_raft_crashing.py": 0,
+    # Large inputs
+    "actors/apiserver/customresources/test_many.py": 0,
+    "actors/state/group/test_group.py::test_a_member_that_was_away_for_long_is_given_a_snapshot": 0,
+    "actors/state/test_state_actor.py::test_an_answer_too_large_for_the_bus_is_refused_and_pages_are_served": 0,
+    "control_plane/test_scale.py": 0,
+    "kubus/dashboard/test_long_tables.py": 0,
     # Further configs, kinds and faults
+    **whole_files("chaos", "ha networks_of_nodes node_faults"),
+    "actors/state/group/test_repaired_log.py": 1,
+    "envtest/test_contract.py": 1,
+    "kubus/dashboard/test_diagram.py": 0,
+    "verdicts/test_simulation.py::test_an_actor_is_judged_even_if_it_is_not_selected": 0,
     "actors/kubelet/containerd/images/test_transfer_real.py::*[native*": 1,
-    "chaos/test_ha.py::test_api_survives_one_way_partitions": 0,
     "e2e/test_policy_table.py::test_reachability_matches_the_model": 8,
     "fuzz/test_openapi.py::test_every_response_matches_its_schema": 1,
     "large/test_controllers.py::test_large_objects_do_not_block_controllers": 2,

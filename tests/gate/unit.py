@@ -88,5 +88,5 @@ def implicit_units(root: Path, declared: Sequence[Unit], moved: Iterable[str]) -
     ]
     marked = [file for file in tests.rglob("test_*.py") if "mark.long" in file.read_text()]
     if rest := undeclared([*marked, *(tests / selector.partition("::")[0] for selector in moved)]):
-        units.append(Unit("other", 6, " ".join(rest), has_current_programs=True))
+        units.append(Unit("other", 6, " ".join(rest), has_current_programs=True, workers=4))
     return units

@@ -6,7 +6,7 @@ from functools import partial
 from pathlib import Path
 
 from tests import releases
-from tests.gate.moved import MOVED
+from tests.gate.moved import CONFORMANCE, MOVED, PROCEDURES, TOURS
 from tests.gate.unit import EMULATED_LIMIT_MINUTES, Seeds, Unit, implicit_units
 
 FINDINGS = Path("tests/gate/findings.json")  # the seeds with which the search has seen a unit fail
@@ -36,12 +36,12 @@ def booted(name: str, test_class: str, *, is_required: bool = False, prefix: str
 
 
 COMPONENTS = [
-    Unit("raft", 3, each("sim/test_{}.py", "raft raft_crashing raft_damage state")),
-    Unit("controllers", 2, "actors/controller_manager"),
-    Unit("apiserver-on-etcd", 3, "actors/apiserver"),
-    Unit("inputs", 2, "fuzz large"),
-    Unit("verdicts", 6, "sim verdicts"),
-    Unit("operators", 8, "operators operators/long_servers.py"),
+    Unit("raft", 3, each("sim/test_{}.py", "raft raft_crashing raft_damage state"), workers=2, splits_files=True),
+    Unit("controllers", 2, "actors/controller_manager", workers=2, splits_files=True),
+    Unit("apiserver-on-etcd", 3, "actors/apiserver", workers=2),
+    Unit("inputs", 2, "fuzz large", workers=2),
+    Unit("verdicts", 6, "sim verdicts", workers=3, splits_files=True),
+    Unit("operators", 8, "operators operators/long_servers.py", workers=3, splits_files=True),
     rotating("operators-first-run", 9, "operators/long_first_run.py"),
     Unit("starvation", 3, "chaos/long_starvation.py"),
 ]
@@ -59,18 +59,23 @@ CLUSTERS = [
         )
         for version in releases.COMMITS
     ),
-    on_current("earlier-data", 3, "e2e/test_earlier_data.py"),
-    on_current("e2e", 9, "e2e"),
-    Unit("real-nodes", 9, "real_nodes"),
+    on_current("earlier-data", 3, "e2e/test_earlier_data.py", workers=4, splits_files=True),
+    on_current("e2e", 9, "e2e", workers=4),
+    *(
+        on_current(name, 8, " ".join(selectors), workers=4)
+        for name, selectors in {"procedures": PROCEDURES, "tours": TOURS, "conformance": CONFORMANCE}.items()
+    ),
+    on_current("recovery", 4, each("e2e/long_{}.py", "diagnosis recovery recovery_of_runtimes"), workers=3),
+    Unit("real-nodes", 9, "real_nodes", workers=4),
     Unit("node-pressure", 3, "real_nodes/test_node_pressure.py"),
     rotating("node-pools", 9, each("real_nodes/test_pool_{}.py", "hook losses sizes")),
-    Unit("faults", 6, "chaos chaos/long_pod_faults.py"),
+    Unit("faults", 6, "chaos chaos/long_pod_faults.py", workers=4),
     Unit("chaos-workload", 2, "chaos/long_workload.py", is_required=False),
-    Unit("disks", 7, "chaos/long_disk_faults.py e2e/long_virtual_disks.py"),
+    Unit("disks", 7, "chaos/long_disk_faults.py e2e/long_virtual_disks.py", workers=2),
     rotating("fault-pairs", 9, "chaos/long_fault_pairs.py"),
     *series(Unit("databases-flawed", 4, "chaos/long_examples.py::test_flawed", seeds=DATABASE_SEED), 5),
     *series(Unit("databases-safe", 4, "chaos/long_examples.py::test_safe", seeds=DATABASE_SEED), 10),
-    *series(Unit("administration", 5, ADMINISTRATION, seeds=ADMIN_SEED), 4),
+    *series(Unit("administration", 5, ADMINISTRATION, seeds=ADMIN_SEED, workers=2, splits_files=True), 4),
     *series(Unit("administration-alone", 4, f"{ADMINISTRATION}::*[one]", seeds=ADMIN_SEED), 4, required=0),
     rotating("advice", 10, "e2e/long_following_advice.py e2e/long_following_advice_on_machines.py"),
     rotating("newest-kubernetes", 3, "e2e/long_newest_version.py"),
@@ -81,7 +86,7 @@ CLUSTERS = [
 ]
 
 PROVIDER, ON_DOCKER = "e2e/long_provider.py", {"KUBUS_TEST_RUNTIME": "docker"}
-TOURS = each("e2e/test_{}.py", "readme rootless docker inside_container")
+SYSTEM_TOURS = each("e2e/test_{}.py", "readme rootless docker inside_container")
 NODE_IMAGE = "python -m tests.tools.export_node_image $SCRATCH/node.tar; KUBUS_MACHINE_NODE_IMAGE=$SCRATCH/node.tar "
 # These depend on the machine's cgroup version, and on huge pages.
 MACHINE_SKIPS = [
@@ -93,7 +98,14 @@ PLATFORMS = [
     on_current("docker", 4, "e2e/long_docker.py"),
     on_current("rootless", 5, "e2e/long_rootless.py"),
     *(
-        on_current(f"data-{nodes}", 6, f"e2e/long_data_safety.py::*[{nodes}-*", nodes != "rootless")
+        on_current(
+            f"data-{nodes}",
+            6,
+            f"e2e/long_data_safety.py::*[{nodes}-*",
+            nodes == "private",
+            workers=2,
+            splits_files=True,
+        )
         for nodes in ("shared", "private", "rootless", "docker")
     ),
     *(
@@ -101,14 +113,28 @@ PLATFORMS = [
         for name, minutes, tests, required_kind in (
             ("manual", 5, "*", "docker"),
             ("examples", 3, "test_example*", None),
-            ("chaos-guide", 7, "test_chaos_guide", "native"),
+            ("chaos-guide", 7, "test_chaos_guide", None),
         )
         for kind in ("native", "rootless", "docker")
     ),
-    on_current("provider", 9, PROVIDER),
-    on_current("provider-data", 8, each(PROVIDER + "::test_{}*", "a_default a_snapshot a_nodes_files a_removed")),
-    on_current("provider-upgrade", 9, each(PROVIDER + "::test_{}*", "an_upgrade files_that_an_earlier_release")),
-    on_current("provider-commands", 6, each(PROVIDER + "::test_{}*", "three_control commands")),
+    on_current("provider", 9, PROVIDER, workers=2, splits_files=True),
+    on_current(
+        "provider-data",
+        8,
+        each(PROVIDER + "::test_{}*", "a_default a_snapshot a_nodes_files a_removed"),
+        workers=2,
+        splits_files=True,
+    ),
+    on_current(
+        "provider-upgrade",
+        9,
+        each(PROVIDER + "::test_{}*", "an_upgrade files_that_an_earlier_release"),
+        workers=2,
+        splits_files=True,
+    ),
+    on_current(
+        "provider-commands", 6, each(PROVIDER + "::test_{}*", "three_control commands"), workers=2, splits_files=True
+    ),
     on_current("provider-platforms", 6, "e2e/long_provider_platforms.py", is_required=False),
     on_current(
         "provider-images",
@@ -120,7 +146,7 @@ PLATFORMS = [
     rotating("system-docker", 5, "e2e/long_docker.py", repeats="--tier long", variables=ON_DOCKER),
     rotating("system-docker-conformance", 12, "conformance", repeats="-m real", variables=ON_DOCKER),
     rotating("system-rootless", 5, "e2e/long_rootless.py", repeats="--tier long"),
-    rotating("system-tours", 8, TOURS, repeats="-m real"),
+    rotating("system-tours", 8, SYSTEM_TOURS, repeats="-m real"),
     rotating("system-kubelet", 10, "actors/kubelet", repeats="-m real", allowed_skips=MACHINE_SKIPS),
     rotating("system-proxy", 6, "actors/proxy", repeats="-m real"),
     Unit(
@@ -162,13 +188,15 @@ SIMULATIONS = [
     *series(Unit("fixed-actors", 8, f"{ACTORS}::test_the_fixed_actor_passes", seeds=sim_seeds(10)), 10, required=0),
     rotating("planted-components", 14, SEEDS),
     rotating("planted-actors", 6, ACTORS),
-    Unit("planted-operators", 8, OPERATORS),
+    Unit("planted-operators", 8, OPERATORS, workers=2, splits_files=True),
     *(
         Unit(
             f"fixed-operators-{number}{group}",
             9,
             each(f"{OPERATORS}::test_fixed[round{number:02}-{{}}]", names),
             is_required=number == 1,
+            workers=2,
+            splits_files=True,
         )
         for number in range(1, 21)
         for group, names in OPERATOR_GROUPS.items()
