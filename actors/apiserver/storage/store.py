@@ -80,7 +80,8 @@ class Write:
 
     `allocations` are created and `releases` are deleted in the same transaction. `last` is the final state of a deleted
     object, which is returned to the client but never stored. `size_bytes` is the request size, which determines whether
-    encoding runs in a thread.
+    encoding runs in a thread. With `may_remove`, the store tries to delete `obj` right after storing it, which saves a
+    disk sync. The caller must delete the object if it still exists.
     """
 
     obj: dict[str, Any] | None
@@ -89,6 +90,7 @@ class Write:
     charges: Sequence[QuotaCharge] = ()
     last: dict[str, Any] | None = None
     size_bytes: int = 0
+    may_remove: bool = False
 
 
 @dataclass(slots=True)
@@ -232,6 +234,10 @@ class Store:
                 done, entry = await self._update_with_many_allocations(
                     resource, entry, result, value, write, allocations, releases, call
                 )
+            elif write.may_remove and value is not None and not self._is_encrypted(key):
+                done, entry, is_removed = await self._swap_and_remove(resource, entry, result, value, write, call)
+                if done is not None and is_removed:
+                    return done, False
             else:
                 done, entry = await self._compare_and_swap(resource, entry, result, value, write, call)
             if done is not None:
@@ -263,6 +269,34 @@ class Store:
             self.history.record(resource, entry, write.replaced, call)
         self._cache.remember_written_object(entry)
         return entry
+
+    async def _swap_and_remove(
+        self, resource: Resource, replaced: Entry, new: Entry, value: bytes, wanted: Write, call: ApiCall | None
+    ) -> tuple[Entry | None, Entry | None, bool]:
+        """Like `_compare_and_swap`, but send a deletion in the same batch, and also return whether that succeeded.
+
+        The deletion requires the new value, so it is safe in any order. It can succeed after a failed swap only if
+        another request has stored the same value.
+        """
+        txn = Txn([Compare(new.key, "value", "=", value)], [DeleteRange(new.key)], [])
+        removal = asyncio.ensure_future(self._run_txn(resource, txn, 0, call))  # starts after the swap is queued
+        try:
+            done, newest = await self._compare_and_swap(resource, replaced, new, value, wanted, call)
+            reply = await removal
+        finally:
+            removal.cancel()
+        if not reply.result.succeeded:
+            return done, newest, False
+        last = done or newest or new
+        if self.history is not None:
+            self.history.record(resource, last, last, call, reply.revision)
+        if self.notifies_watchers_first or _affects_request_handling(resource):
+            await self._wait_for_cache(reply.revision)
+        return last, None, True
+
+    def _is_encrypted(self, key: bytes) -> bool:
+        """The value of such a key must not be compared, because the datastore would log the plaintext."""
+        return isinstance(self._state, EncryptingStateClient) and self._state.may_encrypt(key)
 
     async def _uses_outdated_key(self, key: bytes) -> bool:
         """An update without a change still re-encrypts an object. Storage version migration relies on this."""

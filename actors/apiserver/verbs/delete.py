@@ -4,8 +4,8 @@ A delete is an update of the latest version. `deletion.mark_for_deletion` determ
 only marked, and one transaction applies that and releases the object's allocations.
 
 As in Kubernetes, a Pod is marked in a separate write even without a grace period, because controllers recognize a
-deleted Pod by its deletionTimestamp. If the server stops between the two writes, the kubelet or the Pod garbage
-collector removes the Pod.
+deleted Pod by its deletionTimestamp. The two writes usually share a disk sync. If the server stops between them, the
+kubelet or the Pod garbage collector removes the Pod.
 """
 
 import asyncio
@@ -135,13 +135,15 @@ async def delete_object(
         left = mark_for_deletion(resource, obj, options, now)
         awaits_removal = left is None and resource.group_resource == "pods" and not (is_marked or options.dry_run)
         if left is not None or awaits_removal:
-            return Write(obj)
+            return Write(obj, may_remove=awaits_removal)
         return Write(None, releases=allocations, last=obj if "deletionTimestamp" in obj["metadata"] else None)
 
     entry, stays = await server.store.update(
         resource, attrs.namespace, attrs.name, build_write, dry_run=options.dry_run, call=call
     )
-    return (await _remove_marked_pod(server, attrs, entry, call), False) if awaits_removal else (entry, stays)
+    if awaits_removal and stays:
+        return await _remove_marked_pod(server, attrs, entry, call), False
+    return entry, stays
 
 
 async def _remove_marked_pod(server: Server, attrs: AdmissionAttributes, marked: Entry, call: ApiCall | None) -> Entry:

@@ -69,6 +69,9 @@ class EncryptingStateClient:
                 return self._run_encrypted_txn(txn)
         return self.unencrypted.txn(txn)
 
+    def may_encrypt(self, key: bytes) -> bool:
+        return key.startswith(self._keyring.selection.starts or SECRETS_PREFIXES)
+
     async def uses_outdated_key(self, key: bytes) -> bool:
         """Return whether a stored value would be encrypted differently if it were written now."""
         chain = self._keyring.selection.for_key(key)
