@@ -21,7 +21,6 @@ import yaml
 import kubus.actors
 import kubus.bus
 import kubus.runtime
-from kubus.actors.apiserver.history.recorder import FLUSH_DELAY_S
 from tests.bench import bench_cluster
 from tests.bench.bench_api import Target
 from tests.bench.bench_release import installed_release
@@ -30,12 +29,12 @@ from tests.bench.figures import SHORT_ROUNDS, Figures, medians, rounded, sized
 from tests.bench.operations import PROTOBUF, pod
 from tests.support import installed
 from tests.support.cluster import Cluster
+from tests.support.polling import eventually
 
 SERIES_LENGTH, SERIES_PER_ROUND, COUNTED_REQUESTS = sized((300, 2, 250), smoke=(5, 1, 2))
 WARM_UP_REQUESTS = sized(110, smoke=1)  # the API server compiles its checks of Pod specs after 100 uses
 IDLE_S = sized(10.0, smoke=0.5)
 IDLE_INSTRUCTIONS = 1_000_000  # between two polls; timers and health checks need fewer
-MAX_SETTLING_POLLS = 50
 STORAGE_ROLES = ("state", "apiserver")
 PODS = "/api/v1/namespaces/requests/pods"
 OPERATIONS: dict[str, Callable[[Connection, int], tuple[float, bytes]]] = {
@@ -110,13 +109,14 @@ def times(programs: Programs) -> Figures:
 
 def settled(executed: Callable[[], int]) -> int:
     """Return the instruction count once deferred work, such as writing the object history, has finished."""
-    total = executed()
-    for _ in range(MAX_SETTLING_POLLS):
-        time.sleep(FLUSH_DELAY_S)
-        before, total = total, executed()
-        if total - before < IDLE_INSTRUCTIONS:
-            return total
-    raise TimeoutError("the control plane does not become idle")
+    totals: list[int] = []
+
+    def is_idle() -> bool:
+        totals.append(executed())
+        return len(totals) > 1 and totals[-1] - totals[-2] < IDLE_INSTRUCTIONS
+
+    eventually(is_idle, "an idle control plane")
+    return totals[-1]
 
 
 def count_instructions(program: Path) -> list[tuple[str, float]]:
