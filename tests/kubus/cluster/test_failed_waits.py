@@ -62,6 +62,7 @@ def test_the_recent_warnings_of_an_actor(tmp_path, uptime_s, expected):
         ("09:00", "warning", "cannot renew", {"error": "first"}),
         ("09:10", "error", "lost", {"exception": "Traceback"}),
         ("09:20", "info", "all is well", {}),
+        ("09:25", "warning", "degraded", {"problem": "the firewall blocks Pods"}),
         ("09:30", "warning", "cannot renew", {"pod": "a/b", "error": "denied\x1b[2J"}),
     ]
     (tmp_path / "logs").mkdir()
