@@ -12,6 +12,7 @@ import pytest
 from tests.machines.guest import (
     ADDRESS,
     IDLE_SCRIPT,
+    IMAGE,
     Cluster,
     CommandError,
     Pod,
@@ -154,9 +155,12 @@ class NodeTests:
 
     def test_statistics_report_usage_and_throttling(self):
         script = f"{hold_memory_script(20)} & while true; do true; done"
-        pod = Pod.create("busy", script, resources=resources("100m", "64Mi")).wait_until_running()
+        # This raises the Pod's quota. If it equals the container's, the kernel can count all throttling for the Pod.
+        init = {"name": "init", "image": IMAGE, "command": ["true"], "resources": resources("500m", "64Mi")}
+        pod = Pod.create("busy", script, {"initContainers": [init]}, resources=resources("100m", "64Mi"))
+        pod.wait_until_running()
         wait_for(lambda: cadvisor_metric("container_memory_rss", pod) >= 20 * MIB, "the buffer is reported")
-        assert cadvisor_metric("container_cpu_cfs_throttled_periods_total", pod) > 0
+        wait_for(lambda: cadvisor_metric("container_cpu_cfs_throttled_periods_total", pod), "a period is throttled")
         assert cadvisor_metric("container_spec_memory_limit_bytes", pod) == 64 * MIB
         (summary,) = json.loads(from_kubelet("stats/summary"))["pods"]
         for usage in (summary, summary["containers"][0]):
