@@ -124,6 +124,8 @@ class Machines:
 
     async def locate(self, wanted: str) -> tuple[Machine, str]:
         """Return the machine and the name of a process. For a role, the client's own machine comes first."""
+        if not isinstance(wanted, str):
+            raise TypeError(f"the name of an actor must be a string, not {wanted!r}")
         if role_of(wanted) == SUPERVISOR_NAME:
             raise UnknownActorError(f"{wanted} is not an actor; only `kubus down` and `kubus up` restart a supervisor")
         if self._local:
