@@ -30,7 +30,7 @@ _DOCKER_DEVICE = re.compile(r"br-[0-9a-f]{12}|docker\d+|bridge\d+")  # the last 
 def of_daemon_machine(info: Mapping[str, Any]) -> Iterator[Problem]:
     """Yield the problems of this machine, if the daemon with that `docker info` runs on it."""
     here = os.uname()
-    if sys.platform == "linux" and (info.get("Name"), info.get("KernelVersion")) == (here.nodename, here.release):
+    if (sys.platform, info.get("Name"), info.get("KernelVersion")) == ("linux", here.nodename, here.release):
         yield from (Problem(cause, remedy, is_fatal=False) for cause, remedy in _causes_and_remedies(info))
 
 
