@@ -24,23 +24,27 @@ PROCEDURES = {
 # The tour and the guides on further kinds of cluster.
 TOURS = {
     **whole_files("e2e", "host_access images_page inside_container named_clusters node_networks node_pools"),
-    **whole_files("e2e", "node_settings registries_page"),
+    **whole_files("e2e", "node_settings registries_page simulation_page typed_examples"),
     "e2e/test_rootless.py": 1,
-    "e2e/test_simulation_page.py::test_the_example*": 0,
     "e2e/test_imitated_macos.py::test_the_pytest_plugin_explores_an_operator": 0,
     "clients/test_kopf.py": 0,
     **whole_files("envtest", "lifecycle watch_order"),
-    **whole_files("python", "foreign_project image_pulls"),
+    **whole_files("python", "extending_guide foreign_project image_pulls"),
 }
 
 # Behaviour of Kubernetes that CI tests in its component, repeated on a whole cluster.
 CONFORMANCE = {
     **whole_files("conformance", "sig_apps_jobs sig_network_names sig_node_containers sig_node_environment"),
-    **whole_files("conformance", "sig_node_probes sig_storage_files"),
+    **whole_files("conformance", "sig_node_pods sig_node_probes sig_storage_files"),
+    "actors/kubelet/eviction/test_eviction_real.py": 0,
+    "actors/kubelet/images/test_private_images_real.py": 0,
+    "actors/kubelet/pods/config/test_static_real.py": 0,
+    "actors/kubelet/pods/kuberuntime/test_endings_real.py": 0,
+    "actors/kubelet/stats/test_usage_real.py": 0,
     **whole_files("conformance/control_plane", "lives objects workloads"),
     **whole_files("e2e", "admission aggregation attach_and_copy custom_resources dns etcdctl kubectl_apply"),
     **whole_files("e2e", "kubectl_nodes kubectl_objects kubectl_views manifests network_policies overload"),
-    **whole_files("e2e", "python_client server_side_apply streams"),
+    **whole_files("e2e", "auth bad_input python_client server_side_apply streams"),
 }
 
 MOVED = {
@@ -50,12 +54,13 @@ MOVED = {
     # Further seeds
     "actors/kubelet/node/test_node_kubelet.py::test_pods_converge_after_repeated_kubelet_kills": 3,
     "actors/state/etcd/test_same_as_etcd.py::test_random_requests_have_equal_answers": 0,
-    "chaos/test_kubelet_failpoints.py::test_kubelet_crash_leaves_no_work_unfinished": 2,
+    "chaos/test_kubelet_failpoints.py::test_kubelet_crash_leaves_no_work_unfinished": 1,
     "kubus/cluster/backup/test_state_inventory.py::test_save_purge_and_restore_give_back_everything_or_name_it": 2,
     "large/test_requests.py::test_large_objects_do_not_block_the_api_server": 1,
     "actors/state/mvcc/test_history.py::test_acknowledged_writes_are_never_lost_or_reordered": 0,
     "control_plane/test_failover.py::test_the_api_is_unavailable_for_at_most_a_second": 1,
     "differential/api/test_api.py::test_verdicts_and_results_agree": 0,
+    "differential/scenarios/test_scenarios.py::test_generated_scenarios_agree": 0,
     "kubus/cluster/test_wrong_values.py": 0,
     "kubus/simulation/test_seeds.py::test_a_seed_gives_the_same_trace_in_two_processes": 0,
     "sim/test_chaos.py::test_the_same_seed_gives_the_same_faults_at_the_same_moments": 0,
@@ -67,7 +72,8 @@ MOVED = {
     "control_plane/test_scale.py": 0,
     "kubus/dashboard/test_long_tables.py": 0,
     # Further configs, kinds and faults
-    **whole_files("chaos", "ha networks_of_nodes node_faults"),
+    **whole_files("chaos", "database ha networks_of_nodes node_faults power_loss"),
+    "chaos/test_chaos_command.py": 2,
     "actors/state/group/test_repaired_log.py": 1,
     "envtest/test_contract.py": 1,
     "kubus/dashboard/test_diagram.py": 0,

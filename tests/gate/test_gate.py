@@ -27,7 +27,7 @@ FILES = {
     "tests/conftest.py": 'pytest_plugins = ["tests.support.report", "tests.support.tiers"]',
     "tests/releases.py": "COMMITS = {}",
     "tests/reader.py": 'PAGE = "guide.md"',
-    "tests/gate/moved.py": "MOVED = {}",
+    "tests/gate/moved.py": "MOVED = CONFORMANCE = PROCEDURES = TOURS = {}",
     "tests/gate/findings.json": "{}",
     str(RECORD): "{}",
 }
