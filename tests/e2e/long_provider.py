@@ -432,12 +432,13 @@ def test_a_snapshot_of_an_earlier_release_is_restored_and_names_what_it_lacks(la
     has_canaries(laptop, "w1")
 
 
-def test_three_control_plane_nodes_pass_a_chaos_run_and_survive_the_loss_of_one(laptop: Laptop):
+def test_three_control_plane_nodes_pass_a_chaos_run_and_survive_the_loss_of_one(laptop: Laptop, request):
     laptop.type("kubus up --provider docker --config ha --detach; kubus kubeconfig -o kubeconfig")
     status = json.loads(laptop.type("kubus status -o json"))
     assert {"state@m1", "state@m2", "state@m3", "kubelet@w2"} <= {actor["name"] for actor in status["actors"]}
 
     tap = laptop.start("exec kubus tap supervisor.lifecycle")
+    request.addfinalizer(tap.kill)
     probe = "--probe 'kubectl get nodes' --gap 30"
     print(
         laptop.type(f"kubus chaos --actor state --faults kill,stop --seed 3 --duration 20 {probe} --timeline run.json")

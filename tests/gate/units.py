@@ -132,9 +132,7 @@ PLATFORMS = [
         workers=2,
         splits_files=True,
     ),
-    on_current(
-        "provider-commands", 6, each(PROVIDER + "::test_{}*", "three_control commands"), workers=2, splits_files=True
-    ),
+    on_current("provider-commands", 6, each(PROVIDER + "::test_{}*", "three_control commands")),
     on_current("provider-platforms", 6, "e2e/long_provider_platforms.py", is_required=False),
     on_current(
         "provider-images",

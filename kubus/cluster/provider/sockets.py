@@ -10,6 +10,7 @@ import socket
 import subprocess
 import tempfile
 import threading
+import time
 from collections.abc import Iterator
 from pathlib import Path
 from typing import NamedTuple
@@ -29,6 +30,7 @@ RUN_DIR = "/run/kubus-node/run"  # in a container, a link to its run directory
 STOPPED = "the container of {} is not running; run `kubus up` to start it"
 SILENT = "no response from the container of {}; run `kubus up` to start what has stopped"
 FIRST_WITH_RELAY = "0.8.0"  # the containers of an earlier release need a connection to each socket
+RETRY_DELAY_S = 0.5  # after a failed relay; ZeroMQ reconnects at once, so a stopped container would cost a whole core
 
 
 class Forward(NamedTuple):
@@ -53,22 +55,35 @@ def forwarding(forwards: list[Forward]) -> Iterator[None]:
 
 
 def _serve(forwards: list[Forward], stopping: socket.socket) -> None:
-    relays: list[subprocess.Popen[bytes]] = []
+    relays: dict[subprocess.Popen[bytes], tuple[Forward, float]] = {}  # with the time at which each has started
+    delayed: dict[Forward, float] = {}  # until these times, their connections wait in the backlog
     with selectors.DefaultSelector() as selector:
         selector.register(stopping, selectors.EVENT_READ)
         for each in forwards:
             selector.register(each.listener, selectors.EVENT_READ, each)
-        while (forward := selector.select()[0][0].data) is not None:
-            relays = [relay for relay in relays if relay.poll() is None]
-            words = docker.command("exec", "--interactive", forward.container, "socat", "STDIO", forward.address)
-            with forward.listener.accept()[0] as client:  # a failure closes it, which is how its owner learns of it
-                relay = subprocess.Popen(
-                    words, stdin=client, stdout=client, stderr=subprocess.DEVNULL, start_new_session=True
-                )
-            relays.append(relay)
+        while True:
+            events = selector.select(min(delayed.values()) - time.monotonic() if delayed else None)
+            if any(key.fileobj is stopping for key, _ in events):
+                break
+            for ended in [relay for relay in relays if relay.poll() is not None]:
+                forward, started_s = relays.pop(ended)
+                if ended.returncode and forward not in delayed:
+                    selector.unregister(forward.listener)
+                    delayed[forward] = started_s + RETRY_DELAY_S
+            for forward in [each for each, until_s in delayed.items() if until_s <= time.monotonic()]:
+                del delayed[forward]
+                selector.register(forward.listener, selectors.EVENT_READ, forward)
+            for forward in [key.data for key, _ in events if key.data not in delayed]:
+                relays[_start_relay(forward)] = forward, time.monotonic()
     for relay in relays:
         relay.kill()
         relay.wait()
+
+
+def _start_relay(forward: Forward) -> subprocess.Popen[bytes]:
+    words = docker.command("exec", "--interactive", forward.container, "socat", "STDIO", forward.address)
+    with forward.listener.accept()[0] as client:  # a failure closes it, which is how its owner learns of it
+        return subprocess.Popen(words, stdin=client, stdout=client, stderr=subprocess.DEVNULL, start_new_session=True)
 
 
 class _ForwardedRunDir:
