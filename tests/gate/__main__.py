@@ -4,6 +4,7 @@ Each result is saved in tests/gate/record.json when its unit ends, so the same c
 """
 
 import argparse
+import difflib
 import fcntl
 import fnmatch
 import math
@@ -44,11 +45,11 @@ def exclusive_run() -> Iterator[int]:
         sys.exit("The checkout has uncommitted changes. Commit them, because a result belongs to a commit.")
     check_installation()
     record.LOGS.mkdir(exist_ok=True)
-    with (record.LOGS / "lock").open("w") as lock:
+    with (record.LOGS / "lock").open("a") as lock:
         try:
             fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:
-            sys.exit("A unit is already running in this checkout.")
+            sys.exit("A unit is already running in this checkout." + Path(lock.name).read_text())
         yield lock.fileno()
 
 
@@ -60,15 +61,19 @@ def current_keys(units: list[Unit]) -> dict[str, str]:
 def run_due(units: list[Unit], options: argparse.Namespace, lock: int) -> None:
     keys, results, commit = current_keys(units), record.load(), git("rev-parse", "--short=8", "HEAD")
     deadline_s = time.monotonic() + 60 * (options.minutes or math.inf)
+    left_out = 0
     for unit in record.by_urgency(units, results):
         key, last = keys[unit.name], results.get(unit.name)
         is_due = options.again or record.state(last, key) != "passed"
         if not is_due or time.monotonic() + record.expected_s(unit, last) > deadline_s:
+            left_out += is_due
             continue
         result = execution.run(unit, lock, exit_first=options.exitfirst)
         if has_uncommitted_changes() or current_keys([unit])[unit.name] != key:
             sys.exit(f"The checkout changed while {unit.name} ran, so its result is not recorded.")
         record.save(unit.name, replace(result, commit=commit, key=key))
+    if left_out:
+        print(f"Units that are due, but did not fit into the time: {left_out}.")
 
 
 def print_status(units: list[Unit]) -> set[str]:
@@ -115,7 +120,10 @@ def parse_arguments() -> tuple[argparse.Namespace, list[Unit]]:
         parser.error("--exitfirst does not apply to a search")
     known = search.subjects(all_units().values()) if options.search else all_units()
     if unknown := [pattern for pattern in options.units if not fnmatch.filter(known, pattern)]:
-        parser.error(f"unknown unit {unknown[0]!r}; choose from {', '.join(known)}")
+        if options.search:
+            parser.error(f"cannot search with {unknown[0]!r}; choose from {', '.join(known)}")
+        hint = "".join(f"did you mean {name}? " for name in difflib.get_close_matches(unknown[0], known, 1))
+        parser.error(f"unknown unit {unknown[0]!r}; {hint}`--status '*'` lists all units")
     named = {name: known[name] for pattern in options.units for name in fnmatch.filter(known, pattern)}
     return options, list(named.values()) or [unit for unit in known.values() if unit.is_required or options.minutes]
 
@@ -140,5 +148,5 @@ if __name__ == "__main__":
     try:
         sys.exit(main())
     except KeyboardInterrupt:
-        print("Interrupted. The same command resumes the run.", file=sys.stderr)
+        print("Interrupted. The results and findings of finished units are saved.", file=sys.stderr)
         sys.exit(INTERRUPTED_STATUS)

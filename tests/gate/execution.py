@@ -44,6 +44,7 @@ def script_of(unit: Unit, *, exit_first: bool = False) -> str:
     options = f"--verbose -raP --timeout {60 * unit.limit_minutes:g}" + " --exitfirst" * exit_first
     if unit.workers > 1:
         variables["KUBUS_TEST_PROCESS_WORKERS"] = str(unit.workers)
+        options += " --max-worker-restart 0"
         options += f" --numprocesses {unit.workers} --dist {'worksteal' if unit.splits_files else 'loadfile'}"
     lines.append(shlex.join(["export", *map("=".join, variables.items())]))
     runner = f"tox run -e {unit.tox_environment} --" if unit.tox_environment else "pytest"
@@ -76,11 +77,14 @@ def run(unit: Unit, lock: int, *, exit_first: bool = False) -> Result:
             start_new_session=True,
         )
         try:
+            os.ftruncate(lock, 0)
+            os.write(lock, f" To stop {unit.name}, run `kill -INT -{process.pid}`.".encode())
             status = process.wait(60 * unit.limit_minutes)
         except subprocess.TimeoutExpired:
             status = None
         finally:
             _stop(process)
+            os.ftruncate(lock, 0)
     result = _judge(unit, status, report_file, time.monotonic() - began_s)
     print(f"{unit.name} {result.outcome} after {result.seconds:.0f} s", *result.failures, sep="\n  ", flush=True)
     return result

@@ -82,11 +82,29 @@ def test_a_killed_run_loses_one_unit(number):
             process.send_signal(number)
     if number == signal.SIGKILL:
         try:
-            assert "already running" in gate(status=1)
+            assert f"To stop b, run `kill -INT -{os.readlink('.gate/pid')}`" in gate(status=1)
         finally:
             os.kill(int(os.readlink(".gate/pid")), signal.SIGKILL)
     assert recorded("outcome") == {"a": "passed"}
     assert ran(eventually(gate, "the lock is free")) == ["b"]
+
+
+def test_an_interrupted_worker_removes_its_cluster():
+    """The cleanup outlasts the time that pytest-xdist gives the workers of an interrupted run, shortened here."""
+    define("Unit('a', 1, 'long_a.py', workers=2)")
+    impatience = "\nimport xdist.workermanage; xdist.workermanage.NodeManager.EXIT_TIMEOUT = 0.01"
+    test = """import os, time
+def test_it(request):
+    request.addfinalizer(lambda: time.sleep(1) or os.rmdir('.gate/cluster'))
+    os.mkdir('.gate/cluster')
+    while True: time.sleep(0.1)"""
+    commit({"tests/conftest.py": FILES["tests/conftest.py"] + impatience, "tests/long_a.py": test})
+    with subprocess.Popen(GATE) as process:
+        try:
+            eventually(Path(".gate/cluster").exists, "the test runs")
+        finally:
+            process.terminate()
+    assert not Path(".gate/cluster").exists() and recorded("outcome") == {}
 
 
 def test_a_commit_voids_only_the_units_that_it_can_affect():
@@ -129,7 +147,8 @@ def test_a_budget_goes_to_the_failed_and_then_the_oldest_units_that_fit():
     gate("passed", "failed", "hung", status=1)
     assert recorded("outcome") == {"passed": "passed", "failed": "failed", "hung": "timed out"}
     commit({"product.py": "changed"})
-    assert ran(gate("--minutes", "10", status=1)) == ["failed", "hung", "new", "passed"]
+    output = gate("--minutes", "10", status=1)
+    assert ran(output) == ["failed", "hung", "new", "passed"] and "did not fit into the time: 1." in output
 
 
 def test_a_finding_of_the_search_becomes_a_required_unit(monkeypatch):
