@@ -121,17 +121,27 @@ def _set_aside(outer: Path) -> Path:
 
 def _finish_move(outer: Path, inner: Path) -> None:
     """Delete the original if its move has taken effect, and otherwise give it its name back."""
-    from kubus.runtime.system import deletion
-
     original = _set_aside(outer)
     if outer.is_symlink() and outer.readlink() == inner:
         if os.path.lexists(inner):
-            deletion.remove_tree(original, inside=original.parent)
+            _delete_original(original)
             return
         outer.unlink()
     if os.path.lexists(outer):
         raise OSError(f"the move of {outer} was interrupted; in the node's container, merge {original} into it")
     original.rename(outer)
+
+
+def _delete_original(original: Path) -> None:
+    """The tree is its own boundary, because its parent can be the root directory, which no cluster owns."""
+    from kubus.runtime.system import deletion
+
+    if original.is_symlink() or not original.is_dir():
+        original.unlink()
+        return
+    for entry in original.iterdir():
+        deletion.remove_tree(entry, inside=original)
+    original.rmdir()
 
 
 def _require_complete(copy: Path, original: Path) -> None:

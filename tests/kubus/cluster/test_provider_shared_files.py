@@ -6,12 +6,17 @@ import pytest
 
 from kubus.cluster.provider import shared_files
 from kubus.cluster.provider.shared_files import FileTrees
+from kubus.runtime.system import deletion
 
 pytestmark = pytest.mark.processes
 
 
 @pytest.fixture
-def trees(tmp_path: Path) -> FileTrees:
+def trees(tmp_path: Path, monkeypatch) -> FileTrees:
+    def check_as_in_a_container(path: Path, *, inside: Path, check=deletion.check_owned) -> Path:
+        return check(path, inside=Path("/") if inside == trees.container_root else inside)
+
+    monkeypatch.setattr(deletion, "check_owned", check_as_in_a_container)
     trees = FileTrees(tmp_path / "data/nodes/w1", tmp_path / "container")
     for root in roots(trees):
         for name in ("etc", "home", "mnt", "opt/kubus", "var/cache/kubus", "var/lib"):
