@@ -83,7 +83,8 @@ def _serve(forwards: list[Forward], stopping: socket.socket) -> None:
 def _start_relay(forward: Forward) -> subprocess.Popen[bytes]:
     words = docker.command("exec", "--interactive", forward.container, "socat", "STDIO", forward.address)
     with forward.listener.accept()[0] as client:  # a failure closes it, which is how its owner learns of it
-        return subprocess.Popen(words, stdin=client, stdout=client, stderr=subprocess.DEVNULL, start_new_session=True)
+        fd = client.fileno()
+        return subprocess.Popen(words, stdin=fd, stdout=fd, stderr=subprocess.DEVNULL, start_new_session=True)
 
 
 class _ForwardedRunDir:
