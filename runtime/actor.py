@@ -26,6 +26,7 @@ from kubus.bus.zeromq.socket import destroy_context
 from kubus.runtime import background, cluster_time, environment, failpoint, tracing
 from kubus.runtime.clock import Clock, SystemClock
 from kubus.runtime.key_messages import TrustKeysRequest
+from kubus.runtime.linux import libc
 from kubus.runtime.messages import (
     Activity,
     ActivityRequest,
@@ -62,6 +63,7 @@ if TYPE_CHECKING:
 
 STOP_DEADLINE_S = 8.0  # for a graceful stop; then the process exits anyway
 ORPHAN_DEADLINE_S = 2.0  # the shorter deadline that applies when the supervisor has died
+RELEASE_MEMORY_AFTER_S = 3.0  # by then, an actor has usually freed the buffers of its first lists
 TRACING_MARKER = "tracing.on"  # in the actor's directory, from `kubus trace --on` until `kubus trace --off`
 
 
@@ -465,6 +467,7 @@ def run(target: str, setup: Setup, lifeline: int | None = None) -> int:
     module, _, name = target.partition(":")
 
     async def main() -> int:
+        asyncio.get_running_loop().call_later(RELEASE_MEMORY_AFTER_S, libc.release_free_memory)
         actor = getattr(importlib.import_module(module), name)(setup)
         return await Actor.live(actor, lifeline)  # a subclass can have another use for the name
 
