@@ -17,7 +17,11 @@ PROCEDURES = {
     "e2e/test_fork.py::test_a_copy_with_containers_outlives_the_original": 0,
     "e2e/test_snapshot.py::test_a_snapshot_by_etcdctl_holds_the_objects_and_no_keys": 0,
     "e2e/test_snapshot.py::test_snapshot_of_one_member_restores_several": 0,
+    "e2e/test_docker.py::test_containerd_imports_from_docker_and_from_pipes": 0,
+    "e2e/test_explore.py::test_a_correct_operator_passes_in_pytest": 0,
     "chaos/test_concurrent_commands.py": 0,
+    "operators/test_guide.py::test_ordinary_tests_pass_despite_the_bug": 0,
+    "operators/test_installed.py::test_the_command_gets_the_pods_arguments*": 0,
     "postgresql/test_postgresql.py": 0,
 }
 
@@ -25,7 +29,8 @@ PROCEDURES = {
 TOURS = {
     **whole_files("e2e", "host_access images_page inside_container named_clusters node_networks node_pools"),
     **whole_files("e2e", "node_settings registries_page simulation_page typed_examples"),
-    "e2e/test_rootless.py": 1,
+    "e2e/test_rootless.py": 0,
+    "repository/test_macos_types.py": 0,
     "e2e/test_imitated_macos.py::test_the_pytest_plugin_explores_an_operator": 0,
     "clients/test_kopf.py": 0,
     **whole_files("envtest", "lifecycle watch_order"),
@@ -59,7 +64,9 @@ MOVED = {
     "large/test_requests.py::test_large_objects_do_not_block_the_api_server": 1,
     "actors/state/mvcc/test_history.py::test_acknowledged_writes_are_never_lost_or_reordered": 0,
     "control_plane/test_failover.py::test_the_api_is_unavailable_for_at_most_a_second": 1,
+    "actors/apiserver/http/client/test_misbehaving_servers.py::test_randomly_misbehaving_servers*": 1,
     "differential/api/test_api.py::test_verdicts_and_results_agree": 0,
+    "differential/api/test_api.py::test_schemas_values_and_expressions_agree": 0,
     "differential/scenarios/test_scenarios.py::test_generated_scenarios_agree": 0,
     "kubus/cluster/test_wrong_values.py": 0,
     "kubus/simulation/test_seeds.py::test_a_seed_gives_the_same_trace_in_two_processes": 0,
@@ -71,6 +78,12 @@ MOVED = {
     "actors/state/test_state_actor.py::test_an_answer_too_large_for_the_bus_is_refused_and_pages_are_served": 0,
     "control_plane/test_scale.py": 0,
     "kubus/dashboard/test_long_tables.py": 0,
+    "python/test_time.py::test_a_day_of_an_hourly_cron_job_has_all_its_jobs_on_time": 0,
+    "actors/kubelet/streaming/test_commands_real.py::test_unread_command_blocks_without_using_resources": 0,
+    # Tests of the gate's own tools
+    "differential/scenarios/test_scenarios.py::test_planted_difference_is_found_and_shrunk_to_its_cause": 0,
+    "gate/test_gate.py": 2,
+    "gate/test_units.py::test_every_long_test_belongs_to_a_unit_and_every_selector_has_a_test": 0,
     # Further configs, kinds and faults
     **whole_files("chaos", "database ha networks_of_nodes node_faults power_loss"),
     "chaos/test_chaos_command.py": 2,
@@ -80,6 +93,7 @@ MOVED = {
     "verdicts/test_simulation.py::test_an_actor_is_judged_even_if_it_is_not_selected": 0,
     "actors/kubelet/containerd/images/test_transfer_real.py::*[native*": 1,
     "e2e/test_policy_table.py::test_reachability_matches_the_model": 8,
+    "e2e/test_policy_table.py::test_egress_to_dns_and_the_api_server_needs_a_rule": 0,
     "fuzz/test_openapi.py::test_every_response_matches_its_schema": 1,
     "large/test_controllers.py::test_large_objects_do_not_block_controllers": 2,
     "large/test_controllers.py::test_large_template_with_many_replicas_does_not_block_controllers": 1,
