@@ -10,7 +10,6 @@ from pathlib import Path
 
 from tests.bench import results
 from tests.bench.figures import rounded
-from tests.bench.parts import PAGE_PARTS
 from tests.bench.results import Run
 from tests.support.pages import ROOT
 
@@ -24,10 +23,8 @@ HEADLINE_DIGITS = 2  # a third digit would be less than the variation between ru
 
 
 def median(run: Run, reference: str) -> float | None:
-    """Return None for a figure that the run did not reach. Raises KeyError for one that does not exist."""
+    """Return None for a figure that a failed part did not reach. Raises KeyError for one that does not exist."""
     part_name, _, figure = reference.partition(".")
-    if part_name in PAGE_PARTS.keys() - run.parts.keys():  # the part is newer than the run
-        return None
     part = run.parts[part_name]
     return statistics.median(part.samples[figure]) if part.is_complete or figure in part.samples else None
 

@@ -2,7 +2,6 @@
 
 import pytest
 
-from tests import releases
 from tests.bench import page, parts, results
 from tests.bench.results import PartResult, Run
 from tests.bench.run import open_run
@@ -52,7 +51,5 @@ def test_the_page_and_the_readme_show_the_recorded_run():
     for path, text in page.render(run).items():
         assert path.read_text() == text, "edit tests/bench/templates, and run `python -m tests.bench.page`"
     # An earlier release that fails at full size cannot be repaired.
-    unfinished = {name for name, part in run.parts.items() if not part.is_complete} - {"large-release"}
+    unfinished = {name for name in parts.PAGE_PARTS if not run.parts[name].is_complete} - {"large-release"}
     assert not unfinished, "run `tox -e bench -- --resume`"
-    if run.setup["release"] == releases.LATEST:  # a run from before the last release can lack the newer parts
-        assert run.parts.keys() >= parts.PAGE_PARTS.keys(), "run `tox -e bench`"
