@@ -17,6 +17,8 @@ def main() -> None:
         raise_open_files_limit()
     try:
         _run_command_line()
+    except KeyboardInterrupt:  # during the imports
+        sys.exit(exits.INTERRUPTED)
     except BrokenPipeError:  # as in `kubus logs x | head`
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())  # the flush at exit would fail again
         sys.stderr.close()

@@ -35,6 +35,14 @@ class LazyCommandGroup(click.Group):
         refuse_empty_values(command)
         return command
 
+    def invoke(self, ctx: click.Context) -> object:
+        try:
+            return super().invoke(ctx)
+        except KeyboardInterrupt:  # click would exit with the status of a failure
+            from kubus.cli.shared_options import fail
+
+            fail("interrupted", exits.INTERRUPTED)
+
     def get_help(self, ctx: click.Context) -> str:
         return format_help()
 

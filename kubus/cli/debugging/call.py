@@ -49,12 +49,13 @@ def command(actor: str, method: str | None, argument: str, data_dir: Path, timeo
         if method is None:
             _print_methods(cluster.methods(actor, timeout_s=timeout))
             return
-        indent = None if cluster.is_stream(actor, method) else 2
+        is_stream = cluster.is_stream(actor, method)
         try:
             for item in cluster.stream(actor, method, arguments, timeout_s=timeout):
-                echo_data(json.dumps(item, indent=indent, ensure_ascii=False))
+                echo_data(json.dumps(item, indent=None if is_stream else 2, ensure_ascii=False))
         except KeyboardInterrupt:
-            return
+            if not is_stream:  # Ctrl-C is the normal way to end a stream
+                raise
 
 
 def _print_methods(methods: list["MethodInfo"]) -> None:

@@ -177,8 +177,6 @@ def command(
         fail(str(error), exits.NOT_RUNNING)
     except NotSteady as error:
         fail(f"no faults were injected: {error}", exits.NOT_READY)
-    except KeyboardInterrupt:
-        fail("interrupted", exits.INTERRUPTED)
     if (history := values["history"]) is not None:
         text = found.export_history("edn" if history.suffix == ".edn" else "jsonl")
         print_or_write(text, history, _is_history, REPORT_FILE_MODE)

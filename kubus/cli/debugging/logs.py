@@ -45,7 +45,7 @@ def command(actor: str, data_dir: Path, follow: bool, tail: int | None) -> None:
 
     directory = data_dir.absolute() / "logs"
     names = log_names(directory)
-    with contextlib.suppress(KeyboardInterrupt):
+    with contextlib.suppress(KeyboardInterrupt) if follow else contextlib.nullcontext():
         if has_provider(data_dir) or (actor not in (*names, *map(role_of, names)) and lock_holder_pid(data_dir)):
             with connect_to_machines(data_dir) as cluster:
                 machine, name = with_machines(cluster, lambda machines: _locate_log(machines, actor))

@@ -138,6 +138,22 @@ def test_up_works_after_all_processes_are_killed(kubus):
     assert {row["health"] for row in kubus.status()["actors"]} == {"serving"}
 
 
+def test_ctrl_c_is_a_success_only_for_a_command_that_runs_until_then(kubus, monkeypatch):
+    def exit_status(*words: str) -> int:
+        return CliRunner().invoke(main.kubus, [*words, "--data-dir", str(kubus.data_dir)]).exit_code
+
+    def interrupt_output(*_, err=False, **__):
+        if not err:
+            raise KeyboardInterrupt
+
+    kubus.run("up", "--config", str(kubus.config), "--detach")
+    monkeypatch.setattr("click.echo", interrupt_output)
+    monkeypatch.setattr("kubus.cli.debugging.logs._print_lines", interrupt_output)
+    for words in (["status"], ["call", "supervisor", "supervisor.status"], ["logs", "state"]):
+        assert exit_status(*words) == exits.INTERRUPTED, words
+    assert exit_status("logs", "state", "--follow") == exits.OK
+
+
 def test_call_tap_logs_and_kubeconfig(kubus):
     kubus.run("up", "--config", str(kubus.config), "--detach")
     inspection = json.loads(kubus.run("call", "scheduler", "control.inspect").stdout)
