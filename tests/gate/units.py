@@ -186,14 +186,14 @@ SIMULATIONS = [
     *series(Unit("fixed-actors", 8, f"{ACTORS}::test_the_fixed_actor_passes", seeds=sim_seeds(10)), 10, required=0),
     rotating("planted-components", 14, SEEDS),
     rotating("planted-actors", 6, ACTORS),
-    Unit("planted-operators", 8, OPERATORS, workers=2, splits_files=True),
+    Unit("planted-operators", 8, OPERATORS, workers=3, splits_files=True),
     *(
         Unit(
             f"fixed-operators-{number}{group}",
             9,
             each(f"{OPERATORS}::test_fixed[round{number:02}-{{}}]", names),
             is_required=number == 1,
-            workers=2,
+            workers=3,
             splits_files=True,
         )
         for number in range(1, 21)
