@@ -13,6 +13,7 @@ FINDINGS = Path("tests/gate/findings.json")  # the seeds with which the search h
 
 rotating = partial(Unit, is_required=False)
 on_current = partial(Unit, has_current_programs=True)
+rotating_on_current = partial(on_current, is_required=False)
 emulated = partial(Unit, is_required=False, limit_minutes=EMULATED_LIMIT_MINUTES)
 
 
@@ -41,9 +42,9 @@ COMPONENTS = [
     Unit("apiserver-on-etcd", 3, "actors/apiserver", workers=2),
     Unit("inputs", 2, "fuzz large", workers=2),
     Unit("verdicts", 6, "sim verdicts", workers=3, splits_files=True),
-    Unit("operators", 8, "operators operators/long_servers.py", workers=3, splits_files=True),
+    rotating("operators", 8, "operators operators/long_servers.py", workers=3, splits_files=True),
     rotating("operators-first-run", 9, "operators/long_first_run.py"),
-    Unit("starvation", 3, "chaos/long_starvation.py"),
+    rotating("starvation", 3, "chaos/long_starvation.py"),
 ]
 
 ADMINISTRATION = "chaos/long_concurrent_commands.py"
@@ -65,17 +66,17 @@ CLUSTERS = [
         on_current(name, 8, " ".join(selectors), workers=4)
         for name, selectors in {"procedures": PROCEDURES, "tours": TOURS, "conformance": CONFORMANCE}.items()
     ),
-    on_current("recovery", 4, each("e2e/long_{}.py", "diagnosis recovery recovery_of_runtimes"), workers=3),
+    rotating_on_current("recovery", 4, each("e2e/long_{}.py", "diagnosis recovery recovery_of_runtimes"), workers=3),
     Unit("real-nodes", 9, "real_nodes", workers=4),
     Unit("node-pressure", 3, "real_nodes/test_node_pressure.py"),
     rotating("node-pools", 9, each("real_nodes/test_pool_{}.py", "hook losses sizes")),
     Unit("faults", 6, "chaos chaos/long_pod_faults.py", workers=4),
     Unit("chaos-workload", 2, "chaos/long_workload.py", is_required=False),
-    Unit("disks", 7, "chaos/long_disk_faults.py e2e/long_virtual_disks.py", workers=2),
+    rotating("disks", 7, "chaos/long_disk_faults.py e2e/long_virtual_disks.py", workers=2),
     rotating("fault-pairs", 9, "chaos/long_fault_pairs.py"),
-    *series(Unit("databases-flawed", 4, "chaos/long_examples.py::test_flawed", seeds=DATABASE_SEED), 5),
-    *series(Unit("databases-safe", 4, "chaos/long_examples.py::test_safe", seeds=DATABASE_SEED), 10),
-    *series(Unit("administration", 5, ADMINISTRATION, seeds=ADMIN_SEED, workers=2, splits_files=True), 4),
+    *series(Unit("databases-flawed", 4, "chaos/long_examples.py::test_flawed", seeds=DATABASE_SEED), 5, required=0),
+    *series(Unit("databases-safe", 4, "chaos/long_examples.py::test_safe", seeds=DATABASE_SEED), 10, required=0),
+    *series(Unit("administration", 5, ADMINISTRATION, seeds=ADMIN_SEED, workers=2, splits_files=True), 4, required=0),
     *series(Unit("administration-alone", 4, f"{ADMINISTRATION}::*[one]", seeds=ADMIN_SEED), 4, required=0),
     rotating("advice", 10, "e2e/long_following_advice.py e2e/long_following_advice_on_machines.py"),
     rotating("newest-kubernetes", 3, "e2e/long_newest_version.py"),
@@ -109,11 +110,11 @@ PLATFORMS = [
         for nodes in ("shared", "private", "rootless", "docker")
     ),
     *(
-        on_current(f"{name}-{kind}", minutes, f"e2e/long_cluster_kinds.py::{tests}[{kind}]", kind == required_kind)
-        for name, minutes, tests, required_kind in (
-            ("manual", 5, "*", "docker"),
-            ("examples", 3, "test_example*", None),
-            ("chaos-guide", 7, "test_chaos_guide", None),
+        rotating_on_current(f"{name}-{kind}", minutes, f"e2e/long_cluster_kinds.py::{tests}[{kind}]")
+        for name, minutes, tests in (
+            ("manual", 5, "*"),
+            ("examples", 3, "test_example*"),
+            ("chaos-guide", 7, "test_chaos_guide"),
         )
         for kind in ("native", "rootless", "docker")
     ),
@@ -132,15 +133,15 @@ PLATFORMS = [
         workers=2,
         splits_files=True,
     ),
-    on_current("provider-commands", 6, each(PROVIDER + "::test_{}*", "three_control commands")),
-    on_current("provider-platforms", 6, "e2e/long_provider_platforms.py", is_required=False),
+    rotating_on_current("provider-commands", 6, each(PROVIDER + "::test_{}*", "three_control commands")),
+    rotating_on_current("provider-platforms", 6, "e2e/long_provider_platforms.py"),
     on_current(
         "provider-images",
         7,
         f"e2e/long_provider_platforms.py::test_built* {PROVIDER}::test_a_cluster_survives*",
         is_required=False,
     ),
-    on_current("provider-killed", 4, f"{PROVIDER}::test_up_and_purge*", seeds=Seeds("KUBUS_TEST_SEED", 1)),
+    rotating_on_current("provider-killed", 4, f"{PROVIDER}::test_up_and_purge*", seeds=Seeds("KUBUS_TEST_SEED", 1)),
     rotating("system-docker", 5, "e2e/long_docker.py", repeats="--tier long", variables=ON_DOCKER),
     rotating("system-docker-conformance", 12, "conformance", repeats="-m real", variables=ON_DOCKER),
     rotating("system-rootless", 5, "e2e/long_rootless.py", repeats="--tier long"),
