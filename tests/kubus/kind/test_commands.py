@@ -174,7 +174,7 @@ def test_sigterm_stops_the_start_and_deletes_the_cluster(monkeypatch: pytest.Mon
         signal.pause()
 
     monkeypatch.setattr(kind_lifecycle, "_start", start)
-    kind("create cluster", 1)
+    kind("create cluster", 130)
     assert not clusters.exists("kind")
 
 
