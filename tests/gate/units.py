@@ -81,7 +81,7 @@ CLUSTERS = [
     rotating("advice", 10, "e2e/long_following_advice.py e2e/long_following_advice_on_machines.py"),
     rotating("newest-kubernetes", 3, "e2e/long_newest_version.py"),
     rotating("scripts", 3, "python/long_scripts.py"),
-    Unit("postgresql", 11, "postgresql/long_postgresql.py"),
+    rotating("postgresql", 11, "postgresql/long_postgresql.py"),
     rotating("postgresql-partition", 5, "postgresql/long_partition.py"),
     Unit("apps", 7, each("apps/long_{}.py", "coredns helm kind_action opentelemetry opentofu prometheus tilt traefik")),
 ]
