@@ -17,7 +17,6 @@ PROCEDURES = {
     "e2e/test_fork.py::test_a_copy_with_containers_outlives_the_original": 0,
     "e2e/test_snapshot.py::test_a_snapshot_by_etcdctl_holds_the_objects_and_no_keys": 0,
     "e2e/test_snapshot.py::test_snapshot_of_one_member_restores_several": 0,
-    "e2e/test_docker.py::test_containerd_imports_from_docker_and_from_pipes": 0,
     "e2e/test_explore.py::test_a_correct_operator_passes_in_pytest": 0,
     "chaos/test_concurrent_commands.py": 0,
     "operators/test_guide.py::test_ordinary_tests_pass_despite_the_bug": 0,
