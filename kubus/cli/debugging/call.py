@@ -13,6 +13,16 @@ from kubus.cluster import exits
 if TYPE_CHECKING:
     from kubus.cluster.client.method_calls import MethodInfo
 
+# Unless they follow a log, these streams end by themselves, so Ctrl-C leaves their work or their output incomplete.
+FINITE_STREAMS = {
+    "api.wait_for_access",
+    "kubelet.logs",
+    "state.save",
+    "supervisor.advance_time",
+    "supervisor.log",
+    "supervisor.settle",
+}
+
 
 @click.command("call")
 @click.argument("actor", type=ACTOR_NAME)
@@ -35,7 +45,7 @@ def command(actor: str, method: str | None, argument: str, data_dir: Path, timeo
     kubus call kubelet@w1 control.failpoint '{"name": "kubelet.status-written", "action": "crash"}'
 
     In the JSON, write a binary value as a string or as {"base64": "..."}. A streaming method prints one item per line
-    until you press Ctrl-C.
+    until it ends or you press Ctrl-C.
     """
     try:
         arguments = json.loads(argument)
@@ -54,7 +64,8 @@ def command(actor: str, method: str | None, argument: str, data_dir: Path, timeo
             for item in cluster.stream(actor, method, arguments, timeout_s=timeout):
                 echo_data(json.dumps(item, indent=None if is_stream else 2, ensure_ascii=False))
         except KeyboardInterrupt:
-            if not is_stream:  # Ctrl-C is the normal way to end a stream
+            is_finite = not FINITE_STREAMS.isdisjoint((method, f"{actor.partition('@')[0]}.{method}"))
+            if not is_stream or (is_finite and not arguments.get("follow")):
                 raise
 
 

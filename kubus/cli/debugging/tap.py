@@ -10,6 +10,8 @@ import click
 
 from kubus.cli.shared_options import data_dir_option, echo, echo_data
 
+BUILT_IN_TOPICS = ("apiserver.requests", "state.commits", "supervisor.lifecycle")
+
 
 @click.command("tap")
 @click.argument("topic", default="")
@@ -26,14 +28,29 @@ def command(topic: str, data_dir: Path) -> None:
     hides_heartbeats = not topic and sys.stdout.isatty()  # a program may rely on all events
     # Ctrl-C is the normal way to exit.
     with contextlib.suppress(KeyboardInterrupt), connect_to_machines(data_dir) as cluster:
-        for each in with_machines(cluster, lambda machines: machines.survey()):
+        survey = with_machines(cluster, lambda machines: machines.survey())
+        for each in survey:
             if each.status is None:
                 echo(f"Warning: no events from the machine of {each.machine.name}: {each.reason}", err=True)
+        roles = {actor.role for each in survey if each.status for actor in each.status.actors}
+        if warning := describe_unknown_topic(topic, roles):
+            echo_data(warning, err=True)
         for hint in cluster.tap(topic):
             if hides_heartbeats and not hint.gap and is_heartbeat(hint.topic, hint.body):
                 continue
             line = {"topic": hint.topic, "sender": hint.sender, "sequence": hint.sequence, "gap": hint.gap}
             echo_data(json.dumps({**line, "body": hint.body}, default=repr))
+
+
+def describe_unknown_topic(topic: str, roles: set[str]) -> str:
+    """Return a warning, or "". It is no error, because a machine with another custom actor can start later."""
+    from kubus.cluster.up.node_checks import RESERVED_ROLES
+
+    custom_prefixes = tuple(f"{role}." for role in sorted(roles - RESERVED_ROLES))
+    if topic.startswith(custom_prefixes) or any(each.startswith(topic) for each in BUILT_IN_TOPICS + custom_prefixes):
+        return ""
+    topics = ", ".join([*BUILT_IN_TOPICS, *(f"{prefix}TOPIC" for prefix in custom_prefixes)])
+    return f"Warning: no topic starts with {topic!r}; the topics are {topics}"
 
 
 def is_heartbeat(topic: str, body: Any) -> bool:

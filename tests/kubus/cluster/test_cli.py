@@ -17,6 +17,7 @@ from click.testing import CliRunner
 from cryptography import x509
 
 from kubus.cli import main, overview
+from kubus.cli.debugging.tap import describe_unknown_topic
 from kubus.cluster import exits
 from kubus.cluster.up.control_plane_user import DEFAULT_USER_ID
 from tests.kubus.cluster.command_runner import HERE, Kubus
@@ -152,6 +153,17 @@ def test_ctrl_c_is_a_success_only_for_a_command_that_runs_until_then(kubus, monk
     for words in (["status"], ["call", "supervisor", "supervisor.status"], ["logs", "state"]):
         assert exit_status(*words) == exits.INTERRUPTED, words
     assert exit_status("logs", "state", "--follow") == exits.OK
+    for method in ("log", "supervisor.log"):
+        assert exit_status("call", "supervisor", method, '{"name": "state@m1"}') == exits.INTERRUPTED
+        assert exit_status("call", "supervisor", method, '{"name": "state@m1", "follow": true}') == exits.OK
+
+
+def test_tap_warns_about_a_topic_that_no_actor_publishes():
+    roles = {"state", "kubelet", "containerd", "greeter"}
+    for topic in ("", "sup", "state.commits", "greet", "greeter.anything"):
+        assert describe_unknown_topic(topic, roles) == ""
+    for topic in ("lifecycle", "state.comits", "state.*", "kubelet", "greeters"):
+        assert describe_unknown_topic(topic, roles).endswith("supervisor.lifecycle, greeter.TOPIC")
 
 
 def test_call_tap_logs_and_kubeconfig(kubus):
