@@ -252,7 +252,7 @@ def require_running_cluster(data_dir: Path) -> tuple[Path, int]:
     data_dir = Path(os.path.abspath(data_dir))
     pid = lock_holder_pid(data_dir)
     if not pid:
-        fail(f"no Kubus cluster is running in {data_dir}; run `kubus up` to start one", exits.NOT_RUNNING)
+        fail(named_clusters.describe_not_running(data_dir), exits.NOT_RUNNING)
     return find_run_dir(data_dir), pid
 
 
@@ -260,4 +260,6 @@ def require_recorded_config(data_dir: Path) -> "ClusterConfig":
     """Return the config that the cluster last ran with. Exit if it never ran."""
     from kubus.cluster.up.records import config_if_started
 
-    return config_if_started(data_dir) or fail(f"no cluster has run on {data_dir}", exits.NOT_RUNNING)
+    if config := config_if_started(data_dir):
+        return config
+    fail(f"no cluster has run on {data_dir}{named_clusters.describe_unknown_name(data_dir)}", exits.NOT_RUNNING)

@@ -54,6 +54,18 @@ def find_clusters() -> dict[str, Path]:
     return {name: path for name, path in candidates.items() if is_data_dir(path)}
 
 
+def describe_unknown_name(data_dir: Path) -> str:
+    """Return the end of an error message if the selected name may be a mistyped one, or an empty string."""
+    if (name := cluster_name(data_dir)) and not os.path.exists(data_dir) and (others := find_clusters()):
+        return f"; there is no cluster named {name}, only: {', '.join(others)}"
+    return ""
+
+
+def describe_not_running(data_dir: Path) -> str:
+    advice = describe_unknown_name(data_dir) or "; run `kubus up` to start one"
+    return f"no Kubus cluster is running in {data_dir}{advice}"
+
+
 def create_clusters_directory(data_dir: Path) -> None:
     """Create the parent of a named cluster's data directory, so that the control-plane user can traverse it.
 

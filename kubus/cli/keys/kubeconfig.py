@@ -15,6 +15,7 @@ from kubus.cli.shared_options import (
     require_recorded_config,
 )
 from kubus.cluster import exits
+from kubus.cluster.named_clusters import describe_unknown_name
 from kubus.runtime.system.output_files import ForeignFileError, own_file_predicate_by_content, write_output_file
 
 
@@ -43,7 +44,8 @@ def command(
     try:
         text = _without_user_added_entries(path.read_text(errors="replace"), data_dir.absolute())
     except FileNotFoundError:
-        fail(f"{path} does not exist yet; run `kubus up` to create it", exits.NOT_RUNNING)
+        advice = describe_unknown_name(data_dir) or "; run `kubus up` to create it"
+        fail(f"{path} does not exist yet{advice}", exits.NOT_RUNNING)
     except OSError as error:
         fail(f"{path}: {error.strerror}")
     if user:

@@ -24,7 +24,12 @@ from kubus.cli.shared_options import (
     join_cluster_namespaces,
 )
 from kubus.cluster import exits
-from kubus.cluster.named_clusters import SELECTING_VARIABLES, cluster_name, remove_clusters_directory_if_empty
+from kubus.cluster.named_clusters import (
+    SELECTING_VARIABLES,
+    cluster_name,
+    describe_unknown_name,
+    remove_clusters_directory_if_empty,
+)
 from kubus.runtime.names import NodeName
 from kubus.runtime.supervisor.datadir import has_provider, lock_holder_pid
 from kubus.runtime.system.ownership import LOCK_FILE, is_being_purged, is_data_dir
@@ -174,7 +179,7 @@ def _stop_cluster(data_dir: Path, timeout_s: float) -> None:
     elif pid := lock_holder_pid(data_dir):
         _stop_supervisor(data_dir, pid, timeout_s)
     else:
-        fail(f"no Kubus cluster is running in {data_dir}", exits.NOT_RUNNING)
+        fail(f"no Kubus cluster is running in {data_dir}{describe_unknown_name(data_dir)}", exits.NOT_RUNNING)
 
 
 def check_lock_is_own(data_dir: Path) -> None:

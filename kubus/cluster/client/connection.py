@@ -43,7 +43,7 @@ from kubus.cluster.client.method_calls import (
 from kubus.cluster.client.pool import ConnectionPool
 from kubus.cluster.client.targets import OMITTED, Omitted, parse_target
 from kubus.cluster.client.time_limits import requests_within, with_deadline
-from kubus.cluster.named_clusters import DEFAULT_NAME, address_cluster, data_dir_for
+from kubus.cluster.named_clusters import DEFAULT_NAME, address_cluster, data_dir_for, describe_not_running
 from kubus.runtime.objects import ObjectT, ResourceName
 from kubus.runtime.supervisor.datadir import has_provider, lock_holder_pid
 from kubus.runtime.supervisor.messages import SUPERVISOR_NAME, ChildStatus, Status, StatusRequest
@@ -360,7 +360,7 @@ class AsyncConnection:
 @contextmanager
 def open_run_dir(data_dir: Path) -> Iterator[Path]:
     """Provide the directory with a running cluster's sockets. Raises NotRunning."""
-    message = f"no Kubus cluster is running in {data_dir}; run `kubus up` to start one"
+    message = describe_not_running(data_dir)
     if has_provider(data_dir):
         with fork_lock:
             from kubus.cluster.provider.docker import ProviderError

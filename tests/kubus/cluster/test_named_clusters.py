@@ -80,6 +80,21 @@ def test_name_and_data_dir_exclude_each_other():
         kubus.connect(name="dev")
 
 
+@pytest.mark.parametrize("words", ["status", "down", "tap", "kubeconfig", "call state", "kill state"])
+def test_a_mistyped_name_gets_the_existing_names_and_no_advice_to_start_it(words):
+    def error_for(name: str) -> str:
+        result = CliRunner().invoke(kubus_command, [*words.split(), "--name", name])
+        assert result.exit_code == 3, result.output
+        return result.output
+
+    data_dir_for("dev").mkdir(parents=True)
+    (data_dir_for("dev") / "kubus-data-dir").touch()
+    assert error_for("dve").endswith("there is no cluster named dve, only: dev\n")
+    assert "no cluster named" not in error_for("dev")
+    with pytest.raises(kubus.NotRunning, match="only: dev"):
+        kubus.connect(name="dve")
+
+
 def test_every_command_with_a_data_directory_accepts_a_name():
     helps = [CliRunner().invoke(kubus_command, [*words.split(), "--help"]).output for words in commands()]
     assert sum("--name NAME" in text for text in helps) > 30
