@@ -3,25 +3,25 @@
 from functools import partial
 from pathlib import Path
 
-from tests.support.cluster import Cluster
 from tests.support.pages import examples, session
 from tests.support.polling import eventually
 from tests.support.ports import own_ports
-from tests.support.terminal import Terminal
+from tests.support.terminal import Machine, Terminal
 
 
 def test_commands_print_the_output_on_the_page(tmp_path: Path):
     steps = [step for block in examples("tutorial.md") for step in session(block)]
-    cluster = Cluster(real=False)
+    machine = Machine(real=False)
+    machine.data_dir.chmod(0o755)  # the control plane runs as another user
     try:
-        terminal = Terminal(cluster, tmp_path)
+        terminal = Terminal(machine, tmp_path)
         for command, shown in steps:
             port = f" --port {own_ports()[0]}" if "--config" in command else ""  # the default port may be in use
             check = partial(terminal.check_output, command + port, shown)
-            if command == "kubus status":  # the LEADER column shows "-" for an actor that responds late
+            if command.startswith("kubus status"):  # the LEADER column shows "-" for an actor that responds late
                 eventually(check, "the status shows the leaders")
             else:
                 check()
     finally:
-        cluster.purge()
-        cluster.forget()
+        machine.kubus("down", "--purge", "--name", "tutorial")
+        machine.forget()
