@@ -26,7 +26,7 @@ from kubus.chaos.faults import (
 from kubus.chaos.observations import Outcome
 from kubus.chaos.plan import ScheduledFault
 from tests.conftest import brought_up
-from tests.kubus.dashboard.browser import arrow, check_geometry, opened, served
+from tests.kubus.dashboard.browser import arrow, check_geometry, opened, quiet_network, served
 from tests.support.cluster import Cluster
 from tests.support.polling import eventually
 from tests.support.real_tier import need_real
@@ -189,7 +189,7 @@ def test_policies_hold_under_random_network_faults(seed: int, torn: Cluster, mar
 
 
 def test_dashboard_button_partitions_and_reconnects_a_node(torn: Cluster, marks: Path):
-    with served(torn) as (address, server), opened(address) as page:
+    with quiet_network(), served(torn) as (address, server), opened(address) as page:
         page.locator('[data-node="w1"]').get_by_text("ready", exact=True).wait_for()
         for client in ("kubelet@w1", "proxy@w1", "kubelet@w2", "proxy@w2"):
             arrow(page, client, "apiserver@m1").wait_for()

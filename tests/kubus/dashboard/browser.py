@@ -15,6 +15,7 @@ from kubus.dashboard.sequence import sequence_diagram
 from kubus.dashboard.server import DashboardServer
 from kubus.dashboard.state import DashboardState
 from kubus.tracing.model import Trace
+from tests.actors.kubelet.containerd.node import own_network
 from tests.support.cluster import Cluster
 from tests.support.real_tier import need_program
 
@@ -76,6 +77,14 @@ MEASURE_SEQUENCE = """() => {
     return [lifelineAt(arrow.matches(".self") ? head : tail), lifelineAt(head), isWhole && isInside];
   });
 }"""
+
+
+@contextmanager
+def quiet_network() -> Iterator[None]:
+    """Isolate the dashboard and Chromium, which aborts its requests when an address of its namespace changes."""
+    need_program("chromium")  # the installation needs the machine's network
+    with own_network():
+        yield
 
 
 @contextmanager

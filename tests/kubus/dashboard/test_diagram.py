@@ -9,9 +9,15 @@ import pytest
 from kubus.dashboard.rows import PodRow
 from kubus.dashboard.state import DashboardState
 from kubus.tracing.model import Span, Trace
-from tests.actors.kubelet.containerd.node import own_network
-from tests.kubus.dashboard.browser import arrow, check_geometry, check_with_axe, opened, sequence_arrows, shown
-from tests.support.real_tier import need_program
+from tests.kubus.dashboard.browser import (
+    arrow,
+    check_geometry,
+    check_with_axe,
+    opened,
+    quiet_network,
+    sequence_arrows,
+    shown,
+)
 
 CONTROL_PLANE_ROLES = ("state", "apiserver", "scheduler", "controller-manager")
 WORKER_ROLES = ("kubelet", "proxy", "dns", "containerd")
@@ -80,9 +86,7 @@ def cluster_rows(control_plane, workers, pods, simulated=0):
 
 @pytest.fixture(scope="module")
 def page():
-    need_program("chromium")
-    # Chromium aborts its requests when any address of its network namespace changes.
-    with own_network(), shown(DashboardState(), TRACE) as (address, put), opened(address) as page:
+    with quiet_network(), shown(DashboardState(), TRACE) as (address, put), opened(address) as page:
         page.put, page.rows = put, {}
         yield page
 

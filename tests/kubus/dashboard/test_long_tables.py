@@ -4,9 +4,7 @@ import pytest
 
 from kubus.dashboard.rows import PodRow
 from kubus.dashboard.state import DashboardState
-from tests.actors.kubelet.containerd.node import own_network
-from tests.kubus.dashboard.browser import check_with_axe, opened, shown
-from tests.support.real_tier import need_program
+from tests.kubus.dashboard.browser import check_with_axe, opened, quiet_network, shown
 
 PODS, NODES = 10_000, 100
 ACTOR = {"node": "m1", "role": "scheduler", "pid": 1, "health": "serving", "leader": True, "restarts": 0}
@@ -32,9 +30,7 @@ def board():
 
 @pytest.fixture(scope="module")
 def page(board):
-    need_program("chromium")
-    # Chromium aborts its requests when any address of its network namespace changes.
-    with own_network(), shown(board) as (address, put), opened(f"{address}#tables-view") as page:
+    with quiet_network(), shown(board) as (address, put), opened(f"{address}#tables-view") as page:
         page.put = put
         yield page
 

@@ -13,11 +13,17 @@ from kubus.chaos.plan import ScheduledFault
 from kubus.chaos.pod_faults import hold
 from kubus.chaos.timeline import Timeline
 from kubus.chaos.verdict import evaluate_timeline
-from tests.actors.kubelet.containerd.node import own_network
 from tests.kubus.chaos.timelines import timeline_with_loss
-from tests.kubus.dashboard.browser import arrow, check_geometry, check_with_axe, opened, sequence_arrows, served
+from tests.kubus.dashboard.browser import (
+    arrow,
+    check_geometry,
+    check_with_axe,
+    opened,
+    quiet_network,
+    sequence_arrows,
+    served,
+)
 from tests.support.cluster import SIMULATED_CONFIG, Cluster
-from tests.support.real_tier import need_program
 
 ODD = "<img src=x onerror=alert(1)>"
 CUSTOM_ACTOR = f"""
@@ -54,9 +60,7 @@ pytestmark = pytest.mark.real
 
 @pytest.fixture(scope="module")
 def network():
-    need_program("chromium")
-    # Chromium aborts its requests when any address of its network namespace changes.
-    with own_network():
+    with quiet_network():
         yield
 
 
