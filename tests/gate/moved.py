@@ -12,7 +12,7 @@ def whole_files(directory: str, names: str) -> dict[str, int]:
 # Further procedures with commands that other tests of CI run.
 PROCEDURES = {
     **whole_files("e2e", "changed_config damage disaster_recovery machines machines_page_containers moved_data_dir"),
-    **whole_files("e2e", "sandbox_check state_inventory"),
+    **whole_files("e2e", "sandbox_check start_manifests state_inventory"),
     "e2e/test_backup_page.py::test_backup_and_restore_on_one_machine": 0,
     "e2e/test_fork.py::test_a_copy_with_containers_outlives_the_original": 0,
     "e2e/test_snapshot.py::test_a_snapshot_by_etcdctl_holds_the_objects_and_no_keys": 0,
@@ -26,8 +26,8 @@ PROCEDURES = {
 
 # The tour and the guides on further kinds of cluster.
 TOURS = {
-    **whole_files("e2e", "host_access images_page inside_container named_clusters node_networks node_pools"),
-    **whole_files("e2e", "node_settings registries_page simulation_page typed_examples"),
+    **whole_files("e2e", "guide_output host_access images_page inside_container named_clusters node_networks"),
+    **whole_files("e2e", "node_pools node_settings registries_page simulation_page tutorial typed_examples"),
     "e2e/test_rootless.py": 0,
     "repository/test_macos_types.py": 0,
     "e2e/test_imitated_macos.py::test_the_pytest_plugin_explores_an_operator": 0,
@@ -70,8 +70,11 @@ MOVED = {
     "kubus/cluster/test_wrong_values.py": 0,
     "kubus/simulation/test_seeds.py::test_a_seed_gives_the_same_trace_in_two_processes": 0,
     "sim/test_chaos.py::test_the_same_seed_gives_the_same_faults_at_the_same_moments": 0,
+    "sim/test_chaos.py::test_injected_bug_is_found_by_faults_of_its_actor_and_reduced_to_one": 0,
     "sim/test_raft_crashing.py": 0,
+    **whole_files("fuzz", "objects patches"),
     # Large inputs
+    "actors/kubelet/node/test_many_nodes.py": 0,
     "actors/apiserver/customresources/test_many.py": 0,
     "actors/state/group/test_group.py::test_a_member_that_was_away_for_long_is_given_a_snapshot": 0,
     "actors/state/test_state_actor.py::test_an_answer_too_large_for_the_bus_is_refused_and_pages_are_served": 0,
@@ -82,10 +85,12 @@ MOVED = {
     # Tests of the gate's own tools
     "differential/scenarios/test_scenarios.py::test_planted_difference_is_found_and_shrunk_to_its_cause": 0,
     "gate/test_gate.py": 2,
-    "gate/test_units.py::test_every_long_test_belongs_to_a_unit_and_every_selector_has_a_test": 0,
+    "repository/test_tiers.py::test_the_spare_worker_runs_only_fast_tests": 0,
     # Further configs, kinds and faults
-    **whole_files("chaos", "database ha networks_of_nodes node_faults power_loss"),
-    "chaos/test_chaos_command.py": 2,
+    **whole_files("chaos", "chaos_command database ha networks_of_nodes node_faults power_loss"),
+    "actors/state/group/test_group.py": 4,
+    "repository/test_wheel.py::test_a_zip_archive_builds_the_installed_wheel": 0,
+    "python/test_wait.py::test_a_deployment_that_cannot_start_fails_with_its_last_output": 0,
     "actors/state/group/test_repaired_log.py": 1,
     "envtest/test_contract.py": 1,
     "kubus/dashboard/test_diagram.py": 0,
@@ -100,4 +105,8 @@ MOVED = {
     "verdicts/test_chaos.py::test_only_a_working_actor_passes_a_replay": 1,
     # Another test opens the data directory of each format.
     "e2e/test_earlier_data.py::test_a_stopped_data_directory_is_saved_with_its_volumes_before_its_first_start": 1,
+    "python/test_confined_actors.py::test_an_earlier_data_directory_keeps_root_until_the_config_sets_a_user": 0,
+    # Further snapshots of format 3
+    "e2e/test_earlier_data.py::test_a_pod_finds_its_volume_and_its_secret[469f5f8d-full.snapshot]": 0,
+    "e2e/test_earlier_data.py::test_a_pod_finds_its_volume_and_its_secret[e21d5a05-full.snapshot]": 0,
 }

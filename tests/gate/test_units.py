@@ -25,6 +25,7 @@ def units(monkeypatch):
 @pytest.mark.timeout(600)
 def test_every_long_test_belongs_to_a_unit_and_every_selector_has_a_test(units):
     command = [sys.executable, "-m", "pytest", "--collect-only", "--quiet", "--tier=long"]
+    command += ["--disable-plugin-autoload", "-p", "timeout"]  # for speed, as in tox.ini
     tests = re.findall(r"^tests/\S+::.*", subprocess.check_output(command, text=True), re.M)
     owned = {test: owners(test, units.values()) for test in tests}
     assert [test for test, names in owned.items() if not names] == []
