@@ -93,7 +93,8 @@ def print_status(units: list[Unit]) -> set[str]:
         print("  ".join(map(str.ljust, cells, widths)).rstrip())
     states = Counter(cells[1] for cells in rows[1:])
     minutes = sum(record.expected_s(unit, results.get(unit.name)) for unit in units) / 60
-    print(", ".join(f"{count} {state}" for state, count in states.items()) + f"; about {minutes:.0f} minutes in all.")
+    summary = ", ".join(f"{count} {state}" for state, count in states.items())
+    print(f"{summary}; a run in which all pass takes about {minutes:.1f} minutes.")
     if not keys:
         print("The checkout has uncommitted changes, so no result is current.")
     return set(states)

@@ -119,7 +119,7 @@ def _judge(unit: Unit, status: int | None, report_file: Path, seconds: float) ->
         outcome="timed out" if status is None else "failed" if failures else "passed",
         seconds=round(seconds, 1),
         passed_tests=None if unit.command else passed,
-        failures=failures,
+        failures=list(dict.fromkeys(failures)),  # each worker reports the faults of the collection
         skips=skips,
         excuses=dict(excuses),
         ended=datetime.now(UTC).isoformat(timespec="seconds"),

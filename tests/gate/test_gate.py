@@ -139,6 +139,16 @@ def test_skips_and_excuses_are_recorded_and_limited():
     assert recorded("excuses") == {"listed": {"retries": 2}, "unlisted": {}, "excessive": {"retries": 3}}
 
 
+def test_a_parallel_unit_names_each_failure_once():
+    define(
+        "Unit('a', 1, 'long_crash.py long_skip.py', workers=2)",
+        crash="os._exit(0)",
+        skip="pass\npytest.importorskip('absent')",
+    )
+    gate(status=1)
+    assert recorded("failures") == {"a": ["unlisted skip: tests/long_skip.py", "tests/long_crash.py::test_it"]}
+
+
 def test_a_budget_goes_to_the_failed_and_then_the_oldest_units_that_fit():
     define(
         "Unit('passed', 1, command='true'), rotating('new', 2, command='true'), Unit('large', 11, command='true'),"

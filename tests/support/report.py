@@ -47,6 +47,8 @@ def pytest_collectreport(report: pytest.CollectReport) -> None:
 
 
 def pytest_runtest_logreport(report: pytest.TestReport) -> None:
+    if report.when not in ("setup", "call", "teardown"):  # pytest-xdist's report of a worker that has crashed
+        _append_test([report], 0)
     if not _file or hasattr(report, "node"):  # a worker has reported it already
         return
     _phases.setdefault(report.nodeid, []).append(report)
