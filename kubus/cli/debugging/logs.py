@@ -13,6 +13,7 @@ import click
 
 from kubus.cli.parameter_types import ACTOR_NAME
 from kubus.cli.shared_options import data_dir_option, fail
+from kubus.cluster.named_clusters import describe_unknown_name
 from kubus.runtime.printable import printable
 from kubus.runtime.supervisor.datadir import has_provider, lock_holder_pid
 
@@ -54,7 +55,7 @@ def command(actor: str, data_dir: Path, follow: bool, tail: int | None) -> None:
             path = (directory / f"{find_actor(names, actor)}.log").resolve()
             asyncio.run(_print_log(read_log(path, tail, follow=follow)))
         else:
-            fail(f"no logs in {directory}")
+            fail(f"no logs in {directory}{describe_unknown_name(data_dir)}")
 
 
 async def _locate_log(machines: "Machines", actor: str) -> tuple["Machine", str]:

@@ -232,7 +232,7 @@ def _print_plan(data_dir: Path, node: NodeName | None, *, keeps_files: bool) -> 
         steps += purge.describe_plan(scopes)
         kept = node_data(data_dir, node) if node and keeps_files else {}
         lost = [row for row in irreplaceable_paths(data_dir, node) if row[0] not in kept]
-    echo_data("\n  ".join(["A purge would:", *steps]) if steps else f"Nothing to purge: {data_dir} does not exist.")
+    echo_data("\n  ".join(["A purge would:", *steps]) if steps else _describe_nothing_to_purge(data_dir))
     if lost:
         echo_data("\n  ".join(["These files cannot be recreated:", *format_table(lost)]))
     echo("Nothing was changed.")
@@ -356,12 +356,16 @@ def _stop_rootless_namespaces(data_dir: Path) -> bool:
         return namespaces.stop(data_dir)
 
 
+def _describe_nothing_to_purge(data_dir: Path) -> str:
+    return f"Nothing to purge: {data_dir} does not exist{describe_unknown_name(data_dir)}."
+
+
 def _purge_data_dir(data_dir: Path, *, had_namespaces: bool) -> None:
     from kubus.cluster.machine.disks import mount_points, user_disk_mounts
     from kubus.cluster.purge import purge
 
     if not had_namespaces and not data_dir.exists() and not purge.describe_plan(purge.cluster_scopes(data_dir)):
-        echo(f"Nothing to purge: {data_dir} does not exist.")
+        echo(_describe_nothing_to_purge(data_dir))
         return
     with exit_on_error(purge.PurgeError):
         failures = purge.purge_data_dir(data_dir)

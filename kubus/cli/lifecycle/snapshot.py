@@ -22,6 +22,7 @@ from kubus.cli.shared_options import (
 )
 from kubus.cli.snapshot_contents import print_contents
 from kubus.cluster import exits
+from kubus.cluster.named_clusters import describe_unknown_name
 
 if TYPE_CHECKING:
     from kubus.api.config import ClusterConfig
@@ -202,9 +203,8 @@ def _load_recorded_config(data_dir: Path) -> "ClusterConfig":
     except (msgspec.MsgspecError, OSError) as error:
         fail(f"cannot read {data_dir / CONFIG_RECORD}: {error}")
     if config is None:
-        fail(
-            f"no Kubus cluster is running in {data_dir}, and the directory holds no stopped cluster", exits.NOT_RUNNING
-        )
+        detail = describe_unknown_name(data_dir) or ", and the directory holds no stopped cluster"
+        fail(f"no Kubus cluster is running in {data_dir}{detail}", exits.NOT_RUNNING)
     return config
 
 

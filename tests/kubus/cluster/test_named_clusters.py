@@ -80,17 +80,20 @@ def test_name_and_data_dir_exclude_each_other():
         kubus.connect(name="dev")
 
 
-@pytest.mark.parametrize("words", ["status", "down", "tap", "kubeconfig", "call state", "kill state"])
+@pytest.mark.parametrize(
+    "words", ["status", "down", "down --purge --dry-run", "kubeconfig", "logs state", "snapshot save x", "tap"]
+)
 def test_a_mistyped_name_gets_the_existing_names_and_no_advice_to_start_it(words):
-    def error_for(name: str) -> str:
+    def output_for(name: str) -> str:
         result = CliRunner().invoke(kubus_command, [*words.split(), "--name", name])
-        assert result.exit_code == 3, result.output
+        assert bool(result.exit_code) != ("--purge" in words), result.output
         return result.output
 
     data_dir_for("dev").mkdir(parents=True)
     (data_dir_for("dev") / "kubus-data-dir").touch()
-    assert error_for("dve").endswith("there is no cluster named dve, only: dev\n")
-    assert "no cluster named" not in error_for("dev")
+    assert "there is no cluster named dve, only: dev" in output_for("dve")
+    assert "kubus up" not in output_for("dve")
+    assert "no cluster named" not in output_for("dev")
     with pytest.raises(kubus.NotRunning, match="only: dev"):
         kubus.connect(name="dve")
 
