@@ -13,7 +13,6 @@ from kubus.cli.parameter_types import NODE_NAME, PathType
 from kubus.cli.shared_options import (
     choose_runtime,
     data_dir_option,
-    default_data_dir,
     echo,
     exit_on_error,
     fail,
@@ -364,7 +363,6 @@ def _print_restore_summary(plan: "RestorePlan") -> None:
     ):
         echo("A Pod does not start while the data of its volume is missing. To continue with an empty volume:")
         echo(f"  kubectl annotate pvc NAME {ACCEPT_DATA_LOSS}=true")
-    where = "" if data_dir == default_data_dir() else f" --data-dir {data_dir}"
     is_member = any(f"state@{node}" in plan.members for node in plan.nodes)
     joining = f" --bundle FILE{' --join' if is_member else ''}" if plan.volumes_only else ""
-    echo(f"Start it with `kubus up{joining}{where}`.")
+    echo(f"Start it with `kubus up{joining}`.")
