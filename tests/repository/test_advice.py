@@ -89,7 +89,7 @@ FOLLOWED = {
     ],
     f"{ONE_MACHINE}::test_a_damaged_data_directory_is_restored_from_a_copy": [
         "state/wal/damage.py:RESTORE_ADVICE",
-        "cli/shared_options.py:require_running_cluster",
+        "cluster/named_clusters.py:describe_not_running",
     ],
     f"{ONE_MACHINE}::test_a_second_start_points_to_the_running_cluster": ["cluster/up/bringup.py:_lock_data_dir"],
     f"{ONE_MACHINE}::test_encryption_is_enabled_before_a_rotation": [
@@ -253,7 +253,6 @@ NOT_FOLLOWED = [
     "cluster/client/machines.py:locate",
     "cluster/client/causes.py:_describe",
     "cluster/client/connection.py:_with_cause",
-    "cluster/client/connection.py:open_run_dir",
     "cli/keys/kubeconfig.py:_without_user_added_entries",
     "cli/nodes/bundle.py:introduce",
     "cluster/purge/purge.py:_check_is_stopped",
