@@ -147,9 +147,10 @@ def no_pod_leaves_anything(request: pytest.FixtureRequest) -> Iterator[None]:
 def pytest_collection(session: pytest.Session) -> None:
     """Start each worker's collection at a different file, so that each file is compiled only once."""
     worker = getattr(session.config, "workerinput", None)
+    if worker or session.config.option.collectonly:
+        gc.disable()  # until the collection ends, which has little garbage and would spend a third of its time in GC
     if worker is None:
         return
-    gc.disable()  # until test collection ends, which creates little garbage and would spend a third of its time in GC
     paths = [Path(argument.partition("::")[0]).resolve() for argument in session.config.args]
     files = sorted({file for path in paths for file in (path.rglob("test_*.py") if path.is_dir() else [path])})
     files = [

@@ -45,7 +45,8 @@ CONFORMANCE = {
     "actors/kubelet/pods/config/test_static_real.py": 0,
     "actors/kubelet/pods/kuberuntime/test_endings_real.py": 0,
     "actors/kubelet/stats/test_usage_real.py": 0,
-    **whole_files("conformance/control_plane", "lives objects workloads"),
+    **whole_files("conformance/control_plane", "cron_jobs daemon_sets garbage jobs lives objects scheduling"),
+    **whole_files("conformance/control_plane", "services workloads"),
     **whole_files("e2e", "admission aggregation attach_and_copy custom_resources dns etcdctl kubectl_apply"),
     **whole_files("e2e", "kubectl_nodes kubectl_objects kubectl_views manifests network_policies overload"),
     **whole_files("e2e", "auth bad_input python_client server_side_apply streams"),
@@ -72,6 +73,8 @@ MOVED = {
     "sim/test_chaos.py::test_the_same_seed_gives_the_same_faults_at_the_same_moments": 0,
     "sim/test_chaos.py::test_injected_bug_is_found_by_faults_of_its_actor_and_reduced_to_one": 0,
     "sim/test_raft_crashing.py": 0,
+    "actors/controller_manager/test_convergence.py": 0,
+    "kubus/simulation/test_seeds.py::test_the_invariants_hold": 0,
     **whole_files("fuzz", "objects patches"),
     # Large inputs
     "actors/kubelet/node/test_many_nodes.py": 0,
@@ -102,7 +105,10 @@ MOVED = {
     "large/test_controllers.py::test_large_objects_do_not_block_controllers": 2,
     "large/test_controllers.py::test_large_template_with_many_replicas_does_not_block_controllers": 1,
     "sim/test_planted_faults.py::test_a_planted_fault_is_caught": 2,
-    "verdicts/test_chaos.py::test_only_a_working_actor_passes_a_replay": 1,
+    "verdicts/test_chaos.py": 2,
+    "verdicts/test_wait.py": 2,
+    # The fast tier runs these on a datastore in the same process.
+    **whole_files("actors/apiserver/verbs", "api_reads api_subresources"),
     # Another test opens the data directory of each format.
     "e2e/test_earlier_data.py::test_a_stopped_data_directory_is_saved_with_its_volumes_before_its_first_start": 1,
     "python/test_confined_actors.py::test_an_earlier_data_directory_keeps_root_until_the_config_sets_a_user": 0,

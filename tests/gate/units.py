@@ -160,7 +160,7 @@ PLATFORMS = [
         "newest-python-readme",
         4,
         "e2e/test_readme.py e2e/test_tour.py",
-        repeats="--tier full",
+        repeats="--tier full --numprocesses 2 --dist loadfile",
         tox_environment="newest-python",
     ),
     rotating("installers", 10, "e2e/long_installers.py"),
