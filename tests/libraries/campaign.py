@@ -3,7 +3,6 @@
 import json
 import random
 from collections.abc import Sequence
-from functools import partial
 from pathlib import Path
 
 import yaml
@@ -12,8 +11,7 @@ from tests.differential.api.campaign import NAMESPACE
 from tests.differential.api.cases import PROTOBUF, Case, Json
 from tests.differential.api.comparison import VERDICT, Response
 from tests.differential.api.schemas import DEFINITIONS, SchemaCampaign
-from tests.libraries.servers import Kubus, Libraries, Side
-from tests.support.polling import eventually
+from tests.libraries.servers import Kubus, Libraries
 
 MATERIAL = yaml.load(Path(__file__).with_name("material.yaml").read_text(), yaml.CSafeLoader)
 SEED_KINDS = ("CustomResourceDefinition", "Widget")
@@ -87,15 +85,8 @@ class LibraryCampaign(SchemaCampaign):
         super()._await_status(case, status)
 
     def _await_condition(self, url: str, condition: str) -> None:
-        """Wait until the condition is true, because the libraries first add it as false."""
         self.kubus.cluster.settle()
-        for server in self.servers:
-            eventually(partial(_has_condition, server, url, condition), f"{url} is {condition}")
-
-
-def _has_condition(server: Side, url: str, condition: str) -> bool:
-    conditions = server.get(url)["status"].get("conditions") or ()
-    return any((each["type"], each["status"]) == (condition, "True") for each in conditions)
+        super()._await_condition(url, condition)
 
 
 def as_response(status: int, body: Json) -> Response:

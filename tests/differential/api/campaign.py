@@ -225,8 +225,11 @@ class Campaign:
         eventually(lambda: all(each.status == status for each in self._request(case)), f"{status} for {case.url}")
 
     def _await_condition(self, url: str, condition: str) -> None:
+        """Wait for a controller's last write. kube-apiserver first writes Established as False, and then as True."""
+
         def has_it(server: Server) -> bool:
-            return any(each["type"] == condition for each in server.get(url)["status"].get("conditions") or ())
+            statuses = {each["type"]: each["status"] for each in server.get(url)["status"].get("conditions") or ()}
+            return statuses.get(condition) == "True" if condition == "Established" else condition in statuses
 
         eventually(lambda: all(map(has_it, self.servers)), f"{url} has the condition {condition}")
 

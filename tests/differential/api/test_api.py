@@ -1,6 +1,7 @@
 """A short comparison of the API server with kube-apiserver, with a fixed seed."""
 
 from collections.abc import Iterator
+from types import SimpleNamespace
 
 import pytest
 
@@ -55,3 +56,9 @@ def test_differences_are_classified(ours, theirs, expected):
     responses = [Response(*ours), Response(*theirs)]
     contents = [content(response, Case("create", "POST", "/"), "") for response in responses]
     assert "".join(difference.letter for difference in compare(responses, contents, "")) == expected
+
+
+def test_a_definition_is_not_compared_while_it_is_being_installed():
+    unread = [{"status": {"conditions": [{"type": "Established", "status": status}]}} for status in ("False", "True")]
+    campaign.Campaign([SimpleNamespace(get=lambda url: unread.pop(0))])._await_condition("/crd", "Established")
+    assert unread == []
