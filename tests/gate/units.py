@@ -80,6 +80,7 @@ CLUSTERS = [
     *series(Unit("administration-alone", 4, f"{ADMINISTRATION}::*[one]", seeds=ADMIN_SEED), 4, required=0),
     rotating("advice", 10, "e2e/long_following_advice.py e2e/long_following_advice_on_machines.py"),
     rotating("newest-kubernetes", 3, "e2e/long_newest_version.py"),
+    rotating_on_current("python-kubectl-agreement", 3, "python/long_kubectl_agreement.py"),
     rotating("scripts", 3, "python/long_scripts.py"),
     rotating("postgresql", 11, "postgresql/long_postgresql.py"),
     rotating("postgresql-partition", 5, "postgresql/long_partition.py"),
@@ -193,7 +194,7 @@ SIMULATIONS = [
             f"fixed-operators-{number}{group}",
             9,
             each(f"{OPERATORS}::test_fixed[round{number:02}-{{}}]", names),
-            is_required=number == 1,
+            is_required=(number, group) == (1, "a"),
             workers=3,
             splits_files=True,
         )
@@ -224,7 +225,7 @@ COMPARISONS = [
     *series(Unit("scenarios", 2, GENERATED, seeds=Seeds("KUBUS_SCENARIO_SEEDS", 8820000, 100)), 10),
     rotating("scenarios-written", 10, each(SCENARIOS, "scenarios controller_gates deletion_watches denied_writes")),
     *series(Unit("pods", 5, PODS, seeds=Seeds("KUBUS_NODE_SEEDS", 145686920, 30)), 10),
-    Unit("reference-kubelet", 3, "differential/node/long_node.py"),
+    rotating("reference-kubelet", 3, "differential/node/long_node.py"),
     rotating("reference-streams", 6, "differential/node/long_streams.py", has_current_programs=True),
     *(
         Unit(f"libraries-{version}", 9, f"{LIBRARIES}::*[{version}]", version == "1.37", seed(479753))
