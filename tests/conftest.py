@@ -54,7 +54,8 @@ settings.load_profile("kubus")
 SLOW = ("chaos", "e2e", "large", "sim")  # directories of tests that take seconds each
 
 # Tests that use these fixtures get extra time, because the first one starts the cluster and the last one stops it.
-CLUSTERS = {"own_real_cluster", "real_cluster", "shared_cluster", "simulated_cluster"}
+REAL_CLUSTERS = {"own_real_cluster", "real_cluster"}
+CLUSTERS = {*REAL_CLUSTERS, "shared_cluster", "simulated_cluster"}
 CLUSTER_S = 180.0
 
 FAILURE_LINES = 12  # of a failure's traceback, printed before the summary
@@ -170,6 +171,8 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     for item in items:
         if CLUSTERS.intersection(getattr(item, "fixturenames", ())):
             item.add_marker(pytest.mark.timeout(_limit_s(item) + CLUSTER_S), append=False)
+        if REAL_CLUSTERS.intersection(getattr(item, "fixturenames", ())) and not item.get_closest_marker("real"):
+            raise pytest.UsageError(f"{item.nodeid} uses a cluster with containers. Add @pytest.mark.real.")
 
 
 def _limit_s(item: pytest.Item) -> float:

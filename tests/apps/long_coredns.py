@@ -21,6 +21,8 @@ from tests.actors.dns.corefile_cases import CASES, INVALID, KUBERNETES, describe
 from tests.actors.dns.objects import some_answers
 from tests.support.polling import eventually
 
+pytestmark = pytest.mark.long
+
 LOOPBACK = "127.0.0.1"
 # conda-forge has only CoreDNS 1.8.4. Unlike later releases, it returns the rewritten question without an answer
 # rule, and reverts chained rewrites in the wrong order.

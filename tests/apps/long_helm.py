@@ -3,7 +3,11 @@
 import json
 from pathlib import Path
 
+import pytest
+
 from tests.support.cluster import Cluster
+
+pytestmark = pytest.mark.long
 
 CHART = str(Path(__file__).with_name("chart"))
 

@@ -5,11 +5,14 @@ import shutil
 import subprocess
 from pathlib import Path
 
+import pytest
 import yaml
 
 from tests.e2e.kind_job import action_scripts
 from tests.support import installed
 from tests.support.pages import ROOT, examples
+
+pytestmark = pytest.mark.long
 
 
 def test_actionlint_accepts_the_workflows_and_the_action(prefix: Path, tmp_path: Path):

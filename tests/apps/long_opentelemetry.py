@@ -22,6 +22,8 @@ from tests.support.pages import examples
 from tests.support.polling import eventually
 from tests.support.terminal import Terminal
 
+pytestmark = pytest.mark.long
+
 # Creates a Deployment within a span of the OpenTelemetry SDK, and prints the IDs of that span.
 CLIENT = """
 import kubernetes

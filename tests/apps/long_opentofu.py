@@ -3,8 +3,12 @@
 import shutil
 from pathlib import Path
 
+import pytest
+
 from tests.support.cluster import Cluster
 from tests.support.polling import eventually
+
+pytestmark = pytest.mark.long
 
 HAS_CHANGES = 2  # the exit status of `plan -detailed-exitcode`
 

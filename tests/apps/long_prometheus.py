@@ -7,9 +7,13 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import urlencode
 
+import pytest
+
 from tests.support.cluster import Cluster
 from tests.support.pages import examples
 from tests.support.polling import eventually
+
+pytestmark = pytest.mark.long
 
 Object = dict[str, Any]
 

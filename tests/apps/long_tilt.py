@@ -2,10 +2,14 @@
 
 from pathlib import Path
 
+import pytest
+
 from tests.support.cluster import Cluster
 from tests.support.pages import examples
 from tests.support.polling import eventually
 from tests.support.terminal import Terminal
+
+pytestmark = pytest.mark.long
 
 
 def test_tilt_redeploys_after_an_edit(cluster: Cluster, prefix: Path, tmp_path: Path) -> None:

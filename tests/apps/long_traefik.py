@@ -4,12 +4,15 @@ import os
 from collections.abc import Callable
 from pathlib import Path
 
+import pytest
 import yaml
 
 from tests.support.cluster import Cluster
 from tests.support.pages import examples
 from tests.support.polling import eventually
 from tests.support.report import excuse
+
+pytestmark = pytest.mark.long
 
 GATEWAY_GROUP = "gateway.networking.k8s.io"
 GATEWAY_KINDS = {

@@ -11,7 +11,7 @@ from tests.chaos.admin_campaign import ALL, MACHINES, ON_ONE_MACHINE, campaign, 
 from tests.support.real_tier import need_real
 from tests.support.report import excuse
 
-pytestmark = [pytest.mark.real, pytest.mark.chaos, pytest.mark.timeout(0)]
+pytestmark = [pytest.mark.long, pytest.mark.real, pytest.mark.chaos, pytest.mark.timeout(0)]
 
 FAULTS = (*["kill"] * 5, *["none"] * 4, "pause")
 

@@ -18,7 +18,7 @@ from tests.support.cluster import REAL_CONFIG
 from tests.support.polling import eventually
 from tests.support.real_tier import need_real
 
-pytestmark = [pytest.mark.real, pytest.mark.timeout(180)]
+pytestmark = [pytest.mark.long, pytest.mark.real, pytest.mark.timeout(180)]
 
 CONFIGS = {"plain": REAL_CONFIG, "private": REAL_CONFIG + "private_host_paths: true\n"}
 HOLDER = """

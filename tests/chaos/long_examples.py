@@ -17,7 +17,7 @@ from tests.support import installed
 from tests.support.pages import ROOT
 from tests.support.real_tier import installing, need_real
 
-pytestmark = [pytest.mark.real, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.long, pytest.mark.real, pytest.mark.timeout(600)]
 
 # They are only unpacked, because installing them would start servers. PostgreSQL is the machine's.
 PACKAGES = ("etcd-server", "nats-server", "redis-server", "redis-tools", "libjemalloc2", "liblzf1")

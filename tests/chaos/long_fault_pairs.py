@@ -12,7 +12,7 @@ from tests.conftest import brought_up
 from tests.support.polling import eventually
 from tests.support.real_tier import need_real
 
-pytestmark = [pytest.mark.real, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.long, pytest.mark.real, pytest.mark.timeout(300)]
 
 FAULTS = {
     "partition": lambda cluster: cluster.partition("app=web", "app=db"),

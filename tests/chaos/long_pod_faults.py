@@ -31,7 +31,7 @@ from tests.support.pages import examples
 from tests.support.polling import eventually
 from tests.support.real_tier import need_real
 
-pytestmark = [pytest.mark.real, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.long, pytest.mark.real, pytest.mark.timeout(600)]
 
 HOLDER = """
 import sys, kubus

@@ -15,7 +15,7 @@ from tests.support.cluster import Cluster, simulated_ha_config
 from tests.support.polling import eventually
 from tests.support.report import excuse
 
-pytestmark = [pytest.mark.chaos, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.long, pytest.mark.chaos, pytest.mark.timeout(300)]
 
 NODES = ("m1", "m2", "m3")
 STALLS = 12

@@ -20,7 +20,7 @@ from kubus.runtime.supervisor.process import is_stopped
 from tests.support.cluster import Cluster
 from tests.support.pages import examples
 
-pytestmark = [pytest.mark.chaos, pytest.mark.timeout(120)]
+pytestmark = [pytest.mark.processes, pytest.mark.chaos, pytest.mark.timeout(120)]
 
 DURATION, SHORT = re.compile(r"(duration[ _s=]+)10"), r"\g<1>1"
 # e2e/long_cluster_kinds.py runs the examples that need Redis.

@@ -9,6 +9,8 @@ from tests.chaos.disk_workload import READ_BOTH, WRITE_BOTH, DiskPods
 from tests.chaos.pod_workload import deployed
 from tests.support.cluster import Cluster
 
+pytestmark = pytest.mark.real
+
 
 def test_a_partition_separates_only_its_two_sides(real_cluster: Cluster):
     with deployed(real_cluster) as workload:

@@ -8,7 +8,7 @@ import pytest
 
 from tests.support.cluster import Cluster
 
-pytestmark = pytest.mark.timeout(120)
+pytestmark = [pytest.mark.processes, pytest.mark.timeout(120)]
 
 CHART = str(Path(__file__).with_name("shop"))
 

@@ -9,7 +9,7 @@ from kr8s.objects import ConfigMap, Deployment, Namespace, Pod, Service, Service
 
 from tests.support.polling import eventually
 
-pytestmark = pytest.mark.timeout(120)
+pytestmark = [pytest.mark.processes, pytest.mark.timeout(120)]
 
 
 @pytest.fixture

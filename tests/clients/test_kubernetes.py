@@ -13,7 +13,7 @@ from kubus.api.machine.free_port import NON_EPHEMERAL_PORTS
 from tests.support.cluster import Cluster
 from tests.support.polling import eventually
 
-pytestmark = pytest.mark.timeout(120)
+pytestmark = [pytest.mark.processes, pytest.mark.timeout(120)]
 
 
 @pytest.fixture

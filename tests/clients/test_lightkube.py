@@ -16,7 +16,7 @@ from lightkube.types import CascadeType, PatchType
 
 from tests.support.polling import eventually
 
-pytestmark = pytest.mark.timeout(120)
+pytestmark = [pytest.mark.processes, pytest.mark.timeout(120)]
 
 
 @pytest.fixture

@@ -15,7 +15,7 @@ from tests.support.pages import examples
 from tests.support.polling import eventually
 from tests.support.real_tier import need_real
 
-pytestmark = [pytest.mark.real, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.long, pytest.mark.real, pytest.mark.timeout(900)]
 
 CONFIG, BEGIN, GROW, JOIN, *_ = (each.replace("10.0.0.", "10.77.0.") for each in examples("machines.md"))
 CONTROL_PLANE, WORKERS = ("m1", "m2", "m3"), ("w1", "w2")

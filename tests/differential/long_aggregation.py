@@ -7,6 +7,8 @@ group of a CRD that only it has.
 import contextlib
 from pathlib import Path
 
+import pytest
+
 from tests.differential import reference
 from tests.envtest.contract import CRDS, DEFAULT, Record, named, outcome
 from tests.envtest.control_plane import (
@@ -19,6 +21,8 @@ from tests.envtest.control_plane import (
     real_programs,
 )
 from tests.support.polling import eventually
+
+pytestmark = pytest.mark.long
 
 WIDGETS = "/apis/example.com/v1/widgets"
 AUTHENTICATION = "/api/v1/namespaces/kube-system/configmaps/extension-apiserver-authentication"

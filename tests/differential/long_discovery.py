@@ -11,6 +11,8 @@ from tests.differential import reference
 from tests.differential.api.versions import comparable
 from tests.envtest.control_plane import ADVERTISED, Client, ControlPlane, create_assets, programs_in, real_programs
 
+pytestmark = pytest.mark.long
+
 AGGREGATED = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList"
 
 

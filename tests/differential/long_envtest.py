@@ -14,6 +14,8 @@ from tests.differential import reference
 from tests.envtest import contract
 from tests.envtest.control_plane import create_assets, programs_in, real_programs
 
+pytestmark = pytest.mark.long
+
 HEADER = "# What a client sees with the real programs. Written by `python -m tests.differential.long_envtest`.\n"
 
 

@@ -26,6 +26,8 @@ from tests.actors.scheduler.random_policies import random_node, random_pod, rand
 from tests.differential.reference import Reference, entered, feature_set, need
 from tests.support.polling import eventually
 
+pytestmark = pytest.mark.long
+
 SEED = int(os.environ.get("KUBUS_TEST_SEED", "0"))
 PROFILES, NODES, PODS, MAX_RUNNING_PODS = 40, 9, 300, 25
 MERGE = "application/merge-patch+json"

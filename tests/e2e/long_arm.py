@@ -21,7 +21,7 @@ from tests.support import installed
 from tests.support.pages import ROOT
 from tests.support.real_tier import need_program
 
-pytestmark = pytest.mark.timeout(3600)
+pytestmark = [pytest.mark.long, pytest.mark.timeout(3600)]
 
 SUITE, PYTHON = "bookworm", "3.11"
 PACKAGES = (*packages_of(PREREQUISITES), "linux-image-cloud-arm64", "python3", "kmod", "procps", "tini")

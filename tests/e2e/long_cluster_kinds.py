@@ -26,7 +26,7 @@ from tests.support.polling import eventually
 from tests.support.real_tier import installing, need_real
 from tests.support.terminal import Machine, Terminal, output_pattern
 
-pytestmark = [pytest.mark.real, pytest.mark.timeout(1800)]
+pytestmark = [pytest.mark.long, pytest.mark.real, pytest.mark.timeout(1800)]
 
 LIMIT_S = 600.0  # for one command, which may build the node image
 MARKERS = {"native": [], "rootless": ["rootless"], "docker": ["docker.json"]}  # in the data directory

@@ -21,7 +21,7 @@ from tests.support.polling import eventually
 from tests.support.real_tier import need_real
 from tests.support.terminal import Machine
 
-pytestmark = [pytest.mark.real, pytest.mark.timeout(1800)]
+pytestmark = [pytest.mark.long, pytest.mark.real, pytest.mark.timeout(1800)]
 
 WAIT_S = 120.0
 PERSISTENT = [name for name, storage in STORAGE.items() if storage.form in ("claim", "hostPath", "local")]

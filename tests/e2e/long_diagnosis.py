@@ -28,7 +28,7 @@ from kubus.dashboard.details import DetailReader
 from tests.support.cluster import NODE_ADDRESS, Cluster
 from tests.support.real_tier import need_real
 
-pytestmark = [pytest.mark.real, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.long, pytest.mark.real, pytest.mark.timeout(600)]
 
 CASES = yaml.safe_load(Path(__file__).with_name("diagnosis_workloads.yaml").read_text())
 BROKEN, HEALTHY = CASES["broken"], CASES["healthy"]

@@ -23,7 +23,7 @@ from tests.support.cluster import NODE_ADDRESS, REAL_CONFIG
 from tests.support.docker_daemon import DockerCluster, docker_cluster
 from tests.support.polling import eventually
 
-pytestmark = [pytest.mark.real, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.long, pytest.mark.real, pytest.mark.timeout(600)]
 
 REGISTRY = "127.0.0.1:5000"
 SERVE = "echo hello >/www/index.html; exec httpd -f -p 80 -h /www"

@@ -14,7 +14,7 @@ from tests.support.advice import commands_in
 from tests.support.cluster import Cluster
 from tests.support.polling import eventually
 
-pytestmark = pytest.mark.timeout(400)
+pytestmark = [pytest.mark.long, pytest.mark.timeout(400)]
 
 ONE = """
 apiserver: {port: 0}

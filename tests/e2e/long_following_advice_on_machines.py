@@ -11,7 +11,7 @@ from tests.support.hosts import Host, Hosts, booted
 from tests.support.polling import eventually
 from tests.support.real_tier import need_real
 
-pytestmark = [pytest.mark.real, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.long, pytest.mark.real, pytest.mark.timeout(600)]
 
 CONFIG = """
 state: {initial_members: [state@m1]}

@@ -16,7 +16,7 @@ from tests.support.cluster import Cluster
 from tests.support.pages import ROOT
 from tests.support.real_tier import need_real
 
-pytestmark = pytest.mark.timeout(1200)
+pytestmark = [pytest.mark.long, pytest.mark.timeout(1200)]
 
 
 @pytest.fixture(scope="module", params=["pipx", "uv tool"])

@@ -10,6 +10,9 @@ from tests.envtest.control_plane import ControlPlane, create_assets, programs_in
 from tests.support.cluster import Cluster
 from tests.support.terminal import Machine, Terminal
 
+pytestmark = pytest.mark.long
+
+
 PREVIOUS, NEWEST = features.VERSIONS[-2:]
 NEWEST_FIELD = "podNetwork"  # of a Pod's spec
 DEPLOYMENT = "create deployment web --image kubus.local/toolbox:latest -- sleep 1000"

@@ -25,7 +25,7 @@ from tests.support.pages import examples
 from tests.support.polling import eventually
 from tests.support.terminal import Terminal
 
-pytestmark = [pytest.mark.real, pytest.mark.timeout(1800)]
+pytestmark = [pytest.mark.long, pytest.mark.real, pytest.mark.timeout(1800)]
 
 desktop, laptop = provider_fixtures.desktop, provider_fixtures.laptop
 

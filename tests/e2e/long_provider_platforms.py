@@ -19,7 +19,7 @@ from tests.support.docker_desktop import Laptop
 from tests.support.pages import examples
 from tests.support.polling import eventually
 
-pytestmark = [pytest.mark.real, pytest.mark.timeout(1800)]
+pytestmark = [pytest.mark.long, pytest.mark.real, pytest.mark.timeout(1800)]
 
 desktop, laptop, program = provider_fixtures.desktop, provider_fixtures.laptop, private_registry.program
 

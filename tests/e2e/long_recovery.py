@@ -17,7 +17,7 @@ from tests.support.cluster import NODE_ADDRESS, Cluster
 from tests.support.polling import eventually
 from tests.support.real_tier import need_real
 
-pytestmark = [pytest.mark.real, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.long, pytest.mark.real, pytest.mark.timeout(600)]
 
 CODE = """
 import kubus

@@ -21,7 +21,7 @@ from tests.support.ordinary_user import UserSession, user_session
 from tests.support.polling import eventually
 from tests.support.real_tier import need_real
 
-pytestmark = [pytest.mark.real, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.long, pytest.mark.real, pytest.mark.timeout(600)]
 
 ROOTLESS_CONFIG = """
 nodes:

@@ -15,7 +15,7 @@ from tests.support.ordinary_user import UserSession, user_session
 from tests.support.pages import examples
 from tests.support.polling import eventually
 
-pytestmark = [pytest.mark.real, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.long, pytest.mark.real, pytest.mark.timeout(600)]
 
 TOOLBOX = "kubus.local/toolbox:latest"
 WRITER = """

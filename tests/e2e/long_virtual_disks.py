@@ -17,7 +17,7 @@ from tests.support.pages import examples
 from tests.support.polling import eventually
 from tests.support.real_tier import need_real
 
-pytestmark = [pytest.mark.real, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.long, pytest.mark.real, pytest.mark.timeout(600)]
 
 WRITER = "(while :; do echo $((i += 1)) | dd of=/data/count conv=fsync,notrunc; done) >/dev/null 2>&1 &"
 

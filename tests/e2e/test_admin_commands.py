@@ -18,6 +18,8 @@ from kubus.cluster.locking.machine_lock import TIMEOUT_ENV_VAR
 from kubus.cluster.machine import service
 from tests.support.cluster import Cluster
 
+pytestmark = pytest.mark.processes
+
 # Commands that take the lock, with arguments. FILE is a snapshot, and STOPPED a data directory where nothing runs.
 LOCKED = {
     "up": "--config simulated --port 0 --detach --data-dir STOPPED",

@@ -10,7 +10,7 @@ import pytest
 from tests.e2e.webhook_server import WebhookServer, deny, serving
 from tests.support.cluster import Cluster
 
-pytestmark = pytest.mark.timeout(180)
+pytestmark = [pytest.mark.processes, pytest.mark.timeout(180)]
 
 CONFIG_MAPS = [
     {"apiGroups": [""], "apiVersions": ["v1"], "resources": ["configmaps"], "operations": ["CREATE", "UPDATE"]}
@@ -210,6 +210,7 @@ spec:
 """
 
 
+@pytest.mark.real
 def test_real_pod_has_a_valid_service_account_token(real_cluster):
     """ServiceAccounts: should mount an API token into pods: token, CA and namespace, and the token is good."""
     real_cluster.kubectl("apply", "-f", "-", stdin=TOKEN_READER)

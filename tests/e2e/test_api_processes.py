@@ -10,7 +10,7 @@ from tests.bench.bench_api import Target
 from tests.support.cluster import Cluster
 from tests.support.polling import eventually
 
-pytestmark = pytest.mark.timeout(120)
+pytestmark = [pytest.mark.processes, pytest.mark.timeout(120)]
 
 CONFIG = """
 name: e2e-processes

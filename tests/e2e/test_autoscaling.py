@@ -10,7 +10,7 @@ from tests.e2e.kubectl import Kubectl
 from tests.support.cluster import Cluster
 from tests.support.polling import eventually
 
-pytestmark = pytest.mark.timeout(180)
+pytestmark = [pytest.mark.processes, pytest.mark.timeout(180)]
 
 
 @pytest.fixture(scope="module")

@@ -19,6 +19,8 @@ from tests.support.polling import eventually
 from tests.support.real_tier import need_real
 from tests.support.terminal import Terminal
 
+pytestmark = pytest.mark.processes
+
 IMAGE = "FROM kubus.local/toolbox:latest\nCOPY Dockerfile /built\n"
 BUILD = f"mkdir -p app && printf '{IMAGE}' >app/Dockerfile && kubus image build app app:1"
 

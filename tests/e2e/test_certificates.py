@@ -13,6 +13,8 @@ import pytest
 from tests.support.cluster import Cluster
 from tests.support.polling import eventually
 
+pytestmark = pytest.mark.processes
+
 
 @pytest.fixture
 def cluster() -> Iterator[Cluster]:

@@ -1,7 +1,11 @@
 """Every component of a cluster with containers serves metrics at the address that its Service publishes."""
 
+import pytest
+
 from tests.support.cluster import Cluster
 from tests.support.polling import eventually
+
+pytestmark = pytest.mark.real
 
 
 def test_components_are_scraped_at_their_endpoints(real_cluster: Cluster) -> None:

@@ -30,6 +30,8 @@ from tests.support.cluster import STARTUP_TIMEOUT_S, Cluster, undeclared_paths
 from tests.support.polling import eventually
 from tests.support.real_tier import need_real
 
+pytestmark = pytest.mark.processes
+
 ARCHIVE = Path(__file__).parent / "earlier" / "first.tar.xz"
 SNAPSHOT, FULL_SNAPSHOT = "cluster.snapshot", "full.snapshot"
 BUILT_IMAGE = "docker.io/library/built:1"

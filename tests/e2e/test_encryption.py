@@ -12,6 +12,8 @@ from kubus.api.shared_keys import encryption_keys
 from tests.support.cluster import Cluster
 from tests.support.polling import eventually
 
+pytestmark = pytest.mark.processes
+
 CONFIG = """
 name: three
 apiserver: {port: 0}

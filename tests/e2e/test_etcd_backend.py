@@ -10,6 +10,8 @@ from tests.support.cluster import Cluster
 from tests.support.polling import eventually
 from tests.support.real_etcd import RealEtcd
 
+pytestmark = pytest.mark.processes
+
 CONFIG = """
 name: on-etcd
 apiserver:

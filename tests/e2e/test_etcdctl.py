@@ -11,6 +11,8 @@ from tests.actors.state.etcd.etcd_group import EtcdGroup
 from tests.actors.state.state_group import eventually
 from tests.support.speed import check_in_benchmark
 
+pytestmark = pytest.mark.processes
+
 PERF_LIMIT_S = 100.0  # `check perf` takes a minute, whatever its load
 PERF_S = 60
 PERF_PUTS = 150  # in a second of CPU time at least, of which a busy machine may have little to spare

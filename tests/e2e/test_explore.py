@@ -32,6 +32,8 @@ from tests.support import installed
 from tests.support.pages import ROOT, examples, words_of
 from tests.support.polling import eventually
 
+pytestmark = pytest.mark.processes
+
 CONFIG_MAPS = "/api/v1/namespaces/default/configmaps"
 
 

@@ -26,7 +26,7 @@ from tests.support.polling import eventually
 from tests.support.real_tier import need_real
 from tests.support.terminal import Terminal
 
-pytestmark = pytest.mark.timeout(600)
+pytestmark = [pytest.mark.processes, pytest.mark.timeout(600)]
 
 HOST_PATH_POD = """
 apiVersion: v1

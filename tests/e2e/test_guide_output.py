@@ -8,6 +8,8 @@ from tests.support.cluster import Cluster
 from tests.support.terminal import Machine, Terminal
 from tests.support.transcripts import follow
 
+pytestmark = pytest.mark.processes
+
 # The sections run in this order on one cluster, because some use the objects of earlier ones.
 ON_SIMULATED_NODES = [
     ("data-directory.md", "Find a file"),

@@ -12,7 +12,7 @@ from tests.support.cluster import Cluster
 from tests.support.pages import examples
 from tests.support.polling import eventually
 
-pytestmark = pytest.mark.timeout(240)
+pytestmark = [pytest.mark.processes, pytest.mark.timeout(240)]
 
 CONFIG = """
 name: e2e-history

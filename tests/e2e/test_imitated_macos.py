@@ -14,6 +14,8 @@ from tests.support import installed
 from tests.support.cluster import Cluster
 from tests.support.pages import ROOT, examples
 
+pytestmark = pytest.mark.processes
+
 CALLS_AS_KUBUS = """
 __name__ = "kubus.probe"
 import asyncio, concurrent.futures, pathlib, socket, sys, pytest

@@ -18,6 +18,8 @@ from tests.support.cluster import Cluster
 from tests.support.polling import eventually
 from tests.support.real_tier import need_real
 
+pytestmark = pytest.mark.processes
+
 # Runs in its own mount namespace, where /etc is an overlay and /run looks like that of a machine with systemd.
 WITH_SYSTEMD = """
 mount -t tmpfs tmpfs /run

@@ -10,6 +10,8 @@ from tests.support import traces
 from tests.support.pages import examples
 from tests.support.terminal import Machine, Terminal
 
+pytestmark = pytest.mark.processes
+
 
 @pytest.mark.real
 @pytest.mark.timeout(400)

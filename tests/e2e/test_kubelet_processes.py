@@ -8,7 +8,7 @@ from kubus.runtime.system.capacity import CORES_VARIABLE
 from tests.support.cluster import Cluster
 from tests.support.polling import eventually
 
-pytestmark = [pytest.mark.long, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.processes, pytest.mark.long, pytest.mark.timeout(600)]
 
 CONFIG = """
 name: e2e

@@ -9,6 +9,8 @@ import pytest
 from tests.support import installed, pages
 from tests.support.cluster import Cluster
 
+pytestmark = pytest.mark.processes
+
 POD = "{apiVersion: v1, kind: Pod, metadata: {name: a}, spec: {hostnameOverride: b, containers: [{name: c, image: d}]}}"
 SUITE = """
 def test_version(kubus_cluster):

@@ -9,7 +9,7 @@ from tests.actors.apiserver.resources.documents import DOCUMENTS
 from tests.support.cluster import Cluster
 from tests.support.polling import eventually
 
-pytestmark = pytest.mark.timeout(180)
+pytestmark = [pytest.mark.processes, pytest.mark.timeout(180)]
 
 # What would refuse or change others' objects, and what goes by itself.
 IN_THE_WAY = {"ValidatingWebhookConfiguration", "MutatingWebhookConfiguration", "APIService", "Event"}

@@ -8,6 +8,8 @@ import pytest
 from tests.support.cluster import Cluster, simulated_ha_config
 from tests.support.polling import eventually
 
+pytestmark = pytest.mark.processes
+
 ONE = """
 name: growing
 apiserver: {port: 0}

@@ -16,6 +16,8 @@ from tests.support.cluster import Cluster
 from tests.support.pages import examples, words_of
 from tests.support.polling import eventually
 
+pytestmark = pytest.mark.processes
+
 REPLACE_AFTER_S = 4.0  # a busy machine sees two nodes that fall silent together some seconds apart
 CONFIG = f"""
 name: nodes

@@ -20,7 +20,7 @@ from tests.support.cluster import Cluster
 from tests.support.overload import Clients, connected, cpu_limit, cpu_s
 from tests.support.polling import eventually
 
-pytestmark = pytest.mark.timeout(400)
+pytestmark = [pytest.mark.processes, pytest.mark.timeout(400)]
 
 NODES, PODS = 10, 500
 CORES_PER_ACTOR = 0.25

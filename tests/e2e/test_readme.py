@@ -12,6 +12,8 @@ from tests.support.pages import PART, ROOT
 from tests.support.real_tier import need_real
 from tests.support.terminal import Machine, Terminal, output_pattern
 
+pytestmark = pytest.mark.processes
+
 SHOWN = dict(re.findall(r"(?m)^    (.+)\n\n```\n([^`]+)```", (ROOT / "README.md").read_text()))  # by command
 
 

@@ -9,6 +9,8 @@ import pytest
 from tests.support import installed
 from tests.support.pages import ROOT, examples, words_of
 
+pytestmark = pytest.mark.processes
+
 CONFIG = """
 nodes:
   m1: {roles: [state, apiserver, scheduler, controller-manager]}

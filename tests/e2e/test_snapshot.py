@@ -11,6 +11,8 @@ from tests.support import etcd_programs
 from tests.support.cluster import SIMULATED_CONFIG, Cluster
 from tests.support.polling import eventually
 
+pytestmark = pytest.mark.processes
+
 KINDS = "namespaces,configmaps,secrets,serviceaccounts,deployments,replicasets,services,roles,clusterroles"
 ONE = SIMULATED_CONFIG + "state: {etcd: {port: 0}}\n"
 THREE = ONE.replace("  w1:\n", "  m2:\n    roles: [state]\n  m3:\n    roles: [state]\n  w1:\n")

@@ -9,6 +9,8 @@ from kubus.cluster import exits
 from tests.support.cluster import SIMULATED_CONFIG, Cluster
 from tests.support.pages import examples
 
+pytestmark = pytest.mark.processes
+
 WIDGET = "{apiVersion: example.com/v1, kind: Widget, metadata: {name: one, namespace: team}, size: 1}"
 DEFINITIONS = """
 apiVersion: apiextensions.k8s.io/v1

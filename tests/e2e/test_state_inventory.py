@@ -13,6 +13,8 @@ from kubus.cluster import exits
 from tests.kubus.cluster.backup.snapshots import key_file
 from tests.support.cluster import Cluster, undeclared_paths
 
+pytestmark = pytest.mark.processes
+
 ACTOR = """
 import kubus
 

@@ -9,7 +9,7 @@ from tests.conformance.pods import container, pod, space_of
 from tests.e2e.kubectl import Kubectl
 from tests.support.cluster import Cluster
 
-pytestmark = pytest.mark.timeout(120)
+pytestmark = [pytest.mark.processes, pytest.mark.timeout(120)]
 
 WHY = "this node is simulated: no process runs in its containers"
 

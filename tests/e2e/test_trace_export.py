@@ -1,10 +1,14 @@
 """`kubus trace --otlp` on a simulated cluster, with the examples of its guide and a small receiver."""
 
+import pytest
+
 from tests.kubus.tracing.receiver import attributes_of, receiving
 from tests.support.cluster import Cluster
 from tests.support.pages import examples
 from tests.support.polling import eventually
 from tests.support.terminal import Terminal
+
+pytestmark = pytest.mark.processes
 
 
 def test_one_trace_and_all_traces_are_sent(shared_cluster: Cluster, tmp_path):

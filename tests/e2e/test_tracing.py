@@ -3,10 +3,14 @@
 import json
 import shlex
 
+import pytest
+
 import kubus
 from kubus.tracing.reader import follow_spans, is_tracing
 from tests.support.cluster import Cluster
 from tests.support.pages import examples
+
+pytestmark = pytest.mark.processes
 
 
 def run_example(cluster: Cluster, text: str) -> list[str]:

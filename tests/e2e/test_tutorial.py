@@ -3,10 +3,14 @@
 from functools import partial
 from pathlib import Path
 
+import pytest
+
 from tests.support.pages import examples, session
 from tests.support.polling import eventually
 from tests.support.ports import own_ports
 from tests.support.terminal import Machine, Terminal
+
+pytestmark = pytest.mark.processes
 
 
 def test_commands_print_the_output_on_the_page(tmp_path: Path):

@@ -17,6 +17,8 @@ from tests.support.polling import eventually
 from tests.support.terminal import Terminal
 from tests.support.tour import DEPLOYMENT
 
+pytestmark = pytest.mark.processes
+
 
 @pytest.fixture(scope="module")
 def terminal(shared_cluster: Cluster, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Terminal]:

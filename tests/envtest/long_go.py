@@ -11,6 +11,7 @@ from tests.support import installed, pages
 
 BUILD_TIMEOUT_S = 1800
 pytestmark = [
+    pytest.mark.long,
     pytest.mark.skipif(not (shutil.which("go") and shutil.which("make")), reason="Go or make is not installed"),
     pytest.mark.timeout(2 * BUILD_TIMEOUT_S),
 ]

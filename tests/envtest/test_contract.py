@@ -8,6 +8,8 @@ from tests.differential import reference
 from tests.envtest import contract
 from tests.envtest.control_plane import create_assets, programs_in
 
+pytestmark = pytest.mark.processes
+
 
 @pytest.mark.parametrize("name", contract.RECORDERS)
 def test_a_client_sees_what_the_real_programs_show(name: str, tmp_path: Path):

@@ -21,6 +21,8 @@ from tests.envtest.control_plane import TIMEOUT_S, ControlPlane, key_pem, progra
 from tests.support import installed, pages
 from tests.support.ports import own_ports
 
+pytestmark = pytest.mark.processes
+
 REQUIRED = ["--authorization-mode=RBAC", "--service-account-issuer=https://127.0.0.1:1/"]
 REFERENCE = (pages.ROOT / "docs" / "reference" / "envtest.md").read_text()
 

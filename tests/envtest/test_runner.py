@@ -19,6 +19,8 @@ from tests.envtest.control_plane import TIMEOUT_S, Client, ControlPlane, program
 from tests.support import installed, pages
 from tests.support.polling import eventually
 
+pytestmark = pytest.mark.processes
+
 # The recipe prints the environment of a suite, and waits while the test starts the programs in that environment.
 MAKEFILE = """
 VERSION = $(shell echo 1.33)

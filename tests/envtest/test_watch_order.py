@@ -4,8 +4,12 @@ import contextlib
 import select
 from pathlib import Path
 
+import pytest
+
 from tests.envtest.contract import DEFAULT, named
 from tests.envtest.control_plane import ControlPlane, programs_in
+
+pytestmark = pytest.mark.processes
 
 CONFIG_MAPS = f"{DEFAULT}/configmaps"
 ROUNDS = 100

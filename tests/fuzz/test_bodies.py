@@ -11,6 +11,8 @@ from hypothesis import strategies as st
 from tests.fuzz.requests_of import CONTENT_TYPES
 from tests.fuzz.target import Target, examples
 
+pytestmark = pytest.mark.sweep
+
 CONFIG_MAPS = "/api/v1/namespaces/default/configmaps"
 PATCHED = f"{CONFIG_MAPS}/patched"
 JSON, YAML, PROTOBUF, MERGE = (

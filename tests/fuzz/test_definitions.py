@@ -3,12 +3,15 @@
 import itertools
 from typing import Any
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
 from tests.fuzz.definitions_of import definition, schemas, values
 from tests.fuzz.target import Target, examples
 from tests.fuzz.values_of import spoiled
+
+pytestmark = pytest.mark.sweep
 
 DEFINITIONS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
 NUMBERS = itertools.count()

@@ -2,6 +2,7 @@
 """Fuzz tests: any request yields an object or an ApiError, and a stored object can be read back."""
 
 import orjson
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -27,6 +28,8 @@ from kubus.actors.apiserver.storage.stored import encode_stored
 from kubus.api.errors import ApiError
 from kubus.api.meta import deep_copy
 from tests.actors.apiserver.resources.objects import MINIMAL, NOW, UID, created
+
+pytestmark = pytest.mark.sweep
 
 KINDS = sorted((r for r in REGISTRY if r.verbs != GET_LIST_VERBS), key=lambda r: (r.group, r.kind))
 LEAVES = {

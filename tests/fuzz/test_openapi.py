@@ -25,7 +25,7 @@ from tests.conftest import brought_up
 from tests.fuzz.target import ANSWER_S, REASONS, check, examples
 from tests.support.cluster import SIMULATED_CONFIG, Cluster
 
-pytestmark = [pytest.mark.processes, pytest.mark.timeout(1800)]
+pytestmark = [pytest.mark.sweep, pytest.mark.processes, pytest.mark.timeout(1800)]
 
 GROUP_VERSIONS = sorted(
     {f"apis/{r.group}/{r.version}" if r.group else f"api/{r.version}" for r in build_registry(NetworkConfig())}

@@ -4,6 +4,8 @@ import pytest
 
 from tests.fuzz.campaign import FINDINGS, findings_of, load, target_names
 
+pytestmark = pytest.mark.sweep
+
 
 @pytest.mark.parametrize("name", target_names())
 def test_seeds_are_accepted(name):

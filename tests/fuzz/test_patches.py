@@ -10,6 +10,9 @@ from tests.fuzz.objects_of import OBJECTS, PARTS
 from tests.fuzz.target import Target, examples
 from tests.fuzz.values_of import anything, objects, part_of, pointers, spoiled
 
+pytestmark = pytest.mark.sweep
+
+
 MERGE, STRATEGIC, JSON, APPLY = (
     "application/merge-patch+json", "application/strategic-merge-patch+json", "application/json-patch+json",
     "application/apply-patch+yaml",

@@ -1,10 +1,13 @@
 """Any method on any path with any parameters and headers."""
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
 from tests.fuzz.requests_of import ACCEPTS, CONTENT_TYPES, METHODS, targets
 from tests.fuzz.target import Target, examples
+
+pytestmark = pytest.mark.sweep
 
 BODIES = [
     b"",

@@ -9,6 +9,8 @@ from tests.actors.apiserver.api_harness import pod
 from tests.fuzz.requests_of import NASTY
 from tests.fuzz.target import Target, examples
 
+pytestmark = pytest.mark.sweep
+
 POD = "/api/v1/namespaces/default/pods/streamed"
 PARTS = ["exec", "attach", "portforward", "proxy", "log"]
 UPGRADES = ["", "websocket", "WebSocket", "SPDY/3.1", "spdy/9", "h2c", "websocket, SPDY/3.1", "x" * 500]

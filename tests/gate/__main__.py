@@ -109,7 +109,7 @@ def parse_arguments() -> tuple[argparse.Namespace, list[Unit]]:
     mode.add_argument("--again", action="store_true", help="also run the units that have passed")
     mode.add_argument("--status", action="store_true", help="print the results, and run nothing")
     mode.add_argument("--show", action="store_true", help="print the units' commands, and run nothing")
-    mode.add_argument("--search", action="store_true", help="try fresh seeds and the fuzzers for --minutes")
+    mode.add_argument("--search", action="store_true", help="try fresh seeds, fuzzers and mutants for --minutes")
     options = parser.parse_args()
     if not Path(".git").exists() or not record.RECORD.parent.exists():
         parser.error("run this command in the top directory of a Git checkout of Kubus")

@@ -12,7 +12,7 @@ from tests.gate.record import LOGS, RECORD
 from tests.gate.units import all_units
 from tests.support.pages import ROOT
 
-pytestmark = [pytest.mark.real, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.long, pytest.mark.real, pytest.mark.timeout(900)]
 
 BUGS = [
     pytest.param(

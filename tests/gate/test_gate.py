@@ -20,14 +20,13 @@ pytestmark = pytest.mark.processes
 GATE = [sys.executable, "-m", "tests.gate"]
 FILES = {
     ".gitignore": ".gate\n.pytest_cache\n__pycache__\n",
-    "pytest.ini": "[pytest]\naddopts = --disable-plugin-autoload -p timeout -p xdist\nmarkers = processes\n",
+    "pytest.ini": "[pytest]\naddopts = --disable-plugin-autoload -p timeout -p xdist\nmarkers = long\n",
     "docs/guide.md": "",
     "product.py": "",
     "tests/__init__.py": "",
     "tests/conftest.py": 'pytest_plugins = ["tests.support.report", "tests.support.tiers"]',
     "tests/releases.py": "COMMITS = {}",
     "tests/reader.py": 'PAGE = "guide.md"',
-    "tests/gate/moved.py": "MOVED = CONFORMANCE = PROCEDURES = TOURS = {}",
     "tests/gate/findings.json": "{}",
     str(RECORD): "{}",
 }
@@ -36,7 +35,7 @@ FILES = {
 @pytest.fixture(autouse=True)
 def repository(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
-    for name in ("tests/gate", "tests/support"):
+    for name in ("tests/gate", "tests/mutation", "tests/support"):
         shutil.copytree(ROOT / name, name, ignore=shutil.ignore_patterns("test_*", "long_*", "__pycache__"))
     subprocess.run(["git", "init", "--quiet"], check=True)
     Path(".ci").mkdir()
@@ -53,7 +52,7 @@ def commit(files: dict[str, str]) -> None:
 
 def define(declared: str = "", **bodies: str) -> None:
     """Commit the declared units, and a file with one long test for each keyword."""
-    head = "import os, pytest, signal\nfrom tests.support.report import excuse\ndef test_it():\n    "
+    head = "import os, pytest, signal\nfrom tests.support.report import excuse\n@pytest.mark.long\ndef test_it():\n    "
     units = (ROOT / "tests/gate/units.py").read_text() + f"DECLARED = [{declared}]"
     commit({"tests/gate/units.py": units} | {f"tests/long_{name}.py": head + body for name, body in bodies.items()})
 
@@ -93,7 +92,8 @@ def test_an_interrupted_worker_removes_its_cluster():
     """The cleanup outlasts the time that pytest-xdist gives the workers of an interrupted run, shortened here."""
     define("Unit('a', 1, 'long_a.py', workers=2)")
     impatience = "\nimport xdist.workermanage; xdist.workermanage.NodeManager.EXIT_TIMEOUT = 0.01"
-    test = """import os, time
+    test = """import os, pytest, time
+@pytest.mark.long
 def test_it(request):
     request.addfinalizer(lambda: time.sleep(1) or os.rmdir('.gate/cluster'))
     os.mkdir('.gate/cluster')
@@ -125,7 +125,7 @@ def test_a_commit_voids_only_the_units_that_it_can_affect():
 
 
 def test_skips_and_excuses_are_recorded_and_limited():
-    skip = "pytest.skip('no disk')\ndef test_other(): pass"
+    skip = "pytest.skip('no disk')\n@pytest.mark.long\ndef test_other(): pass"
     define(
         "Unit('listed', 1, 'long_listed.py', allowed_skips=['long_listed.py::test_it'])",
         listed="excuse('retries', 'ab', limit=2); " + skip,
@@ -169,6 +169,14 @@ def test_a_finding_of_the_search_becomes_a_required_unit(monkeypatch):
     assert ran(gate(status=1)) == [finding]
     assert recorded("failures") == {finding: ["tests/long_a.py::test_it"]}
     gate("a")
+
+
+def test_the_search_lists_the_mutants_that_survive():
+    define(a="pass")
+    tool = "import sys\nprint(f'survived  {sys.argv[1]}.py:1: a  ->  b')\nsys.exit(sys.argv[1] == 'chaos')"
+    commit({"tests/mutation/__main__.py": tool})
+    output = gate("--search", "--minutes", "15", "mutants", status=1)  # the failure ends the repetitions
+    assert ran(output) == ["mutants"] and "\n  survived  raft.py:1: a  ->  b\n" in output
 
 
 def test_nothing_is_recorded_for_another_source_than_the_commit():

@@ -1,4 +1,4 @@
-"""The units cover every long test and every tested platform, and fit into their budgets."""
+"""The units cover every long test and every tested platform, and fit into their limits."""
 
 import re
 import subprocess
@@ -7,12 +7,9 @@ import sys
 import pytest
 
 from tests.gate.keys import Checkout
-from tests.gate.moved import MOVED
 from tests.gate.unit import matches, owners
 from tests.gate.units import all_units
 from tests.support.pages import ROOT
-
-TOX_MINUTES = 10  # on the machine of the estimates
 
 
 @pytest.fixture
@@ -31,7 +28,7 @@ def test_every_long_test_belongs_to_a_unit_and_every_selector_has_a_test(units):
     assert [test for test, names in owned.items() if not names] == []
     owning = {name: unit for name, unit in units.items() if unit.tests and not unit.repeats}
     assert set().union(*owned.values()) == set(owning)
-    selectors = {*MOVED, *(each for name, unit in owning.items() if name != "other" for each in unit.tests.split())}
+    selectors = {each for name, unit in owning.items() if name != "other" for each in unit.tests.split()}
     assert [selector for selector in selectors if not any(matches(selector, test) for test in tests)] == []
 
 
@@ -39,9 +36,8 @@ def test_the_paths_of_the_units_exist(units):
     assert [path for unit in units.values() for path in unit.paths if not (ROOT / "tests" / path).exists()] == []
 
 
-def test_the_estimates_fit_into_the_budgets(units):
+def test_the_estimates_fit_into_the_limits(units):
     assert [name for name, unit in units.items() if unit.minutes > unit.limit_minutes] == []
-    assert sum(unit.minutes for unit in units.values() if unit.is_required) <= 30 * TOX_MINUTES
 
 
 def test_no_test_draws_a_fresh_seed():

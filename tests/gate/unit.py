@@ -33,6 +33,7 @@ class Unit:
     tests: str = ""  # selectors, separated by white space
     is_required: bool = True  # for a release; the other units rotate
     seeds: Seeds | None = None
+    is_timing_dependent: bool = False  # each run takes another course, so the search repeats it without seeds
     variables: Mapping[str, str] = field(default_factory=dict)
     has_current_programs: bool = False  # those of `.ci/current-programs` instead of the machine's
     repeats: str = ""  # pytest's options for a unit that repeats other tests on another platform, and owns none
@@ -73,7 +74,7 @@ def owners(test: str, units: Iterable[Unit]) -> set[str]:
     return {unit.name for length, unit in claims if length == longest and not unit.repeats}
 
 
-def implicit_units(root: Path, declared: Sequence[Unit], moved: Iterable[str]) -> list[Unit]:
+def implicit_units(root: Path, declared: Sequence[Unit]) -> list[Unit]:
     """Return a required unit for each undeclared file `long_*.py`, and one for the long tests of other such files."""
     paths = {path for unit in declared if not unit.repeats for path in unit.paths}
     tests = root / "tests"
@@ -87,6 +88,6 @@ def implicit_units(root: Path, declared: Sequence[Unit], moved: Iterable[str]) -
         for name in undeclared(tests.rglob("long_*.py"))
     ]
     marked = [file for file in tests.rglob("test_*.py") if "mark.long" in file.read_text()]
-    if rest := undeclared([*marked, *(tests / selector.partition("::")[0] for selector in moved)]):
+    if rest := undeclared(marked):
         units.append(Unit("other", 6, " ".join(rest), has_current_programs=True, workers=4))
     return units

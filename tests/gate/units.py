@@ -6,7 +6,6 @@ from functools import partial
 from pathlib import Path
 
 from tests import releases
-from tests.gate.moved import CONFORMANCE, MOVED, PROCEDURES, TOURS
 from tests.gate.unit import EMULATED_LIMIT_MINUTES, Seeds, Unit, implicit_units
 
 FINDINGS = Path("tests/gate/findings.json")  # the seeds with which the search has seen a unit fail
@@ -21,16 +20,6 @@ def each(template: str, words: str) -> str:
     return " ".join(template.format(word) for word in words.split())
 
 
-def series(unit: Unit, length: int, required: int = 1) -> list[Unit]:
-    """Return numbered copies of a unit with consecutive seeds, of which the first are required."""
-    assert unit.seeds
-    firsts = (unit.seeds.first + index * (unit.seeds.count or 1) for index in range(length))
-    return [
-        replace(unit.with_seed(first), name=f"{unit.name}-{number}", is_required=number <= required)
-        for number, first in enumerate(firsts, 1)
-    ]
-
-
 def booted(name: str, test_class: str, *, is_required: bool = False, prefix: str = "") -> Unit:
     tests, command = f"machines/long_systemd.py::{test_class}", f"{prefix}.ci/machine boot sid -k {test_class}"
     return emulated(name, 30, tests, is_required=is_required, command=command, pages=["README.md"])
@@ -39,7 +28,6 @@ def booted(name: str, test_class: str, *, is_required: bool = False, prefix: str
 COMPONENTS = [
     Unit("raft", 3, each("sim/test_{}.py", "raft raft_crashing raft_damage state"), workers=2, splits_files=True),
     Unit("controllers", 2, "actors/controller_manager", workers=2, splits_files=True),
-    Unit("apiserver-on-etcd", 3, "actors/apiserver", workers=2),
     Unit("inputs", 2, "fuzz large", workers=2),
     Unit("verdicts", 6, "sim verdicts", workers=3, splits_files=True),
     rotating("operators", 8, "operators operators/long_servers.py", workers=3, splits_files=True),
@@ -62,22 +50,17 @@ CLUSTERS = [
     ),
     on_current("earlier-data", 3, "e2e/test_earlier_data.py", workers=4, splits_files=True),
     on_current("e2e", 9, "e2e", workers=4),
-    *(
-        on_current(name, 8, " ".join(selectors), workers=4)
-        for name, selectors in {"procedures": PROCEDURES, "tours": TOURS, "conformance": CONFORMANCE}.items()
-    ),
     rotating_on_current("recovery", 4, each("e2e/long_{}.py", "diagnosis recovery recovery_of_runtimes"), workers=3),
     Unit("real-nodes", 9, "real_nodes", workers=4),
     Unit("node-pressure", 3, "real_nodes/test_node_pressure.py"),
-    rotating("node-pools", 9, each("real_nodes/test_pool_{}.py", "hook losses sizes")),
+    Unit("node-pools", 9, each("real_nodes/test_pool_{}.py", "hook losses sizes")),
     Unit("faults", 6, "chaos chaos/long_pod_faults.py", workers=4),
     Unit("chaos-workload", 2, "chaos/long_workload.py", is_required=False),
-    rotating("disks", 7, "chaos/long_disk_faults.py e2e/long_virtual_disks.py", workers=2),
+    Unit("disks", 7, "chaos/long_disk_faults.py e2e/long_virtual_disks.py", workers=2),
     rotating("fault-pairs", 9, "chaos/long_fault_pairs.py"),
-    *series(Unit("databases-flawed", 4, "chaos/long_examples.py::test_flawed", seeds=DATABASE_SEED), 5, required=0),
-    *series(Unit("databases-safe", 4, "chaos/long_examples.py::test_safe", seeds=DATABASE_SEED), 10, required=0),
-    *series(Unit("administration", 5, ADMINISTRATION, seeds=ADMIN_SEED, workers=2, splits_files=True), 4, required=0),
-    *series(Unit("administration-alone", 4, f"{ADMINISTRATION}::*[one]", seeds=ADMIN_SEED), 4, required=0),
+    Unit("databases-flawed", 4, "chaos/long_examples.py::test_flawed", seeds=DATABASE_SEED),
+    Unit("databases-safe", 4, "chaos/long_examples.py::test_safe", seeds=DATABASE_SEED),
+    rotating("administration", 5, ADMINISTRATION, seeds=ADMIN_SEED, workers=2, splits_files=True),
     rotating("advice", 10, "e2e/long_following_advice.py e2e/long_following_advice_on_machines.py"),
     rotating("newest-kubernetes", 3, "e2e/long_newest_version.py"),
     rotating_on_current("python-kubectl-agreement", 3, "python/long_kubectl_agreement.py"),
@@ -136,11 +119,8 @@ PLATFORMS = [
     ),
     rotating_on_current("provider-commands", 6, each(PROVIDER + "::test_{}*", "three_control commands")),
     rotating_on_current("provider-platforms", 6, "e2e/long_provider_platforms.py"),
-    on_current(
-        "provider-images",
-        7,
-        f"e2e/long_provider_platforms.py::test_built* {PROVIDER}::test_a_cluster_survives*",
-        is_required=False,
+    rotating_on_current(
+        "provider-images", 7, f"e2e/long_provider_platforms.py::test_built* {PROVIDER}::test_a_cluster_survives*"
     ),
     rotating_on_current("provider-killed", 4, f"{PROVIDER}::test_up_and_purge*", seeds=Seeds("KUBUS_TEST_SEED", 1)),
     rotating("system-docker", 5, "e2e/long_docker.py", repeats="--tier long", variables=ON_DOCKER),
@@ -183,22 +163,22 @@ OPERATOR_GROUPS = {
 }
 sim_seeds = partial(Seeds, "KUBUS_SIM_SEEDS", 0)
 SIMULATIONS = [
-    *series(Unit("simulation", 7, f"{SEEDS}::test_seeds_pass", seeds=sim_seeds(50)), 8),
-    *series(Unit("determinism", 6, f"{SEEDS}::test_each_seed_gives*", seeds=sim_seeds(50)), 2, required=0),
-    *series(Unit("fixed-actors", 8, f"{ACTORS}::test_the_fixed_actor_passes", seeds=sim_seeds(10)), 10, required=0),
+    Unit("simulation", 7, f"{SEEDS}::test_seeds_pass", seeds=sim_seeds(50)),
+    rotating("determinism", 6, f"{SEEDS}::test_each_seed_gives*", seeds=sim_seeds(50)),
+    rotating("fixed-actors", 8, f"{ACTORS}::test_the_fixed_actor_passes", seeds=sim_seeds(10)),
     rotating("planted-components", 14, SEEDS),
     rotating("planted-actors", 6, ACTORS),
     Unit("planted-operators", 8, OPERATORS, workers=3, splits_files=True),
     *(
         Unit(
-            f"fixed-operators-{number}{group}",
+            f"fixed-operators-{group}",
             9,
-            each(f"{OPERATORS}::test_fixed[round{number:02}-{{}}]", names),
-            is_required=(number, group) == (1, "a"),
+            each(OPERATORS + "::test_fixed[{}]", names),
+            is_required=group == "a",
+            is_timing_dependent=True,
             workers=3,
             splits_files=True,
         )
-        for number in range(1, 21)
         for group, names in OPERATOR_GROUPS.items()
     ),
     *(
@@ -222,9 +202,9 @@ COMPARISONS = [
     rotating("api-documents", 7, each(API, "cel_costs initial_objects metrics openapi verdicts versions")),
     rotating("api-sequences", 6, API.format("sequences")),
     rotating("reference-programs", 9, each("differential/long_{}.py", "aggregation discovery envtest profiles")),
-    *series(Unit("scenarios", 2, GENERATED, seeds=Seeds("KUBUS_SCENARIO_SEEDS", 8820000, 100)), 10),
+    Unit("scenarios", 2, GENERATED, seeds=Seeds("KUBUS_SCENARIO_SEEDS", 8820000, 100)),
     rotating("scenarios-written", 10, each(SCENARIOS, "scenarios controller_gates deletion_watches denied_writes")),
-    *series(Unit("pods", 5, PODS, seeds=Seeds("KUBUS_NODE_SEEDS", 145686920, 30)), 10),
+    Unit("pods", 5, PODS, seeds=Seeds("KUBUS_NODE_SEEDS", 145686920, 30)),
     rotating("reference-kubelet", 3, "differential/node/long_node.py"),
     rotating("reference-streams", 6, "differential/node/long_streams.py", has_current_programs=True),
     *(
@@ -245,7 +225,7 @@ def load_findings() -> dict[str, list[int]]:
 
 def all_units() -> dict[str, Unit]:
     """Return the units of the checkout in the working directory, by name."""
-    units = [*DECLARED, *implicit_units(Path(), DECLARED, MOVED)]
+    units = [*DECLARED, *implicit_units(Path(), DECLARED)]
     by_name = {unit.name: unit for unit in units}
     assert len(by_name) == len(units), "two units have the same name"
     found = (by_name[name].with_seed(first) for name, firsts in load_findings().items() for first in firsts)

@@ -22,6 +22,9 @@ from tests.large.bounds import CONTROLLERS_HELD_S
 from tests.large.objects import Place, places
 from tests.support.speed import Trial, trials
 
+pytestmark = pytest.mark.sweep
+
+
 SEED, ROUNDS = 11, 3
 MANY = 500  # nodes, and Pods of one workload
 SIZE_BYTES = 500_000  # with its defaults it is twice as large

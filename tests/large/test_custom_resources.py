@@ -3,10 +3,14 @@
 import asyncio
 from typing import Any
 
+import pytest
+
 from tests.actors.apiserver.api_harness import Api, serving
 from tests.actors.apiserver.customresources.definitions import TABS, cron_tab, definition, established, version
 from tests.large.bounds import API_SERVER_HELD_S
 from tests.support.speed import trials
+
+pytestmark = pytest.mark.sweep
 
 SECOND = "/apis/stable.example.com/v2/namespaces/default/crontabs"
 STEPS = 100_000

@@ -19,6 +19,8 @@ from tests.actors.dns.objects import SERVERS, endpoint, endpoint_slice, external
 from tests.large.bounds import NAMES_HELD_S
 from tests.support.speed import Trial, growth_trials, trials
 
+pytestmark = pytest.mark.sweep
+
 PORTS = tuple((f"p{i}", i + 1, "TCP") for i in range(20_000))  # as many as an EndpointSlice can have
 ENDPOINTS = [endpoint(f"10.244.{i >> 8}.{i & 255}", f"h{i}") for i in range(1_000)]
 NAMES = ("one", "headless", "alias", "_tcp.headless", "_p7._tcp.headless", "h7.headless")

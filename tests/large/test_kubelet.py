@@ -25,6 +25,8 @@ from tests.large.bounds import KUBELET_HELD_S
 from tests.large.objects import Place, places
 from tests.support.speed import Trial, trials
 
+pytestmark = pytest.mark.sweep
+
 SEED = 11
 SIZE_BYTES = 500_000  # with its defaults it is twice as large
 LIVES_S = 0.5  # as long as a pod may take to begin, before it is deleted

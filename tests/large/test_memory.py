@@ -17,6 +17,9 @@ from tests.actors.apiserver.api_harness import ADMIN, Api, serving
 from tests.actors.apiserver.http.peer import CMS, Peer
 from tests.large.bounds import STAYS_BYTES
 
+pytestmark = pytest.mark.sweep
+
+
 ROUNDS, WARM = 20, 3
 LET_GO_S = 10.0
 LARGE = orjson.dumps({"data": dict.fromkeys(map(str, range(5_000)), "v" * 200), "metadata": {"name": "No"}})

@@ -10,6 +10,8 @@ from tests.large.bounds import PROXY_HELD_S
 from tests.large.fed_actors import living, until
 from tests.support.speed import Trial, trials
 
+pytestmark = pytest.mark.sweep
+
 PARTS = 10_000
 PODS = 100
 

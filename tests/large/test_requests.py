@@ -19,6 +19,8 @@ from tests.large.objects import SIZE_BYTES, Place, all_places, large
 from tests.large.requests_of import NAMESPACE, WAYS, Sent, small
 from tests.support.speed import Trial, trials
 
+pytestmark = pytest.mark.sweep
+
 SEED = 11
 FIRST, LAST = (int(number) for number in os.environ.get("KUBUS_LARGE", "0:96").split(":"))
 TOO_LARGE = 413

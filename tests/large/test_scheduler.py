@@ -17,6 +17,8 @@ from tests.large.bounds import SCHEDULER_HELD_S
 from tests.large.objects import SIZE_BYTES, Place, places
 from tests.support.speed import Trial, trials
 
+pytestmark = pytest.mark.sweep
+
 SEED = 11
 FIRST, LAST = (int(number) for number in os.environ.get("KUBUS_LARGE", "0:16").split(":"))
 NODES, PODS = 300, 50

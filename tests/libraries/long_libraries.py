@@ -14,7 +14,7 @@ from tests.support.report import excuse
 MAX_UNDECIDED_SHARE = 0.002  # of all cases; only the iteration of a map with several keys has a random outcome
 MIN_OUTCOME_SHARE = 0.05  # of each kind's cases, for both the accepted and the rejected ones
 
-pytestmark = pytest.mark.timeout(3600)
+pytestmark = [pytest.mark.long, pytest.mark.timeout(3600)]
 
 
 @pytest.fixture(scope="module")

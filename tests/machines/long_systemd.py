@@ -26,7 +26,7 @@ from tests.machines.guest import (
     wait_for,
 )
 
-pytestmark = pytest.mark.timeout(3600)
+pytestmark = [pytest.mark.long, pytest.mark.timeout(3600)]
 
 MIB = 2**20
 EVICTION_THRESHOLD_MIB = 1800  # of 3 GiB; an idle cluster leaves about 2,300 MiB

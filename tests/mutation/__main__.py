@@ -85,7 +85,8 @@ def main() -> int:
 
         runner = Runner(trees, mutants, report, jobs=options.jobs, max_test_s=options.max_test_seconds)
         status = pytest.main([*PYTEST_OPTIONS, "--tier", options.tier, *options.tests], plugins=[runner])
-    print(f"The tests noticed {sum(bool(each.noticed_by) for each in outcomes)} of {len(outcomes)} mutants.")
+    if status == pytest.ExitCode.OK:
+        print(f"The tests noticed {sum(bool(each.noticed_by) for each in outcomes)} of {len(outcomes)} mutants.")
     return status
 
 

@@ -23,7 +23,7 @@ items:
     spec:
 """
 
-pytestmark = pytest.mark.timeout(600)
+pytestmark = [pytest.mark.long, pytest.mark.timeout(600)]
 
 
 def explore(directory: Path, need: str, options: str, status: int) -> str:

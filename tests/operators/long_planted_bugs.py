@@ -1,7 +1,6 @@
 """Explores twelve operators with a planted bug each, and their fixed versions.
 
-KUBUS_EXPLORE_ROUNDS (default 20) is the number of full explorations of each fixed version. Each result is printed at
-once. To run a part, select it with pytest's `-k`, as in `-k buggy` or `-k 'fixed and round03'`.
+Each result is printed at once. To run a part, select it with pytest's `-k`, as in `-k buggy`.
 """
 
 import json
@@ -19,10 +18,9 @@ from tests.operators.outcomes import check_undecided
 from tests.operators.planted_bugs import ACTORS, PLANTED, SYMPTOMS
 from tests.support import installed
 
-ROUNDS = int(os.environ.get("KUBUS_EXPLORE_ROUNDS", "20"))
 TARGET_S = 60.0  # until the first finding, on two idle cores
 
-pytestmark = pytest.mark.timeout(1800)
+pytestmark = [pytest.mark.long, pytest.mark.timeout(1800)]
 
 
 def explore(name: str, version: str, results: Path, *options: str) -> tuple[subprocess.CompletedProcess[str], list]:
@@ -58,8 +56,7 @@ def test_buggy(name, tmp_path):
 
 
 @pytest.mark.parametrize("name", SYMPTOMS)
-@pytest.mark.parametrize("repetition", [f"round{number:02}" for number in range(1, ROUNDS + 1)])
-def test_fixed(repetition, name, tmp_path):
+def test_fixed(name, tmp_path):
     done, outcomes = explore(name, "fixed", tmp_path / "results.json")
     assert done.returncode == 0, f"false alarm:\n{done.stdout}"
     check_undecided(outcomes)

@@ -17,7 +17,7 @@ PROGRAM = PROJECT / "own_server.py"
 SERVE = f"'{sys.executable}' '{PROGRAM}' serve"
 KINDS = ("Deployment", "ServiceAccount", "ClusterRoleBinding", "CustomResourceDefinition")
 
-pytestmark = pytest.mark.timeout(900)
+pytestmark = [pytest.mark.long, pytest.mark.timeout(900)]
 
 
 def explore(directory: Path, version: str, server: str) -> subprocess.CompletedProcess[str]:

@@ -31,7 +31,7 @@ FAULTS = {
     "failed_cleanup": "500:2:delete:configmaps:kube-public/announcement:1",
 }
 
-pytestmark = pytest.mark.timeout(900)
+pytestmark = [pytest.mark.long, pytest.mark.timeout(900)]
 
 
 @pytest.mark.parametrize("name", SYMPTOMS)

@@ -28,7 +28,7 @@ STALE_SCALE_DOWN = r"stale-restart:1-2\S* pods default/(web-\S+|db-1): was delet
 MIN_FAULTS = 40  # the smallest scenario has more than 50
 MAX_EXPLAINED_SHARE = 0.2  # the most is 7 findings in 55 faults, for the Job controller of Kubernetes
 
-pytestmark = pytest.mark.timeout(1800)
+pytestmark = [pytest.mark.long, pytest.mark.timeout(1800)]
 
 
 def explore(controller: str, results: Path, explained: str, *operator: str) -> None:

@@ -54,7 +54,7 @@ if "--leader-elect" in sys.argv:
 run(buggy, fixed)
 """
 
-pytestmark = [pytest.mark.long, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.processes, pytest.mark.long, pytest.mark.timeout(900)]
 
 
 def start(directory: Path, scenario: dict, options: str, arguments: str = "fixed") -> subprocess.Popen[str]:

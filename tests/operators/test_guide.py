@@ -18,6 +18,8 @@ from tests.support import installed
 from tests.support.ordinary_user import become
 from tests.support.pages import ROOT, examples
 
+pytestmark = pytest.mark.processes
+
 GO_EXAMPLES = examples("testing-operators.md", "Test a Go operator")  # tests/envtest/long_go.py runs them
 EXAMPLES = [text for text in examples("testing-operators.md") if text not in GO_EXAMPLES]
 FILES = dict(found.groups() for each in EXAMPLES if (found := re.fullmatch(r"# (\S+)\n(.*)", each, re.S)))

@@ -19,6 +19,8 @@ from tests.differential.reference import Reference
 from tests.support.cluster import Cluster
 from tests.support.polling import eventually
 
+pytestmark = pytest.mark.processes
+
 USER = "tenant-operator"
 APPLY = "application/apply-patch+yaml"
 RBAC = "/apis/rbac.authorization.k8s.io/v1"

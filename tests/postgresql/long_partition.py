@@ -7,7 +7,7 @@ from tests import releases
 from tests.postgresql.database import deployed
 from tests.support.real_tier import need_real
 
-pytestmark = [pytest.mark.real, pytest.mark.timeout(1800)]
+pytestmark = [pytest.mark.long, pytest.mark.real, pytest.mark.timeout(1800)]
 
 SWITCH = "/home/postgres/split-brain"
 # Appended to Patroni's ha.py. Once SWITCH exists, a primary stays one when it cannot renew its lock.

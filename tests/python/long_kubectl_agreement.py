@@ -14,7 +14,7 @@ import pytest
 import kubus
 from kubus.harness.cluster import Cluster
 
-pytestmark = [pytest.mark.processes, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.long, pytest.mark.processes, pytest.mark.timeout(300)]
 
 
 def manifest(kind, name, api_version="v1", metadata=None, **fields):

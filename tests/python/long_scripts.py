@@ -10,7 +10,7 @@ from tests.support import installed
 from tests.support.pages import ROOT, examples
 from tests.support.real_tier import need_real
 
-pytestmark = pytest.mark.timeout(900)
+pytestmark = [pytest.mark.long, pytest.mark.timeout(900)]
 
 
 def run(directory, *command):

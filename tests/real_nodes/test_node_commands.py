@@ -16,7 +16,7 @@ from tests.support.pages import ROOT, examples, words_of
 from tests.support.polling import eventually
 from tests.support.real_tier import need_real
 
-pytestmark = [pytest.mark.real, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.long, pytest.mark.real, pytest.mark.timeout(900)]
 
 KILL_POINTS = (0.3, 0.5, 0.7, 0.9)  # as fractions of the time that an undisturbed command takes
 

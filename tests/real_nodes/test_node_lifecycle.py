@@ -19,7 +19,7 @@ from tests.support.forks import forked_cluster
 from tests.support.polling import eventually
 from tests.support.real_tier import need_real
 
-pytestmark = [pytest.mark.real, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.long, pytest.mark.real, pytest.mark.timeout(600)]
 
 
 def with_claim(cluster: Cluster, spec: Object, **claim: str) -> Object:

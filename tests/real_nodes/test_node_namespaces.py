@@ -33,7 +33,7 @@ from tests.support.ordinary_user import user_session
 from tests.support.polling import eventually
 from tests.support.real_tier import need_real
 
-pytestmark = [pytest.mark.real, pytest.mark.timeout(280)]
+pytestmark = [pytest.mark.long, pytest.mark.real, pytest.mark.timeout(280)]
 
 
 def release_volume(cluster: Cluster, name: str, path: str) -> None:

@@ -13,7 +13,7 @@ from tests.support.cluster import Cluster
 from tests.support.polling import eventually
 from tests.support.real_tier import need_real
 
-pytestmark = [pytest.mark.real, pytest.mark.timeout(400)]
+pytestmark = [pytest.mark.long, pytest.mark.real, pytest.mark.timeout(400)]
 
 CONFIG = """
 nodes:

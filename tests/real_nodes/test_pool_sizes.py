@@ -11,7 +11,7 @@ from tests.support.cluster import Cluster
 from tests.support.polling import eventually
 from tests.support.real_tier import need_real
 
-pytestmark = [pytest.mark.real, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.long, pytest.mark.real, pytest.mark.timeout(600)]
 
 W1 = "  w1: {roles: [kubelet, proxy, dns]}\n"
 CONFIG = f"""

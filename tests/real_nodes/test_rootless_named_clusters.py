@@ -9,7 +9,7 @@ from tests.actors.kubelet.containerd.images.private_registry import program, pus
 from tests.support.ordinary_user import user_session
 from tests.support.polling import eventually
 
-pytestmark = [pytest.mark.real, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.long, pytest.mark.real, pytest.mark.timeout(600)]
 
 
 def test_named_clusters_and_local_registry_work_without_root(program: str, tmp_path: Path):  # noqa: F811

@@ -23,7 +23,7 @@ from tests.support.cluster import Cluster
 from tests.support.polling import eventually
 from tests.support.real_tier import need_real
 
-pytestmark = [pytest.mark.real, pytest.mark.timeout(400)]
+pytestmark = [pytest.mark.long, pytest.mark.real, pytest.mark.timeout(400)]
 
 WORKER = "{roles: [kubelet, proxy, dns], own_network: true, capacity: {cpu: '2'}, kubelet: {lease_renew_s: 1}}"
 CONFIG = f"""

@@ -12,7 +12,7 @@ from tests.support.pages import ROOT
 from tests.support.polling import eventually
 from tests.support.real_tier import need_real
 
-pytestmark = [pytest.mark.real, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.long, pytest.mark.real, pytest.mark.timeout(600)]
 
 POOL = "pools: {extra: {count: 1, node: {roles: [kubelet]}}}\n"
 

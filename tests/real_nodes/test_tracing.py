@@ -16,7 +16,7 @@ from tests.support.pages import ROOT
 from tests.support.polling import eventually
 from tests.support.real_tier import need_real
 
-pytestmark = [pytest.mark.real, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.long, pytest.mark.real, pytest.mark.timeout(600)]
 
 APPS = ("alpha", "beta")
 FAILS_ONCE = "test -e /dev/shm/probed || { : >/dev/shm/probed; false; }"  # a probe that causes an Event

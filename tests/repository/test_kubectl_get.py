@@ -7,6 +7,8 @@ import pytest
 from tests.support import kubectl_get
 from tests.support.cluster import Cluster, CommandFailedError
 
+pytestmark = pytest.mark.processes
+
 SAME = [
     ("node", "w1-1"),
     ("nodes", "-l", "kubernetes.io/hostname=w1-1"),

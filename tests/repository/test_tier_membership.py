@@ -28,12 +28,16 @@ def tox_environments() -> dict[str, dict[str, str]]:
 
 def test_every_file_with_tests_is_collected(pytestconfig):
     patterns = pytestconfig.getini("python_files")
-    files = [file for file in tiers.TESTS.rglob("*.py") if DEFINES_TESTS.search(file.read_text())]
+    files = [file for file in (ROOT / "tests").rglob("*.py") if DEFINES_TESTS.search(file.read_text())]
     assert len(files) > 500
     assert [file for file in files if not any(fnmatch.fnmatch(file.name, pattern) for pattern in patterns)] == []
     skipped_directories = pytestconfig.getini("norecursedirs")
     parts = {part for file in files for part in file.parent.relative_to(ROOT).parts}
     assert [part for part in parts if any(fnmatch.fnmatch(part, pattern) for pattern in skipped_directories)] == []
+
+
+def test_a_file_that_the_gate_takes_for_a_unit_is_marked_long():
+    assert [file for file in (ROOT / "tests").rglob("long_*.py") if tiers.possible_tiers(file) != {"long"}] == []
 
 
 def test_tox_runs_every_tier():

@@ -53,21 +53,20 @@ def test_last_before_the_teardown_of_the_shared_fixture(): pass
 MARKED_TESTS = """
 import pytest
 
-@pytest.fixture
-def shared_cluster(): pass
-@pytest.fixture
-def real_cluster(): pass
-
 def test_plain(): pass
-def test_simulated(shared_cluster): pass
-def test_containers(real_cluster): pass
+@pytest.mark.processes
+def test_simulated(): pass
+@pytest.mark.real
+def test_containers(): pass
 @pytest.mark.long
 def test_long(): pass
 """
 
 
 def run_pytest(directory: Path, *arguments: str) -> str:
-    (directory / "pytest.ini").write_text("[pytest]\nmarkers =\n  processes\n  real\n  long\n  sweep\n")
+    (directory / "pytest.ini").write_text(
+        "[pytest]\npython_files = *.py\nmarkers =\n  processes\n  real\n  long\n  sweep\n"
+    )
     environment = os.environ | {
         "COLUMNS": "300",
         "KUBUS_TEST_PROCESS_WORKERS": "1",
@@ -93,17 +92,19 @@ def test_only_a_marked_test_can_start_a_process(tmp_path):
         ("--fast", ["plain"]),
         ("--tier=full", ["simulated", "containers"]),
         ("--tier=fast,long", ["plain", "long"]),
-        ("-mprocesses", ["simulated", "containers"]),
-        ("-mreal", ["containers"]),
     ],
 )
-def test_markers_follow_from_fixtures(tmp_path, option, selected):
-    (tmp_path / "test_marked.py").write_text(MARKED_TESTS)
+def test_only_markers_decide_the_tier(tmp_path, option, selected):
+    (tmp_path / "smoke").mkdir()
+    (tmp_path / "smoke/long_marked.py").write_text(MARKED_TESTS)
     assert re.findall(r"::test_(\w+) PASSED", run_pytest(tmp_path, option)) == selected
 
 
 def test_the_fast_tier_omits_sweeps_and_does_not_import_marked_files(tmp_path):
-    (tmp_path / "test_browser.py").write_text("import not_installed\npytestmark = [pytest.mark.real]")
+    (tmp_path / "browser").mkdir()
+    (tmp_path / "browser/conftest.py").write_text("import not_installed")
+    (tmp_path / "browser/test_pages.py").write_text("pytestmark = [\n    pytest.mark.real,\n]")
+    (tmp_path / "test_client.py").write_text("import not_installed\npytestmark = pytest.mark.sweep")
     (tmp_path / "test_seeds.py").write_text(f"{MARKED_TESTS}@pytest.mark.sweep\ndef test_more_seeds(): pass")
     assert " 1 passed, 4 deselected in " in run_pytest(tmp_path, "--fast")
 
@@ -113,7 +114,7 @@ def test_a_test_that_its_tier_would_not_collect_stops_the_run(tmp_path):
     assert "test_hidden.py::test_plain would never run" in run_pytest(tmp_path, "--tier=full")
 
 
-@pytest.mark.parametrize(("expression", "fast_count"), [("", 4), ("processes or long", 0)])
+@pytest.mark.parametrize(("expression", "fast_count"), [("", 4), ("processes or real or long", 0)])
 def test_the_spare_worker_runs_only_fast_tests(tmp_path, expression, fast_count):
     for number in range(4):
         (tmp_path / f"test_{number}.py").write_text(MARKED_TESTS)

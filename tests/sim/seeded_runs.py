@@ -6,11 +6,10 @@ KUBUS_SIM_SEEDS=FROM:TO selects other seeds. A failure names its seed, which rep
 import os
 from typing import TypeVar
 
-import pytest
-
 from tests.sim.raft_world import World
+from tests.support.seeds import tiered
 
-FAST_TESTS, CI_TESTS = 1, 2  # of each simulation; a test takes a few seconds
+CI_TESTS = 2  # of each simulation; a test takes a few seconds
 CALM_LIMIT = 3000  # steps in which everything has healed
 LOOK_EVERY = 10  # of them: whether it has converged
 
@@ -25,12 +24,7 @@ def seeds(usual: str, of_a_test: int) -> range:
 
 def swept_seeds(usual: str, of_a_test: int) -> list:
     """Like `seeds`, as test parameters. The tests of the range are divided among the tiers fast, full and long."""
-    firsts = seeds(usual, of_a_test)
-    return [
-        *firsts[:FAST_TESTS],
-        *(pytest.param(first, marks=pytest.mark.sweep) for first in firsts[FAST_TESTS:CI_TESTS]),
-        *(pytest.param(first, marks=pytest.mark.long) for first in firsts[CI_TESTS:]),
-    ]
+    return tiered(seeds(usual, of_a_test), in_ci=CI_TESTS)
 
 
 def run_seeded(world: AnyWorld, seed: int, steps: int, check_every: int) -> AnyWorld:

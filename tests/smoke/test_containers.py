@@ -11,6 +11,8 @@ from tests.support.real_tier import need_real
 from tests.support.terminal import Terminal
 from tests.support.tour import deploy_application
 
+pytestmark = [pytest.mark.smoke, pytest.mark.real]
+
 CONFIG = f"""
 name: smoke
 apiserver: {{bind: {NODE_ADDRESS}, port: 6444}}

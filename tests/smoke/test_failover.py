@@ -13,6 +13,8 @@ from tests.conftest import brought_up
 from tests.support.cluster import Cluster, simulated_ha_config
 from tests.support.polling import eventually
 
+pytestmark = pytest.mark.smoke
+
 MEMBERS = ("state@m1", "state@m2", "state@m3")
 
 

@@ -4,6 +4,8 @@ import pytest
 
 from tests.support.type_check import check_types
 
+pytestmark = pytest.mark.smoke
+
 
 @pytest.mark.timeout(900)
 def test_the_source_passes_mypy():

@@ -1,74 +1,58 @@
-"""A pytest plugin that assigns each test to one tier, and fails a fast test that starts a process.
+"""A pytest plugin that selects tests by their tier, and fails a fast test that starts a process.
 
-`--tier` selects tiers. `tox` runs `fast` and `smoke`, and every other tier has a tox environment with its name. Without
-that option, pytest collects everything except the files that have only long tests.
+Only its markers decide a test's tier. `tox` runs `fast` and `smoke`, and every other tier has a tox environment with
+its name. Without `--tier`, pytest collects everything except the files that are marked `long` as a whole.
 """
 
 import argparse
 import functools
 import re
-from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from pathlib import Path
 
 import pytest
 
-from tests.gate.moved import MOVED
-from tests.gate.unit import matches
 from tests.support.process_guard import guard
 
-TESTS = Path(__file__).parents[1]
-SMOKE_DIRECTORY = TESTS / "smoke"
-# Large inputs, generated inputs, and suites that run a whole cluster for each case. These get the marker `sweep`.
-SWEEP_DIRECTORIES = {TESTS / name for name in ("conformance/control_plane", "fuzz", "large", "verdicts")}
-
-REAL_NODES_DIRECTORY = TESTS / "real_nodes"
 TIERS = ("fast", "smoke", "full", "long")
+# The first of these markers that a test has decides. A test with none of them is fast.
+TIER_BY_MARKER = {"long": "long", "smoke": "smoke", "real": "full", "processes": "full", "sweep": "full"}
+PROCESS_MARKERS = TIER_BY_MARKER.keys() - {"sweep"}
+MODULE_MARKERS = re.compile(r"^pytestmark = (?:\[\n(?s:.*?)^\]|.*)", re.M)
 OTHER_TIERS = """These were the fast tests and a few with real processes. To run the others:
     tox -e full     # the rest of what CI runs
     tox -e gate     # the release gate; `-- --status` prints its last results"""
 
-# Tests in these directories, and tests that use these fixtures, need no explicit marker. The administrative commands
-# of kubus/cluster inspect the machine, so whether one of their tests starts a process depends on what is installed.
-PROCESS_DIRECTORIES = {
-    TESTS / name
-    for name in ("apps", "chaos", "clients", "e2e", "envtest", "kubus/cluster", "operators", "postgresql", "real_nodes")
-} | {TESTS / "conformance/control_plane/processes", SMOKE_DIRECTORY}
-PROCESS_FIXTURES = {"shared_actor", "shared_cluster", "shared_etcd", "simulated_cluster"}
-REAL_FIXTURES = {"own_real_cluster", "real_cluster"}
-MARKED_MODULE = re.compile(r"^pytestmark = .*\bpytest\.mark\.(processes|real|long)\b", re.M)
-
-_moved_matches: Counter[str] = Counter()
 _fixtures_with_processes: set[pytest.FixtureDef] = set()
 
 
 def starts_no_processes(item: pytest.Item) -> bool:
-    return not any(marker.name in ("processes", "long") for marker in item.iter_markers())
+    return PROCESS_MARKERS.isdisjoint(marker.name for marker in item.iter_markers())
 
 
 def tier_of(item: pytest.Item) -> str:
-    if has_only_long_tests(item.path) or item.get_closest_marker("long"):
-        return "long"
-    if item.path.is_relative_to(SMOKE_DIRECTORY):
-        return "smoke"
-    return "fast" if starts_no_processes(item) and not item.get_closest_marker("sweep") else "full"
+    return _tier_for({marker.name for marker in item.iter_markers()})
+
+
+def _tier_for(markers: Collection[str]) -> str:
+    return next((tier for marker, tier in TIER_BY_MARKER.items() if marker in markers), "fast")
 
 
 @functools.cache
-def has_only_long_tests(file: Path) -> bool:
-    return file.name.startswith("long_") or file.is_relative_to(REAL_NODES_DIRECTORY)
+def possible_tiers(path: Path) -> set[str]:
+    """Return the tiers that the tests of a file or directory can have, without importing anything.
+
+    `tox` lacks the packages that the other tiers import.
+    """
+    if path.is_dir():
+        return set().union(*map(possible_tiers, filter(_has_tests, path.rglob("*.py"))))
+    assignment = MODULE_MARKERS.search(path.read_text())
+    tier = _tier_for(re.findall(r"\bpytest\.mark\.(\w+)", assignment[0]) if assignment else ())
+    return {"fast", "full", "long"} if tier == "fast" else {tier, "long"}
 
 
-@functools.cache
-def possible_tiers(file: Path) -> set[str]:
-    """Return the tiers that a file's tests can have, without importing it. `tox` lacks the other tiers' packages."""
-    if has_only_long_tests(file):
-        return {"long"}
-    if file.is_relative_to(SMOKE_DIRECTORY):
-        return {"smoke"}
-    if _is_in_process_directory(file) or MARKED_MODULE.search(file.read_text()):
-        return {"full", "long"}
-    return {"fast", "full", "long"}
+def _has_tests(path: Path) -> bool:
+    return path.match("test_*.py") or path.match("long_*.py")
 
 
 def _parse_tiers(text: str) -> set[str]:
@@ -93,38 +77,9 @@ def pytest_unconfigure(config: pytest.Config) -> None:
 
 def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
     """Do not import files without selected tests. pytest does not ask about the paths on its command line."""
-    tiers = config.option.tiers
-    if collection_path.match("test_*.py") or collection_path.match("long_*.py"):
-        is_selected = tiers & possible_tiers(collection_path) if tiers else not has_only_long_tests(collection_path)
-    elif tiers and tiers <= {"fast", "smoke"}:  # not even the conftest.py of other directories
-        is_selected = collection_path == SMOKE_DIRECTORY or not _is_in_process_directory(collection_path)
-    else:
-        is_selected = True
-    return None if is_selected else True
-
-
-@functools.cache
-def _is_in_process_directory(path: Path) -> bool:
-    return not PROCESS_DIRECTORIES.isdisjoint((path, *path.parents))
-
-
-def pytest_itemcollected(item: pytest.Item) -> None:
-    fixtures = getattr(item, "fixturenames", ())
-    if item.path.parent in SWEEP_DIRECTORIES:
-        item.add_marker("sweep")
-    if REAL_FIXTURES.intersection(fixtures):
-        item.add_marker("real")
-    if (
-        not item.path.name.startswith("test_")
-        or item.get_closest_marker("real")
-        or _is_in_process_directory(item.path)
-        or PROCESS_FIXTURES.intersection(fixtures)
-    ):
-        item.add_marker("processes")
-    if tier_of(item) == "full" and (selector := next((each for each in MOVED if matches(each, item.nodeid)), None)):
-        _moved_matches[selector] += 1
-        if _moved_matches[selector] > MOVED[selector]:
-            item.add_marker("long")
+    if not collection_path.is_dir() and not _has_tests(collection_path):
+        return None
+    return None if possible_tiers(collection_path) & (config.option.tiers or set(TIERS) - {"long"}) else True
 
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:

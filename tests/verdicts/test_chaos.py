@@ -3,6 +3,7 @@
 import functools
 
 import msgspec
+import pytest
 
 from kubus.chaos.options import ChaosOptions
 from kubus.chaos.replay import plan_replay
@@ -10,6 +11,8 @@ from kubus.chaos.timeline import Timeline
 from tests.sim.chaos_runs import disturb
 from tests.verdicts.custom_actors import ROLE, assert_explained, binding_of, config_of
 from tests.verdicts.subjects import assert_verdict, each_subject
+
+pytestmark = pytest.mark.sweep
 
 
 @functools.cache

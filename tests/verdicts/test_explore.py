@@ -15,6 +15,8 @@ from tests.kubus.explore.fake_testbed import explore_script, request_work
 from tests.support import installed
 from tests.verdicts.subjects import SUBJECTS, assert_verdict, each_subject
 
+pytestmark = pytest.mark.sweep
+
 PROGRAMS = Path(__file__).with_name("programs")
 PLANTED = Path(__file__).parents[1] / "operators" / "planted"
 CAUSES = {

@@ -7,6 +7,8 @@ from kubus.simulation.campaign.seeded_run import run_seed
 from tests.verdicts.custom_actors import ACTOR, assert_explained, binding_of, config_of
 from tests.verdicts.subjects import assert_verdict, each_subject
 
+pytestmark = pytest.mark.sweep
+
 
 def simulate(subject, kinds=("kill", "bad-responses"), actors=(ACTOR,), **options):
     manifests = [("rbac.yaml", 1, binding_of(subject))]

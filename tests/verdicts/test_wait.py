@@ -13,6 +13,8 @@ from tests.python.workloads import CRASHES, apply, workload
 from tests.verdicts.custom_actors import binding_of, config_of
 from tests.verdicts.subjects import assert_verdict, each_subject
 
+pytestmark = pytest.mark.sweep
+
 # The Deployment of each subject, and a part of the explanation. Only RBAC distinguishes "denied" from the last.
 DEPLOYMENTS = {
     "dead": ({"annotations": {"simulated.kubus.dev/start-error": "no such file"}}, "0 of 1 Pods are ready"),

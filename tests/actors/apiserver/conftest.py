@@ -12,14 +12,6 @@ from tests.actors.state.etcd.etcd_group import EtcdGroup
 from tests.support.real_etcd import RealEtcd
 
 MEMORY = Path("/dev/shm")  # where there is one: these tests are not about disks
-# The other tests use the datastore as these do, so only the release gate repeats them on the real etcd.
-ON_ETCD_IN_CI = [Path(__file__).with_name(name) for name in ("storage", "verbs")]
-
-
-def pytest_itemcollected(item: pytest.Item) -> None:
-    is_on_etcd = hasattr(item, "callspec") and item.callspec.params.get("every_state") == "etcd"
-    if is_on_etcd and not any(map(item.path.is_relative_to, ON_ETCD_IN_CI)):
-        item.add_marker(pytest.mark.long)
 
 
 @pytest.fixture(scope="session")

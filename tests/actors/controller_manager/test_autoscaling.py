@@ -36,6 +36,7 @@ from kubus.api.meta import get_condition, rfc3339
 from kubus.api.objects.pods import is_ready
 from tests.actors.controller_manager.objects import NOW, Object, metadata, pod, replica_set
 from tests.actors.controller_manager.simulation import Simulation
+from tests.support.seeds import tiered
 
 AUTOSCALERS = "horizontalpodautoscalers.autoscaling/v2"
 REPLICA_SETS = "replicasets.apps/v1"
@@ -377,7 +378,7 @@ def test_sync_period_follows_config(controllers, period_s):
     assert asyncio.run(decided())[-1] == RequeueAfter(period_s)
 
 
-@pytest.mark.parametrize("seed", range(4))
+@pytest.mark.parametrize("seed", tiered(range(4)))
 def test_replica_count_converges_despite_crashes(seed):
     """A load of one core, of which each Pod shall take a twentieth."""
     simulation = Simulation(

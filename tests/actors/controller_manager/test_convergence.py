@@ -16,6 +16,7 @@ from kubus.api.objects.pods import is_active, is_ready
 from kubus.api.objects.rollout import replicas_of
 from tests.actors.controller_manager.objects import deployment, plain, pod, reference, replica_set, service, template
 from tests.actors.controller_manager.simulation import Simulation
+from tests.support.seeds import tiered
 
 SEEDS = range(12)
 WORKLOADS = [DeploymentController, ReplicaSetController]
@@ -27,7 +28,7 @@ def active_pods(world, image=None):
     return [found for found in pods if image in (None, found["spec"]["containers"][0]["image"])]
 
 
-@pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.parametrize("seed", tiered(SEEDS))
 def test_a_replica_set_gets_its_pods_and_no_more(seed):
     simulation = Simulation(seed, [ReplicaSetController], lost_request=0.1, conflict=0.1)
     simulation.world.put("replicasets.apps", plain(replica_set("web", 17)))
@@ -43,7 +44,7 @@ def test_a_replica_set_gets_its_pods_and_no_more(seed):
     assert ("web", "SuccessfulCreate") in {(name, reason) for name, reason, _ in simulation.recorder.events}
 
 
-@pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.parametrize("seed", tiered(SEEDS))
 def test_a_replica_set_survives_every_fault(seed):
     simulation = Simulation(seed, [ReplicaSetController], **FAULTS)
     simulation.world.put("replicasets.apps", plain(replica_set("web", 9)))
@@ -72,7 +73,7 @@ def roll_out(simulation, found, check_from_the_start=True):
     simulation.check = lambda: None
 
 
-@pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.parametrize("seed", tiered(SEEDS))
 @pytest.mark.parametrize(("surge", "unavailable"), [(1, 0), (0, 1), ("25%", "25%"), ("100%", 0), (3, 3)])
 def test_rolling_update_stays_within_limits(seed, surge, unavailable):
     simulation = Simulation(seed, WORKLOADS, conflict=0.05, lost_request=0.05, crash=0.01)
@@ -85,7 +86,7 @@ def test_rolling_update_stays_within_limits(seed, surge, unavailable):
     assert found["metadata"]["annotations"]["deployment.kubernetes.io/revision"] == "2"
 
 
-@pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.parametrize("seed", tiered(SEEDS))
 def test_recreate_never_runs_two_versions(seed):
     simulation = Simulation(seed, WORKLOADS, **FAULTS)
     world = simulation.world
@@ -101,7 +102,7 @@ def test_recreate_never_runs_two_versions(seed):
     assert len(active_pods(world, "web:2")) == 4
 
 
-@pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.parametrize("seed", tiered(SEEDS))
 def test_rollback_from_unready_version_succeeds(seed):
     simulation = Simulation(seed, WORKLOADS, **FAULTS)
     simulation.fates["web:broken"] = "never ready"
@@ -126,7 +127,7 @@ def least_ready(world, count):
     assert ready >= count, f"{ready} ready, at least {count}"
 
 
-@pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.parametrize("seed", tiered(SEEDS))
 def test_random_scaling_and_updates_converge_to_last_spec(seed):
     simulation = Simulation(seed, WORKLOADS, **FAULTS)
     world = simulation.world
@@ -143,7 +144,7 @@ def test_random_scaling_and_updates_converge_to_last_spec(seed):
     assert len(world.all("replicasets.apps")) <= 2
 
 
-@pytest.mark.parametrize("seed", range(4))
+@pytest.mark.parametrize("seed", tiered(range(4)))
 def test_endpoints_follow_the_pods(seed):
     simulation = Simulation(seed, [*WORKLOADS, EndpointSliceController, EndpointsController], **FAULTS)
     world = simulation.world
@@ -165,7 +166,7 @@ def test_endpoints_follow_the_pods(seed):
     assert {entry["ip"] for entry in legacy["subsets"][0]["addresses"]} == {found["status"]["podIP"] for found in pods}
 
 
-@pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.parametrize("seed", tiered(SEEDS))
 def test_user_managed_endpoints_are_mirrored(seed):
     simulation = Simulation(seed, [EndpointSliceMirroringController, GarbageCollector], **FAULTS)
     world = simulation.world
@@ -190,7 +191,7 @@ def test_user_managed_endpoints_are_mirrored(seed):
     assert mirrored() == []
 
 
-@pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.parametrize("seed", tiered(SEEDS))
 @pytest.mark.parametrize("propagation", ["Background", "Foreground"])
 def test_deployment_deletion_cascades(seed, propagation):
     simulation = Simulation(seed, [*WORKLOADS, GarbageCollector], **FAULTS)
@@ -212,7 +213,7 @@ def owners_outlive_dependents(world):
         assert not world.all("pods")
 
 
-@pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.parametrize("seed", tiered(SEEDS))
 def test_orphaning_leaves_the_pods_running(seed):
     simulation = Simulation(seed, [ReplicaSetController, GarbageCollector], **FAULTS)
     world = simulation.world
@@ -229,7 +230,7 @@ def test_orphaning_leaves_the_pods_running(seed):
     assert {found["metadata"]["uid"] for found in world.all("pods")} == names
 
 
-@pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.parametrize("seed", tiered(SEEDS))
 def test_dependent_of_nonexistent_owner_is_deleted(seed):
     simulation = Simulation(seed, [GarbageCollector], **FAULTS)
     world = simulation.world

@@ -13,6 +13,7 @@ from kubus.actors.controller_manager.objects.scales import ScaleReader, ScaleUna
 from kubus.api.meta import deep_copy, get_condition, rfc3339
 from tests.actors.controller_manager.objects import NOW, Object, deployment, metadata, pod, replica_set, template
 from tests.actors.controller_manager.simulation import Simulation
+from tests.support.seeds import tiered
 
 BUDGETS = "poddisruptionbudgets.policy"
 
@@ -155,7 +156,7 @@ def test_stale_disruption_target_is_reset():
         assert reset_stale_condition(other, NOW + 500) == []
 
 
-@pytest.mark.parametrize("seed", range(12))
+@pytest.mark.parametrize("seed", tiered(range(12)))
 def test_budget_status_converges_despite_crashes(seed):
     faults = {"conflict": 0.1, "lost_request": 0.1, "lost_answer": 0.1, "crash": 0.05}
     simulation = Simulation(seed, [DisruptionController, StaleDisruptionController], **faults)

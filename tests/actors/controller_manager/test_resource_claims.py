@@ -10,6 +10,7 @@ from kubus.actors.controller_manager.resource_claims.pods import CLAIMS, POD_CLA
 from kubus.api import features
 from kubus.api.meta import owner_reference
 from tests.actors.controller_manager.simulation import Simulation
+from tests.support.seeds import tiered
 
 Object = dict[str, Any]
 
@@ -43,7 +44,7 @@ def allocate(simulation: Simulation) -> None:
         simulation.world.edit(CLAIMS, key, {"status": {"allocation": {"devices": {}}}}, "status")
 
 
-@pytest.mark.parametrize("seed", range(20))
+@pytest.mark.parametrize("seed", tiered(range(20)))
 def test_template_claim_is_created_and_cleaned_up(seed):
     simulation = started(seed, **FAULTS)
     world = simulation.world

@@ -38,6 +38,7 @@ from tests.actors.apiserver.certificates_of import request_pem, signing_request
 from tests.actors.controller_manager.api_server import Faults, FaultyApiServer
 from tests.actors.controller_manager.objects import job
 from tests.actors.controller_manager.simulation import Simulation
+from tests.support.seeds import tiered
 
 Object = dict[str, Any]
 
@@ -242,7 +243,7 @@ def data_dir(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return found
 
 
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("seed", tiered(range(3)))
 @pytest.mark.parametrize("name", CASES)
 def test_controller_converges_after_crashes_and_stops_writing(name, seed, data_dir):
     case = CASES[name]

@@ -1,8 +1,13 @@
 """sig-apps: CronJobs and their concurrency policies."""
 
+import pytest
+
 from tests.conformance.access import Object
 from tests.conformance.control_plane.workloads import owners
 from tests.conformance.pods import Space, container, pod
+
+pytestmark = pytest.mark.sweep
+
 
 CRON_JOBS, JOBS = "batch/v1/cronjobs", "batch/v1/jobs"
 

@@ -9,6 +9,9 @@ from tests.conformance.control_plane.workloads import has_pods, living, referenc
 from tests.conformance.pods import Space, is_ready
 from tests.conformance.watching import watching
 
+pytestmark = pytest.mark.sweep
+
+
 DAEMON_SETS, REVISIONS = "apps/v1/daemonsets", "apps/v1/controllerrevisions"
 
 

@@ -1,9 +1,13 @@
 """sig-api-machinery: the lifecycle, defaults and watches of custom resources."""
 
+import pytest
+
 from tests.conformance.access import Api, Object
 from tests.conformance.definitions import DEFINITIONS, Custom, definition, established, is_established, strings, version
 from tests.conformance.pods import Space
 from tests.conformance.watching import watching
+
+pytestmark = pytest.mark.sweep
 
 
 def test_custom_resource_definition_create(whole: Space):

@@ -3,10 +3,15 @@
 import json
 from typing import Any
 
+import pytest
+
 from tests.conformance.access import Api, Object
 from tests.conformance.control_plane.documents import V2, aggregated
 from tests.conformance.definitions import DEFINITIONS, definition, established
 from tests.conformance.pods import Space
+
+pytestmark = pytest.mark.sweep
+
 
 V2BETA1 = V2.replace("v=v2", "v=v2beta1")
 TABLE = "application/json;as=Table;v=v1;g=meta.k8s.io"

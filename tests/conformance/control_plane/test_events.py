@@ -2,8 +2,12 @@
 
 from typing import Any
 
+import pytest
+
 from tests.conformance.access import STRATEGIC, Api, Object
 from tests.conformance.pods import Space
+
+pytestmark = pytest.mark.sweep
 
 NEW = "events.k8s.io/v1/events"
 TIME = "2026-01-01T00:00:00.000000Z"

@@ -8,6 +8,8 @@ from tests.conformance.access import Api, Object, Refused
 from tests.conformance.definitions import Custom, definition, established, version
 from tests.conformance.pods import Space
 
+pytestmark = pytest.mark.sweep
+
 APPLY = "application/apply-patch+yaml"
 TEMPLATE = {"metadata": {"labels": {"app": "web"}}, "spec": {"containers": [{"name": "c", "image": "i"}]}}
 DEPLOYMENT = {

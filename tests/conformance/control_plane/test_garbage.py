@@ -1,5 +1,7 @@
 """sig-api-machinery: garbage collection of dependents."""
 
+import pytest
+
 from tests.conformance.control_plane.workloads import (
     CONTROLLERS,
     DEPLOYMENTS,
@@ -14,6 +16,8 @@ from tests.conformance.control_plane.workloads import (
 )
 from tests.conformance.pods import Space, container, pod
 from tests.conformance.watching import watching
+
+pytestmark = pytest.mark.sweep
 
 
 def test_a_deployment_in_the_background(space: Space):

@@ -10,6 +10,8 @@ from tests.conformance.access import STRATEGIC, Object
 from tests.conformance.control_plane.workloads import delete, has_pods, living, owners
 from tests.conformance.pods import Space, condition_of, container, is_ready, pod
 
+pytestmark = pytest.mark.sweep
+
 JOBS = "batch/v1/jobs"
 INDEX = "batch.kubernetes.io/job-completion-index"
 EXIT_CODE = "simulated.kubus.dev/exit-code"

@@ -11,6 +11,9 @@ from tests.conformance.lives import Life, goes_through, is_discovered, status_of
 from tests.conformance.pods import Space, container, pod
 from tests.e2e.conversion_webhook import self_signed
 
+pytestmark = pytest.mark.sweep
+
+
 FLOW, ADMISSION, NETWORKING = (
     "flowcontrol.apiserver.k8s.io/v1",
     "admissionregistration.k8s.io/v1",

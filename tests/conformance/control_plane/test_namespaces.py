@@ -1,7 +1,11 @@
 """sig-api-machinery: the status, finalizers and deletion of namespaces."""
 
+import pytest
+
 from tests.conformance.access import Api
 from tests.conformance.pods import Space, condition_of, config_map, container, pod, space_of
+
+pytestmark = pytest.mark.sweep
 
 NAMESPACES = "namespaces"
 HOLD = "conformance.example.com/hold"

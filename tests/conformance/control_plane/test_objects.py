@@ -9,6 +9,8 @@ from tests.conformance.access import Api, Refused
 from tests.conformance.pods import Space, config_map, container, pod, secret
 from tests.conformance.watching import watching
 
+pytestmark = pytest.mark.sweep
+
 POD = {"spec": pod(container(None))["spec"]}
 CLAIM_SPEC = {
     "accessModes": ["ReadWriteOnce"],

@@ -10,6 +10,8 @@ from tests.conformance.access import Object, Refused
 from tests.conformance.control_plane.workloads import DEPLOYMENTS, deployment
 from tests.conformance.pods import Space
 
+pytestmark = pytest.mark.sweep
+
 GROUP = "admissionregistration.k8s.io/v1"
 RULE = {"apiGroups": ["apps"], "apiVersions": ["v1"], "operations": ["CREATE"], "resources": ["deployments"]}
 

@@ -1,9 +1,13 @@
 """sig-api-machinery: the OpenAPI schemas of custom resources."""
 
+import pytest
+
 from tests.conformance.access import JSON_PATCH, Api
 from tests.conformance.control_plane.documents import described, descriptions, is_published
 from tests.conformance.definitions import DEFINITIONS, GROUP, definition, established, version
 from tests.conformance.pods import Space
+
+pytestmark = pytest.mark.sweep
 
 
 def test_custom_resource_openapi_publish_varying_groups(api: Api, whole: Space):

@@ -6,6 +6,9 @@ from tests.conformance.access import Object, Refused
 from tests.conformance.lives import holds
 from tests.conformance.pods import Space, config_map, container, pod, secret
 
+pytestmark = pytest.mark.sweep
+
+
 QUOTAS, REPLICA_SETS = "resourcequotas", "apps/v1/replicasets"
 EXTENDED = "requests.example.com/dongle"
 

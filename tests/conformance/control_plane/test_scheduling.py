@@ -7,6 +7,9 @@ import pytest
 from tests.conformance.access import Api, Object, Refused
 from tests.conformance.pods import Space, condition_of, container, is_ready, pod
 
+pytestmark = pytest.mark.sweep
+
+
 RANGES, CLASSES = "limitranges", "scheduling.k8s.io/v1/priorityclasses"
 AMOUNTS = ("cpu", "memory", "ephemeral-storage")
 

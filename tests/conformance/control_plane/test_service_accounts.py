@@ -2,10 +2,15 @@
 
 import base64
 
+import pytest
+
 from tests.conformance.access import Api, Object
 from tests.conformance.pods import Space
 from tests.conformance.watching import watching
 from tests.support.in_process_api import InProcessApi
+
+pytestmark = pytest.mark.sweep
+
 
 ACCOUNTS, ROOT_CA = "serviceaccounts", "kube-root-ca.crt"
 RBAC = "rbac.authorization.k8s.io/v1"

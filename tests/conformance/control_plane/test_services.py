@@ -3,9 +3,13 @@
 import statistics
 from typing import Any
 
+import pytest
+
 from tests.conformance.access import Api, Object
 from tests.conformance.pods import Space, condition_of, container, pod
 from tests.conformance.watching import watching
+
+pytestmark = pytest.mark.sweep
 
 SLICES = "discovery.k8s.io/v1/endpointslices"
 LATENCIES = 100

@@ -2,9 +2,13 @@
 
 from typing import Any
 
+import pytest
+
 from tests.conformance.access import STRATEGIC, Object
 from tests.conformance.pods import Space, container, is_ready, pod
 from tests.conformance.watching import watching
+
+pytestmark = pytest.mark.sweep
 
 STATEFUL_SETS = "apps/v1/statefulsets"
 READY = "simulated.kubus.dev/ready"

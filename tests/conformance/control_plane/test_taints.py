@@ -1,7 +1,11 @@
 """sig-node: eviction by NoExecute taints."""
 
+import pytest
+
 from kubus.simulation.cluster import InProcessCluster
 from tests.conformance.pods import Space, container, is_ready, pod
+
+pytestmark = pytest.mark.sweep
 
 TAINT = {"key": "kubus.test/evict", "value": "now", "effect": "NoExecute"}
 

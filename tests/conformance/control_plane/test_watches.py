@@ -2,9 +2,13 @@
 
 from contextlib import ExitStack
 
+import pytest
+
 from tests.conformance.access import Api, Object
 from tests.conformance.pods import Space, config_map
 from tests.conformance.watching import watching
+
+pytestmark = pytest.mark.sweep
 
 
 def labelled(name: str, label: str, data: Object | None = None) -> Object:

@@ -20,6 +20,8 @@ from tests.conformance.lives import Life, goes_through, is_discovered, status_of
 from tests.conformance.pods import Space, condition_of, container, is_ready, pod
 from tests.conformance.watching import watching
 
+pytestmark = pytest.mark.sweep
+
 UPDATED = {"type": "StatusUpdate", "status": "True", "reason": "E2E", "message": "Set from an e2e test"}
 PATCHED = {"type": "StatusPatched", "status": "True", "reason": "E2E", "message": "Patched by an e2e test"}
 

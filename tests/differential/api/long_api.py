@@ -7,6 +7,8 @@ import pytest
 from tests.differential.api import campaign
 from tests.differential.api.comparison import REQUESTS
 
+pytestmark = pytest.mark.long
+
 
 @pytest.mark.timeout(3600)
 def test_verdicts_and_results_agree():

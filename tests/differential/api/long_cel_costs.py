@@ -1,9 +1,13 @@
 """Checks that the table of CEL cost estimates by version is right for kube-apiserver."""
 
+import pytest
+
 from kubus.api import features
 from tests.differential.api.campaign import started
 from tests.differential.api.cases import Case
 from tests.kubus.cel.versioned_costs import COSTS, DEFINITIONS_PATH, cost_in, definition_with, expected_costs
+
+pytestmark = pytest.mark.long
 
 
 def test_reference_estimates_the_costs_of_the_table():

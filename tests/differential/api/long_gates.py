@@ -26,6 +26,8 @@ from tests.differential.api.comparison import RESULT, VERDICT, Response, compare
 from tests.differential.api.versions import differences
 from tests.differential.reference import feature_set, switchable_gates
 
+pytestmark = pytest.mark.long
+
 PLAN = yaml.safe_load(Path(__file__).with_name("gates.yaml").read_text())
 UID_ATTRIBUTE = x509.ObjectIdentifier("1.3.6.1.4.1.57683.2")
 FIXTURES = {

@@ -9,6 +9,8 @@ from tests.differential.api.campaign import Server, started
 from tests.differential.api.cases import Case
 from tests.support.polling import eventually
 
+pytestmark = pytest.mark.long
+
 SLOWEST_CONTROLLER_S = 75  # kube-apiserver checks its Namespaces and FlowSchemas once a minute
 
 

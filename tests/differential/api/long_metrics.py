@@ -10,6 +10,8 @@ from tests.differential.api.cases import APPLY, DRY_RUN, PATCHES, Case
 from tests.envtest.contract import CRDS, named, pod
 from tests.support.polling import eventually
 
+pytestmark = pytest.mark.long
+
 # The dashboards and alerts of kube-prometheus are built on these series.
 SERIES = ("apiserver_request_total", "apiserver_request_duration_seconds_count",
           "apiserver_request_sli_duration_seconds_count")  # fmt: skip

@@ -13,6 +13,8 @@ from tests.differential.api.cases import DRY_RUN, Case
 from tests.differential.api.schemas import DEFINITIONS, GROUP, definition, generate_schema
 from tests.support.polling import eventually
 
+pytestmark = pytest.mark.long
+
 KEYWORDS = ("type", "format", "enum")
 
 

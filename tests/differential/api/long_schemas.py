@@ -8,6 +8,8 @@ from tests.differential.api.campaign import started
 from tests.differential.api.comparison import EXPRESSIONS, SCHEMAS
 from tests.differential.api.schemas import SchemaCampaign, describe
 
+pytestmark = pytest.mark.long
+
 
 @pytest.mark.timeout(3600)
 def test_schemas_values_and_expressions_agree():

@@ -16,6 +16,8 @@ from tests.differential.api.sequences import Sequences
 from tests.envtest.contract import ADMISSION, CRDS, named, pod, webhook_server
 from tests.support.polling import eventually
 
+pytestmark = pytest.mark.long
+
 CORE = f"/api/v1/namespaces/{NAMESPACE}"
 NO_FINALIZERS = {"metadata": {"finalizers": None}}
 AT_ONCE = {"gracePeriodSeconds": 0, "propagationPolicy": "Background"}

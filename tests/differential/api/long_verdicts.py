@@ -3,9 +3,13 @@
 import asyncio
 from urllib.parse import parse_qsl
 
+import pytest
+
 from tests.actors.apiserver.resources.verdicts import TABLE, Object, find_mismatches
 from tests.differential.api.campaign import started
 from tests.differential.api.cases import Case
+
+pytestmark = pytest.mark.long
 
 
 def test_reference_gives_the_verdicts_of_the_table():

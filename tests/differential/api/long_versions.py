@@ -5,6 +5,8 @@ import pytest
 from tests.differential.api.campaign import started
 from tests.differential.api.versions import differences
 
+pytestmark = pytest.mark.long
+
 
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize("switch", ["", "on", "off"])

@@ -13,6 +13,8 @@ from tests.differential.node.kubelets import REFERENCE_NODE
 from tests.differential.node.pods import IMAGE
 from tests.support.polling import eventually
 
+pytestmark = pytest.mark.long
+
 PAST_FAILURES = (168660096, 168660172)
 CSI_NODES = "/apis/storage.k8s.io/v1/csinodes"
 # The fields whose values depend on the time, the node's configuration or the program's version.

@@ -15,6 +15,8 @@ from tests.differential.reference import Reference, entered
 from tests.support.polling import eventually
 from tests.support.report import excuse
 
+pytestmark = pytest.mark.long
+
 PODS = "/api/v1/namespaces/default/pods"
 # Kubus' API server reaches the first two Pods, and kube-apiserver the last.
 NODE_BY_POD = {"kubus": "node-kubus", "external": REFERENCE_NODE, "reference": REFERENCE_NODE}

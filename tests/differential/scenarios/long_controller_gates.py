@@ -13,6 +13,8 @@ from tests.differential.scenarios.runner import PATIENCE_S, Side
 from tests.differential.scenarios.steps import Object, Step, create, node
 from tests.differential.scenarios.volumes import CLAIM, DRIVER, NO_PROVISIONER, ONCE, VOLUME
 
+pytestmark = pytest.mark.long
+
 CONTAINERS = [{"name": "a", "image": "a", "resources": {"requests": {"cpu": "1"}}}]
 STORAGE = {"storageClassName": "$ID-class", "accessModes": [ONCE]}
 

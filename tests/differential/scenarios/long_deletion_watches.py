@@ -13,6 +13,8 @@ from tests.differential.scenarios.steps import Object
 from tests.differential.scenarios.workloads import HOLD, template
 from tests.envtest.contract import CRDS, named
 
+pytestmark = pytest.mark.long
+
 NAMESPACES = "/api/v1/namespaces"
 RELEASE = {"metadata": {"finalizers": None}}
 CLOSED = "closed by the server"

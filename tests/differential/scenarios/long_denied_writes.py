@@ -16,6 +16,8 @@ from tests.differential.scenarios.steps import Object, Step, create, kubelet, no
 from tests.differential.scenarios.workloads import APP, pod, template, workload
 from tests.envtest.contract import ADMISSION, named, webhook_server
 
+pytestmark = pytest.mark.long
+
 DENIAL = "not by this name"
 GENERATED = re.compile(r"s\d{6}|\w{8}(-\w{4}){3}-\w{12}|(?<=-)[b-df-hj-np-tv-z0-9]{5,10}\b")
 # Kubernetes records this Event about Endpoints without a namespace, so it does not appear beside the Service.

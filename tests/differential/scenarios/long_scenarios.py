@@ -8,7 +8,7 @@ import pytest
 from tests.differential.scenarios import campaign, catalog, clusters
 from tests.differential.scenarios.runner import Runner
 
-pytestmark = pytest.mark.timeout(3 * 3600)
+pytestmark = [pytest.mark.long, pytest.mark.timeout(3 * 3600)]
 
 
 async def compare(endpoints, names: list[str]) -> campaign.Report:

@@ -31,6 +31,8 @@ from kubus.runtime.clock import ManualClock
 from tests.actors.apiserver import states
 from tests.actors.apiserver.api_harness import Api, serving
 
+pytestmark = pytest.mark.processes
+
 HOLDER = """
 import pathlib, sys
 from kubus.cluster.locking.machine_lock import machine_lock

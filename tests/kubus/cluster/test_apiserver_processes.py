@@ -14,6 +14,8 @@ from kubus.cluster.up.plan import load_cluster
 from kubus.cluster.up.records import CONFIG_RECORD, write_config_records
 from kubus.runtime.system.capacity import CORES_VARIABLE
 
+pytestmark = pytest.mark.processes
+
 WORKERS = "w1: {roles: [kubelet], runtime: simulated, count: 600}"
 LARGE = f"network: {{pod_cidr: 10.128.0.0/9}}\nnodes: {{m1: {{roles: [state, apiserver]}}, {WORKERS}}}"
 

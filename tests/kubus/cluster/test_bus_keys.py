@@ -10,6 +10,8 @@ from kubus.bus import BadKeys, Keyring, keys
 from kubus.bus.record import ANYONE, Request
 from kubus.cluster.keys import bus_keys
 
+pytestmark = pytest.mark.processes
+
 ACTORS = ["state@m1", "apiserver@m1", "state@m2", "kubelet@w1"]
 
 

@@ -10,6 +10,8 @@ from cryptography.hazmat.primitives.serialization import Encoding
 
 from kubus.cluster.keys.certificate_fields import read_issuer_and_expiry
 
+pytestmark = pytest.mark.processes
+
 
 def certificate(end: datetime) -> x509.Certificate:
     key, name = Ed25519PrivateKey.generate(), x509.Name.from_rfc4514_string

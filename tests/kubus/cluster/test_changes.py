@@ -14,6 +14,9 @@ from kubus.cluster.up.changes import (
     summarize_existing_data,
 )
 
+pytestmark = pytest.mark.processes
+
+
 MASTER, WORKER = NodeConfig(["state", "apiserver"]), NodeConfig(["kubelet"])
 ONE = ClusterConfig({"m1": MASTER, "w1": WORKER})
 TWO_NETWORKS = NetworkConfig(pod_cidr="10.244.0.0/16,fd01::/56", service_cidr="10.96.0.0/16,fd02::/112")

@@ -23,6 +23,8 @@ from kubus.cluster.up.control_plane_user import DEFAULT_USER_ID
 from tests.kubus.cluster.command_runner import HERE, Kubus
 from tests.support import installed, polling
 
+pytestmark = pytest.mark.processes
+
 ROOT = HERE.parents[2]
 BEGINNER = """
 import sys, time

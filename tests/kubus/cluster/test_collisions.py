@@ -13,6 +13,8 @@ from kubus.cluster.machine import collisions
 from kubus.cluster.machine.collisions import ipv4_overlaps, ipv6_overlaps
 from kubus.cluster.up.bringup import StartupError, check_networks
 
+pytestmark = pytest.mark.processes
+
 HEAD = "Iface\tDestination\tGateway \tFlags\tRefCnt\tUse\tMetric\tMask\t\tMTU\tWindow\tIRTT\n"
 
 

@@ -6,6 +6,8 @@ import pytest
 from kubus.actors.state.messages import Member, MembersReply, StatusReply
 from kubus.cluster.control_plane.datastore_health import evaluate_health
 
+pytestmark = pytest.mark.processes
+
 NAMES = ["state@m1", "state@m2", "state@m3"]
 COMMITTED = 100
 

@@ -12,6 +12,8 @@ from kubus.cluster.purge.removal import ActionKind
 from kubus.runtime.system.deletion import NotOwnedError, remove_tree
 from tests.kubus.cluster.command_runner import Kubus, unmount
 
+pytestmark = pytest.mark.processes
+
 DATA = "/var/lib/kubus"
 DISKS = [DATA, f"{DATA}/actors", f"{DATA}/nodes/w1/containerd/root"]
 OURS = [f"{DATA}/nodes/w1/pods/uid/volumes/kubernetes.io~secret/x", f"{DATA}/nodes/w1/containerd/state/a/rootfs"]

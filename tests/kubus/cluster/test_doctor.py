@@ -16,6 +16,8 @@ from kubus.cluster.machine.machine_facts import KERNEL_FEATURES, MachineFacts, c
 from kubus.cluster.rootless.prerequisites import RootlessFacts
 from kubus.containerd.handlers import CrunSelfTestResult
 
+pytestmark = pytest.mark.processes
+
 HEALTHY = MachineFacts(
     kernel=(6, 1),
     capabilities=frozenset(range(41)),

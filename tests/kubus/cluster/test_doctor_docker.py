@@ -18,7 +18,7 @@ from kubus.cluster.machine import doctor, machine_facts
 from kubus.cluster.up.plan import load_cluster
 from kubus.cluster.up.records import write_config_records
 
-pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="Docker nodes need Linux")
+pytestmark = [pytest.mark.processes, pytest.mark.skipif(sys.platform != "linux", reason="Docker nodes need Linux")]
 
 
 @pytest.fixture

@@ -3,12 +3,15 @@
 import errno
 from pathlib import Path
 
+import pytest
 from click.testing import CliRunner
 
 from kubus.cli import main
 from kubus.cluster.machine import doctor, machine_facts
 from kubus.cluster.up import free_settings, records
 from kubus.cluster.up.plan import load_cluster
+
+pytestmark = pytest.mark.processes
 
 
 def test_a_taken_default_port_matters_only_to_a_cluster_that_has_it(tmp_path: Path, monkeypatch):

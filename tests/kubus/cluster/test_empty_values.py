@@ -7,6 +7,8 @@ from click.testing import CliRunner
 from kubus.cli.main import kubus
 from tests.compatibility.interface import click_commands
 
+pytestmark = pytest.mark.processes
+
 # Besides these, an empty value is accepted where it is the default.
 MEANINGFUL = {
     *(f"{command} words" for command in ("envtest", "explore", "shell")),

@@ -10,6 +10,8 @@ from kubus.api.shared_keys import ENCRYPTION_FILE, KeyFileError, merge_encryptio
 from kubus.cluster.keys import encryption
 from kubus.cluster.keys.pki import ensure_pki
 
+pytestmark = pytest.mark.processes
+
 NOON = datetime.datetime(2026, 3, 1, 12, tzinfo=datetime.UTC)
 HOUR = datetime.timedelta(hours=1)
 

@@ -2,9 +2,13 @@
 
 from types import SimpleNamespace
 
+import pytest
+
 from kubus.cluster import exits
 from kubus.cluster.up import bringup
 from kubus.runtime.supervisor.datadir import DataDir
+
+pytestmark = pytest.mark.processes
 
 
 def test_data_directory_is_unlocked_when_the_failure_is_reported(tmp_path, monkeypatch):

@@ -20,6 +20,8 @@ from kubus.cluster.up.readiness import NotReadyError, ReadinessWaiter
 from kubus.runtime.supervisor.messages import ChildStatus
 from tests.sim import virtual_time
 
+pytestmark = pytest.mark.processes
+
 
 def row(health, restarts, pid=0, reason=""):
     return ChildStatus("idle@m1", "idle", "m1", pid, health, None, 0.0, restarts, 0.0, reason)

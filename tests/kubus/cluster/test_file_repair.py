@@ -14,6 +14,8 @@ from kubus.runtime.supervisor.datadir import DataDir, lock_holder_pid
 from kubus.runtime.system.file_copies import FileCopies
 from tests.e2e.recovery import NOT_TESTED, OF_OTHER_CLUSTERS, ON_DEMAND, PROCESSES, RECREATED
 
+pytestmark = pytest.mark.processes
+
 
 def test_table_has_every_role_and_every_recreatable_path():
     listed = chain(*RECREATED.values(), OF_OTHER_CLUSTERS.values(), ON_DEMAND, *NOT_TESTED.values())

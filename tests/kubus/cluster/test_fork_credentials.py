@@ -9,6 +9,8 @@ from kubus.api.config import ClusterConfig, NodeConfig
 from kubus.cluster.fork.credentials import ACCOUNT_TOKEN_ISSUER, ACCOUNT_TOKEN_TYPE, Issuer, rewrite_objects
 from kubus.cluster.keys.pki import ensure_pki
 
+pytestmark = pytest.mark.processes
+
 CLAIMS = {"iss": ACCOUNT_TOKEN_ISSUER, "sub": "system:serviceaccount:default:robot"}
 
 

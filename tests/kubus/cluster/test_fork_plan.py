@@ -17,6 +17,8 @@ from kubus.cluster.up.free_settings import PortAndCidrReservations
 from kubus.cluster.up.plan import load_cluster
 from kubus.cluster.up.records import write_config_records
 
+pytestmark = pytest.mark.processes
+
 MASTER = {"roles": ["state", "apiserver", "scheduler", "controller-manager"]}
 WORKER = {"roles": ["kubelet", "proxy"]}
 TARGET = Path("/clusters/copy")

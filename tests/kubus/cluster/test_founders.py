@@ -12,6 +12,8 @@ from kubus.cluster.control_plane.founders import (
     with_initial_members,
 )
 
+pytestmark = pytest.mark.processes
+
 
 def cluster(*nodes, **fields):
     return ClusterConfig({node: NodeConfig(["state", "apiserver"], **fields) for node in nodes})

@@ -14,6 +14,8 @@ from kubus.cluster.machine import install, kubectl
 from kubus.cluster.machine.install import Prerequisite
 from kubus.cluster.up import bringup
 
+pytestmark = pytest.mark.processes
+
 
 def test_available_optional_package_is_installed_if_another_is_unavailable(tmp_path, monkeypatch):
     def absent(name: str, *, optional: bool = False) -> Prerequisite:

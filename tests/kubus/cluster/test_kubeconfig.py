@@ -14,6 +14,8 @@ from kubus.cluster.keys import kubeconfig, pki, renewal
 from kubus.cluster.up import records
 from tests.support.pages import examples, words_of
 
+pytestmark = pytest.mark.processes
+
 PRODUCTION = """\
 apiVersion: v1
 kind: Config

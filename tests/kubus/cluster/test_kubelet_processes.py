@@ -15,6 +15,8 @@ from kubus.bus import Directory
 from kubus.cluster.compose import compose
 from kubus.runtime.system.capacity import CORES_VARIABLE
 
+pytestmark = pytest.mark.processes
+
 
 def cluster(count: int, address: str = "", **others: NodeConfig) -> ClusterConfig:
     workers = NodeConfig(roles=["kubelet"], runtime="simulated", count=count, address=address)

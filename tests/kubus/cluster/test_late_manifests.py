@@ -5,9 +5,13 @@ import io
 from pathlib import Path
 from unittest.mock import AsyncMock, MagicMock
 
+import pytest
+
 from kubus.cluster.up import manifests, supervise
 from kubus.cluster.up.readiness import NotReadyError
 from kubus.cluster.up.report import ConsoleReport
+
+pytestmark = pytest.mark.processes
 
 
 def test_manifests_are_applied_after_a_node_misses_the_deadline(tmp_path: Path, monkeypatch, capsys):

@@ -6,6 +6,8 @@ from kubus.api.config import ClusterConfig
 from kubus.cluster.up.checks import check
 from kubus.runtime.config import ConfigError, parse
 
+pytestmark = pytest.mark.processes
+
 NODES = "nodes: {m1: {roles: [state, apiserver], address: 10.0.0.1}, w1: {roles: [kubelet, proxy], address: 10.0.0.2}}"
 
 DUAL_STACK = "network: {pod_cidr: '10.244.0.0/16,fd01::/56', service_cidr: '10.96.0.0/16,fd02::/112'}"

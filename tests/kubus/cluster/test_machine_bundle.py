@@ -19,6 +19,8 @@ from kubus.cluster.nodes import machines
 from kubus.cluster.up import bringup, records
 from kubus.cluster.up.options import UpOptions
 
+pytestmark = pytest.mark.processes
+
 CONFIG = ClusterConfig(
     nodes={
         "m1": NodeConfig(roles=["state", "apiserver"], address="10.0.0.1"),

@@ -9,6 +9,8 @@ from kubus.cluster.up.checks import check
 from kubus.cluster.up.dns_placement import nodes_without_dns_key, with_dns_role, without_dns_role
 from kubus.runtime.config import ConfigError, parse
 
+pytestmark = pytest.mark.processes
+
 REAL = "roles: [kubelet, proxy]"
 
 

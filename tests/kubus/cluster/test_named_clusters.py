@@ -24,6 +24,8 @@ from kubus.cluster.up.plan import load_cluster
 from kubus.cluster.up.records import write_config_records
 from tests.tools.command_coverage import commands
 
+pytestmark = pytest.mark.processes
+
 SINGLE = "nodes: {m1: {roles: [state, apiserver]}, w1: {roles: [kubelet, proxy]}}\n"
 USER_KUBECONFIG = """# my clusters
 apiVersion: v1

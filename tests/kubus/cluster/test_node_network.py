@@ -26,6 +26,8 @@ from kubus.cluster.up.plan import load_cluster, with_overrides
 from kubus.runtime.config import ConfigError, parse
 from kubus.runtime.supervisor.spec import ActorLaunchSpec
 
+pytestmark = pytest.mark.processes
+
 MASTER = "m1: {roles: [state, apiserver, scheduler]}"
 OWN = "roles: [kubelet, proxy], own_network: true"
 

@@ -9,6 +9,9 @@ from kubus.api.config import ClusterConfig
 from kubus.cluster.up.plan import validated_cluster
 from kubus.runtime.config import ConfigError, from_value
 
+pytestmark = pytest.mark.processes
+
+
 PORT, MOUNT = {"host_port": 8080, "node_port": 80}, {"host_path": "/srv", "node_path": "/data"}
 
 

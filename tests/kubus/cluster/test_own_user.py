@@ -13,7 +13,10 @@ from kubus.cluster.up import control_plane_user
 from kubus.runtime.forkserver.messages import PrivilegeDropSpec
 from tests.sim.virtual_time import run
 
-pytestmark = pytest.mark.skipif(sys.platform != "linux" or os.geteuid() != 0, reason="root alone has more users")
+pytestmark = [
+    pytest.mark.processes,
+    pytest.mark.skipif(sys.platform != "linux" or os.geteuid() != 0, reason="root alone has more users"),
+]
 
 USER = control_plane_user.DEFAULT_USER_ID
 

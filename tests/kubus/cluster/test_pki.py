@@ -15,6 +15,8 @@ from cryptography.x509.oid import NameOID
 from kubus.api.config import ApiServerConfig, ClusterConfig, NodeConfig
 from kubus.cluster.keys import kubeconfig, pki
 
+pytestmark = pytest.mark.processes
+
 
 def config(**apiserver) -> ClusterConfig:
     return ClusterConfig(nodes={"m1": NodeConfig(roles=["apiserver"])}, apiserver=ApiServerConfig(**apiserver))

@@ -24,6 +24,8 @@ from kubus.cluster.up.pool_nodes import node_names
 from kubus.runtime.config import ConfigError, parse
 from kubus.runtime.supervisor.spec import ActorLaunchSpec, CommandLaunchSpec, check_specs
 
+pytestmark = pytest.mark.processes
+
 CONFIGS = Path(__file__).parents[3] / "configs"
 MASTER = "m1: {roles: [state, apiserver]}"
 SERVICES = "service_cidr: '10.96.0.0/16,fd02::/112'"  # of a dual-stack cluster

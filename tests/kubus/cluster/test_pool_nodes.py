@@ -22,6 +22,9 @@ from kubus.cluster.up.readiness import NotReadyError
 from kubus.runtime.config import ConfigError, LoadedConfig
 from tests.support.cluster import Cluster
 
+pytestmark = pytest.mark.processes
+
+
 M1 = "nodes: {m1: {roles: [state, apiserver, scheduler, controller-manager]}}\n"
 REAL = "pools: {web: {count: 2, node: {roles: [kubelet]}}}\n"
 

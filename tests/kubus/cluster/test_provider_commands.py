@@ -11,6 +11,8 @@ from kubus.cluster.rootless import delegation
 from tests.support import installed
 from tests.support.pages import ROOT
 
+pytestmark = pytest.mark.processes
+
 FAKE_DOCKER = """#!/bin/sh
 case $1 in
   build) /bin/cat >context.tar ;;

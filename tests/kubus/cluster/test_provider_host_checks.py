@@ -11,6 +11,8 @@ import pytest
 
 from kubus.cluster.provider import daemon, docker, host_checks
 
+pytestmark = pytest.mark.processes
+
 PROFILE = "#include <tunables/global>\n/usr/sbin/mysqld {\n  /etc/mysql/** r,\n}\n"
 MYSQL = "APPARMOR_PROFILES/usr.sbin.mysqld"
 

@@ -7,6 +7,8 @@ import pytest
 
 from kubus.cluster.provider import docker, sockets
 
+pytestmark = pytest.mark.processes
+
 
 @pytest.mark.parametrize(("delay_s", "expected"), [(3600, ["false", "true", "true"]), (0.01, ["false", "false"])])
 def test_a_failed_relay_delays_only_the_next_one_of_its_socket(monkeypatch, delay_s, expected):

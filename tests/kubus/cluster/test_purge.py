@@ -18,6 +18,8 @@ from kubus.runtime.system.mountinfo import parse_mountinfo
 from tests.actors.kubelet.containerd.node import own_network
 from tests.support.real_tier import need_real
 
+pytestmark = pytest.mark.processes
+
 NOBODY = 65534
 DATA = Path("/var/lib/kubus")
 ID = "0a1b2c3d"

@@ -21,6 +21,8 @@ from kubus.runtime.supervisor.datadir import DataDir, DataDirError
 from kubus.runtime.system.ownership import MARKER_FILE
 from tests.support.advice import commands_in
 
+pytestmark = pytest.mark.processes
+
 DRY_RUN = "kubus down --purge --dry-run"
 FILES = ("pki/ca.crt", "actors/state@m1/group", "volumes/pvc-1/data", "nodes/w1/pods/data", "notes.txt")
 

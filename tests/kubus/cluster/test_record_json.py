@@ -7,6 +7,8 @@ from kubus.bus.record import decode, encode
 from kubus.cluster.client.method_calls import control_methods, role_methods, supervisor_methods
 from kubus.cluster.client.record_json import InvalidArgumentError, to_json_value, to_record
 
+pytestmark = pytest.mark.processes
+
 
 def test_nested_record_round_trips_through_json():
     value = {

@@ -19,6 +19,8 @@ from kubus.containerd.paths import containerd_paths
 from kubus.containerd.registries import NodeRegistries, pull_secret_servers
 from kubus.runtime.config import ConfigError
 
+pytestmark = pytest.mark.processes
+
 NODES = """
 nodes: {m1: {roles: [state, apiserver]}, w1: {roles: [kubelet]}, w2: {roles: [kubelet, proxy], own_network: true}}
 """

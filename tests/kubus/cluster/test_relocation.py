@@ -8,6 +8,8 @@ from kubus.api.machine.network import instance_id
 from kubus.cluster.machine.relocation import CopiedDataDirError, handle_moved_data_dir
 from kubus.cluster.purge import purge
 
+pytestmark = pytest.mark.processes
+
 CONFIG = ClusterConfig(nodes={})
 
 

@@ -18,6 +18,8 @@ from kubus.cluster.keys.renewal import (
 )
 from tests.sim.virtual_time import VirtualClock, run
 
+pytestmark = pytest.mark.processes
+
 DAY = datetime.timedelta(days=1)
 TIME_S = 550 * 24 * 3600
 

@@ -3,8 +3,12 @@
 import io
 import os
 
+import pytest
+
 from kubus.cluster import exits
 from kubus.cluster.up.report import ConsoleReport, PipeReport, relay_reports
+
+pytestmark = pytest.mark.processes
 
 
 class Terminal(io.StringIO):

@@ -20,6 +20,8 @@ from kubus.cluster.up.changes import ConfigChangeError
 from kubus.cluster.up.options import UpOptions
 from tests.actors.state.stopped_member import NAMES, write_follower
 
+pytestmark = pytest.mark.processes
+
 CONFIG = ClusterConfig({node: NodeConfig(["state", "apiserver"]) for node in ("m1", "m2", "m3")})
 PLAN = ResetPlan("state@m2", 6, ["state@m1", "state@m3"], ["m1", "m3"])
 

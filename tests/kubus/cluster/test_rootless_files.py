@@ -15,6 +15,8 @@ from kubus.runtime.system.files import atomic_write
 from kubus.runtime.system.output_files import write_output_file
 from tests.actors.kubelet.sample_pods import pod
 
+pytestmark = pytest.mark.processes
+
 
 @pytest.fixture
 def in_memory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:

@@ -17,6 +17,8 @@ from kubus.cluster.up.plan import load_cluster, with_overrides
 from kubus.runtime.config import parse
 from kubus.runtime.supervisor.datadir import DataDirError
 
+pytestmark = pytest.mark.processes
+
 RANGES = [("ada", 100000, 65536)]
 READY = RootlessFacts("ada", 1000, RANGES, RANGES)
 

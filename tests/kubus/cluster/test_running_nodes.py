@@ -12,6 +12,8 @@ from kubus.api.config import ClusterConfig, NodeConfig, PoolConfig
 from kubus.bus import RemoteError
 from kubus.cluster.nodes.local_nodes import LocalNodeManager, is_node_config_allowed
 
+pytestmark = pytest.mark.processes
+
 WORKER = NodeConfig(roles=["kubelet", "proxy"], actors={"greeter": "greeter:Greeter"}, labels={"disk": "fast"})
 POOLED = NodeConfig(roles=["kubelet"], runtime="simulated", capacity={"cpu": "4"})
 CONFIG = ClusterConfig(

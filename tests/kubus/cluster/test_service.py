@@ -15,6 +15,8 @@ from kubus.cluster.machine import service
 from kubus.cluster.up.notify import create_console_report
 from kubus.runtime.supervisor.datadir import DataDir
 
+pytestmark = pytest.mark.processes
+
 DATA = Path("/var/lib/kubus")
 CONFIG = ClusterConfig(nodes={"w1": NodeConfig(roles=["kubelet"])})
 TEXT = service.render_unit(DATA, CONFIG, [])

@@ -14,6 +14,8 @@ from kubus.cluster.backup.snapshot_writer import ensure_encryption_keys_unchange
 from kubus.cluster.keys import encryption
 from kubus.cluster.keys.masters import KeyChangeError
 
+pytestmark = pytest.mark.processes
+
 NOW = datetime.datetime.now(datetime.UTC)
 OLD = encryption.initial_config(NOW)
 NEW = encryption.with_newest_key_first(encryption.with_new_decrypt_only_key(OLD, NOW))

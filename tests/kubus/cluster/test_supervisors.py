@@ -20,6 +20,8 @@ from kubus.cluster.client.method_calls import UnknownActorError
 from kubus.runtime.supervisor.messages import ChildStatus, KillRequest, Status, SupervisorStatus
 from tests.sim import virtual_time
 
+pytestmark = pytest.mark.processes
+
 
 @pytest.mark.parametrize(("roles", "custom", "port"), [(ROLES, 6, 7453), (["kubelet"], 7, 7452), (ROLES, 7, None)])
 def test_a_supervisor_takes_a_port_of_its_node_that_no_actor_has(roles, custom, port):

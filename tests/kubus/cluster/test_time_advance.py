@@ -7,6 +7,8 @@ from kubus.cluster.time_advance import quiet
 from kubus.cluster.time_advance.service import refusal_reason
 from kubus.runtime.messages import Activity, NextTimer
 
+pytestmark = pytest.mark.processes
+
 QUIET = {
     "state@m1": Activity([], revision=7, leader=True, sent_items={"a": 3}),
     "apiserver@m1": Activity([], revision=7, read_items={"a": 3}, sent_items={"b": 2, "external": 9}),

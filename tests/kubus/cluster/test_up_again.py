@@ -13,6 +13,8 @@ from kubus.cluster.rootless import namespaces
 from kubus.cluster.up import bringup, records
 from kubus.cluster.up.pool_nodes import node_names
 
+pytestmark = pytest.mark.processes
+
 
 class Machine:
     """A fake machine that may lack prerequisites. Clusters are recorded but not started."""

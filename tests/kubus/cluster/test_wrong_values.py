@@ -10,6 +10,8 @@ import pytest
 
 from tests.support.pages import ROOT
 
+pytestmark = pytest.mark.processes
+
 SEED = int(os.environ.get("KUBUS_WRONG_VALUES_SEED", "1"))
 
 

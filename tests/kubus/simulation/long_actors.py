@@ -13,7 +13,7 @@ from tests.kubus.simulation.operators.tenant_operators import BUGS
 from tests.kubus.simulation.tenant_runs import tenant_options
 from tests.support.report import excuse
 
-pytestmark = pytest.mark.timeout(3600)
+pytestmark = [pytest.mark.long, pytest.mark.timeout(3600)]
 
 SEEDS_PER_BUG, MIN_FOUND_BUGS = 20, 8
 

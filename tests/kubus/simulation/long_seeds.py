@@ -11,7 +11,7 @@ from tests.kubus.simulation.seeds import options, trace_hashes_of_two_processes
 from tests.support import installed
 from tests.support.report import excuse
 
-pytestmark = pytest.mark.timeout(6 * 3600)
+pytestmark = [pytest.mark.long, pytest.mark.timeout(6 * 3600)]
 
 SEEDS = range(*map(int, os.environ.get("KUBUS_SIM_SEEDS", "0:50").split(":")))
 SEEDS_PER_BUG, MIN_FOUND_BUGS = 100, 13

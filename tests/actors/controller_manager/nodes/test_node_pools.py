@@ -18,6 +18,7 @@ from kubus.api.config import ClusterConfig, NodeConfig, PoolConfig
 from kubus.api.objects.node_pools import MACHINE_FINALIZER, POOL_LABEL
 from tests.actors.controller_manager.objects import node, plain, pod
 from tests.actors.controller_manager.simulation import Simulation
+from tests.support.seeds import tiered
 
 NODE = NodeConfig(roles=["kubelet"], runtime="simulated")
 
@@ -138,7 +139,7 @@ class Keeping(Simulation):
         return {found["metadata"]["name"] for found in self.world.all("nodes")}
 
 
-@pytest.mark.parametrize("seed", range(12))
+@pytest.mark.parametrize("seed", tiered(range(12)))
 def test_pool_converges_despite_faults(seed):
     simulation = Keeping(seed, [NodePoolController], conflict=0.05, lost_request=0.05, lost_answer=0.05, crash=0.01)
     simulation.run()

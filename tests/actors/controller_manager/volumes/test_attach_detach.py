@@ -8,6 +8,7 @@ from kubus.actors.controller_manager.volumes.attach_detach.controller import Att
 from kubus.api.objects.attachments import ATTACHMENTS, attachment_name, unique_name
 from tests.actors.controller_manager.objects import claim_spec
 from tests.actors.controller_manager.simulation import Simulation
+from tests.support.seeds import tiered
 
 Object = dict[str, Any]
 
@@ -39,7 +40,7 @@ def attached(simulation: Simulation) -> list[str]:
     return sorted(found["spec"]["nodeName"] for found in simulation.world.all(ATTACHMENTS))
 
 
-@pytest.mark.parametrize("seed", range(20))
+@pytest.mark.parametrize("seed", tiered(range(20)))
 def test_a_volume_follows_its_pod(seed):
     simulation = started(seed, **FAULTS)
     world = simulation.world
@@ -107,7 +108,7 @@ def test_mounted_volume_is_detached_only_after_unmount_or_node_failure():
     assert attached(simulation) == []
 
 
-@pytest.mark.parametrize("seed", range(5))
+@pytest.mark.parametrize("seed", tiered(range(5)))
 def test_node_status_lists_attached_volumes(seed):
     simulation = started(seed, **FAULTS)
     world = simulation.world

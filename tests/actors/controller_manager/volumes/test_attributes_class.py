@@ -9,11 +9,12 @@ from kubus.actors.controller_manager.volumes.attributes_class import (
 )
 from tests.actors.controller_manager.objects import claim_spec
 from tests.actors.controller_manager.simulation import Simulation
+from tests.support.seeds import tiered
 
 FAULTS = {"conflict": 0.05, "lost_request": 0.05, "lost_answer": 0.05, "crash": 0.03}
 
 
-@pytest.mark.parametrize("seed", range(5))
+@pytest.mark.parametrize("seed", tiered(range(5)))
 def test_class_is_deleted_only_when_unused(seed):
     simulation = Simulation(seed, [AttributesClassProtectionController], **FAULTS)
     world = simulation.world

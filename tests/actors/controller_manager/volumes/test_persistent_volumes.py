@@ -25,6 +25,7 @@ from kubus.api.objects.volume_matching import mismatch_reason
 from tests.actors.controller_manager.objects import metadata
 from tests.actors.controller_manager.objects import pod as bound_pod
 from tests.actors.controller_manager.simulation import Simulation
+from tests.support.seeds import tiered
 
 Object = dict[str, Any]
 
@@ -270,7 +271,7 @@ def plain(obj: Object) -> Object:
     return {**obj, "metadata": kept}
 
 
-@pytest.mark.parametrize("seed", range(10))
+@pytest.mark.parametrize("seed", tiered(range(10)))
 def test_claims_bind_one_to_one_despite_faults(seed, tmp_path):
     simulation = Simulation(seed, ALL, **FAULTS)
     world = simulation.world
@@ -347,7 +348,7 @@ def test_a_bound_claim_keeps_its_capacity():
     assert again.patch["status"]["capacity"] == {"storage": "2Gi"}
 
 
-@pytest.mark.parametrize("seed", range(5))
+@pytest.mark.parametrize("seed", tiered(range(5)))
 def test_claim_expands_despite_faults(seed):
     simulation = Simulation(seed, ALL, **FAULTS)
     world = simulation.world

@@ -9,6 +9,7 @@ from kubus.actors.controller_manager.workloads.ttl_after_finished import reconci
 from kubus.api.meta import parse_time, rfc3339
 from tests.actors.controller_manager.objects import Object, metadata, reference, template
 from tests.actors.controller_manager.simulation import Simulation
+from tests.support.seeds import tiered
 
 NOON = parse_time("2026-05-04T12:00:00Z")
 
@@ -119,7 +120,7 @@ def test_only_newest_finished_jobs_are_kept():
     assert gone == {f"tidy-{int(NOON - 300 * n) // 60}" for n in (4, 6, 7)}
 
 
-@pytest.mark.parametrize("seed", range(10))
+@pytest.mark.parametrize("seed", tiered(range(10)))
 def test_each_run_starts_once_despite_crashes(seed):
     simulation = Simulation(seed, [CronJobController], conflict=0.1, lost_request=0.1, lost_answer=0.1, crash=0.03)
     found = cron_job("* * * * *", successfulJobsHistoryLimit=None, failedJobsHistoryLimit=None)

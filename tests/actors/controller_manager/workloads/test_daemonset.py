@@ -13,6 +13,7 @@ from kubus.api.meta import is_terminating
 from kubus.api.objects.pods import is_ready
 from tests.actors.controller_manager.objects import Object, node, template
 from tests.actors.controller_manager.simulation import Simulation
+from tests.support.seeds import tiered
 
 SEEDS = range(10)
 FAULTS = {"conflict": 0.05, "lost_request": 0.05, "lost_answer": 0.05, "crash": 0.01}
@@ -91,7 +92,7 @@ def test_daemon_pod_runs_only_on_eligible_nodes(spec, found, answer):
     assert node_should_run(daemon_set(spec=spec), found) is answer
 
 
-@pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.parametrize("seed", tiered(SEEDS))
 def test_each_node_has_one_pod_while_nodes_come_and_go(seed):
     world = World(seed, daemon_set(), 4)
     world.run()
@@ -107,7 +108,7 @@ def test_each_node_has_one_pod_while_nodes_come_and_go(seed):
     assert [world.status[name] for name in counts] == [3, 3, 1, 3]
 
 
-@pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.parametrize("seed", tiered(SEEDS))
 @pytest.mark.parametrize(("surge", "unavailable"), [(0, 1), (0, "50%"), (1, 0), ("50%", 0)])
 def test_a_rolling_update_keeps_its_limits(seed, surge, unavailable):
     world = World(seed, daemon_set(surge, unavailable), 6, {"crash": 0.02})
@@ -141,7 +142,7 @@ def test_broken_update_stalls_at_limit_and_good_update_completes():
     assert len(world.pods("agent:3")) == 5
 
 
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("seed", tiered(range(3)))
 def test_successive_broken_templates_take_down_one_pod(seed):
     world = World(seed, daemon_set(0, 1), 3, {})
     world.run()
@@ -199,7 +200,7 @@ def test_failed_pod_is_replaced_with_exponential_backoff():
     assert [round(later - sooner) for sooner, later in zip(times, times[1:], strict=False)] == [0, 1, 2, 4]
 
 
-@pytest.mark.parametrize("seed", range(20))
+@pytest.mark.parametrize("seed", tiered(range(20)))
 def test_daemon_set_converges_after_crashes_and_stops_writing(seed):
     world = World(seed, daemon_set(1, 0), 4)
     for number in range(4):

@@ -10,6 +10,7 @@ from kubus.api.meta import condition_of, rfc3339
 from kubus.api.objects.pods import is_active, is_terminal, phase
 from tests.actors.controller_manager.objects import Object, job
 from tests.actors.controller_manager.simulation import Simulation
+from tests.support.seeds import tiered
 
 SEEDS = range(10)
 FAULTS = {"conflict": 0.05, "lost_request": 0.05, "lost_answer": 0.05, "crash": 0.01}
@@ -68,7 +69,7 @@ def test_completed_indexes_are_written_as_ranges():
     assert str(IndexSet.parse("x,,2-1,4", 9)) == "4" and str(IndexSet.parse("3,4", 9)) == "3,4"
 
 
-@pytest.mark.parametrize("seed", range(20))
+@pytest.mark.parametrize("seed", tiered(range(20)))
 def test_each_pod_is_counted_once(seed):
     """The status counts match the Pods despite lost requests and crashes."""
     world = World(seed, job(12, 4, backoffLimit=100), fate=lambda pod: int(pod["metadata"]["uid"][-1] in "37"))
@@ -90,7 +91,7 @@ def test_each_pod_is_counted_once(seed):
     assert world.world.writes == writes
 
 
-@pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.parametrize("seed", tiered(SEEDS))
 def test_each_index_succeeds_once(seed):
     world = World(
         seed,
@@ -147,7 +148,7 @@ def test_active_deadline_deletes_pods():
     assert world.job["status"]["failed"] == 2 and world.job["status"]["terminating"] == 0
 
 
-@pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.parametrize("seed", tiered(SEEDS))
 def test_suspended_job_has_no_pods_and_resumes(seed):
     world = World(seed, job(4, 2), fate=lambda pod: None)
     world.run()
@@ -177,7 +178,7 @@ def test_failure_policy_ignores_or_fails_by_exit_code():
     assert "failed with exit code 42 matching FailJob rule at index 0" in condition_of(ended.job, "Failed")["message"]
 
 
-@pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.parametrize("seed", tiered(SEEDS))
 def test_failures_are_counted_per_index(seed):
     limits = {"completionMode": "Indexed", "backoffLimitPerIndex": 1, "backoffLimit": 2**31 - 1}
     world = World(seed, job(5, 5, **limits), fate=lambda pod: int(completion_index(pod) in (1, 3)))
@@ -199,7 +200,7 @@ def test_success_policy_deletes_remaining_pods():
     assert world.job["status"]["completedIndexes"] == "2"
 
 
-@pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.parametrize("seed", tiered(SEEDS))
 def test_pods_of_deleted_job_lose_finalizer(seed):
     world = World(seed, job(4, 2), fate=lambda pod: None)
     world.run()

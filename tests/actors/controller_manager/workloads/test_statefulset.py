@@ -12,6 +12,7 @@ from kubus.api.meta import deep_copy, is_terminating
 from kubus.api.objects.pods import is_ready
 from tests.actors.controller_manager.objects import Object, claim_spec, metadata, stateful_set, template
 from tests.actors.controller_manager.simulation import Simulation
+from tests.support.seeds import tiered
 
 SEEDS = range(10)
 FAULTS = {"conflict": 0.05, "lost_request": 0.05, "lost_answer": 0.05, "crash": 0.01}
@@ -51,7 +52,7 @@ def serving(pods: dict[int, Object]) -> set[int]:
     return {ordinal for ordinal, pod in pods.items() if is_ready(pod) and not is_terminating(pod)}
 
 
-@pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.parametrize("seed", tiered(SEEDS))
 def test_pods_are_created_in_order_with_names_and_claims(seed):
     world = World(seed, stateful_set(4))
 
@@ -84,7 +85,7 @@ def test_claim_events_name_their_pod():
     ]
 
 
-@pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.parametrize("seed", tiered(SEEDS))
 def test_scaling_down_takes_the_highest_ordinal_first_and_keeps_the_claims(seed):
     world = World(seed, stateful_set(4))
     world.run()
@@ -101,7 +102,7 @@ def test_scaling_down_takes_the_highest_ordinal_first_and_keeps_the_claims(seed)
     assert list(world.pods) == [0, 1, 2] and len(world.claims) == 4
 
 
-@pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.parametrize("seed", tiered(SEEDS))
 @pytest.mark.parametrize("policy", ["OrderedReady", "Parallel"])
 @pytest.mark.parametrize("limit", [1, 2, "50%"])
 def test_a_rolling_update_goes_down_from_the_highest_ordinal_within_its_limit(seed, limit, policy):
@@ -174,7 +175,7 @@ def test_rollback_reuses_existing_revision():
     assert len(world.world.all("controllerrevisions.apps")) == 2  # the present one, and one old one
 
 
-@pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.parametrize("seed", tiered(SEEDS))
 def test_parallel_policy_does_not_wait_for_readiness(seed):
     world = World(seed, stateful_set(6, podManagementPolicy="Parallel"))
     world.fates["db:1"] = "never ready"
@@ -186,7 +187,7 @@ def test_parallel_policy_does_not_wait_for_readiness(seed):
     assert list(world.pods) == [0, 1]
 
 
-@pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.parametrize("seed", tiered(SEEDS))
 def test_claims_are_deleted_according_to_retention_policy(seed):
     policy = {"whenDeleted": "Delete", "whenScaled": "Delete"}
     world = World(seed, stateful_set(3, persistentVolumeClaimRetentionPolicy=policy), {}, collects=True)
@@ -217,7 +218,7 @@ def test_no_pod_starts_on_a_claim_that_a_deleted_stateful_set_still_owns(is_orph
     assert (list(world.pods), world.claims) == ([0], ["data-db-0"])
 
 
-@pytest.mark.parametrize("seed", range(30))
+@pytest.mark.parametrize("seed", tiered(range(30)))
 def test_stateful_set_converges_after_crashes_and_stops_writing(seed):
     world = World(seed, stateful_set(3, ordinals={"start": 5}))
     for number in range(4):
@@ -255,7 +256,7 @@ def test_parallel_update_stops_at_a_broken_pod_while_old_pods_are_not_available_
     assert world.images == ["db:1", "db:1", "db:bad"]
 
 
-@pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.parametrize("seed", tiered(SEEDS))
 def test_update_without_a_partition_recreates_lower_ordinals_at_the_current_revision(seed):
     world = World(seed, stateful_set(3, updateStrategy={"type": "RollingUpdate"}))
     world.run()

@@ -12,7 +12,7 @@ from tests.conformance.watching import watching
 from tests.e2e.extension_server import GROUP, VERSION, ExtensionServer
 from tests.support.polling import eventually
 
-pytestmark = pytest.mark.timeout(60)
+pytestmark = [pytest.mark.processes, pytest.mark.timeout(60)]
 
 
 @pytest.fixture

@@ -9,7 +9,7 @@ from tests.conformance.pods import Space
 from tests.conformance.watching import watching
 from tests.e2e.conversion_webhook import ConversionWebhook
 
-pytestmark = pytest.mark.timeout(60)
+pytestmark = [pytest.mark.processes, pytest.mark.timeout(60)]
 
 
 def two_versions(webhook: ConversionWebhook) -> Object:

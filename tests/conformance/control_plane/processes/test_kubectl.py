@@ -16,7 +16,7 @@ from tests.conformance.pods import IMAGE, Space, container, pod
 from tests.support.cluster import Cluster
 from tests.support.polling import eventually
 
-pytestmark = pytest.mark.timeout(60)
+pytestmark = [pytest.mark.processes, pytest.mark.timeout(60)]
 
 Kubectl = Callable[..., str]
 

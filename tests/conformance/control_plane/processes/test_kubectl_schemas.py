@@ -9,7 +9,7 @@ from tests.conformance.control_plane.documents import described, is_published
 from tests.conformance.definitions import Custom, definition, established, version
 from tests.conformance.pods import Space
 
-pytestmark = pytest.mark.timeout(60)
+pytestmark = [pytest.mark.processes, pytest.mark.timeout(60)]
 
 BAR = {
     "type": "object",

@@ -13,7 +13,7 @@ from tests.conformance.pods import Space, config_map, container, pod
 from tests.e2e.webhook_server import WebhookServer, allow, deny, patch
 from tests.support.polling import eventually
 
-pytestmark = pytest.mark.timeout(60)
+pytestmark = [pytest.mark.processes, pytest.mark.timeout(60)]
 
 GROUP = "admissionregistration.k8s.io/v1"
 KINDS = {

@@ -13,6 +13,8 @@ from msgspec.structs import replace
 from kubus.actors.state.snapshots.archive import FileExtent, InvalidArchiveError, VolumeFileEntry
 from kubus.cluster.backup import file_trees
 
+pytestmark = pytest.mark.processes
+
 FILE = VolumeFileEntry(0, b"file", stat.S_IFREG | 0o644, os.getuid(), os.getgid(), 0, 0, size_bytes=4)
 DIRECTORY = replace(FILE, name=b"directory", mode=stat.S_IFDIR | 0o755, size_bytes=0)
 LINK = replace(FILE, name=b"link", mode=stat.S_IFLNK | 0o777, size_bytes=0, target=b"../outside")

@@ -17,6 +17,8 @@ from kubus.runtime.system.mountinfo import parse_mountinfo
 from tests.support.polling import eventually
 from tests.support.real_tier import need_real
 
+pytestmark = pytest.mark.processes
+
 HOST = parse_mountinfo(
     "1 0 8:1 / / rw - ext4 /dev/sda1 rw\n2 1 8:2 /srv /var/lib/my\\040kubus rw,noatime - ext4 /dev/sda2 rw\n"
 )

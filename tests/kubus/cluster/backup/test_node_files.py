@@ -20,6 +20,8 @@ from kubus.cluster.node_namespaces.user_files import MAX_NAMED_ENTRIES, layout_r
 from kubus.cluster.purge.data_files import is_deleted_with_node
 from tests.actors.kubelet.volumes.static_objects import volume
 
+pytestmark = pytest.mark.processes
+
 LISTING = "  w1:/var/log/app.log  4 B\n  w1:/mnt/empty  0 B\n  w1:/mnt/ledger  4 B\n"
 
 

@@ -17,6 +17,8 @@ from kubus.runtime.config import ConfigError, parse
 from kubus.runtime.system.output_files import open_output_file
 from tests.kubus.cluster.backup import snapshots
 
+pytestmark = pytest.mark.processes
+
 NODES = "nodes: {m1: {roles: [state, apiserver]}}\n"
 
 

@@ -20,6 +20,8 @@ from kubus.cluster.backup.restore_transaction import RestoreTransaction
 from tests.support import installed
 from tests.support.real_tier import need_real
 
+pytestmark = pytest.mark.processes
+
 VOLUME_LINE = "  pv-m1  2.5 kB  (claim shop/of-pv-m1)\n"
 
 

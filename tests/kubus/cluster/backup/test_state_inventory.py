@@ -22,6 +22,8 @@ from kubus.cluster.up.records import running_config
 from kubus.runtime import cluster_time
 from tests.kubus.cluster.backup.snapshots import SECRET, SECRET_KEY, configure, encrypted_secret, key_file, rewrite
 
+pytestmark = pytest.mark.processes
+
 # Every other key that accepts text must be declared in CONFIG_KEYS. The keys of a pool's node are those of any node.
 NOT_FILES = {
     "": "name balancer.bind controllers.disabled.* proxy.healthz_bind_address ingress_classes.* kubernetes_version",

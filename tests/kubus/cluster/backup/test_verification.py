@@ -13,6 +13,8 @@ import pytest
 from kubus.actors.state.snapshots.archive import FileExtent, VolumeFileEntry
 from tests.kubus.cluster.backup.snapshots import configure, encrypted_secret, key_file, placed_volume, rewrite
 
+pytestmark = pytest.mark.processes
+
 FILE = VolumeFileEntry(0, b"file", stat.S_IFREG, 0, 0, 0, 0, size_bytes=1)
 
 
