@@ -212,9 +212,11 @@ class Actor(RuntimeActor):
         Only one worker processes a key at a time. If `work` returns a number, the key is requeued after that many
         seconds. The key is retried with backoff after an API or bus error, and after a LookupError, TypeError,
         ValueError, AttributeError or ArithmeticError, which a malformed object can cause. Any other exception exits the
-        actor. You can add keys to `queue` when related objects change.
+        actor. You can add keys to `queue` when related objects change. It keeps its keys for the next call, such as
+        that of a later term as the leader.
         """
-        queue = queue or WorkQueue(self.clock)
+        is_own_queue = queue is None  # an empty queue is false
+        queue = WorkQueue(self.clock) if queue is None else queue
         informer.on_change(lambda key, old, new: queue.add(key))
         await informer.synced()
         informer.replay(lambda key, old, new: queue.add(key))
@@ -223,7 +225,8 @@ class Actor(RuntimeActor):
             for task in tasks:
                 await task
         finally:
-            queue.shut_down()
+            if is_own_queue:
+                queue.shut_down()
             self.__failing_keys.pop(queue, None)
             for task in tasks:
                 task.cancel()
@@ -286,6 +289,9 @@ class Actor(RuntimeActor):
                 return
             try:
                 await self.__process_key(queue, work, key)
+            except asyncio.CancelledError:
+                queue.add(key)  # its work is unfinished, and no informer may know it
+                raise
             finally:
                 queue.done(key)
 

@@ -1,0 +1,92 @@
+"""The arguments of a custom actor's `reconcile`, and the table in python-api.md of what its exceptions do."""
+
+import asyncio
+
+import pytest
+
+import kubus
+from kubus.simulation.machine import ActorFailedError
+from tests.control_plane.support import grant
+from tests.support.in_process import spaces_of
+
+CONFIG = f"""
+python_path: []
+nodes:
+  m1: {{roles: [state, apiserver], actors: {{failing: "{__name__}:Failing"}}}}
+"""
+
+
+class Failing(kubus.Actor):
+    error: type[Exception] = KeyError
+    attempts = 0
+
+    async def start(self) -> None:
+        informer = self.informer("namespaces", field_selector="metadata.name=default")
+        self.spawn(self.reconcile(informer, self.work), "reconcile")
+
+    async def work(self, key: str) -> None:
+        self.attempts += 1
+        raise self.error(key)
+
+
+class Blocking(kubus.Actor):
+    """Reconciles in terms that the test begins. No key is finished until `is_released` is set."""
+
+    async def start(self) -> None:
+        self.queue, self.begun, self.is_released = kubus.WorkQueue(self.clock), [], asyncio.Event()
+        self.namespaces = self.informer("namespaces", field_selector="metadata.name=default")
+
+    async def begin_term(self, workers: int) -> asyncio.Task:
+        return self.spawn(self.reconcile(self.namespaces, self.work, queue=self.queue, workers=workers), "term")
+
+    async def add(self, *keys: str) -> None:
+        for key in keys:
+            self.queue.add(key)
+
+    async def work(self, key: str) -> None:
+        self.begun.append(key)
+        await self.is_released.wait()
+
+
+@pytest.fixture
+def blocking(start_cluster):
+    cluster = start_cluster(CONFIG.replace(":Failing", ":Blocking"))
+    grant(spaces_of(cluster)[1], "kubus:failing", "*", "", "namespaces")
+    return cluster, cluster.actors["failing@m1"]
+
+
+@pytest.mark.parametrize(("workers", "begun"), [(1, ["default"]), (3, ["default", "a", "b"])])
+def test_each_worker_takes_a_key_of_the_given_queue(blocking, workers, begun):
+    cluster, actor = blocking
+    cluster.run(actor.begin_term(workers))
+    cluster.advance(5)
+    cluster.run(actor.add("a", "b", "c"))
+    cluster.advance(1)
+    assert actor.begun == begun
+
+
+def test_the_given_queue_keeps_its_keys_for_the_next_term(blocking):
+    cluster, actor = blocking
+    cluster.run(actor.add("interrupted", "waiting"))
+    term = cluster.run(actor.begin_term(1))
+    cluster.advance(5)
+    term.get_loop().call_soon(term.cancel)
+    cluster.advance(1)
+    cluster.run(actor.add("between terms"))
+    cluster.advance(1)
+    assert actor.begun == ["interrupted"]
+    actor.is_released.set()
+    cluster.run(actor.begin_term(1))
+    cluster.advance(1)
+    assert actor.begun == ["interrupted", "waiting", "default", "interrupted", "between terms"]
+
+
+def test_data_error_is_retried_and_another_exception_ends_the_actor(start_cluster):
+    cluster = start_cluster(CONFIG)
+    actor = cluster.actors["failing@m1"]
+    grant(spaces_of(cluster)[1], "kubus:failing", "*", "", "namespaces")
+    cluster.advance(5)
+    assert actor.attempts > 1
+    actor.error = RuntimeError
+    with pytest.raises(ActorFailedError, match="RuntimeError"):
+        cluster.advance(30)
