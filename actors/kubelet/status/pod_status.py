@@ -56,16 +56,21 @@ def generate_pod_status(pod: Pod, runtime: PodRuntime, previous: PodStatus, inpu
         status["conditions"] = [item for item in status["conditions"] if item["type"] not in KUBELET_OWNED_CONDITIONS]
     else:
         status |= _ip_fields(pod, runtime, previous, inputs)
-        status["containerStatuses"] = regular
+        status["containerStatuses"] = _sorted_by_name(regular)
     if inits:
         status["initContainerStatuses"] = inits
     if ephemeral:
-        status["ephemeralContainerStatuses"] = ephemeral
+        status["ephemeralContainerStatuses"] = _sorted_by_name(ephemeral)
     status |= inputs.pod_level_resources or {}
     status["qosClass"] = previous.get("qosClass") or qos.qos_class(pod)
     status |= _reason_and_message_fields(previous, inputs)
     drop_disabled("pods", {"status": status})  # otherwise the stored status would never equal this one
     return status
+
+
+def _sorted_by_name(statuses: list[ContainerStatus]) -> list[ContainerStatus]:
+    """Kubernetes reports only init containers in the order of the spec."""
+    return sorted(statuses, key=lambda status: status["name"])
 
 
 def _was_rejected(runtime: PodRuntime, previous: PodStatus, inputs: StatusInputs) -> bool:

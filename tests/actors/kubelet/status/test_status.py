@@ -71,6 +71,17 @@ PHASES = {
 }
 
 
+def test_only_the_statuses_of_init_containers_keep_the_order_of_the_spec() -> None:
+    spec = pod(WEB, SIDE, inits=(PROXY, INIT), ephemeralContainers=[container("trace"), container("debug")])
+    made = status(spec, NONE)
+    names = {field: [each["name"] for each in made[field]] for field in made if field.endswith("Statuses")}
+    assert names == {
+        "containerStatuses": ["side", "web"],
+        "initContainerStatuses": ["proxy", "init"],
+        "ephemeralContainerStatuses": ["debug", "trace"],
+    }
+
+
 @pytest.mark.parametrize("case", PHASES.values(), ids=PHASES.keys())
 def test_a_pod_has_its_phase_and_conditions(case) -> None:
     spec, observed, previous, phase, held = case
