@@ -141,7 +141,6 @@ def test_kubernetes_service_lists_only_live_api_servers(machines: Machines):
         machines.mend("m3")
 
 
-@pytest.mark.long
 def test_clock_skew_of_an_hour_causes_no_election(machines: Machines):
     """This variant serves the benchmark. CI runs the one in `tests/control_plane/test_failover.py`."""
     eventually(machines.is_whole, "the group is whole", 60)

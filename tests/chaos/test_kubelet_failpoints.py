@@ -20,6 +20,7 @@ from tests.conformance.pods import IMAGE, Space, container, has_ended, is_ready,
 from tests.support import traces
 from tests.support.cluster import Cluster
 from tests.support.polling import eventually
+from tests.support.seeds import tiered
 
 pytestmark = [pytest.mark.real, pytest.mark.chaos, pytest.mark.timeout(900)]
 
@@ -92,7 +93,7 @@ def left_before(own_real_cluster: Cluster, place: Space):
     eventually(lambda: not place.list("pods"), "the pods of a failed seed are gone")
 
 
-@pytest.mark.parametrize("seed", range(FIRST_SEED, FIRST_SEED + SEEDS))
+@pytest.mark.parametrize("seed", tiered(range(FIRST_SEED, FIRST_SEED + SEEDS)))
 def test_kubelet_crash_leaves_no_work_unfinished(
     seed: int, own_real_cluster: Cluster, place: Space, kubelet: Victim, left_before: set[str], tmp_path: Path
 ):

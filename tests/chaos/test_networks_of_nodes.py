@@ -15,6 +15,7 @@ import pytest
 import kubus
 from kubus.api.machine.network import instance_id, veth_name
 from kubus.chaos.faults import (
+    ClockSkewFault,
     ContainerdDownFault,
     DiskFullFault,
     Fault,
@@ -156,6 +157,7 @@ def test_chaos_node_faults_are_applied_and_reverted(torn: Cluster, marks: Path):
         PartitionFault("w1", "from", 0.5),
         ThrottleFault("w1", 64, 0.5),
         ContainerdDownFault("w1", 0.5),
+        ClockSkewFault("kubelet@w1", 120.0, 0.5),
     ]
     # A full disk has an effect only if a write of the workload arrives meanwhile.
     faults += [DiskFullFault("state@m1", 3.0), NodeDownFault("w2", 0.5)]

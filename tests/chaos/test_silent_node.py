@@ -9,7 +9,7 @@ import pytest
 from tests.support.cluster import Cluster
 from tests.support.polling import eventually
 
-pytestmark = [pytest.mark.real, pytest.mark.chaos, pytest.mark.long, pytest.mark.timeout(180)]
+pytestmark = [pytest.mark.real, pytest.mark.chaos, pytest.mark.timeout(180)]
 
 
 def pod(name: str, tolerated_s: int) -> str:

@@ -12,11 +12,13 @@ from tests.bench.bench_simulated import deployments, parse_request_counts
 from tests.conformance.pods import Space
 from tests.support.in_process import StartCluster, inspect_actor, spaces_of
 
+pytestmark = pytest.mark.long
+
+
 NODES, PODS = 200, 1000
 CONFIG = (Path(__file__).parents[2] / "configs" / "simulated.yaml").read_text()
 
 
-@pytest.mark.sweep
 def test_requests_per_node_and_per_pod(start_cluster: StartCluster) -> None:
     """The steps share one cluster, because each needs the result of the previous one."""
     space, _ = spaces_of(start_cluster(CONFIG.replace("count: 3", f"count: {NODES}")))

@@ -10,7 +10,7 @@ import pytest
 from tests.e2e.webhook_server import WebhookServer, deny, serving
 from tests.support.cluster import Cluster
 
-pytestmark = [pytest.mark.processes, pytest.mark.timeout(180)]
+pytestmark = [pytest.mark.long, pytest.mark.processes, pytest.mark.timeout(180)]
 
 CONFIG_MAPS = [
     {"apiGroups": [""], "apiVersions": ["v1"], "resources": ["configmaps"], "operations": ["CREATE", "UPDATE"]}

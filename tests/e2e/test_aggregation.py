@@ -9,7 +9,7 @@ from tests.e2e.extension_server import GROUP, VERSION, ExtensionServer
 from tests.support.cluster import Cluster
 from tests.support.polling import eventually
 
-pytestmark = [pytest.mark.processes, pytest.mark.timeout(120)]
+pytestmark = [pytest.mark.long, pytest.mark.processes, pytest.mark.timeout(120)]
 
 API_SERVICE = f"{VERSION}.{GROUP}"
 

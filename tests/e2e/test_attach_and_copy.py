@@ -13,7 +13,7 @@ from tests.e2e.streams import TOOLBOX, Terminal, background
 from tests.support.cluster import Cluster
 from tests.support.polling import eventually
 
-pytestmark = [pytest.mark.real, pytest.mark.timeout(240)]
+pytestmark = [pytest.mark.long, pytest.mark.real, pytest.mark.timeout(240)]
 
 SPACE = ("-n", "attach")
 ODD_NAMES = ("a b", "-dash", "übung", "quote'\"", "star*", "semi;colon", "dollar$HOME", ".hidden")

@@ -10,7 +10,7 @@ from tests.support import traces
 from tests.support.cluster import REAL_CONFIG, SIMULATED_CONFIG, Cluster
 from tests.support.real_tier import need_real
 
-pytestmark = [pytest.mark.processes, pytest.mark.timeout(240)]
+pytestmark = [pytest.mark.long, pytest.mark.processes, pytest.mark.timeout(240)]
 
 
 def made(real: bool) -> Iterator[Cluster]:

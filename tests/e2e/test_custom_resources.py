@@ -8,7 +8,7 @@ from kubernetes import client, config, dynamic, watch
 
 from tests.support.cluster import Cluster
 
-pytestmark = [pytest.mark.processes, pytest.mark.timeout(180)]
+pytestmark = [pytest.mark.long, pytest.mark.processes, pytest.mark.timeout(180)]
 
 CRON_TAB = """
 apiVersion: apiextensions.k8s.io/v1

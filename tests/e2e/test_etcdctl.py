@@ -11,7 +11,7 @@ from tests.actors.state.etcd.etcd_group import EtcdGroup
 from tests.actors.state.state_group import eventually
 from tests.support.speed import check_in_benchmark
 
-pytestmark = pytest.mark.processes
+pytestmark = [pytest.mark.long, pytest.mark.processes]
 
 PERF_LIMIT_S = 100.0  # `check perf` takes a minute, whatever its load
 PERF_S = 60
@@ -217,7 +217,6 @@ def a_survivor(group, dead):
     return next(name for name in group.processes if name != dead)
 
 
-@pytest.mark.long
 def test_check_perf_completes(check_perf):
     """The limit on the slowest write applies only to an idle machine, so only completion is checked."""
     process, state, before_s = check_perf

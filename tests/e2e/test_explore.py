@@ -87,6 +87,7 @@ def test_invalid_input_is_refused(tmp_path, scenario, words, message):
     assert (done.returncode, message in done.stderr) == (2, True), done.stderr
 
 
+@pytest.mark.long
 @pytest.mark.timeout(600)
 def test_a_correct_operator_passes_in_pytest(cluster, tmp_path, monkeypatch):
     (example,) = examples("fault-exploration.md", "In pytest")

@@ -224,6 +224,7 @@ def deploy_and_fork(shell: Terminal, *, has_routes: bool) -> tuple[Side, Side]:
     return original, copy
 
 
+@pytest.mark.long
 @pytest.mark.real
 def test_a_copy_with_containers_outlives_the_original(tmp_path: Path):
     need_real()

@@ -8,7 +8,7 @@ from tests.support.cluster import Cluster
 from tests.support.terminal import Machine, Terminal
 from tests.support.transcripts import follow
 
-pytestmark = pytest.mark.processes
+pytestmark = [pytest.mark.long, pytest.mark.processes]
 
 # The sections run in this order on one cluster, because some use the objects of earlier ones.
 ON_SIMULATED_NODES = [
@@ -50,7 +50,6 @@ def test_output_on_simulated_nodes(simulated_cluster: Cluster, tmp_path: Path):
 
 
 @pytest.mark.real
-@pytest.mark.long
 def test_output_on_a_real_node(own_real_cluster: Cluster, tmp_path: Path):
     terminal = Terminal(own_real_cluster, tmp_path)
     for section in ON_A_REAL_NODE:
@@ -59,7 +58,6 @@ def test_output_on_a_real_node(own_real_cluster: Cluster, tmp_path: Path):
 
 
 @pytest.mark.real
-@pytest.mark.long
 def test_output_of_kind(tmp_path: Path):
     machine = Machine(real=True)
     machine.data_dir.chmod(0o755)  # the control plane runs as another user

@@ -26,7 +26,7 @@ from tests.support.polling import eventually
 from tests.support.processes import kill
 from tests.support.real_tier import need_real
 
-pytestmark = [pytest.mark.real, pytest.mark.timeout(180)]
+pytestmark = [pytest.mark.long, pytest.mark.real, pytest.mark.timeout(180)]
 
 PORT = 18087
 MANIFEST = f"""
@@ -256,7 +256,6 @@ def test_ingress_reloads_refuse_no_request(cluster: Cluster):
     cluster.kubectl("wait", "--for=delete", "service/kubus-ingress", "-n", "kube-system")
 
 
-@pytest.mark.long
 @pytest.mark.timeout(600)
 def test_keep_alive_clients_lose_no_request_in_100_ingress_changes(cluster: Cluster):
     fetch_through_ingress(runner(cluster), "web", PORT)

@@ -14,7 +14,7 @@ from tests.support.pages import examples, session
 from tests.support.polling import eventually
 from tests.support.terminal import Terminal
 
-pytestmark = pytest.mark.real
+pytestmark = [pytest.mark.long, pytest.mark.real]
 
 OVER_ZSTD = """
 FROM packed:1

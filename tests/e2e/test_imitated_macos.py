@@ -78,6 +78,7 @@ def test_envtest_serves_large_responses_and_runs_controllers(tmp_path):
         assert [plane.stop("kube-apiserver"), plane.stop("etcd")] == [0, 0]
 
 
+@pytest.mark.long
 @pytest.mark.timeout(600)
 def test_the_pytest_plugin_explores_an_operator(tmp_path):
     (example,) = examples("fault-exploration.md", "In pytest")

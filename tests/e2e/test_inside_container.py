@@ -24,7 +24,7 @@ from tests.support.processes import processes_of
 from tests.support.real_tier import need_program, need_real
 from tests.support.tour import check_ingress, deploy_application
 
-pytestmark = [pytest.mark.real, pytest.mark.timeout(400)]
+pytestmark = [pytest.mark.long, pytest.mark.real, pytest.mark.timeout(400)]
 
 # `--privileged` fails on a machine that lacks CAP_SYS_RESOURCE. These options and REMOUNT_SCRIPT give the same rights.
 PRIVILEGED = (

@@ -12,7 +12,7 @@ from tests.e2e.machines_guide import BEGIN, CONFIG, GROW, JOIN, LOOK, Manual
 from tests.support.polling import eventually
 from tests.support.real_tier import need_real
 
-pytestmark = [pytest.mark.real, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.long, pytest.mark.real, pytest.mark.timeout(300)]
 
 KUBECTL = "kubectl --kubeconfig admin.conf"
 MASTERS, WORKERS = ("m1", "m2", "m3"), {"w1": "10.77.0.4", "w2": "10.77.0.5"}

@@ -14,7 +14,7 @@ from tests.support.pages import examples
 from tests.support.terminal import Machine, Terminal
 from tests.support.tour import DEPLOYMENT, deploy_application
 
-pytestmark = [pytest.mark.real, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.long, pytest.mark.real, pytest.mark.timeout(600)]
 
 NAMES = ("dev", "staging")
 REQUEST_FROM_HOST, REQUEST_FROM_POD = DEPLOYMENT[-2:]

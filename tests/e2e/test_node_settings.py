@@ -10,7 +10,7 @@ from tests.support.ordinary_user import user_session
 from tests.support.polling import eventually
 from tests.support.terminal import Machine, Terminal
 
-pytestmark = [pytest.mark.real, pytest.mark.timeout(400)]
+pytestmark = [pytest.mark.long, pytest.mark.real, pytest.mark.timeout(400)]
 
 PURGE = "kubus down --purge --yes && test -f site/public/index.html"
 
@@ -31,7 +31,6 @@ def test_the_settings_work_for_root(terminal: Terminal):
     node_settings.check_all(terminal, node_settings.start(terminal))
 
 
-@pytest.mark.long
 def test_ports_survive_flushed_rules_and_a_restart(terminal: Terminal):
     node_settings.start(terminal)
     terminal.type("nft flush ruleset")
@@ -42,7 +41,6 @@ def test_ports_survive_flushed_rules_and_a_restart(terminal: Terminal):
     node_settings.check_restart(terminal)
 
 
-@pytest.mark.long
 def test_the_settings_work_without_root():
     with user_session() as session:
         node_settings.check_all(session.terminal, node_settings.start(session.terminal))

@@ -13,7 +13,7 @@ from tests.support import containerd_config
 from tests.support.cluster import NODE_ADDRESS, Cluster
 from tests.support.polling import eventually
 
-pytestmark = [pytest.mark.real, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.long, pytest.mark.real, pytest.mark.timeout(300)]
 
 PRIVATE, PLAIN, PROXY = f"{NODE_ADDRESS}:5443", f"{NODE_ADDRESS}:5001", "127.0.0.1:3128"
 CONFIG = f"""

@@ -14,7 +14,7 @@ from tests.support.docker_daemon import docker_cluster
 from tests.support.ordinary_user import user_session
 from tests.support.real_tier import need_real
 
-pytestmark = [pytest.mark.real, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.long, pytest.mark.real, pytest.mark.timeout(300)]
 
 CAUSE, REMEDY = "failed to make veth pair: operation not supported", "load the kernel modules bridge and veth"
 BRIDGE_SCRIPT = """#!/bin/sh
@@ -38,7 +38,7 @@ def fault(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     return fault
 
 
-@pytest.fixture(params=["containerd", pytest.param("docker", marks=pytest.mark.long)])
+@pytest.fixture(params=["containerd", "docker"])
 def cluster(request: pytest.FixtureRequest, fault: Path) -> Iterator[Cluster]:
     if request.param == "docker":
         with docker_cluster() as on_docker:
@@ -69,7 +69,6 @@ def test_up_fails_with_the_cause_and_the_node_recovers_after_the_repair(cluster:
     assert CAUSE in diagnosis and REMEDY in diagnosis
 
 
-@pytest.mark.long
 def test_doctor_uses_a_temporary_cluster_until_the_runtime_has_passed(cluster: Cluster, fault: Path):
     diagnosis = diagnose(cluster, exits.FAILURE)
     assert CAUSE in diagnosis and REMEDY in diagnosis
@@ -81,7 +80,6 @@ def test_doctor_uses_a_temporary_cluster_until_the_runtime_has_passed(cluster: C
     assert diagnose(cluster, exits.OK) == "started on node w1"
 
 
-@pytest.mark.long
 def test_doctor_checks_the_runtime_of_an_ordinary_user():
     with user_session() as session:
         assert "started in a temporary cluster" in session.type("kubus doctor")

@@ -7,7 +7,7 @@ import pytest
 
 from tests.support.cluster import Cluster
 
-pytestmark = [pytest.mark.processes, pytest.mark.timeout(120)]
+pytestmark = [pytest.mark.long, pytest.mark.processes, pytest.mark.timeout(120)]
 
 DEPLOYMENT = """
 apiVersion: apps/v1

@@ -9,7 +9,7 @@ import pytest
 from tests.support import installed
 from tests.support.pages import ROOT, examples, words_of
 
-pytestmark = pytest.mark.processes
+pytestmark = [pytest.mark.long, pytest.mark.processes]
 
 CONFIG = """
 nodes:

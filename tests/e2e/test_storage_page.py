@@ -16,7 +16,7 @@ from tests.support.pages import examples
 from tests.support.polling import eventually
 from tests.support.real_tier import need_real
 
-pytestmark = [pytest.mark.real, pytest.mark.long, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.real, pytest.mark.timeout(900)]
 
 LIMIT_S = 120.0
 CONFIG = """

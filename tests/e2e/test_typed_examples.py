@@ -17,7 +17,7 @@ from tests.support.polling import eventually
 from tests.support.terminal import Terminal
 from tests.support.tour import DEPLOYMENT
 
-pytestmark = pytest.mark.processes
+pytestmark = [pytest.mark.long, pytest.mark.processes]
 
 
 @pytest.fixture(scope="module")

@@ -14,7 +14,7 @@ from tests.envtest.contract import DEFAULT, named, pod
 from tests.envtest.control_plane import TIMEOUT_S, ControlPlane, create_assets, programs_in
 from tests.support.polling import eventually
 
-pytestmark = pytest.mark.processes
+pytestmark = [pytest.mark.long, pytest.mark.processes]
 
 DEPLOYMENTS = "/apis/apps/v1/namespaces/team/deployments"
 # Stands for a suite that starts both programs and then dies without stopping them.

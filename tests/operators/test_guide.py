@@ -53,6 +53,7 @@ def without_generated_names(text: str) -> str:
     return re.sub(r"db-password-\w{5}", "db-password-", text)
 
 
+@pytest.mark.long
 @pytest.mark.timeout(600)
 def test_ordinary_tests_pass_despite_the_bug(project):
     assert "3 passed" in run(project, f"{TEST} --ignore test_faults.py")

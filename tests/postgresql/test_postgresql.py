@@ -6,7 +6,7 @@ from tests import releases
 from tests.postgresql.database import deployed
 from tests.support.real_tier import need_real
 
-pytestmark = [pytest.mark.real, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.long, pytest.mark.real, pytest.mark.timeout(900)]
 
 
 def test_every_acknowledged_row_survives():

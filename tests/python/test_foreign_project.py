@@ -139,6 +139,7 @@ def said_of(python: Path, place: Path, files: Mapping[str, str], *, ordinary: bo
     return run([str(python), "-m", "pytest", "-q", "-p", "no:cacheprovider"], home, status, **who)
 
 
+@pytest.mark.long
 @pytest.mark.processes
 @pytest.mark.timeout(LIMIT_S)
 @pytest.mark.parametrize("ordinary", BOTH or [False])
@@ -154,6 +155,7 @@ def test_guide_examples_run_in_a_separate_project(python, place, ordinary):
     assert "the cluster" in said and "The cluster has simulated nodes" in said
 
 
+@pytest.mark.long
 @pytest.mark.processes
 @pytest.mark.timeout(LIMIT_S)
 @pytest.mark.parametrize("ordinary", BOTH or [True])
@@ -162,6 +164,7 @@ def test_readme_examples_run_in_a_separate_project(python, place, ordinary):
     assert "2 passed" in said_of(python, place, readme_project(), ordinary=ordinary)
 
 
+@pytest.mark.long
 @pytest.mark.processes
 def test_import_kubus_loads_no_dependencies():
     """This also holds for the plugin, which every pytest run in the environment loads."""

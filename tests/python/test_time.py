@@ -133,6 +133,7 @@ def steps_of_advance(cluster: Cluster, seconds: float) -> int:
     return len(list(cluster.stream("supervisor", "advance_time", {"seconds": seconds, "timeout_s": 300})))
 
 
+@pytest.mark.long
 def test_a_day_of_an_hourly_cron_job_has_all_its_jobs_on_time(cluster):
     now_s = cluster.advance_time(0).timestamp()
     cluster.advance_time((HOUR / 2 - now_s) % HOUR)

@@ -178,7 +178,7 @@ FOLLOWED = {
     "e2e/test_members.py::test_one_member_grows_to_three_in_the_same_cluster": [
         "cluster/control_plane/founders.py:with_initial_members"
     ],
-    "chaos/long_workload.py::test_commands_work_where_functions_are_refused": ["chaos/run.py:_check_reachable"],
+    "chaos/test_workload.py::test_commands_work_where_functions_are_refused": ["chaos/run.py:_check_reachable"],
     "e2e/test_storage_page.py::test_a_pod_without_its_data_waits_until_the_user_accepts_the_loss": [
         "api/objects/local_volumes.py:recovery_instructions"
     ],

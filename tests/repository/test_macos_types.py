@@ -12,7 +12,7 @@ import pytest
 from tests.support.pages import ROOT
 from tests.support.type_check import check_types
 
-pytestmark = [pytest.mark.processes, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.long, pytest.mark.processes, pytest.mark.timeout(900)]
 
 STUBS = Path(mypy.__file__).parent / "typeshed" / "stdlib"
 PLATFORM_CHECK = re.compile(r'sys\.platform [!=]= "(darwin|linux)"')

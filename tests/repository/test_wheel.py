@@ -57,6 +57,7 @@ def installed_path(package: Path, name: Path) -> Path:
     return package.parent.joinpath(*name.parts[1:]) if is_alias else package / name
 
 
+@pytest.mark.long
 def test_a_zip_archive_builds_the_installed_wheel(package: Path):
     """tox installs from the source distribution. tests/e2e/long_installers.py starts a cluster from every form."""
     with zipfile.ZipFile(installed.build_wheel(distributions.FORMS["zip"]())) as wheel:

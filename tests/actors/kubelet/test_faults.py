@@ -1,4 +1,4 @@
-"""The decisions behind the faults of Pods. tests/chaos/long_pod_faults.py checks them against the kernel."""
+"""The decisions behind the faults of Pods. tests/chaos/test_pod_faults.py checks them against the kernel."""
 
 import ipaddress
 import random

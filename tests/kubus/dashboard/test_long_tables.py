@@ -9,7 +9,7 @@ from tests.kubus.dashboard.browser import check_with_axe, opened, quiet_network,
 PODS, NODES = 10_000, 100
 ACTOR = {"node": "m1", "role": "scheduler", "pid": 1, "health": "serving", "leader": True, "restarts": 0}
 
-pytestmark = pytest.mark.real
+pytestmark = [pytest.mark.long, pytest.mark.real]
 
 
 def pod(number, status="Running"):

@@ -112,7 +112,7 @@ def test_first_read_converts_objects_in_batches(query: str):
     assert ready == [100]
 
 
-@pytest.mark.sweep
+@pytest.mark.long
 def test_thousand_crds_do_not_block_the_event_loop():
     async def main(trial: Trial) -> None:
         async with states.in_memory() as state:

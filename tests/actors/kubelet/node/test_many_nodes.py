@@ -81,7 +81,7 @@ async def start_and_adopt(folder: Path, trial: Trial) -> None:
         await world.stop()
 
 
-@pytest.mark.sweep
+@pytest.mark.long
 def test_event_loop_stays_responsive_while_many_pods_start_or_are_adopted(tmp_path: Path) -> None:
     for number, trial in enumerate(trials(NODES * PODS, KUBELET_HELD_S, divisor=2, max_calls=MAX_CALLS)):
         run(start_and_adopt(tmp_path / str(number), trial))
@@ -101,7 +101,7 @@ def with_many_nodes(folder: Path, play: Callable[[ManyNodes], Awaitable[None]]) 
     run(main())
 
 
-@pytest.mark.sweep
+@pytest.mark.long
 def test_pods_wait_without_tasks_while_status_writes_time_out(tmp_path: Path) -> None:
     async def play(world: ManyNodes) -> None:
         patch, attempts = world.api.client.patch, Counter[str]()
@@ -192,7 +192,7 @@ def test_nodes_stay_ready_while_a_restarted_kubelet_lists_its_pods(
     with_many_nodes(tmp_path, play)
 
 
-@pytest.mark.sweep
+@pytest.mark.long
 def test_pod_is_synced_while_the_status_writes_of_other_pods_keep_timing_out(tmp_path: Path) -> None:
     async def play(world: ManyNodes) -> None:
         patch = world.api.client.patch

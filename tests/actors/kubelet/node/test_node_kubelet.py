@@ -16,6 +16,7 @@ from kubus.api.config import PriorityGrace
 from kubus.api.meta import get_condition
 from tests.actors.kubelet.node.world import World, scenario
 from tests.actors.kubelet.sample_pods import container
+from tests.support.seeds import tiered
 
 CRITICAL = "system-cluster-critical"
 
@@ -307,7 +308,7 @@ def test_containers_keep_running_during_an_api_outage(tmp_path: Path) -> None:
     scenario(tmp_path, play)
 
 
-@pytest.mark.parametrize("seed", [*range(5), *(pytest.param(seed, marks=pytest.mark.sweep) for seed in range(5, 30))])
+@pytest.mark.parametrize("seed", tiered(range(30), fast=5, in_ci=10))
 def test_pods_converge_after_repeated_kubelet_kills(tmp_path: Path, seed: int) -> None:
     """Kill the kubelet repeatedly while Pods are created and deleted. The final state must match the API."""
 

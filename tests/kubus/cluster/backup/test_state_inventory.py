@@ -21,6 +21,7 @@ from kubus.cluster.backup.restore_transaction import RestoreTransaction
 from kubus.cluster.up.records import running_config
 from kubus.runtime import cluster_time
 from tests.kubus.cluster.backup.snapshots import SECRET, SECRET_KEY, configure, encrypted_secret, key_file, rewrite
+from tests.support.seeds import tiered
 
 pytestmark = pytest.mark.processes
 
@@ -124,7 +125,7 @@ def stored_objects(data_dir: Path) -> list:
     return read_stopped_member(data_dir / "actors/state@m1").machine.store.current_key_values()
 
 
-@pytest.mark.parametrize("seed", [*range(6), *(pytest.param(seed, marks=pytest.mark.long) for seed in range(6, 60))])
+@pytest.mark.parametrize("seed", tiered(range(60)))
 def test_save_purge_and_restore_give_back_everything_or_name_it(stopped, kubus, seed):
     data_dir = stopped(objects=[encrypted_secret()])
     config = {

@@ -9,7 +9,7 @@ from kubus.runtime.process import forking
 from tests.support.advice import commands_in
 from tests.support.ordinary_user import user_session
 
-pytestmark = [pytest.mark.long, pytest.mark.real, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.real, pytest.mark.timeout(600)]
 
 # The server keeps its values in the container, so a partition loses nothing and a kill loses everything.
 SERVER = "kubectl create deployment store --image=kubus.local/toolbox:latest -- httpd -f -h /tmp"

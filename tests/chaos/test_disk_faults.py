@@ -18,7 +18,7 @@ from tests.support.cluster import REAL_CONFIG
 from tests.support.polling import eventually
 from tests.support.real_tier import need_real
 
-pytestmark = [pytest.mark.long, pytest.mark.real, pytest.mark.timeout(180)]
+pytestmark = [pytest.mark.real, pytest.mark.timeout(180)]
 
 CONFIGS = {"plain": REAL_CONFIG, "private": REAL_CONFIG + "private_host_paths: true\n"}
 HOLDER = """
@@ -31,7 +31,7 @@ with cluster.fill_disk("name=a"), cluster.slow_disk("name=a", iops=2), cluster.s
 """
 
 
-@pytest.fixture(scope="module", params=CONFIGS)
+@pytest.fixture(scope="module", params=["plain", pytest.param("private", marks=pytest.mark.long)])
 def node(request: pytest.FixtureRequest) -> Iterator[DiskPods]:
     need_real()
     for cluster in brought_up(real=True, config=CONFIGS[request.param]):
@@ -123,6 +123,7 @@ def test_a_disk_stalls_is_slow_and_fills_up(pods: DiskPods):
     assert pods.shell("a", "echo more >/data/more; ls -A /data").split() == ["below", "late", "more", "timed"]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("fault", ["stall_disk", "slow_disk", "fill_disk"])
 def test_a_disk_fault_outlasts_a_power_loss(pods: DiskPods, fault: str):
     def is_stalled() -> bool:
@@ -143,6 +144,7 @@ def test_a_disk_fault_outlasts_a_power_loss(pods: DiskPods, fault: str):
     assert pods.shell("a", "echo more >/data/more && cat /below/synced") == "synced"
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("victim", ["caller", "kubelet", "all"])
 def test_faults_end_when_their_processes_are_killed(pods: DiskPods, victim: str):
     pods.start("a", "b")
