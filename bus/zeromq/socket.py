@@ -58,7 +58,7 @@ def open_socket(kind: int) -> zmq.Socket:
 class LoopSocket:
     """A non-blocking ZeroMQ socket that passes every incoming message to `on_frames`."""
 
-    def __init__(self, socket: zmq.Socket, on_frames: Callable[[list[bytes]], None]):
+    def __init__(self, socket: zmq.Socket, on_frames: Callable[..., None]):
         self._socket = socket
         self._on_frames = on_frames
         self._loop = asyncio.get_running_loop()
@@ -77,8 +77,7 @@ class LoopSocket:
             body = frames[last]
             _send(socket, body, _DONTWAIT, len(body) < ZERO_COPY_THRESHOLD_BYTES, False)
         except zmq.ZMQError:
-            if not self._drain_is_due:
-                self._schedule_drain()  # a failed send can consume the wake-up too
+            self._schedule_drain()  # a failed send can consume the wake-up too
             raise
         if not self._drain_is_due and _get_option(socket, _EVENTS) & _POLLIN:
             self._schedule_drain()
@@ -95,46 +94,40 @@ class LoopSocket:
             self._socket.close()
 
     def _schedule_drain(self) -> None:
-        self._drain_is_due = True
-        self._loop.call_soon(self._drain)
+        """Keep at most one drain pending. Each may schedule the next, so more would multiply during a burst."""
+        if not self._drain_is_due:
+            self._drain_is_due = True
+            self._loop.call_soon(self._run_due_drain)
+
+    def _run_due_drain(self) -> None:
+        self._drain_is_due = False
+        self._drain()
 
     def _drain(self) -> None:
         """Read the queued messages and pass each to the `on_frames` callback. This code is performance-critical."""
-        self._drain_is_due = False
         socket = self._socket
         for number in range(MAX_MESSAGES_PER_DRAIN):
             if self.closed or (0 < number < POLLED_READS and not _get_option(socket, _EVENTS) & _POLLIN):
                 return
             try:
-                frames = [_receive(socket, _DONTWAIT, True, False)]
+                arguments = self._read_message()
             except zmq.Again:
                 return
-            while _get_option(socket, _RCVMORE):
-                frames.append(_receive(socket, _DONTWAIT, True, False))
-            self._on_frames(frames)
-        if not self.closed:
-            self._schedule_drain()
+            self._on_frames(*arguments)
+        self._schedule_drain()
+
+    def _read_message(self) -> tuple[Any, ...]:
+        """Return the arguments of `on_frames` for the next message. Raises zmq.Again if there is none."""
+        socket = self._socket
+        frames = [_receive(socket, _DONTWAIT, True, False)]
+        while _get_option(socket, _RCVMORE):
+            frames.append(_receive(socket, _DONTWAIT, True, False))
+        return (frames,)
 
 
 class AuthenticatedLoopSocket(LoopSocket):
     """An encrypted socket that passes the peer's authenticated name along with each message."""
 
-    def __init__(self, socket: zmq.Socket, on_frames: Callable[[list[bytes], str], None]):
-        super().__init__(socket, self._reject_unnamed_message)
-        self._on_named_frames = on_frames
-
-    def _drain(self) -> None:
-        self._drain_is_due = False
-        for _ in range(MAX_MESSAGES_PER_DRAIN):
-            if self.closed:
-                return
-            try:
-                parts = self._socket.recv_multipart(zmq.DONTWAIT, copy=False)
-            except zmq.Again:
-                return
-            self._on_named_frames([part.bytes for part in parts], str(parts[-1].get("User-Id")))
-        if not self.closed:
-            self._schedule_drain()
-
-    def _reject_unnamed_message(self, message: list[bytes]) -> None:
-        raise AssertionError("an encrypted socket delivered a message without a sender name")
+    def _read_message(self) -> tuple[Any, ...]:
+        parts = self._socket.recv_multipart(zmq.DONTWAIT, copy=False)
+        return [part.bytes for part in parts], str(parts[-1].get("User-Id"))
