@@ -95,9 +95,8 @@ class Connection:
         self._waiting[message_id] = callback
 
     def open_stream(self, message_id: str, header: bytes, body: bytes, window_bytes: int) -> InStream:
-        stream = InStream(self, message_id, window_bytes)
         self._send(header, body)
-        self._streams[message_id] = stream
+        stream = self._streams[message_id] = InStream(self, message_id, window_bytes)
         return stream
 
     def open_input(self, message_id: str) -> ClientOutStream:
@@ -177,7 +176,9 @@ class Connection:
             self._on_error(message_id, frames.unpack_error(body))
         elif kind in (MessageKind.ITEM, MessageKind.ALIVE):
             stream = self._streams.get(message_id)
-            if stream is not None:
+            if stream is not None and kind == MessageKind.ITEM and stream.is_full:
+                stream.give_up(f"{self.endpoint}: the server exceeded its flow-control credit")
+            elif stream is not None:
                 stream.put(body if kind == MessageKind.ITEM else None)
         elif kind == MessageKind.END:
             stream = self._streams.pop(message_id, None)

@@ -19,7 +19,7 @@ from kubus.bus.frames import MessageKind
 from kubus.bus.record import ANYONE, Record, Request, decode, encode
 from kubus.bus.streams.stream_in import InStream, Records
 from kubus.bus.streams.stream_out import OutStream
-from kubus.bus.transport import ZMQ, CannotSend, OnFrames, Port, Transport
+from kubus.bus.transport import UNTRUSTED_SENDER, ZMQ, CannotSend, OnFrames, Port, Transport
 from kubus.bus.zeromq.socket import Frames
 
 
@@ -193,6 +193,7 @@ class Server:
         self.violations = 0
         self._on_failure = on_failure
         self._only_role = ""
+        self._servers_beside: list[Server] = []
         self._methods: dict[str, tuple[type[Request], Handler]] = {}
         self._reply_cache = ReplyCache()
         self._traffic = TrafficCounters()
@@ -232,6 +233,7 @@ class Server:
         other = Server(self.name, endpoint, on_failure=self._on_failure, transport=transport)
         other._methods, other._traffic = self._methods, self._traffic
         other._only_role = only_role
+        self._servers_beside.append(other)
         return other
 
     def close(self) -> None:
@@ -245,7 +247,9 @@ class Server:
             self._port.close()
 
     def hang_up(self, sender: str) -> None:
-        """Cancel the streams of a sender whose key was revoked."""
+        """Cancel the streams of a sender whose key was revoked, also on the servers beside this one."""
+        for other in self._servers_beside:
+            other.hang_up(sender)
         for of_peer in list(self._streams.values()):
             for stream in [stream for stream in of_peer.values() if stream.subject[0] == sender]:
                 stream.cancel()
@@ -308,7 +312,7 @@ class Server:
         if body is None:
             inputs.end(None)
             return
-        if inputs.unread_bytes >= INPUT_WINDOW_BYTES:
+        if inputs.is_full:
             del self._inputs[peer, message_id]
             self._streams[peer][message_id].cancel()
             raise ProtocolViolation(f"stream {message_id}: the client exceeded its flow-control credit")
@@ -321,7 +325,8 @@ class Server:
             raise ProtocolViolation("a request header must have 8 fields") from error
         if not (isinstance(method, str) and isinstance(sender, str) and isinstance(cause, str)):
             raise ProtocolViolation("the request header's method, sender and cause must be strings")
-        if (name and sender != name) or (self._only_role and role_of(sender) != self._only_role):
+        is_forged = name == UNTRUSTED_SENDER or (name and sender != name)
+        if is_forged or (self._only_role and role_of(sender) != self._only_role):
             self.violations += 1
             refusal = Refused(f"{name or self._only_role} may not send requests as {sender}", {"known_as": name})
             self._send_error(peer, message_id, refusal)

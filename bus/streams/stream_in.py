@@ -43,6 +43,11 @@ class InStream:
         self._received_at = self._loop.time()
         self._watchdog = self._loop.call_later(IDLE_TIMEOUT_S, self._check_idle_timeout) if watched else None
 
+    @property
+    def is_full(self) -> bool:
+        """Whether the sender cannot have credit left. Credit is only granted for items that have been read."""
+        return self.unread_bytes >= self._window
+
     def put(self, body: bytes | None) -> None:
         """Queue a received stream item for the reader. A `body` of None is a heartbeat."""
         self._received_at = self._loop.time()
@@ -93,12 +98,6 @@ class InStream:
             self._connection.grant(self._id, self._read_bytes)
             self._read_bytes = 0
         return body
-
-    async def __aenter__(self) -> Self:
-        return self
-
-    async def __aexit__(self, kind: object, error: object, trace: object) -> None:
-        self.close()
 
     def _wake_reader(self) -> None:
         if self._wake is not None and not self._wake.done():

@@ -39,7 +39,6 @@ class OutStream:
         self._send = send
         self._credit = min(window_bytes, MAX_WINDOW_BYTES)
         self._may_send = asyncio.Event()
-        self._may_send.set()
         self._is_idle = True
         self._task: asyncio.Task[None] | None = None
         self._cancelled = False
