@@ -10,7 +10,7 @@ import os
 import time
 from collections import deque
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any, Self
 
 import msgpack
@@ -131,7 +131,6 @@ class Subscriber:
         self.violations = 0
         self._hints: deque[Hint] = deque()
         self._seen: dict[tuple[str, str], tuple[int, int]] = {}
-        self._overflowed = False
         self._wake: asyncio.Future[None] | None = None
         self._publishers = len(endpoints)
         self._registered_by: set[str] = set()  # publishers that have registered this subscriber
@@ -179,10 +178,10 @@ class Subscriber:
             return
         if hint.body is None and not hint.gap:
             return
-        if len(self._hints) >= MAX_UNREAD_HINTS:
-            self._hints.popleft()
-            self._overflowed = True
         self._hints.append(hint)
+        if len(self._hints) > MAX_UNREAD_HINTS:
+            self._hints.popleft()
+            self._hints[0] = replace(self._hints[0], gap=True)
         self._wake_reader()
 
     def _decode_hint(self, message: list[bytes]) -> Hint:
@@ -191,16 +190,16 @@ class Subscriber:
         kind, topic, epoch, sequence, sender = frames.unpack(message[1])
         if kind not in (MessageKind.HINT, MessageKind.BOOKMARK):
             raise ProtocolViolation(f"a subscriber cannot receive messages of kind {kind!r}")
-        self._registered_by.add(str(sender))
+        if not (isinstance(epoch, int) and isinstance(sequence, int) and isinstance(sender, str)):
+            raise ProtocolViolation("a notification's epoch and sequence must be integers, and its sender a string")
+        # Decode before the sequence number is recorded, so that a malformed notification leaves a gap.
+        body = msgpack.unpackb(message[2]) if kind == MessageKind.HINT else None
+        self._registered_by.add(sender)
         if len(self._registered_by) >= self._publishers:
             self._all_registered.set()
         if kind == MessageKind.BOOKMARK and sequence == 0:
             return Hint(topic, sender, epoch, sequence, None, gap=False)
-        gap = self._detect_sequence_gap(
-            (str(sender), str(topic)), int(epoch), int(sequence), bookmark=kind == MessageKind.BOOKMARK
-        )
-        body = msgpack.unpackb(message[2]) if kind == MessageKind.HINT else None
-        gap, self._overflowed = gap or self._overflowed, False
+        gap = self._detect_sequence_gap((sender, topic), epoch, sequence, bookmark=kind == MessageKind.BOOKMARK)
         return Hint(topic, sender, epoch, sequence, body, gap)
 
     def _detect_sequence_gap(self, source: tuple[str, str], epoch: int, sequence: int, *, bookmark: bool) -> bool:
