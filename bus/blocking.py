@@ -7,7 +7,7 @@ blocks the caller's loop until it returns.
 import _signal  # `signal` tries to convert each handler to an enum, at the cost of an exception and a `repr`
 import asyncio
 import contextvars
-from collections.abc import AsyncIterator, Callable, Coroutine, Iterator
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Coroutine, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from typing import Any, Self, TypeVar
@@ -56,8 +56,13 @@ class BlockingClient:
         """Call the async generator function `work` with the underlying asynchronous client, and yield its items."""
 
         async def items() -> AsyncIterator[Result]:
-            async for item in work(self._async_client()):
-                yield item
+            source = work(self._async_client())
+            try:
+                async for item in source:
+                    yield item
+            finally:
+                if isinstance(source, AsyncGenerator):  # or its cleanup would wait for the next call
+                    await source.aclose()
 
         return self._iterate_blocking(items())
 
@@ -89,6 +94,8 @@ class BlockingClient:
         return self._iterate_blocking(receive_hints())
 
     def close(self) -> None:
+        if self._closed:
+            return
         if self._client is not None or self._subscribers:
             self._run_coroutine(self._close())
         self._closed = True

@@ -67,7 +67,7 @@ class Client:
         candidates = self._ordered_endpoints(endpoints)
         message_id = message_id or self._new_message_id()
         body, cause = encode(request), cause or default_cause.get()
-        attempts = MAX_ATTEMPTS if retry else len(candidates)
+        attempts = MAX_ATTEMPTS if retry and candidates else len(candidates)
         for attempt in range(attempts):
             endpoint = candidates[attempt % len(candidates)]
             last = attempt + 1 == attempts

@@ -205,7 +205,6 @@ def _write_key_file(path: Path, text: bytes, mode: int) -> None:
     path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
     # Other processes may write the same key concurrently, and have the same ID in another PID namespace.
     temporary = path.with_name(f"{path.name}.{int.from_bytes(os.urandom(4))}.new")
-    temporary.unlink(missing_ok=True)
     with os.fdopen(os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_EXCL, mode), "wb") as file:
         file.write(text + b"\n")
         file.flush()

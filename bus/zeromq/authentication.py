@@ -25,7 +25,6 @@ class Authenticator:
     """The handler that authenticates the peers of all encrypted ZeroMQ sockets in this process (ZAP protocol)."""
 
     def __init__(self) -> None:
-        self.refused = 0
         self._domains: dict[bytes, Keyring] = {}
         self._users: Counter[bytes] = Counter()
         self._numbers = itertools.count(1)
@@ -68,8 +67,6 @@ class Authenticator:
         peer, _, version, request_id, domain = message[:5]
         name = self._authenticate(version, domain, message[7], message[8:])
         status = (b"200", b"OK") if name else (b"400", b"this key is not known here")
-        if not name:
-            self.refused += 1
         self._socket.send((peer, b"", ZAP_VERSION, request_id, *status, name.encode(), b""))
 
     def _authenticate(self, version: bytes, domain: bytes, mechanism: bytes, credentials: list[bytes]) -> str:
