@@ -49,6 +49,14 @@ class Count(Request, frozen=True, array_like=True, gc=False):
     bytes_each: int = 1
 
 
+class Chat(Request, frozen=True, array_like=True, gc=False):
+    method: ClassVar[str] = "test.chat"
+    roles: ClassVar[frozenset[str]] = ANYONE
+    reply: ClassVar[type[Record]] = Text
+    stream: ClassVar[bool] = True
+    input: ClassVar = Text
+
+
 class Counter:
     """A service with a function, a coroutine and a stream."""
 

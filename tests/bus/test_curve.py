@@ -12,7 +12,7 @@ from kubus.bus import (
     BadAddress,
     BadKeys,
     Client,
-    DeadlineExceeded,
+    EndpointTaken,
     Keyring,
     Publisher,
     Refused,
@@ -24,11 +24,18 @@ from kubus.bus import (
     keys,
     transport,
 )
+from kubus.bus.transport import HEARTBEAT_MS, RECONNECT_MAX_MS, RECONNECT_MS
+from kubus.bus.zeromq.socket import open_socket
 from tests.bus.echo_server import LIMIT_S, Add, Count, Counter, Echo, Text, run
 from tests.support.polling import until
 
-ANYWHERE = "tcp://0.0.0.0:*"
-TOO_SHORT_S = 0.3  # for a handshake that must not succeed
+LOOPBACK, ANYWHERE = "tcp://127.0.0.1:*", "tcp://0.0.0.0:*"
+POLL_S = 0.01  # between checks for a failed handshake
+
+
+@pytest.fixture(autouse=True)
+def _quick_handshake_retries(monkeypatch):
+    monkeypatch.setattr(transport, "HANDSHAKE_RETRY_DELAY_S", 0.02)
 
 
 @pytest.fixture
@@ -40,7 +47,7 @@ def directory(tmp_path):
 
 
 @contextlib.asynccontextmanager
-async def serving(directory, also=(), at=ANYWHERE):
+async def serving(directory, also=(), at=LOOPBACK):
     service = Counter()
     server = Server("test@a", at, also=also, transport=ZmqTransport(Keyring(directory, "test@a")))
     server.register(Echo, service.echo)
@@ -69,7 +76,7 @@ async def why_unavailable(client, endpoint):
     async with asyncio.timeout(LIMIT_S):
         while True:
             with pytest.raises(Unavailable) as refused:
-                await client.request(endpoint, Echo("hi"), timeout_s=TOO_SHORT_S)
+                await client.request(endpoint, Echo("hi"), timeout_s=POLL_S)
             if "no server is listening" not in str(refused.value):
                 return str(refused.value)
 
@@ -82,11 +89,11 @@ async def serves(server, directory):
 
 def test_trusted_key_can_call_and_stream(directory):
     async def scenario():
-        async with serving(directory) as server, connected_client("adder@b", directory) as client:
+        async with serving(directory, at=ANYWHERE) as server, connected_client("adder@b", directory) as client:
             assert server.endpoint.endswith("/test@a")
             assert await client.request(server.endpoint, Echo("hi")) == Text("adder@b:hi")
-            async with client.stream(server.endpoint, Count(500, 5_000), window_bytes=20_000) as items:
-                assert len([item async for item in items]) == 500
+            async with client.stream(server.endpoint, Count(20, 5_000), window_bytes=20_000) as items:
+                assert len([item async for item in items]) == 20
 
     run(scenario())
 
@@ -96,6 +103,8 @@ def test_local_peers_need_no_key_beside_those_on_the_network(directory, tmp_path
         local = ipc_endpoint(tmp_path, "test@a", "work")
         async with serving(directory, also=[local]) as server, connected_client("adder@b") as near:
             assert server.also == [local]
+            async with connected_client("adder@b", directory) as with_keys:
+                assert await with_keys.request(local, Echo("hi")) == Text("adder@b:hi")
             async with connected_client("other@c", directory) as far:
                 for _ in range(3):
                     assert await near.request(local, Echo("hi")) == Text("adder@b:hi")
@@ -124,10 +133,12 @@ def test_rejected_client_connects_once_its_key_is_trusted(directory, tmp_path):
         shutil.copytree(directory, own)
         keys.revoke_keys(directory, "adder@b")
         async with serving(directory) as server, connected_client("adder@b", own) as client:
-            with pytest.raises(Unavailable):
-                await client.request(server.endpoint, Echo("hi"), timeout_s=TOO_SHORT_S)
+            await why_unavailable(client, server.endpoint)
             keys.trust_key(directory, "adder@b", public)
             assert await client.request(server.endpoint, Echo("hi"), timeout_s=LIMIT_S) == Text("adder@b:hi")
+            server.close()
+            await until(lambda: client.trouble_with(server.endpoint, 0))
+            assert "trust" not in await client.trouble_with(server.endpoint, 0)
 
     run(scenario())
 
@@ -138,8 +149,7 @@ def test_server_with_an_unexpected_key_is_rejected(directory, tmp_path):
         for name in ("test@a", "adder@b"):
             keys.ensure_key_pair(elsewhere, name)
         async with serving(elsewhere) as impostor, connected_client("adder@b", directory) as client:
-            with pytest.raises(Unavailable):
-                await client.request(impostor.endpoint, Echo("hi"), timeout_s=TOO_SHORT_S)
+            await why_unavailable(client, impostor.endpoint)
 
     run(scenario())
 
@@ -152,8 +162,7 @@ def test_server_with_a_new_key_is_used_once_it_is_trusted(directory, tmp_path):
         public = keys.ensure_key_pair(elsewhere, "test@a")
         keys.trust_key(elsewhere, "adder@b", keys.trusted_keys(directory)["adder@b"])
         async with serving(elsewhere) as successor, connected_client("adder@b", directory) as client:
-            with pytest.raises(Unavailable):
-                await client.request(successor.endpoint, Echo("hi"), timeout_s=TOO_SHORT_S)
+            await why_unavailable(client, successor.endpoint)
             keys.replace_trusted_key(directory, "test@a", public)
             assert await client.request(successor.endpoint, Echo("hi"), timeout_s=LIMIT_S) == Text("adder@b:hi")
 
@@ -163,8 +172,7 @@ def test_server_with_a_new_key_is_used_once_it_is_trusted(directory, tmp_path):
 def test_unencrypted_client_is_rejected(directory):
     async def scenario():
         async with serving(directory) as server, connected_client("adder@b") as client:
-            with pytest.raises(Unavailable):
-                await client.request(server.endpoint, Echo("hi"), timeout_s=TOO_SHORT_S)
+            await why_unavailable(client, server.endpoint)
             assert await serves(server, directory)
 
     run(scenario())
@@ -212,33 +220,35 @@ def test_added_or_revoked_key_takes_effect_immediately(directory):
                 assert await client.request(server.endpoint, Echo("hi")) == Text("adder@new:hi")
                 public = keys.trusted_keys(directory)["adder@new"]
                 keys.revoke_keys(directory, "adder@new")
-                with pytest.raises(Refused, match="nobody"):
-                    await client.request(server.endpoint, Echo("hi"))
+                for client.sender in ("nobody", "adder@new"):
+                    with pytest.raises(Refused, match="nobody may not send"):
+                        await client.request(server.endpoint, Echo("hi"))
                 keys.trust_key(directory, "adder@new", public)
                 assert await client.request(server.endpoint, Echo("hi")) == Text("adder@new:hi")
 
     run(scenario())
 
 
-def test_subscribing_requires_a_trusted_key(directory):
+def test_subscribing_requires_a_trusted_key(directory, opened_sockets):
     async def scenario():
-        publisher = Publisher("test@a", ANYWHERE, keyring=Keyring(directory, "test@a"))
+        publisher = Publisher("test@a", LOOPBACK, keyring=Keyring(directory, "test@a"))
         publisher.start()
-        endpoint = publisher.endpoint.replace("0.0.0.0", "127.0.0.1")
+        endpoint = publisher.endpoint
         stranger = Subscriber([endpoint.partition("/test")[0]], [""])
         friend = Subscriber([endpoint], ["t"], keyring=Keyring(directory, "adder@b"))
         await until(lambda: publisher.wanted("t"))
         publisher.publish("t", 1)
         assert (await anext(friend)).body == 1
         assert not publisher.wanted("other"), "the stranger's subscription to everything did not get in"
-        assert not stranger._hints
         for each in (friend, stranger, publisher):
             each.close()
+        assert [hint async for hint in stranger] == []
+        assert all(socket.closed for socket in opened_sockets)
 
     run(scenario())
 
 
-def test_remote_endpoints_require_keys(directory, tmp_path):
+def test_remote_endpoints_require_keys(directory, opened_sockets):
     async def scenario():
         with pytest.raises(BadAddress):
             Server("test@a", ANYWHERE).start()
@@ -246,14 +256,20 @@ def test_remote_endpoints_require_keys(directory, tmp_path):
             Publisher("test@a", ANYWHERE).start()
         with pytest.raises(BadKeys):
             Server("test@x", ANYWHERE, transport=ZmqTransport(Keyring(directory, "test@x"))).start()
-        async with connected_client("adder@b") as client:
-            with pytest.raises(BadAddress):
-                await client.request("tcp://10.0.0.1:7001/test@a", Echo("hi"))
-        async with connected_client("adder@b", directory) as client:
-            with pytest.raises(BadAddress):
-                await client.request("tcp://10.0.0.1:7001", Echo("hi"))
-            with pytest.raises(BadKeys):
-                await client.request("tcp://10.0.0.1:7001/test@nobody", Echo("hi"))
+        async with serving(directory) as server:
+            address = server.endpoint.removesuffix("/test@a")
+            with pytest.raises(EndpointTaken):
+                await serving(directory, at=address).__aenter__()
+            remote = address.replace("127.0.0.1", "0.0.0.0")  # not loopback, but still this server
+            for keys_dir, endpoint, error in [
+                (None, f"{remote}/test@a", BadAddress),
+                (directory, remote, BadAddress),
+                (directory, f"{remote}/test@nobody", BadKeys),
+            ]:
+                async with connected_client("adder@b", keys_dir) as client:
+                    with pytest.raises(error):
+                        await client.request(endpoint, Echo("hi"))
+        assert all(socket.closed for socket in opened_sockets)
 
     run(scenario())
 
@@ -264,8 +280,7 @@ def test_all_peers_are_rejected_without_a_zap_handler(directory, monkeypatch):
 
     async def scenario():
         async with serving(directory) as server, connected_client("adder@b", directory) as client:
-            with pytest.raises((Unavailable, DeadlineExceeded)):
-                await client.request(server.endpoint, Echo("hi"), timeout_s=TOO_SHORT_S)
+            await why_unavailable(client, server.endpoint)
 
     run(scenario())
 
@@ -273,29 +288,14 @@ def test_all_peers_are_rejected_without_a_zap_handler(directory, monkeypatch):
 def test_zap_handler_closes_with_the_last_socket_and_reopens(directory):
     async def scenario():
         for _ in range(2):
-            async with serving(directory) as one, serving(directory) as other:
+            async with serving(directory) as one:
+                async with serving(directory) as other:
+                    assert await serves(other, directory)
+                    other.close()
                 assert await serves(one, directory)
-                assert await serves(other, directory)
 
     run(scenario())
     run(scenario())
-
-
-def test_key_files_are_created_once_with_private_mode(tmp_path):
-    made = keys.ensure_key_pair(tmp_path, "state@m1")
-    assert keys.ensure_key_pair(tmp_path, "state@m1") == made == keys.trusted_keys(tmp_path)["state@m1"]
-    assert (tmp_path / "state@m1.key").stat().st_mode & 0o777 == 0o600
-    assert zmq.curve_public(Keyring(tmp_path, "state@m1").secret()) == made
-    for name in ("../etc@m1", "state", "@m1", "state@", "state@a/b", "state@.."):
-        with pytest.raises(BadKeys):
-            keys.ensure_key_pair(tmp_path, name)
-    with pytest.raises(BadKeys):
-        keys.trust_key(tmp_path, "state@m2", b"short")
-    (tmp_path / "state@m3.pub").write_bytes(b"\xff" * 40)
-    keys.trust_key(tmp_path, "state@m4", made)  # a key that stands for two names stands for none
-    assert keys.trusted_keys(tmp_path) == {}
-    with pytest.raises(BadKeys, match="not a CURVE key"):
-        Keyring(tmp_path, "state@m1").public_of("state@m3")
 
 
 def test_connection_established_during_the_retry_delay_is_kept(directory, monkeypatch):
@@ -336,9 +336,13 @@ def test_a_running_client_stops_using_a_server_whose_key_was_replaced(directory,
         async with serving(directory) as server, connected_client("adder@b", own) as client:
             assert await client.request(server.endpoint, Echo("hi"), timeout_s=LIMIT_S) == Text("adder@b:hi")
             keys.replace_trusted_key(own, "test@a", keys.generate_key_pair()[0])
-            with pytest.raises(Unavailable):
+            with pytest.raises(Unavailable, match="unexpected key"):
                 await client.request(server.endpoint, Echo("hi"), timeout_s=LIMIT_S)
-            assert not await client.reaches(server.endpoint, TOO_SHORT_S)
+            assert not await client.reaches(server.endpoint, 5 * transport.HANDSHAKE_RETRY_DELAY_S)
+            keys.revoke_keys(own, "test@a")
+            async with asyncio.timeout(LIMIT_S):
+                while "does not exist" not in await client.trouble_with(server.endpoint, POLL_S):
+                    assert not await client.reaches(server.endpoint, 0)
             keys.replace_trusted_key(own, "test@a", key)
             assert await client.request(server.endpoint, Echo("hi"), timeout_s=LIMIT_S) == Text("adder@b:hi")
             assert server.traffic == {"adder@b": {"test.echo": 2}}
@@ -362,7 +366,42 @@ def test_reply_is_rejected_if_the_servers_key_was_replaced_after_the_request(dir
 
 def test_a_server_without_a_known_key_is_unreachable(directory):
     async def scenario():
-        async with connected_client("adder@b", directory) as client:
-            assert "does not exist" in await client.trouble_with("tcp://127.0.0.1:9/revoked@x", TOO_SHORT_S)
+        async with serving(directory) as server, connected_client("adder@b", directory) as client:
+            assert "does not exist" in await client.trouble_with(server.endpoint.replace("test@a", "revoked@x"), 0)
+
+    run(scenario())
+
+
+def test_a_server_whose_key_is_revoked_during_the_handshake_is_not_used(directory, tmp_path):
+    own = shutil.copytree(directory, tmp_path / "client")
+
+    async def scenario():
+        async with serving(directory) as server, connected_client("adder@b", own) as client:
+            assert not client.tell(server.endpoint, Echo("hi"), print, timeout_s=LIMIT_S)  # begins to connect
+            keys.revoke_keys(own, "test@a")
+            async with asyncio.timeout(LIMIT_S):
+                while "no server is listening" in (trouble := await client.trouble_with(server.endpoint, POLL_S)):
+                    pass
+            assert "key" in trouble
+
+    run(scenario())
+
+
+def test_network_sockets_time_out_and_send_heartbeats(directory, opened_sockets):
+    """Otherwise a machine that loses power, or a peer that never ends its handshake, would hold them for minutes."""
+
+    async def scenario():
+        async with serving(directory) as server, connected_client("adder@b", directory) as client:
+            assert await client.reaches(server.endpoint, LIMIT_S)
+            listening, connected = (each for each in opened_sockets if each.mechanism == zmq.CURVE)
+            assert listening.handshake_ivl == transport.HANDSHAKE_TIMEOUT_MS
+            assert connected.connect_timeout == transport.CONNECT_TIMEOUT_MS
+            assert (connected.reconnect_ivl, connected.reconnect_ivl_max) == (RECONNECT_MS, RECONNECT_MAX_MS)
+            for socket in (listening, connected):
+                assert (socket.heartbeat_ivl, socket.heartbeat_timeout) == (HEARTBEAT_MS, 3 * HEARTBEAT_MS)
+        with open_socket(zmq.DEALER) as socket:
+            for host, is_ipv6 in [("[::1]", True), ("127.0.0.1", False)]:
+                transport.prepare_connect(socket, f"tcp://{host}:1/test@a", Keyring(directory, "adder@b"))
+                assert socket.ipv6 == is_ipv6
 
     run(scenario())

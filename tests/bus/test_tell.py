@@ -1,88 +1,71 @@
 """The callback of a request is called exactly once, whatever the outcome."""
 
 import asyncio
-from typing import ClassVar
 
-from kubus.bus import DeadlineExceeded, ProtocolViolation, Record, RemoteError, Unavailable
-from tests.bus.echo_server import LIMIT_S, Add, Echo, Text, run, served
-from tests.support.polling import until
+import pytest
 
-
-class Number(Record, frozen=True, array_like=True, gc=False):
-    number: int
-
-
-class Misread(Echo, frozen=True, array_like=True, gc=False):
-    reply: ClassVar[type[Record]] = Number
-
-
-class ReplyCallback:
-    """Records each callback as (reply, error)."""
-
-    def __init__(self) -> None:
-        self.all: list = []
-
-    def __call__(self, reply, error) -> None:
-        self.all.append((reply, error))
-
-    async def once(self):
-        await until(lambda: self.all)
-        await asyncio.sleep(0)
-        assert len(self.all) == 1
-        return self.all[0]
+from kubus.bus import CannotSend, DeadlineExceeded, Empty, ProtocolViolation, RemoteError, Unavailable
+from tests.bus.echo_server import Echo, Text
+from tests.bus.scripted import (
+    DISCONNECT,
+    REPLY,
+    REQUEST,
+    SILENCE,
+    client_and_servers,
+    in_virtual_time,
+    is_at_rest,
+    message,
+    now,
+)
 
 
-def test_callback_receives_the_reply_or_error(tmp_path):
-    async def scenario():
-        async with served(tmp_path) as (_, server, client):
-            assert await client.reaches(server.endpoint, LIMIT_S)
-            callback = ReplyCallback()
-            assert client.tell(server.endpoint, Echo("hi"), callback, timeout_s=LIMIT_S)
-            assert await callback.once() == (Text("adder@b:hi"), None)
-            refused, misread = ReplyCallback(), ReplyCallback()
-            client.tell(server.endpoint, Echo("refuse"), refused, timeout_s=LIMIT_S)
-            client.tell(server.endpoint, Misread("hi"), misread, timeout_s=LIMIT_S)
-            reply, error = await refused.once()
-            assert reply is None and isinstance(error, RemoteError) and error.kind == "test_refused"
-            reply, error = await misread.once()
-            assert reply is None and isinstance(error, ProtocolViolation)
+class Calls(list):
+    """A callback that records the reply, the type of the error, and the time."""
 
-    run(scenario())
+    def __call__(self, reply, error):
+        self.append((reply, error and type(error), round(now(), 3)))
 
 
-def test_callback_receives_the_timeout_but_not_a_late_reply(tmp_path):
-    async def scenario():
-        async with served(tmp_path) as (service, server, client):
-            assert await client.reaches(server.endpoint, LIMIT_S)
-            callback, after = ReplyCallback(), ReplyCallback()
-            client.tell(server.endpoint, Add(1), callback, timeout_s=0.02)
-            assert isinstance((await callback.once())[1], DeadlineExceeded)
-            service.gate.set()
-            client.tell(server.endpoint, Echo("hi"), after, timeout_s=LIMIT_S)
-            await after.once()
-            await callback.once()
-
-    run(scenario())
-
-
-def test_callback_receives_a_disconnect_immediately(tmp_path):
-    async def scenario():
-        async with served(tmp_path) as (_, server, client):
-            assert await client.reaches(server.endpoint, LIMIT_S)
-            callback = ReplyCallback()
-            client.tell(server.endpoint, Add(1), callback, timeout_s=60.0)
-            await until(lambda: server.load["in_flight"] == 1)
-            server._port.close()  # like a killed process, it notifies no client
-            assert isinstance((await callback.once())[1], Unavailable)
-
-    run(scenario())
+@pytest.mark.parametrize(
+    ("response", "call"),
+    [
+        (Text("ok"), (Text("ok"), None, 0)),
+        (RemoteError("no"), (None, RemoteError, 0)),
+        (Empty(), (None, ProtocolViolation, 0)),
+        (DISCONNECT, (None, Unavailable, 0)),
+        (SILENCE, (None, DeadlineExceeded, 2)),
+    ],
+)
+@in_virtual_time
+async def test_callback_receives_the_first_outcome_and_no_late_reply(response, call):
+    (client, server), calls = client_and_servers("a"), Calls()
+    server.responses = [response]
+    assert await client.reaches("a", 1)
+    assert client.tell("a", Echo("hi"), calls, timeout_s=2) is True
+    assert await is_at_rest() == (response != SILENCE)
+    await asyncio.sleep(3)
+    assert client.awaited() == []
+    server.say(REPLY, "m1", body=Text("late"))
+    assert (calls, await server.take()) == ([call], [(REQUEST, "m1", "test.echo", "adder@b", "", 2000, 0, ["hi"])])
 
 
-def test_nothing_is_sent_to_a_disconnected_endpoint(tmp_path):
-    async def scenario():
-        async with served(tmp_path) as (_, server, client):
-            callback = ReplyCallback()
-            assert not client.tell(f"ipc://{tmp_path}/nobody", Echo("hi"), callback, timeout_s=LIMIT_S)
-            assert callback.all == []
+@in_virtual_time
+async def test_an_unread_reply_wins_over_the_timeout():
+    (client, server), calls = client_and_servers("a"), Calls()
+    assert await client.reaches("a", 1)
+    client.tell("a", Echo("hi"), calls, timeout_s=2, message_id="own")
+    server.unread.append(message(REPLY, "own", body=Text("on time")))
+    await asyncio.sleep(3)
+    assert calls == [(Text("on time"), None, 2)]
 
-    run(scenario())
+
+@in_virtual_time
+async def test_there_is_no_callback_if_nothing_could_be_sent():
+    (client, server), calls = client_and_servers("a"), Calls()
+    assert client.tell("a", Echo("not connected"), calls, timeout_s=2) is False
+    assert await client.reaches("a", 1)
+    server.send_error = CannotSend("full")
+    assert client.tell("a", Echo("queue is full"), calls, timeout_s=2) is False
+    await asyncio.sleep(3)
+    client.close()
+    assert (calls, await server.take()) == ([], [])
