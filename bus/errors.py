@@ -38,7 +38,8 @@ class Overloaded(BusError):
 
     @property
     def retry_after_ms(self) -> int:
-        return int((self.detail or {}).get("retry_after_ms", 100))
+        advised = self.detail.get("retry_after_ms") if isinstance(self.detail, dict) else None
+        return advised if isinstance(advised, int) else 100
 
 
 class Refused(BusError):

@@ -100,6 +100,8 @@ def test_a_long_error_message_is_truncated():
 def test_overload_suggests_a_delay_even_if_the_peer_named_none():
     assert Overloaded("no", {"retry_after_ms": 7}).retry_after_ms == 7
     assert Overloaded("no").retry_after_ms == Overloaded("no", {"other": 7}).retry_after_ms > 0
+    for malformed in ("text", [7], {"retry_after_ms": "soon"}):
+        assert Overloaded("no", malformed).retry_after_ms == Overloaded("no").retry_after_ms
 
 
 def test_a_record_is_an_array_whose_last_fields_may_be_missing_or_unknown():
