@@ -6,6 +6,7 @@ that a test forks inherit the mutant, but a program that it executes does not.
 
 import ast
 import contextlib
+import faulthandler
 import gc
 import importlib
 import math
@@ -223,13 +224,18 @@ class Runner:
         mutant.plant()
         self._modules[mutant.file].load_tree()
         self._tests[0].config.pluginmanager.register(_ExitAtFirstFailure())
+        faulthandler.disable()  # a crash is one way to notice a mutant
         with (directory / PROGRESS_FILE).open("w", buffering=1) as progress:
             for test, following in zip(tests, [*(self._tests[each] for each in tests[1:]), None], strict=True):
                 print(test, file=progress)
                 limit_s = SLOWDOWN * self._baselines[test].seconds
                 signal.setitimer(signal.ITIMER_PROF, limit_s + EXTRA_CPU_S)  # both signals end the process
                 signal.setitimer(signal.ITIMER_REAL, limit_s + EXTRA_ELAPSED_S)
-                if any(each.failed for each in runtestprotocol(self._tests[test], log=False, nextitem=following)):
+                try:
+                    reports = runtestprotocol(self._tests[test], log=False, nextitem=following)
+                except KeyboardInterrupt:  # raised by the mutant, because this process has no terminal
+                    return False
+                if any(report.failed for report in reports):
                     return False
         return True
 
