@@ -7,7 +7,7 @@ import msgspec
 import pytest
 
 from kubus.chaos.history import checks
-from kubus.chaos.history.checks import REGISTER_CHECKS, SET_CHECKS, Judgement, judge
+from kubus.chaos.history.checks import REGISTER_CHECKS, SET_CHECKS, Anomaly, Judgement, judge
 from kubus.chaos.history.export import to_edn, to_json_lines
 from kubus.chaos.history.operations import History, Operation, Status
 from tests.kubus.chaos.histories import cas, read, write
@@ -104,38 +104,71 @@ def test_too_few_operations_are_a_doubt():
 
 def test_a_search_that_gives_up_is_a_doubt(monkeypatch):
     monkeypatch.setattr(checks, "find_counterexample", functools.partial(checks.find_counterexample, max_steps=5))
-    (doubt,) = findings(judge(history_of("k", write(9, 13, 14), a=9, b=9), REGISTER_CHECKS))
-    assert "gave up" in doubt
+    history = history_of("k", write(9, 13, 14), a=9, b=9)
+    (doubt,) = findings(judge(history, REGISTER_CHECKS))
+    assert doubt.startswith("register k: the search for a valid order gave up")
+    history.operations.append(read(1, 0, 1, key="j"))
+    assert findings(judge(history, ["linearizable"])) == ["linearizable", doubt], "the other registers are checked"
 
 
-def asserting(history):
-    assert not history.writes("unknown")
+def raising(error: Exception):
+    def check(history):
+        raise error
+
+    return check
+
+
+def failure(text: str = "", *operations: Operation) -> list[Anomaly]:
+    return [Anomaly("own", f"the check own failed{text}", operations)]
+
+
+UNCLEAR = "; return True, False, a reason or a list of operations"
 
 
 @pytest.mark.parametrize(
-    ("check", "anomalies", "doubts"),
+    ("check", "expected"),
     [
-        (lambda history: len(history.writes("acknowledged")) == 10, 0, 0),
-        (lambda history: history.operations.clear(), 0, 0),
-        (lambda history: history.reads("failed"), 0, 0),
-        (lambda history: history.writes("failed"), 1, 0),
-        (lambda history: False, 1, 0),
-        (lambda history: "too slow", 1, 0),
-        (lambda history: (reason for reason in ["too slow"]), 1, 0),
-        (asserting, 1, 0),
-        (lambda history: history.writes("misspelled"), 0, 1),
-        (lambda history: 0, 0, 1),
+        (lambda history: history == history_of(None), []),
+        (lambda history: history.operations.clear(), []),
+        (lambda history: history.reads("failed"), []),
+        (lambda history: "", []),
+        (lambda history: history.writes("failed"), failure("", write(FAILED, 11, 12, key=None, status=Status.FAILED))),
+        (lambda history: False, failure()),
+        (lambda history: "too slow", failure(": too slow")),
+        (lambda history: (reason for reason in ["too slow", "too late"]), failure(": too slow")),
+        (raising(AssertionError()), failure()),
+        (raising(AssertionError("too slow")), failure(": too slow")),
+        (raising(KeyError("a")), ["the check own raised KeyError: 'a'"]),
+        (lambda history: 0, [f"the check own returned 0{UNCLEAR}"]),
+        (lambda history: [7, write(1, 0)], [f"the check own returned {[7, write(1, 0)]!r:.80}{UNCLEAR}"]),
     ],
 )
-def test_a_function_of_the_user(check, anomalies, doubts):
-    judgement = judge(history := history_of(None), [check])
-    assert (len(judgement.anomalies), len(judgement.doubts)) == (anomalies, doubts)
+def test_a_function_of_the_user(check, expected):
+    def own(history):
+        return check(history)
+
+    judgement = judge(history := history_of(None), [own])
+    assert [*judgement.anomalies, *judgement.doubts] == expected
     assert history == history_of(None)
 
 
-@pytest.mark.parametrize("invalid", [[], "lost", ["lots"], [None], asserting])
+def test_a_misspelled_status_is_a_doubt_and_not_an_empty_list():
+    (doubt,) = judge(history_of(None), [lambda history: history.writes("misspelled")]).doubts
+    assert doubt.startswith("the check <lambda> raised ValueError")
+
+
+def test_an_async_check_is_refused_because_it_would_never_run():
+    async def own(history):
+        return False
+
+    with pytest.raises(ValueError, match="the check own must not be async"):
+        judge(History(), ["lost", own])
+
+
+@pytest.mark.parametrize("invalid", [[], "lost", ["lots"], [None], ["lost", []], bool])
 def test_invalid_checks_are_refused(invalid):
-    with pytest.raises(ValueError, match="lost, invented, duplicated, agree, linearizable"):
+    problem = "unknown check .*" if invalid and isinstance(invalid, list) else "must be a list .*"
+    with pytest.raises(ValueError, match=f"{problem} lost, invented, duplicated, agree, linearizable"):
         judge(History(), invalid)
 
 

@@ -6,10 +6,19 @@ import threading
 
 import pytest
 
-from kubus.chaos.probe import BASELINE_ATTEMPTS, InvalidProbeError, ProbeMonitor, create_probe
+from kubus.chaos.observations import Outage
+from kubus.chaos.probe import (
+    BASELINE_ATTEMPTS,
+    FIRST_SUCCESS_TIMEOUT_S,
+    JITTER_S,
+    InvalidProbeError,
+    ProbeMonitor,
+    create_probe,
+)
 from kubus.chaos.steady_state import NotSteady
 from kubus.chaos.timeline import Timeline, TimelineRecorder
 from kubus.chaos.verdict import evaluate_timeline
+from kubus.runtime.clock import ManualClock
 from kubus.runtime.supervisor.process import start_time
 from tests.kubus.chaos.timelines import timeline
 from tests.sim import virtual_time
@@ -53,10 +62,10 @@ def test_url_probe_succeeds_by_http_status():
         threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
         base = f"http://localhost:{server.server_port}"
         answers = {
-            status: asyncio.run(create_probe(f"{base}/{status}", [], {})(LIMIT_S)) for status in (200, 204, 404, 503)
+            status: asyncio.run(create_probe(f"{base}/{status}", [], {})(LIMIT_S)) for status in (200, 399, 400, 503)
         }
         server.shutdown()
-    assert answers == {200: "", 204: "", 404: "HTTP status 404", 503: "HTTP status 503"}
+    assert answers == {200: "", 399: "", 400: "HTTP status 400", 503: "HTTP status 503"}
     assert "the request failed" in asyncio.run(create_probe(base, [], {})(LIMIT_S))  # the server has stopped
 
 
@@ -88,11 +97,12 @@ def test_failed_command_reports_the_end_of_its_output():
     assert asyncio.run(create_probe("sleep 1000", [], {})(0.01)) == "no result within the probe timeout of 0.01 s"
 
 
-def monitored(attempts: list[tuple[float, str]], gap_s: float = 2.0) -> Timeline:
+def monitored(attempts: list[tuple[float, str]], gap_s: float = 2.0, baseline=None) -> Timeline:
     """Monitor a probe whose attempts have these durations and errors. The first is the baseline, the last repeats."""
-    attempts = attempts[:1] * BASELINE_ATTEMPTS + attempts[1:]
+    attempts = [*baseline, *attempts] if baseline else attempts[:1] * BASELINE_ATTEMPTS + attempts[1:]
 
     async def probe(timeout_s: float) -> str:
+        assert timeout_s == LIMIT_S
         duration_s, error = attempts.pop(0) if len(attempts) > 1 else attempts[0]
         await asyncio.sleep(duration_s)
         return error
@@ -130,6 +140,78 @@ def monitored(attempts: list[tuple[float, str]], gap_s: float = 2.0) -> Timeline
 )
 def test_an_outage_is_the_time_without_an_answer_beyond_the_usual(attempts, held):
     assert monitored(attempts).held == held
+
+
+@pytest.mark.parametrize(
+    ("baseline", "held"),
+    [
+        ([(9, ""), (0.1, ""), (0.1, "")], False),  # a cold start
+        ([(0.1, ""), (9, ""), (9, "")], True),
+        ([(9, "refused"), (9, "refused"), *[(0.1, "")] * BASELINE_ATTEMPTS], False),
+        ([(FIRST_SUCCESS_TIMEOUT_S - 1, "refused"), (9, "")], True),  # one success suffices when the time is over
+    ],
+)
+def test_the_usual_duration_is_that_of_most_successes_before_the_faults(baseline, held):
+    assert monitored([(9, ""), (0.1, "")], baseline=baseline).held == held
+
+
+def recorded(usual_s: float, gap_s: float, *attempts: tuple[float, float, str]) -> Timeline:
+    """Record attempts with these starts, ends and errors."""
+    clock = ManualClock(0.0)
+
+    async def probe(timeout_s: float) -> str:
+        clock.advance(usual_s)
+        return ""
+
+    recorder = TimelineRecorder(timeline(answers=[], gap_s=gap_s), clock.monotonic, lambda event: None)
+    monitor = ProbeMonitor(probe, LIMIT_S, recorder)
+    virtual_time.run(monitor.wait_for_first_success())
+    for attempt in attempts:
+        monitor.record_attempt(*attempt)
+    return recorder.timeline
+
+
+@pytest.mark.parametrize(
+    ("attempts", "outages"),
+    [
+        ([(10, 13, "a")], [Outage(12, 13, "a")]),
+        ([(10, 11, "a")], [Outage(11, 11, "a")]),
+        ([(10, 13, "a"), (14, 15, "b")], [Outage(12, 15, "b")]),
+        ([(10, 13, "a"), (14, 15, "")], [Outage(12, 14, "a")]),
+        ([(10, 13, "a"), (14, 21, "")], [Outage(12, 19, "a")]),
+        ([(10, 13, "a"), (14, 16, ""), (17, 20, "b")], [Outage(12, 14, "a"), Outage(19, 20, "b")]),
+        ([(10, 17, ""), (18, 20, "")], [Outage(10, 15, "answered only after 7.00 s")]),
+    ],
+)
+def test_an_outage_excludes_the_usual_duration_of_the_attempts_at_its_ends(attempts, outages):
+    assert recorded(2, 5, *attempts).outages == outages
+
+
+@pytest.mark.parametrize(
+    ("usual_s", "gap_s", "allowance_s"),
+    [(0, 60, JITTER_S), (0, 0, JITTER_S), (8, 60, 8), (8, 0, 8), (8, 3, 3), (0, JITTER_S / 2, JITTER_S / 2)],
+)
+def test_a_success_may_be_late_by_jitter_but_not_by_more_than_the_gap(usual_s, gap_s, allowance_s):
+    end_s = usual_s + allowance_s
+    assert [len(recorded(usual_s, gap_s, (0, end_s + late_s, "")).outages) for late_s in (0, 0.01)] == [0, 1]
+
+
+def test_only_successes_are_answers():
+    run = recorded(2, 5, (1, 4.5, ""), (5, 20, "refused"), (21, 22, ""))
+    assert (run.answers, run.slowest_probe_s) == ([4.5, 22], 3.5)
+
+
+@pytest.mark.parametrize(
+    ("attempts", "held"),
+    [
+        ([(0.1, ""), (29, ""), (0.1, "")], True),
+        ([(0.1, ""), (29, ""), (3, ""), (0.1, "refused")], False),  # the success began before the end
+        ([(0.1, ""), (29, ""), (3, "refused"), (0.1, "refused")], False),
+        ([(0.1, ""), (29, ""), (3, "refused"), (0.1, "")], True),
+    ],
+)
+def test_the_run_ends_only_with_a_new_success_or_an_outage_that_is_too_long(attempts, held):
+    assert monitored(attempts, gap_s=40).held == held
 
 
 def test_errors_are_shown_during_the_run_and_before_it():

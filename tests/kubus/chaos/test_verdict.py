@@ -1,51 +1,283 @@
-"""Tests of verdicts, and of serializing timelines."""
+"""How the observations of a chaos test decide its verdict, and how timelines are serialized."""
 
 import msgspec
 import pytest
 from msgspec.structs import replace
 
-from kubus.actors.kubelet.messages import SPARED_VOLUME
-from kubus.chaos.observations import CustomActorRecord, Outage
+from kubus.actors.kubelet.messages import SPARED_VOLUME, KillContainers
+from kubus.chaos.faults import FailpointFault, KillFault, NodeDownFault, PodFault, PodKillFault, PodSelection
+from kubus.chaos.history.checks import Anomaly, Judgement
+from kubus.chaos.observations import (
+    FAULT_INJECTED,
+    FAULT_REVERTED,
+    FAULT_VERIFIED,
+    RECENT_WORK_S,
+    UNPROVED,
+    CustomActorRecord,
+    Event,
+    Outage,
+    WorkloadRecord,
+)
+from kubus.chaos.plan import ScheduledFault
 from kubus.chaos.timeline import Timeline
-from kubus.chaos.verdict import evaluate_timeline
+from kubus.chaos.verdict import MAX_LISTED_OBJECTS, evaluate_timeline
+from kubus.verdict import Evidence
+from tests.kubus.chaos.histories import read, write
 from tests.kubus.chaos.timelines import timeline
 
-KUBELET = CustomActorRecord("kubelet@w1", is_selected=True, has_served=True, calls=1)
+KILL = KillFault("sites@w1")
+POD_FAULT, POD_KILL = PodFault(PodSelection(("default",)), KillContainers()), PodKillFault("default", "app=db")
+CLUSTER_WORK, DATA_WORK = ("kept 2 acknowledged objects", "ran 3 rollouts"), ("acknowledged 10 writes",)
+APPLICATIONS = ["Deployment default/web", "StatefulSet default/db"]
+NAMES = [f"object-{number:02}" for number in range(MAX_LISTED_OBJECTS + 1)]
+LISTED = ", ".join(NAMES[:-1])
+
+
+def struck(*faults, **changes) -> Timeline:
+    """Return a run without a probe, whose faults are proved at 10 s, 20 s and so on, and reverted 5 s later."""
+    steps = [ScheduledFault(10.0 * number, fault) for number, fault in enumerate(faults, 1)]
+    stages = {FAULT_INJECTED: -1, FAULT_VERIFIED: 0, FAULT_REVERTED: 5}
+    events = [
+        Event(step.at_s + after_s, what, "", number)
+        for number, step in enumerate(steps)
+        for what, after_s in stages.items()
+    ]
+    return timeline(**{"steps": steps, "events": events, "probe": ""} | changes)
+
+
+def actor(name: str = "sites@w1", **changes) -> CustomActorRecord:
+    """Return a selected actor that has worked until the end."""
+    return replace(CustomActorRecord(name, is_selected=True, has_served=True, writes=2, last_work_s=99.0), **changes)
+
+
+def workload(selector: str = "app=db", unavailable: str = "", **check) -> dict:
+    record = WorkloadRecord("set", selector=selector, check=Judgement(work=DATA_WORK, **check), unavailable=unavailable)
+    return {"workload": record, "history": [write(1, 0, 1)]}
+
+
+def outcome_of(run: Timeline) -> tuple[str, ...]:
+    verdict = evaluate_timeline(run)
+    return verdict.outcome, *verdict.reasons
 
 
 @pytest.mark.parametrize(
-    ("changes", "said"),
+    ("changes", "reason"),
     [
+        ({"found": ["a", "unanswered"]}, "1 of 2 acknowledged objects were lost: b"),
         (
-            {},
-            "passed: the cluster kept 2 acknowledged objects, ran 3 rollouts, passed 4 probes (longest outage 0.00 s, "
-            "slowest 0.00 s); 3 faults struck meanwhile (kill state@m1; ",
+            {"acknowledged": NAMES[::-1], "found": NAMES[-1:]},
+            f"{len(NAMES) - 1} of {len(NAMES)} acknowledged objects were lost: {LISTED}",
         ),
-        ({"found": ["a"]}, "failed: 1 of 2 acknowledged objects were lost: b"),
-        ({"found": None}, "failed: the test objects could not be read"),
-        ({"behind": "1 of 2 Pods are ready"}, "failed: the last rollout did not converge: 1 of 2 Pods are ready"),
-        ({"behind": None}, "failed: the last rollout did not converge: its status is unknown"),
         (
-            {"outages": [Outage(0, 0.1, ""), Outage(0.5, 5.5, "exit status 1")]},
-            "failed: the probe failed for 5.00 s from 0.5 s; the limit is 2 s; last attempt: exit status 1",
+            {"acknowledged": NAMES, "found": []},
+            f"{len(NAMES)} of {len(NAMES)} acknowledged objects were lost: {LISTED}, ...",
         ),
-        ({"outages": [Outage(1, 3, "exit status 1")]}, "passed: "),
-        ({"outages": [Outage(1, 1, "exit status 1")], "gap_s": 0}, "failed: the probe failed"),
-        ({"answers": [0.5, 5.5], "gap_s": 0}, "passed: "),
-        ({"unreplaced": "Pod a had no ready replacement"}, "failed: Pod a had no ready replacement"),
-        ({"left": "a namespace is still there"}, "failed: a namespace is still there"),
-        ({"answers": [], "probe": ""}, "passed: "),
-        ({"events": []}, "inconclusive: kill state@m1: the fault did not take effect; pause kubelet@w1 for 1.5 s: "),
-        ({"events": [], "steps": []}, "inconclusive: no fault struck while the cluster was working"),
-        ({"custom_actors": [CustomActorRecord("a@w1", False, True, down="failed")]}, "failed: a@w1 did not recover"),
-        ({"custom_actors": [CustomActorRecord("a@w1", False, True)]}, "passed: the cluster"),
-        ({"custom_actors": [replace(KUBELET, last_work_s=0.5)]}, "inconclusive: no fault struck while kubelet was"),
-        ({"custom_actors": [replace(KUBELET, last_work_s=3.0)]}, "passed: kubelet answered 1 call, passed 4 probes"),
-        ({"events": [], "found": []}, "failed: 2 of 2 acknowledged objects were lost: a, b"),
+        ({"found": None}, "the test objects could not be read after the faults"),
+        ({"behind": "1 of 2 Pods are ready"}, "the last rollout did not converge: 1 of 2 Pods are ready"),
+        ({"behind": None}, "the last rollout did not converge: its status is unknown"),
+        ({"left": "a namespace is still there"}, "a namespace is still there"),
+        ({"unreplaced": "Pod a had no ready replacement"}, "Pod a had no ready replacement"),
+        (workload(unavailable="no write was acknowledged"), "no write was acknowledged"),
+        (workload(anomalies=(Anomaly("own", "the check own failed"),)), "the check own failed"),
+        (
+            {"outages": [Outage(0, 0.1, ""), Outage(0.5, 2.501, "exit status 1"), Outage(5, 6, "")]},
+            "the probe failed for 2.00 s from 0.5 s; the limit is 2 s; last attempt: exit status 1",
+        ),
+        (
+            {"outages": [Outage(1, 1, "refused")], "gap_s": 0},
+            "the probe failed for 0.00 s from 1.0 s; the limit is 0 s; last attempt: refused",
+        ),
     ],
 )
-def test_verdict_lists_passed_and_failed_checks(changes, said):
-    assert str(evaluate_timeline(timeline(**changes))).startswith(said)
+def test_one_bad_observation_fails_the_run_whatever_else_is_in_doubt(changes, reason):
+    assert outcome_of(struck(KILL, **changes)) == ("failed", reason)
+    assert outcome_of(struck(KILL, events=[], **changes)) == ("failed", reason)
+
+
+@pytest.mark.parametrize(
+    "changes",
+    [
+        {"outages": [Outage(2.4, 4.4, "refused"), Outage(5, 7, "refused")]},  # each exactly as long as the limit
+        {"outages": [Outage(1, 1.5, "refused")], "gap_s": 0.5},
+        {"gap_s": 0},
+    ],
+)
+def test_outages_within_the_limit_pass(changes):
+    assert outcome_of(struck(KILL, **changes)) == ("passed",)
+
+
+@pytest.mark.parametrize(
+    ("step", "stages", "doubt"),
+    [
+        (ScheduledFault(0, KILL), [], "the fault did not take effect"),
+        (ScheduledFault(0, KILL), [FAULT_INJECTED, UNPROVED, FAULT_REVERTED], "the fault did not take effect"),
+        (ScheduledFault(0, KILL, after_recovery=True), [], "the fault did not take effect"),
+        (ScheduledFault(0, KILL, after_recovery=True), [UNPROVED], "the fault did not take effect: why unproved"),
+        (ScheduledFault(0, POD_FAULT), [FAULT_VERIFIED, UNPROVED, FAULT_REVERTED], "why unproved"),
+        (ScheduledFault(0, POD_FAULT), [FAULT_VERIFIED, FAULT_REVERTED], ""),
+        (ScheduledFault(0, KILL), [FAULT_VERIFIED, UNPROVED], ""),
+    ],
+)
+def test_every_fault_must_be_proved_and_a_fault_of_pods_must_also_last(step, stages, doubt):
+    run = struck(POD_KILL)
+    run.steps.append(step)
+    run.events += [Event(30, what, f"why {what}", 1) for what in stages]
+    assert outcome_of(run) == (("inconclusive", f"{step.fault}: {doubt}") if doubt else ("passed",))
+
+
+@pytest.mark.parametrize(
+    ("run", "doubt"),
+    [
+        (struck(), "no fault struck while the cluster was working"),
+        (struck(KILL, omitted_probe="true"), "the recorded probe did not run"),
+        (struck(KILL, **workload(doubts=("too few writes",))), "too few writes"),
+        (struck(KILL, workload=WorkloadRecord("set"), probe="true", repeats=["passed"]), "the datastore did no work"),
+    ],
+)
+def test_a_run_without_evidence_is_inconclusive(run, doubt):
+    outcome, reason = outcome_of(run)
+    assert outcome == "inconclusive" and reason.startswith(doubt)
+
+
+@pytest.mark.parametrize(
+    ("faults", "changes", "subject", "work"),
+    [
+        ([KILL, POD_KILL], {}, "the cluster", CLUSTER_WORK),
+        ([POD_KILL], {}, "the cluster", CLUSTER_WORK),
+        ([KILL, POD_KILL], {"applications": APPLICATIONS}, "the cluster", CLUSTER_WORK),
+        ([KILL], {"custom_actors": [actor(is_selected=False)]}, "the cluster", CLUSTER_WORK),
+        (
+            [POD_FAULT, POD_KILL],
+            {"applications": APPLICATIONS},
+            "Deployment default/web and StatefulSet default/db",
+            ("recovered (without a workload, no data was checked)",),
+        ),
+        ([POD_KILL], {"applications": APPLICATIONS[1:], **workload()}, "StatefulSet default/db", DATA_WORK),
+        ([KILL], workload(), "the application", DATA_WORK),
+        ([KILL], {"applications": APPLICATIONS, **workload(selector="")}, "the datastore", DATA_WORK),
+        ([KILL], {"custom_actors": [actor(), actor("other@w1", is_selected=False)]}, "sites", ("made 2 writes",)),
+        ([KILL], {"custom_actors": [actor(writes=0, calls=1)]}, "sites", ("answered 1 call",)),
+        (
+            [KILL, KillFault("dns@w1")],
+            {"custom_actors": [actor(calls=1), actor("sites@w2", calls=2), actor("dns@w1")]},
+            "sites and dns",
+            ("made 6 writes", "answered 3 calls"),
+        ),
+        (
+            [KILL],
+            {"probe": "true", "outages": [Outage(1, 2.5, "")], "slowest_probe_s": 0.25, "repeats": ["passed"] * 2},
+            "the cluster",
+            (*CLUSTER_WORK, "passed 4 probes (longest outage 1.50 s, slowest 0.25 s)", "passed in 2 of 2 runs"),
+        ),
+        (
+            [KILL],
+            {"probe": "true"},
+            "the cluster",
+            (*CLUSTER_WORK, "passed 4 probes (longest outage 0.00 s, slowest 0.00 s)"),
+        ),
+    ],
+)
+def test_a_pass_names_its_subject_the_work_and_the_faults(faults, changes, subject, work):
+    verdict = evaluate_timeline(struck(*faults, **changes))
+    assert verdict.passed and verdict.evidence == Evidence(subject, work, tuple(map(str, faults)))
+
+
+def test_an_application_that_has_not_recovered_is_not_said_to_have():
+    run = struck(POD_KILL, applications=APPLICATIONS, unreplaced="it has no Pods")
+    assert evaluate_timeline(run).evidence.work == ()
+
+
+@pytest.mark.parametrize(
+    ("first_end_s", "faults"), [(15, [KILL, POD_KILL]), (15.1, [POD_KILL]), (25.1, []), (None, [])]
+)
+def test_a_fault_counts_only_if_a_write_was_acknowledged_before_it_was_reverted(first_end_s, faults):
+    history = [write(1, 0), read(None, 0, 1), *([write(2, 0, 90), write(3, 1, first_end_s)] if first_end_s else [])]
+    verdict = evaluate_timeline(struck(KILL, POD_KILL, **workload() | {"history": history}))
+    assert (verdict.passed, verdict.evidence.faults) == (bool(faults), tuple(map(str, faults)))
+
+
+BYSTANDER = {"name": "other@w1", "is_selected": False}
+UNDISTURBED = "inconclusive", "no fault struck while sites was working"
+ACTOR_CASES = {
+    "a crash fails": ([actor(crashes=2, down="failed")], ("failed", "sites@w1 exited 2 times without being killed")),
+    "staying down fails": ([actor(down="backoff")], ("failed", "sites@w1 did not recover, and is backoff")),
+    "failing keys fail": (
+        [actor(failing_keys=["a", "b"])],
+        ("failed", "sites@w1 keeps failing to reconcile a", "sites@w1 keeps failing to reconcile b"),
+    ),
+    "denied access excuses them": (
+        [actor(failing_keys=["a"], access_problems=["denied"])],
+        ("inconclusive", "sites@w1: denied"),
+    ),
+    "an actor that never served was not tested": (
+        [actor(), actor("sites@w2", has_served=False, down="failed")],
+        ("inconclusive", "sites@w2 is failed"),
+    ),
+    "nor was an idle one": ([actor(last_work_s=None)], ("inconclusive", "sites made no write and answered no call")),
+    "a standby may be idle": ([actor(last_work_s=None), actor("sites@w2")], ("passed",)),
+    "work just before the fault counts": ([actor(last_work_s=10 - RECENT_WORK_S)], ("passed",)),
+    "earlier work does not": ([actor(last_work_s=9.9 - RECENT_WORK_S)], UNDISTURBED),
+    "the last work of the role counts": ([actor(last_work_s=0.0), actor("sites@w2")], ("passed",)),
+    "that of an unselected actor does not": (
+        [actor(last_work_s=0.0), actor("sites@w2", is_selected=False)],
+        UNDISTURBED,
+    ),
+    "nor does its fault": ([actor(is_selected=False), actor("sites@w2")], UNDISTURBED),
+    "each role needs a fault": ([actor(), actor("dns@w1")], ("inconclusive", "no fault struck while dns was working")),
+    "each role needs work": (
+        [actor(), actor("dns@w1", last_work_s=None)],
+        ("inconclusive", "dns made no write and answered no call"),
+    ),
+    "a bystander must recover": (
+        [actor(**BYSTANDER, down="failed")],
+        ("failed", "other@w1 did not recover, and is failed"),
+    ),
+    "and nothing else": ([actor(**BYSTANDER, crashes=1, failing_keys=["a"], last_work_s=None)], ("passed",)),
+    "unless it never served": (
+        [actor(), actor("sites@w2", is_selected=False, has_served=False, down="failed")],
+        ("passed",),
+    ),
+}
+
+
+@pytest.mark.parametrize(("actors", "expected"), ACTOR_CASES.values(), ids=ACTOR_CASES)
+def test_custom_actors(actors, expected):
+    assert outcome_of(struck(KILL, custom_actors=actors)) == expected
+
+
+@pytest.mark.parametrize(
+    ("fault", "counts"),
+    [(FailpointFault("sites", "a"), True), (NodeDownFault("w1", 1), True), (NodeDownFault("w2", 1), False)],
+)
+def test_a_fault_can_strike_an_actor_through_its_role_or_its_node(fault, counts):
+    verdict = evaluate_timeline(struck(KillFault("state@m1"), fault, custom_actors=[actor()]))
+    assert (verdict.passed, verdict.evidence.faults) == (counts, (str(fault),) * counts)
+
+
+def test_the_output_is_that_of_the_selected_actors_and_of_those_that_are_down():
+    selected, healthy = actor(crashes=1, output="crash"), actor(**BYSTANDER, output="fine")
+    down = actor("dns@w1", is_selected=False, down="failed", output="error")
+    assert evaluate_timeline(struck(KILL, custom_actors=[selected, healthy])).output == "crash"
+    assert evaluate_timeline(struck(KILL, custom_actors=[selected, down])).output == "sites@w1:\ncrash\ndns@w1:\nerror"
+
+
+def test_a_repeated_run_says_how_often_it_had_its_outcome():
+    repeats = ["failed", "inconclusive", "passed", "failed"]
+    assert outcome_of(struck(KILL, left="why", events=[], repeats=repeats)) == (
+        "failed",
+        "why",
+        "failed in 2 of 4 runs",
+    )
+    doubtful = struck(KILL, repeats=repeats[1:3], **workload(doubts=("why",)))
+    assert outcome_of(doubtful) == ("inconclusive", "why", "inconclusive in 1 of 2 runs")
+
+
+def test_the_first_counterexample_follows_all_reasons():
+    anomalies = Anomaly("own", "a"), Anomaly("lost", "b", (write(1, 0, 1),)), Anomaly("agree", "c", (write(2, 0, 1),))
+    assert outcome_of(struck(KILL, left="d", **workload(anomalies=anomalies))) == (
+        *("failed", "a", "b", "c"),
+        f"d\n  Smallest counterexample (lost):\n    {write(1, 0, 1)}",
+    )
 
 
 def test_a_timeline_is_read_as_it_was_written():
@@ -58,12 +290,17 @@ def test_a_timeline_is_read_as_it_was_written():
 @pytest.mark.parametrize(("changes", "word"), [({}, "held"), ({"found": []}, "broken"), ({"events": []}, "unproved")])
 def test_the_field_verdict_keeps_its_released_form(changes, word):
     run = timeline(**changes)
-    run.conclude(evaluate_timeline(run))
-    stored = msgspec.json.decode(run.json())["verdict"]
-    assert stored["outcome"] == word and str(run.verdict) == f"{word}: {'; '.join(stored['reasons'])}"
+    assert not run, "it has no verdict yet"
+    run.conclude(result := evaluate_timeline(run))
+    reasons = list(result.reasons) or [str(result.evidence)]
+    assert msgspec.json.decode(run.json())["verdict"] == {"outcome": word, "reasons": reasons}
+    assert (run.result, str(run.verdict)) == (result, f"{word}: {'; '.join(reasons)}")
+    assert run.held == bool(run) == bool(run.verdict) == (word == "held")
 
 
 def test_a_verdict_names_the_volumes_that_a_power_loss_has_spared():
     run = timeline()
-    run.events = [replace(event, text=f"db-0: volume data {SPARED_VOLUME}, stopped") for event in run.events]
-    assert str(evaluate_timeline(run)).endswith("; volume data could not lose power, because it is no virtual disk")
+    texts = (f"db-0: volume {name} {SPARED_VOLUME}, stopped" for name in ("wal", "data", "wal"))
+    run.events = [replace(event, text=text) for event, text in zip(run.events, texts, strict=True)]
+    reason = "could not lose power, because it is no virtual disk"
+    assert str(evaluate_timeline(run)).endswith(f"); volume data {reason}; volume wal {reason}")
