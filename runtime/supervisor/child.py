@@ -68,6 +68,7 @@ class SupervisedChild:
         self.is_healthy = False
         self.started_at = 0.0
         self.reason = ""  # why it is not serving
+        self._reason_at_fork = ""  # describes an earlier process, and so does not explain the exit of this one
         self.wake_at: float | None = None  # the current phase's retry time or deadline
         self.probe_at: float | None = None
         self.failed_probes = 0
@@ -95,16 +96,13 @@ class SupervisedChild:
     def fork(self, now: float) -> list[Action]:
         self.phase = ChildPhase.FORKING
         self.incarnation += 1
-        self.pid = 0
-        self.again = False
-        self.failed_probes = 0
+        self.is_killed = False
+        self._reason_at_fork = self.reason
         self.wake_at = now + self.spec.start_deadline_s
-        self.probe_at = None
         return [ForkChild(self.name, self.incarnation), AnnounceLifecycleChange(self.name, "starting")]
 
     def on_forked(self, pid: int, now: float) -> list[Action]:
         self.pid = pid
-        self.is_killed = False
         self.started_at = now
         self.cpu_baseline, self.is_starved = (now, CpuTime(0.0, 0.0)), False
         if self.phase is ChildPhase.STOPPING:
@@ -203,7 +201,8 @@ class SupervisedChild:
         self._forget_process()
         if self.phase is ChildPhase.STOPPING:
             return self._finish_stopping()
-        cause = cause or self.reason
+        if not cause and self.reason != self._reason_at_fork:
+            cause = self.reason
         self.reason = f"{detail} ({cause})" if cause else detail
         self.last_failure = "" if self.is_killed else self.reason
         announcement = AnnounceLifecycleChange(self.name, "exited", self.reason)
@@ -231,7 +230,6 @@ class SupervisedChild:
     def _finish_stopping(self) -> list[Action]:
         self.wake_at = None
         if self.again:
-            self.again = False
             self.crashes.clear()  # a requested restart resets the crash history
             self.gave_up, self.last_failure = False, ""
             self.phase = ChildPhase.WAITING
@@ -244,7 +242,7 @@ class SupervisedChild:
         if self.gave_up and self.phase is ChildPhase.SERVING and now - self.served_at >= self.policy.window_s:
             self.gave_up = False
         self.crashes.append(now)
-        while self.crashes and self.crashes[0] < now - self.policy.window_s:
+        while self.crashes[0] < now - self.policy.window_s:
             self.crashes.popleft()
         self.restarts += 1
         if self.gave_up or len(self.crashes) > self.policy.intensity:

@@ -69,9 +69,10 @@ class SupervisorStateMachine:
     def next_timer_at(self) -> float | None:
         """Return the time at which the next TimerFired event is due, or None."""
         times = [self._parent_wake_at]
+        can_fork = self.parent is ForkServerPhase.READY and not self.stopping  # otherwise a due restart stays due
         for child in self.children.values():
             times.append(child.probe_at)
-            if child.phase in ALIVE_PHASES or self.parent is ForkServerPhase.READY:
+            if child.phase in ALIVE_PHASES or can_fork:
                 times.append(child.wake_at)
         due = [time for time in times if time is not None]
         return min(due, default=None)
