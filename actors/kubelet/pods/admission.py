@@ -19,7 +19,7 @@ from kubus.actors.kubelet.status.container_status import TerminationReason
 from kubus.actors.kubelet.status.pod_status import EVICTED
 from kubus.api.objects.effective_resources import effective_requests, integer_amount, integer_amounts
 from kubus.api.objects.node_selector import matches_pod
-from kubus.api.objects.pods import all_containers, host_ports, host_ports_conflict
+from kubus.api.objects.pods import IPC_SYSCTL_PREFIXES, all_containers, host_ports, host_ports_conflict
 from kubus.api.objects.qos import BEST_EFFORT
 from kubus.api.objects.taints import EVICTING_EFFECTS, is_tolerated, untolerated_taints
 
@@ -46,6 +46,7 @@ SAFE_SYSCTLS = frozenset(
     }
 )
 OUT_OF_RESOURCE_REASON_PREFIX = "OutOf"  # prefix of rejection reasons such as OutOfcpu
+FIRST_RESOURCES = ("cpu", "memory", "ephemeral-storage")  # Kubernetes checks these first, and reports one shortage
 NODE_AFFINITY, TAINT_TOLERATION = "NodeAffinity", "TaintToleration"  # rejection reasons
 OS_LABEL = "kubernetes.io/os"
 MEMORY_PRESSURE_TAINT = "node.kubernetes.io/memory-pressure"
@@ -137,7 +138,8 @@ def _insufficient_resources(pod: Pod, node_info: NodeInfo) -> Iterator[tuple[str
     if len(others) + 1 > room:
         yield "pods", 1, len(others), room
     requests = effective_requests(pod["spec"], integer_amounts)
-    for name in sorted(requests.keys() - pods.dra_backed_resources(pod)):
+    names = requests.keys() - pods.dra_backed_resources(pod)
+    for name in (*(name for name in FIRST_RESOURCES if name in names), *sorted(names.difference(FIRST_RESOURCES))):
         wanted, capacity = requests[name], integer_amount(name, free.get(name, "0"))
         used = sum(node_info.request_of(other, name) for other in others) if wanted and capacity else 0
         if wanted and wanted + used > capacity:
@@ -197,7 +199,7 @@ def _sysctl_error(pod: Pod, name: str, allowed: Iterable[str]) -> str:
         return "not allowlisted"
     if name.startswith("net.") and pods.is_host_network(pod):
         return "not allowed with host net enabled"
-    if name.startswith("kernel.shm") and pod["spec"].get("hostIPC"):
+    if name.startswith(IPC_SYSCTL_PREFIXES) and pod["spec"].get("hostIPC"):
         return "not allowed with host ipc enabled"
     return ""
 

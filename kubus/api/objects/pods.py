@@ -19,6 +19,7 @@ TERMINAL_PHASES = frozenset({"Succeeded", "Failed"})
 MIRROR_ANNOTATION = "kubernetes.io/config.mirror"  # of a mirror Pod, which represents a static Pod in the API
 ANY_ADDRESS = "0.0.0.0"  # the default hostIP of a host port
 NEVER = float("inf")
+IPC_SYSCTL_PREFIXES = ("fs.mqueue.", "kernel.msg", "kernel.sem", "kernel.shm")  # with hostIPC, these are the host's
 
 
 class HostPort(NamedTuple):

@@ -36,11 +36,6 @@ class Backoff:
         entry = self._active_entry(key, failed_s)
         return failed_s if entry is None else failed_s + entry.delay_s
 
-    def delay_s(self, key: str, failed_s: float) -> float:
-        """Return the current backoff delay for a key in seconds, for use in messages."""
-        entry = self._active_entry(key, failed_s)
-        return 0.0 if entry is None else entry.delay_s
-
     def record_retry(self, key: str, failed_s: float, now_s: float) -> None:
         """Record that an operation that failed at `failed_s` is being retried, which doubles its next delay."""
         entry = self._active_entry(key, failed_s)

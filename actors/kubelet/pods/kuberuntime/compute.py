@@ -97,7 +97,7 @@ def compute_pod_actions(
         actions = planner.plan_for_new_sandbox()
     else:
         actions = planner.plan_for_existing_sandbox()
-    return _apply_backoff(pod, _add_container_removals(pod, runtime, actions), backoff, now_s)
+    return _apply_backoff(pod, _add_container_removals(runtime, actions), backoff, now_s)
 
 
 class _ActionPlanner:
@@ -129,7 +129,8 @@ class _ActionPlanner:
         attempt = 0 if sandbox is None else sandbox.sandbox.attempt + 1
         if self.policy == "Never" and attempt and self.runtime.containers:
             return PodActions(finished=True)
-        wanted = [item for item in pods.containers(self.pod) if not self._has_exited_permanently(item)]
+        instances = ((item, self.runtime.newest_instance(item["name"])) for item in pods.containers(self.pod))
+        wanted = [item for item, status in instances if not self._has_exited_permanently(item, status)]
         if not wanted:
             return PodActions(finished=True)
         first = pods.init_containers(self.pod)[:1] or wanted
@@ -140,9 +141,10 @@ class _ActionPlanner:
             start=tuple(self._build_start_action(item) for item in first),
         )
 
-    def _has_exited_permanently(self, container: Container) -> bool:
-        status = self.runtime.newest_instance(container["name"])
-        return has_exited(status) and not self._should_restart(container, status)
+    def _has_exited_permanently(self, container: Container, status: ContainerStatus | None) -> bool:
+        if status is None or not has_exited(status):
+            return False
+        return not should_restart_after_exit(self.pod, container, status.exit_code)
 
     # -- inside a sandbox
 
@@ -181,9 +183,9 @@ class _ActionPlanner:
     def _plan_regular_container(self, container: Container) -> bool:
         """Compute the actions for a regular container. Return whether it is running or will run."""
         status = self._newest_instance(container["name"])
+        if self._has_exited_permanently(container, status):
+            return False
         if status is None or not is_alive(status):
-            if status is not None and has_exited(status) and not self._should_restart(container, status):
-                return False
             self._schedule_start(container)
             return True
         self._plan_kill_if_needed(container, status, restart=should_restart_after_kill(self.pod, container))
@@ -238,9 +240,9 @@ class _ActionPlanner:
         status = self._container_status_in_current_sandbox(container)
         if has_succeeded(status):
             return "complete"
-        if status is not None and is_running(status):
+        if is_running(status):
             return "incomplete"
-        if status is not None and has_exited(status) and not self._should_restart(container, status):
+        if self._has_exited_permanently(container, status):
             return "failed"
         if status is not None and is_alive(status):
             self.kill.append(
@@ -269,10 +271,6 @@ class _ActionPlanner:
         return status
 
     # -- starting
-
-    def _should_restart(self, container: Container, status: ContainerStatus | None) -> bool:
-        """Return whether a container should restart. A container that is missing from the runtime counts as failed."""
-        return should_restart_after_exit(self.pod, container, 1 if status is None else status.exit_code)
 
     def _build_start_action(self, container: Container) -> StartContainerAction:
         name = container["name"]
@@ -303,7 +301,7 @@ def next_restart_count(newest: ContainerStatus | None, recorded: core_v1.Contain
         counts.append(restart_count_of(newest) + (newest.container.state is not ContainerState.CREATED))
     if recorded is not None and recorded.get("containerID"):
         same = newest is not None and recorded["containerID"].endswith("//" + newest.container.id)
-        counts.append(int(recorded.get("restartCount", 0)) + (newest is None or not same))
+        counts.append(int(recorded.get("restartCount", 0)) + (not same))
     return max(counts, default=0)
 
 
@@ -322,7 +320,7 @@ def _is_created_but_not_started(container: Container, status: ContainerStatus) -
     return is_fresh and not _has_outdated_spec(container, status)
 
 
-def _add_container_removals(pod: Pod, runtime: PodRuntime, actions: PodActions) -> PodActions:
+def _add_container_removals(runtime: PodRuntime, actions: PodActions) -> PodActions:
     """Return `actions` plus the removal of old exited containers and of replaced containers that never started."""
     starting = {item.name for item in actions.start}
     adopted = {item.adopts for item in actions.start}

@@ -32,7 +32,6 @@ from kubus.actors.kubelet.eviction.thresholds import (
     observe_signals,
     parse_thresholds,
 )
-from kubus.actors.kubelet.pods.admission import NodeInfo, check_admission
 from kubus.actors.kubelet.runtime.runtime import ContainerRuntimeError, Image
 from kubus.actors.kubelet.stats.usage import ContainerUsage, DiskUsage, NodeUsage, PodUsage, Usage, UsageSample
 from kubus.actors.kubelet.status.container_status import StatusInputs, TerminationReason
@@ -310,68 +309,6 @@ def test_superseded_sandboxes_are_collected() -> None:
     old, new = sandbox(0, ready=False), sandbox(1)
     assert dead_sandboxes(runtime(sandboxes=(old, new))) == ["s0"]
     assert dead_sandboxes(runtime(sandboxes=(old,))) == []
-
-
-# -- admission
-
-
-def reason(item: dict[str, Any], **node_info: Any) -> str:
-    found = check_admission(item, NodeInfo(**node_info))
-    return found.reason if found is not None else ""
-
-
-ROOM = {"cpu": "1", "memory": "1Gi", "pods": "2"}
-
-
-def test_pod_with_insufficient_resources_is_rejected() -> None:
-    def big(cpu: str) -> dict[str, Any]:
-        made = pod(container("c", resources={"requests": {"cpu": cpu}}))
-        made["metadata"]["uid"] = cpu
-        return made
-
-    assert reason(big("500m"), allocatable=ROOM) == ""
-    assert reason(big("2"), allocatable=ROOM) == "OutOfcpu"
-    assert reason(big("600m"), allocatable=ROOM, others=[big("500m")]) == "OutOfcpu"
-    assert reason(named("c"), allocatable=ROOM, others=[named("a"), named("b")]) == "OutOfpods"
-    gpu = pod(container("c", resources={"requests": {"example.com/gpu": "1"}}))
-    assert reason(gpu, allocatable=ROOM) == "OutOfexample.com/gpu"
-    found = check_admission(big("2"), NodeInfo(allocatable=ROOM))
-    assert found is not None
-    assert found.message == (
-        "Pod was rejected: Node didn't have enough resource: cpu, requested: 2000, used: 0, capacity: 1000"
-    )
-
-
-def test_a_pod_that_does_not_match_the_node_is_refused() -> None:
-    node = {"metadata": {"name": "w1", "labels": {"disk": "ssd"}}}
-    assert reason(pod(nodeSelector={"disk": "ssd"}), node=node) == ""
-    assert reason(pod(nodeSelector={"disk": "hdd"}), node=node) == "NodeAffinity"
-
-
-def test_pod_with_conflicting_host_port_is_rejected() -> None:
-    def listening(name: str, port: int) -> dict[str, Any]:
-        made = pod(container("c", ports=[{"containerPort": 80, "hostPort": port}]))
-        made["metadata"]["uid"] = name
-        return made
-
-    assert reason(listening("a", 80), others=[listening("b", 80)]) == "NodePorts"
-    assert reason(listening("a", 80), others=[listening("b", 81)]) == ""
-
-
-def test_a_node_under_pressure_refuses_pods() -> None:
-    memory, disk = frozenset({"MemoryPressure"}), frozenset({"DiskPressure"})
-    assert reason(pod(), conditions=memory) == "Evicted"
-    assert reason(named("p", "1Mi"), conditions=memory) == ""
-    assert reason(named("p", "1Mi"), conditions=disk) == "Evicted"
-    assert reason(named("p", priority=2_000_000_000), conditions=disk) == ""
-    tolerant = pod(tolerations=[{"key": "node.kubernetes.io/memory-pressure", "operator": "Exists"}])
-    assert reason(tolerant, conditions=memory) == ""
-
-
-def test_apparmor_pod_is_rejected_without_apparmor() -> None:
-    confined = pod(securityContext={"appArmorProfile": {"type": "RuntimeDefault"}})
-    assert reason(confined, has_apparmor=False) == "AppArmor"
-    assert reason(confined) == ""
 
 
 def test_images_are_collected_although_a_sandbox_cannot_be_removed(monkeypatch):

@@ -1,67 +1,185 @@
-"""Tests for the kubelet's Pod admission checks."""
+"""Tests for the kubelet's Pod admission checks. The reasons, the messages and their order are those of Kubernetes."""
 
 import pytest
+from msgspec.structs import replace
 
-from kubus.actors.kubelet.pods.admission import NodeInfo, check_admission
+from kubus.actors.kubelet.pods.admission import (
+    NodeInfo,
+    PodRejectedError,
+    attach_limit_reason,
+    check_admission,
+    resources_to_free,
+)
 from kubus.api import features
 from tests.actors.kubelet.sample_pods import container, pod
 
+OS_LABEL, GPU = "kubernetes.io/os", "example.com/gpu"
+ROOM = {"pods": "3", "cpu": "1", "memory": "1000", "ephemeral-storage": "1000", GPU: "1", "a.example/card": "0"}
 
-def with_sysctl(name: str, **spec):
-    made = pod(container())
-    made["spec"] |= {"securityContext": {"sysctls": [{"name": name, "value": "1"}]}, **spec}
+
+def requesting(requests: dict[str, str], uid: str = "new", **spec):
+    made = pod(container(resources={"requests": requests}), **spec)
+    made["metadata"]["uid"] = uid
     return made
 
 
-def test_ordinary_pod_is_admitted():
-    assert check_admission(pod(container())) is None
+def rejection_of(made, **node_info) -> str:
+    if (rejection := check_admission(made, NodeInfo(**node_info))) is None:
+        return ""
+    assert rejection.message.startswith("Pod was rejected: ")
+    return f"{rejection.reason}: {rejection.message.removeprefix('Pod was rejected: ')}"
 
 
-def test_dra_backed_resources_need_no_node_capacity():
-    gpu_pod = pod(container(resources={"requests": {"e.com/gpu": "1"}}))
-    node_info = NodeInfo(allocatable={"pods": "1"})
-    assert check_admission(gpu_pod, node_info).reason == "OutOfe.com/gpu"
-    given = {"requestMappings": [{"resourceName": "e.com/gpu"}]}
-    assert check_admission({**gpu_pod, "status": {"extendedResourceClaimStatus": given}}, node_info) is None
+def test_a_pod_with_every_problem_is_rejected_for_the_first_that_remains():
+    ports = [{"containerPort": 80, "hostPort": 8080}]
+    security = {"sysctls": [{"name": "kernel.msgmax"}], "supplementalGroupsPolicy": "Strict"}
+    made = pod(container(ports=ports), securityContext=security | {"appArmorProfile": {"type": "RuntimeDefault"}})
+    made["spec"] |= {"os": {"name": "windows"}, "nodeSelector": {"disk": "ssd"}}
+    made["metadata"] |= {"uid": "new", "labels": {OS_LABEL: "windows"}}
+    node = {
+        "metadata": {"name": "w1", "labels": {OS_LABEL: "linux"}},
+        "spec": {"taints": [{"key": "k", "effect": "NoExecute"}]},
+    }
+    info = {"node": node, "allocatable": {"pods": "1"}, "others": [pod(container(ports=ports))]}
+    info |= {"conditions": frozenset({"DiskPressure"}), "has_apparmor": False, "has_strict_groups": False}
+    rejections = []
+    for target, remedy in (
+        (info, {"conditions": frozenset()}),
+        (info, {"sysctls": ["kernel.msgmax"]}),
+        (made["metadata"]["labels"], {OS_LABEL: "linux"}),
+        (made["spec"]["os"], {"name": "linux"}),
+        (info, {"has_strict_groups": True}),
+        (info, {"allocatable": {"pods": "2"}}),
+        (node["metadata"]["labels"], {"disk": "ssd"}),
+        (info, {"others": [pod(container(ports=[{"containerPort": 80, "hostPort": 8081}]))]}),
+        (made["spec"], {"tolerations": [{"operator": "Exists"}]}),
+        (info, {"has_apparmor": True}),
+    ):
+        rejections.append(rejection_of(made, **info))
+        target.update(remedy)
+    assert rejection_of(made, **info) == ""
+    assert rejections == [
+        "Evicted: The node had condition: [DiskPressure]. ",
+        'SysctlForbidden: forbidden sysctl: "kernel.msgmax" not allowlisted',
+        f"PodOSSelectorNodeLabelDoesNotMatch: Failed to admit pod as the `{OS_LABEL}` label doesn't match node label",
+        "PodOSNotSupported: Failed to admit pod as the OS field doesn't match node OS",
+        "SupplementalGroupsPolicyNotSupported: SupplementalGroupsPolicy=Strict is not supported in this node",
+        "OutOfpods: Node didn't have enough resource: pods, requested: 1, used: 1, capacity: 1",
+        "NodeAffinity: Predicate NodeAffinity failed: node(s) didn't match Pod's node affinity/selector",
+        "NodePorts: Predicate NodePorts failed: node(s) didn't have free ports for the requested pod ports",
+        "TaintToleration: Predicate TaintToleration failed: node(s) had taints that the pod didn't tolerate",
+        "AppArmor: Cannot enforce AppArmor: AppArmor is not enabled on the host",
+    ]
 
 
-@pytest.mark.parametrize("name", ["kernel.shm_rmid_forced", "net.ipv4.tcp_syncookies", "net/ipv4/tcp_syncookies"])
-def test_safe_sysctls_are_allowed(name):
-    assert check_admission(with_sysctl(name)) is None
+@pytest.mark.parametrize(
+    ("spec", "node_info"),
+    [
+        ({}, {"node": {"metadata": {"name": "w1", "labels": {OS_LABEL: "linux"}}}}),
+        ({}, {"has_apparmor": False, "has_strict_groups": False}),
+        ({"os": {"name": "linux"}}, {"node": {"metadata": {"name": "w1"}}}),
+        ({"os": {"name": "linux"}, "nodeSelector": {"disk": "ssd"}}, {}),  # a static Pod, before its Node exists
+        ({"securityContext": {"supplementalGroupsPolicy": "Merge"}}, {"has_strict_groups": False}),
+        ({"securityContext": {"appArmorProfile": {"type": "Unconfined"}}}, {"has_apparmor": False}),
+        ({"securityContext": {"supplementalGroupsPolicy": "Strict", "appArmorProfile": {"type": "Localhost"}}}, {}),
+    ],
+)
+def test_a_pod_is_admitted_unless_it_needs_what_the_node_is_known_to_lack(spec, node_info):
+    assert rejection_of(pod(**spec), **node_info) == ""
+
+
+def test_the_apparmor_profile_of_any_container_needs_apparmor():
+    confined = container("side", securityContext={"appArmorProfile": {"type": "Localhost"}})
+    for made in (pod(container(), confined), pod(inits=(confined,))):
+        assert rejection_of(made, has_apparmor=False).startswith("AppArmor: ")
+
+
+@pytest.mark.parametrize(
+    ("made", "conditions", "is_admitted"),
+    [
+        (pod(), "MemoryPressure", False),
+        (requesting({"cpu": "1m"}), "MemoryPressure", True),
+        (
+            pod(tolerations=[{"key": "node.kubernetes.io/memory-pressure", "effect": "NoSchedule"}]),
+            "MemoryPressure",
+            True,
+        ),
+        (pod(tolerations=[{"key": "other", "operator": "Exists"}]), "MemoryPressure", False),
+        (pod(tolerations=[{"operator": "Exists"}]), "DiskPressure", False),
+        (requesting({"cpu": "1m"}), "DiskPressure MemoryPressure PIDPressure", False),
+        (pod(priority=2_000_000_000), "DiskPressure", True),
+    ],
+)
+def test_pressure_admits_critical_pods_and_memory_pressure_all_but_best_effort_pods(made, conditions, is_admitted):
+    expected = "" if is_admitted else f"Evicted: The node had condition: [{conditions}]. "
+    assert rejection_of(made, conditions=frozenset(conditions.split())) == expected
 
 
 @pytest.mark.parametrize(
     ("name", "spec", "why"),
     [
-        ("kernel.shmmax", {}, "not allowlisted"),
-        ("net.ipv4.tcp_syncookies", {"hostNetwork": True}, "host net"),
-        ("kernel.shm_rmid_forced", {"hostIPC": True}, "host ipc"),
+        ("net/ipv4/tcp_syncookies", {"hostIPC": True}, ""),
+        ("kernel.shm_rmid_forced", {"hostNetwork": True}, ""),
+        ("kernel.sem", {}, ""),
+        ("kernel.msgmax", {}, ""),
+        ("kernel.sem_next_id", {}, "not allowlisted"),
+        ("kernel.msx", {}, "not allowlisted"),
+        ("kernel/shmmax", {}, "not allowlisted"),
+        ("net.ipv4.tcp_syncookies", {"hostNetwork": True}, "not allowed with host net enabled"),
+        *(
+            (name, {"hostIPC": True}, "not allowed with host ipc enabled")
+            for name in ("kernel.shm_rmid_forced", "kernel.sem", "kernel.msgmax", "fs.mqueue.msg_max")
+        ),
     ],
 )
-def test_sysctls_that_affect_the_host_are_rejected(name, spec, why):
-    ending = check_admission(with_sysctl(name, **spec))
-    assert ending is not None
-    assert ending.reason == "SysctlForbidden"
-    assert why in ending.message
+def test_a_sysctl_must_be_safe_or_allowed_and_must_not_affect_the_host(name, spec, why):
+    safe = "kernel.shm_rmid_forced" if spec.get("hostNetwork") else "net.ipv4.tcp_rmem"
+    made = pod(securityContext={"sysctls": [{"name": safe}, {"name": name}]}, **spec)
+    expected = why and f'SysctlForbidden: forbidden sysctl: "{name}" {why}'
+    assert rejection_of(made, sysctls=["kernel.sem", "kernel.msg*", "fs.mqueue.*"]) == expected
 
 
-def test_pod_with_several_problems_gets_the_reason_that_kubernetes_reports():
-    node = {"metadata": {"name": "w1", "labels": {}}}
-    full, empty = NodeInfo(node, allocatable={"pods": "0"}), NodeInfo(node, allocatable={"pods": "1"})
-    unsafe = with_sysctl("net.core.somaxconn", nodeSelector={"absent": "label"})
-    safe = with_sysctl("net.ipv4.tcp_syncookies", nodeSelector={"absent": "label"})
-    assert check_admission(unsafe, full).reason == "SysctlForbidden"
-    assert check_admission(safe, full).reason == "OutOfpods"
-    assert check_admission(safe, empty).reason == "NodeAffinity"
+@pytest.mark.parametrize(
+    ("requests", "others", "shortage", "to_free"),
+    [
+        ({"cpu": "1", "memory": "1000", GPU: "1"}, [], None, {}),
+        ({"cpu": "400m"}, [{"cpu": "600m"}, {"memory": "1000"}], None, {}),
+        ({"cpu": "0"}, [{"cpu": "2"}], None, {}),  # an overcommitted node has room for no request
+        ({"cpu": "401m"}, [{"cpu": "500m"}, {"cpu": "100m"}], ("cpu", 401, 600, 1000), {"cpu": 1}),
+        ({"cpu": "1"}, [{"cpu": "100m"}], ("cpu", 1000, 100, 1000), {"cpu": 100}),
+        ({"cpu": "1001m"}, [], ("cpu", 1001, 0, 1000), {}),
+        ({"cpu": "1", "memory": "1001"}, [{"cpu": "1"}], ("cpu", 1000, 1000, 1000), {}),
+        ({"cpu": "1"}, [{"cpu": "200m"}] * 4, ("pods", 1, 4, 3), {"pods": 2, "cpu": 800}),
+        ({"ephemeral-storage": "1001", "memory": "1001"}, [], ("memory", 1001, 0, 1000), {}),
+        ({"a.example/card": "1", "ephemeral-storage": "1001"}, [], ("ephemeral-storage", 1001, 0, 1000), {}),
+        ({GPU: "1"}, [{GPU: "1"}], (GPU, 1, 1, 1), {GPU: 1}),
+        ({"hugepages-2Mi": "2Mi"}, [], ("hugepages-2Mi", 2 << 20, 0, 0), {}),
+    ],
+)
+def test_requests_must_fit_beside_those_of_the_other_pods(requests, others, shortage, to_free):
+    made = requesting(requests)
+    info = {"allocatable": ROOM, "others": [made, *(requesting(each, "other") for each in others)]}
+    text = "OutOf{0}: Node didn't have enough resource: {0}, requested: {1}, used: {2}, capacity: {3}"
+    assert rejection_of(made, **info) == (text.format(*shortage) if shortage else "")
+    assert resources_to_free(made, NodeInfo(**info)) == to_free
 
 
-def test_pod_for_another_operating_system_is_rejected():
-    linux = NodeInfo({"metadata": {"name": "w1", "labels": {"kubernetes.io/os": "linux"}}})
-    assert check_admission(pod(os={"name": "linux"}), linux) is None
-    assert check_admission(pod(os={"name": "windows"}), linux).reason == "PodOSNotSupported"
-    labelled = pod()
-    labelled["metadata"]["labels"] = {"kubernetes.io/os": "windows"}
-    assert check_admission(labelled, linux).reason == "PodOSSelectorNodeLabelDoesNotMatch"
+def test_freeing_resources_does_not_help_a_pod_with_another_problem():
+    info = NodeInfo({"metadata": {"name": "w1"}}, ROOM, [requesting({"cpu": "1"}, "other")])
+    assert resources_to_free(requesting({"cpu": "1"}, nodeSelector={"disk": "ssd"}), info) == {}
+    assert resources_to_free(requesting({"cpu": "1"}), replace(info, conditions=frozenset({"DiskPressure"}))) == {}
+
+
+def test_other_pods_use_what_is_allocated_to_them_and_not_what_they_ask_for():
+    others = [requesting({"cpu": "1"}, "resizing")]
+    assert rejection_of(requesting({"cpu": "900m"}), allocatable=ROOM, others=others, request_of=lambda *_: 100) == ""
+
+
+def test_dra_backed_resources_need_no_node_capacity():
+    made = requesting({"a.example/card": "1"})
+    assert rejection_of(made, allocatable=ROOM).startswith("OutOfa.example/card: ")
+    made["status"]["extendedResourceClaimStatus"] = {"requestMappings": [{"resourceName": "a.example/card"}]}
+    assert rejection_of(made, allocatable=ROOM) == ""
 
 
 @pytest.mark.parametrize(
@@ -92,11 +210,7 @@ def test_only_an_untolerated_no_execute_taint_rejects_a_pod(effect, tolerations,
     assert (rejection and rejection.reason) == reason
 
 
-def test_strict_supplemental_groups_require_runtime_support():
-    made = pod(container(), securityContext={"supplementalGroupsPolicy": "Strict"})
-    assert check_admission(made) is None
-    ending = check_admission(made, NodeInfo(has_strict_groups=False))
-    assert ending is not None
-    assert ending.reason == "SupplementalGroupsPolicyNotSupported"
-    merged = pod(container(), securityContext={"supplementalGroupsPolicy": "Merge"})
-    assert check_admission(merged, NodeInfo(has_strict_groups=False)) is None
+def test_a_pod_over_the_attachment_limit_is_rejected_with_its_volumes():
+    error = PodRejectedError(attach_limit_reason(["wal", "data"]))
+    assert (error.rejection.reason, str(error)) == ("VolumeAttachmentLimitExceeded", error.rejection.message)
+    assert "unmounted volumes=[data wal], unattached volumes=[data wal]" in str(error)

@@ -17,7 +17,7 @@ from kubus.actors.apiserver.resources.validation.metadata import validate_annota
 from kubus.api import names
 from kubus.api.errors import Cause
 from kubus.api.meta import Object
-from kubus.api.objects.pods import MIRROR_ANNOTATION, all_containers
+from kubus.api.objects.pods import IPC_SYSCTL_PREFIXES, MIRROR_ANNOTATION, all_containers
 
 if TYPE_CHECKING:
     from kubus.api_types.core_v1 import AppArmorProfile
@@ -34,7 +34,6 @@ _SYSCTL_NAME = re.compile(rf"({_SYSCTL_SEGMENT}[./])*{_SYSCTL_SEGMENT}")
 _MAX_SYSCTL_NAME = 253  # as for every qualified name
 _MAX_HOSTNAME_CHARS = 64  # the limit of the Linux kernel
 _NETWORK_SYSCTL_PREFIX = "net."
-_IPC_SYSCTL_PREFIXES = ("fs.mqueue.", "kernel.msg", "kernel.sem", "kernel.shm")
 APPARMOR_PREFIX = "container.apparmor.security.beta.kubernetes.io/"
 _SECCOMP_PREFIXES = ("seccomp.security.alpha.kubernetes.io/pod", "container.seccomp.security.alpha.kubernetes.io/")
 _DELETION_COST_ANNOTATION = "controller.kubernetes.io/pod-deletion-cost"
@@ -211,7 +210,7 @@ def _validate_sysctls(spec: Object, path: str) -> list[Cause]:
         elif name in seen:
             causes.append(field.duplicate(at, name))
         seen.add(name)
-        for shared, prefixes in (("hostNetwork", _NETWORK_SYSCTL_PREFIX), ("hostIPC", _IPC_SYSCTL_PREFIXES)):
+        for shared, prefixes in (("hostNetwork", _NETWORK_SYSCTL_PREFIX), ("hostIPC", IPC_SYSCTL_PREFIXES)):
             if spec.get(shared) and name.replace("/", ".").startswith(prefixes):
                 causes.append(field.invalid(at, name, f"may not be specified when '{shared}' is true"))
     return causes

@@ -5,7 +5,17 @@ import dataclasses
 import pytest
 
 from kubus.actors.kubelet.pods.kuberuntime.backoff import Backoff
-from kubus.actors.kubelet.pods.kuberuntime.compute import PodActions, ProbeHealth, backoff_key, compute_pod_actions
+from kubus.actors.kubelet.pods.kuberuntime.compute import (
+    KillContainerAction,
+    PodActions,
+    ProbeHealth,
+    StartContainerAction,
+    backoff_key,
+    backoff_prefix,
+    compute_pod_actions,
+    exit_time_s,
+)
+from kubus.actors.kubelet.runtime.runtime import RESTART_COUNT
 from tests.actors.kubelet.sample_pods import NOW_S, container, instance, pod, runtime, sandbox
 
 WEB, SIDE = container("web"), container("side")
@@ -44,7 +54,13 @@ def given_up(of):
     return dataclasses.replace(instance(of, "created"), finished_ns=1)
 
 
+def changed(status, **fields):
+    return dataclasses.replace(status, container=dataclasses.replace(status.container, **fields))
+
+
 NONE = runtime(sandboxes=())
+ON_HOST = (dataclasses.replace(sandbox(ips=()), host_network=True),)
+REPLACED = (sandbox(0, ready=False), sandbox(1))
 DEAD = (sandbox(ready=False),)
 
 CASES = {
@@ -145,6 +161,117 @@ CASES = {
         runtime(sandboxes=(sandbox(0), sandbox(1))),
         "kill-pod sandbox/2 start:web/0",
     ),
+    "a replaced sandbox is left alone": (pod(WEB), runtime(instance(WEB, sandbox_id="s1"), sandboxes=REPLACED), ""),
+    "only the newest sandbox counts": (
+        pod(WEB),
+        runtime(sandboxes=(sandbox(1, ready=False), sandbox(0))),
+        "kill-pod sandbox/2 start:web/0",
+    ),
+    "a sandbox on the host's network needs no address": (
+        pod(WEB, hostNetwork=True),
+        runtime(sandboxes=ON_HOST),
+        "start:web/0",
+    ),
+    "a sandbox on the wrong network is replaced": (
+        pod(WEB),
+        runtime(sandboxes=ON_HOST),
+        "kill-pod sandbox/1 start:web/0",
+    ),
+    "a container without a sandbox is killed before another starts": (
+        pod(WEB),
+        runtime(instance(WEB, "unknown"), sandboxes=()),
+        "kill-pod sandbox/0 start:web/1",
+    ),
+    "a dead sandbox under Never is replaced if nothing ran in it": (
+        pod(WEB, restartPolicy="Never"),
+        runtime(sandboxes=DEAD),
+        "kill-pod sandbox/1 start:web/0",
+    ),
+    "a dead sandbox under Never is the end even after an init container": (
+        pod(WEB, inits=(INIT1,), restartPolicy="Never"),
+        runtime(exited(INIT1), sandboxes=DEAD),
+        "finished",
+    ),
+    "a first sandbox under Never is for what has not run": (
+        pod(WEB, SIDE, restartPolicy="Never"),
+        runtime(exited(WEB), sandboxes=()),
+        "sandbox/0 start:side/0",
+    ),
+    "a container that outlived its sandbox has not succeeded": (
+        pod(WEB, restartPolicy="OnFailure"),
+        runtime(instance(WEB), sandboxes=DEAD),
+        "kill-pod sandbox/1 start:web/1",
+    ),
+    "no init container runs again after success": (
+        pod(WEB, inits=(INIT1,), restartPolicy="OnFailure"),
+        runtime(exited(INIT1), exited(WEB), sandboxes=DEAD),
+        "finished",
+    ),
+    "initialization in an earlier sandbox does not count": (
+        pod(WEB, inits=(INIT1,)),
+        runtime(exited(INIT1), exited(WEB, 137), sandboxes=REPLACED),
+        "start:init1/1",
+    ),
+    "a created container of an earlier sandbox is not started": (
+        pod(WEB),
+        runtime(instance(WEB, "created"), sandboxes=REPLACED),
+        "remove:web-0 start:web/0",
+    ),
+    "a created container starts under Never too": (
+        pod(WEB, restartPolicy="Never"),
+        runtime(instance(WEB, "created")),
+        "start:web/0=web-0",
+    ),
+    "a created container is removed only when its successor starts": (
+        pod(WEB, SIDE),
+        runtime(instance(WEB, "created"), instance(WEB, attempt=1)),
+        "start:side/0",
+    ),
+    "each container keeps its last dead instance": (
+        pod(WEB, SIDE),
+        runtime(*(exited(each, attempt=attempt) for each in (WEB, SIDE) for attempt in (0, 1))),
+        "remove:side-0 remove:web-0 start:web/2 start:side/2",
+    ),
+    "the higher attempt is the newer one, even if the clock was set back": (
+        pod(WEB),
+        runtime(instance(WEB, attempt=1, ago_s=50), exited(WEB, ago_s=5)),
+        "",
+    ),
+    "a container without a recorded definition is left running": (
+        pod(WEB),
+        runtime(changed(instance(WEB), annotations={})),
+        "",
+    ),
+    "a created init container is the one to start": (
+        pod(WEB, inits=(INIT1,), restartPolicy="Never"),
+        runtime(instance(INIT1, "created")),
+        "start:init1/0=init1-0",
+    ),
+    "a sidecar starts before what follows it": (
+        pod(WEB, inits=(INIT1, PROXY, INIT2)),
+        runtime(exited(INIT1)),
+        "start:proxy/0",
+    ),
+    "a sidecar that has exited is waited for again": (
+        pod(WEB, inits=(PROXY, INIT1)),
+        runtime(exited(PROXY)),
+        "start:proxy/1",
+    ),
+    "so is a sidecar that is being replaced": (
+        pod(WEB, inits=(PROXY,)),
+        runtime(instance(PROXY, hashed="old")),
+        "kill:proxy-0 start:proxy/1",
+    ),
+    "after initialization nothing waits for a sidecar": (
+        pod(WEB, inits=(PROXY,)),
+        runtime(exited(PROXY), exited(WEB)),
+        "start:proxy/1 start:web/1",
+    ),
+    "an ephemeral container starts during initialization": (
+        pod(WEB, inits=(INIT1,), ephemeralContainers=[SIDE]),
+        runtime(instance(INIT1)),
+        "start:side/0",
+    ),
     "a running init container is waited for": (pod(WEB, inits=(INIT1,)), runtime(instance(INIT1)), ""),
     "the second init container follows the first": (
         pod(WEB, inits=(INIT1, INIT2)),
@@ -198,42 +325,98 @@ CASES = {
 @pytest.mark.parametrize("case", CASES.values(), ids=CASES.keys())
 def test_pod_actions_follow_from_spec_and_runtime(case) -> None:
     spec, observed, expected = case
-    assert summary(decide(spec, observed)) == expected
+    assert summary(actions := decide(spec, observed)) == expected
+    assert actions.is_idle == (expected in ("", "finished"))
 
 
-def test_failed_liveness_probe_restarts_with_the_probes_grace_period() -> None:
-    failed = {"web-0": ProbeHealth(failed="Liveness", ready=False, grace_s=3.0)}
-    actions = decide(pod(WEB), runtime(instance(WEB)), failed)
-    assert summary(actions) == "kill:web-0 start:web/1"
-    assert actions.kill[0].grace_s == 3.0
-    assert actions.kill[0].reason == "Container web failed liveness probe, will be restarted"
+@pytest.mark.parametrize("field", ["kill_pod", "create_sandbox", "kill", "remove", "start", "back_off"])
+def test_any_action_needs_a_sync(field) -> None:
+    assert not PodActions(**{field: True}).is_idle
 
 
-def test_failed_probe_kills_without_restart_under_policy_never() -> None:
-    failed = {"web-0": ProbeHealth(started=False, ready=False, failed="Startup")}
-    actions = decide(pod(WEB, restartPolicy="Never"), runtime(instance(WEB)), failed)
-    assert summary(actions) == "kill:web-0"
+UNKNOWN_STATE = "Container is in unknown state, try killing it before restart"
+DEAD_LOCKED, NOT_STARTED = ProbeHealth(failed="Liveness", grace_s=3.0), ProbeHealth(started=False, failed="Startup")
+NEVER = pod(WEB, restartPolicy="Never")
 
 
-def test_a_crashing_container_waits_longer_each_time() -> None:
-    spec, backoff = pod(WEB), Backoff()
-    key = backoff_key(spec, "web")
-    crash = runtime(exited(WEB, 1, ago_s=1))
-    assert summary(decide(spec, crash, backoff=backoff)) == "start:web/1"
-    backoff.record_retry(key, NOW_S - 1, NOW_S)
-    assert summary(decide(spec, crash, backoff=backoff)) == "hold:web@+9"
-    backoff.record_retry(key, NOW_S - 1, NOW_S)
-    assert summary(decide(spec, crash, backoff=backoff)) == "hold:web@+19"
-    for _ in range(10):
-        backoff.record_retry(key, NOW_S - 1, NOW_S)
-    assert summary(decide(spec, crash, backoff=backoff)) == "hold:web@+299"
+@pytest.mark.parametrize(
+    ("spec", "status", "health", "reason", "grace_s", "restarts"),
+    [
+        (pod(WEB), instance(WEB), DEAD_LOCKED, "Container web failed liveness probe, will be restarted", 3.0, True),
+        (NEVER, instance(WEB), NOT_STARTED, "Container web failed startup probe", None, False),
+        (NEVER, instance(WEB, "unknown"), DEAD_LOCKED, UNKNOWN_STATE, None, True),
+        (
+            NEVER,
+            instance(WEB, hashed="old"),
+            DEAD_LOCKED,
+            "Container web definition changed, will be restarted",
+            None,
+            True,
+        ),
+        (pod(WEB, inits=(INIT1,)), instance(INIT1, "unknown"), None, "Init container is in unknown state", None, True),
+        (
+            pod(WEB, inits=(PROXY,), restartPolicy="Never"),
+            instance(PROXY),
+            DEAD_LOCKED,
+            "Container proxy failed liveness probe, will be restarted",
+            3.0,
+            True,
+        ),
+    ],
+)
+def test_a_kill_has_its_reason_and_grace_period(spec, status, health, reason, grace_s, restarts) -> None:
+    identity, name = status.container.id, status.container.name
+    assert decide(spec, runtime(status), {identity: health}) == PodActions(
+        kill=(KillContainerAction(identity, name, reason, grace_s),),
+        start=(StartContainerAction(name, 1, status),) * restarts,
+    )
 
 
-def test_backoff_resets_after_ten_minutes_without_failure() -> None:
-    spec, backoff = pod(WEB), Backoff()
-    for _ in range(4):
-        backoff.record_retry(backoff_key(spec, "web"), NOW_S - 700, NOW_S - 700)
-    assert summary(decide(spec, runtime(exited(WEB, 1, ago_s=1)), backoff=backoff)) == "start:web/1"
+@pytest.mark.parametrize(("started", "expected"), [(True, "start:web/0"), (False, "")])
+def test_a_sidecar_must_have_started_but_need_not_be_ready(started, expected) -> None:
+    healths = {"proxy-0": ProbeHealth(started=started, ready=False)}
+    assert summary(decide(pod(WEB, inits=(PROBED_PROXY,)), runtime(instance(PROBED_PROXY)), healths)) == expected
+
+
+def retried(spec, *names: str) -> Backoff:
+    backoff = Backoff()
+    for name in names:
+        backoff.record_retry(backoff_key(spec, name), NOW_S - 100, NOW_S - 100)
+    return backoff
+
+
+@pytest.mark.parametrize(
+    ("web", "expected"),
+    [
+        (exited(WEB, ago_s=9), "start:side/1 hold:web@+1"),
+        (exited(WEB, ago_s=10), "start:web/1 start:side/1"),
+        (exited(WEB, ago_s=-500), "start:side/1 hold:web@+10"),  # the clock was set back
+        (instance(WEB, "unknown"), "kill:web-0 start:side/1 hold:web@+10"),
+        (instance(WEB, "created"), "start:web/0=web-0 start:side/1"),
+    ],
+)
+def test_the_backoff_counts_from_the_exit_and_delays_only_its_container(web, expected) -> None:
+    spec = pod(WEB, SIDE)
+    assert summary(decide(spec, runtime(web, exited(SIDE)), backoff=retried(spec, "web"))) == expected
+
+
+def test_the_next_sync_is_due_when_the_first_backoff_ends() -> None:
+    spec, crashed = pod(WEB, SIDE, container("new")), runtime(exited(WEB, ago_s=1), exited(SIDE, ago_s=4))
+    actions = decide(spec, crashed, backoff=retried(spec, "web", "side", "new"))
+    assert (summary(actions), actions.wait_until_s) == ("start:new/0 hold:web@+9 hold:side@+6", NOW_S + 6)
+    assert decide(spec, crashed).wait_until_s is None
+    assert [exit_time_s(each, NOW_S) for each in (exited(WEB, ago_s=4), instance(WEB))] == [NOW_S - 4, NOW_S]
+
+
+def test_a_backoff_belongs_to_one_pod_and_ends_with_it() -> None:
+    spec, other = pod(WEB, inits=(INIT1,)), pod(WEB, inits=(INIT1,))
+    other["metadata"]["uid"] = "u10"
+    backoff, crashed = retried(other, "init1"), runtime(exited(INIT1, 1))
+    assert summary(decide(spec, crashed, backoff=backoff)) == "start:init1/1"
+    backoff.forget_with_prefix(backoff_prefix("u1"))
+    assert summary(decide(other, crashed, backoff=backoff)) == "hold:init1@+9"
+    backoff.forget_with_prefix(backoff_prefix("u10"))
+    assert summary(decide(other, crashed, backoff=backoff)) == "start:init1/1"
 
 
 def test_image_change_skips_the_backoff() -> None:
@@ -243,10 +426,37 @@ def test_image_change_skips_the_backoff() -> None:
     assert summary(decide(renewed, runtime(exited(WEB, 1)), backoff=backoff)) == "start:web/1"
 
 
-def test_restart_count_survives_lost_runtime_state() -> None:
+@pytest.mark.parametrize(
+    ("instances", "recorded", "count"),
+    [
+        ([], {"restartCount": 4, "containerID": "containerd://gone"}, 5),
+        ([], {"containerID": "containerd://gone"}, 1),
+        ([], {"restartCount": 0}, 0),  # it is still waiting for its first start
+        ([exited(WEB, attempt=4)], {"restartCount": 4, "containerID": "containerd://web-4"}, 5),
+        ([exited(WEB, attempt=4)], {"restartCount": 1, "containerID": "containerd://web-1"}, 5),
+        ([exited(WEB)], {"restartCount": 4, "containerID": "containerd://gone"}, 5),
+        ([instance(WEB, "created", 4)], {"restartCount": 4, "containerID": "containerd://web-4"}, 4),
+        ([instance(WEB, "created", 4)], {"restartCount": 4, "containerID": "containerd://other-web-4"}, 5),
+        ([changed(exited(WEB, attempt=7), annotations={RESTART_COUNT: "4"})], {}, 5),
+        ([changed(exited(WEB, attempt=4), annotations={})], {}, 5),
+    ],
+)
+def test_the_restart_count_never_goes_back_and_counts_each_start_once(instances, recorded, count) -> None:
     spec = pod(WEB)
-    spec["status"]["containerStatuses"] = [{"name": "web", "restartCount": 4, "containerID": "containerd://gone"}]
-    assert summary(decide(spec, NONE)) == "sandbox/0 start:web/5"
+    spec["status"]["containerStatuses"] = [{"name": "web", **recorded}]
+    assert [start.restart_count for start in decide(spec, runtime(*instances)).start] == [count]
+
+
+def test_the_newest_sandbox_has_the_highest_attempt_and_then_the_latest_creation() -> None:
+    def made(attempt, created_ns, ready):
+        status = sandbox(attempt, ready)
+        return dataclasses.replace(status, sandbox=dataclasses.replace(status.sandbox, created_ns=created_ns))
+
+    newest, ready, oldest = made(1, 2, False), made(1, 1, True), made(0, 3, True)
+    observed = runtime(sandboxes=(newest, oldest, ready))
+    assert (observed.sandboxes, observed.sandbox, observed.ready_sandbox) == ((newest, ready, oldest), newest, ready)
+    assert runtime(sandboxes=DEAD).ready_sandbox is None
+    assert runtime(instance(WEB, ago_s=1), exited(WEB, ago_s=5)).newest_instance("web") == instance(WEB, ago_s=1)
 
 
 def test_an_ephemeral_container_starts_once() -> None:

@@ -6,12 +6,17 @@ from typing import Any
 import pytest
 
 from kubus.actors.kubelet.pods.kuberuntime.backoff import Backoff
-from kubus.actors.kubelet.pods.kuberuntime.compute import compute_pod_actions
-from kubus.actors.kubelet.pods.kuberuntime.restart_rules import should_restart_after_exit, should_restart_after_kill
+from kubus.actors.kubelet.pods.kuberuntime.compute import KillContainerAction, PodActions, compute_pod_actions
+from kubus.actors.kubelet.pods.kuberuntime.restart_rules import (
+    has_restart_all_containers_rule,
+    is_restarting_all_containers,
+    should_restart_after_exit,
+    should_restart_after_kill,
+)
 from kubus.actors.kubelet.runtime.runtime import ContainerStatus
 from kubus.actors.kubelet.status.container_status import StatusInputs
 from kubus.actors.kubelet.status.pod_status import generate_pod_status
-from tests.actors.kubelet.sample_pods import NOW_S, NS, container, instance, pod, runtime
+from tests.actors.kubelet.sample_pods import NOW_S, NS, container, instance, pod, runtime, sandbox
 
 RULES = [{"action": "Restart", "exitCodes": {"operator": "In", "values": [42]}}]
 
@@ -42,7 +47,16 @@ def test_restart_rules_match_by_exit_code() -> None:
         restartPolicyRules=[{"action": "Restart", "exitCodes": {"operator": "NotIn", "values": [1]}}],
     )
     assert should_restart_after_exit(pod(other), other, 2)
-    assert not should_restart_after_kill(pod(other), other)
+    assert not should_restart_after_exit(pod(other), other, 1)
+
+
+@pytest.mark.parametrize(
+    ("policy", "own", "expected"),
+    [("OnFailure", None, True), ("Never", None, False), ("Never", "OnFailure", True), ("Always", "Never", False)],
+)
+def test_a_killed_container_restarts_unless_its_policy_is_never(policy: str, own: str | None, expected: bool) -> None:
+    item = container(restartPolicy=own)
+    assert should_restart_after_kill(pod(item, restartPolicy=policy), item) is expected
 
 
 def outcome(*ended: tuple[dict[str, Any], int], policy: str = "Never") -> tuple[list[str], bool, str]:
@@ -140,3 +154,64 @@ def test_restart_all_sets_a_condition_until_containers_restart(
 def test_pod_succeeds_when_a_container_succeeds_after_restart_all() -> None:
     state = runtime(ENDED, NEW_INIT, NEW_PROXY, made(SIDE, "exited", 30, 1), made(SOURCE, "exited", 30, 1))
     assert compute_pod_actions(POD, state, {}, Backoff(), NOW_S).finished
+
+
+def test_restart_all_kills_what_was_created_before_the_exit_except_ephemeral_containers() -> None:
+    debugger = container("debugger")
+    whole = pod(SOURCE, SIDE, inits=(PROXY,), ephemeralContainers=[debugger, container("new")])
+    reason = "Container side will be restarted by a RestartAllContainers rule"
+    before, since = (created_at(each, ENDED.finished_ns + after_ns) for each, after_ns in ((SIDE, -1), (PROXY, 0)))
+    state = runtime(ENDED, before, since, made(debugger, "running", 200))
+    assert compute_pod_actions(whole, state, {}, Backoff(), NOW_S) == PodActions(
+        kill=(KillContainerAction("side-0", "side", reason),)
+    )
+
+
+def created_at(of: dict[str, Any], created_ns: int, state: str = "running") -> ContainerStatus:
+    status = instance(of, state)
+    return dataclasses.replace(status, container=dataclasses.replace(status.container, created_ns=created_ns))
+
+
+def test_what_was_created_an_instant_before_the_exit_runs_again() -> None:
+    state = runtime(ENDED, *(created_at(each, ENDED.finished_ns - 1, "exited") for each in (INIT, SIDE)))
+    assert [item.name for item in compute_pod_actions(POD, state, {}, Backoff(), NOW_S).start] == ["init"]
+    assert is_restarting_all_containers(POD, state)
+
+
+ANY_BUT_1 = {"action": "RestartAllContainers", "exitCodes": {"operator": "NotIn", "values": [1]}}
+RULED = container("ruled", restartPolicy="Never", restartPolicyRules=[*RULES, ANY_BUT_1])
+TRIGGER = instance(RULED, "exited", exit_code=88, ago_s=100)
+TRIGGERS = {
+    "a later rule matches": (runtime(TRIGGER), True),
+    "an earlier rule takes precedence": (runtime(instance(RULED, "exited", exit_code=42)), False),
+    "no rule matches": (runtime(instance(RULED, "exited", exit_code=1)), False),
+    "nothing has run": (runtime(), False),
+    "the state is unknown": (
+        runtime(dataclasses.replace(instance(RULED, "unknown"), finished_ns=int(NOW_S) * NS)),
+        False,
+    ),
+    "the exit was in an earlier sandbox": (runtime(TRIGGER, sandboxes=(sandbox(0, ready=False), sandbox(1))), False),
+    "the sandbox is gone": (runtime(TRIGGER, sandboxes=()), False),
+    "a container has started since": (runtime(TRIGGER, made(SIDE, "running", 50)), False),
+    "only an ephemeral one has": (runtime(TRIGGER, made(container("debugger"), "running", 50)), True),
+    "the rule matches again": (runtime(TRIGGER, instance(RULED, "exited", 1, exit_code=88, ago_s=10)), True),
+}
+
+
+@pytest.mark.parametrize(("state", "expected"), TRIGGERS.values(), ids=TRIGGERS)
+def test_all_containers_are_restarting_after_the_last_matching_exit(state: Any, expected: bool) -> None:
+    debugger = [container("debugger")]
+    for whole in (
+        pod(RULED, SIDE, ephemeralContainers=debugger),
+        pod(SIDE, inits=(RULED,), ephemeralContainers=debugger),
+    ):
+        assert is_restarting_all_containers(whole, state) is expected
+
+
+def test_a_container_that_restarts_all_restarts_itself() -> None:
+    assert [should_restart_after_exit(pod(RULED), RULED, code) for code in (88, 1)] == [True, False]
+
+
+def test_only_a_pod_with_such_a_rule_can_restart_all_containers() -> None:
+    plain = container(restartPolicy="Never", restartPolicyRules=RULES)
+    assert [has_restart_all_containers_rule(pod(SIDE, inits=(each,))) for each in (RULED, plain)] == [True, False]
