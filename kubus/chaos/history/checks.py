@@ -146,7 +146,7 @@ class _Checker:
             value: (count, read)
             for read in target.reads
             for value, count in Counter(read.value).items()
-            if count > 1 and count > written[value] > 0
+            if count > written[value] > 0
         }
         if duplicated:
             value, (count, read) = next(iter(duplicated.items()))
@@ -232,7 +232,7 @@ def judge(history: History, checks: Sequence[Check], *, min_operations: int = MI
 
 def _explain(counterexample: Sequence[Operation]) -> str:
     *earlier, last = counterexample
-    if last.kind is Kind.READ and earlier and all(each.kind is Kind.WRITE for each in earlier):
+    if last.kind is Kind.READ and all(each.kind is Kind.WRITE for each in earlier):
         replaced_s = min((each.deadline_s for each in earlier if each.value != last.value), default=math.inf)
         if replaced_s < last.start_s:
             return f"a read of {last.key} was stale by {last.start_s - replaced_s:.3g} s"

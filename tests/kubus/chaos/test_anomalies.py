@@ -69,8 +69,11 @@ UNREADABLE = {
         History([add(1, 0, 1), read([], 2, 3, key=None)]),
         ["the application could not be read"],
     ),
-    "a client used another member": (History([add(1, 0, 1, member="b"), final([1])]), ["b could not be read"]),
-    "unless that member has left": (History([add(1, 0, 1, member="b"), final([1])], ("a",)), []),
+    "clients used other members": (
+        History([*(add(1, 0, 1, member=member) for member in "edcb"), final([], status=Status.UNKNOWN)]),
+        [f"{member} could not be read" for member in "abcde"],
+    ),
+    "unless such a member has left": (History([add(1, 0, 1, member="b"), final([1])], ("a",)), []),
     "one register of two was read": (
         History([write(1, 0, 1), write(2, 0, 1, key="j"), final(1)], ("a",)),
         ["a could not be read"],
