@@ -7,7 +7,6 @@ import socket
 import time
 from decimal import Decimal
 from pathlib import Path
-from unittest import mock
 
 import msgspec
 import psutil
@@ -15,7 +14,6 @@ import pytest
 
 from kubus import Member, NotSteady, Workload
 from kubus.chaos.faults import DeletePods
-from kubus.chaos.history.operations import Kind, Operation, Status
 from kubus.chaos.observations import FAULT_REVERTED, Event, WorkloadRecord
 from kubus.chaos.options import ChaosOptions
 from kubus.chaos.plan import TARGETS, Aim, FaultTargets, generate_schedule
@@ -26,7 +24,6 @@ from kubus.chaos.workload import client, runner
 from kubus.chaos.workload.forked import ClientEnvironment
 from kubus.runtime.process import forking
 from tests.kubus.chaos.timelines import timeline
-from tests.sim import virtual_time
 
 
 def append(member: Member, value: object) -> None:
@@ -112,30 +109,6 @@ def test_two_pods_have_no_minority():
     targets = FaultTargets((), pods=("db", "app=db"), aim=Aim(("minority",)), pod_count=2)
     with pytest.raises(ValueError, match="at least three Pods"):
         generate_schedule(0, 60, ["kill"], targets)
-
-
-@pytest.mark.parametrize(("first", "later", "lost"), [([1, 2], [1], [2]), ([1], [1, 2], []), ([1, 2], [1, 2], [])])
-def test_the_final_reads_continue_until_the_data_has_settled(monkeypatch, first, later, lost):
-    run = timeline(probe="", workload=WorkloadRecord("set", "default", "app=db"))
-    run.history += [Operation(Kind.WRITE, None, value, Status.ACKNOWLEDGED, -2.0, -1.0) for value in (1, 2)]
-
-    def now_s() -> float:
-        return asyncio.get_running_loop().time()
-
-    async def scenario():
-        members, recorder = mock.AsyncMock(return_value=[Member("a", "")]), TimelineRecorder(run, now_s, print)
-        clients = runner.WorkloadRunner(
-            Workload(append, read_all), run.workload, members, ClientEnvironment(), recorder
-        )
-        await clients.read_and_check()
-        assert now_s() < 2 * runner.SETTLE_TIME_S
-
-    monkeypatch.setattr(runner, "time", mock.Mock(monotonic=now_s))
-    monkeypatch.setattr(runner, "call_forked", mock.AsyncMock(side_effect=lambda *_: first if now_s() < 5 else later))
-    monkeypatch.setattr(runner, "judge", judge := mock.Mock(wraps=runner.judge))
-    virtual_time.run(scenario())
-    assert [write.value for write in run.workload.check.lost] == lost
-    assert judge.call_count == 1
 
 
 @pytest.mark.processes

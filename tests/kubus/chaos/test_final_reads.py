@@ -1,0 +1,129 @@
+"""How the end state of an application is read for its verdict, from members whose answers change in virtual time."""
+
+import asyncio
+from unittest import mock
+
+import pytest
+
+from kubus import Member, NotSteady, Workload
+from kubus.chaos.history.checks import MIN_OPERATIONS
+from kubus.chaos.observations import WorkloadRecord
+from kubus.chaos.timeline import TimelineRecorder
+from kubus.chaos.workload import runner
+from kubus.chaos.workload.client import CallError
+from kubus.chaos.workload.forked import ClientEnvironment
+from kubus.chaos.workload.runner import FIRST_WRITE_VALUES, SETTLE_TIME_S, VALUE_GAP, WorkloadRunner
+from tests.kubus.chaos.histories import write
+from tests.kubus.chaos.timelines import timeline
+from tests.sim import virtual_time
+
+VALUES, TIMEOUT_S = list(range(VALUE_GAP + 1, VALUE_GAP + 1 + MIN_OPERATIONS)), 6 * SETTLE_TIME_S
+EARLIER, REFUSED = [7, -1, "unrelated"], CallError("refused")  # the data of an earlier run
+
+
+def now_s() -> float:
+    return asyncio.get_running_loop().time()
+
+
+@pytest.fixture
+def run_workload(monkeypatch):
+    """Return a function that runs a step of a workload whose clients have written `VALUES`.
+
+    Each member has its data by the time from which it holds. With None, or before the first time, it is not running.
+    """
+
+    def run_workload(step, **members: dict) -> tuple[WorkloadRecord, float]:
+        run, written = timeline(workload=WorkloadRecord("set", "default", "app=db")), []
+
+        def data_of(name: str):
+            return next((data for since_s, data in reversed(members[name].items()) if since_s <= now_s()), None)
+
+        async def list_members():
+            return [Member(name, "") for name in members if data_of(name) is not None]
+
+        async def call(job, environment, timeout_s):
+            if job.action == "write":
+                return written.append(job.value)
+            if isinstance(data := data_of(job.member.name), CallError):
+                raise data.with_traceback(None)
+            return data(written) if callable(data) else [*EARLIER, *written, *data]
+
+        async def scenario() -> float:
+            workload = Workload("write", "read", recovery_timeout_s=TIMEOUT_S)
+            recorder = TimelineRecorder(run, now_s, lambda event: None)
+            clients = WorkloadRunner(workload, run.workload, list_members, ClientEnvironment(), recorder)
+            await clients.prepare()
+            run.history += [write(value, 0, 0.5, key=None, member="a") for value in VALUES]
+            await asyncio.sleep(1)
+            await asyncio.wait_for(step(clients), 2 * TIMEOUT_S)
+            return now_s() - 1
+
+        monkeypatch.setattr(runner, "time", mock.Mock(monotonic=now_s))
+        monkeypatch.setattr(runner, "call_forked", call)
+        return run.workload, virtual_time.run(scenario())
+
+    return run_workload
+
+
+SOON_S, LATE_S = SETTLE_TIME_S / 2, 3 * SETTLE_TIME_S
+WHOLE, LOSSY = {0: [], 1: VALUES}, {0: [], 1: VALUES[1:]}
+UNREADABLE = "the end state of b could not be read"
+CASES = {
+    "the members agree in any order": (WHOLE, {0: [], 1: VALUES[::-1]}, [], SETTLE_TIME_S),
+    "both lose a write": (LOSSY, LOSSY, ["lost"], SETTLE_TIME_S),
+    "both still load their data": (LOSSY | {SOON_S: VALUES}, LOSSY | {SOON_S: VALUES}, [], SOON_S + SETTLE_TIME_S),
+    "both discard a write": (
+        WHOLE | {SOON_S: VALUES[1:]},
+        WHOLE | {SOON_S: VALUES[1:]},
+        ["lost"],
+        SOON_S + SETTLE_TIME_S,
+    ),
+    "one catches up": (WHOLE, LOSSY | {LATE_S: VALUES}, [], LATE_S + SETTLE_TIME_S),
+    "one never does": (WHOLE, LOSSY, ["agree"], TIMEOUT_S),
+    "one answers late": (WHOLE, {0: [], 1: REFUSED, LATE_S: VALUES}, [], LATE_S + SETTLE_TIME_S),
+    "one never answers": (WHOLE, {0: [], 1: REFUSED}, [f"{UNREADABLE}: refused"], TIMEOUT_S),
+    "one is gone": (WHOLE, {0: [], 1: None}, [f"{UNREADABLE}: the Pod is not running"], TIMEOUT_S),
+    "a new one counts too": (WHOLE, {1: VALUES[1:]}, ["agree"], TIMEOUT_S),
+    "a late write of an earlier run is ignored": (
+        WHOLE,
+        {0: [], 1: [*VALUES, 8, FIRST_WRITE_VALUES[0]]},
+        [],
+        SETTLE_TIME_S,
+    ),
+    "a value of no run is not": (WHOLE, {0: [], 1: [*VALUES, 0]}, ["invented", "agree"], TIMEOUT_S),
+    "nor is new text": (WHOLE, {0: [], 1: [*VALUES, "garbage"]}, ["invented", "agree"], TIMEOUT_S),
+}
+
+
+@pytest.mark.parametrize(("a", "b", "findings", "duration_s"), CASES.values(), ids=CASES)
+def test_the_reads_continue_until_the_data_has_settled_or_the_time_is_over(run_workload, a, b, findings, duration_s):
+    record, waited_s = run_workload(WorkloadRunner.read_and_check, a=a, b=b)
+    assert [*(anomaly.check for anomaly in record.check.anomalies), *record.check.doubts] == findings
+    assert record.members == ("a", "b") and waited_s == pytest.approx(duration_s, abs=2)
+
+
+def test_a_replacement_is_read_in_place_of_the_member_that_has_gone(run_workload):
+    record, _ = run_workload(WorkloadRunner.read_and_check, a=WHOLE, b={0: [], 1: None}, c={1: VALUES})
+    assert (record.members, record.check.anomalies, record.check.doubts) == (("a", "c"), (), ())
+
+
+def test_an_application_that_acknowledges_no_new_write_is_unavailable(run_workload):
+    async def wait(clients):
+        assert not await clients.wait_for_write()
+
+    record, waited_s = run_workload(wait, a=WHOLE)
+    assert record.unavailable.startswith(f"no write was acknowledged in {TIMEOUT_S:g} s")
+    assert waited_s == pytest.approx(TIMEOUT_S, abs=1)
+
+
+@pytest.mark.parametrize(
+    ("members", "reason"),
+    [
+        ({}, "no running Pod matches 'app=db'"),
+        ({"a": WHOLE, "b": {0: REFUSED}}, r"the first read did not succeed \(b: refused\)"),
+        ({"a": WHOLE, "b": {0: lambda written: EARLIER}}, "b: read returned .* lacks the integer that was written"),
+    ],
+)
+def test_no_fault_is_injected_until_every_member_returns_the_first_write(run_workload, members, reason):
+    with pytest.raises(NotSteady, match=reason):
+        run_workload(WorkloadRunner.read_and_check, **members)

@@ -1,0 +1,122 @@
+"""What a run records of each fault, and which of several runs gives the verdict."""
+
+import asyncio
+import contextlib
+from pathlib import Path
+from unittest import mock
+
+import pytest
+
+from kubus.actors.kubelet.messages import KillContainers
+from kubus.bus import Unavailable
+from kubus.chaos import schedule
+from kubus.chaos.faults import KillFault, PodFault, PodKillFault, PodSelection
+from kubus.chaos.options import ChaosOptions
+from kubus.chaos.plan import ScheduledFault
+from kubus.chaos.processes import NoEffectError
+from kubus.chaos.run import ChaosRunner
+from kubus.chaos.schedule import ScheduleRunner
+from kubus.chaos.site import LocalClusterLayout
+from kubus.chaos.steady_state import NotSteady
+from kubus.chaos.timeline import Timeline, TimelineRecorder
+from kubus.chaos.verdict import evaluate_timeline
+from kubus.runtime.clock import ManualClock
+from tests.kubus.chaos.timelines import timeline
+from tests.sim import virtual_time
+
+KILL, POD_KILL = KillFault("state@m1"), PodKillFault("default", "app=db")
+POD_FAULT = PodFault(PodSelection(("default",)), KillContainers(), for_s=2)
+
+
+def injected(*steps: ScheduledFault, error=None, has_recovered=True) -> Timeline:
+    """Run a schedule. With an error, a fault of an actor is never proved, and a fault of Pods is interrupted."""
+    run = timeline(steps=list(steps), events=[])
+
+    async def inject(fault, report_evidence):
+        if error:
+            raise error
+        report_evidence("it has exited")
+
+    @contextlib.asynccontextmanager
+    async def holding(fault):
+        yield mock.Mock(evidence="they have exited", struck=["default/db-0"])
+        if error:
+            raise error
+
+    async def scenario():
+        recorder = TimelineRecorder(run, asyncio.get_running_loop().time, lambda event: None)
+        injectors, recovery = (
+            (mock.Mock(inject=inject), mock.Mock(holding=holding)),
+            mock.AsyncMock(return_value=has_recovered),
+        )
+        await ScheduleRunner(*injectors, mock.Mock(), recorder, recovery).run([])
+
+    virtual_time.run(scenario())
+    return run
+
+
+def test_each_fault_is_recorded_at_its_time_or_after_the_last_fault_of_its_target():
+    run = injected(ScheduledFault(1, POD_FAULT), ScheduledFault(2, POD_FAULT), ScheduledFault(2.5, KILL))
+    assert [(event.step, event.what, event.at_s) for event in run.events] == [
+        *[(0, "struck", 1), (0, "proved", 1), (2, "struck", 2.5), (2, "proved", 2.5), (2, "undone", 2.5)],
+        *[(0, "undone", 3), (1, "struck", 3), (1, "proved", 3), (1, "undone", 5)],
+    ]
+    assert evaluate_timeline(run).passed
+
+
+@pytest.mark.parametrize(
+    ("step", "conditions", "doubt"),
+    [
+        (ScheduledFault(1, KILL), {"error": NoEffectError("no process")}, "the fault did not take effect"),
+        (ScheduledFault(1, KILL), {"error": Unavailable("no reply")}, "the fault did not take effect"),
+        (ScheduledFault(1, POD_FAULT), {"error": NoEffectError("interrupted\ndetails")}, "interrupted"),
+        (
+            ScheduledFault(1, POD_FAULT, after_recovery=True),
+            {"has_recovered": False},
+            "the fault did not take effect: no further fault is injected, because the application has not recovered",
+        ),
+        (ScheduledFault(1, POD_FAULT, after_recovery=True), {}, ""),
+        (ScheduledFault(1, POD_FAULT), {"has_recovered": False}, ""),
+    ],
+)
+def test_a_fault_that_did_not_work_as_planned_makes_the_run_inconclusive(step, conditions, doubt):
+    verdict = evaluate_timeline(injected(step, **conditions))
+    assert (verdict.outcome, *verdict.reasons) == (("inconclusive", f"{step.fault}: {doubt}") if doubt else ("passed",))
+
+
+def test_a_later_kill_does_not_erase_a_pod_that_was_not_replaced(monkeypatch):
+    monkeypatch.setattr(schedule.PodKiller, "kill", mock.AsyncMock(side_effect=["no replacement", ""]))
+    verdict = evaluate_timeline(injected(ScheduledFault(1, POD_KILL), ScheduledFault(2, POD_KILL)))
+    assert (verdict.outcome, *verdict.reasons) == ("failed", "no replacement")
+
+
+def repeated(outcomes: list[str]) -> Timeline:
+    """Repeat a schedule whose runs have these outcomes. A run's `began` is its index."""
+    changes = {"passed": {}, "failed": {"found": None}, "inconclusive": {"events": []}}
+    runs = [
+        timeline(began=str(index), **changes[outcome]) if outcome in changes else NotSteady(outcome)
+        for index, outcome in enumerate(outcomes)
+    ]
+    layout = LocalClusterLayout(Path(), ["unused"])
+    runner = ChaosRunner(mock.Mock(sender="cli"), layout, ManualClock(), mock.Mock(), mock.Mock())
+    runner.build_schedule, runner.run = mock.AsyncMock(return_value=[]), mock.AsyncMock(side_effect=runs)
+    return virtual_time.run(runner.plan_and_run(ChaosOptions(0, 1.0, None, repeat=len(outcomes)), lambda event: None))
+
+
+@pytest.mark.parametrize(
+    ("outcomes", "index", "summary"),
+    [
+        (["passed", "passed"], 0, "passed in 2 of 2 runs"),
+        (["passed", "passed", "inconclusive"], 2, "inconclusive in 1 of 3 runs"),
+        (["inconclusive", "failed", "failed", "passed"], 1, "failed in 2 of 4 runs"),
+        (["failed", "the cluster is broken", "passed"], 0, "failed in 1 of 1 run"),
+    ],
+)
+def test_the_first_run_with_the_worst_outcome_gives_the_verdict(outcomes, index, summary):
+    run = repeated(outcomes)
+    assert (run.began, run.result.outcome) == (str(index), outcomes[index]) and summary in str(run.result)
+
+
+def test_runs_that_could_not_all_begin_do_not_pass():
+    with pytest.raises(NotSteady, match="the cluster is broken"):
+        repeated(["passed", "the cluster is broken"])
