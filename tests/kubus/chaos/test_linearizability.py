@@ -5,6 +5,7 @@ from collections import Counter
 
 import pytest
 
+from kubus.chaos.history import linearizability
 from kubus.chaos.history.linearizability import SearchLimitError, find_counterexample
 from kubus.chaos.history.operations import Kind, Operation, Status
 from tests.kubus.chaos.histories import cas, correct_register, operation, read, write
@@ -43,6 +44,32 @@ def test_a_valid_history_is_accepted(history):
 )
 def test_the_counterexample_has_only_the_operations_that_contradict_each_other(history):
     assert find_counterexample([read(None, -2, -1), *history, write(7, 10, 11), read(7, 12, 13)]) == history
+
+
+@pytest.mark.parametrize(
+    ("history", "shown"),
+    [
+        (  # of two contradictions, the smaller one
+            [write(1, 0, 1), write(2, 2, 3), read(1, 4, 5), read(9, 6, 7)],
+            [read(9, 6, 7)],
+        ),
+        (  # a running update explains a read, although its outcome was not known yet
+            [cas(None, 1, 0, 9), read(1, 1, 2), read(None, 3, 4)],
+            [cas(None, 1, 0, 9, status=Status.UNKNOWN), read(1, 1, 2), read(None, 3, 4)],
+        ),
+        ([read(9, 0, 4), read(1, 1, 4), cas(None, 1, 4, 9)], [read(9, 0, 4)]),  # even if it has only just begun
+        ([read(1, 0, 1), cas(None, 1, 2, 3)], [read(1, 0, 1)]),  # a later one does not
+        ([cas(5, 1, 0, 9, swapped=False), read(1, 1, 2)], [read(1, 1, 2)]),  # nor does a mismatch
+    ],
+)
+def test_the_counterexample_blames_no_operation_that_has_an_explanation(history, shown):
+    assert find_counterexample(history) == shown
+
+
+def test_a_counterexample_that_is_too_costly_to_shrink_is_shown_whole(monkeypatch):
+    monkeypatch.setattr(linearizability, "MAX_SHRINK_STEPS", 0)
+    history = [cas(None, 1, 0, 1), read(1, 2, 3), read(9, 4, 5)]
+    assert find_counterexample(history) == history
 
 
 def has_valid_order(remaining: list[Operation], value: object = None) -> bool:
@@ -106,6 +133,8 @@ def test_thousands_of_unknown_writes_of_unique_values_need_no_search():
 def test_a_search_that_gives_up_says_so():
     with pytest.raises(SearchLimitError):
         find_counterexample([*(write(number // 2, 0, 1) for number in range(40)), read(99, 2, 3)], max_steps=1000)
+    with pytest.raises(SearchLimitError):
+        find_counterexample([write(1, 2 * number, 2 * number + 1) for number in range(20)], max_steps=10)
 
 
 def test_the_search_does_not_try_every_subset_of_the_unknown_operations():

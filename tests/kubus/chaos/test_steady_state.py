@@ -80,8 +80,7 @@ def test_the_workload_runs_in_a_cluster_and_leaves_nothing(start_cluster):
 
     pods, namespaces = cluster.run(scenario())
     assert (timeline.rollouts, timeline.behind) == (3, "")
-    assert [event.text for event in timeline.events] == [f"rollout {number} started" for number in (1, 2, 3)]
-    assert [pod["metadata"]["annotations"]["rollout"] for pod in pods] == ["3", "3"]
+    assert {pod["metadata"]["annotations"]["rollout"] for pod in pods} == {"3"}
     assert 2 < len(timeline.acknowledged) and set(timeline.acknowledged) <= set(timeline.found)
     assert NAMESPACE not in {each["metadata"]["name"] for each in namespaces}
 
@@ -93,6 +92,15 @@ def test_only_an_answered_creation_is_acknowledged_and_no_name_is_used_twice(per
 
     _, timeline = perform(write, ScriptedApi(POST=[WORKING, LOST, REFUSED, WORKING, EXISTS]))
     assert timeline.acknowledged == ["object-000000", "object-000003"]
+
+
+def test_a_rollout_counts_once_it_is_accepted_and_the_next_follows_after_a_pause(perform):
+    async def roll_out(workload):
+        with contextlib.suppress(TimeoutError):
+            await asyncio.wait_for(workload.run_rollout_loop(), 1.5 * steady_state.ROLLOUT_INTERVAL_S)
+
+    _, timeline = perform(roll_out, ScriptedApi(PATCH=[WORKING]))
+    assert (timeline.rollouts, [event.what for event in timeline.events]) == (2, ["rollout"] * 2)
 
 
 @pytest.mark.parametrize(
