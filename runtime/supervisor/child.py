@@ -65,7 +65,7 @@ class SupervisedChild:
         self.incarnation = incarnation
         self.restarts = 0
         self.has_served = False
-        self.is_healthy = False
+        self.is_healthy = False  # meaningful only while SERVING
         self.started_at = 0.0
         self.reason = ""  # why it is not serving
         self._reason_at_fork = ""  # describes an earlier process, and so does not explain the exit of this one
@@ -187,7 +187,6 @@ class SupervisedChild:
         if self.phase not in ALIVE_PHASES:
             return self._finish_stopping()
         self.phase = ChildPhase.STOPPING
-        self.is_healthy = False
         self.probe_at = None
         self.wake_at = now + self.spec.stop_deadline_s
         return [AnnounceLifecycleChange(self.name, "stopping"), *(self._terminate(now) if self.pid else [])]
@@ -224,7 +223,6 @@ class SupervisedChild:
 
     def _forget_process(self) -> None:
         self.pid = 0
-        self.is_healthy = False
         self.probe_at = None
 
     def _finish_stopping(self) -> list[Action]:
@@ -239,7 +237,7 @@ class SupervisedChild:
         return [AnnounceLifecycleChange(self.name, "stopped")]
 
     def _on_crashed(self, now: float) -> list[Action]:
-        if self.gave_up and self.phase is ChildPhase.SERVING and now - self.served_at >= self.policy.window_s:
+        if self.phase is ChildPhase.SERVING and now - self.served_at >= self.policy.window_s:
             self.gave_up = False
         self.crashes.append(now)
         while self.crashes[0] < now - self.policy.window_s:
@@ -256,7 +254,6 @@ class SupervisedChild:
     def _mark_failed(self, now: float, why: str) -> list[Action]:
         self.phase = ChildPhase.FAILED
         self.gave_up = True
-        self.crashes.clear()
         self.wake_at = now + self.policy.failed_retry_s
         return [AnnounceLifecycleChange(self.name, "failed", f"{why}; next try in {self.policy.failed_retry_s:g} s")]
 

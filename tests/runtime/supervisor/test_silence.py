@@ -4,6 +4,7 @@ import pytest
 
 from kubus.runtime.clock import ManualClock
 from kubus.runtime.supervisor import process
+from kubus.runtime.supervisor.child import is_cpu_starved
 from kubus.runtime.supervisor.process import CpuTime
 from kubus.runtime.supervisor.silence import Silence
 from kubus.runtime.supervisor.spec import RestartPolicy
@@ -38,3 +39,7 @@ def test_a_process_is_hung_after_enough_misses_and_time_unless_starved(
         waited_s[PID] += str(number) in waiting_checks
         silence.record(has_answered=check == "+")
     assert silence.is_hung(after_s, POLICY) is is_hung
+
+
+def test_a_process_is_not_excused_if_its_cpu_time_at_the_first_miss_is_unknown():
+    assert not is_cpu_starved((0.0, None), CpuTime(0.0, 10.0), 10.0, POLICY)

@@ -92,6 +92,11 @@ class Transcript:
         return 0 if child.health == "forking" else self.core.next_timer_at() - at_s
 
 
+def test_nothing_happens_before_the_start():
+    core = SupervisorStateMachine([spec("a")], POLICY)
+    assert (core.handle(TIMER, 1), core.next_timer_at()) == ([], None)
+
+
 def test_a_child_is_probed_quickly_until_it_serves_and_then_periodically_one_probe_at_a_time():
     step = Transcript(spec("a"), serving=0)
     assert step.status() == ("forking", 0, 0, "", "")
@@ -157,6 +162,8 @@ def test_starved_means_waiting_most_of_the_time_since_the_last_answer_and_runnin
     silent = ProbeResult("a", 1, "", "no answer", ran_s and CpuTime(20 + ran_s, 40 + waited_s))
     if is_starved:
         step(18, silent, "", 20)
+        step.skip(18, STOP)
+        step(28, TIMER, "a killed: still running 10 s after SIGTERM | SIGKILL a 11", 38)  # it excuses no slow stop
     else:
         step(18, silent, "a killed: 2 health checks failed: no answer | SIGKILL a 11", 28)
 
@@ -173,6 +180,12 @@ def test_a_crash_is_reported_with_its_cause_and_restarts_only_that_child(event, 
     step = Transcript(spec("a"), spec("b", "a"))
     step(1, event, f"a exited: {reason} | fork a#2 | a starting", 2)
     assert (step.status(), step.status("b")) == (("forking", 0, 1, reason, reason), ("serving", 12, 0, "", ""))
+
+
+def test_the_cause_in_the_log_explains_a_crash_better_than_the_last_check():
+    step = Transcript(spec("a"))
+    step.skip(1, ProbeResult("a", 1, "", "no answer"))
+    step(1, Exited("a", 11, 1, 0, cause="KeyError"), "a exited: exit code 1 (KeyError) | fork a#2 | a starting", 31)
 
 
 def test_a_child_in_backoff_is_neither_probed_nor_started_early():
