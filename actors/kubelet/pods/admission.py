@@ -141,17 +141,14 @@ def _insufficient_resources(pod: Pod, node_info: NodeInfo) -> Iterator[tuple[str
     names = requests.keys() - pods.dra_backed_resources(pod)
     for name in (*(name for name in FIRST_RESOURCES if name in names), *sorted(names.difference(FIRST_RESOURCES))):
         wanted, capacity = requests[name], integer_amount(name, free.get(name, "0"))
-        used = sum(node_info.request_of(other, name) for other in others) if wanted and capacity else 0
+        used = sum(node_info.request_of(other, name) for other in others)
         if wanted and wanted + used > capacity:
             yield name, wanted, used, capacity
 
 
 def resources_to_free(pod: Pod, node_info: NodeInfo) -> dict[str, int]:
     """Return how much of each resource must be freed for the Pod, or {} if freeing resources would not admit it."""
-    found = check_admission(pod, node_info)
-    if found is None or not found.reason.startswith(OUT_OF_RESOURCE_REASON_PREFIX):
-        return {}
-    if check_admission(pod, replace(node_info, allocatable=None)) is not None:
+    if node_info.allocatable is None or check_admission(pod, replace(node_info, allocatable=None)) is not None:
         return {}
     missing = {}
     for name, wanted, used, capacity in _insufficient_resources(pod, node_info):

@@ -325,7 +325,7 @@ def _add_container_removals(runtime: PodRuntime, actions: PodActions) -> PodActi
     starting = {item.name for item in actions.start}
     adopted = {item.adopts for item in actions.start}
     remove = []
-    for name in sorted({item.container.name for item in runtime.containers}):
+    for name in {item.container.name for item in runtime.containers}:
         dead = [item for item in runtime.instances(name) if has_exited(item)]
         remove += [item.container.id for item in dead[EXITED_CONTAINERS_KEPT:]]
         if name in starting:

@@ -152,6 +152,7 @@ def test_a_sysctl_must_be_safe_or_allowed_and_must_not_affect_the_host(name, spe
         ({"cpu": "1"}, [{"cpu": "200m"}] * 4, ("pods", 1, 4, 3), {"pods": 2, "cpu": 800}),
         ({"ephemeral-storage": "1001", "memory": "1001"}, [], ("memory", 1001, 0, 1000), {}),
         ({"a.example/card": "1", "ephemeral-storage": "1001"}, [], ("ephemeral-storage", 1001, 0, 1000), {}),
+        ({GPU: "2", "a.example/card": "1"}, [{"a.example/card": "1"}], ("a.example/card", 1, 1, 0), {}),
         ({GPU: "1"}, [{GPU: "1"}], (GPU, 1, 1, 1), {GPU: 1}),
         ({"hugepages-2Mi": "2Mi"}, [], ("hugepages-2Mi", 2 << 20, 0, 0), {}),
     ],
@@ -168,6 +169,15 @@ def test_freeing_resources_does_not_help_a_pod_with_another_problem():
     info = NodeInfo({"metadata": {"name": "w1"}}, ROOM, [requesting({"cpu": "1"}, "other")])
     assert resources_to_free(requesting({"cpu": "1"}, nodeSelector={"disk": "ssd"}), info) == {}
     assert resources_to_free(requesting({"cpu": "1"}), replace(info, conditions=frozenset({"DiskPressure"}))) == {}
+
+
+def test_nothing_is_freed_on_a_node_whose_resources_are_not_checked():
+    assert resources_to_free(requesting({"cpu": "1"}), NodeInfo()) == {}
+
+
+def test_a_pod_does_not_conflict_with_its_own_host_port():
+    made = pod(container(ports=[{"containerPort": 80, "hostPort": 8080}]))
+    assert rejection_of(made, others=[made]) == ""
 
 
 def test_other_pods_use_what_is_allocated_to_them_and_not_what_they_ask_for():

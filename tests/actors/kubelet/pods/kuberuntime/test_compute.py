@@ -15,6 +15,7 @@ from kubus.actors.kubelet.pods.kuberuntime.compute import (
     compute_pod_actions,
     exit_time_s,
 )
+from kubus.actors.kubelet.pods.kuberuntime.observed import has_exited, has_succeeded, is_running
 from kubus.actors.kubelet.runtime.runtime import RESTART_COUNT
 from tests.actors.kubelet.sample_pods import NOW_S, container, instance, pod, runtime, sandbox
 
@@ -445,6 +446,10 @@ def test_the_restart_count_never_goes_back_and_counts_each_start_once(instances,
     spec = pod(WEB)
     spec["status"]["containerStatuses"] = [{"name": "web", **recorded}]
     assert [start.restart_count for start in decide(spec, runtime(*instances)).start] == [count]
+
+
+def test_a_container_without_an_instance_neither_runs_nor_has_ended() -> None:
+    assert [check(None) for check in (is_running, has_exited, has_succeeded)] == [False] * 3
 
 
 def test_the_newest_sandbox_has_the_highest_attempt_and_then_the_latest_creation() -> None:

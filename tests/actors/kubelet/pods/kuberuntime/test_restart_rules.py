@@ -48,6 +48,8 @@ def test_restart_rules_match_by_exit_code() -> None:
     )
     assert should_restart_after_exit(pod(other), other, 2)
     assert not should_restart_after_exit(pod(other), other, 1)
+    del other["restartPolicyRules"][0]["exitCodes"]["values"]
+    assert should_restart_after_exit(pod(other), other, 1)
 
 
 @pytest.mark.parametrize(
