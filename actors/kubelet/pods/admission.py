@@ -45,7 +45,6 @@ SAFE_SYSCTLS = frozenset(
         "net.ipv4.tcp_wmem",
     }
 )
-OUT_OF_RESOURCE_REASON_PREFIX = "OutOf"  # prefix of rejection reasons such as OutOfcpu
 FIRST_RESOURCES = ("cpu", "memory", "ephemeral-storage")  # Kubernetes checks these first, and reports one shortage
 NODE_AFFINITY, TAINT_TOLERATION = "NodeAffinity", "TaintToleration"  # rejection reasons
 OS_LABEL = "kubernetes.io/os"
@@ -160,7 +159,7 @@ def resources_to_free(pod: Pod, node_info: NodeInfo) -> dict[str, int]:
 
 def _out_of_resource_rejection(name: str, wanted: int, used: int, capacity: int) -> TerminationReason:
     text = f"Node didn't have enough resource: {name}, requested: {wanted}, used: {used}, capacity: {capacity}"
-    return _rejection(f"{OUT_OF_RESOURCE_REASON_PREFIX}{name}", text)
+    return _rejection(f"OutOf{name}", text)
 
 
 def _check_host_ports(pod: Pod, node_info: NodeInfo) -> TerminationReason | None:

@@ -49,7 +49,7 @@ class ScriptedActors:
         if (state := self._now(name)).get("hangs") or "health" in state:
             raise Unavailable("no reply")
         report = msgspec.to_builtins(msgspec.convert(state, WorkReport))
-        return Inspection({WORK_REPORT_KEY: report, "leader": state.get("leader")})
+        return Inspection({WORK_REPORT_KEY: report, "leader": state.get("leader")} if state else {})
 
 
 @pytest.fixture(autouse=True)

@@ -17,8 +17,8 @@ from tests.kubus.chaos.histories import write
 from tests.kubus.chaos.timelines import timeline
 from tests.sim import virtual_time
 
-VALUES, TIMEOUT_S = list(range(VALUE_GAP + 1, VALUE_GAP + 1 + MIN_OPERATIONS)), 6 * SETTLE_TIME_S
-EARLIER, REFUSED = [7, -1, "unrelated"], CallError("refused")  # the data of an earlier run
+VALUES, TIMEOUT_S = [2 * VALUE_GAP + 1 + each for each in range(MIN_OPERATIONS)], 6 * SETTLE_TIME_S
+EARLIER, REFUSED = [7, VALUE_GAP + 7, -1, "unrelated"], CallError("refused")  # the data of an earlier run
 
 
 def now_s() -> float:
@@ -86,7 +86,7 @@ CASES = {
     "a new one counts too": (WHOLE, {1: VALUES[1:]}, ["agree"], TIMEOUT_S),
     "a late write of an earlier run is ignored": (
         WHOLE,
-        {0: [], 1: [*VALUES, 8, FIRST_WRITE_VALUES[0]]},
+        {0: [], 1: [*VALUES, 1, 2 * VALUE_GAP, FIRST_WRITE_VALUES[0]]},
         [],
         SETTLE_TIME_S,
     ),
@@ -105,6 +105,11 @@ def test_the_reads_continue_until_the_data_has_settled_or_the_time_is_over(run_w
 def test_a_replacement_is_read_in_place_of_the_member_that_has_gone(run_workload):
     record, _ = run_workload(WorkloadRunner.read_and_check, a=WHOLE, b={0: [], 1: None}, c={1: VALUES})
     assert (record.members, record.check.anomalies, record.check.doubts) == (("a", "c"), (), ())
+
+
+def test_a_member_that_is_still_starting_is_waited_for_before_the_faults(run_workload):
+    record, _ = run_workload(WorkloadRunner.read_and_check, a={0: REFUSED, 0.2: [], 1: VALUES})
+    assert (record.check.anomalies, record.check.doubts) == ((), ())
 
 
 def test_an_application_that_acknowledges_no_new_write_is_unavailable(run_workload):

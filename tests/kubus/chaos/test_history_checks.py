@@ -153,8 +153,8 @@ def test_a_function_of_the_user(check, expected):
 
 
 def test_a_misspelled_status_is_a_doubt_and_not_an_empty_list():
-    (doubt,) = judge(history_of(None), [lambda history: history.writes("misspelled")]).doubts
-    assert doubt.startswith("the check <lambda> raised ValueError")
+    (doubt,) = judge(history_of(None), [functools.partial(History.writes, status="misspelled")]).doubts
+    assert doubt.startswith("the check partial raised ValueError")
 
 
 def test_an_async_check_is_refused_because_it_would_never_run():

@@ -147,6 +147,7 @@ def test_an_outage_is_the_time_without_an_answer_beyond_the_usual(attempts, held
     [
         ([(9, ""), (0.1, ""), (0.1, "")], False),  # a cold start
         ([(0.1, ""), (9, ""), (9, "")], True),
+        ([(9, ""), (FIRST_SUCCESS_TIMEOUT_S, "")], True),
         ([(9, "refused"), (9, "refused"), *[(0.1, "")] * BASELINE_ATTEMPTS], False),
         ([(FIRST_SUCCESS_TIMEOUT_S - 1, "refused"), (9, "")], True),  # one success suffices when the time is over
     ],

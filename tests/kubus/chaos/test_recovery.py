@@ -24,10 +24,16 @@ POLL_S = 5.0
 def pod(name: str, owner="StatefulSet db", *, ready=True, restarts=0, policy="Always", **labels) -> dict:
     """Return a running Pod, whose label `app` is the first word of its name."""
     metadata = {"name": name, "uid": name, "namespace": "default", "labels": {"app": name.split("-")[0], **labels}}
-    metadata["ownerReferences"] = [dict(zip(("kind", "name"), owner.split(), strict=True), uid=owner)] if owner else []
+    if owner:
+        metadata["ownerReferences"] = [dict(zip(("kind", "name"), owner.split(), strict=True), uid=owner)]
     status = {"phase": "Running", "conditions": [{"type": "Ready", "status": str(ready)}]}
-    status["containerStatuses"] = [{"restartCount": restarts}]
+    if restarts:
+        status["containerStatuses"] = [{"restartCount": restarts}]
     return {"metadata": metadata, "spec": {"restartPolicy": policy}, "status": status}
+
+
+def terminating(made: dict) -> dict:
+    return made | {"metadata": made["metadata"] | {"deletionTimestamp": "2020-01-01T00:00:00Z"}}
 
 
 class ScriptedApi:
@@ -118,6 +124,7 @@ DOWN = "StatefulSet default/db had only 1 of 2 Pods ready"
         ({1: RESTARTED, LIMIT_S + 80 - POLL_S: BOTH}, ""),  # the kubelet's backoff after three restarts
         ({1: RESTARTED, LIMIT_S + 80 + 2 * POLL_S: BOTH}, DOWN),
         ({1: ONE, 30: RESTARTED, LIMIT_S + 2 * POLL_S: BOTH}, DOWN),  # later crashes gain no time
+        ({1: [*ONE, pod("web-0", "", restarts=3)], LIMIT_S + 2 * POLL_S: BOTH}, DOWN),  # nor do those of other Pods
         ({1: Unavailable("no reply"), 30: RESTARTED, LIMIT_S + 2 * POLL_S: BOTH}, ""),
         ({1: Unavailable("no reply")}, "StatefulSet default/db had only 0 of 2 Pods ready"),
     ],
@@ -130,6 +137,21 @@ def test_a_workload_needs_as_many_working_pods_as_before_in_time(script, problem
 def test_a_job_need_not_work_before_the_faults_but_must_afterwards():
     problem = recover({0: [pod("db-0", "Job db", ready=False)]})[1]
     assert problem.startswith("Job default/db had only 0 of 1 Pods ready") and problem.endswith(": db-0 is not ready")
+
+
+def test_the_pods_that_were_ready_or_had_succeeded_are_expected_again():
+    succeeded = pod("db-1", "Job db", ready=False)
+    succeeded["status"]["phase"] = "Succeeded"
+    before = [pod("db-0", "Job db"), succeeded, pod("db-2", "Job db", ready=False), terminating(pod("db-3", "Job db"))]
+    assert recover({0: before, 1: []})[1].startswith("Job default/db had only 0 of 2 Pods ready")
+
+
+def test_a_workload_that_no_fault_strikes_need_not_work():
+    assert recover({0: [*BOTH, pod("web-0", "StatefulSet web", ready=False), pod("web-1", "", ready=False)]})[1] == ""
+
+
+def test_the_time_to_recover_counts_from_the_end_of_the_faults():
+    assert recover({0: ONE, STEADY_TIMEOUT_S: BOTH, STEADY_TIMEOUT_S + 1: ONE, 2 * STEADY_TIMEOUT_S: BOTH})[1] == ""
 
 
 def test_the_faults_wait_for_the_application_and_count_its_pods_only_then():
@@ -156,17 +178,12 @@ def test_a_killed_pod_needs_a_new_pod_that_works(afterwards, is_replaced):
 
 
 def test_only_a_ready_pod_with_an_owner_is_killed_and_its_deletion_is_retried():
-    leaving = pod("db-c")
-    leaving["metadata"]["deletionTimestamp"] = "2020-01-01T00:00:00Z"
-    spared = [pod("db-a", ""), pod("db-b", "Node w1"), leaving, pod("db-d", ready=False)]
+    spared = [pod("db-a", ""), pod("db-b", "Node w1"), terminating(pod("db-c")), pod("db-d", ready=False)]
     api = ScriptedApi({0: [pod("db-z"), *spared, pod("db-y")]})
-    api.delete.side_effect = [
-        Unavailable("no reply"),
-        ApiError(500, "InternalError", ""),
-        ApiError(409, "Conflict", ""),
-    ]
+    busy = ApiError(429, "TooManyRequests", "", {"retryAfterSeconds": 1})
+    api.delete.side_effect = [Unavailable(""), ApiError(500, "InternalError", ""), busy, ApiError(409, "Conflict", "")]
     assert kill(api, PodKillFault("default", "app=db", 3))[0] == ["Pod default/db-z was deleted"]
-    assert api.delete.call_args_list == [mock.call("pods", "db-z", "default", uid="db-z", grace_period_s=0)] * 3
+    assert api.delete.call_args_list == [mock.call("pods", "db-z", "default", uid="db-z", grace_period_s=0)] * 4
     with pytest.raises(NoEffectError, match="no ready Pod could be deleted"):
         kill(ScriptedApi({0: spared}))
     api.delete.side_effect = ApiError(403, "Forbidden", "denied by a policy")

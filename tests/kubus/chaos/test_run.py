@@ -10,9 +10,9 @@ import pytest
 from kubus.actors.kubelet.messages import KillContainers
 from kubus.bus import Unavailable
 from kubus.chaos import schedule
-from kubus.chaos.faults import KillFault, PodFault, PodKillFault, PodSelection
+from kubus.chaos.faults import KillFault, PauseFault, PodFault, PodKillFault, PodSelection
 from kubus.chaos.options import ChaosOptions
-from kubus.chaos.plan import ScheduledFault
+from kubus.chaos.plan import MIN_WORK_TIME_S, ScheduledFault
 from kubus.chaos.processes import NoEffectError
 from kubus.chaos.run import ChaosRunner
 from kubus.chaos.schedule import ScheduleRunner
@@ -28,14 +28,16 @@ KILL, POD_KILL = KillFault("state@m1"), PodKillFault("default", "app=db")
 POD_FAULT = PodFault(PodSelection(("default",)), KillContainers(), for_s=2)
 
 
-def injected(*steps: ScheduledFault, error=None, has_recovered=True) -> Timeline:
+def injected(*steps: ScheduledFault, error=None, has_recovered=True, duration_s=1.0) -> Timeline:
     """Run a schedule. With an error, a fault of an actor is never proved, and a fault of Pods is interrupted."""
     run = timeline(steps=list(steps), events=[])
+    run.duration_s = duration_s
 
     async def inject(fault, report_evidence):
         if error:
             raise error
         report_evidence("it has exited")
+        await asyncio.sleep(fault.for_s)
 
     @contextlib.asynccontextmanager
     async def holding(fault):
@@ -50,6 +52,7 @@ def injected(*steps: ScheduledFault, error=None, has_recovered=True) -> Timeline
             mock.AsyncMock(return_value=has_recovered),
         )
         await ScheduleRunner(*injectors, mock.Mock(), recorder, recovery).run([])
+        run.watched_s = recorder.elapsed_s()
 
     virtual_time.run(scenario())
     return run
@@ -82,6 +85,13 @@ def test_each_fault_is_recorded_at_its_time_or_after_the_last_fault_of_its_targe
 def test_a_fault_that_did_not_work_as_planned_makes_the_run_inconclusive(step, conditions, doubt):
     verdict = evaluate_timeline(injected(step, **conditions))
     assert (verdict.outcome, *verdict.reasons) == (("inconclusive", f"{step.fault}: {doubt}") if doubt else ("passed",))
+
+
+def test_an_application_that_has_only_just_recovered_gets_time_to_work_and_the_run_lasts_its_duration():
+    after = [ScheduledFault(at_s, KILL, after_recovery=True) for at_s in (1, 20)]
+    run = injected(*after, ScheduledFault(0, PauseFault(KILL.actor, 10)), duration_s=60)
+    assert [event.at_s for event in run.events if event.what == "struck"] == [0, 10 + MIN_WORK_TIME_S, 20]
+    assert run.watched_s == 60
 
 
 def test_a_later_kill_does_not_erase_a_pod_that_was_not_replaced(monkeypatch):

@@ -13,7 +13,7 @@ from kubus.chaos.steady_state import NAMESPACE, BackgroundWorkload, NotSteady, n
 from kubus.chaos.timeline import Timeline, TimelineRecorder
 from tests.sim import virtual_time
 
-LOST, REFUSED = Unavailable("no reply"), ApiError(503, "ServiceUnavailable", "it is starting")
+LOST, REFUSED = Unavailable("no reply"), ApiError(403, "Forbidden", "it is denied")
 GONE, EXISTS = ApiError(404, "NotFound", "not found"), ApiError(409, "AlreadyExists", "it exists")
 WORKING, BROKEN = {"problem": ""}, {"problem": "0 of 2 Pods are ready"}
 LEFT = f"namespace {NAMESPACE} was not deleted in time; run `kubectl delete namespace {NAMESPACE}`"
@@ -81,7 +81,7 @@ def test_the_workload_runs_in_a_cluster_and_leaves_nothing(start_cluster):
     pods, namespaces = cluster.run(scenario())
     assert (timeline.rollouts, timeline.behind) == (3, "")
     assert {pod["metadata"]["annotations"]["rollout"] for pod in pods} == {"3"}
-    assert 2 < len(timeline.acknowledged) and set(timeline.acknowledged) <= set(timeline.found)
+    assert len(timeline.acknowledged) > 2 and set(timeline.acknowledged) <= set(timeline.found)
     assert NAMESPACE not in {each["metadata"]["name"] for each in namespaces}
 
 
@@ -161,7 +161,7 @@ def test_a_stale_namespace_is_deleted_if_there_is_one(perform):
     [
         ({"metadata": {}}, "this command did not create it"),
         ({"metadata": {"labels": {"app.kubernetes.io/managed-by": "helm"}}}, "this command did not create it"),
-        (REFUSED, "it is starting"),
+        (REFUSED, "it is denied"),
         (LOST, "the API server is not responding: no reply"),
     ],
 )

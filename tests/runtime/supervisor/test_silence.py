@@ -16,6 +16,7 @@ PID, POLICY = 11, RestartPolicy(health_failures=3, enough_cpu_s=3)
     ("checks", "after_s", "waiting_checks", "is_hung"),
     [
         ("---", 2, "", True),
+        ("-----", 2, "", True),
         ("--", 0, "", False),
         ("---", 2.1, "", False),  # the time counts from the first miss
         ("---+", 0, "", False),

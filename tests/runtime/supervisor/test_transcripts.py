@@ -210,7 +210,7 @@ def test_the_delay_of_a_restart_grows_with_the_crashes_in_the_window(crashes_s, 
     assert list(map(Transcript(spec("a")).crash, crashes_s)) == delays_s
 
 
-@pytest.mark.parametrize(("served_s", "delays_s"), [(60, [0, 0.5]), (59, [45, 45]), (None, [45, 45])])
+@pytest.mark.parametrize(("served_s", "delays_s"), [(60, [0, 0.5]), (100, [0, 0.5]), (59, [45, 45]), (None, [45, 45])])
 def test_a_failed_child_is_forgiven_once_it_has_served_for_a_window(served_s, delays_s):
     step = Transcript(spec("a"))
     step(1, Exited("a", 11, 78, 0, "the log is damaged"), "a failed: the log is damaged; next try in 45 s", 46)
@@ -277,8 +277,8 @@ def test_the_fork_server_has_a_start_deadline_and_its_own_backoff():
         step(at_s + delay_s - 0.1, TIMER, "", at_s + delay_s)
         step(at_s + delay_s, TIMER, "StartForkServer()", at_s + delay_s + timeout_s)
     kill = "KillForkServer(reason='timed out waiting for the fork server to start')"
-    step(166 + timeout_s, TIMER, kill, 166 + 2 * timeout_s)
-    step(167 + timeout_s, READY, SERVER_SERVING, None)
+    step(167 + timeout_s, TIMER, kill, 167 + 2 * timeout_s)  # a timer can be late
+    step(168 + timeout_s, READY, SERVER_SERVING, None)
 
 
 def test_nothing_starts_again_once_the_supervisor_stops():

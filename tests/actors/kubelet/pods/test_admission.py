@@ -107,6 +107,7 @@ def test_the_apparmor_profile_of_any_container_needs_apparmor():
         (pod(tolerations=[{"key": "other", "operator": "Exists"}]), "MemoryPressure", False),
         (pod(tolerations=[{"operator": "Exists"}]), "DiskPressure", False),
         (requesting({"cpu": "1m"}), "DiskPressure MemoryPressure PIDPressure", False),
+        (requesting({"cpu": "1m"}), "PIDPressure", False),
         (pod(priority=2_000_000_000), "DiskPressure", True),
     ],
 )
@@ -143,6 +144,7 @@ def test_a_sysctl_must_be_safe_or_allowed_and_must_not_affect_the_host(name, spe
     ("requests", "others", "shortage", "to_free"),
     [
         ({"cpu": "1", "memory": "1000", GPU: "1"}, [], None, {}),
+        ({"cpu": "100m"}, [{"cpu": "100m"}], None, {}),
         ({"cpu": "400m"}, [{"cpu": "600m"}, {"memory": "1000"}], None, {}),
         ({"cpu": "0"}, [{"cpu": "2"}], None, {}),  # an overcommitted node has room for no request
         ({"cpu": "401m"}, [{"cpu": "500m"}, {"cpu": "100m"}], ("cpu", 401, 600, 1000), {"cpu": 1}),
@@ -159,7 +161,7 @@ def test_a_sysctl_must_be_safe_or_allowed_and_must_not_affect_the_host(name, spe
 )
 def test_requests_must_fit_beside_those_of_the_other_pods(requests, others, shortage, to_free):
     made = requesting(requests)
-    info = {"allocatable": ROOM, "others": [made, *(requesting(each, "other") for each in others)]}
+    info = {"allocatable": ROOM, "others": [made, *map(requesting, others, "azby")]}
     text = "OutOf{0}: Node didn't have enough resource: {0}, requested: {1}, used: {2}, capacity: {3}"
     assert rejection_of(made, **info) == (text.format(*shortage) if shortage else "")
     assert resources_to_free(made, NodeInfo(**info)) == to_free
@@ -169,6 +171,10 @@ def test_freeing_resources_does_not_help_a_pod_with_another_problem():
     info = NodeInfo({"metadata": {"name": "w1"}}, ROOM, [requesting({"cpu": "1"}, "other")])
     assert resources_to_free(requesting({"cpu": "1"}, nodeSelector={"disk": "ssd"}), info) == {}
     assert resources_to_free(requesting({"cpu": "1"}), replace(info, conditions=frozenset({"DiskPressure"}))) == {}
+
+
+def test_a_node_without_allocatable_resources_has_room_for_no_pod():
+    assert rejection_of(pod(), allocatable={}).startswith("OutOfpods: ")
 
 
 def test_nothing_is_freed_on_a_node_whose_resources_are_not_checked():

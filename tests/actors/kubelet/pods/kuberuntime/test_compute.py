@@ -178,6 +178,7 @@ CASES = {
         runtime(sandboxes=ON_HOST),
         "kill-pod sandbox/1 start:web/0",
     ),
+    "also the other way around": (pod(WEB, hostNetwork=True), runtime(), "kill-pod sandbox/1 start:web/0"),
     "a container without a sandbox is killed before another starts": (
         pod(WEB),
         runtime(instance(WEB, "unknown"), sandboxes=()),
@@ -260,7 +261,7 @@ CASES = {
     ),
     "so is a sidecar that is being replaced": (
         pod(WEB, inits=(PROXY,)),
-        runtime(instance(PROXY, hashed="old")),
+        runtime(instance(PROXY, hashed="0")),
         "kill:proxy-0 start:proxy/1",
     ),
     "after initialization nothing waits for a sidecar": (
@@ -285,6 +286,7 @@ CASES = {
         "start:web/0 start:side/0",
     ),
     "a failed init container is tried again": (pod(WEB, inits=(INIT1,)), runtime(exited(INIT1, 1)), "start:init1/1"),
+    "any other status than 0 is a failure": (pod(WEB, inits=(INIT1,)), runtime(exited(INIT1, -1)), "start:init1/1"),
     "a failed init container under Never is the end": (
         pod(WEB, inits=(INIT1,), restartPolicy="Never"),
         runtime(exited(INIT1, 1)),
@@ -404,7 +406,10 @@ def test_the_backoff_counts_from_the_exit_and_delays_only_its_container(web, exp
 def test_the_next_sync_is_due_when_the_first_backoff_ends() -> None:
     spec, crashed = pod(WEB, SIDE, container("new")), runtime(exited(WEB, ago_s=1), exited(SIDE, ago_s=4))
     actions = decide(spec, crashed, backoff=retried(spec, "web", "side", "new"))
-    assert (summary(actions), actions.wait_until_s) == ("start:new/0 hold:web@+9 hold:side@+6", NOW_S + 6)
+    assert actions == PodActions(
+        start=(StartContainerAction("new", 0),), back_off={"web": NOW_S + 9, "side": NOW_S + 6}
+    )
+    assert actions.wait_until_s == NOW_S + 6
     assert decide(spec, crashed).wait_until_s is None
     assert [exit_time_s(each, NOW_S) for each in (exited(WEB, ago_s=4), instance(WEB))] == [NOW_S - 4, NOW_S]
 

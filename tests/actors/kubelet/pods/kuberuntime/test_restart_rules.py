@@ -27,6 +27,7 @@ RULES = [{"action": "Restart", "exitCodes": {"operator": "In", "values": [42]}}]
         ("Always", None, 0, True),
         ("OnFailure", None, 0, False),
         ("OnFailure", None, 1, True),
+        ("OnFailure", None, -1, True),
         ("Never", None, 1, False),
         ("Never", "Always", 0, True),
         ("Always", "Never", 1, False),
