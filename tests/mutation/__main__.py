@@ -32,7 +32,7 @@ def parse_arguments() -> argparse.Namespace:
     )
     parser.add_argument("--tests", nargs="+", metavar="PATH", help="the tests to run, instead of the subjects' own")
     parser.add_argument("--tier", default="fast", help="the tiers of these tests (default: fast)")
-    parser.add_argument("--max-test-seconds", type=float, default=math.inf, help="try no mutant with a slower test")
+    parser.add_argument("--max-test-seconds", type=float, default=math.inf, help="leave out tests with more CPU time")
     parser.add_argument("--sample", type=int, metavar="N", help="try only this many mutants, chosen by --seed")
     parser.add_argument("--seed", type=int, default=0)
     parser.add_argument("--jobs", type=int, default=os.cpu_count(), help="mutants at once (default: one per core)")

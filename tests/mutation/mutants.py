@@ -23,7 +23,6 @@ OTHER_OPERATOR = {
 OTHER_FUNCTION = {"min": "max", "max": "min", "any": "all", "all": "any", "sorted": "list", "reversed": "iter"}
 LOG_METHODS = {"debug", "info", "warning", "error", "exception"}
 FUNCTIONS = (ast.FunctionDef, ast.AsyncFunctionDef)
-SHOWN_LENGTH = 110  # of each side of a change
 
 
 @dataclass(frozen=True)
@@ -37,7 +36,7 @@ class Mutant:
     def __str__(self) -> str:
         before, after = (ast.unparse(each).partition("\n")[0] for each in (self.original, self.replacement))
         after = "(deleted)" if isinstance(self.replacement, ast.If) else after
-        return f"{self.file}:{self.original.lineno}: {before[:SHOWN_LENGTH]}  ->  {after[:SHOWN_LENGTH]}"
+        return f"{self.file}:{self.original.lineno}: {before}  ->  {after}"
 
     def plant(self) -> None:
         """Change the syntax tree from which the mutant was generated."""

@@ -45,6 +45,7 @@ class Baseline:
     """What a test does without a mutant."""
 
     seconds: float
+    cpu_s: float
     lines: dict[Path, set[int]]
 
 
@@ -170,7 +171,7 @@ class Runner:
         tests = [
             index
             for index, baseline in enumerate(self._baselines)
-            if mutant.statement.lineno in baseline.lines[mutant.file] and baseline.seconds <= self._max_test_s
+            if mutant.statement.lineno in baseline.lines[mutant.file] and baseline.cpu_s <= self._max_test_s
         ]
         return sorted(tests, key=lambda test: (not self._noticed[mutant.function, test], self._baselines[test].seconds))
 
@@ -211,12 +212,12 @@ class Runner:
             module.instrument()
         baselines = []
         for test, following in zip(self._tests, [*self._tests[1:], None], strict=True):
-            began_s = time.monotonic()
+            began_s, began_cpu_s = time.monotonic(), time.process_time()
             if failures := [each for each in runtestprotocol(test, log=False, nextitem=following) if each.failed]:
                 self._print(f"{test.nodeid}\n{failures[0].longreprtext}")
                 return False
             lines = {file: module.take_reached_lines() for file, module in self._modules.items()}
-            baselines.append(Baseline(time.monotonic() - began_s, lines))
+            baselines.append(Baseline(time.monotonic() - began_s, time.process_time() - began_cpu_s, lines))
         (directory / BASELINE_FILE).write_bytes(pickle.dumps(baselines))
         return True
 

@@ -8,12 +8,25 @@ class Subject(NamedTuple):
     tests: str
 
 
+def in_directory(directory: str, modules: str) -> str:
+    return "".join(f"{directory}/{module}.py " for module in modules.split())
+
+
 SUBJECTS = {
     "raft": Subject("actors/state/raft", "tests/actors/state/raft"),
     "log": Subject("actors/state/wal actors/state/committer.py", "tests/actors/state"),
     "store": Subject("actors/state/mvcc actors/state/state_machine actors/state/core.py", "tests/actors/state"),
     "bus": Subject("bus", "tests/bus"),
-    "supervisor": Subject("runtime/supervisor/core.py runtime/supervisor/child.py", "tests/runtime"),
-    "kubelet": Subject("actors/kubelet/pods/kuberuntime/compute.py", "tests/actors/kubelet/pods"),
-    "chaos": Subject("kubus/chaos/history kubus/chaos/verdict.py kubus/chaos/steady_state.py", "tests/kubus/chaos"),
+    "supervisor": Subject(in_directory("runtime/supervisor", "core child silence"), "tests/runtime/supervisor"),
+    "kubelet": Subject(
+        in_directory("actors/kubelet/pods", "admission")
+        + in_directory("actors/kubelet/pods/kuberuntime", "compute backoff restart_rules observed"),
+        "tests/actors/kubelet/pods/kuberuntime tests/actors/kubelet/pods/test_admission.py",
+    ),
+    "chaos": Subject(
+        in_directory("kubus/chaos/history", "checks linearizability operations")
+        + in_directory("kubus/chaos", "verdict observations steady_state custom_actors")
+        + in_directory("kubus", "verdict"),
+        "tests/kubus/chaos tests/kubus/test_verdict.py",
+    ),
 }
