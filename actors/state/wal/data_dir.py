@@ -142,8 +142,8 @@ class Storage:
                 self.disk.rename(snapshot.INCOMING_FILE_NAME, snapshot.file_name_for_index(index))
             self.disk.sync_directory()
         self.snapshot_index, self.snapshot_bytes = index, size_bytes
-        self.log.restart_after(index)
         with self._removing:
+            self.log.restart_after(index)
             snapshot.remove_older_snapshots(self.disk, index)
 
     def save_snapshot(self, taken: StateSnapshot, throttle: ThrottleCallback = lambda: None) -> int:

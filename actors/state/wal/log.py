@@ -9,7 +9,8 @@ and makes syncs cheap.
 content is unknown, so the actor must exit and recover.
 
 `open` truncates an interrupted last write and reports it. It raises `UnusableDataError` for gaps and for damage before
-valid frames. Opening is idempotent, even after a crash during `open`.
+valid frames. Opening is idempotent, even after a crash during `open`. It also syncs what it finds: a killed process
+leaves its unsynced writes readable, and the member is about to acknowledge them.
 """
 
 from collections.abc import Iterator
@@ -43,6 +44,7 @@ class LogBatch(Record, frozen=True, array_like=True, gc=False):
 
     entries: list[Entry]
     hard: HardState | None = None
+    discards_earlier: bool = False  # only in a segment's first batch; releases up to 0.8.0 ignore it
 
 
 _encoder = msgspec.msgpack.Encoder()
@@ -58,6 +60,7 @@ class LogSegment:
     end: int  # offset after the last frame
     next_sequence: int
     last_index: int = 0
+    discards_earlier: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,6 +81,7 @@ class WriteAheadLog:
         self._segments = segments
         self._reserved_bytes = 0
         self._is_tail_dirty = False  # a partial write has not been truncated yet
+        self._is_sealed = False  # an unfinished next segment has taken the last segment's next sequence number
         self.last_index = next((segment.last_index for segment in reversed(segments) if segment.last_index), 0)
         self._hard: HardState | None = None  # the last that was written
         self.cut: TruncatedWrite | None = None
@@ -149,13 +153,15 @@ class WriteAheadLog:
         self.last_index = max(self.last_index, index)
 
     def restart_after(self, index: int) -> None:
-        """Discard the log and continue after `index`, which a snapshot covers. On NoSpaceError, the old log remains."""
+        """Discard the log and continue after `index`, which a snapshot covers. Repeat the call after NoSpaceError.
+
+        The new segment discards all others at once. After a crash between their removals, the remaining ones would
+        look like a gap, or like entries that follow the snapshot.
+        """
         with translate_disk_full_error():
-            self._begin_segment(MIN_FREE_SPACE_BYTES)
-        self.last_index = index
-        while len(self._segments) > 1:
-            self._disk.remove(self._segments.pop(0).name)
-        self._disk.sync_directory()
+            self._segments = [self._begin_segment(MIN_FREE_SPACE_BYTES, discards_earlier=True)]
+            self.last_index = index
+            self._remove_discarded_segments()
 
     def close(self) -> None:
         if self._file is not None:
@@ -168,7 +174,7 @@ class WriteAheadLog:
         self._truncate_failed_write()
         segment = self._segments[-1]
         frame = frames.pack_frame(segment.head.salt, segment.next_sequence, payload)
-        if segment.end + len(frame) > self._reserved_bytes:
+        if self._is_sealed or segment.end + len(frame) > self._reserved_bytes:
             segment = self._begin_segment(len(frame))
             frame = frames.pack_frame(segment.head.salt, segment.next_sequence, payload)
         assert self._file is not None, "the log is closed"
@@ -194,14 +200,20 @@ class WriteAheadLog:
             if not is_disk_full_error(error):
                 raise
 
-    def _begin_segment(self, room_bytes: int) -> LogSegment:
+    def _remove_discarded_segments(self) -> None:
+        for name in self._disk.names():
+            if name.endswith(SUFFIX) and name < self._segments[0].name:
+                self._disk.remove(name)
+        self._disk.sync_directory()
+
+    def _begin_segment(self, room_bytes: int, *, discards_earlier: bool = False) -> LogSegment:
         """Create the next segment and switch writes to it. The file is allocated and synced before it is renamed."""
         sequence = self._segments[-1].next_sequence if self._segments else 1
         head = frames.FileHeader(MAGIC, environment.random().getrandbits(32), sequence)
         segment = LogSegment(f"{sequence:016x}{SUFFIX}", head, frames.HEADER_BYTES, sequence)
         start = head.pack()
-        if self._hard is not None:
-            start += frames.pack_frame(head.salt, sequence, _encoder.encode(LogBatch([], self._hard)))
+        if self._hard is not None or discards_earlier:
+            start += frames.pack_frame(head.salt, sequence, _encoder.encode(LogBatch([], self._hard, discards_earlier)))
             segment.end, segment.next_sequence = len(start), sequence + 1
         size_bytes = max(self._segment_bytes, segment.end + room_bytes)
         file = self._disk.create(TEMP_FILE_NAME)
@@ -210,6 +222,7 @@ class WriteAheadLog:
             file.write_at(0, start)
             file.sync()
             self._disk.rename(TEMP_FILE_NAME, segment.name)
+            self._is_sealed = True
             self._disk.sync_directory()
         except OSError as error:
             file.close()
@@ -217,7 +230,7 @@ class WriteAheadLog:
                 self._disk.remove(TEMP_FILE_NAME)  # a partial allocation would hold the disk's last free blocks
             raise
         self.close()
-        self._file, self._reserved_bytes = file, size_bytes
+        self._file, self._reserved_bytes, self._is_sealed = file, size_bytes, False
         if self._segments and self._segments[-1].name == segment.name:
             self._segments.pop()  # the new file replaced an empty segment that was too small
         self._segments.append(segment)
@@ -232,6 +245,7 @@ class WriteAheadLog:
         log = cls(disk, segment_bytes, segments)
         if segments:
             log._reopen_last_segment()
+            log._remove_discarded_segments()
         else:
             log._begin_segment(0)
         return log
@@ -249,7 +263,6 @@ class WriteAheadLog:
         if found.damaged_bytes:
             self.cut = TruncatedWrite(self._disk.describe(last.name), found.end, found.damaged_bytes)
             self._file.truncate(found.end)
-            self._file.sync()
         self._reserved_bytes = max(self._segment_bytes, self._disk.size_bytes(last.name))
         try:
             self._file.reserve(self._reserved_bytes)
@@ -257,6 +270,8 @@ class WriteAheadLog:
             if not is_disk_full_error(error):
                 raise
             self._reserved_bytes = found.end  # reads still work; the first write retries the allocation
+        self._file.sync()
+        self._disk.sync_directory()
 
 
 def _decode_batch(disk: Disk, name: str, payload: bytes) -> LogBatch:
@@ -267,9 +282,10 @@ def _decode_batch(disk: Disk, name: str, payload: bytes) -> LogBatch:
 
 
 def _read_segments(disk: Disk) -> list[LogSegment]:
-    """Return all log segments in order. Raises UnusableDataError if one is damaged or missing."""
+    """Return the log's segments in order, without discarded ones. Raises UnusableDataError for damage or a gap."""
     names = [name for name in disk.names() if name.endswith(SUFFIX)]
     segments = [_read_segment(disk, name, names[position + 1 :]) for position, name in enumerate(names)]
+    del segments[: max((at for at, segment in enumerate(segments) if segment.discards_earlier), default=0)]
     for before, after in zip(segments, segments[1:], strict=False):
         if after.head.first_sequence != before.next_sequence:
             what = (
@@ -302,6 +318,7 @@ def _read_segment(disk: Disk, name: str, later: list[str]) -> LogSegment:
         what = f"the log is damaged (the data after the damage, from {behind} on, is valid)"
         raise DamagedLogError(file, what, found.end, later)
     segment = LogSegment(name, head, found.end, head.first_sequence + len(found.frames))
+    segment.discards_earlier = bool(found.frames) and _decode_batch(disk, name, found.frames[0]).discards_earlier
     for payload in reversed(found.frames):
         if entries := _decode_batch(disk, name, payload).entries:
             segment.last_index = entries[-1].index
