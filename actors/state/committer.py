@@ -351,6 +351,7 @@ class Committer:
             return
         try:
             self._process_ready_batches()
+            self._wake_waiters()
             self._start_pending_write()
         except Exception as error:  # noqa: BLE001 - it ends the process, which a callback's exception would not
             self._on_fatal_error(error)
@@ -376,6 +377,8 @@ class Committer:
         else:
             self.schedule_processing()
         self._handle_leader_change()
+
+    def _wake_waiters(self) -> None:
         for condition, future in self._waiters:
             if not future.done() and condition():
                 future.set_result(None)
@@ -473,7 +476,7 @@ class Committer:
     def _on_no_space(self, ready: Ready, reason: str) -> None:
         self.alarm = reason
         self._log.error("the disk is full; rejecting writes", reason=reason, refused=len(self._proposals))
-        if self.core.node.is_single_member and ready.snapshot is None:
+        if self.core.may_discard_unpersisted:
             self.core.discard_unpersisted(ready)
             self._proposals.fail_all(lambda: errors.no_space(reason))
         else:

@@ -123,6 +123,18 @@ class MemberCore:
         """Record that Raft's new entries and state are on disk, and return the messages that can now be sent."""
         return self.node.mark_persisted(ready)
 
+    @property
+    def may_discard_unpersisted(self) -> bool:
+        """Whether no other member can have this member's unpersisted entries.
+
+        The membership that leaves it alone must be stored. Discarding that would bring back the former peers, which
+        may hold other entries with the indexes and the term that this member would then use again.
+        """
+        node = self.node
+        return (
+            node.is_single_member and node.history.newest_index <= node.log.stable and not self.is_installing_snapshot
+        )
+
     def discard_unpersisted(self, ready: Ready) -> None:
         """Discard the log entries that a single-member group could not write because its disk is full."""
         self.node.discard_unpersisted(ready)

@@ -176,6 +176,8 @@ class SnapshotManager:
     async def _write_snapshot(self) -> None:
         storage = self._committer.storage
         await self._free_compacted_history()
+        if self._committer.core.is_installing_snapshot:
+            return  # the leader's snapshot is about to replace the state and all files
         begin_s = self._clock.monotonic()
         taken = self._committer.core.capture_snapshot(storage.group.cluster_id)
         blocked_s = self._clock.monotonic() - begin_s

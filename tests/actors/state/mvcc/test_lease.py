@@ -2,7 +2,7 @@
 
 import pytest
 
-from kubus.actors.state.messages import Put, Txn
+from kubus.actors.state.messages import DeleteRange, Put, Txn
 from kubus.actors.state.mvcc.lease import LeaseExpiryTracker, check_ttl
 from kubus.actors.state.state_machine.commands import GrantCommand, RevokeCommand, TxnCommand
 from kubus.actors.state.state_machine.machine import StateMachine
@@ -104,3 +104,50 @@ def test_many_renewals_do_not_pile_up():
     for now_s in range(10_000):
         lessor.renew(1, 10, now_s=float(now_s))
     assert len(lessor._heap) < 100
+
+
+def test_the_table_lists_its_leases_and_keeps_the_keys_of_each():
+    machine = StateMachine()
+    for command in (GrantCommand(8, 80), GrantCommand(7, 70), *(put(key, 7) for key in (b"a", b"b", b"c", b"c"))):
+        apply(machine, command)
+    apply(machine, TxnCommand(Txn([], [DeleteRange(b"a")])))
+    leases = machine.store.leases
+    assert (len(leases), leases.ids(), dict(leases.items())) == (2, [7, 8], {7: 70, 8: 80})
+    assert (leases.keys(7), leases.keys(8)) == ([b"b", b"c"], [])
+
+
+def test_the_shortest_and_the_longest_time_to_live_are_allowed():
+    assert (check_ttl(1), check_ttl(9_000_000_000)) == (None, None)
+
+
+def test_leases_expire_in_order_after_a_restart_and_after_many_renewals():
+    lessor = LeaseExpiryTracker()
+    lessor.renew(9, 1, now_s=0.0)
+    lessor.renew_all([(1, 30), (2, 20), (3, 10)], now_s=100.0)
+    assert lessor.sort_by_expiry([9, 1, 2, 3]) == [3, 2, 1, 9]
+    assert (lessor.pop_expired(109.0), lessor.pop_expired(110.0)) == ([], [3])
+    for _ in range(200):
+        lessor.renew(4, 50, now_s=110.0)
+    assert [lessor.pop_expired(now_s) for now_s in (119.0, 120.0, 200.0)] == [[], [2], [1, 4]]
+    assert lessor.remaining_s(1, 200.0) == 0
+
+
+@pytest.mark.parametrize(
+    "reset", [lambda lessor: lessor.forget(1), lambda lessor: lessor.renew_all([(1, 10)], 10.0)], ids=["revoked", "new"]
+)
+def test_a_revocation_does_not_affect_a_later_lease_or_term(reset):
+    lessor = LeaseExpiryTracker()
+    lessor.renew(1, 10, now_s=0.0)
+    assert lessor.pop_expired(10.0) == [1]
+    reset(lessor)
+    lessor.renew(1, 10, now_s=11.0)
+    lessor.retry_revocation(1, now_s=12.0)
+    assert (lessor.pop_expired(20.0), lessor.pop_expired(21.0)) == ([], [1])
+
+
+def test_a_revoked_lease_does_not_expire():
+    lessor = LeaseExpiryTracker()
+    lessor.renew(1, 10, now_s=0.0)
+    lessor.forget(1)
+    lessor.forget(2)
+    assert lessor.pop_expired(99.0) == []
