@@ -125,7 +125,7 @@ class Committer:
         self._fail = fail
         self._log = log
         self._proposals = PendingProposals()
-        self._lead = False, core.node.term
+        self._led_term = 0  # the term in which this member leads, or 0
         self._leader = ""
         self._iteration_is_due = False
         self._proposed = 0  # since the last iteration
@@ -324,7 +324,7 @@ class Committer:
 
     async def _transfer_leadership(self) -> None:
         core = self.core
-        if not core.is_leader or not (successors := core.node.leadership_candidates()):
+        if not (successors := core.node.leadership_candidates()):
             return
         core.node.transfer_leadership(successors[0])
         await self.wait_until(lambda: not core.is_leader, LEADERSHIP_TRANSFER_TIMEOUT_S)
@@ -336,7 +336,7 @@ class Committer:
         until it has stored their writes itself.
         """
         node = self.core.node
-        if not (self._writer.is_hung and self.core.is_leader) or node.leading.transferee:
+        if not self._writer.is_hung or node.leading.transferee:
             return
         if successors := node.leadership_candidates():
             self._log.warning("a disk write is hanging; transferring leadership", to=successors[0])
@@ -452,18 +452,17 @@ class Committer:
     def _handle_leader_change(self) -> None:
         """Log a change of leader, and notify listeners if this member gained or lost leadership."""
         node = self.core.node
-        lead = self.core.is_leader, node.term
         if node.leader != self._leader:
             self._leader = node.leader
             self._log.info("leader", leader=node.leader, term=node.term)
-        if lead == self._lead or not (lead[0] or self._lead[0]):
-            self._lead = lead
+        led_term = node.term if self.core.is_leader else 0
+        if led_term == self._led_term:
             return
-        if self._lead[0]:
+        if self._led_term:
             self._fail_pending_proposals()
-        self._lead = lead
+        self._led_term = led_term
         for listener in self.leadership_listeners:
-            listener(lead[0])
+            listener(self.core.is_leader)
 
     def _fail_pending_proposals(self) -> None:
         self.core.drop_pending_commands()
@@ -488,7 +487,7 @@ class Committer:
     def _clear_space_alarm(self) -> None:
         self.alarm = None
         self._log.info("disk space is available again; accepting writes")
-        if self.core.node.is_single_member and not self.core.is_leader:
+        if self.core.node.is_single_member:
             self.core.node.campaign()
         self.schedule_processing()
 

@@ -180,8 +180,6 @@ class MemberCore:
 
     def _trim_log(self) -> None:
         """Drop old applied entries from memory. A follower that still needs them gets a snapshot."""
-        if self._kept_bytes <= MIN_TRIM_BYTES:
-            return
         keep_bytes = 0 if self.node.is_single_member else RETAINED_LOG_BYTES
         if self._kept_bytes <= keep_bytes + MIN_TRIM_BYTES:
             return

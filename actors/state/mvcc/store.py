@@ -168,7 +168,7 @@ class Store:
             return found, len(found)
         if self.history.count_since(wanted.revision + 1) > len(self._keys):
             found = self._scan_at_past_revision(wanted, bounds, 0)
-            return ([] if wanted.count_only else found[: wanted.limit]), len(found)
+            return found[: wanted.limit], len(found)
         count = self._count_at_past_revision(bounds, wanted.revision)
         return ([] if wanted.count_only else self._scan_at_past_revision(wanted, bounds, wanted.limit)), count
 

@@ -57,7 +57,7 @@ class Watcher:
         return WatchBatch(self._hub.store.revision, [])
 
     def push(self, revision: int, events: list[Event], size_bytes: int) -> None:
-        """Queue the watch events of one revision for delivery to this watcher."""
+        """Queue the watch events of one revision for delivery to this watcher, which takes over the list."""
         if revision < self.start_revision or self._reread_from is not None:
             return
         if self._queue and (
@@ -88,8 +88,6 @@ class Watcher:
 
     def _take_from_queue(self) -> WatchBatch:
         revision, events, size_bytes = self._queue.popleft()
-        if self._queue:
-            events = list(events)
         while self._queue and len(events) < MAX_BATCH_EVENTS and size_bytes + self._queue[0][2] <= MAX_BATCH_BYTES:
             revision, more, more_bytes = self._queue.popleft()
             events += more

@@ -66,7 +66,7 @@ CONNECT_TIMEOUT_S = 2.0
 FETCH_RETRY_DELAY_S = 1.0  # backoff after a failed fetch; the leader offers more often
 INSTALL_TIMEOUT_S = 60.0  # timeout for a follower to install a snapshot, after which the leader retries
 FETCH_START_TIMEOUT_S = 3.0  # timeout for a follower to start fetching an offered snapshot
-CATCH_UP_TIMEOUT_S = 10.0  # timeout for the log to be stored and applied before defragmentation
+CATCH_UP_TIMEOUT_S = 10.0  # timeout for the stored log to be applied before defragmentation
 THRESHOLD_JITTER_DIVISOR = 2  # the members' snapshot thresholds differ by less than the threshold divided by this
 
 
@@ -146,11 +146,8 @@ class SnapshotManager:
         storage, machine = committer.storage, committer.core.machine
         if (current := committer.read_barrier()) is not None:
             await current
-        applied = machine.applied
-        if not await committer.wait_until(lambda: storage.log.last_index >= applied, CATCH_UP_TIMEOUT_S):
-            raise Unavailable("cannot defragment: this member's log is not up to date")
         try:
-            sealed = max(applied, await self._disk.submit(storage.log.rotate_segment))
+            sealed = await self._disk.submit(storage.log.rotate_segment)
         except NoSpaceError as error:
             raise errors.no_space(str(error)) from error
         if not await committer.wait_until(lambda: machine.applied >= sealed, CATCH_UP_TIMEOUT_S):

@@ -106,7 +106,7 @@ class Storage:
         self.log.skip_to_index(self.snapshot_index)
         hard = replay.hard
         entries = replay.entries()
-        if hard == EMPTY_HARD_STATE and entries.last_index:  # a log of format 1, whose only member never voted
+        if hard == EMPTY_HARD_STATE:  # a new log, or one of format 1, whose only member never voted
             hard = HardState(entries.last_term, "", entries.commit)
         return RecoveredState(
             replay.machine,

@@ -33,9 +33,10 @@ class RecordingDisk:
     def crash_states(self):
         """Return the files after a crash that keeps or loses the unsynced data, new names and removals separately."""
         only_removals = {name: inode for name, inode in self._synced_inodes.items() if name in self._inodes}
+        only_one_name = [self._synced_inodes | {name: inode} for name, inode in self._inodes.items()]
         return {
             frozenset((name, getattr(inode, content)) for name, inode in inodes.items())
-            for inodes in (self._inodes, self._synced_inodes, only_removals)
+            for inodes in (self._inodes, self._synced_inodes, only_removals, *only_one_name)
             for content in ("written", "synced")
         }
 

@@ -6,8 +6,8 @@ import functools
 import random
 from types import SimpleNamespace
 
-import structlog
 from prometheus_client import CollectorRegistry
+from structlog.testing import CapturingLogger
 
 from kubus.actors.state import errors
 from kubus.actors.state.committer import Committer
@@ -139,6 +139,7 @@ class Member:
         self.node = Node("a", state.members, state.entries, state.hard, randomness=random.Random(0))
         self.core, self.store = MemberCore(state.machine, self.node), state.machine.store
         self.peers, self.metrics, self.failures = Peers(group.cluster_id), CollectorRegistry(), []
+        self.log = CapturingLogger()
         self.committer = Committer(
             self.core,
             self.storage,
@@ -147,7 +148,7 @@ class Member:
             snapshot_every_bytes=snapshot_every_bytes,
             spawn=self.spawn,
             fail=self.failures.append,
-            log=structlog.wrap_logger(structlog.ReturnLogger(), processors=[]),
+            log=self.log,
             clock=virtual_time.VirtualClock(asyncio.get_running_loop()),
             metrics=self.metrics,
         )

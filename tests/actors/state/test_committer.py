@@ -2,6 +2,7 @@
 
 import asyncio
 import errno
+import weakref
 
 import pytest
 
@@ -165,6 +166,16 @@ async def test_a_response_that_promises_nothing_new_needs_no_write():
     for _ in range(2):  # the commit index changes only the first time
         await member.receive("b", AppendEntries(1, 0, 0, entries(1, 1), 1))
         assert (member.peers.take(), member.keys()) == ([("b", AppendEntriesResponse(1, 1))], [b"1"])
+    member.disk.calls.clear()
+    await member.disk_thread.release()
+    assert member.disk.calls == []
+
+
+@in_virtual_time
+async def test_a_follower_logs_a_new_leader_once_and_ordinary_writes_not_at_all():
+    member = await Member("abc").follow()
+    await member.receive("b", AppendEntries(1, 0, 0, entries(1, 1), 1))
+    assert len(member.log.calls) == 1
 
 
 @in_virtual_time
@@ -187,7 +198,7 @@ async def test_a_deposed_leader_reports_unknown_outcomes_and_notifies_listeners_
 
 @in_virtual_time
 async def test_a_write_that_is_proposed_at_the_moment_of_the_election_is_not_failed():
-    member = Member()
+    member = Member(disk=(await Member().lead()).disk)
     member.node.campaign()
     assert await member.put(b"k") == 2
 
@@ -207,19 +218,25 @@ async def test_a_single_member_leads_at_once_and_no_other_member_campaigns_early
 async def test_waiting_for_a_condition_ends_with_the_progress_that_fulfils_it_or_at_its_limit():
     member = await Member().lead()
     assert await member.committer.wait_until(lambda: True, 1.0) is True
-    checks = []
-    waits = [
-        member.spawn(member.committer.wait_until(condition, 5.0))
-        for condition in (member.keys, lambda: checks.append(1))
-    ]
+    conditions = [member.keys, lambda: False]
+    waits = [member.spawn(member.committer.wait_until(condition, 5.0)) for condition in conditions]
     await asyncio.sleep(4.9)
     assert list(map(outcome_of, waits)) == ["pending", "pending"]
     await member.put(b"k")
     await asyncio.sleep(0.2)
     assert list(map(outcome_of, waits)) == [True, False]
-    checks.clear()
-    await member.put(b"k")
-    assert (checks, member.failures) == ([], [])
+    condition = weakref.ref(conditions.pop(0))
+    assert condition() is None, "a finished wait is not kept"
+
+
+@in_virtual_time
+async def test_further_progress_before_a_waiter_resumes_is_harmless():
+    member = await Member().lead()
+    waiting = member.spawn(member.committer.wait_until(lambda: True, 1.0))
+    await asyncio.sleep(0)
+    for _ in range(2):
+        member.committer.campaign_if_single_member()
+    assert (await waiting, member.failures) == (True, [])
 
 
 # Full disks
@@ -256,7 +273,6 @@ async def test_a_single_member_that_starts_on_a_full_disk_stores_its_term_when_t
     member.disk.repair()
     await asyncio.sleep(DISK_SPACE_POLL_S)
     assert member.after_power_loss().hard.term == 1
-    member.disk.calls.clear()
     count = member.disk_thread.call_count
     await asyncio.sleep(3 * DISK_SPACE_POLL_S)
     assert member.disk_thread.call_count == count, "without an alarm, nothing is checked"
@@ -352,6 +368,26 @@ async def test_a_leader_hands_over_only_while_its_disk_hangs():
     assert member.peers.take(TimeoutNow) == [], "a transfer in progress is not begun again"
 
 
+@in_virtual_time
+async def test_a_single_member_ticks_rarely_and_waits_for_a_hung_disk():
+    member, ticks = await Member().lead(), []
+    member.core.tick = lambda: ticks.append(1)
+    member.spawn(member.committer.run())
+    member.disk_thread.hold()
+    write = member.put(b"k")
+    await asyncio.sleep(2 * HUNG_WRITE_THRESHOLD_S)
+    await member.disk_thread.release()
+    assert outcome_of(write) == 2 and 0 < len(ticks) < HUNG_WRITE_THRESHOLD_S / TICK_S
+
+
+@in_virtual_time
+async def test_a_follower_does_not_acknowledge_a_write_that_its_disk_has_failed():
+    member = await Member("abc").follow()
+    member.disk.fail(["sync"], errno.EIO)
+    await member.receive("b", AppendEntries(1, 0, 0, entries(1, 1), 1))
+    assert (member.peers.take(), member.keys(), list(map(type, member.failures))) == ([], [], [OSError])
+
+
 @pytest.mark.parametrize("fault", ["disk", "listener", "before_persist"])
 @in_virtual_time
 async def test_an_unexpected_error_stops_the_member_without_a_response(fault):
@@ -394,12 +430,11 @@ async def test_closing_refuses_new_writes_and_waits_for_the_pending_ones(fault, 
     member = await Member("a").lead()
     running = member.spawn(member.committer.run())
     member.disk_thread.hold()
-    member.put(b"first").cancel() if fault else None
     write = member.put(b"k")
     closing = member.spawn(member.committer.close())
     await settle()
     assert (refusal_of_put(member), closing.done()) == ("unavailable", False)
-    member.disk.fail(code=fault) if fault else None
+    member.disk.fail(["write"] if fault else [], fault)
     await member.disk_thread.release()
     assert (outcome_of(write), closing.done(), member.disk.is_closed) == (outcome, True, True)
     assert member.disk_thread.has_ended

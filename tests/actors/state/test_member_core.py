@@ -107,6 +107,22 @@ def test_a_snapshot_has_the_term_and_members_of_the_last_applied_entry():
     assert (head.applied, head.term, head.members, head.cluster_id) == (2, 2, committed, "cluster")
 
 
+def test_an_installed_snapshot_ends_the_proposals_that_it_covers():
+    core = elect(core_in("abc"))
+    core.propose(put(b"k"))
+    core.install_snapshot(image.restore_state(capture(5).chunks()))
+    assert core.pending_command_count == 0
+
+
+def test_entries_may_be_discarded_only_by_a_member_that_is_alone_in_its_stored_log():
+    assert (core_in("a").may_discard_unpersisted, core_in("ab").may_discard_unpersisted) == (True, False)
+    core = core_in("ab")
+    core.step("b", AppendEntries(1, 0, 0, [Entry(1, 1, b"", {"a": True})], 0))
+    assert not core.may_discard_unpersisted
+    work(core)
+    assert core.may_discard_unpersisted
+
+
 def append_and_apply(core, first, last):
     """Return the number of applied entries in memory after each new one."""
     counts = []
@@ -150,7 +166,7 @@ def test_replayed_entries_count_towards_the_retained_ones(small_limits):
     assert append_and_apply(core, 5, 7) == [5, 3, 4]
 
 
-def test_an_installed_snapshot_replaces_the_state_the_proposals_and_the_retained_entries(small_limits):
+def test_an_installed_snapshot_replaces_the_state_and_the_retained_entries(small_limits):
     core = core_in("abc")
     append_and_apply(core, 1, 5)
     core.step("b", InstallSnapshot(1, 20, 1, GROUP.founders))

@@ -1,6 +1,7 @@
 """A linearizable read waits for everything that was committed when it arrived, and fails if nobody can say what."""
 
 import asyncio
+import weakref
 
 import pytest
 
@@ -48,6 +49,8 @@ async def test_a_leader_reads_only_after_a_quorum_has_confirmed_it():
     assert outcome_of(read) == "pending"
     await member.acknowledge("c")
     assert outcome_of(read) is None
+    read = weakref.ref(read)
+    assert read() is None, "a finished read is not kept"
 
 
 @in_virtual_time

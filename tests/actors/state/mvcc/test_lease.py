@@ -1,9 +1,11 @@
 """Leases: granted and revoked by commands, ended by a clock that the test moves."""
 
+import pickle
+
 import pytest
 
 from kubus.actors.state.messages import DeleteRange, Put, Txn
-from kubus.actors.state.mvcc.lease import LeaseExpiryTracker, check_ttl
+from kubus.actors.state.mvcc.lease import LeaseExpiryTracker, LeaseTable, check_ttl
 from kubus.actors.state.state_machine.commands import GrantCommand, RevokeCommand, TxnCommand
 from kubus.actors.state.state_machine.machine import StateMachine
 from kubus.bus.errors import RemoteError
@@ -114,6 +116,9 @@ def test_the_table_lists_its_leases_and_keeps_the_keys_of_each():
     leases = machine.store.leases
     assert (len(leases), leases.ids(), dict(leases.items())) == (2, [7, 8], {7: 70, 8: 80})
     assert (leases.keys(7), leases.keys(8)) == ([b"b", b"c"], [])
+    for lease in leases.ids():
+        apply(machine, RevokeCommand(lease))
+    assert pickle.dumps(leases) == pickle.dumps(LeaseTable()), "nothing is left of revoked leases"
 
 
 def test_the_shortest_and_the_longest_time_to_live_are_allowed():

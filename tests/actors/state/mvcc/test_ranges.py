@@ -13,7 +13,7 @@ from kubus.bus.errors import RemoteError
 from kubus.runtime import packing
 from tests.actors.state.mvcc.sample_history import LAST, sample, through_snapshot
 
-RANGES = [(b"a", b""), (b"e", b""), (b"a", b"\0"), (b"b", b"d"), (b"b", b"e"), (b"d", b"\0"), (b"d", b"b")]
+RANGES = [(b"a", b""), (b"e", b""), (b"a", b"\0"), (b"b", b"d"), (b"b", b"e"), (b"e", b"\0"), (b"d", b"b")]
 
 
 def assert_reads(store, model, wanted):
@@ -69,6 +69,13 @@ def test_only_revisions_from_the_compaction_to_now_can_be_read_or_compacted():
         assert refusal(call, LAST + 1) == ("future_revision", None)
     store.compact(LAST)
     assert (store.compact_revision, store.revision) == (LAST, LAST)
+
+
+def test_a_store_without_any_change_since_its_compaction_can_be_read():
+    machine, model = sample()
+    machine.store.skip_to_revision(99)
+    machine.store.history.prune(100)
+    assert machine.store.range(Range(b"a", revision=99)).kvs == [model.at[LAST][b"a"]]
 
 
 def assert_has_history(store, model, compact_revision):

@@ -1,6 +1,7 @@
 """Exactly which batches a watcher gets from its queue, from the history and after a snapshot."""
 
 import itertools
+import pickle
 
 import pytest
 
@@ -13,7 +14,7 @@ from kubus.actors.state.state_machine.commands import TxnCommand
 from kubus.bus.errors import RemoteError
 from tests.actors.state.mvcc.sample_history import LAST, WRITES, apply, sample, through_snapshot
 
-PLACES = [(b"a", b""), (b"c", b""), (b"e", b""), (b"b", b"c"), (b"b", b"e"), (b"c", b"\0")]
+PLACES = [(b"a", b""), (b"b", b""), (b"c", b""), (b"e", b""), (b"b", b"c"), (b"b", b"e"), (b"c", b"\0")]
 
 
 def contains(place, key):
@@ -43,17 +44,17 @@ def compact(hub):
 
 
 @pytest.mark.parametrize("start", [0, 1, 4, 5, 6, 7])
-@pytest.mark.parametrize("source", ["queue", "history", "snapshot", "queue and snapshot"])
+@pytest.mark.parametrize("source", ["queue", "history", "snapshot", "queue and snapshot", "history and snapshot"])
 def test_every_change_from_the_start_on_is_delivered_once_whatever_its_source(source, start):
     (machine, _), (complete, model) = sample(5), sample()
     hub, woken = WatchHub(machine.store), set()
     watchers = {key: hub.watch(*key[0], start, key[1]) for key in itertools.product(PLACES, (False, True))}
     events = {key: [] for key in watchers}
     for key, watcher in watchers.items():
-        if source != "history":
+        if "history" not in source:
             events[key] += [event for batch in batches_of(watcher) for event in batch.events]
         watcher.wake = lambda key=key: woken.add(key)
-    for revision in range(6, {"snapshot": 6, "queue and snapshot": 9}.get(source, LAST + 1)):
+    for revision in range(6, {"snapshot": 6, "queue": LAST + 1, "history": LAST + 1}.get(source, 9)):
         hub.publish(revision, apply(machine, TxnCommand(Txn([], WRITES[revision]))).changes)
     if "snapshot" in source:
         before = machine.store.revision
@@ -91,6 +92,17 @@ def test_a_watch_without_a_key_or_a_readable_start_is_refused(key, start, kind):
     assert (refused.value.kind, len(hub)) == (kind, 0)
 
 
+@pytest.mark.parametrize(("start", "expected"), [(0, []), (9, [(9, [])])])
+def test_a_watch_can_start_now_or_at_a_compaction_without_changes(start, expected):
+    hub = WatchHub(Store())
+    write(hub, "k")
+    hub.store.skip_to_revision(9)
+    watcher = hub.watch(b"a", b"z", start)
+    assert revisions_of(watcher) == expected
+    write(hub, "k")
+    assert revisions_of(watcher) == [(10, [10])]
+
+
 def test_a_snapshot_without_changes_or_before_the_start_delivers_nothing():
     hub = WatchHub(Store())
     current, future = hub.watch(b"k"), hub.watch(b"k", start_revision=4)
@@ -125,6 +137,7 @@ def test_a_long_history_is_scanned_in_steps_that_report_progress(monkeypatch):
     hub = WatchHub(Store())
     write(hub, "x", "a", "x", "xyz", "x", "x", "a")
     assert revisions_of(hub.watch(b"a", b"c", 1)) == [(3, [3]), (5, []), (7, []), (8, [8])]
+    assert revisions_of(hub.watch(b"a", b"c", 7)) == [(8, [8])]
     assert revisions_of(hub.watch(b"a", b"", 1)) == [(8, [3, 8])], "a single key needs no scan"
 
 
@@ -136,12 +149,13 @@ def test_a_watcher_outlives_a_compaction_exactly_as_long_as_its_queue_has_not_ov
     for recovery in (None, "overflow", "snapshot"):  # each leaves the queue's full capacity
         if recovery:
             write(hub, *["a", "b", "abc"][: 3 if recovery == "overflow" else 2])
-            hub.resume(hub.store.revision) if recovery == "snapshot" else None
-            assert len(batches_of(watcher)[0].events) == (5 if recovery == "overflow" else 2)
+            if recovery == "snapshot":
+                hub.resume(hub.store.revision)
+            assert [len(batch.events) for batch in batches_of(watcher)] == [5 if recovery == "overflow" else 2]
         for revisions in (["a", "bc"], ["abcd"], ["ab", "c"]):
             write(hub, *revisions, "x")
             compact(hub)
-            assert len(batches_of(watcher)[0].events) == len("".join(revisions))
+            assert [len(batch.events) for batch in batches_of(watcher)] == [len("".join(revisions))]
     write(hub, "ab", "c", "d")
     compact(hub)
     with pytest.raises(RemoteError) as refused:
@@ -176,4 +190,4 @@ def test_the_index_finds_each_watcher_of_a_key_once_while_watchers_come_and_go()
         present ^= {member}
         for key in (b"0", b"abc", b"z", *bounds):
             assert sorted(index.watchers_of_key(key)) == sorted(each for each in present if contains(places[each], key))
-    assert not present
+    assert pickle.dumps(index) == pickle.dumps(WatchIndex()), "nothing is left of former watchers"

@@ -73,6 +73,11 @@ def test_a_large_state_is_cut_into_chunks_and_steps_of_limited_size(key_bytes, v
             image.restore_state(chunks[:missing] + chunks[missing + 1 :])
 
 
+def test_a_later_chunk_that_cannot_be_decoded_is_not_skipped():
+    with pytest.raises(InvalidImageError, match="cannot be decoded"):
+        image.restore_state([*image.capture_state(StateMachine(), 1).chunks(), b"\xc1"])
+
+
 def test_a_large_value_has_a_chunk_of_its_own(monkeypatch):
     monkeypatch.setattr(image, "CHUNK_BYTES", 100)
     machine = StateMachine()

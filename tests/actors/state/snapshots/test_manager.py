@@ -97,7 +97,7 @@ async def test_a_snapshot_that_does_not_fit_is_tried_again_when_the_log_has_grow
     member.disk.repair()
     size_bytes = member.storage.log.size_bytes
     before, after = await log_sizes_around_next_snapshot(member)
-    assert size_bytes < before < after < size_bytes + 1000
+    assert size_bytes < before < after < size_bytes + 1000 and member.threads.throttled_steps
     assert await member.snapshots.take_snapshot() is True
 
 
@@ -200,6 +200,7 @@ async def leader_that_offers_a_snapshot():
 
 
 async def is_offered_again(member):
+    member.core.tick()
     member.snapshots.tick()
     await member.receive("b")
     return [to for to, _ in member.peers.take(InstallSnapshot)] == ["c"]
@@ -242,6 +243,18 @@ async def test_entries_are_retained_for_a_transfer_only_until_it_ends(ending):
         await asyncio.sleep(1.5 * TICK_S)
     assert member.core.pinned == {}
     assert await is_offered_again(member) is (ending in ("closed", "disconnected"))
+
+
+@in_virtual_time
+async def test_the_time_limit_of_a_finished_transfer_does_not_disturb_replication():
+    member = await leader_that_offers_a_snapshot()
+    await member.acknowledge("c")
+    member.put(b"k")
+    await asyncio.sleep(2 * snapshots.FETCH_START_TIMEOUT_S)
+    member.peers.take()
+    member.snapshots.tick()
+    await member.receive("b")
+    assert member.peers.take() == []
 
 
 @pytest.mark.parametrize(("cluster_id", "kind"), [("other", "wrong_cluster"), (GROUP.cluster_id, "not_leader")])

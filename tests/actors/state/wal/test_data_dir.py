@@ -125,7 +125,8 @@ def test_a_gap_is_blamed_on_the_segment_after_it():
 
 def test_only_a_log_without_any_hard_state_gets_one_from_its_entries():
     storage = open_storage(group=Group.single_member("a"))
-    assert recover(storage.disk.files).hard == HardState(0, "", 0)
+    state = recover(storage.disk.files)
+    assert (state.hard, state.entries.last_index, state.entries.last_term) == (HardState(0, "", 0), 0, 0)
     storage.append(entries(3, 1, 2))
     assert recover(storage.disk.files).hard == HardState(3, "", 2)
     storage.append([], HardState(4, "a", 1))
@@ -137,7 +138,8 @@ def test_after_data_loss_a_single_member_continues_at_an_unused_revision(entry_t
     storage = open_storage(group=Group.single_member("a"))
     stored = entries(entry_term, 1, 2) if entry_term else []
     storage.append(stored, HardState(hard_term, "", 0))
-    take_snapshot(storage, capture(1, entry_term, {"a": True})) if stored else None
+    if stored:
+        take_snapshot(storage, capture(1, entry_term, {"a": True}))
     index, revision = len(stored) + 1, len(stored) + 1 + REVISION_BUMP
     for state in (storage.bump_revision_after_data_loss(storage.recover(), 5.0), recover(storage.disk.synced_files)):
         store = state.machine.store
@@ -158,6 +160,12 @@ def test_the_group_is_founded_once_and_each_directory_has_its_own_incarnation():
     first, second = open_storage(), open_storage()
     assert replace(first.group, birth="") == GROUP and "" != first.group.birth != second.group.birth
     assert open_storage(first.disk, Group.single_member("other")).group == first.group
+
+
+def test_the_incarnations_of_peers_outlive_a_restart():
+    storage = open_storage()
+    storage.incarnations.record("b", "birth")
+    assert open_storage(storage.disk).incarnations.names == {"b"}
 
 
 def test_a_group_of_an_earlier_release_gets_an_incarnation_and_keeps_the_rest():

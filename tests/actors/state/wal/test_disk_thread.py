@@ -5,7 +5,7 @@ import errno
 import threading
 
 import pytest
-import structlog
+from structlog.testing import CapturingLogger
 
 from kubus.actors.state.messages import DiskFullRequest
 from kubus.actors.state.wal.batch_writer import FAST_SYNC_LIMIT_S, MAX_INLINE_ENTRY_BYTES, REQUIRED_FAST_SYNCS
@@ -82,7 +82,6 @@ async def test_only_a_single_members_small_writes_are_synced_on_the_event_loop(n
 async def test_the_event_loop_does_not_write_while_the_thread_uses_the_files():
     member = await with_fast_disk()
     member.disk_thread.hold()
-    member.storage.log.rotate_segment = lambda: 0
     defragmenting = member.spawn(member.snapshots.defragment(None, None))
     await settle()
     assert await uses_the_thread(member)
@@ -152,7 +151,7 @@ def disk_full_fault():
     """Return the fault's handler, and a list with one item for each rejection of writes that is in force."""
     rejections, handlers = [], Handlers()
     environment.current().reject_disk_writes = lambda: rejections.append(1) or rejections.clear
-    DiskFullFault(structlog.wrap_logger(structlog.ReturnLogger(), processors=[])).register(handlers)
+    DiskFullFault(CapturingLogger()).register(handlers)
     return lambda for_s: handlers[DiskFullRequest](DiskFullRequest(for_s), None), rejections
 
 

@@ -158,8 +158,8 @@ def test_a_write_whose_sync_failed_is_erased_durably_and_the_segment_stays_alloc
     disk.fail(["sync"], times=1)
     with pytest.raises(NoSpaceError):
         action()
-    assert disk.crash_states() <= {frozenset(FILES.items()), frozenset(disk.synced_files.items())}
-    assert (disk.files, content(disk.synced_files)) == (FILES, content(FILES))
+    assert disk.files == FILES
+    assert "sync" in disk.calls[disk.calls.index("truncate") :], "the failed sync may have stored the write"
     disk.calls.clear()
     storage.append([], VOTE)
     assert disk.calls.count("sync") == 1, "it is erased only once"

@@ -85,17 +85,18 @@ def test_a_segment_is_filled_to_its_last_byte_and_never_grows(missing_bytes, seg
     assert stored_indexes(disk) == [1, 2]
 
 
-@pytest.mark.parametrize("indexes", [[], [1]])
-def test_a_large_batch_gets_a_segment_that_is_allocated_for_it(indexes):
+@pytest.mark.parametrize(("indexes", "hard", "segment_count"), [([], None, 1), ([1], None, 2), ([1], HARD, 3)])
+def test_a_large_batch_gets_a_segment_that_is_allocated_for_it(indexes, hard, segment_count):
     disk = RecordingDisk()
     wal = open_log(disk)
     for index in indexes:
-        wal.append(entries(1, index), HARD)
+        wal.append(entries(1, index), hard)
+        wal.rotate_segment()
     sizes = []
     disk.before_call = lambda call: call == "rename" and sizes.append(disk.size_bytes(log.TEMP_FILE_NAME))
     wal.append([Entry(len(indexes) + 1, 1, b"x" * 2 * SEGMENT_BYTES)])
     assert sizes == [end_of(disk, disk.names()[-1])]
-    assert wal.segment_count == len(disk.names()) == len(indexes) + 1, "it replaces an empty segment"
+    assert wal.segment_count == len(disk.names()) == segment_count, "it replaces an empty segment"
 
 
 def test_a_segment_keeps_its_size_if_the_configured_size_shrinks_and_is_extended_if_it_grows():
@@ -155,7 +156,8 @@ def test_earlier_releases_can_decode_the_first_batch_after_a_snapshot():
 def test_segments_that_an_interrupted_restart_has_left_are_ignored_and_removed(hard):
     disk = RecordingDisk()
     wal = open_log(disk)
-    wal.append(entries(1, 1, 5), hard)
+    wal.restart_after(1)
+    wal.append(entries(1, 2, 5), hard)
     old_files = disk.files | {"0.notes": b""}
     wal.restart_after(3)
     wal.append(entries(2, 4))
