@@ -45,10 +45,12 @@ def refusal_of_put(member):
     return kind_of(refused.value)
 
 
-async def run_while_acknowledging(member, seconds, *names):
+async def run_with_followers(member, seconds):
+    """Both followers respond, but only "b" keeps up."""
     for _ in range(round(seconds / TICK_S)):
         await asyncio.sleep(TICK_S)
-        await member.acknowledge(*names)
+        await member.acknowledge("b")
+        await member.receive("c", AppendEntriesResponse(1, 1))
 
 
 # Writes
@@ -90,11 +92,12 @@ async def test_a_refused_command_and_a_cancelled_caller_do_not_affect_other_writ
     assert (member.keys(), member.failures) == ([b"cancelled", b"last"], [])
 
 
+@pytest.mark.parametrize("other_term", [1, 3])
 @in_virtual_time
-async def test_a_write_does_not_get_the_result_of_another_leaders_entry_at_its_index():
+async def test_a_write_does_not_get_the_result_of_another_leaders_entry_at_its_index(other_term):
     proposals = PendingProposals()
-    write = proposals.add(5, 1, lambda outcome: outcome.revision)
-    proposals.complete(AppliedCommand(5, 2, put(b"other"), CommandOutcome(None, 9, [])))
+    write = proposals.add(5, 2, lambda outcome: outcome.revision)
+    proposals.complete(AppliedCommand(5, other_term, put(b"other"), CommandOutcome(None, 9, [])))
     assert (outcome_of(write), len(proposals)) == ("unavailable", 0)
 
 
@@ -245,6 +248,7 @@ async def test_further_progress_before_a_waiter_resumes_is_harmless():
 @in_virtual_time
 async def test_a_single_member_refuses_writes_while_its_disk_is_full_and_never_applies_them():
     member = await Member().lead()
+    await asyncio.sleep(2.5 * DISK_SPACE_POLL_S)
     member.disk.fail()
     member.disk_thread.hold()
     writes = [member.put(b"written")]
@@ -357,12 +361,12 @@ async def test_a_follower_that_is_left_alone_on_a_full_disk_leads_when_there_is_
 async def test_a_leader_hands_over_only_while_its_disk_hangs():
     member = await Member("abc").lead()
     member.spawn(member.committer.run())
-    await run_while_acknowledging(member, 1.2 * HUNG_WRITE_THRESHOLD_S, "b")
+    await run_with_followers(member, 1.2 * HUNG_WRITE_THRESHOLD_S)
     member.disk_thread.hold()
     member.put(b"k").cancel()
-    await run_while_acknowledging(member, 0.9 * HUNG_WRITE_THRESHOLD_S, "b")
+    await run_with_followers(member, 0.9 * HUNG_WRITE_THRESHOLD_S)
     assert member.peers.take(TimeoutNow) == []
-    await run_while_acknowledging(member, 0.1 * HUNG_WRITE_THRESHOLD_S + 2 * TICK_S, "b")
+    await run_with_followers(member, 0.1 * HUNG_WRITE_THRESHOLD_S + 2 * TICK_S)
     assert set(member.peers.take(TimeoutNow)) == {("b", TimeoutNow(1))}
     await asyncio.sleep(2 * TICK_S)
     assert member.peers.take(TimeoutNow) == [], "a transfer in progress is not begun again"
@@ -554,10 +558,10 @@ async def test_entries_that_a_peer_may_have_missed_are_sent_again(report):
     assert [(to, len(message.entries)) for to, message in member.peers.take()] == [("b", 1)]
 
 
-@pytest.mark.parametrize(("peer", "campaigns"), [("b", True), ("c", False)])
+@pytest.mark.parametrize(("peer", "campaigns"), [("b", False), ("c", True), ("d", False)])
 @in_virtual_time
 async def test_a_broken_connection_to_the_leader_starts_an_election_early(peer, campaigns):
-    member = await Member("abc").follow("b")
+    member = await Member("abcd").follow("c")
     member.spawn(member.committer.run())
     member.committer.on_peer_disconnected(peer)
     await asyncio.sleep(2.5 * TICK_S)

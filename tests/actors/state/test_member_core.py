@@ -49,11 +49,13 @@ def test_a_command_may_have_exactly_the_size_limit(monkeypatch):
         core.propose(put(b"kk"))
 
 
-def test_a_proposal_that_another_leader_has_replaced_is_not_applied():
-    core = elect(core_in("abc"))
-    index, _ = core.propose(put(b"replaced"))
-    core.step("b", AppendEntries(2, 1, 1, entries(2, index), index))
-    assert [(each.index, each.term, each.command) for each in work(core)] == [(2, 2, put(b"2"))]
+@pytest.mark.parametrize("term", [1, 3])
+def test_a_proposal_that_another_leader_has_replaced_is_not_applied(term):
+    core = core_in("abc")
+    core.step("b", AppendEntries(1, 0, 0, [], 0))
+    assert elect(core).propose(put(b"replaced")) == (2, 2)
+    core.step("b", AppendEntries(3, 0, 0, [Entry(1, term, b""), *entries(term, 2)], 2))
+    assert [(each.index, each.term, each.command) for each in work(core)] == [(2, term, put(b"2"))]
     assert (core.machine.store.keys_in(b"\0", b"\0"), core.pending_command_count) == ([b"2"], 0)
     with pytest.raises(RemoteError) as refused:
         core.require_leader()
@@ -136,9 +138,9 @@ def append_and_apply(core, first, last):
     return counts
 
 
-@pytest.fixture
-def small_limits(monkeypatch):
-    monkeypatch.setattr(core_module, "RETAINED_LOG_BYTES", 3 * ENTRY_BYTES)
+@pytest.fixture(params=[0, ENTRY_BYTES // 2])
+def small_limits(monkeypatch, request):
+    monkeypatch.setattr(core_module, "RETAINED_LOG_BYTES", 3 * ENTRY_BYTES + request.param)
     monkeypatch.setattr(core_module, "MIN_TRIM_BYTES", 2 * ENTRY_BYTES)
 
 
@@ -169,9 +171,9 @@ def test_replayed_entries_count_towards_the_retained_ones(small_limits):
 def test_an_installed_snapshot_replaces_the_state_and_the_retained_entries(small_limits):
     core = core_in("abc")
     append_and_apply(core, 1, 5)
-    core.step("b", InstallSnapshot(1, 20, 1, GROUP.founders))
+    core.step("b", InstallSnapshot(1, 6, 1, GROUP.founders))
     assert core.is_installing_snapshot
     work(core)
-    core.install_snapshot(image.restore_state(capture(20).chunks()))
-    assert (core.is_installing_snapshot, len(core.machine.store)) == (False, 20)
-    assert append_and_apply(core, 21, 26) == [1, 2, 3, 4, 5, 3]
+    core.install_snapshot(image.restore_state(capture(6).chunks()))
+    assert (core.is_installing_snapshot, len(core.machine.store)) == (False, 6)
+    assert append_and_apply(core, 7, 12) == [1, 2, 3, 4, 5, 3]

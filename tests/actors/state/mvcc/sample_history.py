@@ -12,9 +12,9 @@ WRITES = {
     3: [Put(b"c", b"9")],
     4: [Put(b"a", b"5"), Put(b"b", b"second", 8)],
     5: [DeleteRange(b"a"), Put(b"c", b"8"), DeleteRange(b"d")],
-    6: [Put(b"e", b"gone", 7)],
+    6: [Put(b"e", b"gone", 7), Put(b"f", b"too")],
     7: [Put(b"a", b"again", 7), Put(b"c", b"7")],
-    8: [DeleteRange(b"e"), Put(b"b", b"3", 8)],
+    8: [DeleteRange(b"e", b"g"), Put(b"b", b"3", 8)],
     9: [Put(b"c", b"6", 7)],
     10: [Put(b"d", b"back")],
 }
@@ -25,13 +25,15 @@ def apply(machine, command):
     return machine.apply(machine.applied + 1, command)
 
 
-def sample(last=LAST):
+def sample(last=LAST, bystanders=0):
+    """`bystanders` is a number of further keys, which sort first and never change."""
     machine, model = StateMachine(), ModelStore()
     apply(machine, GrantCommand(8, 80))
     apply(machine, GrantCommand(7, 70))
     for revision in range(2, last + 1):
-        apply(machine, TxnCommand(Txn([], WRITES[revision])))
-        model.txn(Txn([], WRITES[revision]))
+        wanted = Txn([], WRITES[revision] + [Put(b"%d" % each, b"") for each in range(bystanders) if revision == 2])
+        apply(machine, TxnCommand(wanted))
+        model.txn(wanted)
     return machine, model
 
 

@@ -28,8 +28,9 @@ def refusal(call, *arguments):
 
 
 @pytest.mark.parametrize("revision", [0, 1, 4, 5, 6, 7, LAST - 1, LAST])
-def test_every_read_agrees_with_the_model(revision):
-    machine, model = sample()
+@pytest.mark.parametrize("bystanders", [0, 20], ids=["more changes than keys", "more keys than changes"])
+def test_every_read_agrees_with_the_model(revision, bystanders):
+    machine, model = sample(bystanders=bystanders)
     for (key, end), limit, target, descending in itertools.product(RANGES, (0, 1, 3), SORT_TARGETS, (False, True)):
         assert_reads(machine.store, model, Range(key, end, limit, revision, sort_target=target, descending=descending))
     for (key, end), limit, is_count in itertools.product(RANGES, (0, 1), (False, True)):
@@ -78,6 +79,15 @@ def test_a_store_without_any_change_since_its_compaction_can_be_read():
     assert machine.store.range(Range(b"a", revision=99)).kvs == [model.at[LAST][b"a"]]
 
 
+def test_a_part_of_the_history_ends_with_a_whole_revision():
+    machine, model = sample()
+    for start, limit in itertools.product(range(1, LAST + 1), range(1, 7)):
+        rest = [kv for revision, kv in model.changes if revision >= start]
+        expected = [kv for kv in rest if kv.mod_revision <= rest[:limit][-1].mod_revision]
+        assert machine.store.history.changes_between(start, limit) == expected
+        assert machine.store.history.count_since(start) == len(rest)
+
+
 def assert_has_history(store, model, compact_revision):
     for revision in range(max(1, compact_revision), model.revision + 1):
         assert_reads(store, model, Range(b"a", b"\0", revision=revision))
@@ -116,6 +126,16 @@ def test_pruning_frees_exactly_what_compaction_has_made_unreadable(revisions, li
         assert not store.history.prune(limit)
         assert store.history.superseded_bytes == superseded_bytes(model, revision)
         assert len(store.history) == sum(each >= revision for each, _ in model.changes)
+
+
+def test_pruning_a_deletion_keeps_the_version_that_follows_it():
+    store = Store()
+    for value in (b"first", None, b"second", b"third"):  # revisions 2 to 5
+        store.put(b"k", value) if value else store.delete(b"k")
+        store.commit()
+    store.compact(4)
+    store.history.prune(100)
+    assert store.range(Range(b"k", revision=4)).kvs == [KeyValue(b"k", b"second", 4, 4, 1)]
 
 
 def test_a_compaction_during_pruning_leaves_nothing_behind():

@@ -131,6 +131,7 @@ def test_writes_are_found_in_every_branch(operation, is_read_only, has_put):
     [
         ([Range(b"")], "invalid"),
         ([Range(b"k", revision=-1)], "invalid"),
+        ([Range(b"k", limit=1, revision=1, sort_target="value")], None),
         ([Put(b"", b"")], "invalid"),
         ([Txn([TRUE, Compare(b"", "mod", "=", 0)], [])], "invalid"),
         ([Put(b"k", b""), Put(b"other", b""), Put(b"k", b"")], "duplicate_key"),

@@ -45,7 +45,9 @@ def compact(hub):
 
 @pytest.mark.parametrize("start", [0, 1, 4, 5, 6, 7])
 @pytest.mark.parametrize("source", ["queue", "history", "snapshot", "queue and snapshot", "history and snapshot"])
-def test_every_change_from_the_start_on_is_delivered_once_whatever_its_source(source, start):
+@pytest.mark.parametrize("max_queued_events", [2, 100])
+def test_every_change_from_the_start_on_is_delivered_once(source, start, max_queued_events, monkeypatch):
+    monkeypatch.setattr(watch, "MAX_QUEUED_EVENTS", max_queued_events)
     (machine, _), (complete, model) = sample(5), sample()
     hub, woken = WatchHub(machine.store), set()
     watchers = {key: hub.watch(*key[0], start, key[1]) for key in itertools.product(PLACES, (False, True))}

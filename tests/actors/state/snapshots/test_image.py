@@ -15,6 +15,7 @@ from kubus.actors.state.snapshots.image import (
 )
 from kubus.actors.state.state_machine.commands import RevokeCommand, TxnCommand
 from kubus.actors.state.state_machine.machine import StateMachine
+from kubus.actors.state.state_machine.response_cache import CachedResponse
 from kubus.actors.state.wal import frames
 from kubus.actors.state.wal.damage import NewerFormatError, UnusableDataError
 from tests.actors.state.mvcc.sample_history import LAST, apply, sample, through_snapshot
@@ -36,7 +37,7 @@ def test_the_header_describes_the_state_at_the_capture_whatever_happens_later():
     machine.store.compact(LAST + 2)
     machine.store.history.prune(100)
     chunks = list(taken.chunks())
-    expected = SnapshotHeader(LAST + 1, 3, LAST, 7, [(7, 70), (8, 80)], 4, 6, {"a": True}, "cluster", 1)
+    expected = SnapshotHeader(LAST + 1, 3, LAST, 7, [(7, 70), (8, 80)], 5, 7, {"a": True}, "cluster", 1)
     assert image.decode_header(chunks[0]) == expected
     state = image.restore_state(chunks)
     assert (state.machine.applied, state.term, state.members, state.cluster_id) == (LAST + 1, 3, {"a": True}, "cluster")
@@ -73,9 +74,12 @@ def test_a_large_state_is_cut_into_chunks_and_steps_of_limited_size(key_bytes, v
             image.restore_state(chunks[:missing] + chunks[missing + 1 :])
 
 
-def test_a_later_chunk_that_cannot_be_decoded_is_not_skipped():
-    with pytest.raises(InvalidImageError, match="cannot be decoded"):
-        image.restore_state([*image.capture_state(StateMachine(), 1).chunks(), b"\xc1"])
+@pytest.mark.parametrize(
+    "chunk", [b"\xc1", *encoded(KeyChangesChunk([FIRST]), CachedResponsesChunk([CachedResponse("id", 1, None)], 0))]
+)
+def test_a_chunk_that_the_header_does_not_announce_is_refused(chunk):
+    with pytest.raises(InvalidImageError):
+        image.restore_state([*image.capture_state(StateMachine(), 1).chunks(), chunk])
 
 
 def test_a_large_value_has_a_chunk_of_its_own(monkeypatch):
@@ -152,8 +156,9 @@ def test_a_file_of_a_newer_release_is_not_reported_as_damage():
     assert (type(error), error.is_damage) == (NewerFormatError, False)
 
 
-def test_a_long_file_is_synced_at_intervals(monkeypatch):
-    monkeypatch.setattr(snapshot, "SYNC_INTERVAL_BYTES", 3 * 32)
+@pytest.mark.parametrize("interval_bytes", [2 * 32 + 1, 3 * 32])
+def test_a_long_file_is_synced_at_intervals(interval_bytes, monkeypatch):
+    monkeypatch.setattr(snapshot, "SYNC_INTERVAL_BYTES", interval_bytes)
     calls = written([b"8 bytes!"] * 7).calls
     frames_between_syncs = [part.count("write") // 2 for part in " ".join(calls).split("sync ")[:-1]]
     assert frames_between_syncs == [4, 3, 2], "the header and the end marker are written like frames"

@@ -56,14 +56,18 @@ async def log_sizes_around_next_snapshot(member):
 async def test_a_snapshot_is_taken_slowly_when_the_log_exceeds_the_threshold_and_replaces_older_files():
     member = await Member(snapshot_every_bytes=1000).lead()
     for _ in range(2):
-        member.threads.throttled_steps, segments = 0, len(segment_names(member.disk))
+        member.disk.calls.clear()
+        member.threads.throttled_steps = 0
         before, after = await log_sizes_around_next_snapshot(member)
         assert before <= 1000 < after
         state = member.after_power_loss()
         assert (saved(member), state.replayed, state.machine.store.revision) == (
             [member.core.machine.applied], 0, member.store.revision
         )  # fmt: skip
-        assert len(segment_names(member.disk)) == 1 and member.threads.throttled_steps > segments
+        name = snapshot.file_name_for_index(state.snapshot_index)
+        assert (len(segment_names(member.disk)), member.storage.snapshot_bytes) == (1, member.disk.size_bytes(name))
+        chunks = list(snapshot.read_snapshot(member.disk, name))
+        assert member.threads.throttled_steps > len(chunks) + member.disk.calls.count("remove")
     await member.put(b"large", bytes(4000))
     await settle()
     before, after = await log_sizes_around_next_snapshot(member)  # the log still has the large entry
@@ -243,6 +247,7 @@ async def test_entries_are_retained_for_a_transfer_only_until_it_ends(ending):
         await asyncio.sleep(1.5 * TICK_S)
     assert member.core.pinned == {}
     assert await is_offered_again(member) is (ending in ("closed", "disconnected"))
+    await stream.aclose()
 
 
 @in_virtual_time
@@ -351,6 +356,17 @@ async def test_a_failed_download_changes_nothing(fault):
         member.peers.snapshot_chunks.pop()
     await member.receive("b", OFFER)
     assert (member.disk.files, member.disk.open_files, len(member.store), member.peers.take()) == (files, 1, 3, [])
+
+
+@pytest.mark.parametrize("successor", ["b", "d"])
+@in_virtual_time
+async def test_a_download_that_hangs_is_abandoned_for_the_next_leaders_snapshot(successor):
+    member = await lagging_follower()
+    chunks, member.peers.snapshot_chunks = member.peers.snapshot_chunks, [asyncio.Future()]
+    await member.receive("c", InstallSnapshot(3, 8, 1, {}))
+    member.peers.snapshot_chunks = chunks
+    await member.receive(successor, InstallSnapshot(4, 8, 1, {}))
+    assert (member.peers.take(), len(member.store)) == ([(successor, AppendEntriesResponse(4, 10))], 10)
 
 
 @in_virtual_time

@@ -5,8 +5,8 @@ from msgspec.structs import replace
 
 from kubus.actors.state.group import group
 from kubus.actors.state.group.group import Group
-from kubus.actors.state.raft.records import Entry, HardState
-from kubus.actors.state.snapshots import snapshot
+from kubus.actors.state.raft.records import HardState
+from kubus.actors.state.snapshots import image, snapshot
 from kubus.actors.state.snapshots.revisions import REVISION_BUMP
 from kubus.actors.state.wal import data_dir, log
 from kubus.actors.state.wal.damage import NoSpaceError, RepairableError, UnusableDataError
@@ -86,6 +86,13 @@ def test_activating_a_snapshot_returns_what_it_makes_obsolete():
     assert steps.count("remove") == len(obsolete) and "save" in steps
 
 
+def test_a_snapshot_does_not_remove_a_newer_one_whose_installation_waits_for_space():
+    storage = filled(3)
+    storage.save_snapshot(capture(9))
+    take_snapshot(storage, capture(3))
+    assert snapshots(storage) == (3, [3, 9])
+
+
 def test_a_second_snapshot_at_the_same_index_releases_the_segments_that_were_closed_meanwhile():
     storage = filled(2)
     take_snapshot(storage, capture(2))
@@ -99,7 +106,7 @@ def test_a_snapshot_from_the_leader_replaces_the_log_and_outranks_an_own_one_in_
     take_snapshot(storage, capture(5))
     storage.install_received_snapshot(30, receive_snapshot(storage.disk, capture(30, term=2)))
     assert (snapshots(storage), storage.log.last_index, len(segment_names(storage.disk))) == ((30, [30]), 30, 1)
-    take_snapshot(storage, capture(20))
+    take_snapshot(storage, capture(29))
     assert snapshots(storage)[0] == recover(storage.disk.files).machine.applied == 30
 
 
@@ -110,6 +117,7 @@ def test_an_interrupted_installation_is_completed_at_the_next_start(last):
     storage = Storage(storage.disk, SEGMENT_BYTES, "a")
     state = storage.recover()
     assert (state.hard, state.entries.last_index, state.entries.last_term) == (HardState(1, "b", 1), 5, 2)
+    assert storage.log.last_index == 5
     storage.append(entries(2, 6))
     state = recover(storage.disk.files)
     assert (state.hard, state.entries.entries_between(5, 9)) == (HardState(1, "b", 1), entries(2, 6))
@@ -147,7 +155,8 @@ def test_after_data_loss_a_single_member_continues_at_an_unused_revision(entry_t
         assert (state.hard, state.members) == (HardState(term, "a", 0), {"a": True})
         assert (state.entries.last_index, state.entries.last_term) == (index, term)
     assert snapshots(storage) == (index, [index])
-    storage.append([Entry(index + 1, term, b"")])
+    saved = image.restore_state(snapshot.read_snapshot(storage.disk, snapshot.file_name_for_index(index)))
+    assert (saved.cluster_id, storage.log.last_index) == (storage.group.cluster_id, index)
 
 
 def test_temporary_files_are_removed_at_the_start_and_other_files_are_kept():
@@ -224,6 +233,7 @@ def test_the_format_version_is_read(files, version):
         ({"1.log": b""}, True),
         ({"1.snapshot": b"", "notes": b""}, True),
         ({"format": b"kubus-state 2 more"}, True),
+        ({"format": b"other 2"}, True),
         ({"format": b"kubus-state 3"}, False),
     ],
 )

@@ -41,7 +41,8 @@ def test_a_header_of_this_or_an_earlier_format_is_read(version):
 
 
 def test_a_short_foreign_damaged_or_newer_header_is_refused():
-    for data in (HEAD.pack()[:-1], FileHeader(b"KUBUSSNP", 5, 9).pack(), *(flipped(FILE, at) for at in range(28))):
+    foreign = [FileHeader(magic, 5, 9).pack() for magic in (b"ANOTHER!", b"KUBUSSNP")]
+    for data in (HEAD.pack()[:-1], *foreign, *(flipped(FILE, at) for at in range(28))):
         with pytest.raises(InvalidHeaderError):
             frames.parse_header(data, MAGIC)
     with pytest.raises(NewerFormatError):
@@ -63,6 +64,12 @@ def test_a_last_frame_that_ends_early_is_a_torn_write(unused_bytes):
         torn_bytes = len(FILE[STARTS[3] : end].rstrip(b"\0"))
         assert frames.scan_frames(data, HEAD) == FrameScanResult(PAYLOADS[:3], STARTS[3], torn_bytes, None)
         assert read_incrementally(data) == PAYLOADS[:3]
+
+
+def test_garbage_of_any_length_after_the_frames_is_a_torn_write():
+    for size_bytes in range(1, len(FILE)):
+        found = frames.scan_frames(FILE + b"!" * size_bytes + bytes(50), HEAD)
+        assert found == FrameScanResult(PAYLOADS, len(FILE), size_bytes, None)
 
 
 @pytest.mark.parametrize("number", range(4))

@@ -36,6 +36,7 @@ def terms(replayed):
     [
         ([], 0, []),
         ([entries(1, 1, 3)], 0, [1, 1, 1]),
+        ([entries(1, 1), entries(2, 2, 4)], 0, [1, 2, 2, 2]),
         ([entries(1, 1, 3), 1], 1, [1, 1, 1]),
         ([entries(1, 1, 3), 2, 1], 2, [1, 1, 1]),
         ([entries(1, 1, 2), 9, entries(1, 3)], 2, [1, 1, 1]),
@@ -92,6 +93,7 @@ def test_a_log_with_another_term_at_the_snapshots_index_contradicts_it(batches):
         ([entries(2, 5)], "entries 4 to 4 are missing"),
         ([entries(2, 4, 5), 4, entries(2, 8)], "entries 6 to 7 are missing"),
         ([entries(2, 4) + entries(2, 6)], "follow entry 4 are not consecutive"),
+        ([entries(2, 4) + entries(2, 4)], "follow entry 4 are not consecutive"),
         ([[Entry(4, 2, b"\xc1")], 4], "entry 4 cannot be decoded"),
         ([[Entry(4, 2, b"\x94\xa5grant\x01\x01\xa1\xff")], 4], "entry 4 cannot be decoded"),
         ([[Entry(4, 2, encode_command(TxnCommand(Txn([Compare(b"k", "color", "=", 0)], []))))], 4], "4 is not a valid"),
@@ -133,8 +135,8 @@ def test_every_stored_entry_is_committed_only_if_the_member_is_alone(members, ch
 
 @pytest.mark.parametrize(("kept", "offset", "members"), [(3, 0, THREE), (2, 1, THREE), (1, 3, TWO), (0, 5, ALONE)])
 def test_only_the_latest_applied_entries_stay_in_memory(kept, offset, members, monkeypatch):
-    log = [*entries(1, 1), Entry(2, 2, b"", TWO), *entries(3, 3), Entry(4, 4, b"", ALONE), *entries(5, 5)]
+    log = [*entries(10, 1), Entry(2, 20, b"", TWO), *entries(30, 3), Entry(4, 40, b"", ALONE), *entries(50, 5)]
     monkeypatch.setattr(recovery, "RETAINED_LOG_BYTES", kept * len(log[0].data))
     replayed = replay(log, 5)
-    assert terms(replayed) == {index: index for index in range(offset, 6)}
+    assert terms(replayed) == {index: 10 * index for index in range(offset, 6)}
     assert replayed.members_before_first_entry() == members

@@ -70,6 +70,7 @@ def test_an_entry_after_a_gap_is_not_written_unless_a_snapshot_covers_the_gap():
     with pytest.raises(AssertionError):
         wal.append(entries(1, 4))
     wal.skip_to_index(3)
+    assert wal.last_index == 3
     wal.append(entries(1, 4))
     assert stored_indexes(disk) == [1, 2, 4]
 
@@ -101,7 +102,12 @@ def test_a_large_batch_gets_a_segment_that_is_allocated_for_it(indexes, hard, se
 
 def test_a_segment_keeps_its_size_if_the_configured_size_shrinks_and_is_extended_if_it_grows():
     disk, _ = log_of([1])
-    open_log(disk, 64).append(entries(1, 2))
+    wal = open_log(disk, 64)
+    disk.fail(["write"])
+    with pytest.raises(NoSpaceError):
+        wal.append(entries(1, 2))
+    disk.repair()
+    wal.append([], HARD)
     assert [disk.size_bytes(name) for name in disk.names()] == [SEGMENT_BYTES]
     open_log(disk, 2 * SEGMENT_BYTES)
     assert [disk.size_bytes(name) for name in disk.names()] == [2 * SEGMENT_BYTES]
@@ -185,6 +191,9 @@ def test_writes_resume_only_with_a_reserve_of_allocated_space(missing_bytes, seg
     monkeypatch.setattr(log, "MIN_FREE_SPACE_BYTES", 2 * SEGMENT_BYTES)
     wal.reserve_space()
     assert disk.size_bytes(disk.names()[-1]) - end_of(disk, disk.names()[-1]) >= 2 * SEGMENT_BYTES
+    monkeypatch.setattr(log, "MIN_FREE_SPACE_BYTES", SEGMENT_BYTES)
+    wal.reserve_space()
+    assert wal.segment_count == segment_count + 1
 
 
 def test_closing_releases_the_file_once():
@@ -263,11 +272,21 @@ def test_a_torn_end_is_damage_if_a_later_segment_exists():
     assert error.repair == f"truncate this file to {end} bytes and move {later[0]}, {later[1]} away"
 
 
+def overlap(disk, last_name):
+    """Append to the segment before the last one."""
+    files = disk.files
+    disk.remove(last_name)
+    open_log(disk).append([], HARD)
+    disk.create(last_name).write_at(0, files[last_name])
+
+
 @pytest.mark.parametrize(
     ("damage", "blamed", "offset", "finding"),
     [
         (lambda disk, names: disk.remove(names[1]), 2, None, "should follow"),
         (lambda disk, names: disk.rename(names[1], names[2]), 2, None, "does not match its file name"),
+        (lambda disk, names: disk.rename(names[2], names[1]), 1, None, "does not match its file name"),
+        (lambda disk, names: overlap(disk, names[2]), 2, None, "should follow"),
         (lambda disk, names: disk.open(names[1]).truncate(0), 1, 0, "not a valid log segment"),
     ],
 )
@@ -283,22 +302,28 @@ def test_a_missing_renamed_or_empty_segment_is_refused(damage, blamed, offset, f
 
 
 @pytest.mark.parametrize("payload", [b"\xc1", b"\x92\x90\x93\x01\xa1\xff\x00"], ids=["msgpack", "utf-8"])
-def test_a_valid_frame_without_a_batch_is_refused(payload):
-    name = "0000000000000001.log"
-    error = refusal(RecordingDisk({name: frames.FileHeader(log.MAGIC, 5, 1).pack() + frames.pack_frame(5, 1, payload)}))
-    assert (error.file, error.is_damage) == (f"/data/{name}", True)
+@pytest.mark.parametrize("position", range(3))
+def test_a_valid_frame_without_a_batch_is_refused(payload, position):
+    name, payloads = "0000000000000001.log", [msgspec.msgpack.encode(LogBatch(entries(1, 1)))] * 2
+    payloads.insert(position, payload)
+    data = b"".join(frames.pack_frame(5, sequence, each) for sequence, each in enumerate(payloads, 1))
+    with pytest.raises(UnusableDataError) as refused:
+        stored_indexes(RecordingDisk({name: frames.FileHeader(log.MAGIC, 5, 1).pack() + data}))
+    assert (refused.value.file, refused.value.is_damage) == (f"/data/{name}", True)
 
 
 def test_a_segment_of_a_newer_release_is_not_reported_as_damage():
     head = frames.FileHeader(log.MAGIC, 5, 1, frames.FORMAT_VERSION + 1)
     error = refusal(RecordingDisk({"0000000000000001.log": head.pack()}))
     assert (error.file, error.is_damage) == ("/data/0000000000000001.log", False)
+    assert f"has format {head.format_version}" in error.finding
 
 
 @pytest.mark.parametrize(
     ("segments", "was_truncated"),
     [
         ([b"x" * 100], False),  # full
+        ([b"x" * 101], False),  # allocated for a large batch
         ([b"x" * 99], True),
         ([b"x" * 8], True),
         ([b"x" * 60 + bytes(frames.HEADER_BYTES)], False),  # allocated with a smaller configured size
