@@ -13,7 +13,7 @@ from kubus.bus.errors import RemoteError
 from kubus.runtime import packing
 from tests.actors.state.mvcc.sample_history import LAST, sample, through_snapshot
 
-RANGES = [(b"a", b""), (b"e", b""), (b"a", b"\0"), (b"b", b"d"), (b"b", b"e"), (b"e", b"\0"), (b"d", b"b")]
+RANGES = [(b"a", b""), (b"e", b""), (b"a", b"\0"), (b"b", b"d"), (b"d", b"e"), (b"e", b"\0"), (b"d", b"b")]
 
 
 def assert_reads(store, model, wanted):

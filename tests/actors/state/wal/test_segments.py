@@ -47,7 +47,9 @@ def test_batches_are_read_as_they_were_written_also_after_a_restart():
     disk = RecordingDisk()
     written = [LogBatch(entries(1, 1, 2), HARD), LogBatch([], HardState(4, "", 1)), LogBatch(entries(4, 2, 3))]
     for batch in written:
-        open_log(disk).append(batch.entries, batch.hard)
+        wal = open_log(disk)
+        wal.append(batch.entries, batch.hard)
+    assert wal.last_index == 3
     wal = open_log(disk)
     assert (list(wal.batches()), wal.last_index, wal.cut, disk.names()) == (written, 3, None, ["0000000000000001.log"])
 
