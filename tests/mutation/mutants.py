@@ -36,7 +36,7 @@ class Mutant:
     def __str__(self) -> str:
         before, after = (ast.unparse(each).partition("\n")[0] for each in (self.original, self.replacement))
         after = "(deleted)" if isinstance(self.replacement, ast.If) else after
-        return f"{self.file}:{self.original.lineno}: {before}  ->  {after}"
+        return f"{self.file}:{self.original.lineno}:{self.original.col_offset + 1}: {before}  ->  {after}"
 
     def plant(self) -> None:
         """Change the syntax tree from which the mutant was generated."""

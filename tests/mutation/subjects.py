@@ -14,8 +14,14 @@ def in_directory(directory: str, modules: str) -> str:
 
 SUBJECTS = {
     "raft": Subject("actors/state/raft", "tests/actors/state/raft"),
-    "log": Subject("actors/state/wal actors/state/committer.py", "tests/actors/state"),
-    "store": Subject("actors/state/mvcc actors/state/state_machine actors/state/core.py", "tests/actors/state"),
+    "log": Subject(
+        "actors/state/wal " + in_directory("actors/state", "committer reads snapshots/snapshots snapshots/snapshot"),
+        "tests/actors/state",
+    ),
+    "store": Subject(
+        "actors/state/mvcc actors/state/state_machine " + in_directory("actors/state", "core snapshots/image"),
+        "tests/actors/state",
+    ),
     "bus": Subject("bus", "tests/bus"),
     "supervisor": Subject(in_directory("runtime/supervisor", "core child silence"), "tests/runtime/supervisor"),
     "kubelet": Subject(

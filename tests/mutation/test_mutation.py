@@ -66,9 +66,9 @@ def test_exactly_the_unnoticed_mutants_are_listed(tmp_path):
     """A mutant that never ends counts as noticed."""
     done = mutate(tmp_path, "product.py")
     assert sorted(re.findall(r"^(?:survived|unreached) .*", done.stdout, re.M)) == [
-        "survived  product.py:15: self.sync()  ->  (deleted)",
-        "survived  product.py:21: left  ->  False",
-        "unreached product.py:25: max(a, b)  ->  min(a, b)",
+        "survived  product.py:15:9: self.sync()  ->  (deleted)",
+        "survived  product.py:21:11: left  ->  False",
+        "unreached product.py:25:12: max(a, b)  ->  min(a, b)",
     ]
     assert done.returncode == 0 and "The tests noticed 8 of 11 mutants." in done.stdout
 
