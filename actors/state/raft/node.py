@@ -424,4 +424,22 @@ class Node:
             ready.hard_state = self._persisted_state = state
         ready.must_persist = True
         self._persisting = ready
-        self._persisting_messages, self._after_persist = self._after_persist, []
+        self._persisting_messages = self._take_messages_covered_by(ready.entries)
+
+    def _take_messages_covered_by(self, entries: list[Entry]) -> list[AddressedMessage]:
+        """Return the waiting messages that may be sent once the current term and vote, and `entries`, are on disk.
+
+        A write has a limited size. The leader counts an acknowledgement as a copy on disk, so one that reaches beyond
+        this write waits for a later one.
+        """
+        waiting, self._after_persist = self._after_persist, []
+        if not entries or entries[-1].index == self.log.last_index:
+            return waiting
+        covered = []
+        for each in waiting:
+            message = each.message
+            if isinstance(message, AppendEntriesResponse) and not message.refused and message.index > entries[-1].index:
+                self._after_persist.append(each)
+            else:
+                covered.append(each)
+        return covered
