@@ -125,15 +125,8 @@ class MemberCore:
 
     @property
     def may_discard_unpersisted(self) -> bool:
-        """Whether no other member can have this member's unpersisted entries.
-
-        The membership that leaves it alone must be stored. Discarding that would bring back the former peers, which
-        may hold other entries with the indexes and the term that this member would then use again.
-        """
-        node = self.node
-        return (
-            node.is_single_member and node.history.newest_index <= node.log.stable and not self.is_installing_snapshot
-        )
+        """Whether no other member can have this member's unpersisted entries, and no snapshot precedes them."""
+        return self.node.may_discard_unpersisted and not self.is_installing_snapshot
 
     def discard_unpersisted(self, ready: Ready) -> None:
         """Discard the log entries that a single-member group could not write because its disk is full."""

@@ -238,16 +238,25 @@ class Node:
         messages, self._persisting_messages = self._persisting_messages, []
         return messages
 
+    @property
+    def may_discard_unpersisted(self) -> bool:
+        """Whether this is the only member, also according to its disk.
+
+        A leader reuses the index and term of a discarded entry, so no other member may hold that entry. A member whose
+        removal is not persisted may hold it, and would be a member again after the discard.
+        """
+        return self.is_single_member and self.history.newest_index <= self.log.stable
+
     def discard_unpersisted(self, ready: Ready) -> None:
-        """Discard all unpersisted entries after a failed write. This is safe only in a single-member group."""
+        """Discard all unpersisted entries after a failed write. Requires `may_discard_unpersisted`."""
         assert ready is self._persisting, "only the write in progress can be abandoned"
-        assert self.is_single_member and ready.snapshot is None, (
+        assert self.may_discard_unpersisted and ready.snapshot is None, (
             "cannot abandon entries that other members may have received"
         )
         self._persisting = None
         self._persisted_state = self._durable_state
         self.log.truncate_after(self.log.stable)
-        self.history.truncate_from(self.log.stable + 1)
+        self._after_persist = []  # a leader that has removed itself may still wait for acknowledgements
         self.leading.uncommitted_bytes = 0
 
     def mark_applied(self, index: int) -> None:
