@@ -2,6 +2,9 @@
 
 A pre-vote changes no state. Only a member that could win increments its term, so a partitioned member does not disrupt
 the group when it reconnects.
+
+Election safety: a leader needs the votes of a quorum, any two quorums share a voter, and a voter casts one vote in a
+term, which it stores before anyone learns of it.
 """
 
 from typing import TYPE_CHECKING
@@ -21,13 +24,13 @@ def start_campaign(node: "Node", *, pre: bool, transfer: bool = False) -> None:
         node.become_candidate()
     node.votes[node.name] = True
     if _tally_votes(node, pre=pre):
-        return
+        return  # the only voter; as leader, it sends nothing until its term is persisted
     term = node.term + 1 if pre else node.term
     request = RequestVote(term, node.log.last_index, node.log.last_term, pre, transfer)
     for voter in node.members.other_members(node.name):
         if voter not in node.members.voters:
             continue
-        # A real vote request may be sent only after this member's vote for itself is persisted.
+        # The vote for itself must be persisted first, or it could win, restart and vote again in the same term.
         (node.send if pre else node.send_when_persisted)(voter, request)
 
 
@@ -36,6 +39,8 @@ def on_vote_request(node: "Node", sender: str, request: RequestVote) -> None:
     if node.is_excluded_from_voting:
         return  # this member lost data and may have acknowledged entries that it no longer has
     is_free = node.vote in ("", sender) or (request.pre and request.term > node.term)
+    # Leader completeness: the quorum that stored a committed entry shares a voter with any quorum that elects, and
+    # that voter refuses every log that lacks the entry.
     granted = is_free and node.log.is_up_to_date(request.last_index, request.last_term)
     if node.recovery is not None:
         granted = granted and node.recovery.permits_vote_for((request.last_term, request.last_index))
@@ -52,7 +57,7 @@ def on_vote_response(node: "Node", sender: str, vote: RequestVoteResponse) -> No
     """Record a peer's vote, and finish the election or pre-vote once a quorum has granted or denied the vote."""
     expects_pre_vote = {RaftRole.PRE_CANDIDATE: True, RaftRole.CANDIDATE: False}.get(node.role)
     if expects_pre_vote is not vote.pre or (vote.pre and vote.granted and vote.term != node.term + 1):
-        return
+        return  # it responds to another campaign; above all, a pre-vote is no vote
     node.votes.setdefault(sender, vote.granted)
     _tally_votes(node, pre=vote.pre)
 

@@ -1,7 +1,10 @@
 """The in-memory Raft log, which tracks the persisted (`stable`), committed and applied indexes.
 
 Entries up to `offset` have been compacted, and `offset_term` is the term of the last one. Invariants: `applied <=
-commit <= last_index` and `stable <= last_index`.
+commit <= last_index` and `stable <= last_index`. `commit` never decreases, and no entry up to it is replaced.
+
+A received snapshot counts as `stable` while it is written. That is safe because its entries are committed already, so
+an early acknowledgement of them commits nothing.
 """
 
 from operator import attrgetter
@@ -87,7 +90,7 @@ class RaftLog:
         assert first <= self.last_index + 1, f"a gap between {self.last_index} and {first}"
         del self._entries[first - self.offset - 1 :]
         self._entries += entries
-        self.stable = min(self.stable, first - 1)
+        self.stable = min(self.stable, first - 1)  # from `first` on, the disk still holds the replaced entries
 
     def first_conflict(self, entries: list[Entry]) -> Entry | None:
         """Return the first of `entries` that is not in the log, or None."""

@@ -62,16 +62,20 @@ def _on_append_entries(node: "Node", sender: str, message: AppendEntries) -> Non
         # Committed entries always match. The leader resends those after them.
         _acknowledge_entries(node, sender, message, log.commit)
         return
+    # Log matching, by induction: a leader creates one entry for an index, and entries are accepted only after an equal
+    # predecessor.
     if log.term(message.prev_index) != message.prev_term:
         hint_index = log.find_conflict_by_term(message.prev_term, message.prev_index)
         hint_term = log.term(hint_index) or 0
         refusal = AppendEntriesResponse(node.term, message.prev_index, True, hint_index, hint_term, message.round)
         node.send_when_persisted(sender, refusal)
         return
+    # Only a conflict truncates the log. A delayed or repeated message must not remove what has been acknowledged since.
     first = log.first_conflict(message.entries)
     if first is not None:
         node.append_entries(message.entries[first.index - message.entries[0].index :])
     agreed = message.prev_index + len(message.entries)
+    # State machine safety: entries after `agreed` may be a deposed leader's, and differ from the committed ones.
     log.commit_to(min(message.commit, agreed))
     _acknowledge_entries(node, sender, message, agreed)
 
@@ -79,7 +83,8 @@ def _on_append_entries(node: "Node", sender: str, message: AppendEntries) -> Non
 def _acknowledge_entries(node: "Node", sender: str, message: AppendEntries, agreed: int) -> None:
     """Report to the leader up to which index this follower's log matches.
 
-    The response to a heartbeat covers only persisted entries, so it is sent without waiting for the disk.
+    The response to a heartbeat covers only persisted entries, so it is sent without waiting for the disk. It also
+    confirms the sender's term, which must be persisted, or this member could follow an earlier leader after a restart.
     """
     if not message.entries and node.durable_term == node.term:
         node.send(sender, AppendEntriesResponse(node.term, min(agreed, node.log.stable), round=message.round))
@@ -88,9 +93,14 @@ def _acknowledge_entries(node: "Node", sender: str, message: AppendEntries, agre
 
 
 def _on_snapshot(node: "Node", sender: str, message: InstallSnapshot) -> None:
+    """Replace the log only if it lacks the snapshot's last entry.
+
+    Entries after a matching one may have been acknowledged, and must stay. Those after a conflicting one can never be
+    committed. The response claims only the committed entries, because only they are known to match.
+    """
     if message.index > node.log.commit:
         if node.log.term(message.index) == message.last_term:
-            node.log.commit_to(message.index)  # the log already contains these entries
+            node.log.commit_to(message.index)  # by log matching, the log contains all of the snapshot
         else:
             node.install_snapshot(message)
     node.send_when_persisted(sender, AppendEntriesResponse(node.term, node.log.commit))

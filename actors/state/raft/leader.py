@@ -4,7 +4,7 @@ from collections import deque
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
-from kubus.actors.state.raft.entries import CompactedError, size_bytes
+from kubus.actors.state.raft.entries import size_bytes
 from kubus.actors.state.raft.progress import FollowerProgress, ReplicationMode
 from kubus.actors.state.raft.ready import RaftRole
 from kubus.actors.state.raft.records import (
@@ -120,8 +120,6 @@ def _on_membership_changed(node: "Node") -> None:
     for name in list(node.progress):
         if name not in node.members:
             del node.progress[name]
-    if node.leading.transferee not in node.members.voters:
-        node.leading.transferee = ""
 
 
 def queue_read_request(node: "Node", requester: str, context: int) -> None:
@@ -153,7 +151,10 @@ def abandon_reads(node: "Node") -> list[int]:
 
 
 def start_leadership_transfer(node: "Node", to: str) -> None:
-    """Stop accepting proposals, and send TimeoutNow to the successor once it has caught up."""
+    """Stop accepting proposals, and send TimeoutNow to the successor once it has caught up.
+
+    The successor still has to win an election, so a lost or late TimeoutNow costs only time.
+    """
     leadership = node.leading
     leadership.transferee, leadership.transfer_age = to, 0
     if node.progress[to].match == node.log.last_index:
@@ -163,6 +164,8 @@ def start_leadership_transfer(node: "Node", to: str) -> None:
 def send_entries_and_heartbeats(node: "Node") -> None:
     """Send new log entries to the followers that can accept them, and any due heartbeats to the others."""
     leadership = node.leading
+    # A new leader has every committed entry, but its commit index covers them only once its first entry is committed.
+    # Each batch of reads gets a new round, because responses to an earlier one may predate another leader's election.
     if leadership.new_reads and node.log.commit >= leadership.first_index:
         leadership.round += 1
         leadership.reads.append((leadership.round, node.log.commit, leadership.new_reads))
@@ -194,14 +197,10 @@ def _send_to_follower(node: "Node", name: str, progress: FollowerProgress, *, be
 def _send_entries(node: "Node", name: str, progress: FollowerProgress) -> bool:
     prev_index = progress.next - 1
     prev_term = node.log.term(prev_index)
-    try:
-        entries = node.log.entries_after(prev_index, MAX_MESSAGE_BYTES)
-    except CompactedError:
-        prev_term = None
-        entries = []
-    if prev_term is None:
+    if prev_term is None:  # compacted
         _send_snapshot(node, name, progress)
         return False
+    entries = node.log.entries_after(prev_index, MAX_MESSAGE_BYTES)
     commit, round_ = node.log.commit, node.leading.round
     node.send(name, AppendEntries(node.term, prev_index, prev_term, entries, commit, round_))
     progress.record_sent(entries[-1].index, size_bytes(entries))
@@ -237,7 +236,13 @@ def _next_probe_index(node: "Node", message: AppendEntriesResponse) -> int:
 
 
 def _advance_commit_index(node: "Node") -> None:
-    """Commit the highest entry that a quorum has persisted, if it belongs to the current term (paper, 5.4.2)."""
+    """Commit the highest entry that a quorum has persisted, if it belongs to the current term (paper, 5.4.2).
+
+    Durability: the leader sends entries while it writes them, so its own copy counts only as far as it is `stable`.
+
+    Leader completeness: an entry of an earlier term can be on a quorum and still be replaced, because a log that ends
+    in a later term wins their votes (figure 8). No log without an entry of this term that is on a quorum can win.
+    """
     if node.is_single_member:
         index = node.log.stable
     else:
@@ -256,6 +261,11 @@ def _advance_commit_index(node: "Node") -> None:
 
 
 def _confirm_reads(node: "Node") -> None:
+    """Release the reads whose round a quorum has acknowledged.
+
+    That quorum was still in this term after the reads began, so no later leader had committed anything by then. This
+    needs no lease, and holds however long the leader was paused.
+    """
     leadership = node.leading
     while leadership.reads:
         round_, index, requests = leadership.reads[0]

@@ -20,7 +20,7 @@ class Members:
     def __init__(self, votes: Mapping[str, bool]):
         self.votes = dict(votes)
         self.voters = frozenset(name for name, votes_ in votes.items() if votes_)
-        self.quorum = len(self.voters) // 2 + 1
+        self.quorum = len(self.voters) // 2 + 1  # more than half, so that any two quorums share a voter
         # The name of the only member, or empty if there are several.
         self.only = next(iter(self.voters)) if len(votes) == len(self.voters) == 1 else ""
 
@@ -42,9 +42,7 @@ class Members:
 
     def quorum_match_index(self, match: Mapping[str, int]) -> int:
         """Return the highest index that a quorum of voters has persisted."""
-        if not self.voters:
-            return 0
-        ordered = sorted((match.get(name, 0) for name in self.voters), reverse=True)
+        ordered = sorted((match[name] for name in self.voters), reverse=True)
         return ordered[self.quorum - 1]
 
     def with_learner(self, name: str) -> "Members":

@@ -79,11 +79,11 @@ class Node:
         self.is_excluded_from_voting = False  # a peer reports that this member lost its data, so it must not vote
         self.recovery: recovery.LogLossRecovery | None = None  # set by the driver at startup after data loss
         self.campaigns = 0  # campaigns since the last known leader
-        self.progress: dict[str, FollowerProgress] = {}
+        self.progress: dict[str, FollowerProgress] = {}  # empty unless this member leads
         self.leading = leader.LeaderState()
         self.following = follower.PendingReads()
-        self._persisted_state = hard_state
-        self._durable_state = hard_state
+        self._persisted_state = hard_state  # handed to the driver, and possibly still being written
+        self._durable_state = hard_state  # on disk
         self.durable_term = hard_state.term
         self._outbox: list[AddressedMessage] = []
         self._after_persist: list[AddressedMessage] = []
@@ -96,7 +96,8 @@ class Node:
         for entry in entries.entries_between(entries.offset, entries.last_index):
             if entry.votes is not None:
                 self.history.add(entry.index, Members(entry.votes))
-        self.log.commit = max(self.log.commit, min(hard_state.commit, self.log.last_index))
+        # The stored commit index can be ahead of the stored log, whose entries are then all committed.
+        self.log.commit_to(min(hard_state.commit, self.log.last_index))
         self.become_follower(self.term, "")
 
     # Called by the driver
@@ -111,7 +112,6 @@ class Node:
         if self.role is RaftRole.LEADER:
             leader.tick_leader(self)
         elif self.elapsed >= self.election_timeout and self.may_campaign:
-            self.elapsed = 0
             election.start_campaign(self, pre=True)
 
     def campaign(self) -> None:
@@ -138,7 +138,8 @@ class Node:
             recovery.on_log_position_report(self, sender, message)
             return
         if self.is_awaiting_recovery_reports:
-            return
+            return  # it does not know its term, so it cannot tell a deposed leader from the current one
+        # Past this point, a message is of the current term, unless it belongs to a pre-vote.
         if message.term > self.term:
             if terms.on_higher_term(self, sender, message):
                 return
@@ -172,7 +173,12 @@ class Node:
 
     @property
     def may_change_members(self) -> bool:
-        """Whether the leader may change the membership: the last change and an entry of its term are committed."""
+        """Whether the leader may change the membership: the last change and an entry of its term are committed.
+
+        Quorums are sure to overlap only if their memberships are one change apart. The first condition keeps this
+        leader from getting two changes ahead. The second keeps a member with an earlier leader's uncommitted change,
+        which this leader may never have seen, from being elected.
+        """
         return self.log.commit >= max(self.leading.first_index, self.history.newest_index)
 
     def propose_members(self, members: Members) -> Entry:
@@ -218,6 +224,7 @@ class Node:
         ready.lost_reads, self._lost_reads = self._lost_reads, []
         if self._persisting is None:
             self._add_unpersisted_state(ready)
+        # The entries after a snapshot must not be applied to the state that it replaces.
         if self._snapshot is None and (self._persisting is None or self._persisting.snapshot is None):
             ready.committed = self.log.take_committed(MAX_APPLY_BATCH_BYTES)
         something = ready.messages or ready.must_persist or ready.committed or ready.reads or ready.lost_reads
@@ -271,8 +278,8 @@ class Node:
     def report_snapshot(self, to: str, *, arrived: bool) -> None:
         """Record whether a snapshot transfer to a member succeeded."""
         progress = self.progress.get(to)
-        if self.role is RaftRole.LEADER and progress is not None and not arrived:
-            progress.on_snapshot_failed()
+        if progress is not None and not arrived:
+            progress.become_probe()
 
     def report_unreachable(self, to: str) -> None:
         """Record that messages to a member may have been lost."""
@@ -282,8 +289,6 @@ class Node:
 
     def leadership_candidates(self) -> list[str]:
         """Return the other active voters that could take over leadership, the most up to date first."""
-        if self.role is not RaftRole.LEADER:
-            return []
         others = [(progress.match, name) for name, progress in self.progress.items() if progress.is_active]
         return [name for _, name in sorted(others, reverse=True) if name in self.members.voters and name != self.name]
 
@@ -342,12 +347,15 @@ class Node:
         self._outbox.append(AddressedMessage(self.name, to, message))
 
     def send_when_persisted(self, to: str, message: Message) -> None:
-        """Queue a message to be sent after the next write of the term, vote and entries."""
+        """Queue a message that promises a term, a vote or entries, until a write has made the promise durable.
+
+        The write in progress does not count, because it began before the promise.
+        """
         self._after_persist.append(AddressedMessage(self.name, to, message))
 
     def become_follower(self, term: int, leader_name: str) -> None:
         if term > self.term:
-            self.term, self.vote = term, ""
+            self.term, self.vote = term, ""  # only a new term frees the vote; stepping down within one does not
         if self.role is RaftRole.LEADER:
             self._lost_reads += leader.abandon_reads(self)
         if leader_name != self.leader:
@@ -397,7 +405,7 @@ class Node:
     def _clear_leader(self) -> None:
         self._lost_reads += self.following.abandon()
         self.leader = ""
-        self.votes = {}
+        self.votes = {}  # a pre-vote, or a vote of an earlier term, binds nobody in this campaign
         self.deferred_pre_votes.clear()
         self._reset_election_timeout()
 

@@ -3,6 +3,9 @@
 PROBE      the match index is unknown: send one message, then wait for its response or the next heartbeat
 REPLICATE  the match index is known: pipeline entries up to a window
 SNAPSHOT   the required entries are compacted: send none until the snapshot is installed or fails
+
+Only `match` matters for safety, because it counts towards a quorum. Nothing but an acknowledgement in the leader's term
+raises it. A wrong `next` or mode costs only a rejection or a repeated message.
 """
 
 import enum
@@ -74,25 +77,20 @@ class FollowerProgress:
         self.match = index
         return True
 
-    def record_rejection(self, index: int, try_index: int) -> bool:
-        """Record that the follower rejected entries at `index`. Return False if the rejection is stale."""
+    def record_rejection(self, index: int, try_index: int) -> None:
+        """Probe at an earlier index after the follower rejected the entries after `index`, unless that is stale."""
         if 0 < index <= self.match:
             self.match = 0  # it lost acknowledged entries; a stale rejection costs only a probe
         if index <= self.match or (self.mode is ReplicationMode.PROBE and index != self.next - 1):
-            return False
-        if self.mode is ReplicationMode.SNAPSHOT:
-            return False
-        self.become_probe()
-        self.next = max(self.match + 1, min(index, try_index + 1))
-        return True
+            return
+        if self.mode is not ReplicationMode.SNAPSHOT:
+            self._set_mode(ReplicationMode.PROBE)
+            self.next = max(self.match + 1, min(index, try_index + 1))
 
     def become_probe(self) -> None:
         """Switch to PROBE mode to find the match index again."""
-        next_index = self.match + 1
-        if self.mode is ReplicationMode.SNAPSHOT:
-            next_index = max(next_index, self.snapshot_index + 1)
         self._set_mode(ReplicationMode.PROBE)
-        self.next = next_index
+        self.next = self.match + 1
 
     def on_messages_lost(self) -> None:
         """Switch to probing for the follower's match index, because messages in flight may have been lost."""
@@ -102,11 +100,6 @@ class FollowerProgress:
     def become_snapshot(self, index: int) -> None:
         self._set_mode(ReplicationMode.SNAPSHOT)
         self.snapshot_index = index
-
-    def on_snapshot_failed(self) -> None:
-        self.snapshot_index = 0
-        self._set_mode(ReplicationMode.PROBE)
-        self.next = self.match + 1
 
     def on_heartbeat_due(self) -> None:
         """Allow the leader to send another probe to this follower when a heartbeat is due."""

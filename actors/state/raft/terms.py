@@ -1,4 +1,8 @@
-"""Handling of Raft messages whose term differs from the node's current term."""
+"""Handling of Raft messages whose term differs from the node's current term.
+
+A node's term never decreases, and it accepts nothing from an earlier term. Once a quorum has voted in a term, no leader
+of an earlier one can therefore collect a quorum, neither for an entry nor for a read.
+"""
 
 from typing import TYPE_CHECKING
 
@@ -28,7 +32,7 @@ def on_higher_term(node: "Node", sender: str, message: Message) -> bool:
         if message.pre:
             return False
     if isinstance(message, RequestVoteResponse) and message.pre and message.granted:
-        return False
+        return False  # it carries the term that this node proposed, which nobody has entered
     leads = isinstance(message, AppendEntries | InstallSnapshot)
     node.become_follower(message.term, sender if leads else "")
     return False
