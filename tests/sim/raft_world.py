@@ -1,9 +1,10 @@
 """A seeded simulation of a Raft group: network, disks, crashes, pauses, membership changes and snapshots.
 
 Time is a step count. Messages are delayed, lost, duplicated and reordered, and links fail in one or both directions. A
-node can pause, or crash and lose its unpersisted state and possibly the end of its log. After every step, the
-simulation checks election safety, log matching, leader completeness and state machine safety over the whole history. A
-read must reflect every write that was acknowledged before it started.
+write can take longer than an election. A node can pause, or crash and lose its unpersisted state and possibly the end
+of its log. After every step, the simulation checks election safety, log matching, leader completeness and state machine
+safety over the whole history. An entry must be on the disks of a majority when it is committed, and so before it is
+applied. A read must reflect every write that was acknowledged before it started.
 """
 
 import heapq
@@ -19,6 +20,7 @@ from kubus.actors.state.raft.records import AddressedMessage, Entry, HardState, 
 from kubus.actors.state.raft.recovery import LogLossRecovery
 
 STEPS_PER_TICK = 3
+SLOW_WRITE_STEPS = (10, 80)  # from a round trip to more than the longest election timeout
 SHORT_TIMING = RaftTiming(election=10, heartbeat=2)
 
 
@@ -30,7 +32,10 @@ class Faults:
     double: float = 0.02
     delay: tuple[int, int] = (1, 5)
     slow: float = 0.02  # a message that takes ten times as long
+    slow_write: float = 0.03  # a write that takes SLOW_WRITE_STEPS
+    false_report: float = 0.1  # a leader takes a lost message for a failed snapshot, and forgets where it was probing
     cut: float = 0.003
+    isolate: float = 0.0  # the latest leader loses all its links, and appends entries that will be replaced
     heal: float = 0.02
     crash: float = 0.003
     crash_after_write: float = 0.0  # right after the member has acknowledged a write
@@ -79,6 +84,8 @@ class Member:
     disk: Disk
     node: Node | None = None  # None while it is crashed
     applied: list[bytes] = field(default_factory=list)  # data of every applied entry, from the first on
+    synced: dict[int, int] = field(default_factory=dict)  # index: term of each entry whose write has ended
+    destroyed: set[tuple[int, int]] = field(default_factory=set)  # (index, term) that were synced, but lost to damage
     earlier_disks: list[Disk] = field(default_factory=list)  # what truncating its log could bring back
     contacts: set[str] = field(default_factory=set)  # the members that it has known
     is_damaged: bool = False  # until it has recovered
@@ -91,6 +98,8 @@ class Member:
 
 
 class World:
+    write_steps = 4  # a write that is not slow takes fewer
+
     def __init__(self, seed: int, size: int = 3, faults: Faults | None = None, timing: RaftTiming = SHORT_TIMING):
         self.timing = timing
         self.random = random.Random(seed)
@@ -103,6 +112,7 @@ class World:
         self.contexts = itertools.count(1)
         self.leaders: dict[int, str] = {}  # term: who led it
         self.committed: list[Entry] = []  # the one true log, as far as anybody applied it
+        self.durable_terms: list[int] = []  # of the entries that any member has committed, applied or not
         self.committed_by: list[int] = []  # the term of who applied each entry first: it was committed in it, or before
         self.acknowledged = 0  # index of the last entry that some node applied
         self.reads_done = 0
@@ -159,8 +169,7 @@ class World:
         while (ready := node.ready()) is not None:
             self.send(member, ready.messages)
             if ready.must_persist:
-                member.writing = ready
-                member.write_done_at = self.step_count + self.random.randrange(0, 4)
+                self.begin_write(member, ready)
                 if ready.snapshot is not None:
                     state = self.arrived.pop((member.name, ready.snapshot.index, ready.snapshot.last_term))
                     member.writing_state = state
@@ -173,6 +182,24 @@ class World:
                 member.reads.pop(context, None)
             self.answer_reads(member)
 
+    def begin_write(self, member: Member, ready: Ready) -> None:
+        is_slow = not self.calm and self.random.random() < self.faults.slow_write
+        member.writing = ready
+        member.write_done_at = self.step_count + self.random.randrange(
+            *(SLOW_WRITE_STEPS if is_slow else (0, self.write_steps))
+        )
+
+    def mark_persisted(self, member: Member, ready: Ready) -> None:
+        """Record that the disk has synced a write, and tell the node."""
+        if ready.snapshot is not None:
+            member.synced.clear()
+        if ready.entries:
+            while member.synced and next(reversed(member.synced)) >= ready.entries[0].index:
+                member.synced.popitem()
+            member.synced.update((entry.index, entry.term) for entry in ready.entries)
+        self.send(member, self.up(member).mark_persisted(ready))
+        self.check_commit(member)
+
     def finish_write(self, member: Member) -> None:
         assert member.writing is not None
         ready, member.writing = member.writing, None
@@ -181,7 +208,7 @@ class World:
             member.contacts |= self.up(member).members.votes.keys()
         member.disk.write(ready, member.writing_state)
         member.writing_state = None
-        self.send(member, self.up(member).mark_persisted(ready))
+        self.mark_persisted(member, ready)
         if not self.calm and self.random.random() < self.faults.crash_after_write:
             self.crash(member)
 
@@ -199,6 +226,9 @@ class World:
     def commit(self, member: Member, entry: Entry) -> None:
         """Record the first application of an entry by any member."""
         assert entry.index == len(self.committed) + 1
+        assert self.durable_terms[entry.index - 1 : entry.index] == [entry.term], (
+            f"durability: {member.name} applies entry {entry.index}, which no majority has synced"
+        )
         self.committed.append(entry)
         self.committed_by.append(self.up(member).term)
 
@@ -245,7 +275,7 @@ class World:
             if is_unreachable or (state is not None and receiver.node.is_awaiting_recovery_reports):
                 sender = self.members[envelope.sender]
                 if sender.node is not None:
-                    if state is not None:
+                    if state is not None or self.random.random() < self.faults.false_report:
                         sender.node.report_snapshot(envelope.to, arrived=False)
                     sender.node.report_unreachable(envelope.to)
                 continue
@@ -256,6 +286,7 @@ class World:
                 assert isinstance(envelope.message, InstallSnapshot)
                 self.arrived[(receiver.name, envelope.message.index, envelope.message.last_term)] = state
             receiver.node.step(envelope.sender, envelope.message)
+            self.check_commit(receiver)
 
     # Trouble
 
@@ -267,6 +298,9 @@ class World:
             self.cuts.add((one, other))
             if chance() < 0.5:
                 self.cuts.add((other, one))
+        if faults.isolate and self.leaders and chance() < faults.isolate:
+            leader = self.leaders[max(self.leaders)]
+            self.cuts = {link for name in names for link in ((leader, name), (name, leader))}
         if chance() < faults.heal:
             self.cuts.clear()
         member = self.members[self.random.choice(names)]
@@ -307,6 +341,8 @@ class World:
         member.disk = member.earlier_disks[-lost_writes]
         del member.earlier_disks[-lost_writes:]
         member.is_damaged = True
+        member.destroyed.update(member.synced.items())  # its acknowledgements may still be under way
+        member.synced.clear()
         self.network = [each for each in self.network if each[2].to != member.name]
         heapq.heapify(self.network)
 
@@ -322,6 +358,7 @@ class World:
             randomness=random.Random(self.random.random()),
             timing=self.timing,
         )
+        self.check_recovered_log(member)
         if member.is_damaged:
             member.node.recovery = LogLossRecovery(member.contacts)
             for other in self.members.values():  # the shell gives up on a snapshot when the connection breaks
@@ -358,6 +395,34 @@ class World:
         return members.with_learner(f"n{len(self.members) + 1}")
 
     # Checks
+
+    def check_commit(self, member: Member) -> None:
+        """Check a commit index as soon as it can have moved, while the node has the membership that it counted with."""
+        node = self.up(member)
+        log = node.log
+        for index in range(len(self.durable_terms) + 1, log.commit + 1):
+            term = log.term(index)
+            voters = [self.members[name] for name in sorted(node.members.voters)]
+            holders = [
+                each.name for each in voters if each.synced.get(index) == term or (index, term) in each.destroyed
+            ]
+            assert 2 * len(holders) > len(voters), (
+                f"durability: {member.name} commits entry {index}, which of {len(voters)} voters {holders} have synced"
+            )
+            self.durable_terms.append(term)
+        if log.commit:
+            assert log.term(log.commit) == self.durable_terms[log.commit - 1], (
+                f"state machine safety: {member.name} commits another entry at {log.commit}"
+            )
+
+    def check_recovered_log(self, member: Member) -> None:
+        """Check that a restarted member still has the committed entries that it had synced."""
+        log = self.up(member).log
+        for index, term in member.synced.items():
+            if log.offset < index <= len(self.durable_terms) and self.durable_terms[index - 1] == term:
+                assert log.term(index) == term, f"durability: {member.name} has lost entry {index} in a crash"
+        member.synced = {entry.index: entry.term for entry in log.entries_between(log.offset, log.last_index)}
+        self.check_commit(member)  # the only member of a group commits all that it finds on its disk
 
     def check_leaders(self) -> None:
         for member in self.members.values():

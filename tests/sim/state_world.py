@@ -62,6 +62,8 @@ def comparable(outcome: CommandOutcome) -> tuple[object, ...]:
 class StateWorld(World):
     """A Raft simulation whose members are StateMembers."""
 
+    write_steps = 8  # so that more crashes interrupt a write
+
     def __init__(self, seed: int, size: int = 3, faults=None):
         self.model = StateMachine()
         self.outcomes: list[tuple[object, ...] | None] = []  # of each entry of the one true log
@@ -87,6 +89,7 @@ class StateWorld(World):
             timing=RaftTiming(election=10, heartbeat=2),
         )
         member.storage, member.node, member.core = storage, node, MemberCore(recovered.machine, node)
+        self.check_recovered_log(member)
         log = recovered.entries
         for entry in log.entries_between(log.offset, recovered.machine.applied):
             self.learn(member, entry)
@@ -152,8 +155,7 @@ class StateWorld(World):
             self.answer_reads(member)
 
     def begin_write(self, member, ready: Ready):
-        member.writing = ready
-        member.write_done_at = self.step_count + self.random.randrange(0, 8)
+        super().begin_write(member, ready)
         if ready.snapshot is not None:
             chunks = self.arrived.pop((member.name, ready.snapshot.index, ready.snapshot.last_term))
             writer = snapshot.SnapshotWriter(member.disk, snapshot.INCOMING_FILE_NAME)
@@ -173,7 +175,7 @@ class StateWorld(World):
     def finish_write(self, member):
         ready, member.writing = member.writing, None
         self.store(member, ready)
-        self.send(member, member.core.mark_persisted(ready))
+        self.mark_persisted(member, ready)
         if ready.snapshot is not None:
             restored, _ = member.incoming
             member.incoming = None

@@ -1,7 +1,7 @@
 """Checks the simulation itself: it must detect each broken Raft rule within a few seeds.
 
 The rule of the paper's figure 8 is not covered here. A leader's first entry is replicated together with the inherited
-ones, so no simulation reaches that case; `test_raft_node` does.
+ones, so a simulation seldom reaches that case; `tests/actors/state/raft/test_commit.py` does.
 """
 
 import dataclasses
@@ -12,7 +12,7 @@ from kubus.actors.state.raft import election, follower, leader
 from kubus.actors.state.raft.entries import RaftLog
 from kubus.actors.state.raft.node import Node
 from kubus.actors.state.raft.records import AppendEntriesResponse, RequestVoteResponse
-from tests.sim.raft_runs import CRASHING, lived_through
+from tests.sim.raft_runs import CRASHING, ISOLATING, lived_through
 from tests.sim.raft_world import Faults, World
 
 SEEDS = 80  # most faults show within three worlds, the shyest within fifty
@@ -55,6 +55,34 @@ def commit_without_a_majority(monkeypatch):
             node.log.commit_to(index)
 
     monkeypatch.setattr(leader, "_advance_commit_index", commit)
+
+
+def count_the_leaders_unsynced_entries(monkeypatch):
+    advance = leader._advance_commit_index
+
+    def commit(node):
+        stable, node.log.stable = node.log.stable, node.log.last_index
+        advance(node)
+        node.log.stable = stable
+
+    monkeypatch.setattr(leader, "_advance_commit_index", commit)
+
+
+def commit_entries_that_were_not_matched(monkeypatch):
+    on_append = follower._on_append_entries
+
+    def hasty(node, sender, message):
+        is_accepted = message.prev_index >= node.log.commit and node.log.term(message.prev_index) == message.prev_term
+        on_append(node, sender, message)
+        if is_accepted:
+            node.log.commit_to(min(message.commit, node.log.last_index))
+
+    monkeypatch.setattr(follower, "_on_append_entries", hasty)
+
+
+def acknowledge_more_than_one_write_holds(monkeypatch):
+    take = Node._take_messages_covered_by
+    monkeypatch.setattr(Node, "_take_messages_covered_by", lambda self, entries: take(self, []))
 
 
 def append_without_looking_at_what_came_before(monkeypatch):
@@ -107,6 +135,9 @@ FAULTS = [
     (promise_before_it_is_on_disk, ROUGH),
     (acknowledge_a_beat_for_more_than_is_on_disk, CRASHING),
     (commit_without_a_majority, ROUGH),
+    (count_the_leaders_unsynced_entries, ROUGH),
+    (commit_entries_that_were_not_matched, ISOLATING),
+    (acknowledge_more_than_one_write_holds, ROUGH),
     (append_without_looking_at_what_came_before, ROUGH),
     (read_without_confirming_leadership, ROUGH),
     (read_before_an_entry_of_its_own_is_committed, ROUGH),

@@ -1,12 +1,16 @@
 """In thousands of simulations, Raft's invariants hold under faults, and the group converges afterwards."""
 
+import dataclasses
+
 import pytest
 
 from kubus.actors.state.actor import RAFT_TIMING
 from kubus.actors.state.committer import TICK_S
-from tests.sim.raft_runs import SEEDS_A_TEST, lived_through
+from tests.sim.raft_runs import ISOLATING, SEEDS_A_TEST, lived_through
 from tests.sim.raft_world import STEPS_PER_TICK, Faults, World
 from tests.sim.seeded_runs import swept_seeds
+
+NO_FAULTS = Faults(loss=0, double=0, slow=0, slow_write=0, cut=0, crash=0, pause=0, transfer=0, suspect=0, change=0)
 
 
 @pytest.mark.parametrize("first", swept_seeds("0:1400", SEEDS_A_TEST))
@@ -22,8 +26,13 @@ def test_invariants_hold_under_random_faults(first):
         lived_through(seed, faults, size=(1, 3, 3, 5)[seed % 4])
 
 
+@pytest.mark.parametrize("seed", range(16))
+def test_invariants_hold_when_leaders_are_isolated(seed):
+    assert len(lived_through(seed, ISOLATING, size=(3, 5)[seed % 2]).leaders) > 1
+
+
 def test_group_without_faults_makes_progress():
-    world = lived_through(1, Faults(loss=0, double=0, slow=0, cut=0, crash=0, pause=0, transfer=0, change=0), 3)
+    world = lived_through(1, NO_FAULTS, 3)
     assert len(world.committed) > 300
     assert world.reads_done > 300
     assert len(world.leaders) == 1
@@ -32,7 +41,7 @@ def test_group_without_faults_makes_progress():
 @pytest.mark.parametrize("slow", [0.0, 0.02])
 def test_slow_messages_and_disks_cause_no_election(slow):
     """Messages are delayed by up to a third of the election timeout, and a few by ten times as much. None is lost."""
-    quiet = Faults(loss=0, double=0, cut=0, crash=0, pause=0, transfer=0, suspect=0, change=0, slow=slow, delay=(1, 10))
+    quiet = dataclasses.replace(NO_FAULTS, slow=slow, slow_write=slow, delay=(1, 10))
     for seed in range(8):
         world = World(seed, 3, quiet)
         for _ in range(500):
@@ -42,7 +51,7 @@ def test_slow_messages_and_disks_cause_no_election(slow):
 
 def test_successor_of_a_paused_leader_commits_within_a_second():
     """A split vote costs another election timeout, so the limit applies to nine out of ten failovers."""
-    quiet = Faults(loss=0, double=0, cut=0, crash=0, pause=0, transfer=0, suspect=0, change=0, slow=0, delay=(1, 1))
+    quiet = dataclasses.replace(NO_FAULTS, delay=(1, 1))
     steps_per_s, recovered = round(STEPS_PER_TICK / TICK_S), 0
     for seed in range(20):
         world = World(seed, 3, quiet, RAFT_TIMING)

@@ -1,11 +1,7 @@
-"""Simulations in which members crash right after they acknowledge a write.
-
-Half of the simulations send one entry per message, so that a follower can hold any prefix of the leader's log.
-"""
+"""Simulations in which members crash right after they acknowledge a write."""
 
 import pytest
 
-from kubus.actors.state.raft import leader
 from tests.sim.raft_runs import CRASHING, SEEDS_A_TEST, lived_through
 from tests.sim.seeded_runs import swept_seeds
 
@@ -13,7 +9,6 @@ SEEDS_OFFSET = 100_000  # other worlds than those of the gentler faults
 
 
 @pytest.mark.parametrize("first", swept_seeds("0:600", SEEDS_A_TEST))
-def test_invariants_hold_when_members_crash_after_acknowledging(first, monkeypatch):
+def test_invariants_hold_when_members_crash_after_acknowledging(first):
     for seed in range(first, first + SEEDS_A_TEST):
-        monkeypatch.setattr(leader, "MAX_MESSAGE_BYTES", (1, 1 << 20)[seed // 2 % 2])
         lived_through(SEEDS_OFFSET + seed, CRASHING, size=(3, 5)[seed % 2])
