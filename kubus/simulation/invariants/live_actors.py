@@ -7,6 +7,8 @@ from operator import attrgetter
 from kubus.actors.kubelet.actor import KubeletActor
 from kubus.actors.kubelet.runtime.simulated.driver import SimulatedDriver
 from kubus.actors.state.actor import StateActor
+from kubus.actors.state.raft.entries import RaftLog
+from kubus.actors.state.raft.node import Node
 from kubus.actors.state.service import DatastoreService
 from kubus.runtime.actor import Actor
 from kubus.simulation.cluster import InProcessCluster
@@ -18,6 +20,8 @@ class LiveInvariants:
         self._cluster = cluster
         self._leader_by_term: dict[int, str] = {}
         self._term_by_commit_index: dict[int, int | None] = {}
+        self._logs: dict[str, RaftLog] = {}  # the latest of each member, which stands for its disk while it is down
+        self._durable_index = 0
         self._changes_by_revision: dict[int, object] = {}
         self._checked_revisions: dict[Actor, int] = {}
         self._containers: dict[Actor, list[str]] = {}  # the running ones of each kubelet, as NAMESPACE/POD/CONTAINER
@@ -39,6 +43,7 @@ class LiveInvariants:
         log = core.node.log
         if self._term_by_commit_index.setdefault(log.commit, term := log.term(log.commit)) != term:
             raise Violation("commit-is-final", f"{actor.name} has committed another entry at index {log.commit}")
+        self._check_durability(core.node)
         checked = self._checked_revisions.get(actor, 0)
         if store.revision == checked:
             return
@@ -48,6 +53,20 @@ class LiveInvariants:
             changes = list(group)
             if self._changes_by_revision.setdefault(revision, changes) != changes:
                 raise Violation("commit-is-final", f"{actor.name} has applied another write as revision {revision}")
+
+    def _check_durability(self, node: Node) -> None:
+        """Check that a majority has synced an entry when the first member commits it."""
+        self._logs[node.name] = node.log
+        index, term = node.log.commit, node.log.term(node.log.commit)
+        if index <= self._durable_index:
+            return
+        self._durable_index = index
+        synced = {name for name, log in self._logs.items() if log.stable >= index and log.term(index) == term}
+        # The leader may have begun a membership change since it counted.
+        memberships = node.members, node.history.members_at(index)
+        if not any(2 * len(synced & members.voters) > len(members.voters) for members in memberships):
+            holders = ", ".join(sorted(synced)) or "no member"
+            raise Violation("commit-is-durable", f"{node.name} has committed entry {index}, synced only by {holders}")
 
     def _check_containers(self, actor: KubeletActor) -> None:
         """Identify a Pod by its name, as a StatefulSet does. Simulated containers end with their kubelet."""
