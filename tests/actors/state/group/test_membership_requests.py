@@ -1,0 +1,310 @@
+"""The requests that list, add, promote and remove members, and move the leadership."""
+
+import contextlib
+
+import pytest
+
+from kubus.actors.state import messages as m
+from kubus.actors.state.group import membership
+from kubus.bus import DeadlineExceeded, RemoteError, Unavailable
+from kubus.bus.address import node_of
+from tests.actors.state.group.simulated_group import ELECTION_S, simulated_group, state
+
+M1, M2, M3, M4, M5 = (state(f"m{number}") for number in range(1, 6))
+SHORT_TIMEOUT_S = 0.5
+
+
+@pytest.fixture
+def group():
+    with simulated_group(3, spares=1) as started:
+        yield started
+
+
+@pytest.fixture
+def single():
+    with simulated_group(1, spares=1) as started:
+        yield started
+
+
+@contextlib.contextmanager
+def fails_with(kind, reason=None):
+    with pytest.raises(RemoteError, match=reason) as failure:
+        yield failure
+    assert failure.value.kind == kind
+
+
+def votes(reply):
+    return {member.name: member.votes for member in reply.members}
+
+
+def listed(group):
+    return group.request(m.MemberListRequest(), group.leader)
+
+
+def test_only_the_leader_responds(group):
+    for request in (
+        m.MemberListRequest(),
+        m.MemberAddRequest(M4),
+        m.MemberPromoteRequest(M4),
+        m.MemberRemoveRequest(M4),
+        m.MoveLeaderRequest(M2),
+    ):
+        with fails_with(m.NOT_LEADER) as failure:
+            group.request(request, "m2")
+        assert failure.value.detail == {"leader": M1}
+
+
+def test_unknown_member_is_not_found(single):
+    for kind in (m.MemberPromoteRequest, m.MemberRemoveRequest, m.MoveLeaderRequest):
+        with fails_with(m.MEMBER_NOT_FOUND, M2):
+            single.request(kind(M2))
+
+
+# Listing
+
+
+def test_list_shows_who_leads_responds_and_lags(group):
+    group.isolate("m3")
+    group.put()
+    group.put()
+    group.cluster.advance(ELECTION_S)
+    members = [m.Member(M1, True, True, 0), m.Member(M2, True, True, 0), m.Member(M3, True, False, 2)]
+    assert listed(group) == m.MembersReply(M1, members)
+    group.slow_down_disks("m1", write_s=SHORT_TIMEOUT_S)
+    group.send(m.TxnRequest(m.Txn([], [m.Put(b"k", b"v")])))
+    assert [member.behind for member in listed(group).members] == [1, 0, 3]
+
+
+def test_isolated_leader_gives_no_outdated_list(group):
+    group.isolate("m1")
+    listing = group.send(m.MemberListRequest())
+    group.cluster.advance(ELECTION_S)
+    assert not listing.done() or listing.exception()
+
+
+# Adding and promoting
+
+
+def test_name_must_be_that_of_a_state_actor(single):
+    longest = state("x" * (membership.MAX_MEMBER_NAME_LENGTH - len("state@")))
+    for name in ("", "m2", "kubelet@m2", "state@", "state@a b", "state@m2\n", longest + "x"):
+        with fails_with(m.INVALID):
+            single.request(m.MemberAddRequest(name, as_learner=True))
+    assert votes(single.request(m.MemberAddRequest(longest, as_learner=True))) == {M1: True, longest: False}
+
+
+def test_added_member_votes_once_it_has_the_data(single):
+    assert votes(single.request(m.MemberAddRequest(M2))) == {M1: True, M2: True}
+    first, second = single.status("m1"), single.status("m2")
+    assert first.commit_index == first.last_index == second.last_index
+    assert (second.cluster_id, second.keys, second.is_learner) == (first.cluster_id, 1, False)
+
+
+def test_adding_a_voter_again_changes_nothing(group):
+    before = group.status().last_index
+    for name in (M1, M2):
+        assert votes(group.request(m.MemberAddRequest(name))) == {M1: True, M2: True, M3: True}
+        with fails_with(m.UNHEALTHY, "already a member"):
+            group.request(m.MemberAddRequest(name, as_learner=True))
+        with fails_with(m.UNHEALTHY, "already a voter"):
+            group.request(m.MemberPromoteRequest(name))
+    assert group.status().last_index == before
+
+
+@pytest.mark.parametrize("promotion", [m.MemberPromoteRequest(M2), m.MemberAddRequest(M2)], ids=["promote", "add"])
+def test_learner_stays_one_until_it_is_promoted(single, promotion):
+    single.request(m.MemberAddRequest(M2, as_learner=True))
+    single.cluster.advance(ELECTION_S)
+    assert votes(listed(single)) == {M1: True, M2: False}
+    assert votes(single.request(promotion)) == {M1: True, M2: True}
+
+
+def test_unreachable_member_remains_a_learner(single, monkeypatch):
+    monkeypatch.setattr(membership, "CATCH_UP_TIMEOUT_S", SHORT_TIMEOUT_S)
+    single.isolate("m2")
+    with fails_with(m.UNHEALTHY, "not caught up"):
+        single.request(m.MemberAddRequest(M2))
+    with fails_with(m.UNHEALTHY, "in sync"):
+        single.request(m.MemberPromoteRequest(M2))
+    assert votes(listed(single)) == {M1: True, M2: False}
+
+
+@pytest.mark.parametrize(("lag", "is_promoted"), [(2, True), (3, False)])
+def test_learner_is_promoted_only_if_it_lags_little(group, monkeypatch, lag, is_promoted):
+    monkeypatch.setattr(membership, "MAX_LAG_ENTRIES", 3)
+    group.request(m.MemberAddRequest(M4, as_learner=True))
+    group.cluster.advance(ELECTION_S)
+    group.slow_down_disks("m4", write_s=10 * ELECTION_S)
+    for _ in range(lag):
+        group.put()
+    with contextlib.nullcontext() if is_promoted else fails_with(m.UNHEALTHY, "in sync"):
+        group.request(m.MemberPromoteRequest(M4))
+    assert votes(listed(group))[M4] is is_promoted
+
+
+def test_addition_waits_for_the_member(single):
+    single.isolate("m2")
+    adding = single.send(m.MemberAddRequest(M2))
+    single.cluster.advance(ELECTION_S)
+    single.cluster.network.heal()
+    assert votes(single.result(adding, ELECTION_S)) == {M1: True, M2: True}
+
+
+@pytest.mark.parametrize(
+    ("interruption", "kind"), [(m.MemberRemoveRequest(M4), m.MEMBER_NOT_FOUND), (m.MoveLeaderRequest(M2), m.NOT_LEADER)]
+)
+def test_addition_stops_waiting_when_it_cannot_succeed(group, interruption, kind):
+    group.isolate("m4")
+    adding = group.send(m.MemberAddRequest(M4))
+    group.cluster.advance(SHORT_TIMEOUT_S)
+    group.request(interruption)
+    with fails_with(kind):
+        group.result(adding, ELECTION_S)
+
+
+# Committing a change
+
+
+def test_simultaneous_changes_are_made_one_after_the_other(group):
+    group.slow_down_disks("m2", "m3", write_s=0.1)
+    names = [state(f"x{number}") for number in range(3)]
+    for task in [group.send(m.MemberAddRequest(name, as_learner=True)) for name in names]:
+        group.result(task, ELECTION_S)
+    assert set(votes(listed(group))) == {M1, M2, M3, *names}
+
+
+def test_uncommitted_change_has_an_unknown_outcome_and_blocks_the_next(group, monkeypatch):
+    monkeypatch.setattr(membership, "CHANGE_COMMIT_TIMEOUT_S", SHORT_TIMEOUT_S)
+    group.slow_down_disks("m2", "m3", write_s=10 * ELECTION_S)
+    with pytest.raises(DeadlineExceeded, match="may still take effect"):
+        group.request(m.MemberAddRequest(M4, as_learner=True))
+    with fails_with(m.UNHEALTHY, "previous membership change"):
+        group.request(m.MemberAddRequest(M5, as_learner=True))
+
+
+@pytest.mark.parametrize("is_replaced_at_once", [False, True])
+def test_change_of_a_deposed_leader_does_not_succeed(group, is_replaced_at_once):
+    group.isolate("m1")
+    first, second = (group.send(m.MemberAddRequest(name, as_learner=True)) for name in (M4, M5))
+    with fails_with(m.NOT_LEADER):
+        group.result(second, ELECTION_S)
+    group.cluster.advance(ELECTION_S)
+    if not is_replaced_at_once:  # the first probe of a second successor fails, and brings only the term
+        group.put(group.leader)
+        group.request(m.MoveLeaderRequest(M3 if group.leader == "m2" else M2), group.leader)
+    group.cluster.network.heal()
+    with pytest.raises(Unavailable, match="leadership was lost"):
+        group.result(first, ELECTION_S)
+    assert set(votes(listed(group))) == {M1, M2, M3}
+
+
+def test_change_during_a_transfer_is_sent_to_the_next_leader(group):
+    group.isolate("m2")
+    group.send(m.MoveLeaderRequest(M2))
+    with fails_with(m.NOT_LEADER):
+        group.request(m.MemberAddRequest(M4, as_learner=True))
+
+
+# Removing
+
+
+@pytest.mark.parametrize(
+    ("size", "silent", "removed", "is_allowed"),
+    [
+        (2, [], M2, True),
+        (3, [], M2, True),
+        (3, ["m3"], M3, True),
+        (3, ["m3"], M2, False),
+        (4, ["m4"], M2, True),
+        (5, ["m5"], M2, True),
+        (5, ["m4", "m5"], M2, False),
+        (5, ["m4", "m5"], M4, True),
+    ],
+)
+def test_removal_must_leave_a_quorum_of_active_voters(monkeypatch, size, silent, removed, is_allowed):
+    monkeypatch.setattr(membership, "ACTIVE_QUORUM_TIMEOUT_S", SHORT_TIMEOUT_S)
+    with simulated_group(size) as group:
+        group.isolate(*silent)
+        group.cluster.advance(ELECTION_S / 2)
+        with contextlib.nullcontext() if is_allowed else fails_with(m.UNHEALTHY, "would not form a quorum"):
+            assert len(group.request(m.MemberRemoveRequest(removed)).members) == size - 1
+        assert (removed in votes(listed(group))) is not is_allowed
+
+
+def test_removal_waits_for_a_member_that_returns(group):
+    group.isolate("m3")
+    group.cluster.advance(ELECTION_S)
+    removal = group.send(m.MemberRemoveRequest(M2))
+    group.cluster.network.heal()
+    assert set(votes(group.result(removal))) == {M1, M3}
+
+
+def test_removal_stops_waiting_when_the_leader_is_deposed(group):
+    group.isolate("m3")
+    group.cluster.advance(ELECTION_S)
+    removal = group.send(m.MemberRemoveRequest(M2))
+    group.isolate("m2")
+    with fails_with(m.NOT_LEADER):
+        group.result(removal, ELECTION_S)
+
+
+def test_learner_can_be_removed_but_not_the_last_voter(single, monkeypatch):
+    monkeypatch.setattr(membership, "ACTIVE_QUORUM_TIMEOUT_S", SHORT_TIMEOUT_S)
+    single.request(m.MemberAddRequest(M2, as_learner=True))
+    with fails_with(m.UNHEALTHY):
+        single.request(m.MemberRemoveRequest(M1))
+    assert votes(single.request(m.MemberRemoveRequest(M2))) == {M1: True}
+
+
+def test_leader_hands_over_to_the_most_up_to_date_voter_before_it_is_removed(group):
+    group.slow_down_disks("m3", write_s=SHORT_TIMEOUT_S)
+    group.put()
+    with fails_with(m.NOT_LEADER) as failure:
+        group.request(m.MemberRemoveRequest(M1))
+    assert failure.value.detail == {"leader": M2}
+    assert set(votes(group.request(m.MemberRemoveRequest(M1), "m2"))) == {M2, M3}
+
+
+def test_removal_of_the_only_other_member_outlasts_a_full_disk():
+    with simulated_group(2) as group:
+        group.cluster.disk(M1).rejects_writes = True
+        removal = group.send(m.MemberRemoveRequest(M2))
+        group.cluster.advance(ELECTION_S)
+        group.cluster.disk(M1).rejects_writes = False
+        assert votes(group.result(removal, ELECTION_S)) == {M1: True}
+        group.put()
+
+
+def test_member_that_lost_its_disk_returns_by_removal_and_addition(group):
+    group.request(m.MemberAddRequest(M4))
+    group.cluster.machines["m4"].power_off()
+    for name in group.cluster.disk(M4).names():
+        group.cluster.disk(M4).remove(name)
+    group.cluster.disk(M4).sync_directory()
+    group.cluster.power_on()
+    group.cluster.advance(ELECTION_S)
+    assert (group.status("m4").can_vote, group.status("m4").keys) == (False, 0)
+    group.request(m.MemberRemoveRequest(M4))
+    group.request(m.MemberAddRequest(M4), limit_s=2 * ELECTION_S)
+    group.cluster.advance(ELECTION_S)
+    assert (group.status("m4").can_vote, group.status("m4").keys) == (True, 1)
+
+
+# Moving the leadership
+
+
+@pytest.mark.parametrize("name", [M1, M2])
+def test_leadership_moves_to_a_voter(group, name):
+    term = group.status().term
+    assert group.request(m.MoveLeaderRequest(name)).leader == name
+    assert (group.leader, group.status().term) == (node_of(name), term + (name != M1))
+
+
+def test_leadership_moves_neither_to_a_learner_nor_to_an_unreachable_voter(group):
+    group.request(m.MemberAddRequest(M4, as_learner=True))
+    with fails_with(m.UNHEALTHY, "learner"):
+        group.request(m.MoveLeaderRequest(M4))
+    group.isolate("m2")
+    with fails_with(m.UNHEALTHY, "did not become the leader"):
+        group.request(m.MoveLeaderRequest(M2), limit_s=2 * membership.TRANSFER_TIMEOUT_S)
+    group.put()
