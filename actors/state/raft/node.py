@@ -224,9 +224,7 @@ class Node:
         ready.lost_reads, self._lost_reads = self._lost_reads, []
         if self._persisting is None:
             self._add_unpersisted_state(ready)
-        # The entries after a snapshot must not be applied to the state that it replaces.
-        if self._snapshot is None and (self._persisting is None or self._persisting.snapshot is None):
-            ready.committed = self.log.take_committed(MAX_APPLY_BATCH_BYTES)
+        ready.committed = self.log.take_committed(MAX_APPLY_BATCH_BYTES)
         something = ready.messages or ready.must_persist or ready.committed or ready.reads or ready.lost_reads
         return ready if something else None
 
@@ -237,7 +235,8 @@ class Node:
         if ready.hard_state is not None:
             self._durable_state = ready.hard_state
             self.durable_term = ready.hard_state.term
-        if ready.entries:
+        # A waiting snapshot will erase this write. No entry after it is stable, and so none is applied, until then.
+        if ready.entries and self._snapshot is None:
             last = ready.entries[-1]
             self.log.mark_persisted(last.index, last.term)
             if self.role is RaftRole.LEADER:

@@ -150,6 +150,19 @@ def test_entries_after_a_snapshot_are_applied_once_both_are_stored():
     assert (member.disk.offset, member.stored_terms, member.applied) == (5, [3], [6])
 
 
+def test_write_from_before_a_snapshot_does_not_store_the_entries_after_it():
+    member = follower(term=2)
+    member.is_disk_slow = True
+    member.receive("a", AppendEntries(2, 0, 0, entries(2, 2, 2, 2, 2, 2), 0))
+    member.receive("c", AppendEntries(3, 0, 0, entries(3), 0))
+    member.receive("a", InstallSnapshot(4, 5, 2, group("abc")))
+    member.receive("a", AppendEntries(4, 5, 2, entries(2, after=5), 6))  # the last entry of the write in progress
+    member.sync()
+    assert member.applied == []
+    assert member.sync()[-1] == ("a", AppendEntriesResponse(4, 6))
+    assert (member.disk.offset, member.stored_terms, member.applied) == (5, [2], [6])
+
+
 def test_member_does_not_campaign_while_a_snapshot_waits_for_the_disk():
     member = follower(term=3)
     member.is_disk_slow = True
