@@ -23,8 +23,6 @@ def start_campaign(node: "Node", *, pre: bool, transfer: bool = False) -> None:
     else:
         node.become_candidate()
     node.votes[node.name] = True
-    if _tally_votes(node, pre=pre):
-        return  # the only voter; as leader, it sends nothing until its term is persisted
     term = node.term + 1 if pre else node.term
     request = RequestVote(term, node.log.last_index, node.log.last_term, pre, transfer)
     for voter in node.members.other_members(node.name):
@@ -32,6 +30,7 @@ def start_campaign(node: "Node", *, pre: bool, transfer: bool = False) -> None:
             continue
         # The vote for itself must be persisted first, or it could win, restart and vote again in the same term.
         (node.send if pre else node.send_when_persisted)(voter, request)
+    _tally_votes(node, pre=pre)  # the only voter wins at once; as leader, it sends nothing until its term is persisted
 
 
 def on_vote_request(node: "Node", sender: str, request: RequestVote) -> None:
@@ -62,8 +61,8 @@ def on_vote_response(node: "Node", sender: str, vote: RequestVoteResponse) -> No
     _tally_votes(node, pre=vote.pre)
 
 
-def _tally_votes(node: "Node", *, pre: bool) -> bool:
-    """Count the votes of an election. If a quorum has granted or denied them, end the election and return True."""
+def _tally_votes(node: "Node", *, pre: bool) -> None:
+    """Count the votes of an election, and end it if a quorum has granted or denied them."""
     yes = [name for name, granted in node.votes.items() if granted]
     no = [name for name, granted in node.votes.items() if not granted]
     if node.members.is_quorum(yes):
@@ -71,8 +70,5 @@ def _tally_votes(node: "Node", *, pre: bool) -> bool:
             start_campaign(node, pre=False)
         else:
             node.become_leader()
-        return True
-    if node.members.is_quorum(no):
+    elif node.members.is_quorum(no):
         node.become_follower(node.term, "")
-        return True
-    return False

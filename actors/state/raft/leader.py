@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 from kubus.actors.state.raft.entries import size_bytes
-from kubus.actors.state.raft.progress import FollowerProgress, ReplicationMode
+from kubus.actors.state.raft.progress import FollowerProgress
 from kubus.actors.state.raft.ready import RaftRole
 from kubus.actors.state.raft.records import (
     AppendEntries,
@@ -210,9 +210,9 @@ def _send_entries(node: "Node", name: str, progress: FollowerProgress) -> bool:
 def _send_heartbeat(node: "Node", name: str, progress: FollowerProgress) -> None:
     """Send a heartbeat that refers to the last entry sent, so that a follower with missing entries rejects it.
 
-    If that entry is compacted or a snapshot is in transit, refer to index 0, which matches every log.
+    If that entry is compacted, as it is while a snapshot is in transit, refer to index 0, which matches every log.
     """
-    prev_index = 0 if progress.mode is ReplicationMode.SNAPSHOT else progress.next - 1
+    prev_index = progress.next - 1
     prev_term = node.log.term(prev_index)
     if prev_term is None:
         prev_index = prev_term = 0

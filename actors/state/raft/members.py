@@ -95,8 +95,8 @@ class MembershipHistory:
         self._changes.append((index, members))
 
     def truncate_from(self, first: int) -> None:
-        """Drop the membership changes at index `first` and later."""
-        while len(self._changes) > 1 and self._changes[-1][0] >= first:
+        """Drop the membership changes at index `first` and later. The oldest is committed, and so stays."""
+        while self._changes[-1][0] >= first:
             self._changes.pop()
 
     def compact(self, index: int) -> None:

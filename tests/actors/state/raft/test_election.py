@@ -272,7 +272,8 @@ def test_follower_of_an_active_leader_ignores_vote_requests(pre, silence):
 @both_phases
 def test_leader_ignores_vote_requests(pre):
     member = leader()
-    assert (member.receive("c", RequestVote(2, 9, 1, pre)), member.state) == ([], (LEADER, 1, "a"))
+    assert member.receive("c", RequestVote(2, 9, 1, pre)) == []
+    assert (of_type(RequestVoteResponse, member.tick(TIMING.election)), member.state) == ([], (LEADER, 1, "a"))
 
 
 @both_phases
@@ -343,6 +344,20 @@ def test_only_the_leader_and_a_granted_vote_postpone_an_election(message, is_pos
         member.receive("a", message)
         sent += member.tick(TIMING.election - 1)
     assert (sent == []) is is_postponed
+
+
+def test_granted_vote_restarts_the_whole_timeout():
+    member = Member("b", term=1)
+    member.tick(TIMING.election - 1)
+    member.receive("a", RequestVote(1, 0, 0))
+    assert member.ticks_until_output() == Member("b", term=1).ticks_until_output()
+
+
+def test_rejected_campaign_is_repeated_soon():
+    member = pre_candidate()
+    for name in "bc":
+        member.receive(name, RequestVoteResponse(0, False, pre=True))
+    assert member.ticks_until_output() < 2 * TIMING.campaign
 
 
 def test_undecided_campaign_is_repeated_with_backoff():

@@ -102,6 +102,18 @@ def test_member_that_voted_for_a_new_leader_is_a_successor_at_once():
     assert sorted(member.node.leadership_candidates()) == ["c", "e"]
 
 
+def test_added_voter_is_no_successor_before_it_responds():
+    member = leader(group("ab"))
+    member.node.propose_members(member.node.members.with_voter("c"))
+    assert member.node.leadership_candidates() == ["b"]
+
+
+def test_deposed_leader_has_no_successors():
+    member = leader()
+    member.receive("b", AppendEntriesResponse(2, 0))
+    assert member.node.leadership_candidates() == []
+
+
 def test_member_is_a_successor_until_it_was_silent_between_two_quorum_checks():
     member, counts = leader(), []
     for _ in range(2 * TIMING.election):

@@ -142,8 +142,9 @@ def test_member_adopts_the_highest_term_and_treats_its_vote_as_cast(disk, terms,
     assert member.receive("a", RequestVote(vote[0], 9, 9)) == [("a", RequestVoteResponse(vote[0], False))]
 
 
-def test_only_member_recovers_without_reports():
-    member = damaged(group("b"), log=[1])
+@pytest.mark.parametrize("log", [[], [1]])
+def test_only_member_recovers_without_reports(log):
+    member = damaged(group("b"), log=log)
     member.tick(2)
     assert member.node.may_vote
 
@@ -187,6 +188,14 @@ def test_recovery_ends_when_the_reported_entries_are_on_disk():
     assert has_recovered(member)
     assert member.state == (RaftRole.FOLLOWER, 3, "a")
     assert member.campaign() == [(name, RequestVote(4, 4, 2, pre=True)) for name in "ac"]
+
+
+def test_recovery_ends_although_the_disk_is_never_idle():
+    member = catching_up()
+    member.receive("a", AppendEntries(3, 1, 1, entries(2, 2, 2, after=1), 0))
+    member.is_disk_slow = True
+    member.receive("a", AppendEntries(3, 4, 2, entries(3, after=4), 0))
+    assert has_recovered(member)
 
 
 @pytest.mark.parametrize("is_queued", [False, True])

@@ -211,8 +211,17 @@ def test_probe_does_not_go_back_beyond_the_acknowledged_entries():
 
 
 def test_rejection_of_a_message_of_an_earlier_term_is_ignored():
-    for member in (leader(), leader(log=[1, 1]), new_leader()):
-        assert rejection(member, 0, 0, 0) == []
+    assert rejection(new_leader(), 0, 0, 0) == []
+    member = leader()
+    assert rejection(member, 0, 0, 0) == []
+    assert to("b", member.tick(TIMING.heartbeat)) == [AppendEntries(1, 1, 1, [], 1)]
+
+
+def test_first_rejection_of_pipelined_entries_starts_one_probe():
+    member = leader()
+    for command in (b"2", b"3", b"4"):
+        member.propose(command)
+    assert appends(rejection(member, 2, 1, 1) + rejection(member, 3, 1, 1)) == [(1, 3)]
 
 
 @pytest.mark.parametrize("acknowledged", [1, 3])
