@@ -64,8 +64,6 @@ class MembershipService:
         return self._build_members_reply()
 
     async def promote(self, request: m.MemberPromoteRequest, context: Context) -> Record:
-        if request.name not in self._members:
-            raise errors.member_not_found(request.name)
         if not self._is_caught_up(request.name):
             raise errors.unhealthy_error("can only promote a learner member which is in sync with leader")
         await self._commit_membership_change(lambda members: members.with_voter(request.name))

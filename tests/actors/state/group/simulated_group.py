@@ -84,6 +84,9 @@ class SimulatedGroup:
     def status(self, machine: str = "m1") -> m.StatusReply:
         return self.request(m.StatusRequest(), machine)
 
+    def process(self, machine: str) -> SimulatedProcess:
+        return self.cluster.machines[machine].processes[state(machine)]
+
     def isolate(self, *machines: str) -> None:
         for machine in machines:
             for other in self.machines:
@@ -92,7 +95,7 @@ class SimulatedGroup:
 
     def slow_down_disks(self, *machines: str, write_s: float) -> None:
         for machine in machines:
-            self.cluster.machines[machine].processes[state(machine)].loop.thread_delay_s = (write_s, write_s)
+            self.process(machine).loop.thread_delay_s = (write_s, write_s)
 
 
 @contextlib.contextmanager

@@ -46,6 +46,7 @@ def test_cluster_id_depends_only_on_the_name_and_the_set_of_initial_members():
 def test_initial_members_vote_and_a_joining_member_knows_nothing():
     assert FOUNDED.founders == {M1: True, M2: True, M3: True}
     assert Group.single_member(M1) == Group.with_initial_members("", [M1])
+    assert Group.single_member(M1).begun
     assert Group.for_joining_member() == Group("", {}, begun=True)
 
 

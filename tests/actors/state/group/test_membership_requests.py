@@ -6,6 +6,7 @@ import pytest
 
 from kubus.actors.state import messages as m
 from kubus.actors.state.group import membership
+from kubus.actors.state.raft.records import AppendEntries, Entry
 from kubus.bus import DeadlineExceeded, RemoteError, Unavailable
 from kubus.bus.address import node_of
 from tests.actors.state.group.simulated_group import ELECTION_S, simulated_group, state
@@ -182,20 +183,33 @@ def test_uncommitted_change_has_an_unknown_outcome_and_blocks_the_next(group, mo
         group.request(m.MemberAddRequest(M5, as_learner=True))
 
 
-@pytest.mark.parametrize("is_replaced_at_once", [False, True])
-def test_change_of_a_deposed_leader_does_not_succeed(group, is_replaced_at_once):
+def test_changes_of_an_isolated_leader_fail(group):
     group.isolate("m1")
     first, second = (group.send(m.MemberAddRequest(name, as_learner=True)) for name in (M4, M5))
     with fails_with(m.NOT_LEADER):
         group.result(second, ELECTION_S)
     group.cluster.advance(ELECTION_S)
-    if not is_replaced_at_once:  # the first probe of a second successor fails, and brings only the term
-        group.put(group.leader)
-        group.request(m.MoveLeaderRequest(M3 if group.leader == "m2" else M2), group.leader)
     group.cluster.network.heal()
     with pytest.raises(Unavailable, match="leadership was lost"):
         group.result(first, ELECTION_S)
     assert set(votes(listed(group))) == {M1, M2, M3}
+
+
+@pytest.mark.parametrize("fate", ["committed", "replaced", "undecided"])
+def test_change_succeeds_only_if_the_first_message_of_the_next_leader_commits_it(group, fate):
+    before = group.status()
+    term, index = before.term, before.last_index + 1
+    group.isolate("m1")
+    adding = group.send(m.MemberAddRequest(M4, as_learner=True))
+    group.cluster.after_step.clear()  # the next leader exists only in this message
+    message = {
+        "committed": AppendEntries(term + 1, index, term, [], index),
+        "replaced": AppendEntries(term + 1, index - 1, term, [Entry(index, term + 1, b"")], index),
+        "undecided": AppendEntries(term + 1, index, term, [], index - 1),
+    }[fate]
+    group.process("m1").call_soon(group.cluster.actors[M1].service.committer.receive, M2, [message])
+    with contextlib.nullcontext() if fate == "committed" else pytest.raises(Unavailable, match="leadership was lost"):
+        assert M4 in votes(group.result(adding, SHORT_TIMEOUT_S))
 
 
 def test_change_during_a_transfer_is_sent_to_the_next_leader(group):

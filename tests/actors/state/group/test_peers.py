@@ -366,6 +366,14 @@ async def test_joining_member_adopts_the_cluster_of_the_first_raft_message():
 
 
 @in_virtual_time
+async def test_joining_member_adopts_nothing_from_another_joining_member():
+    member = Member(cluster_id="")
+    await member.connect(M2)
+    await member.is_sent(RaftBatch("", [MESSAGE]))
+    assert member.joined == []
+
+
+@in_virtual_time
 async def test_joining_member_with_a_full_disk_adopts_one_cluster_before_it_takes_a_message():
     member = Member(cluster_id="")
     await member.connect(M2, M3)
