@@ -189,18 +189,26 @@ def candidate(members: Mapping[str, bool] | None = None, **disk) -> Member:
     return member
 
 
-def new_leader(members: Mapping[str, bool] | None = None, **disk) -> Member:
-    """Return the leader "a", whose first entry no other member has acknowledged."""
-    member = Member("a", members, **disk)
+def new_leader(members: Mapping[str, bool] | None = None, name: str = "a", **disk) -> Member:
+    """Return a leader whose first entry no other member has acknowledged."""
+    member = Member(name, members, **disk)
     member.win_election()
     return member
 
 
-def leader(members: Mapping[str, bool] | None = None, **disk) -> Member:
-    """Return the leader "a", whose whole log all members have acknowledged."""
-    member = new_leader(members, **disk)
-    for name in member.node.members.other_members("a"):
-        member.acknowledge(name, member.node.log.last_index)
+def leader(members: Mapping[str, bool] | None = None, name: str = "a", **disk) -> Member:
+    """Return a leader whose whole log all members have acknowledged."""
+    member = new_leader(members, name, **disk)
+    for other in member.node.members.other_members(name):
+        member.acknowledge(other, member.node.log.last_index)
+    return member
+
+
+def hung_leader(members: Mapping[str, bool] | None = None) -> Member:
+    """Return the leader "a" with entry 1 committed, and entry 2 in a write that does not end."""
+    member = leader(members)
+    member.is_disk_slow = True
+    member.propose(b"x")
     return member
 
 

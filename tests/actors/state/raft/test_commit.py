@@ -125,6 +125,14 @@ def test_leader_announces_a_commit_at_once_and_only_as_far_as_each_follower_matc
     assert to("c", member.tick(TIMING.heartbeat)) == [AppendEntries(1, 2, 1, [], 2)]
 
 
+def test_leader_announces_no_commit_of_an_entry_that_only_a_minority_has():
+    member = leader(group("abcde"))
+    member.propose(b"2")
+    member.acknowledge("b", 2)
+    sent = member.tick(TIMING.heartbeat) + member.propose(b"3")
+    assert [message.commit for message in to("b", sent)] == [1, 1]
+
+
 @pytest.mark.parametrize(
     ("previous", "terms", "leader_commit", "commit"),
     [

@@ -253,6 +253,14 @@ def test_member_votes_for_one_candidate_in_a_term(pre, vote, term, is_granted):
     assert voter.node.durable_vote == ((term, "a") if is_granted and not pre else (4, vote))
 
 
+def test_entries_that_are_still_being_written_count_in_the_comparison_of_logs():
+    member = follower(log=[1])
+    member.is_disk_slow = True
+    member.receive("a", AppendEntries(1, 1, 1, entries(1, after=1), 0))
+    assert member.campaign() == [(name, RequestVote(2, 2, 1, pre=True)) for name in "ac"]
+    assert member.receive("c", RequestVote(2, 1, 1, pre=True)) == [("c", RequestVoteResponse(1, False, pre=True))]
+
+
 def test_pre_vote_is_granted_to_every_candidate_without_a_write():
     voter = Member("b", term=4)
     voter.is_disk_slow = True
@@ -277,9 +285,10 @@ def test_leader_ignores_vote_requests(pre):
 
 
 @both_phases
-def test_follower_votes_after_an_election_timeout_of_silence(pre):
+@pytest.mark.parametrize("silence", [TIMING.election, TIMING.election + 1, 3 * TIMING.election])
+def test_follower_votes_after_an_election_timeout_of_silence(pre, silence):
     voter = follower()
-    voter.tick(TIMING.election)
+    voter.tick(silence)
     assert voter.receive("c", RequestVote(2, 0, 0, pre)) == [("c", RequestVoteResponse(2, True, pre))]
 
 
@@ -314,6 +323,8 @@ def test_member_that_lost_its_disk_neither_votes_nor_campaigns(pre):
     assert member.receive("a", RequestVote(2, 9, 1, pre)) == []
     assert member.campaign() + member.receive("a", TimeoutNow(member.node.term)) == []
     assert (member.ticks_until_output(), member.node.may_vote) == (None, False)
+    member.node.is_excluded_from_voting = False
+    assert member.ticks_until_output() == 1
 
 
 # Timing

@@ -15,6 +15,7 @@ from tests.actors.state.raft.driver import (
     exchange,
     follower,
     group,
+    hung_leader,
     leader,
     new_leader,
     of_type,
@@ -75,6 +76,10 @@ def test_leader_without_a_quorum_nominates_the_most_up_to_date_voter(successor):
     assert of_type(TimeoutNow, member.tick(2 * TIMING.election)) == [(successor, TimeoutNow(1))]
     assert member.node.leadership_candidates() == []
     assert member.receive(successor, RequestVote(1, 9, 1)) == [(successor, RequestVoteResponse(1, False))]
+
+
+def test_leader_with_a_hung_disk_nominates_a_successor_too():
+    assert len(of_type(TimeoutNow, hung_leader().tick(2 * TIMING.election))) == 1
 
 
 def test_leader_without_any_response_nominates_another_member():
@@ -152,6 +157,19 @@ def test_successor_is_nominated_when_it_has_the_whole_log():
     sent = transfer(member, "b") + member.acknowledge("b", 2) + member.acknowledge("c", 3)
     assert of_type(TimeoutNow, sent) == []
     assert of_type(TimeoutNow, member.acknowledge("b", 3)) == [("b", TimeoutNow(1))]
+
+
+def test_leader_with_a_hung_disk_nominates_the_successor_when_that_has_the_unsynced_entries():
+    member = hung_leader()
+    assert transfer(member, "b") + member.acknowledge("b", 1) == []
+    assert member.acknowledge("b", 2) == transfer(member, "b") == [("b", TimeoutNow(1))]
+
+
+@pytest.mark.parametrize("successor", "ac")
+def test_any_other_voter_can_be_the_successor(successor):
+    member = leader(name="b")
+    assert successor in member.node.leadership_candidates()
+    assert transfer(member, successor) == [(successor, TimeoutNow(1))]
 
 
 def test_nomination_is_repeated_with_each_response_of_the_successor():

@@ -163,11 +163,13 @@ def test_removed_member_receives_nothing_more():
 
 
 @pytest.mark.parametrize("after", [group("bc"), group("bc", "a")], ids=["removed", "demoted"])
-def test_leader_steps_down_when_its_removal_is_committed(after):
+@pytest.mark.parametrize("last", [3, 4], ids=["alone", "with a later entry"])
+def test_leader_steps_down_when_its_removal_is_committed(after, last):
     member = leader()
     member.propose(b"2")
     change(member, after)
-    for index, state in ((2, (RaftRole.LEADER, 1, "a")), (3, (RaftRole.FOLLOWER, 1, ""))):
+    member.propose(b"4")
+    for index, state in ((2, (RaftRole.LEADER, 1, "a")), (last, (RaftRole.FOLLOWER, 1, ""))):
         member.acknowledge("b", index)
         member.acknowledge("c", index)
         assert (member.commit, member.state) == (index, state)

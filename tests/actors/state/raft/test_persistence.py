@@ -130,6 +130,17 @@ def test_entry_that_replaces_another_is_not_stored_until_its_own_write_ends(is_r
     assert (member.stored_terms, member.applied) == ([1, 3], [1, 2])
 
 
+def test_write_of_a_replaced_entry_does_not_store_one_of_an_earlier_term():
+    member = follower(term=4)
+    member.is_disk_slow = True
+    member.receive("a", AppendEntries(4, 0, 0, entries(3), 0))
+    member.receive("c", AppendEntries(5, 0, 0, entries(2), 1))
+    member.sync()
+    assert member.applied == []
+    member.sync()
+    assert (member.stored_terms, member.applied) == ([2], [1])
+
+
 def test_leader_replicates_while_it_writes_and_applies_afterwards():
     member = leader()
     member.is_disk_slow = True
@@ -173,7 +184,7 @@ def test_restart_applies_the_stored_entries_that_are_known_to_be_committed(snaps
 
 @pytest.mark.parametrize(
     ("count", "size_bytes"),
-    [(3, 2 * MAX_APPLY_BATCH_BYTES), (7, MAX_APPLY_BATCH_BYTES // 3), (MAX_ENTRIES_PER_SLICE, 0)],
+    [(3, 2 * MAX_APPLY_BATCH_BYTES), (7, MAX_APPLY_BATCH_BYTES // 3), (2 * MAX_ENTRIES_PER_SLICE, 0)],
     ids=["oversized", "large", "many"],
 )
 def test_long_backlog_is_applied_in_several_batches(count, size_bytes):
@@ -182,7 +193,9 @@ def test_long_backlog_is_applied_in_several_batches(count, size_bytes):
     member.node.step("a", AppendEntries(1, count, 1, [], count))
     batches = [ready.committed for ready in iter(member.node.ready, None)]
     assert [entry.index for batch in batches for entry in batch] == list(range(1, count + 1))
-    assert len(batches) > 1
+    assert len(batches) > 1 and (len(batches[0]) > 1) is (size_bytes < MAX_APPLY_BATCH_BYTES)
+    member.node.step("a", AppendEntries(1, count, 1, [], count))
+    assert member.node.ready().committed == [], "each entry is handed out once, however late it is applied"
     assert all(len(batch) == 1 or len(batch) * size_bytes <= MAX_APPLY_BATCH_BYTES for batch in batches)
 
 
@@ -213,13 +226,13 @@ def test_single_member_discards_the_entries_of_a_failed_write_and_continues():
     assert (member.stored_terms, member.applied) == ([1, 1], [1, 2])
 
 
-def test_single_member_repeats_the_failed_write_of_its_term():
-    member = Member("a", group("a"))
+def test_single_member_repeats_the_failed_write_of_its_term_and_keeps_its_earlier_entries():
+    member = Member("a", group("a"), log=[1])
     member.is_disk_slow = True
     member.campaign()
     fail_write(member)
     member.propose(b"x")
-    assert (member.disk.hard.term, member.disk.hard.vote, member.applied) == (1, "a", [1])
+    assert (member.disk.hard.term, member.disk.hard.vote, member.applied) == (2, "a", [1, 2])
 
 
 @pytest.mark.parametrize("members", [group("ab"), group("a", learners="b")], ids=["voter", "learner"])

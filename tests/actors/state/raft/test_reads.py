@@ -136,13 +136,14 @@ def test_leader_that_removes_itself_does_not_count_itself():
 
 
 def test_deposed_leader_fails_all_pending_reads():
-    member = leader()
-    member.node.step("b", ReadIndex(1, 20))
+    member = leader(name="b")
+    member.is_disk_slow = True
+    member.node.step("a", ReadIndex(1, 20))
     member.read(7)
     member.node.step("c", ReadIndex(1, 30))
     member.node.read(8)
-    sent = member.receive("b", AppendEntriesResponse(2, 0))
-    assert sorted(sent) == [("b", ReadIndexResponse(2, 20, 0)), ("c", ReadIndexResponse(2, 30, 0))]
+    sent = member.receive("a", AppendEntriesResponse(2, 0))
+    assert sorted(sent) == [("a", ReadIndexResponse(2, 20, 0)), ("c", ReadIndexResponse(2, 30, 0))]
     assert (member.reads, sorted(member.lost_reads)) == ([], [7, 8])
 
 
@@ -154,13 +155,14 @@ def test_leader_without_a_quorum_fails_its_reads():
 
 
 def test_leader_fails_the_reads_beyond_its_limit():
-    member = leader()
+    member = leader(name="b")
+    member.is_disk_slow = True
     member.read(0)
     for context in range(1, MAX_PENDING_READS + 1):
         member.node.read(context)
-    sent = member.receive("b", ReadIndex(1, 20))
-    assert of_type(ReadIndexResponse, sent) == [("b", ReadIndexResponse(1, 20, 0))]
-    member.acknowledge("b", 1, round_of(sent))
+    sent = member.receive("a", ReadIndex(1, 20))
+    assert of_type(ReadIndexResponse, sent) == [("a", ReadIndexResponse(1, 20, 0))]
+    member.acknowledge("a", 1, round_of(sent))
     assert (len(member.reads), member.lost_reads) == (MAX_PENDING_READS, [MAX_PENDING_READS])
 
 
@@ -174,11 +176,12 @@ def test_reads_need_no_write():
 # Followers
 
 
-def test_leader_responds_to_a_follower_after_the_confirmation():
-    member = leader(log=[1, 1])
-    sent = member.receive("c", ReadIndex(2, 7))
+@pytest.mark.parametrize("requester", "ac")
+def test_leader_responds_to_a_follower_after_the_confirmation(requester):
+    member = leader(name="b", log=[1, 1])
+    sent = member.receive(requester, ReadIndex(2, 7))
     assert of_type(ReadIndexResponse, sent) == []
-    assert member.acknowledge("b", 3, round_of(sent)) == [("c", ReadIndexResponse(2, 7, 3))]
+    assert member.acknowledge("a", 3, round_of(sent)) == [(requester, ReadIndexResponse(2, 7, 3))]
 
 
 @pytest.mark.parametrize(("index", "reads", "lost_reads"), [(9, [(7, 9)], []), (1, [(7, 1)], []), (0, [], [7])])
@@ -209,7 +212,9 @@ def test_member_without_a_leader_fails_a_read(make):
 
 @pytest.mark.parametrize("make", [follower, candidate])
 def test_only_a_leader_gives_a_read_index(make):
-    assert to("c", make().receive("c", ReadIndex(1, 7))) == [ReadIndexResponse(1, 7, 0)]
+    member = make()
+    member.is_disk_slow = True
+    assert to("c", member.receive("c", ReadIndex(1, 7))) == [ReadIndexResponse(1, 7, 0)]
 
 
 @pytest.mark.parametrize(

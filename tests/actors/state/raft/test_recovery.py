@@ -14,7 +14,17 @@ from kubus.actors.state.raft.records import (
     TimeoutNow,
 )
 from kubus.actors.state.raft.recovery import LogLossRecovery, members_yet_to_respond
-from tests.actors.state.raft.driver import TIMING, Member, entries, exchange, follower, group, in_role, leader
+from tests.actors.state.raft.driver import (
+    TIMING,
+    Member,
+    entries,
+    exchange,
+    follower,
+    group,
+    hung_leader,
+    in_role,
+    leader,
+)
 
 QUERY = RequestVote(0, 0, 0, pre=True)  # as every release sends it
 
@@ -47,6 +57,11 @@ def test_every_role_reports_its_term_log_and_members(role):
     position = (1, 5) if role is RaftRole.LEADER else (0, 0)
     assert member.receive("b", QUERY) == [("b", RequestVoteResponse(5, False, True, *position, ["a", "b", "c"]))]
     assert member.state[:2] == (role, 5)
+
+
+def test_report_does_not_wait_for_the_disk_and_includes_the_entries_that_do():
+    """The damaged member may have acknowledged them, and the leader will count that once its own write ends."""
+    assert hung_leader().receive("b", QUERY) == [("b", RequestVoteResponse(1, False, True, 2, 1, ["a", "b", "c"]))]
 
 
 def test_damaged_member_reports_too():
@@ -188,6 +203,16 @@ def test_recovery_ends_when_the_reported_entries_are_on_disk():
     assert has_recovered(member)
     assert member.state == (RaftRole.FOLLOWER, 3, "a")
     assert member.campaign() == [(name, RequestVote(4, 4, 2, pre=True)) for name in "ac"]
+
+
+def test_long_log_of_an_earlier_term_does_not_end_the_recovery():
+    member = catching_up()
+    member.receive("a", AppendEntries(3, 1, 1, entries(1, 1, 1, 1, after=1), 0))
+    member.is_disk_slow = True
+    member.receive("a", AppendEntries(3, 5, 1, entries(3, after=5), 0))
+    assert not has_recovered(member)
+    member.sync()
+    assert has_recovered(member)
 
 
 def test_recovery_ends_although_the_disk_is_never_idle():

@@ -213,8 +213,9 @@ def test_probe_does_not_go_back_beyond_the_acknowledged_entries():
 def test_rejection_of_a_message_of_an_earlier_term_is_ignored():
     assert rejection(new_leader(), 0, 0, 0) == []
     member = leader()
+    member.propose(b"x")
     assert rejection(member, 0, 0, 0) == []
-    assert to("b", member.tick(TIMING.heartbeat)) == [AppendEntries(1, 1, 1, [], 1)]
+    assert to("b", member.tick(TIMING.heartbeat)) == [AppendEntries(1, 2, 1, [], 1)]
 
 
 def test_first_rejection_of_pipelined_entries_starts_one_probe():
@@ -300,6 +301,10 @@ def test_dropped_messages_leave_the_window(command, window):
     assert len(appends(member.run())) == 1
     sent = appends(member.acknowledge("b", 2))
     assert len(sent) + messages_with_entries(member, command, window) == window
+
+
+def test_window_closes_after_the_message_that_exceeds_it():
+    assert messages_with_entries(leader(), bytes(MAX_IN_FLIGHT_BYTES - 1), 3) == 2
 
 
 def test_slow_follower_does_not_delay_the_others():

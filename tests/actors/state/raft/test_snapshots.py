@@ -74,6 +74,14 @@ def test_failed_snapshot_is_offered_again():
     assert member.run() == [("b", OFFER)]
 
 
+def test_offer_waits_neither_for_the_disk_nor_for_a_response_after_a_quorum_check():
+    member = offering_leader()
+    member.tick(TIMING.election)
+    member.is_disk_slow = True
+    member.node.report_snapshot("b", arrived=False)
+    assert member.run() == [("b", OFFER)]
+
+
 def test_silent_follower_is_offered_no_snapshot_until_it_responds():
     member = new_leader()  # with the vote of b
     member.acknowledge("b", 1)
