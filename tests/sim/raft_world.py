@@ -15,6 +15,7 @@ from dataclasses import dataclass, field, replace
 from kubus.actors.state.raft.entries import RaftLog
 from kubus.actors.state.raft.members import Members, MembershipChangeError
 from kubus.actors.state.raft.node import Node, RaftTiming
+from kubus.actors.state.raft.progress import ReplicationMode
 from kubus.actors.state.raft.ready import NotLeaderError, RaftRole, Ready, UncommittedLimitError
 from kubus.actors.state.raft.records import AddressedMessage, Entry, HardState, InstallSnapshot
 from kubus.actors.state.raft.recovery import LogLossRecovery
@@ -329,6 +330,9 @@ class World:
         member.node = member.writing = member.writing_state = None
         member.reads.clear()
         member.waiting.clear()
+        for node in (other.node for other in self.members.values() if other.node is not None):
+            if member.name in node.progress and node.progress[member.name].mode is ReplicationMode.SNAPSHOT:
+                node.report_snapshot(member.name, arrived=False)  # as the shell does when the connection breaks
 
     def damage(self, member: Member) -> None:
         """Discard a crashed member's last writes, with its term and vote, and drop the messages to it.

@@ -154,14 +154,15 @@ def test_leader_without_a_quorum_fails_its_reads():
     assert (member.reads, member.lost_reads) == ([], [7])
 
 
-def test_leader_fails_the_reads_beyond_its_limit():
+@pytest.mark.parametrize("requester", "ac")
+def test_leader_fails_the_reads_beyond_its_limit(requester):
     member = leader(name="b")
     member.is_disk_slow = True
     member.read(0)
     for context in range(1, MAX_PENDING_READS + 1):
         member.node.read(context)
-    sent = member.receive("a", ReadIndex(1, 20))
-    assert of_type(ReadIndexResponse, sent) == [("a", ReadIndexResponse(1, 20, 0))]
+    sent = member.receive(requester, ReadIndex(1, 20))
+    assert of_type(ReadIndexResponse, sent) == [(requester, ReadIndexResponse(1, 20, 0))]
     member.acknowledge("a", 1, round_of(sent))
     assert (len(member.reads), member.lost_reads) == (MAX_PENDING_READS, [MAX_PENDING_READS])
 
