@@ -9,7 +9,7 @@ Safety rests on these invariants. Each argument stands beside the code that keep
     election safety        a term has at most one leader (`election`, `members`)
     log matching           logs that share an entry's index and term are equal up to it (`follower`)
     leader completeness    a leader has every entry that was committed in an earlier term (`election`, `leader`)
-    durability             a committed entry is on the disks of a quorum (`leader`, `node`, `recovery`)
+    durable commits        a committed entry is on the disks of a quorum (`leader`, `node`, `recovery`)
     state machine safety   all members apply the same entry at an index (`follower`, `entries`)
     linearizable reads     a read's index covers every entry that was committed before it began (`leader`)
 

@@ -238,7 +238,7 @@ def _next_probe_index(node: "Node", message: AppendEntriesResponse) -> int:
 def _advance_commit_index(node: "Node") -> None:
     """Commit the highest entry that a quorum has persisted, if it belongs to the current term (paper, 5.4.2).
 
-    Durability: the leader sends entries while it writes them, so its own copy counts only as far as it is `stable`.
+    Durable commits: the leader sends entries while it writes them, so its own copy counts only up to `stable`.
 
     Leader completeness: an entry of an earlier term can be on a quorum and still be replaced, because a log that ends
     in a later term wins their votes (figure 8). No log without an entry of this term that is on a quorum can win.
