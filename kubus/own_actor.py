@@ -20,11 +20,12 @@ import msgspec
 
 from kubus.api.client import ApiClient, path_of
 from kubus.api.client.access import AccessAwareElector, AccessAwareInformer, AccessTrackingClient, Denial
-from kubus.api.client.api_client import check_selectors
+from kubus.api.client.api_client import check_selector_types
 from kubus.api.client.client_servers import endpoints_for
 from kubus.api.client.election import LeaderElector, NotLeader
+from kubus.api.client.paths import is_blank
 from kubus.api.config import cluster_config_from_settings
-from kubus.api.errors import DATA_ERRORS, ApiError
+from kubus.api.errors import DATA_ERRORS, ApiError, bad_request
 from kubus.bus import BusError, Context, RemoteError
 from kubus.bus.client import default_cause
 from kubus.bus.pubsub import Hint
@@ -198,7 +199,9 @@ class Actor(RuntimeActor):
     ) -> Informer[ObjectT]:
         """Start and return an informer, a watch-driven cache of a resource such as "pods" or "deployments.apps"."""
         path_of(resource, namespace)  # raises here what the informer would retry forever
-        check_selectors(label_selector or "", field_selector or "")
+        check_selector_types(label_selector, field_selector)
+        if label_selector and label_selector.strip() and is_blank(label_selector):
+            raise bad_request(f"the selector {label_selector!r} has no key; omit it to select all objects")
         source = self.api.source(resource, namespace, label_selector=label_selector, field_selector=field_selector)
         informer = AccessAwareInformer(self.__access, source, name=str(resource), log=self.log, clock=self.clock)
         self.spawn(informer.run(), f"informer {resource}")

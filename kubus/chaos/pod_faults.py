@@ -230,7 +230,7 @@ def inject_effect(
     fields = {"pods": {"namespaces": [namespace], "labels": pods, "count": count}, "direction": direction}
     if peers is not None:
         check_selector(peers)
-        fields["peers"] = {"namespaces": [namespace if peer_namespace is None else peer_namespace], "labels": peers}
+        fields["peers"] = {"namespaces": [peer_namespace or namespace], "labels": peers}
     return hold(cluster, build_pod_fault(fields | {"effect": effect}), timeout_s)
 
 

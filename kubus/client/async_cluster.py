@@ -140,9 +140,9 @@ class AsyncCluster(AsyncConnection):
         field_selector: str = "",
         timeout_s: float | None = None,
     ) -> list[ObjectT]:
-        """List the objects of a resource, in one namespace or in all."""
+        """List the objects of a resource in one namespace, or with None or "" in all."""
         send = partial(self._user_api.list, label_selector=label_selector, field_selector=field_selector)
-        return [*(await self._request(str(resource), namespace, send))["items"]]
+        return [*(await self._request(str(resource), namespace or None, send))["items"]]
 
     @operation
     async def update(
@@ -243,14 +243,16 @@ class AsyncCluster(AsyncConnection):
 
         The watch resumes after a failover. Raises TimeoutError after `timeout_s`, and ApiError or BusError if it cannot
         resume. In the asyncio form, it starts before the later calls of this client; await it if another client acts.
+
+        If the watch cannot start, the blocking call raises the error if it has `timeout_s` or an object. Otherwise, the
+        first iteration tries again, and raises it. `limit_s` counts from that iteration.
         """
         self._check_process()
-        timeout_s = limit_s if timeout_s is None else timeout_s
         name = None
         if isinstance(resource, Mapping):
             resource, name, namespace = parse_target(resource, OMITTED, "default" if namespace is None else namespace)
         watch = deferred.watch.Watch[ObjectT](
-            self._user_api, str(resource), namespace, label_selector, field_selector, timeout_s, name=name
+            self._user_api, str(resource), namespace, label_selector, field_selector, timeout_s, limit_s, name=name
         )
         if has_running_loop():
             self._starting.add(watch.listing)
@@ -297,7 +299,7 @@ class AsyncCluster(AsyncConnection):
         limit_s = limit_s if timeout_s is None else timeout_s
         await self._begin_call()
         if isinstance(target, str) and "/" in target:
-            with requests_within(max(limit_s, deferred.wait_loop.MIN_CHECK_S)):
+            with requests_within(max(min(limit_s, deferred.wait_loop.MAX_CHECK_S), deferred.wait_loop.MIN_CHECK_S)):
                 is_object = name is None or await names_object(self._api, target)
             if is_object and name is not None:
                 if condition is not None or (type(name) is str and not name[:1].isupper()):  # it could be a namespace
@@ -548,7 +550,7 @@ class AsyncCluster(AsyncConnection):
         schedule = None if steps is None or steps == () else tuple(steps)
         wanted = ChaosOptions(
             seed, duration_s, kinds, probe, gap_s or 0.0, schedule, shrink, probe_s, _as_tuple(actors), pods,
-            namespace, peers, resolve_workload(workload), _as_tuple(targets), leader, fault_duration_s, repeat,
+            namespace, peers or "", resolve_workload(workload), _as_tuple(targets), leader, fault_duration_s, repeat,
         )  # fmt: skip
         if replay is not None:
             wanted = replay_options(replay, wanted, gap_s, probe_timeout_s)

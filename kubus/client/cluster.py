@@ -40,7 +40,7 @@ class Cluster(connection.Cluster):
     apply = blocking(AsyncCluster.apply)
     objects = blocking(AsyncCluster.objects)
     delete = blocking(AsyncCluster.delete)
-    watch = blocking_iterator(AsyncCluster.watch)
+    watch = blocking_iterator(AsyncCluster.watch, lambda watch: watch.start())
     restart = blocking(AsyncCluster.restart)
     actor_log = blocking(AsyncCluster.actor_log)
     logs = blocking(AsyncCluster.logs)

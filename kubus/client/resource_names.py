@@ -61,7 +61,7 @@ async def request_resource(
     Discovery comes second, because `wait` polls and most callers pass the exact name.
     """
     if namespace == "" and (served := await find_resource(api, resource)) and served.is_namespaced:
-        raise InvalidPathError("namespace may not be empty")  # a list would cover all namespaces
+        raise InvalidPathError("namespace may not be empty")  # to list all namespaces, a caller passes None
     try:
         return await send(resource, namespace)
     except InvalidPathError:

@@ -2,7 +2,7 @@
 
 import asyncio
 import re
-from collections.abc import AsyncGenerator, Awaitable, Generator
+from collections.abc import AsyncGenerator, Awaitable, Callable, Generator
 from contextlib import aclosing
 from typing import Any, Generic, Literal, NamedTuple, Self
 from urllib.parse import urlencode
@@ -12,7 +12,7 @@ import orjson
 from kubus.api.client import ApiClient, path_of
 from kubus.api.client.paths import path_segment
 from kubus.api.errors import OVERLOAD_CODES, ApiError
-from kubus.bus.errors import DeadlineExceeded, Overloaded, StreamLost, Unavailable
+from kubus.bus.errors import BusError, DeadlineExceeded, Overloaded, StreamLost, Unavailable
 from kubus.client.resource_names import names_object, request_resource
 from kubus.cluster.client.fork_safety import LazyAttribute
 from kubus.cluster.client.time_limits import with_deadline
@@ -39,6 +39,10 @@ class Watch(AsyncGenerator[WatchEvent[ObjectT]]):
 
     Raises TimeoutError after `timeout_s`, ApiError, with code 410 if the changes since the last event were compacted,
     or BusError if no API server responds.
+
+    Up to release 0.7.0, a watch did nothing before its first iteration, so programs handle all errors there, and may
+    create the CRD in between. Later programs may expect errors at the call. Only these can pass `timeout_s` or `name`.
+    Without them, a failed start is therefore repeated at the first iteration, from which `limit_s` also counts.
     """
 
     def __init__(
@@ -49,12 +53,15 @@ class Watch(AsyncGenerator[WatchEvent[ObjectT]]):
         label_selector: str,
         field_selector: str,
         timeout_s: float | None = None,
+        limit_s: float | None = None,
         *,
         name: str | None = None,
     ) -> None:
         if name is not None:
             field_selector = _with_name(field_selector, name)
-        self._api, self._resource, self._namespace = api, resource, namespace
+        self._api, self._resource, self._namespace, self._has_name = api, resource, namespace, name is not None
+        self._fails_at_call = timeout_s is not None or self._has_name
+        timeout_s = limit_s if timeout_s is None else timeout_s
         self._labels, self._fields, self._timeout_s = label_selector or "", field_selector or "", timeout_s
         self._timeout_message = f"the watch of {resource} has reached its limit of {timeout_s} s"
         self._deadline_s: float | None = None
@@ -62,9 +69,17 @@ class Watch(AsyncGenerator[WatchEvent[ObjectT]]):
     @LazyAttribute
     def listing(self) -> "asyncio.Task[_Listing]":
         """The initial list, from whose revision the changes are reported. The first access starts the watch."""
-        loop = asyncio.get_running_loop()
-        self._deadline_s = None if self._timeout_s is None else loop.time() + self._timeout_s
-        return loop.create_task(self._list())
+        self._set_deadline()
+        return asyncio.create_task(self._list())
+
+    async def start(self) -> Self:
+        """Wait for the initial list, as the blocking call does. Its failure may be left to the first iteration."""
+        try:
+            await self.listing
+        except (ApiError, BusError, TimeoutError):
+            if self._fails_at_call:
+                raise
+        return self
 
     def __await__(self) -> Generator[object, None, Self]:
         yield from self.listing.__await__()
@@ -80,24 +95,36 @@ class Watch(AsyncGenerator[WatchEvent[ObjectT]]):
         self.listing.cancel()
         await self._events.aclose()
 
+    def _set_deadline(self) -> None:
+        self._deadline_s = None if self._timeout_s is None else asyncio.get_running_loop().time() + self._timeout_s
+
     async def _list(self) -> _Listing:
+        resource, namespace, fields = self._resource, self._namespace, self._fields
+
         async def list_at(served: str, scope: str | None) -> _Listing:
-            listed = await self._api.list(served, scope, label_selector=self._labels, field_selector=self._fields)
-            return _Listing(path_of(served, scope), listed, self._fields)
+            listed = await self._api.list(served, scope, label_selector=self._labels, field_selector=fields)
+            return _Listing(path_of(served, scope), listed, fields)
 
         try:
             async with asyncio.timeout_at(self._deadline_s):
-                if await names_object(self._api, self._resource):
-                    self._resource, _, name = self._resource.partition("/")
-                    self._namespace = "default" if self._namespace is None else self._namespace
-                    self._fields = _with_name(self._fields, name)
-                return await request_resource(self._api, self._resource, self._namespace, list_at)
+                if await names_object(self._api, resource):
+                    resource, _, name = resource.partition("/")
+                    namespace = "default" if namespace is None else namespace
+                    fields = _with_name(fields, name)
+                elif not self._has_name:
+                    namespace = namespace or None
+                return await request_resource(self._api, resource, namespace, list_at)
         except TimeoutError:
             raise TimeoutError(self._timeout_message) from None
 
     @LazyAttribute
     def _events(self) -> AsyncGenerator[WatchEvent[ObjectT]]:
-        return with_deadline(_follow(self._api, self.listing, self._labels), self._deadline_s, self._timeout_message)
+        listing = self.listing
+        if not self._fails_at_call:
+            self._set_deadline()
+        has_failed = listing.done() and not listing.cancelled() and listing.exception() is not None
+        get_listing = self._list if has_failed and not self._fails_at_call else lambda: listing
+        return with_deadline(_follow(self._api, get_listing, self._labels), self._deadline_s, self._timeout_message)
 
 
 def _with_name(field_selector: str, name: str) -> str:
@@ -107,9 +134,9 @@ def _with_name(field_selector: str, name: str) -> str:
 
 
 async def _follow(
-    api: ApiClient, listing: Awaitable[_Listing], label_selector: str
+    api: ApiClient, get_listing: Callable[[], Awaitable[_Listing]], label_selector: str
 ) -> AsyncGenerator[WatchEvent[ObjectT]]:
-    path, listed, field_selector = await listing
+    path, listed, field_selector = await get_listing()
     head = {"apiVersion": listed["apiVersion"], "kind": listed["kind"].removesuffix("List")}
     for item in listed["items"]:
         yield WatchEvent("ADDED", head | item)

@@ -73,8 +73,8 @@ API_CALLS = [
 MEANINGFUL = {
     "label_selector": [""],
     "field_selector": [""],
-    "patch subresource": [None],
-    "peer_namespace": [None],
+    "patch subresource": ["", None],
+    "peer_namespace": ["", None],
     "apply namespace": [None],
     "resource.namespace": ["", None],
     "manifest.namespace": ["", None],
@@ -184,8 +184,8 @@ def test_a_name_with_the_syntax_of_a_url_changes_nothing(cluster, first, separat
     ("call", "message"),
     [
         (lambda cluster: cluster.get("secrets", ""), "resource name may not be empty"),
-        (lambda cluster: cluster.objects("secrets", ""), "namespace may not be empty"),
-        (lambda cluster: cluster.objects("secrets", label_selector=" "), "has no requirement"),
+        (lambda cluster: cluster.delete("secrets", "shop", ""), "namespace may not be empty"),
+        (lambda cluster: next(cluster.watch("secret/shop", "")), "namespace may not be empty"),
         (lambda cluster: cluster.wait("secrets", "a/b", deleted=True), "may not contain '/'"),
         (lambda cluster: cluster.kill_containers("app=shop", ""), "a name is empty"),
         (lambda cluster: cluster.chaos(pods=None), "needs a label selector"),

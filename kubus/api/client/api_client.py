@@ -135,7 +135,7 @@ class ApiClient:
         decode: Decode = orjson.loads,
     ) -> ReadOnlyObject:
         """Return the List object (one page of it when `limit` is given)."""
-        check_selectors(label_selector or "", field_selector or "")
+        check_selector_types(label_selector, field_selector)
         query = _encode_query(
             labelSelector=label_selector,
             fieldSelector=field_selector,
@@ -177,7 +177,7 @@ class ApiClient:
     ) -> ReadOnlyObject:
         """Create an object, or with `subresource` and `name` post to a subresource (binding, eviction, token)."""
         namespace = namespace if namespace is not None else obj.get("metadata", {}).get("namespace")
-        return await self.call("POST", path_of(resource, namespace, name, subresource), body=obj)
+        return await self.call("POST", path_of(resource, namespace, name or None, subresource), body=obj)
 
     @overload
     async def update(
@@ -265,7 +265,10 @@ class ApiClient:
         field_selector: str = "",
     ) -> Object:
         """Delete the objects that match the selectors, which by default are all objects in the namespace."""
-        check_selectors(label_selector, field_selector)
+        check_selector_types(label_selector, field_selector)
+        for selector in (label_selector, field_selector):
+            if selector != "" and is_blank(selector):  # it would match every object, although it is not the default
+                raise bad_request(f"the selector {selector!r} has no requirement; omit it to select all objects")
         query = _encode_query(labelSelector=label_selector, fieldSelector=field_selector)
         return await self.call("DELETE", path_of(resource, namespace), query, timeout_s=LIST_TIMEOUT_S)
 
@@ -374,13 +377,11 @@ class ApiClient:
         return ListWatch(self, str(resource), namespace, label_selector, field_selector, unhurried, shape)
 
 
-def check_selectors(*selectors: str) -> None:
-    """Raise ApiError for a selector that would match every object, although it is not the default."""
+def check_selector_types(*selectors: str) -> None:
+    """Raise ApiError for a selector such as a dict."""
     for selector in selectors:
         if selector and not isinstance(selector, str):
             raise bad_request(f'a selector must be a string such as "app=web,tier=db", not {selector!r}')
-        if selector != "" and is_blank(selector):
-            raise bad_request(f"the selector {selector!r} has no requirement; omit it to select all objects")
 
 
 def resource_of_path(path: str) -> str:

@@ -35,7 +35,7 @@ def path_of(
     subresource: str | None = None,
 ) -> str:
     """Return the URL path of a resource's collection, of one object, or of its subresource. Raises InvalidPathError."""
-    if name is not None or subresource is not None:
+    if name is not None or subresource:
         return object_path(resource, namespace, name, subresource)
     prefix, plural = _parse_resource(str(resource))
     if namespace is None or namespace == "":
@@ -48,9 +48,9 @@ def path_of(
 def object_path(
     resource: ResourceName[Any] | str, namespace: str | None, name: str | None, subresource: str | None = None
 ) -> str:
-    """Like `path_of`, but never return the path of a collection."""
+    """Like `path_of`, but never return the path of a collection. The subresource "" is the object itself."""
     path = f"{path_of(resource, namespace)}/{path_segment('resource name', name)}"
-    if subresource is None:
+    if not subresource:
         return path
     is_proxied = subresource.startswith("proxy/")  # the rest is a path at the Pod, Service or Node
     return f"{path}/{subresource if is_proxied else path_segment('subresource', subresource)}"

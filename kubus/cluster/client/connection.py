@@ -48,6 +48,7 @@ from kubus.runtime.objects import ObjectT, ResourceName
 from kubus.runtime.supervisor.datadir import has_provider, lock_holder_pid
 from kubus.runtime.supervisor.messages import SUPERVISOR_NAME, ChildStatus, Status, StatusRequest
 from kubus.runtime.supervisor.rundir import find_run_dir
+from kubus.runtime.system.ownership import is_data_dir
 
 if TYPE_CHECKING:
     from kubus.cluster.history.revisions import History
@@ -394,6 +395,7 @@ def blocking(
 
 def blocking_iterator(
     method: Callable[Concatenate[Any, Parameters], AsyncGenerator[Result] | Awaitable[AsyncGenerator[Result]]],
+    wait_for_start: Callable[[Any], Awaitable[AsyncGenerator[Result]]] = lambda awaitable: awaitable,
 ) -> Callable[Concatenate[Cluster, Parameters], Iterator[Result]]:
     """Like `blocking`, for a method that returns an asynchronous generator. If that can be awaited, it starts now."""
 
@@ -401,7 +403,7 @@ def blocking_iterator(
     def iterate(self: Cluster, /, *arguments: Parameters.args, **options: Parameters.kwargs) -> Iterator[Result]:
         async def start(connection: AsyncConnection) -> AsyncGenerator[Result]:
             items = method(connection, *arguments, **options)
-            return await items if isinstance(items, Awaitable) else items
+            return await wait_for_start(items) if isinstance(items, Awaitable) else items
 
         return self._pool.iterate(start)
 
@@ -475,7 +477,7 @@ def select_data_dir(data_dir: str | os.PathLike[str] | None, name: str | None) -
     """Return the data directory that the arguments select, or else that of the command line. Raises ValueError."""
     if name is not None and data_dir is not None:
         raise ValueError("data_dir and name both select a cluster; pass only one of them")
-    if data_dir == "":  # Path would select the working directory
+    if data_dir == "" and not is_data_dir(Path()):  # as for Path, it means the working directory
         raise ValueError("data_dir is empty; omit it to select the default cluster")
     if name is not None:
         data_dir = data_dir_for(name)
