@@ -17,15 +17,18 @@ ALWAYS_ENABLED_PLUGINS = frozenset(
 )
 
 
+def gate_settings(values: Values) -> dict[str, bool]:
+    return {name.removeprefix("kube:"): is_enabled for name, is_enabled in values.switches("feature-gates").items()}
+
+
 def select_gates(values: Values) -> FeatureSet:
     """Return the version and the feature gates. Raises StartError."""
     try:
         version = parse_version(values.text("emulated-version", DEFAULT_VERSION).removeprefix("kube="))
     except FeatureError as error:
         raise StartError(f"--emulated-version: {error}") from error
-    gates = {name.removeprefix("kube:"): is_enabled for name, is_enabled in values.switches("feature-gates").items()}
     try:
-        return FeatureSet.of(version, gates)
+        return FeatureSet.of(version, gate_settings(values))
     except FeatureError as error:
         raise StartError(f"--feature-gates: {error}") from error
 

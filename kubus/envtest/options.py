@@ -10,6 +10,7 @@ from kubus.actors.apiserver.authorization.authorization_config import API_VERSIO
 from kubus.actors.apiserver.resources.registry import METRICS_GROUP, REGISTRY
 from kubus.api.durations import parse_timeout_s
 from kubus.api.features import FeatureError, FeatureSet
+from kubus.api.features.feature_set import find_gates_without_effect
 from kubus.api.features.tables import optional_apis
 from kubus.envtest import components, features, process
 from kubus.envtest.flags import StartError, Values
@@ -64,6 +65,8 @@ def find_warnings(values: Values) -> list[str]:
         for name, is_enabled in values.switches("runtime-config").items()
         if is_enabled and name in ("api/all", "api/alpha", "api/beta")
     ]
+    for gate in find_gates_without_effect(features.gate_settings(values)):
+        warnings.append(f"--feature-gates: {gate}=true has no effect, because Kubus lacks the feature")
     if len(set(values.items("service-account-issuer"))) > 1:
         warnings.append("--service-account-issuer: Kubus accepts only the tokens of the first issuer")
     if not values.is_true("anonymous-auth", default=True):

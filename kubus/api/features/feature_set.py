@@ -105,12 +105,20 @@ def find_gate_problems(feature_set: FeatureSet) -> Iterator[tuple[str, str]]:
                 yield name, f"the feature gate {name} needs {needed}; enable both or disable both"
 
 
+def find_gates_without_effect(settings: Mapping[str, bool]) -> list[str]:
+    """Return the enabled gates whose features Kubus lacks. A version accepts those that it enables by default."""
+    gates = tables.read_gates() if settings else {}
+    return [name for name, gate in gates.items() if settings.get(name) and gate.support == "off"]
+
+
 def _gate_problem(gate: tables.Gate, version: str, *, is_enabled: bool) -> str:
     if not gate.stage(version):
         return f"Kubernetes {version} does not have the feature gate {gate.name}"
     refusal = f"the feature gate {gate.name} cannot be {'enabled' if is_enabled else 'disabled'}"
     if gate.stage(version) == "locked" and is_enabled != gate.default(version):
         return f"{refusal} in Kubernetes {version}"
+    if gate.support == "off" and is_enabled and gate.default(version):
+        return ""  # the same as no entry. Configs are stored, so a correction of the support must not invalidate one.
     possible = {"switch": is_enabled, "on": True, "off": False, "internal": gate.default(version)}
     if is_enabled != possible[gate.support]:
         return f"{refusal} in Kubus"

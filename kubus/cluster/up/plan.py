@@ -11,6 +11,7 @@ import msgspec
 
 from kubus.api.addresses import Address, apiserver_bind, balancer_bind, nodes_of_role
 from kubus.api.config import ClusterConfig
+from kubus.api.features.feature_set import find_gates_without_effect
 from kubus.cluster.placement import is_multi_machine
 from kubus.cluster.up.checks import check
 from kubus.cluster.up.dns_placement import with_dns_role
@@ -25,7 +26,7 @@ from kubus.cluster.up.pool_nodes import (
 from kubus.cluster.up.registries import with_absolute_registry_files
 from kubus.cluster.up.scheduler_config import with_checked_scheduler
 from kubus.runtime.config import ConfigError, LoadedConfig, load, parse, suggest_key
-from kubus.runtime.user_files.files import base_directory
+from kubus.runtime.user_files.files import base_directory, log_warning
 
 DEFAULT_CONFIG = "single.yaml"
 
@@ -59,6 +60,8 @@ def _describe_foreign_config(content: object) -> str:
 def validated_cluster(loaded: LoadedConfig[ClusterConfig], base: Path) -> LoadedConfig[ClusterConfig]:
     """Validate a config, resolve its paths against `base`, and add the settings it implies. Raises ConfigError."""
     check(loaded)
+    for gate in find_gates_without_effect(loaded.value.feature_gates or {}):
+        log_warning(str(loaded.error(["feature_gates", gate], "has no effect, because Kubus lacks the feature")))
     loaded = replace(loaded, value=_resolve_config_relative_paths(with_checked_scheduler(loaded, base), base))
     return replace(
         loaded, value=with_dns_role(with_pool_network_settings(_disable_own_network_if_multi_machine(loaded.value)))

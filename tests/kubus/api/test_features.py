@@ -1,5 +1,6 @@
 """The tables of versions and gates, the settings that they allow, and rules that follow them."""
 
+import json
 import re
 
 import pytest
@@ -14,7 +15,10 @@ from kubus.api.features.fields import drop_disabled
 from kubus.cel import literal_checks
 from kubus.cel.environment import dynamic_environment
 from kubus.cluster.up.kubernetes_version import resolve_version, version_of
+from kubus.cluster.up.plan import load_cluster
 from kubus.cluster.up.records import write_config_records
+from kubus.envtest.flags import Values
+from kubus.envtest.options import find_warnings
 from tests.actors.apiserver.resources.objects import created, refused
 from tests.support.pages import ROOT
 
@@ -40,6 +44,18 @@ from tests.support.pages import ROOT
 def test_unsupported_setting_is_refused_by_name(version, gates, apis, message):
     with pytest.raises(FeatureError, match=message):
         FeatureSet.of(version, gates, apis)
+
+
+@pytest.mark.parametrize("is_enabled", [True, False])
+def test_a_config_may_state_the_default_of_a_gate_that_kubus_lacks(tmp_path, caplog, is_enabled):
+    """Release 0.7.0 accepted only true, and 0.8.0 only false."""
+    gates = {"ReloadKubeletClientCAFile": is_enabled}
+    path = tmp_path / "cluster.yaml"
+    path.write_text(json.dumps({"feature_gates": gates, "nodes": {"m1": {"roles": ["state", "apiserver"]}}}))
+    assert dict(load_cluster(path).value.feature_set.gates) == gates
+    assert ("ReloadKubeletClientCAFile: has no effect" in caplog.text) == is_enabled
+    flags = Values({"feature-gates": [f"ReloadKubeletClientCAFile={str(is_enabled).lower()}"]})
+    assert any("has no effect" in warning for warning in find_warnings(flags)) == is_enabled
 
 
 def test_code_and_tables_name_the_same_gates():
