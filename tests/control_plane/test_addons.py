@@ -31,6 +31,7 @@ KIND = ClusterConfig(NODES, kind_name="dev", mirror_pods=True)
 ADDRESS = ("10.0.0.1", 6443)
 CORE, APPS = "/api/v1/namespaces/kube-system", "/apis/apps/v1/namespaces/kube-system"
 COREFILE, COREDNS, KUBE_DNS = f"{CORE}/configmaps/coredns", f"{APPS}/deployments/coredns", f"{CORE}/services/kube-dns"
+RBAC, JSON = "/apis/rbac.authorization.k8s.io/v1/namespaces/kube-system", "application/json"
 SELECTOR = {"app.kubernetes.io/instance": "coredns", "k8s-app": "coredns"}
 DNS_PORTS = [{"name": "udp-53", "port": 53, "protocol": "UDP", "targetPort": 1053}]
 
@@ -114,6 +115,39 @@ async def test_other_clusters_get_only_the_corefile_and_the_access_of_the_dns_se
     server = Identity("system:kube-dns", ())
     for query, status in (("fieldSelector=metadata.name=coredns", 200), ("", 403)):
         assert (await api.get(f"{CORE}/configmaps?{query}", identity=server))[0] == status
+
+
+@pytest.mark.parametrize("method", ["POST", "PATCH"])
+def test_only_the_default_corefile_gives_way_to_a_creation_or_an_apply_without_force(method):
+    async def write(api: Api, manager: str, identity: Identity | None = None) -> int:
+        body = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "coredns"}}
+        body["data"] = {"Corefile": f".:53 {{\n}} # {manager}"}
+        path, media_type = (COREFILE, APPLY_MEDIA_TYPE) if method == "PATCH" else (f"{CORE}/configmaps", JSON)
+        response = await api.raw(
+            method, f"{path}?fieldManager={manager}", body, content_type=media_type, identity=identity
+        )
+        return response.status
+
+    @with_api
+    async def in_a_plain_cluster(api: Api) -> None:
+        await start(api, ClusterConfig(NODES))
+        rule = {"apiGroups": [""], "resources": ["configmaps"], "verbs": ["create"]}
+        await api.must("POST", f"{RBAC}/roles", {"metadata": {"name": "creator"}, "rules": [rule]})
+        binding = {"roleRef": {"kind": "Role", "name": "creator"}, "subjects": [{"kind": "User", "name": "creator"}]}
+        await api.must("POST", f"{RBAC}/rolebindings", {"metadata": {"name": "creator"}, **binding})
+        await api.server.barrier.wait_until_fresh()
+        assert await write(api, "creator", Identity("creator", ())) == (409 if method == "POST" else 403)
+        assert await write(api, "first") == (201 if method == "POST" else 200)
+        assert await write(api, "second") == 409
+        assert (await api.must("GET", COREFILE))["data"]["Corefile"].endswith("# first")
+
+    @with_api
+    async def in_a_cluster_of_kind(api: Api) -> None:
+        await start(api)
+        assert await write(api, "first") == 409
+
+    in_a_plain_cluster()
+    in_a_cluster_of_kind()
 
 
 @with_api

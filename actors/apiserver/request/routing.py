@@ -12,6 +12,7 @@ from kubus.actors.apiserver.resources.prepare import PARTIAL_SUBRESOURCES
 from kubus.actors.apiserver.resources.resource import GET_LIST_VERBS, Resource
 from kubus.actors.apiserver.verbs.computed_resources import serve_component_statuses, serve_resource_metrics
 from kubus.actors.apiserver.verbs.create import forbid_creation_for_terminating_crd, handle_create
+from kubus.actors.apiserver.verbs.default_corefile import create_config_map
 from kubus.actors.apiserver.verbs.delete import handle_delete, handle_delete_collection
 from kubus.actors.apiserver.verbs.get import handle_get
 from kubus.actors.apiserver.verbs.list import handle_list
@@ -26,6 +27,7 @@ from kubus.actors.apiserver.verbs.subresources.token import create_token
 from kubus.actors.apiserver.verbs.update import handle_update
 from kubus.actors.apiserver.verbs.watch import handle_watch
 from kubus.api import errors
+from kubus.api.cluster_dns import SYSTEM_NAMESPACE
 
 VerbHandler = Callable[[Server, ApiCall, RequestInfo, Resource], Awaitable[ApiResponse | StreamResponse]]
 
@@ -107,6 +109,8 @@ def handler_for(info: RequestInfo, resource: Resource) -> VerbHandler:
             raise errors.path_not_found()
         if verb == "deletecollection":  # not allowed across namespaces
             raise errors.method_not_allowed()
+    if info.namespace == SYSTEM_NAMESPACE and verb == "create" and resource.group_resource == "configmaps":
+        return create_config_map
     return _HANDLERS_BY_VERB[verb]
 
 

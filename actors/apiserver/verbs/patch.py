@@ -18,6 +18,7 @@ from kubus.actors.apiserver.resources.apply.request import (
 from kubus.actors.apiserver.resources.resource import Resource
 from kubus.actors.apiserver.storage.cache.entry import Entry
 from kubus.actors.apiserver.verbs import create, update
+from kubus.actors.apiserver.verbs.default_corefile import is_default_corefile
 from kubus.actors.apiserver.verbs.write_requests import (
     check_apply_options,
     field_manager_for_request,
@@ -74,7 +75,7 @@ async def _apply_to_existing(
     writer = field_manager_for_request(server, call, info, resource)
 
     def build_object(current: Object) -> Object:
-        return apply_configuration(current, config, writer, force)
+        return apply_configuration(current, config, writer, force or is_default_corefile(server, current))
 
     updating = update.ObjectUpdate(server, call, info, resource, is_tracked=True)
     return await updating.run(build_object), updating.warnings
