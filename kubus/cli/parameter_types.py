@@ -37,11 +37,11 @@ class PathType(click.Path):
 
 
 class TextType(click.types.StringParamType):
-    """Text or a comma-separated list that is not blank, unless that is the parameter's default."""
+    """Text or a comma-separated list that is not blank, unless the parameter is empty by default."""
 
     def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> str:
         text: str = super().convert(value, param, ctx)
-        if not text.replace(",", "").strip() and not (param is not None and text == param.default):
+        if not text.replace(",", "").strip() and not (param is not None and param.default == ""):
             self.fail("the value is empty", param, ctx)
         return text
 

@@ -8,6 +8,7 @@ import shutil
 from collections.abc import Iterator
 from pathlib import Path
 
+from kubus.api.machine.state_inventory import EMPTY_KIND_NAME
 from kubus.cluster import named_clusters
 from kubus.cluster.up.records import (
     CONFIG_RECORD,
@@ -51,6 +52,15 @@ def exists(name: str) -> bool:
     if (data_dir / CONFIG_RECORD).exists() and _kind_name(data_dir) != name:
         raise KindError(f"{data_dir} contains a cluster that this command did not create; use another name")
     return data_dir.exists()
+
+
+def record_empty_name(name: str) -> None:
+    """Note that a cluster was created with an empty name, so that the same script can delete it with one."""
+    (data_dir_of(name) / EMPTY_KIND_NAME.pattern).touch()
+
+
+def has_empty_name(name: str) -> bool:
+    return (data_dir_of(name) / EMPTY_KIND_NAME.pattern).exists()
 
 
 @contextlib.contextmanager

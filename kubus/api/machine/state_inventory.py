@@ -58,6 +58,7 @@ NODE_LAYOUT = StatePath("nodes/*/rootfs.json", "what Kubus put into a node's roo
 NODE_LOGS = StatePath("nodes/*/logs/*", "files that Pods wrote to a node's /var/log", saved=Saved.WITH_VOLUMES)
 REGISTRY_HOSTS = StatePath("nodes/*/containerd/certs.d/*", "settings of an image registry")
 SNAPSHOT_SERIES = StatePath("snapshot-series", "the ID of a restored cluster's snapshots", is_recreatable=True)
+EMPTY_KIND_NAME = StatePath("empty-kind-name", "the marker of an unnamed kind cluster", is_recreatable=True)
 ENCRYPTION_IN_USE = StatePath("actors/apiserver@*/encrypts", "the marker of encryption at rest", is_recreatable=True)
 OBJECT_HISTORY = StatePath("actors/apiserver@*/history", "the object history", forked=Forked.COPIED)
 CUSTOM_ACTOR_FILES = StatePath("actors/*@*", "files of a custom actor")
@@ -120,6 +121,7 @@ DATA_DIRECTORY = (
     *_recreatable("where and with which release the cluster last ran", "place.json", "release.json"),
     *_recreatable("the result of the last scheduled snapshot", "snapshots.json"),
     SNAPSHOT_SERIES,
+    EMPTY_KIND_NAME,
     *_recreatable("the progress of a command", "restoring", "restoring.done", "forking", "reset.json"),
     *_recreatable("part of the file system", "lost+found", "actors/lost+found"),
 )

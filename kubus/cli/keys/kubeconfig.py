@@ -5,6 +5,7 @@ from pathlib import Path
 
 import click
 
+from kubus.cli.parameter_types import ANY_TEXT
 from kubus.cli.shared_options import (
     data_dir_option,
     echo,
@@ -22,7 +23,9 @@ from kubus.runtime.system.output_files import ForeignFileError, own_file_predica
 @click.command("kubeconfig")
 @data_dir_option
 @click.option("--user", metavar="NAME", help="Issue a certificate for this user instead of the administrator.")
-@click.option("--group", "groups", multiple=True, metavar="G", help="A group that the user is in; may be repeated.")
+@click.option(
+    "--group", "groups", multiple=True, type=ANY_TEXT, metavar="G", help="A group that the user is in; may be repeated."
+)
 @click.option("--days", type=click.IntRange(1), help="Days for which the user's certificate is valid. Default: a year.")
 @output_option
 @click.option("--merge", is_flag=True, help="Merge into the --output file, else $KUBECONFIG, else ~/.kube/config.")
@@ -49,7 +52,7 @@ def command(
     except OSError as error:
         fail(f"{path}: {error.strerror}")
     if user:
-        text = _create_user_kubeconfig(text, data_dir.absolute(), user, groups, days)
+        text = _create_user_kubeconfig(text, data_dir.absolute(), user, tuple(filter(None, groups)), days)
     if merge:
         _merge_into_kubeconfig(data_dir.absolute(), text, output, user)
     elif output is None:

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 import click
 from click.core import ParameterSource
 
-from kubus.cli.parameter_types import KUBERNETES_VERSION, NODE_NAME, PathType
+from kubus.cli.parameter_types import ANY_TEXT, KUBERNETES_VERSION, NODE_NAME, PathType
 from kubus.cli.shared_options import choose_runtime, data_dir_option, fail, join_cluster_namespaces
 from kubus.cluster import exits
 from kubus.cluster.machine import node_choice
@@ -83,6 +83,7 @@ CONFIG_PARAMETERS = ("config", "nodes", "port", "kubernetes_version")
 )
 @click.option(
     "--node-image",
+    type=ANY_TEXT,
     metavar="IMAGE",
     help="Image of the containers, from `kubus node image`. Default: $KUBUS_NODE_IMAGE.",
 )

@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 import click
+from click.core import ParameterSource
 
 from kubus.cli.parameter_types import ANY_TEXT, OPTIONAL_PATH, PathType
 from kubus.cli.program.kind_conventions import QUIET_KEY, KindGroup, log
@@ -30,10 +31,12 @@ def _parse_wait(context: click.Context, parameter: click.Parameter, text: str) -
     return 0.0 if text == "0" else parse_duration_s(context, parameter, text)
 
 
-def _name_to_delete(_: click.Context, __: click.Parameter, name: str | None) -> str:
-    if name is None and os.environ.get("KIND_CLUSTER_NAME") == "":
-        raise click.UsageError("$KIND_CLUSTER_NAME is empty; to delete the default cluster, use --name kind")
-    return name or "kind"
+def _is_name_empty() -> bool:
+    """Return whether the name is given but empty, as from an unset shell variable. That selects the default name."""
+    context = click.get_current_context()
+    if context.get_parameter_source("name") is ParameterSource.COMMANDLINE:
+        return not context.params["name"]
+    return os.environ.get("KIND_CLUSTER_NAME") == ""
 
 
 name_option = click.option(
@@ -55,8 +58,9 @@ internal_option = click.option(
     "--internal", is_flag=True, help="Use the address on the Docker network kind. The nodes must be containers."
 )
 nodes_option = click.option(
-    "--nodes", "node_lists", multiple=True, help="Nodes that get the images, separated by commas. Default: all."
-)
+    "--nodes", "node_lists", multiple=True, type=ANY_TEXT,
+    help="Nodes that get the images, separated by commas. Default: all.",
+)  # fmt: skip
 
 
 @click.group("kind", cls=KindGroup)
@@ -150,6 +154,7 @@ def create() -> None:
 def create_cluster(name: str, config: str, image: str, kubeconfig: str, retain: bool, duration: float) -> None:
     """Create a cluster, wait until its nodes are ready, and make the context kind-NAME current."""
     from kubus.cli.program import kind_lifecycle
+    from kubus.kind import clusters
 
     try:
         in_docker = kind_lifecycle.uses_containers()
@@ -159,6 +164,8 @@ def create_cluster(name: str, config: str, image: str, kubeconfig: str, retain: 
         )
     except KindError as error:
         raise KindError(f"failed to create cluster: {error}") from error
+    if _is_name_empty():
+        clusters.record_empty_name(translated.name)
     selection = f" --kubeconfig {shlex.quote(kubeconfig)}" if kubeconfig else ""
     log(f"You can now use your cluster with:\n\nkubectl cluster-info --context kind-{translated.name}{selection}")
 
@@ -170,14 +177,20 @@ def delete() -> None:
 
 @delete.command("cluster")
 @click.option(
-    "--name", "-n", envvar="KIND_CLUSTER_NAME", show_envvar=True, callback=_name_to_delete,
+    "--name", "-n", envvar="KIND_CLUSTER_NAME", show_envvar=True, type=ANY_TEXT,
     help="Name of the cluster. Default: kind.",
 )  # fmt: skip
 @kubeconfig_option
-def delete_cluster(name: str, kubeconfig: str) -> None:
+def delete_cluster(name: str | None, kubeconfig: str) -> None:
     """Delete a cluster with its volumes and its context. It is not an error if the cluster does not exist."""
     from kubus.cli.program import kind_lifecycle
+    from kubus.kind import clusters
 
+    name = name or "kind"
+    if _is_name_empty() and not clusters.has_empty_name(name):  # the script may have meant another cluster
+        if clusters.exists(name):
+            raise KindError("the name is empty; to delete the default cluster, use --name kind")
+        return
     log(f'Deleting cluster "{name}" ...')
     kind_lifecycle.delete_cluster_and_stale_context(name, kubeconfig)
 

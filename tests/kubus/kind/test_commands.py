@@ -110,6 +110,21 @@ def test_only_own_clusters_are_listed_and_deleted():
     assert kubeconfig.context_name(copy, running_config(copy)) == "kubus-kind-copy"
 
 
+@pytest.mark.processes
+@pytest.mark.parametrize(("flag", "variables"), [("--name=", {}), ("", {"KIND_CLUSTER_NAME": ""})])
+def test_an_empty_name_deletes_only_a_cluster_that_was_created_with_one(monkeypatch, flag, variables):
+    monkeypatch.setattr(kind_lifecycle, "uses_containers", lambda: False)
+    monkeypatch.setattr(kind_lifecycle, "create_cluster", lambda name, *_, **__: stopped_cluster(name))
+    kind(f"delete cluster {flag}", env=variables)
+    kind("create cluster")
+    assert "the name is empty" in kind(f"delete cluster {flag}", 1, env=variables).stderr
+    assert kind("get clusters").stdout == "kind\n"
+    kind("delete cluster")
+    kind(f"create cluster {flag}", env=variables)
+    kind(f"delete cluster {flag}", env=variables)
+    assert kind("get clusters").stdout == ""
+
+
 def test_an_export_keeps_the_users_entries_and_files():
     data_dir = stopped_cluster("a")
     prepare_keys(data_dir, running_config(data_dir), ())
