@@ -1,0 +1,71 @@
+"""The previous release's own tests of its client, manual, commands and configs pass against today's wheel.
+
+The records of test_interface.py hold names and defaults. These tests hold behaviour, and no change can edit them.
+"""
+
+import re
+
+import pytest
+
+from tests import releases
+from tests.compatibility import previous_release
+from tests.support import installed
+from tests.support.real_tier import need_real
+from tests.support.report import excuse
+
+pytestmark = [pytest.mark.long, pytest.mark.real, pytest.mark.timeout(840)]
+
+MAX_INTERNAL_SHARE = 0.1  # if more tests need a changed internal, too little of the subject is checked
+
+MALFORMED, EMPTY = "tests/python/test_malformed_arguments.py", "tests/kubus/cluster/test_empty_values.py"
+# The tests that expect a wrong result, with the reason. No other test may fail. Empty this table at each release.
+WRONG_RESULTS = {
+    f"{MALFORMED}::test_a_malformed_argument_changes_nothing['']": (
+        'expects the refusal of subresource="" and peer_namespace="", which correct programs of 0.7.0 pass'
+    ),
+    f"{MALFORMED}::test_the_error_names_the_argument[<lambda>-namespace may not be empty]": (
+        'expects the refusal of objects("secrets", ""), which lists all namespaces in 0.7.0 and in client-go'
+    ),
+    f"{MALFORMED}::test_the_error_names_the_argument[<lambda>-has no requirement]": (
+        "expects the refusal of a list with a blank selector, which 0.7.0 and Kubernetes serve"
+    ),
+    f"{EMPTY}::test_only_the_listed_parameters_accept_an_empty_value": (
+        "expects the refusal of the empty flags that meant their default in 0.7.0"
+    ),
+    **{
+        f"{EMPTY}::test_a_command_fails_before_it_acts[kind {words}]": (
+            "expects the refusal of an empty value that kind and 0.7.0 accept"
+        )
+        for words in ("delete cluster --name=", "delete cluster", "load docker-image a --nodes=,")
+    },
+}
+
+
+@pytest.fixture(scope="module")
+def tree():
+    need_real()
+    previous_release.unpack(releases.COMMITS[releases.LATEST], directory := installed.temporary_directory())
+    return directory
+
+
+@pytest.mark.parametrize("subject", previous_release.SUBJECTS)
+def test_the_tests_of_the_previous_release_pass(tree, subject):
+    subjects = previous_release.select_files(tree)
+    files, others = subjects.pop(subject), {file for files in subjects.values() for file in files}
+    assert files, "the rule selects no file"
+    results = previous_release.run_tests(tree, files)
+    excepted = [test for test in WRONG_RESULTS if test.partition("::")[0] not in others]
+    problems = previous_release.find_problems(results, files, excepted, previous_release.wheel_package())
+    assert not problems, "\n".join(problems)
+    print(*(f"not run, because {error}: {test}" for test, error in results.internal.items()), sep="\n")
+    lost = [name for test in results.internal for name in _tests_in(tree, test)]
+    excuse("earlier tests that need a changed internal", lost, limit=int(MAX_INTERNAL_SHARE * len(results.outcomes)))
+
+
+def _tests_in(tree, node):
+    """A file that could not be collected counts with all its tests."""
+    return (
+        [node]
+        if "::" in node
+        else [f"{node}::{name}" for name in re.findall(r"def (test_\w+)", (tree / node).read_text())]
+    )
