@@ -138,7 +138,7 @@ def test_volumes_of_the_previous_release_are_migrated_during_a_rolling_upgrade(a
     split = admin.volume_of("split")
     first, second = f"w1:{hosts['m1'].data_dir}/volumes/{split}", hosts["w2"].data_dir / "volumes" / split
     admin.await_event("split", "VolumeConflict", first)
-    (choose,) = examples("upgrades.md", "Volumes of release 0.1.0")
+    (choose,) = examples("CHANGELOG.md", "Volumes of release 0.1.0")
     admin.run(choose.replace("CLAIM", "split").replace("NODE:PATH", first))
     admin.await_event("split", "VolumeMigrated", f"node w1. Delete the unused copies by hand: w2:{second}")
     admin.run("kubectl delete pod split meanwhile")
