@@ -395,9 +395,12 @@ def blocking(
 
 def blocking_iterator(
     method: Callable[Concatenate[Any, Parameters], AsyncGenerator[Result] | Awaitable[AsyncGenerator[Result]]],
-    wait_for_start: Callable[[Any], Awaitable[AsyncGenerator[Result]]] = lambda awaitable: awaitable,
+    wait_for_start: Callable[[Any], Awaitable[Any]] = lambda awaitable: awaitable,
 ) -> Callable[Concatenate[Cluster, Parameters], Iterator[Result]]:
-    """Like `blocking`, for a method that returns an asynchronous generator. If that can be awaited, it starts now."""
+    """Like `blocking`, for a method that returns an asynchronous generator. If that can be awaited, it starts now.
+
+    `wait_for_start` can replace the plain `await`, and must give the generator.
+    """
 
     @wraps(method)
     def iterate(self: Cluster, /, *arguments: Parameters.args, **options: Parameters.kwargs) -> Iterator[Result]:
