@@ -27,23 +27,10 @@ class ApiWarning(UserWarning):
 
 
 def warn_caller(message: str) -> None:
-    """Issue an ApiWarning. It is raised only if a filter names its category or its text.
-
-    The request has succeeded, and a program that turns all warnings into errors may predate this category.
-    """
     frame, level = inspect.currentframe(), 1
     while frame is not None and frame.f_globals.get("__name__", "").partition(".")[0] in LIBRARY_PACKAGES:
         frame, level = frame.f_back, level + 1
-    try:
-        warnings.warn(message, ApiWarning, stacklevel=level)
-    except ApiWarning as warning:
-        if any(
-            action == "error" and (category is ApiWarning or (text and text.match(message)))
-            for action, text, category, _, _ in warnings.filters
-        ):
-            raise
-        place = (frame.f_code.co_filename, frame.f_lineno) if frame else ("<unknown>", 0)
-        warnings.showwarning(warning, ApiWarning, *place)
+    warnings.warn(message, ApiWarning, stacklevel=level)
 
 
 class QueueingApiClient(ApiClient):

@@ -47,6 +47,10 @@ CLUSTERS = [
         )
         for version in releases.COMMITS
     ),
+    *(
+        on_current(f"previous-{subject}", 10, f"compatibility/long_previous_release.py::*[{subject}]")
+        for subject in ("client", "manual", "commands", "configs")
+    ),
     on_current("earlier-data", 3, "e2e/test_earlier_data.py", workers=4, splits_files=True),
     on_current("e2e", 9, "e2e", workers=4),
     rotating_on_current("recovery", 4, each("e2e/long_{}.py", "diagnosis recovery recovery_of_runtimes"), workers=3),

@@ -117,15 +117,8 @@ def test_limit_s_counts_from_the_first_iteration(cluster):
     assert time.monotonic() - began_s > 0.4
 
 
-def test_a_warning_is_shown_but_not_raised_if_all_warnings_are_errors(cluster):
-    with warnings.catch_warnings(record=True) as shown:
-        warnings.simplefilter("error")
-        assert cluster.create("configmaps", MISSPELLED)["metadata"]["uid"]
-    assert [(each.category, each.filename) for each in shown] == [(kubus.ApiWarning, __file__)]
-
-
-@pytest.mark.parametrize("subject", [{"category": kubus.ApiWarning}, {"message": "unknown field"}])
-def test_a_warning_is_raised_if_a_filter_names_it(cluster, subject):
+@pytest.mark.parametrize("subject", [{}, {"category": kubus.ApiWarning}, {"message": "unknown field"}])
+def test_a_warning_follows_the_filters_of_the_program(cluster, subject):
     with warnings.catch_warnings(), pytest.raises(kubus.ApiWarning, match='"dta"'):
         warnings.filterwarnings("error", **subject)
         cluster.create("configmaps", MISSPELLED)
