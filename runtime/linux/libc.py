@@ -27,6 +27,7 @@ PR_SET_CHILD_SUBREAPER = 36
 SECCOMP_MODE_FILTER, BPF_INSTRUCTION_BYTES = 2, 8
 CAPABILITY_VERSION_3 = 0x20080522  # <linux/capability.h>
 IN_MODIFY, IN_ATTRIB, IN_DELETE_SELF, IN_MOVE_SELF = 0x2, 0x4, 0x400, 0x800  # <linux/inotify.h>
+IN_MOVED_FROM, IN_MOVED_TO, IN_CREATE, IN_DELETE = 0x40, 0x80, 0x100, 0x200
 
 
 class _SockFprog(ctypes.Structure):
@@ -184,9 +185,19 @@ def sync_file_system(path: Path) -> None:
         os.close(descriptor)
 
 
+def create_watcher() -> int:
+    """Return a non-blocking inotify descriptor."""
+    return _call("inotify_init1", os.O_NONBLOCK | os.O_CLOEXEC)
+
+
+def watch_entries(watcher: int, directory: Path) -> None:
+    """Make a watcher readable whenever an entry of a directory is created, renamed or removed. Idempotent."""
+    _call("inotify_add_watch", watcher, os.fsencode(directory), IN_CREATE | IN_DELETE | IN_MOVED_FROM | IN_MOVED_TO)
+
+
 def watch_file(path: Path) -> int:
     """Return a non-blocking inotify descriptor that becomes readable when a file is modified, renamed or removed."""
-    descriptor = _call("inotify_init1", os.O_NONBLOCK | os.O_CLOEXEC)
+    descriptor = create_watcher()
     try:
         _call("inotify_add_watch", descriptor, os.fsencode(path), IN_MODIFY | IN_ATTRIB | IN_DELETE_SELF | IN_MOVE_SELF)
     except OSError:

@@ -20,6 +20,7 @@ from kubus.runtime.system.mountinfo import parse_mountinfo
 from kubus.runtime.system.ownership import NODE_LINK, enclosing_data_dir
 
 MOUNT_TABLE = Path("/proc/thread-self/mountinfo")  # a thread of the image builder has its own mount namespace
+CONTAINER_STATE_DIR = Path("/run/kubus-node")  # only the entry point of the Docker provider creates it
 
 DockerKind = Literal["container", "volume", "network"]
 DOCKER_KINDS: tuple[DockerKind, ...] = ("container", "volume", "network")  # in the order in which they can be removed
@@ -140,6 +141,20 @@ def detach_from_node(mount_point: Path) -> None:
         libc.umount2(mount_point, libc.MNT_DETACH)
     except OSError as error:
         if error.errno not in (errno.EINVAL, errno.ENOENT):
+            raise
+
+
+def detach_from_container(mount_point: Path) -> None:
+    """Detach all mounts at a path of the Docker provider's container in which this process runs."""
+    from kubus.runtime.linux import libc
+
+    if not CONTAINER_STATE_DIR.is_dir():
+        raise NotOwnedError(mount_point, "this process is not inside the container of a node")
+    try:
+        while True:
+            libc.umount2(mount_point, libc.MNT_DETACH | libc.UMOUNT_NOFOLLOW)
+    except OSError as error:
+        if error.errno not in (errno.EINVAL, errno.ENOENT):  # no mount is left
             raise
 
 

@@ -4,7 +4,6 @@ The user has installed Kubus from a git URL with `uv tool`.
 """
 
 import json
-import lzma
 import os
 import random
 import shlex
@@ -19,6 +18,16 @@ import pytest
 from kubus.chaos.observations import FAULT_VERIFIED
 from tests import releases
 from tests.e2e import provider_fixtures
+from tests.e2e.provider_steps import (
+    WAIT_S,
+    container_of,
+    has_canaries,
+    has_provisioned_data,
+    prints,
+    restore_snapshot_of,
+    start_reader,
+    up_with_a_kill_at_every_step,
+)
 from tests.e2e.readme import BLOCKS, run_blocks, runnable_part
 from tests.support.docker_desktop import BASE_IMAGE, Laptop
 from tests.support.pages import examples
@@ -29,7 +38,6 @@ pytestmark = [pytest.mark.long, pytest.mark.real, pytest.mark.timeout(1800)]
 
 desktop, laptop = provider_fixtures.desktop, provider_fixtures.laptop
 
-WAIT_S = 120.0
 HELLO = (
     "kubectl run hello --image=kubus.local/toolbox --port=80 --expose -- "
     "sh -c 'echo hello >/www/index.html; exec httpd -f -h /www'"
@@ -83,15 +91,6 @@ spec:
   containers: [{name: main, image: "site:1", command: [httpd, -f], volumeMounts: [{name: data, mountPath: /data}]}]
   volumes: [{name: data, persistentVolumeClaim: {claimName: NODE}}]
 """
-# Kills its caller before each call that it has not seen yet, and the next time after that call.
-KILLING_DOCKER = """#!/bin/sh
-export PATH=${PATH#*:}
-call=killer/$(echo "$*" | cksum | cut -d' ' -f1)
-if mkdir $call.before 2>/dev/null; then kill -KILL $PPID; exit 1; fi
-docker "$@"; status=$?
-if mkdir $call.after 2>/dev/null; then kill -KILL $PPID; fi
-exit $status
-"""
 UNUSUAL_FILES = """
 mkdir -m 2750 /srv/odd /var/log/app; cd /srv/odd; chown 12:34 .
 truncate --size 1G sparse; echo text >"$(printf 'two\\nlines\\377')"; ln sparse hard; ln -s /nowhere link; mkfifo fifo
@@ -125,40 +124,12 @@ def with_earlier_release(desktop: Laptop) -> str:
     return f"export PATH={releases.earlier('0.7.0', desktop.home / 'release').programs}:$PATH;"
 
 
-def container_of(node: str) -> str:
-    return f"$(docker ps --all --format {{{{.Names}}}} --filter label=dev.kubus.machine={node} | grep -v 00000000)"
-
-
-def prints(laptop: Laptop, line: str, expected: str) -> None:
-    def check() -> bool:
-        assert laptop.type(line).split() == expected.split()
-        return True
-
-    eventually(check, f"{line} prints {expected}", WAIT_S, interval_s=0.5)
-
-
-def has_canaries(laptop: Laptop, node: str) -> None:
-    prints(laptop, f"kubectl exec deployment/canaries-{node} -- sh -c 'cat /canaries/*/canary'", "claimed inline local")
-
-
-def has_provisioned_data(laptop: Laptop) -> None:
-    prints(laptop, "kubectl exec db -- sh -c 'cat /data/canary; echo $PASSWORD'", "provisioned correct horse")
-    assert "built:1" in laptop.type("kubus image list")
-
-
 def write_canaries(laptop: Laptop, node: str) -> None:
     laptop.type(f"kubus shell --node {node} mkdir -p /mnt/disks/local")
     laptop.type(f"sed s/NODE/{node}/g earlier/canaries.yaml | kubectl apply -f -")
     laptop.type(f"kubectl rollout status deployment/canaries-{node} --timeout=2m")
     write = "cd /canaries; for kind in *; do echo $kind >$kind/canary; done"
     laptop.type(f"kubectl exec deployment/canaries-{node} -- sh -c '{write}'")
-
-
-def start_reader(laptop: Laptop, host_path: str) -> None:
-    mount = {"name": "reader", "volumeMounts": [{"name": "seed", "mountPath": "/seed"}]}
-    spec = {"containers": [mount], "volumes": [{"name": "seed", "hostPath": {"path": host_path}}]}
-    overrides = f"--override-type=strategic --overrides='{json.dumps({'spec': spec})}'"
-    laptop.type(f"kubectl run reader --image=kubus.local/toolbox {overrides} -- httpd -f")
 
 
 def assert_names_canaries(output: str, node: str) -> None:
@@ -307,7 +278,7 @@ def test_a_nodes_files_outlive_its_container_and_docker_reaches_them(laptop: Lap
     prints(laptop, "kubectl exec reader -- ls /seed", "before")
     laptop.type(f"docker cp site/Dockerfile {node}:/seed/after")
 
-    for replacement in ("true", f"docker rm --force {node} {container_of('m1')}; kubus up --detach"):
+    for replacement in ("true", f"docker stop {node}; docker rm -f {node} {container_of('m1')}; kubus up --detach"):
         assert "Warning" not in laptop.type(replacement)
         assert laptop.type(f"docker exec {node} cat /var/lib/inline/canary") == "inline\n"
         assert laptop.type(f"docker cp --follow-link {node}:/data - | tar -xO") == "claimed\n"
@@ -364,20 +335,17 @@ def test_an_upgrade_keeps_all_files_although_it_is_killed_at_every_step(laptop: 
     assert "keep running Kubus 0.7.0" in laptop.type(f"kubus up --detach --node-image {image}")
     laptop.type(f"{with_earlier_release} kubus node list")
 
-    laptop.type("kubus node image; mkdir killer")
-    laptop.write("killer/docker", KILLING_DOCKER)
-    attempts = laptop.type(
-        "chmod +x killer/docker; until PATH=$PWD/killer:$PATH kubus up --detach; do test $? = 137; echo again; done"
-    )
-    assert attempts.count("again") > 30 and "is lost" not in attempts and "no longer apply" in attempts
+    attempts = up_with_a_kill_at_every_step(laptop)
+    assert attempts.count("again") > 30 and "is lost" not in attempts and "are kept below" in attempts
     assert "Warning" not in laptop.type("kubus node add w2; kubus status")
     for node in ("w1", "w2"):
         has_canaries(laptop, node)
     has_provisioned_data(laptop)
     assert laptop.type(describe) == before
-    assert laptop.type("kubus shell --node w1 cat /var/local/replaced-container/usr/bin/tool") == "installed\n"
+    assert laptop.type("kubus shell --node w1 cat {/var/local/replaced-container,}/usr/bin/tool") == "installed\n" * 2
+    assert laptop.type(f"docker cp {container_of('w1')}:/data - | tar -xO") == "claimed\n"
     laptop.type("kubectl logs db --previous; kubectl delete pod db --timeout=1m")
-    assert "needs Kubus 0.8.0" in laptop.type(f"{with_earlier_release} kubus up --detach || true")
+    assert "needs Kubus 0.9.0" in laptop.type(f"{with_earlier_release} kubus up --detach || true")
 
 
 def test_an_upgrade_whose_copy_fails_keeps_the_container(laptop: Laptop, with_earlier_release: str):
@@ -416,9 +384,7 @@ def test_files_that_an_earlier_release_lost_with_a_container_are_reported(laptop
 
 
 def test_a_snapshot_of_an_earlier_release_is_restored_and_names_what_it_lacks(laptop: Laptop):
-    fixture = laptop.home / f"earlier/{releases.COMMITS['0.7.0']}-docker.snapshot.xz"
-    (laptop.home / "fixture.snapshot").write_bytes(lzma.decompress(fixture.read_bytes()))
-    assert "w1:/  (all hostPath and local volumes)" in laptop.type("kubus snapshot restore fixture.snapshot")
+    assert "w1:/  (all hostPath and local volumes)" in restore_snapshot_of(laptop, "0.7.0")
     laptop.type("kubus up --detach; kubus kubeconfig -o kubeconfig")
     has_provisioned_data(laptop)
     waits_for_missing_data(laptop)
@@ -428,7 +394,7 @@ def test_a_snapshot_of_an_earlier_release_is_restored_and_names_what_it_lacks(la
         laptop.type(f"docker exec {container_of('w1')} mkdir -p {path}")
         laptop.type(f"docker cp copies{path}/. {container_of('w1')}:{path}")
     has_canaries(laptop, "w1")
-    laptop.type(f"docker rm --force {container_of('w1')}; kubus up --detach")
+    laptop.type(f"kubus down; docker rm {container_of('w1')}; kubus up --detach")
     has_canaries(laptop, "w1")
 
 

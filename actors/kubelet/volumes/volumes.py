@@ -371,7 +371,7 @@ class Volumes:
             mounting.bind_subpath(source, ".", target)
 
     def _share_with_container(self, pod: Pod, volume: Volume, kind: str) -> None:
-        """Take the volume's files from the node's Docker container, or else create them and give it a link."""
+        """Take the volume's files from the node's Docker container, or else create them and mount them there."""
         if container_files.has_container(self._paths) and not self._was_set_up(pod, volume):
             container_files.share(self._paths, path := self.path(pod, volume))
             if not path.exists():

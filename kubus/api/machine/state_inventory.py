@@ -117,6 +117,7 @@ DATA_DIRECTORY = (
     *_recreatable("readable copies of the scheduler's plugins", "plugin-code"),
     *_recreatable("cached schemas, layers and built-in images", "cache"),
     *_recreatable("sockets and records of running processes", "run", "run.path", "children.json", "lock", "rootless"),
+    *_recreatable("the sources of a Docker container's bind mounts", "container-mounts"),
     *_recreatable("the marker of a data directory", "kubus-data-dir", "kubus-data-dir.purging"),
     *_recreatable("where and with which release the cluster last ran", "place.json", "release.json"),
     *_recreatable("the result of the last scheduled snapshot", "snapshots.json"),

@@ -17,6 +17,8 @@ RUN if [ -s /opt/build-ca.crt ]; then \
     && python3 -m venv /opt/kubus && /opt/kubus/bin/pip install --no-cache-dir --requirement /opt/requirements.txt \
     && rm /opt/build-ca.crt && ln --force /opt/kubus/bin/kubectl /usr/bin/kubectl
 ENV PATH=/opt/kubus/bin:$PATH LANG=C.UTF-8
+# The container's /tmp is the node's, so Kubus keeps its own temporary files elsewhere. containerd ignores this variable.
+ENV TEMP=/var/tmp
 
 # Only these last layers differ between two releases with the same dependencies.
 # A node cannot write to the directories that the image has in /usr, and hostPath volumes often name /usr/src.

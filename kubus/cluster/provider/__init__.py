@@ -19,7 +19,9 @@ lifecycle    starts, stops, upgrades, extends and purges a cluster
 verification remembers that the containers of a daemon can start Pods
 image_transfer  gives an added worker the images of the others
 shared_files gives `docker exec` and `docker cp` the files of the node, which are in the volume
-container_layer  moves the files of an earlier release's container into the volume
+mount_slots  the spare bind mounts through which `docker cp` sees those files
+file_server  the process in a container that keeps those mounts current
+container_layer  saves the user's files of a container that is removed, with `layer_copy`
 contents     names the user's data in volumes and containers, through `volume_listing`
 host_files   copies files of the host into a container
 session      runs a command in a container as if it ran on the host

@@ -1,8 +1,9 @@
 """The user's files in a container's writable layer, which are deleted with the container.
 
-Release 0.7.0 kept all hostPath and local volumes there. Before such a container is removed, they are copied into the
-node's root directory in the volume. The copy runs in the container itself, because `docker cp` drops extended
-attributes and fills the holes of files. All functions that take a container raise ProviderError.
+Before a container is removed, they are copied into the node's root directory in the volume. Release 0.7.0 kept all
+hostPath and local volumes in the layer. Later ones keep only what was created through Docker there. The copy runs in
+the container itself, because `docker cp` drops extended attributes and fills the holes of files. All functions that
+take a container raise ProviderError.
 """
 
 import io
@@ -12,19 +13,22 @@ import tarfile
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from pathlib import Path
 
-from kubus.cluster.node_namespaces.layout import EXTENSIBLE_DIRECTORIES, SHARED_ETC_DIRECTORIES
-from kubus.cluster.provider import docker
+from kubus.cluster.node_namespaces.layout import EXTENSIBLE_DIRECTORIES, SHARED_ETC_DIRECTORIES, USR
+from kubus.cluster.provider import docker, layer_copy
+from kubus.cluster.provider.layer_copy import ROOT, SET_ASIDE
 from kubus.cluster.provider.layout import HOST_FILES
-from kubus.cluster.provider.record import Record
-from kubus.cluster.provider.shared_files import INSTALLATION, MOUNTED_PATHS, OWN_USR_DIRECTORIES, USR
+from kubus.cluster.provider.node_image import RELEASE_LABEL
+from kubus.cluster.provider.record import FIRST_WITH_PRIVATE_NODES, Machine, Record
+from kubus.cluster.provider.shared_files import INSTALLATION, MOUNTED_PATHS, PACKAGE_STATE
 from kubus.node.standard_paths import CONTAINER_LOG_DIR, LOG_DIR, POD_LOG_DIR
+from kubus.runtime.release import is_older
 
-SET_ASIDE = Path("/var/local/replaced-container")  # in the node, for the files whose own path belongs to the image
+OWN_USR_DIRECTORIES = (USR / "local", USR / "src")  # the node gets the others from the image
 MAX_NAMED_PATHS = 20  # an installed package adds hundreds
 ENTRY_POINT = INSTALLATION / "bin/kubus-node"
 # What Kubus and Docker write into every container.
 GENERATED_PATHS = (
-    *map(str, (ENTRY_POINT, POD_LOG_DIR, CONTAINER_LOG_DIR)),
+    *map(str, (ENTRY_POINT, POD_LOG_DIR, CONTAINER_LOG_DIR, *PACKAGE_STATE)),
     *("/etc/containerd/certs.d", "/etc/containerd/config.toml", "/etc/kubernetes/admin.conf"),
     *("/root/.kube/cache", "/run", "/usr/lib/modules", "/var/cache/kubus", "/var/lib/cni/results"),
 )
@@ -43,6 +47,8 @@ mkdir -p "$2" && cd "$1"
 xargs -0 cp --archive --parents --remove-destination --target-directory="$2" --
 sync --file-system "$2"
 """
+
+Runner = Callable[..., list[Path]]  # runs a program in the container, with paths as its input and its output
 
 
 def user_changes(diff: Iterable[str], record: Record) -> tuple[list[Path], list[Path]]:
@@ -70,8 +76,12 @@ def user_changes(diff: Iterable[str], record: Record) -> tuple[list[Path], list[
 def is_covered_in_node(path: Path) -> bool:
     """Return whether a private node gets a path from the image or from a mount, so that it cannot have its own."""
     covered = (*MOUNTED_PATHS, *(Path("/etc", name) for name in SHARED_ETC_DIRECTORIES))
-    is_program = path.is_relative_to(USR) and not any(map(path.is_relative_to, OWN_USR_DIRECTORIES))
-    return (is_program and str(path.parent) not in EXTENSIBLE_DIRECTORIES) or any(map(path.is_relative_to, covered))
+    is_in_image = _is_program(path) and str(path.parent) not in EXTENSIBLE_DIRECTORIES
+    return is_in_image or any(map(path.is_relative_to, covered))
+
+
+def _is_program(path: Path) -> bool:
+    return path.is_relative_to(USR) and not any(map(path.is_relative_to, OWN_USR_DIRECTORIES))
 
 
 def added_paths(container: str, record: Record) -> list[str]:
@@ -79,40 +89,66 @@ def added_paths(container: str, record: Record) -> list[str]:
     return list(map(_printable, _read_changes(container, record)[0]))
 
 
-def copy_into_node(run: Callable[..., bytes], container: str, record: Record, node: str) -> list[Path]:
-    """Copy the user's files of a stopped container, which can never be a node again. Return their paths. Idempotent."""
-    node_dir = Path(record.data_dir, "nodes", node)
+def copy_into_node(run: Callable[..., bytes], container: str, record: Record, machine: Machine) -> list[Path]:
+    """Copy the user's files of a stopped container, which can never be a node again. Idempotent.
 
-    def run_script(script: str, *arguments: Path, paths: Iterable[Path] = ()) -> bytes:
+    Return the node's paths of the copies.
+    """
+
+    def run_program(*words: str | Path, paths: Iterable[Path] = ()) -> list[Path]:
         listing = b"".join(os.fsencode(path) + b"\0" for path in paths)
-        return run("exec", "--interactive", container, "sh", "-ec", script, "sh", *map(str, arguments), stdin=listing)
+        output = run("exec", "--interactive", container, *map(str, words), stdin=listing)
+        return list(map(Path, os.fsdecode(output).split("\0")[:-1]))
 
+    (description,) = docker.inspect("container", container)
+    has_private_node = not is_older(description["Config"]["Labels"][RELEASE_LABEL], FIRST_WITH_PRIVATE_NODES)
+    if not any(_read_changes(container, record)) if has_private_node else machine.has_files_in_volume:
+        return []
     run("cp", "-", f"{container}:{ENTRY_POINT.parent}", stdin=_archive_of_entry_point())
-    for network in docker.inspect("container", container)[0]["NetworkSettings"]["Networks"]:  # it may have been pruned
+    for network in description["NetworkSettings"]["Networks"]:  # it may have been pruned
         run("network", "disconnect", "--force", network, container)
     run("start", container)
-    paths, changed = _read_changes(container, record)
+    added, changed = _read_changes(container, record)
     if changed:  # a directory also counts as changed if it had a temporary file
-        files = run_script("find -files0-from - -maxdepth 0 ! -type d -print0", paths=changed)
-        paths = sorted([*paths, *map(Path, os.fsdecode(files).split("\0")[:-1])])
+        changed = run_program(
+            "find", "-files0-from", "-", "-maxdepth", "0", "!", "-type", "d", "-print0", paths=changed
+        )
+    copy = merge_with_node if has_private_node else _copy_whole_node
+    return copy(run_program, Path(record.data_dir, "nodes", machine.name), added, changed)
+
+
+def merge_with_node(run: Runner, node_dir: Path, added: Sequence[Path], changed: Sequence[Path]) -> list[Path]:
+    """Copy the changes to a container whose node has files of its own. The next container gets the programs back."""
+    command = ("python", "-P", "-c", Path(layer_copy.__file__).read_text(), node_dir)
+    programs = [path for path in added if _is_program(path) or is_covered_in_node(path)]
+    copies = run(*command, "copy", paths=sorted(set(added) - set(programs)))
+    return copies + (run(*command, "set-aside", paths=[*programs, *changed]) if programs or changed else [])
+
+
+def _copy_whole_node(run: Runner, node_dir: Path, added: Sequence[Path], changed: Sequence[Path]) -> list[Path]:
+    """The container of release 0.7.0 was the node."""
+    paths = sorted([*added, *changed])
     # The logs of Pods take the place of the node's links to them.
-    script = 'mkdir -p "$1" "$2"; [ ! -d "$3" ] || find "$3" -maxdepth 1 -type l -delete; ls "$1"'
-    has_logs = run_script(script, POD_LOG_DIR, CONTAINER_LOG_DIR, node_dir / "logs" / POD_LOG_DIR.name)
+    script = 'mkdir -p "$1" "$2"; [ ! -d "$3" ] || find "$3" -maxdepth 1 -type l -delete; ls --zero "$1"'
+    has_logs = run("sh", "-ec", script, "sh", POD_LOG_DIR, CONTAINER_LOG_DIR, node_dir / "logs" / POD_LOG_DIR.name)
     copies: dict[tuple[Path, Path], list[Path]] = {}
     for path in (*paths, *((POD_LOG_DIR, CONTAINER_LOG_DIR) if has_logs else ())):
         source, target = _directories_of_copy(path)
         copies.setdefault((source, node_dir / target), []).append(path.relative_to(source))
     for directories, relative in copies.items():
-        run_script(COPY_SCRIPT, *directories, paths=relative)
-    return paths
+        run("sh", "-ec", COPY_SCRIPT, "sh", *directories, paths=relative)
+    return [SET_ASIDE / path.relative_to(ROOT) if is_covered_in_node(path) else path for path in paths]
 
 
-def describe_copy(paths: Sequence[Path]) -> Iterator[str]:
+def describe_copy(copies: Sequence[Path]) -> Iterator[str]:
     """Yield the messages for the result of `copy_into_node`."""
-    if moved := [path for path in paths if not is_covered_in_node(path)]:
-        yield f"copied into the node's volume: {_summary(moved)}"
-    if set_aside := [path for path in paths if is_covered_in_node(path)]:
-        yield f"these changes to the image no longer apply, and are kept below {SET_ASIDE}: {_summary(set_aside)}"
+    if own := [path for path in copies if not path.is_relative_to(SET_ASIDE)]:
+        yield f"copied into the node's volume: {_summary(own)}"
+    if set_aside := [ROOT / path.relative_to(SET_ASIDE) for path in copies if path.is_relative_to(SET_ASIDE)]:
+        yield (
+            f"these files are kept below {SET_ASIDE}, from where a new container gets those of /usr and /etc that its "
+            f"image lacks: {_summary(set_aside)}"
+        )
 
 
 def _summary(paths: Sequence[Path]) -> str:
@@ -128,7 +164,7 @@ def _directories_of_copy(path: Path) -> tuple[Path, str]:
     """Return a directory of the container that contains `path`, and its counterpart in the node's directory."""
     if path.is_relative_to(LOG_DIR):
         return LOG_DIR, "logs"
-    return Path("/"), f"rootfs{SET_ASIDE if is_covered_in_node(path) else ''}"
+    return ROOT, f"rootfs{SET_ASIDE if is_covered_in_node(path) else ''}"
 
 
 def _read_changes(container: str, record: Record) -> tuple[list[Path], list[Path]]:

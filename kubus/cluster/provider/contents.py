@@ -56,7 +56,7 @@ def _in_volume(creator: Creator, record: Record, volume: str) -> list[str]:
 
 
 def _in_container(record: Record, container: str) -> list[str]:
-    """No Pod can write to the container of a private node."""
+    """The volume of a private node has the files of all its Pods, or placeholders with their names."""
     return [
         f"{machine.name}:{path}"
         for machine in record.machines

@@ -5,17 +5,28 @@ state=/run/kubus-node # on a tmpfs, so it is empty after each start of the conta
 verified=/var/cache/kubus/verified-runtimes # see verification.py
 network=/var/cache/kubus/host-network       # see host_network.py; it also serves a start by the daemon
 mkdir -p $state $verified $network
+# Docker has put the sources of its mounts into the volume, which Kubus would refuse as somebody else's directory.
+[ -e "$KUBUS_DATA_DIR/kubus-data-dir" ] || (umask 077 && : >"$KUBUS_DATA_DIR/kubus-data-dir")
 POLL_S=0.05     # a shell can only poll for another shell's process; this delays the end of a command unnoticeably
 START_POLLS=100 # 5 s for the host's second `docker exec`, after which the host is taken to have died before it
-MOVE_LIMIT_S=3600 # for moving a tree into the node; socat's default would end the move after half a second
 
 # The container's main process. It does what a machine's init system would do.
 boot() {
-  trap 'kubus down || true; exit' TERM
+  trap halt TERM
   # A new container waits for the host's settings. After a failure, the host's `kubus up` tries again, and shows the error.
   if has_joined && [ -e $network/variables ]; then kubus-node up & fi
   sleep infinity &
   wait $!
+}
+
+# The node adopts the files that the container has lent it only after every process that could write to them is gone.
+halt() {
+  kubus down || true
+  if [ $PPID = 1 ] && [ -e /.dockerenv ]; then # the container's other processes would die with this one anyway
+    kill -KILL -1 2>/dev/null || true
+    share_files stop
+  fi
+  exit
 }
 
 has_joined() {
@@ -26,11 +37,12 @@ has_joined() {
 up() {
   exec 3>$state/lock
   flock 3
+  [ -e $state/shared ] || mount --make-rshared / # for the node's shared files, and volumes with mount propagation
+  share_files start </dev/null 3>&-
   [ -z "${KUBUS_HOST_DIRECT-}" ] || store_host_network
   if [ -e $state/ready ] && is_running; then return; fi
   rm -f $state/ready
   use_host_network
-  mount --make-rshared / # for volumes with mount propagation
   if ! has_joined; then
     (umask 077 && cat >$state/bundle)
     set -- --bundle $state/bundle
@@ -38,11 +50,9 @@ up() {
   local name
   for name in ${KUBUS_VERIFIED_RUNTIMES-}; do : >"$verified/$name"; done
   make_node_private
-  share_files # before the Pods of a node that has run before
   kubus up --detach --quiet --private-host-paths "$@" 3>&-
   for name in $verified/*; do [ ! -e "$name" ] || echo "verified runtime ${name##*/}"; done
   link_paths
-  share_files links
   touch $state/ready
 }
 
@@ -85,25 +95,22 @@ make_node_private() {
   rm -f "$node/containerd/config.toml"
 }
 
-# Serves the kubelet's requests, and with `links` also links the node's files at once. See shared_files.py.
-share_files() (
-  node=$KUBUS_DATA_DIR/nodes/$HOSTNAME server="python -P -m kubus.cluster.provider.shared_files"
-  [ -d "$node/containerd" ] || [ -d "$node/rootfs" ] || return 0
-  mkdir -p "$node/namespaces" /etc/containerd
+# Starts file_server.py unless it runs, or lets it finish. A machine without a kubelet can have files of earlier containers.
+share_files() {
+  local node=$KUBUS_DATA_DIR/nodes/$HOSTNAME
+  mkdir -p /etc/containerd /etc/kubernetes
+  ln -sfT "$KUBUS_DATA_DIR/kubeconfig" /etc/kubernetes/admin.conf
+  [ -n "${KUBUS_HAS_KUBELET-}" ] || [ -d "$node/rootfs" ] || return 0
   ln -sfT "$node/containerd/certs.d" /etc/containerd/certs.d # before a Pod's volume creates a directory in its place
-  cd "$node/namespaces" # the whole path can be too long for a socket
-  setsid --fork flock --nonblock $state/sharing socat -t $MOVE_LIMIT_S \
-    UNIX-LISTEN:container-files.sock,fork,unlink-early,mode=600 "EXEC:$server,stderr" </dev/null &>/dev/null 3>&-
-  [ "${1-}" != links ] || [ ! -e init.json ] || $server </dev/null
-)
+  flock --nonblock --conflict-exit-code 0 $state/sharing-$1 python -P -m kubus.cluster.provider.file_server "$1" "$node"
+}
 
 # The host finds the actors' sockets at a fixed path, and tools for kind find their files at the usual ones.
 link_paths() {
   local directory
   directory=$(cat "$KUBUS_DATA_DIR/run.path" 2>/dev/null) || directory=$KUBUS_DATA_DIR/run
   ln -sfT "$directory" $state/run
-  mkdir -p /run/containerd /etc/containerd /etc/kubernetes
-  ln -sfT "$KUBUS_DATA_DIR/kubeconfig" /etc/kubernetes/admin.conf
+  mkdir -p /run/containerd /etc/containerd
   for directory in "$KUBUS_DATA_DIR"/nodes/*/containerd; do
     [ -d "$directory" ] || continue
     ln -sfT "$directory/config.toml" /etc/containerd/config.toml

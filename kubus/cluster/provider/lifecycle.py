@@ -17,6 +17,7 @@ import tarfile
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor, as_completed
 from pathlib import Path
+from typing import TypeVar
 
 from kubus.api.addresses import Address, connectable_address
 from kubus.api.config import ClusterConfig, PortMappingConfig
@@ -39,7 +40,7 @@ from kubus.cluster.provider import (
     verification,
 )
 from kubus.cluster.provider.docker import ProviderError
-from kubus.cluster.provider.record import FIRST_WITH_PRIVATE_NODES, Machine, Record
+from kubus.cluster.provider.record import FIRST_WITH_MOUNT_SLOTS, Machine, Record
 from kubus.cluster.up.free_settings import probe_port
 from kubus.cluster.up.records import CONFIG_RECORD, last_config_path, write_config_records
 from kubus.runtime import release
@@ -54,6 +55,7 @@ LOST_IMAGE_ADVICE = (
 )
 
 Reporter = Callable[[str], None]
+T = TypeVar("T")
 
 
 def create(
@@ -76,7 +78,7 @@ def create(
         with contextlib.closing(DataDir(data_dir)), machine_lock(data_dir, report):
             if not has_provider(data_dir):
                 _check_has_no_cluster(data_dir)
-                release.record_release(data_dir, FIRST_WITH_PRIVATE_NODES)
+                release.record_release(data_dir, FIRST_WITH_MOUNT_SLOTS)
                 record.save(data_dir, new)
     if record.load(data_dir).requested != config:
         raise ProviderError(
@@ -138,7 +140,7 @@ class Cluster:
         recorded.image, recorded.release = image, release.VERSION
         for machine in recorded.machines:
             machine.is_outdated = True
-        release.record_release(self._data_dir, FIRST_WITH_PRIVATE_NODES)
+        release.record_release(self._data_dir, FIRST_WITH_MOUNT_SLOTS)
         record.save(self._data_dir, recorded)
 
     def _provide_image(self, named: str | None) -> str | None:
@@ -182,25 +184,37 @@ class Cluster:
 
     def _remove_container(self, machine: Machine) -> None:
         """Remove a stopped container. The copy is recorded first, or a repeated call would take the files for lost."""
+        if container := resources.containers(self.record).get(machine.name):
+            self._copy_files_into_volume(machine, container.id)
+        else:
+            self._report_lost_files(machine)
         if not machine.has_files_in_volume:
-            self._copy_files_into_volume(machine)
             machine.has_files_in_volume = True
             record.save(self._data_dir, self.record)
         self._docker.remove("container", machine.name)
 
-    def _copy_files_into_volume(self, machine: Machine) -> None:
-        if container := resources.containers(self.record).get(machine.name):
-            try:
-                paths = container_layer.copy_into_node(self._docker.run, container.id, self.record, machine.name)
-            except ProviderError as error:
-                raise ProviderError(
-                    f"the files of {machine.name} were not copied into its volume, so its container was kept; remove "
-                    f"the cause, and repeat the command: {error}"
-                ) from error
-            for line in container_layer.describe_copy(paths):
-                self._report(f"{machine.name}: {line}")
-        else:
-            self._report_lost_files(machine)
+    def _copy_files_into_volume(self, machine: Machine, container: str) -> None:
+        def copy() -> list[Path]:
+            return container_layer.copy_into_node(self._docker.run, container, self.record, machine)
+
+        try:
+            copies = self._after_repair_if_needed(machine, copy)
+        except ProviderError as error:
+            raise ProviderError(
+                f"the files of {machine.name} were not copied into its volume, so its container was kept; remove "
+                f"the cause, and repeat the command: {error}"
+            ) from error
+        for line in container_layer.describe_copy(copies):
+            self._report(f"{machine.name}: {line}")
+
+    def _after_repair_if_needed(self, machine: Machine, action: Callable[[], T]) -> T:
+        """A container that was killed just as its node removed a shared file has a mount without a source."""
+        try:
+            return action()
+        except ProviderError:
+            if not self._docker.repair_mounts(machine):
+                raise
+        return action()
 
     def _report_lost_files(self, machine: Machine) -> None:
         if machine.has_joined and machine.has_role("kubelet") and not machine.has_files_in_volume:
@@ -357,9 +371,14 @@ class Cluster:
 
     def start_container(self, machine: Machine, existing: Mapping[str, resources.Container]) -> str:
         """Return the container's ID. Threads may call this for different machines."""
-        found, config = existing.get(machine.name), self.record.requested
-        if not found:
+        if machine.name not in existing:
             self._report_lost_files(machine)
+        # The first attempt can leave a container that it has created.
+        listings = itertools.chain([existing], map(resources.containers, [self.record]))
+        return self._after_repair_if_needed(machine, lambda: self._start(machine, next(listings).get(machine.name)))
+
+    def _start(self, machine: Machine, found: resources.Container | None) -> str:
+        config = self.record.requested
         if not found and not config.kind_name and not host_files.config_files(config):
             return self._docker.create_container(machine, starts=True)  # a call costs a twentieth of a second
         container = found.id if found else self._docker.create_container(machine)

@@ -17,6 +17,7 @@ from kubus.thread_safety import prepared
 
 IMAGE_REPOSITORY = "kubus.local/node"  # no registry has this name, so Docker never pulls a stranger's image instead
 FIRST_WITH_PRIVATE_NODES = "0.8.0"
+FIRST_WITH_MOUNT_SLOTS = "0.9.0"  # an earlier release would create containers without them
 
 
 class Machine(msgspec.Struct, forbid_unknown_fields=True, omit_defaults=True):
@@ -63,6 +64,10 @@ class Record(msgspec.Struct, forbid_unknown_fields=True):
     def has_private_nodes(self) -> bool:
         """Whether a new container of the image keeps its node's files in the volume."""
         return not is_older(self.release, FIRST_WITH_PRIVATE_NODES)
+
+    @property
+    def has_mount_slots(self) -> bool:
+        return not is_older(self.release, FIRST_WITH_MOUNT_SLOTS)
 
     @property
     def has_standard_image(self) -> bool:

@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 from kubus.api.addresses import Address
 from kubus.cluster import exits
-from kubus.cluster.provider import docker, layout
+from kubus.cluster.provider import docker, layout, mount_slots
 from kubus.cluster.provider.docker import ProviderError
 from kubus.cluster.provider.record import Machine, Record
 from kubus.runtime.supervisor.datadir import default_data_dir
@@ -114,7 +114,18 @@ class Creator:
                 "delete the cluster with `kubus down --purge`"
             )
         command = ("run", "--detach") if starts else ("create",)
-        return self.run(*command, *container_options(record, machine), record.image).decode().strip()
+        options = container_options(record, machine)
+        if record.has_mount_slots:
+            volume_dir = f"{docker.info()['DockerRootDir']}/volumes/{record.volume(machine)}/_data"
+            options += mount_slots.container_options(volume_dir)
+        return self.run(*command, *options, record.image).decode().strip()
+
+    def repair_mounts(self, machine: Machine) -> bool:
+        """Mend the `mount_slots` that can keep a container from starting. Return False if it has none."""
+        volume = self._record.volume(machine)
+        if has_slots := self._record.has_mount_slots and volume in self.existing("volume"):
+            self.run_in_volume(volume, "python", "-P", "-m", mount_slots.__name__)
+        return has_slots
 
     def run_in_volume(self, volume: str, program: str, *arguments: str) -> bytes:
         """Run a program of the node image in an existing volume, which needs no running node. Return its output."""
@@ -152,6 +163,7 @@ def container_options(record: Record, machine: Machine) -> list[str]:
         "KUBUS_DATA_DIR": record.data_dir,
         "KUBUS_DATA_HOME": default_data_dir().parent,
         "KUBECONFIG": Path(record.data_dir, "kubeconfig"),
+        "KUBUS_HAS_KUBELET": "yes" * machine.has_role("kubelet"),
     }
     return [
         f"--name={record.container(machine)}",

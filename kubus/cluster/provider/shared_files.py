@@ -1,24 +1,27 @@
-"""Connects the files of a container with those of its private node. This module runs in the container.
+"""Gives a container and its private node the same files, with bind mounts. This module runs in the container.
 
-The node's root directory is in the volume, but `docker exec` and `docker cp` address that of the container. So the
-container gets a symbolic link to each file that only the node has. A file that only the container has moves into the
-node when a Pod's volume names it. A file that both have, such as /etc/hosts, stays separate.
+The node's root directory is in the volume, but `docker exec` and `docker cp` address that of the container. A file is
+stored in one of the two, and is never moved while a process can write to it:
+
+- What only the node has is mounted in the container, and gets one of its `mount_slots` for `docker cp`.
+- What only the container has is *lent* to the node when a Pod's volume names it: it is mounted on a placeholder. When
+  the container stops, the node *adopts* it: it is copied into the volume, and gets a slot.
+- A directory that both have is shared entry by entry. A file that both have, such as /etc/hosts, stays separate.
 """
 
-import contextlib
-import fcntl
 import os
-import stat
-import subprocess
-import sys
-from dataclasses import dataclass
+from collections.abc import Callable, Iterator
 from pathlib import Path
 
+from kubus.cluster.node_namespaces import layout
+from kubus.cluster.node_namespaces.user_files import NodeRoot
+from kubus.cluster.provider.layer_copy import ROOT, Trees, is_directory, is_placeholder, is_same_file
+from kubus.cluster.provider.mount_slots import Slots
+from kubus.node import mounting
 from kubus.node import standard_paths as standard
-from kubus.runtime.linux import unavailable
+from kubus.runtime.linux import libc
+from kubus.runtime.system import deletion
 
-ROOT, USR = Path("/"), Path("/usr")
-OWN_USR_DIRECTORIES = (USR / "local", USR / "src")  # the node gets the others from the image
 INSTALLATION, CACHE = Path("/opt/kubus"), Path("/var/cache/kubus")
 # In the node, these are mounts, so its root directory does not have their content.
 MOUNTED_PATHS = (
@@ -28,162 +31,224 @@ MOUNTED_PATHS = (
     INSTALLATION,
     CACHE,
 )
-LINKED_DIRECTORIES = (Path("/mnt"), Path("/srv"))  # the container has no use for its own
-# These are empty in the image, so a volume that names one of them takes all its entries.
-PLAIN_DIRECTORIES = (*LINKED_DIRECTORIES, *map(Path, ("/home", "/tmp", "/usr/local/bin", "/var/local")))
-MOVING_PREFIX = ".kubus-moving-"
+# These describe the packages of one image. dpkg renames its files, which a mount would prevent.
+PACKAGE_STATE = tuple(
+    map(Path, ("/var/cache/apt", "/var/cache/debconf", "/var/cache/ldconfig", "/var/lib/apt", "/var/lib/dpkg"))
+)
+UNSHARED_PATHS = (*MOUNTED_PATHS, *PACKAGE_STATE, layout.MACHINE_USR, standard.USED_VOLUMES_DIR)
+# Every node has these, and the image has nothing in them. Each is shared as a whole, and has this mode.
+WHOLE_DIRECTORIES = {
+    **dict.fromkeys(map(Path, ("/home", "/mnt", "/srv", "/usr/local/bin", "/var/local")), 0o755),
+    Path("/tmp"): 0o1777,
+}
+SCRATCH_DIR = Path("/var/tmp")  # has the container's own temporary files, which must not end up in a snapshot
+RESERVED_SLOTS = 10  # for the paths that Pods name, so that many other files of the node cannot take them all
 
 
-@dataclass(frozen=True, slots=True)
-class FileTrees:
-    """The two trees. Its methods take the paths that a Pod would name, and raise OSError."""
+class SharedFiles:
+    """Methods take the paths that a Pod would name, and raise OSError. Only one process may use them at a time."""
 
-    node_dir: Path
-    container_root: Path = ROOT
+    def __init__(self, trees: Trees, slots: Slots, warn: Callable[[str], None]) -> None:
+        self._trees, self._slots, self._warn = trees, slots, warn
+        self._unshared = (*UNSHARED_PATHS, trees.node_dir.parents[1])
+        self._journal = slots.sources / "adopting"  # a link to the path whose adoption has begun
 
-    def link_node_files(self, directory: Path = ROOT) -> None:
-        """Link the files that only the node has, and remove the links to those that it no longer has."""
-        for name in {*os.listdir(self._in_container(directory)), *os.listdir(self._in_node(directory))}:
-            path = directory / name
-            outer, inner = self._in_container(path), self._in_node(path)
-            if self._is_separate(path):
-                continue
-            if path in LINKED_DIRECTORIES and self._are_directories(path) and not os.listdir(outer):
-                outer.rmdir()
-            if self._are_directories(path):
-                self.link_node_files(path)
-            elif not os.path.lexists(outer) and not self._contains_separate(path):
-                outer.symlink_to(inner)
-            elif outer.is_symlink() and outer.readlink() == inner and not os.path.lexists(inner):
-                outer.unlink()
+    def start(self) -> None:
+        """Share the files of a container that has just started."""
+        self._slots.set_up()
+        if not self._slots.free() and not self._slots.assigned():
+            self._warn("Docker has not mounted the node's files in its container; use `kubus shell --node` for them")
+        for path, mode in WHOLE_DIRECTORIES.items():
+            if not os.path.lexists(inner := self._trees.in_node(path)):
+                inner.mkdir(parents=True)
+                inner.chmod(mode)
+        self._release_outdated()
+        if self._journal.is_symlink() and not is_placeholder(self._trees.in_node(path := self._journal.readlink())):
+            self._adopt(path)
+        self._journal.unlink(missing_ok=True)
+        for path in self._slots.assigned():  # Docker's own mounts would not pass on the mounts below them
+            self._bind(path)
+        for path in filter(self._is_unused_in_container, self.common_directories()):
+            self._mount_in_container(path)
+        if missing := self.update():
+            self._warn(
+                f"`docker cp` and `docker exec` do not reach {len(missing)} paths of the node, such as {missing[0]}; "
+                "use `kubus shell --node`"
+            )
 
-    def move_into_node(self, wanted: Path) -> None:
-        """Move the outermost directory or file on the way to `wanted` that only the container has."""
+    def update(self) -> list[Path]:
+        """Follow the changes to both trees. Return the node's paths for which no slot is left."""
+        self._release_outdated()
+        for path in self._lent_paths():
+            self._renew_loan(path)
+        root = NodeRoot(self._trees.in_node(ROOT))
+        lacking = [path for path in self._entries() if self._only_node_has(path) and not root.is_layout(str(path))]
+        lacking = [path for path in lacking if not self._is_temporary_file(path)]
+        lacking.sort(key=lambda path: (not self._trees.in_node(path).is_dir(), len(path.parts), path))
+        return [path for path in lacking if not self._mount_in_container(path, RESERVED_SLOTS)]
+
+    def share(self, wanted: Path) -> None:
+        """Let both trees have the path of a Pod's volume, or as many of its parents as either has."""
+        self.update()
         for path in (*reversed(wanted.parents), wanted):
-            outer, inner = self._in_container(path), self._in_node(path)
-            if self._is_separate(path):
+            outer, inner = self._trees.in_container(path), self._trees.in_node(path)
+            if path in self._unshared:
                 return
-            if path != ROOT and os.path.lexists(_set_aside(outer)):
-                _finish_move(outer, inner)
-            if outer.exists() and not os.path.lexists(inner) and not self._contains_separate(path):
-                self._move(outer, inner)
-            if not self._are_directories(path):
+            if self._only_node_has(path):
+                self._mount_in_container(path)
+            elif outer.exists() and not os.path.lexists(inner) and not self._contains_unshared(path):
+                self._lend(path)
+            if not self._is_common_directory(path):
                 return
-        for name in os.listdir(self._in_container(wanted)) if wanted in PLAIN_DIRECTORIES else ():
-            self.move_into_node(wanted / name.removeprefix(MOVING_PREFIX))
+        if wanted in WHOLE_DIRECTORIES:  # it is not shared as a whole if it has the data directory
+            for name in os.listdir(self._trees.in_container(wanted)):
+                if not os.path.lexists(self._trees.in_node(wanted / name)):
+                    self.share(wanted / name)
 
-    def _move(self, outer: Path, inner: Path) -> None:
-        """The node gets the whole tree or nothing, and the original stays until the copy is on the disk.
+    def stop(self) -> None:
+        """Store the lent files in the volume. No other process of the container may be left."""
+        self.update()
+        for path in self._lent_paths():
+            self._adopt(path)
 
-        The original is renamed before it is compared with the copy. From then on, only a process that has it open can
-        write to it. The move takes effect when the copy gets its name.
-        """
-        from kubus.runtime.system import deletion  # most calls move nothing
-        from kubus.runtime.system.files import sync_directory
+    def common_directories(self, directory: Path = ROOT) -> Iterator[Path]:
+        """Yield the directories that are shared entry by entry, each before those below it."""
+        yield directory
+        for name in self._names_in_node(directory):
+            if self._is_common_directory(directory / name):
+                yield from self.common_directories(directory / name)
 
-        partial, original = self.node_dir / "namespaces" / "incoming", _set_aside(outer)
-        deletion.remove_tree(partial, inside=partial.parent)
-        _run("cp", "--archive", outer, partial)
-        _run("sync", "--file-system", self.node_dir)
-        _require_complete(partial, outer)  # so that a running writer is rarely disturbed
-        _run("mv", "--no-target-directory", outer, original)  # overlayfs cannot rename a directory of the image
+    def _entries(self) -> list[Path]:
+        paths = (directory / name for directory in self.common_directories() for name in self._names_in_node(directory))
+        return [path for path in paths if path not in self._unshared]
+
+    def _names_in_node(self, directory: Path) -> list[str]:
         try:
-            _require_complete(partial, original)
-            outer.symlink_to(inner)
-            partial.rename(inner)
-            sync_directory(inner.parent)
-        finally:
-            _finish_move(outer, inner)
+            return sorted(os.listdir(self._trees.in_node(directory)))
+        except (FileNotFoundError, NotADirectoryError):  # a Pod has just removed it
+            return []
 
-    def _in_container(self, path: Path) -> Path:
-        return self.container_root / path.relative_to(ROOT)
+    def _is_common_directory(self, path: Path) -> bool:
+        outer, inner = self._trees.in_container(path), self._trees.in_node(path)
+        if path in self._unshared or not is_directory(inner) or not is_directory(outer):
+            return False
+        return not is_placeholder(inner) and not is_same_file(outer, inner)
 
-    def _in_node(self, path: Path) -> Path:
-        if path.is_relative_to(standard.LOG_DIR):
-            return self.node_dir / "logs" / path.relative_to(standard.LOG_DIR)
-        return self.node_dir / "rootfs" / path.relative_to(ROOT)
+    def _is_unused_in_container(self, path: Path) -> bool:
+        if path == SCRATCH_DIR or self._contains_unshared(path) or os.listdir(self._trees.in_container(path)):
+            return False
+        return path in WHOLE_DIRECTORIES or bool(self._names_in_node(path))
 
-    def _are_directories(self, path: Path) -> bool:
-        return all(not each.is_symlink() and each.is_dir() for each in (self._in_container(path), self._in_node(path)))
+    def _is_temporary_file(self, path: Path) -> bool:
+        """Programs write a hidden file and rename it. Until its slot was released, `docker cp` would fail."""
+        return path.name.startswith(".") and not self._trees.in_node(path).is_dir()
 
-    def _is_separate(self, path: Path) -> bool:
-        return path in (*MOUNTED_PATHS, self.node_dir.parents[1]) or (
-            path.parent == USR and path not in OWN_USR_DIRECTORIES
-        )
+    def _only_node_has(self, path: Path) -> bool:
+        outer, inner = self._trees.in_container(path), self._trees.in_node(path)
+        return os.path.lexists(inner) and not os.path.lexists(outer) and not self._contains_unshared(path)
 
-    def _contains_separate(self, path: Path) -> bool:
-        return any(path in other.parents for other in (*MOUNTED_PATHS, self.node_dir.parents[1]))
+    def _contains_unshared(self, path: Path) -> bool:
+        return any(path in other.parents for other in self._unshared)
 
+    def _mount_in_container(self, path: Path, reserved_slots: int = 0) -> bool:
+        """Return False if that would leave fewer than `reserved_slots`."""
+        outer, inner = self._trees.in_container(path), self._trees.in_node(path)
+        if inner.is_symlink():
+            outer.symlink_to(inner.readlink())
+        elif inner.is_dir() or inner.is_file():
+            if len(free := self._slots.free()) <= reserved_slots:
+                return False
+            try:
+                self._bind(outer)
+            except FileNotFoundError:  # the node has just removed it
+                _remove_mount_point(outer)
+            else:
+                self._slots.assign(free[0], inner, outer)
+        return True
 
-def _set_aside(outer: Path) -> Path:
-    return outer.parent / (MOVING_PREFIX + outer.name)
+    def _bind(self, outer: Path) -> None:
+        inner = self._trees.in_node(self._path_of(outer))
+        if not os.path.lexists(outer):
+            outer.parent.mkdir(parents=True, exist_ok=True)
+            (outer.mkdir if inner.is_dir() else outer.touch)(exist_ok=True)
+        mounting.bind_recursively(inner, outer)
 
+    def _path_of(self, outer: Path) -> Path:
+        return ROOT / outer.relative_to(self._trees.container_root)
 
-def _finish_move(outer: Path, inner: Path) -> None:
-    """Delete the original if its move has taken effect, and otherwise give it its name back."""
-    original = _set_aside(outer)
-    if outer.is_symlink() and outer.readlink() == inner:
-        if os.path.lexists(inner):
-            _delete_original(original)
+    def _release_outdated(self) -> None:
+        """Release the slots of the files that the node has removed, and mount those again that it has replaced."""
+        for outer, number in self._slots.assigned().items():
+            inner = self._trees.in_node(self._path_of(outer))
+            is_present = self._slots.has_source(number, inner)
+            if is_present and is_same_file(outer, inner):
+                continue
+            deletion.detach_from_container(outer)
+            if is_present:
+                self._bind(outer)
+                continue
+            self._slots.release(number)
+            _remove_mount_point(outer)
+
+    def _lend(self, path: Path) -> None:
+        outer, inner = self._trees.in_container(path), self._trees.in_node(path)
+        if outer.is_symlink():
+            inner.symlink_to(outer.readlink())
+        else:
+            self._trees.create_placeholder(path)
+            mounting.bind_recursively(outer, inner)
+
+    def _lent_paths(self) -> list[Path]:
+        """Return the paths with a placeholder, which is visible only until the container's file is mounted on it."""
+        points = set(deletion.mounts_below(self._trees.node_dir))
+        paths = ((path, self._trees.in_node(path)) for path in self._entries())
+        mounted_in_container = self._slots.assigned()
+        return [
+            path
+            for path, inner in paths
+            if is_placeholder(inner) or (inner in points and self._trees.in_container(path) not in mounted_in_container)
+        ]
+
+    def _renew_loan(self, path: Path) -> None:
+        outer, inner = self._trees.in_container(path), self._trees.in_node(path)
+        if is_same_file(outer, inner):
             return
-        outer.unlink()
-    if os.path.lexists(outer):
-        raise OSError(f"the move of {outer} was interrupted; in the node's container, merge {original} into it")
-    original.rename(outer)
+        was_mounted = not is_placeholder(inner)
+        deletion.unmount_tree(inner, inside=self._trees.node_dir)
+        if not is_placeholder(inner):  # the user had mounted something on a file of the node
+            return
+        deletion.remove_tree(inner, inside=self._trees.node_dir)  # it would pass for an empty volume
+        if outer.exists():
+            self._lend(path)
+        elif not was_mounted:
+            self._warn(f"{path} is lost. It was created through Docker, in a container that was removed by force")
+
+    def _adopt(self, path: Path) -> None:
+        """The container's original is authoritative until the copy has replaced the placeholder."""
+        outer, inner = self._trees.in_container(path), self._trees.in_node(path)
+        if not os.path.lexists(outer) or (is_same_file(outer, inner) and outer in self._slots.assigned()):
+            return
+        self._journal.unlink(missing_ok=True)
+        self._journal.symlink_to(path)
+        deletion.unmount_tree(inner, inside=self._trees.node_dir)
+        deletion.detach_from_container(outer)
+        list(self._trees.copy_into_node(path))
+        if outer not in self._slots.assigned() and (free := self._slots.free()) and (inner.is_dir() or inner.is_file()):
+            self._slots.assign(free[0], inner, outer)
+        list(self._trees.copy_into_node(path))  # what `docker cp` has added meanwhile
+        for tree in (self._trees.node_dir, self._trees.container_root):
+            libc.sync_file_system(tree)
+        for entry in outer.iterdir() if is_directory(outer) else ():
+            deletion.remove_tree(entry, inside=outer)
+        if outer not in self._slots.assigned():
+            (outer.rmdir if is_directory(outer) else outer.unlink)()
+        elif outer.is_file():
+            os.truncate(outer, 0)
+        self._journal.unlink()
 
 
-def _delete_original(original: Path) -> None:
-    """The tree is its own boundary, because its parent can be the root directory, which no cluster owns."""
-    from kubus.runtime.system import deletion
-
-    if original.is_symlink() or not original.is_dir():
-        original.unlink()
-        return
-    for entry in original.iterdir():
-        deletion.remove_tree(entry, inside=original)
-    original.rmdir()
-
-
-def _require_complete(copy: Path, original: Path) -> None:
-    if _is_open_for_writing(original) or _listing(copy) != _listing(original):
-        raise OSError(f"{original.parent / original.name.removeprefix(MOVING_PREFIX)} is still being written")
-
-
-def _listing(path: Path) -> object:
-    """Return what a write changes in a tree, and `cp --archive` does not."""
-    status = path.lstat()
-    if stat.S_ISDIR(status.st_mode):
-        return {entry.name: _listing(entry) for entry in path.iterdir()}
-    return status.st_size, status.st_mtime_ns
-
-
-def _is_open_for_writing(tree: Path) -> bool:
-    import psutil
-
-    if sys.platform != "linux":
-        raise unavailable("the mode of an open file")
-    for process in psutil.process_iter():
-        with contextlib.suppress(psutil.Error):  # it has exited, or is outside the container
-            if any(file.mode != "r" and Path(file.path).is_relative_to(tree) for file in process.open_files()):
-                return True
-    return False
-
-
-def _run(*words: str | Path) -> None:
-    if (done := subprocess.run(words, capture_output=True)).returncode:
-        raise OSError(done.stderr.decode(errors="replace").strip())
-
-
-def main() -> None:
-    """Serve one request of `kubus.actors.kubelet.volumes.container_files`. An empty request only updates the links."""
-    trees, request = FileTrees(Path.cwd().parent), os.fsdecode(sys.stdin.buffer.read())
-    try:
-        fcntl.flock(os.open(".", os.O_RDONLY), fcntl.LOCK_EX)  # until the process exits
-        trees.move_into_node(Path(os.path.normpath("/" + request.lstrip("/"))))
-        trees.link_node_files()
-    except OSError as error:
-        sys.exit(str(error))
-
-
-if __name__ == "__main__":
-    main()
+def _remove_mount_point(path: Path) -> None:
+    if is_directory(path) and not os.listdir(path):
+        path.rmdir()
+    elif path.is_file() and not path.stat().st_size:
+        path.unlink()

@@ -1,117 +1,262 @@
-"""The container of a node of the Docker provider shares its files with that node."""
+"""The container of a node of the Docker provider shares its files with that node.
 
+A mount namespace stands for one run of the container. tests/e2e/long_provider_files.py has the same with Docker.
+"""
+
+import contextlib
+import os
+import subprocess
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
 
-from kubus.cluster.provider import shared_files
-from kubus.cluster.provider.shared_files import FileTrees
+from kubus.cluster.provider import layer_copy, mount_slots, shared_files
+from kubus.cluster.provider.layer_copy import Trees
+from kubus.cluster.provider.mount_slots import Slots
+from kubus.cluster.provider.shared_files import SharedFiles
+from kubus.node import mounting
+from kubus.runtime.linux import libc
 from kubus.runtime.system import deletion
+from tests.support.real_tier import need_real
 
-pytestmark = pytest.mark.processes
+pytestmark = pytest.mark.real
+
+IMAGE_DIRECTORIES = ("etc", "home", "mnt", "opt/kubus", "var/cache/kubus/mounts", "var/lib/dpkg", "var/tmp")
+WRITER = "while i=$((i + 1)); read -r _; do echo $i >>log && echo $i; done"
+
+
+class KilledError(BaseException):
+    pass
+
+
+class Container:
+    """A container of the node w1, whose volume is `directory`/data."""
+
+    def __init__(self, directory: Path, name: str = "container") -> None:
+        self.root, self.volume = directory / name, directory / "data"
+        self.node = self.volume / "nodes/w1/rootfs"
+        for root in (self.root, self.node):
+            for path in IMAGE_DIRECTORIES:
+                (root / path).mkdir(parents=True, exist_ok=True)
+            (root / "etc/hosts").write_text(root.name)
+        self.slots = Slots(self.volume / mount_slots.SOURCES, self.root / "var/cache/kubus/mounts")
+        self.warnings: list[str] = []
+        self.files = SharedFiles(Trees(self.node.parent, self.root), self.slots, self.warnings.append)
+
+    def run(self, work: Callable[[], object] = lambda: None, *, is_killed: bool = False) -> None:
+        def run() -> None:
+            self.files.start()
+            work()
+            if not is_killed:
+                self.files.stop()
+
+        self._with_dockers_mounts(run)
+
+    def docker_cp(self, path: str) -> dict[str, str]:
+        """Return the files that `docker cp` would copy. Links are reported as such."""
+        return self._with_dockers_mounts(lambda: content(self.root / path))
+
+    def _with_dockers_mounts(self, work: Callable[[], object]):
+        def enter() -> object:
+            with open(f"/proc/{os.getpid()}/ns/mnt") as daemon:  # without the mounts that a running container made
+                libc.unshare_working_directory()
+                libc.setns(daemon.fileno(), daemon.name)
+            libc.unshare_mounts()
+            for number in map(str, range(mount_slots.COUNT)):
+                source, destination = self.slots.sources / number, (self.slots.destinations / number).resolve()
+                source.exists() or source.mkdir(parents=True)
+                if not os.path.lexists(self.slots.destinations / number):
+                    (destination.mkdir if source.is_dir() else destination.touch)()
+                mounting.bind_recursively(source, destination)
+            return work()
+
+        with ThreadPoolExecutor(1) as thread:
+            return thread.submit(enter).result()
 
 
 @pytest.fixture
-def trees(tmp_path: Path, monkeypatch) -> FileTrees:
+def container(tmp_path: Path, monkeypatch) -> Container:
     def check_as_in_a_container(path: Path, *, inside: Path, check=deletion.check_owned) -> Path:
-        return check(path, inside=Path("/") if inside == trees.container_root else inside)
+        return check(path, inside=Path("/") if inside.parent == tmp_path else inside)
 
+    need_real()
     monkeypatch.setattr(deletion, "check_owned", check_as_in_a_container)
-    trees = FileTrees(tmp_path / "data/nodes/w1", tmp_path / "container")
-    for root in roots(trees):
-        for name in ("etc", "home", "mnt", "opt/kubus", "var/cache/kubus", "var/lib"):
-            (root / name).mkdir(parents=True)
-        (root / "etc/hosts").write_text(root.name)
-    (trees.node_dir / "namespaces").mkdir()
-    return trees
+    monkeypatch.setattr(deletion, "CONTAINER_STATE_DIR", tmp_path)
+    return Container(tmp_path)
 
 
-def roots(trees: FileTrees) -> tuple[Path, Path]:
-    return trees.container_root, trees.node_dir / "rootfs"
-
-
-def write(path: Path) -> None:
+def write(path: Path, text: str = "data") -> None:
     path.parent.mkdir(parents=True, exist_ok=True)
-    path.write_text("data")
+    path.write_text(text)
 
 
-def links(root: Path) -> set[str]:
-    return {str(path.relative_to(root)) for path in root.rglob("*") if path.is_symlink()}
+def content(top: Path) -> dict[str, str]:
+    top.lstat()
+    paths = [top] if top.is_symlink() or top.is_file() else [path for path in top.rglob("*") if not path.is_dir()]
+    return {str(path.relative_to(top)): "link" if path.is_symlink() else path.read_text() for path in paths}
 
 
-def test_the_container_has_a_link_to_what_only_the_node_has_for_as_long_as_it_exists(trees: FileTrees):
-    container, node = roots(trees)
-    for name in ("var/lib/app/file", "file", "opt/cni/bin/mounted"):
-        write(node / name)
-    trees.link_node_files()
-    assert links(container) == {"mnt", "file", "var/lib/app"}
-    assert (container / "var/lib/app/file").read_text() == "data"
-    (node / "file").unlink()
-    trees.link_node_files()
-    assert links(container) == {"mnt", "var/lib/app"}
+@pytest.mark.parametrize("path", ["data", "var/lib/app", "mnt", "mnt/disks", "etc/app"])
+def test_docker_reaches_a_directory_of_the_node_whether_or_not_the_container_runs(container: Container, path: str):
+    def work() -> None:
+        write(container.node / path / "from-pod")
+        container.files.update()
+        write(container.root / path / "from-exec")
+        assert container.docker_cp(path) == content(container.node / path) == content(container.root / path) == expected
+
+    expected = {"from-pod": "data", "from-exec": "data"}
+    container.run(work)
+    assert container.docker_cp(path) == expected
+    successor = Container(container.root.parent, "successor")
+    successor.run(is_killed=True)
+    assert successor.docker_cp(path) == expected and container.warnings == successor.warnings == []
 
 
-@pytest.mark.parametrize(
-    ("wanted", "moved"),
-    [
-        ("/seed/missing", {"seed"}),
-        ("/home", {"home/me"}),
-        *((path, set()) for path in ("/", "/etc", "/etc/hosts", "/opt/kubus/file", "/missing")),
-    ],
-)
-def test_a_volume_takes_only_the_containers_own_files_at_its_path(trees: FileTrees, wanted: str, moved: set[str]):
-    container, node = roots(trees)
-    directories = ("seed", "home/me", "etc", "opt/kubus")
-    for name in directories:
-        write(container / name / "file")
-    trees.move_into_node(Path(wanted))
-    assert links(container) == moved == {name for name in directories if (node / name / "file").exists()}
-    assert [(container / name / "file").read_text() for name in directories] == ["data"] * len(directories)
-    assert (node / "etc/hosts").read_text() == "rootfs"
+def test_the_container_follows_a_file_that_the_node_replaces_and_removes(container: Container):
+    def work() -> None:
+        for text in ("first", "second"):
+            write(container.node / "etc/.app.new", text)
+            (container.node / "etc/.app.new").replace(container.node / "etc/app")
+            container.files.update()
+            assert container.docker_cp("etc/app") == content(container.root / "etc/app") == {".": text}
+        (container.node / "etc/app").unlink()
+        write(container.node / "etc/app/file")
+        container.files.update()
+        assert container.docker_cp("etc/app") == content(container.root / "etc/app") == {"file": "data"}
+        deletion.remove_tree(container.node / "etc/app", inside=container.node)
+        container.files.update()
+        assert set(container.docker_cp("etc")) == {"hosts"} == set(os.listdir(container.root / "etc"))
+
+    container.run(work)
 
 
-def test_a_tree_that_changes_during_its_copy_stays_until_the_next_attempt(trees: FileTrees, monkeypatch):
-    (container, node), run = roots(trees), shared_files._run
-    write(container / "seed/first")
-
-    def run_and_write(*words: str | Path) -> None:
-        run(*words)
-        write(container / "seed/second")
-
-    with monkeypatch.context() as patch, pytest.raises(OSError, match="still being written"):
-        patch.setattr(shared_files, "_run", run_and_write)
-        trees.move_into_node(Path("/seed"))
-    assert not (node / "seed").exists()
-    trees.move_into_node(Path("/seed"))
-    assert sorted(path.name for path in (node / "seed").iterdir()) == ["first", "second"]
+@pytest.mark.parametrize("file", ["data/file", "file"])
+def test_a_container_that_died_just_as_the_node_removed_a_path_starts_after_a_repair(container: Container, file: str):
+    write(container.node / file)
+    container.run(is_killed=True)
+    deletion.remove_tree(container.node / Path(file).parts[0], inside=container.node)
+    with pytest.raises(FileExistsError):
+        container.run()
+    mount_slots.repair(container.volume)
+    container.run()
+    assert not (container.root / Path(file).parts[0]).exists()
 
 
-def test_a_file_that_is_open_for_writing_stays(trees: FileTrees):
-    container, node = roots(trees)
-    write(container / "seed/log")
-    with open(container / "seed/log", "a") as log:
-        with pytest.raises(OSError, match="still being written"):
-            trees.move_into_node(Path("/seed"))
-        log.write(" and more")
-    trees.move_into_node(Path("/seed"))
-    assert (node / "seed/log").read_text() == "data and more"
+@pytest.mark.parametrize("wanted", ["/", "/etc", "/etc/hosts", "/opt/kubus/file", "/var/lib/dpkg", "/missing"])
+def test_the_files_of_the_image_stay_separate(container: Container, wanted: str):
+    for path in ("etc/issue", "opt/kubus/file", "var/lib/dpkg/status"):
+        write(container.root / path)
+    before = content(container.node)
+    container.run(lambda: container.files.share(Path(wanted)))
+    assert content(container.node) == before
 
 
-@pytest.mark.parametrize("is_killed", [False, True])
-def test_a_write_just_before_the_rename_is_kept(trees: FileTrees, monkeypatch, is_killed: bool):
-    (container, node), run = roots(trees), shared_files._run
-    write(container / "home/me/first")
+def test_a_process_loses_no_write_when_a_pod_first_mounts_its_directory(container: Container):
+    def work() -> None:
+        write(container.root / "app/seed")
+        pipe = subprocess.PIPE
+        with subprocess.Popen(["bash", "-c", WRITER], cwd=container.root / "app", stdin=pipe, stdout=pipe) as writer:
+            os.write(writer.stdin.fileno(), b"\n" * 1000)
+            container.files.share(Path("/app/for-pod"))
+            acknowledged.append(writer.communicate(b"\n" * 10)[0].decode())
+        write(container.node / "app/from-pod")
+        assert content(container.node / "app") == container.docker_cp("app") == expected()
 
-    def write_and_rename(*words: str | Path) -> None:
-        if words[0] == "mv":
-            write(container / "home/me/second")
-        run(*words)
-        if words[0] == "mv" and is_killed:
-            raise SystemExit
+    def expected() -> dict[str, str]:
+        return {"seed": "data", "from-pod": "data", "log": acknowledged[0]}
 
-    with monkeypatch.context() as patch, pytest.raises(SystemExit if is_killed else OSError):
-        patch.setattr(shared_files, "_run", write_and_rename)
-        trees.move_into_node(Path("/home"))
-    trees.move_into_node(Path("/home"))
-    assert sorted(path.name for path in (node / "home/me").iterdir()) == ["first", "second"]
-    assert [path.name for path in (container / "home").iterdir()] == ["me"]
+    acknowledged: list[str] = []
+    container.run(work)
+    assert len(acknowledged[0].split()) == 1010
+    assert content(container.node / "app") == container.docker_cp("app") == expected()
+    assert not (container.root / "app").is_symlink() and not any((container.root / "app").iterdir())
+
+
+def test_a_lent_file_follows_its_replacement_and_removal_in_the_container(container: Container):
+    def work() -> None:
+        for text in ("first", "second"):
+            (container.root / "file").unlink(missing_ok=True)  # as `docker cp` does
+            write(container.root / "file", text)
+            container.files.share(Path("/file"))
+            assert (container.node / "file").read_text() == text
+        (container.root / "file").unlink()
+        container.files.update()
+        assert not (container.node / "file").exists()
+
+    container.run(work)
+    assert container.warnings == []
+
+
+def test_a_lent_directory_survives_a_kill_and_its_loss_leaves_no_empty_volume(container: Container):
+    write(container.root / "app/file")
+    container.run(lambda: container.files.share(Path("/app")), is_killed=True)
+    seen: list[dict[str, str]] = []
+    container.run(lambda: seen.append(content(container.node / "app")), is_killed=True)
+    assert seen == [{"file": "data"}]
+
+    successor = Container(container.root.parent, "successor")
+    successor.run()
+    assert [warning.split(".")[0] for warning in successor.warnings] == ["/app is lost"]
+    assert not (container.node / "app").exists()
+
+
+STEPS = [(layer_copy, "_run"), (libc, "sync_file_system"), (mount_slots, "_make_link"), (deletion, "remove_tree")]
+
+
+@pytest.mark.parametrize("kill_at", range(1, 11))
+def test_an_adoption_can_be_killed_at_every_step(container: Container, monkeypatch, kill_at: int):
+    def count(function: Callable[..., object]) -> Callable[..., object]:
+        def counted(*arguments: object, **options: object) -> object:
+            calls.append(function)
+            if len(calls) == kill_at:
+                raise KilledError
+            return function(*arguments, **options)
+
+        return counted
+
+    def stop() -> None:
+        container.files.share(Path("/app"))
+        with monkeypatch.context() as patch, pytest.raises(KilledError):
+            for module, name in STEPS:
+                patch.setattr(module, name, count(getattr(module, name)))
+            container.files.stop()
+
+    def check() -> None:
+        write(container.node / "app/third")
+        assert content(container.root / "app") == container.docker_cp("app") == expected
+
+    calls: list[object] = []
+    expected = dict.fromkeys(("first", "second", "third"), "data")
+    for name in ("first", "second"):
+        write(container.root / "app" / name)
+    container.run(stop, is_killed=True)
+    container.run(check)
+    assert content(container.node / "app") == expected and container.warnings == []
+
+
+def test_a_failed_adoption_keeps_the_original(container: Container, monkeypatch):
+    def fail(*_: object) -> None:
+        raise OSError("No space left on device")
+
+    write(container.root / "app/file")
+    with monkeypatch.context() as patch, contextlib.suppress(OSError):
+        patch.setattr(layer_copy, "_run", fail)
+        container.run(lambda: container.files.share(Path("/app")))
+    assert container.docker_cp("app") == {"file": "data"} and layer_copy.is_placeholder(container.node / "app")
+    container.run()
+    assert content(container.node / "app") == {"file": "data"}
+
+
+def test_many_files_of_the_node_leave_slots_for_the_volumes_of_pods(container: Container):
+    def work() -> None:
+        write(container.node / "data/file")
+        container.files.share(Path("/data"))
+        assert container.docker_cp("data") == {"file": "data"}
+        assert len(container.slots.free()) == shared_files.RESERVED_SLOTS - 1
+
+    for number in range(mount_slots.COUNT):
+        write(container.node / f"var/lib/app-{number}/file")
+    container.run(work)
+    assert len(container.warnings) == 1 and "use `kubus shell --node`" in container.warnings[0]

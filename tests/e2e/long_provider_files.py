@@ -1,0 +1,151 @@
+"""`docker cp`, `docker exec` and Pods see the same files of a node in a Docker container."""
+
+import shlex
+
+import pytest
+
+from tests import releases
+from tests.e2e import provider_fixtures
+from tests.e2e.provider_steps import (
+    WAIT_S,
+    container_of,
+    has_canaries,
+    has_provisioned_data,
+    prints,
+    restore_snapshot_of,
+    start_reader,
+    up_with_a_kill_at_every_step,
+)
+from tests.support.docker_desktop import Laptop
+from tests.support.polling import eventually
+
+pytestmark = [pytest.mark.long, pytest.mark.real, pytest.mark.timeout(1800)]
+
+desktop, laptop = provider_fixtures.desktop, provider_fixtures.laptop
+
+NODE = container_of("w1")
+UP = "kubus up --provider docker --detach --quiet; kubus kubeconfig -o kubeconfig"
+# Appends numbers through its working directory, an open file and an absolute path, and prints them.
+WRITER = """
+cd /app; exec 3>>open; i=0
+until [ -e /stop ]; do i=$((i + 1)); echo $i >>relative; echo $i >&3; echo $i >>/app/absolute; echo $i; sleep 0.02; done
+"""
+CUSTOMIZATION = """
+mkdir /unused; echo unused >/unused/canary
+printf '#!/bin/sh\\necho installed\\n' >/usr/bin/tool; chmod +x /usr/bin/tool; cp /usr/bin/tool /usr/local/bin
+openssl req -x509 -newkey ed25519 -noenc -keyout /dev/null -subj /CN=own -out /usr/local/share/ca-certificates/own.crt
+update-ca-certificates
+"""
+USE_CUSTOMIZATION = """
+cat /unused/canary; /usr/bin/tool; /usr/local/bin/tool
+openssl verify -no-CApath -CAfile /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/own.pem
+"""
+
+
+def start_pod(laptop: Laptop, host_path: str, name: str) -> None:
+    start_reader(laptop, host_path, name)
+    laptop.type(f"kubectl wait --for=condition=Ready pod/{name} --timeout=2m")
+
+
+def backup(laptop: Laptop, path: str, *options: str) -> dict[str, str]:
+    """Return the files that `docker cp` copies out of a directory."""
+    laptop.type(f"rm -rf backup; docker cp {' '.join(options)} {NODE}:{path} backup")
+    top = laptop.home / "backup"
+    assert top.is_dir() and not top.is_symlink()
+    return {str(file.relative_to(top)): file.read_text() for file in top.rglob("*") if not file.is_dir()}
+
+
+def has_backups_of_canaries(laptop: Laptop) -> None:
+    assert backup(laptop, "/data") == backup(laptop, "/data", "--follow-link") == {"claimed/canary": "claimed\n"}
+    assert backup(laptop, "/var/lib/inline") == {"canary": "inline\n"}
+    assert backup(laptop, "/mnt") == {"disks/local/canary": "local\n"}
+
+
+def test_docker_cp_copies_a_host_path_from_and_to_a_running_or_stopped_container(laptop: Laptop):
+    paths = {"top": "/data", "nested": "/var/lib/app", "standard": "/tmp"}
+    laptop.type(f"{UP}; echo copied >file")
+    for pod, path in paths.items():
+        start_pod(laptop, path, pod)
+        laptop.type(f"kubectl exec {pod} -- sh -c 'echo written >/seed/by-pod'; docker cp file {NODE}:{path}/running")
+        laptop.type(f"docker exec {NODE} cp {path}/by-pod {path}/by-exec")
+    files = {"by-pod": "written\n", "by-exec": "written\n", "running": "copied\n"}
+    assert [backup(laptop, path) for path in paths.values()] == [files] * len(paths)
+
+    laptop.type(f"docker rm --force {NODE}; kubus up --detach; kubus down")
+    for path in paths.values():
+        assert backup(laptop, path) == files
+        laptop.type(f"docker cp file {NODE}:{path}/stopped")
+    assert "Warning" not in laptop.type("kubus up --detach")
+    for pod in paths:
+        prints(laptop, f"kubectl exec {pod} -- ls /seed", "by-exec by-pod running stopped")
+
+
+def test_the_container_follows_the_files_of_its_node(laptop: Laptop):
+    def in_node(script: str) -> None:
+        laptop.type(f"kubus shell --node w1 sh -ec {shlex.quote(script)}")
+
+    laptop.type(UP)
+    for text in ("first", "second"):
+        in_node(f"mkdir -p /opt/app; echo {text} >/etc/.app; mv /etc/.app /etc/app")
+        prints(laptop, f"docker exec {NODE} cat /etc/app; docker cp {NODE}:/etc/app - | tar -xO", f"{text} {text}")
+    in_node("rm /etc/app")
+    eventually(lambda: "hosts" in laptop.type(f"docker cp {NODE}:/etc - | tar -t etc/hosts"), "Docker copies", WAIT_S)
+    laptop.type(f"docker cp {NODE}:/etc/app -", status=1)
+
+    assert backup(laptop, "/opt/app") == {}
+    laptop.type(f"docker exec {NODE} sh -c 'kill -STOP $(pgrep --full provider.file_serve[r])'")
+    in_node("rmdir /opt/app")
+    laptop.type(f"docker kill {NODE}")
+    laptop.type(f"docker start {NODE}", status=1)
+    laptop.type(f"kubus up --detach; docker exec {NODE} test ! -e /opt/app")
+
+
+def test_a_process_loses_no_write_when_a_pod_first_mounts_its_directory(laptop: Laptop):
+    laptop.type(f"{UP}; docker exec {NODE} mkdir /app")
+    writer = laptop.start(f"docker exec {NODE} sh -ec {shlex.quote(WRITER)}")
+    first = writer.stdout.readline()
+    start_pod(laptop, "/app", "reader")
+    count = int(laptop.type("kubectl exec reader -- tail -n 1 /seed/open"))
+    prints(laptop, f"kubectl exec reader -- grep -x {count + 10} /seed/relative", str(count + 10))
+    laptop.type(f"docker exec {NODE} touch /stop")
+    files = dict.fromkeys(("absolute", "open", "relative"), first + writer.stdout.read())
+    assert writer.wait(WAIT_S) == 0 and backup(laptop, "/app") == files
+
+    assert "w1:/app" in laptop.type("kubus snapshot save app.snapshot --volumes; kubus down")
+    assert backup(laptop, "/app") == files
+    for line in (f"docker rm {NODE}", "kubus down --purge; kubus snapshot restore app.snapshot"):
+        laptop.type(f"{line}; kubus up --detach; kubus kubeconfig -o kubeconfig")
+        assert backup(laptop, "/app") == files
+        prints(laptop, "kubectl exec reader -- cat /seed/open", files["open"])
+
+    laptop.type(f"docker cp site {NODE}:/site")
+    start_pod(laptop, "/site", "site")
+    assert "Warning: /site is lost" in laptop.type(f"docker rm --force {NODE}; kubus up --detach")
+
+
+def test_an_upgrade_from_links_keeps_all_files_although_it_is_killed_at_every_step(laptop: Laptop):
+    (laptop.home / "release").mkdir()
+    earlier = f"export PATH={releases.earlier('0.8.0', laptop.home / 'release').programs}:$PATH;"
+    laptop.type(f"{earlier} earlier/create-in-docker; docker cp site {NODE}:/moved")
+    start_pod(laptop, "/moved", "reader")
+    laptop.type(f"docker exec {NODE} test -L /moved; docker exec {NODE} sh -ec {shlex.quote(CUSTOMIZATION)}")
+    use = f"docker exec {NODE} sh -ec {shlex.quote(USE_CUSTOMIZATION)}"
+    before = laptop.type(use)
+
+    attempts = up_with_a_kill_at_every_step(laptop)
+    assert attempts.count("again") > 30 and "Warning" not in attempts
+    for replacement in ("true", f"docker rm --force {NODE}; kubus up --detach"):
+        assert "Warning" not in laptop.type(replacement)
+        has_backups_of_canaries(laptop)
+        assert list(backup(laptop, "/moved")) == ["Dockerfile"] and laptop.type(use) == before
+        has_canaries(laptop, "w1")
+    has_provisioned_data(laptop)
+    assert "needs Kubus 0.9.0" in laptop.type(f"{earlier} kubus up --detach || true")
+
+
+def test_a_snapshot_of_a_node_with_links_is_restored_with_its_files(laptop: Laptop):
+    restore_snapshot_of(laptop, "0.8.0")
+    has_backups_of_canaries(laptop)
+    laptop.type("kubus up --detach; kubus kubeconfig -o kubeconfig")
+    has_canaries(laptop, "w1")
+    has_provisioned_data(laptop)
