@@ -8,21 +8,27 @@ Every fixture has a snapshot of format 2. From release 0.5.0 on, it also has a b
 with the volume and that image. From 0.6.0 on, its node has private files, which the Pod writes through a hostPath.
 From 0.7.0 on, a second node has the volumes of `earlier/canaries.yaml`, and `earlier/COMMIT-docker.snapshot.xz` is a
 snapshot of the Docker provider. long_provider.py restores that snapshot, and upgrades a cluster of the provider.
+From 0.8.0 on, the snapshot has format 4 with the nodes' files, and a Pod has a virtual disk. `COMMIT-chaos.tar.xz` has
+the timelines of chaos runs against that cluster, and `COMMIT-docker.tar.xz` the files of a node in a container.
 
 CI starts the first fixture of each format. The others have the marker `long`, and run in the gate.
 """
 
 import base64
+import json
 import lzma
 import shutil
 import subprocess
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from pathlib import Path
 
 import pytest
 
 from kubus.actors.state.snapshots.archive import read_archive
+from kubus.chaos.replay import read_timeline
 from kubus.cluster.backup import verification
+from kubus.cluster.provider import container_layer, record
+from kubus.cluster.provider.layer_copy import Trees
 from kubus.cluster.provider.volume_listing import list_user_data
 from tests.releases import COMMITS
 from tests.support import installed
@@ -39,6 +45,8 @@ WITHOUT_HISTORY = {"55727b9", *(COMMITS[version] for version in ("0.1.0", "0.2.0
 WITHOUT_IMAGES = {*WITHOUT_HISTORY, COMMITS["0.4.0"]}
 WITHOUT_PRIVATE_FILES = {*WITHOUT_IMAGES, COMMITS["0.5.0"]}
 WITHOUT_CANARIES = {*WITHOUT_PRIVATE_FILES, COMMITS["0.6.0"]}
+WITHOUT_DISKS = {*WITHOUT_CANARIES, COMMITS["0.7.0"]}  # nor do their snapshots have the files of nodes
+WITH_DISKS = [commit for commit in COMMITS.values() if commit not in WITHOUT_DISKS]
 CANARY_DIRECTORIES = ("data/claimed", "var/lib/inline", "mnt/disks/local")  # on w2; a canary has its directory's name
 PRIVATE_FILES = "nodes/w1/rootfs"
 FIRST_OF_EACH_FORMAT = {
@@ -47,6 +55,12 @@ FIRST_OF_EACH_FORMAT = {
     COMMITS["0.5.0"]: FULL_SNAPSHOT,  # format 3; the data directory has images and the object history
     COMMITS["0.6.0"]: FULL_SNAPSHOT,  # private node files, which the snapshot lists as left out
     COMMITS["0.7.0"]: FULL_SNAPSHOT,  # nodes with namespaces, and static volumes in their files
+    COMMITS["0.8.0"]: FULL_SNAPSHOT,  # format 4; virtual disks, chaos timelines, and links in a Docker container
+}
+REPLAY_OPTIONS = {
+    "actors.json": ["--run-recorded-probe"],
+    "manifest.json": [],
+    "workload.json": ["--workload", f"{ARCHIVE.with_name('disk_workload.py')}:workload"],
 }
 CONFIG = """
 name: old
@@ -131,16 +145,30 @@ def sources() -> Iterator[object]:
             yield pytest.param(commit, source, marks=() if source in in_ci else pytest.mark.long)
 
 
+def first_of_each_format(commits: Iterable[str]) -> list[object]:
+    return [pytest.param(each, marks=() if each in FIRST_OF_EACH_FORMAT else pytest.mark.long) for each in commits]
+
+
+def names_files_of(printed: str, node: str, commit: str) -> bool:
+    return (f"{node}:/var/lib/" if commit in WITH_DISKS else f"nodes/{node}/rootfs") in printed
+
+
+def has_virtual_disk(real: Cluster) -> None:
+    read = ("exec", "deployment/disk", "--", "sh", "-c", "cat /disk/canary; grep -c '^/dev/loop.* /disk ' /proc/mounts")
+    eventually(lambda: real.kubectl(*read) == "on a virtual disk\n1\n", "the Pod has its virtual disk", 120)
+
+
 @pytest.mark.real
 @pytest.mark.timeout(300)
 @pytest.mark.parametrize(("commit", "source"), list(sources()))
 def test_a_pod_finds_its_volume_and_its_secret(real: Cluster, tmp_path: Path, commit, source):
     archive = ARCHIVE.with_name(f"{commit}.tar.xz")
+    has_node_files = source == "data directory" or (source == FULL_SNAPSHOT and commit in WITH_DISKS)
     unpacked(real.data_dir, archive=archive)
     assert (b"k8s:enc:aesgcm" in (real.data_dir / SNAPSHOT).read_bytes()) == (commit != "55727b9")
     if source != "data directory":
         file = shutil.move(real.data_dir / source, tmp_path)
-        assert read_archive(Path(file)).manifest.format == {SNAPSHOT: 2, FULL_SNAPSHOT: 3}[source]
+        assert read_archive(Path(file)).manifest.format == (2 if source == SNAPSHOT else 4 if has_node_files else 3)
         assert verification.verify(Path(file)).problems == []
         assert set(undeclared_paths(real.data_dir)) <= {SNAPSHOT, FULL_SNAPSHOT}
         real.purge()
@@ -158,17 +186,19 @@ def test_a_pod_finds_its_volume_and_its_secret(real: Cluster, tmp_path: Path, co
     assert starts.read_text() == "start\nstart\n"
     if commit not in WITHOUT_PRIVATE_FILES:
         private_starts = (real.data_dir / PRIVATE_FILES / "var/lib/kubus-earlier/starts").read_text().split()
-        if source == "data directory":
+        if has_node_files:
             assert private_starts == ["start", "start"]
         else:
-            assert private_starts == ["start"] and PRIVATE_FILES in printed
+            assert private_starts == ["start"] and names_files_of(printed, "w1", commit)
     if commit not in WITHOUT_CANARIES:
         read = ("exec", "deployment/canaries-w2", "--", "sh", "-c", "cat /canaries/*/canary")
-        if source != "data directory":
-            assert "nodes/w2/rootfs" in printed
+        if not has_node_files:
+            assert names_files_of(printed, "w2", commit)
             eventually(lambda: '-w2" is missing' in real.kubectl("get", "events"), "the Pod waits for its data", 120)
             unpacked(real.data_dir, *(f"./nodes/w2/rootfs/{name}" for name in CANARY_DIRECTORIES), archive=archive)
         eventually(lambda: real.kubectl(*read) == "claimed\ninline\nlocal\n", "the Pod has its canaries", 120)
+    if commit in WITH_DISKS:
+        has_virtual_disk(real)
     if source == "data directory" and commit not in WITHOUT_HISTORY:
         history = real.kubus("history", "secret/password", "--show-secrets").stdout
         assert "created by kubernetes-admin" in history and base64.b64encode(b"correct horse").decode() in history
@@ -178,13 +208,7 @@ def test_a_pod_finds_its_volume_and_its_secret(real: Cluster, tmp_path: Path, co
         real.kubus("image", "build", str(tmp_path), "check:1")
 
 
-@pytest.mark.parametrize(
-    "commit",
-    [
-        pytest.param(commit, marks=() if commit in FIRST_OF_EACH_FORMAT else pytest.mark.long)
-        for commit in ("55727b9", *COMMITS.values())
-    ],
-)
+@pytest.mark.parametrize("commit", first_of_each_format(["55727b9", *COMMITS.values()]))
 def test_a_stopped_data_directory_is_saved_with_its_volumes_before_its_first_start(tmp_path: Path, commit: str):
     old, new, file = tmp_path / "old", tmp_path / "new", tmp_path / "file"
     old.mkdir()
@@ -207,4 +231,59 @@ def test_a_snapshot_of_the_docker_provider_is_whole_and_names_what_it_lacks(tmp_
     file.write_bytes(lzma.decompress(ARCHIVE.with_name(f"{commit}-docker.snapshot.xz").read_bytes()))
     printed = subprocess.check_output(installed.command("snapshot", "verify", str(file)), text=True)
     assert "12 B  (claim default/data)" in printed.partition("Not included")[0] and BUILT_IMAGE in printed
-    assert "w1:/  (all hostPath and local volumes)" in printed.partition("cannot be recreated")[2]
+    included, _, omitted = printed.partition("cannot be recreated")
+    assert ("w1:/  (all hostPath and local volumes)" in omitted) == (commit in WITHOUT_DISKS)
+    assert ("w1:/var/lib/inline  7 B" in included) == (commit in WITH_DISKS)
+
+
+@pytest.mark.parametrize("commit", WITH_DISKS)
+def test_the_files_of_a_docker_container_join_those_of_its_node(tmp_path: Path, commit: str):
+    unpacked(tmp_path, archive=ARCHIVE.with_name(f"{commit}-docker.tar.xz"))
+    recorded = record.load(tmp_path / "host")
+    assert [machine.has_files_in_volume for machine in recorded.machines] == [True, True]
+    trees = Trees(tmp_path / "volume/nodes/w1", tmp_path / "layer")
+    for link in filter(Path.is_symlink, list(trees.container_root.rglob("*"))):  # to where the volume is now
+        target = str(link.readlink()).replace(recorded.data_dir, str(tmp_path / "volume"))
+        link.unlink()
+        link.symlink_to(target)
+
+    def run_program(*words: object, paths: Iterable[Path]) -> list[Path]:
+        return [copy for path in paths for copy in trees.action(words[-1])(path)]
+
+    changes = container_layer.user_changes((tmp_path / "diff").read_text().splitlines(), recorded)
+    copies = container_layer.merge_with_node(run_program, trees.node_dir, *changes)
+    assert list(map(str, copies)) == ["/unused", "/var/local/replaced-container/usr/bin/tool"]
+    assert trees.in_node(copies[1]).read_text() == "installed\n"
+    for name in (*CANARY_DIRECTORIES, "unused"):
+        assert trees.in_node(Path("/", name, "canary")).read_text() == f"{Path(name).name}\n"
+    assert "12 B  (claim default/data)" in "".join(list_user_data(tmp_path / "volume"))
+
+
+@pytest.mark.parametrize("commit", WITH_DISKS)
+def test_the_timelines_of_chaos_runs_are_read_without_loss(tmp_path: Path, commit: str):
+    def is_part(recorded: object, now: object) -> bool:
+        if isinstance(recorded, dict):
+            return all(key in now and is_part(value, now[key]) for key, value in recorded.items())
+        if isinstance(recorded, list):
+            return len(recorded) == len(now) and all(map(is_part, recorded, now))
+        return recorded == now
+
+    unpacked(tmp_path, archive=ARCHIVE.with_name(f"{commit}-chaos.tar.xz"))
+    timelines = {name: read_timeline(tmp_path / name) for name in REPLAY_OPTIONS}
+    for name, timeline in timelines.items():
+        assert timeline.steps and is_part(json.loads((tmp_path / name).read_text()), json.loads(timeline.json()))
+    assert timelines["workload.json"].export_history() == (tmp_path / "workload.jsonl").read_text()
+
+
+@pytest.mark.real
+@pytest.mark.timeout(600)
+@pytest.mark.parametrize("commit", first_of_each_format(WITH_DISKS))
+def test_the_timelines_of_chaos_runs_are_replayed(real: Cluster, tmp_path: Path, commit: str):
+    unpacked(real.data_dir, archive=ARCHIVE.with_name(f"{commit}.tar.xz"))
+    unpacked(tmp_path, archive=ARCHIVE.with_name(f"{commit}-chaos.tar.xz"))
+    real.kubus("up", "--detach", limit_s=STARTUP_TIMEOUT_S)
+    for name, options in REPLAY_OPTIONS.items():
+        has_virtual_disk(real)
+        real.kubus("chaos", f"--replay={tmp_path / name}", *options, f"--timeline={tmp_path / 'again'}", limit_s=300)
+        recorded, again = read_timeline(tmp_path / name), read_timeline(tmp_path / "again")
+        assert again.held and again.steps == recorded.steps
