@@ -278,7 +278,7 @@ def test_a_nodes_files_outlive_its_container_and_docker_reaches_them(laptop: Lap
     prints(laptop, "kubectl exec reader -- ls /seed", "before")
     laptop.type(f"docker cp site/Dockerfile {node}:/seed/after")
 
-    for replacement in ("true", f"docker stop {node}; docker rm -f {node} {container_of('m1')}; kubus up --detach"):
+    for replacement in ("true", f"docker rm --force {node} {container_of('m1')}; kubus up --detach"):
         assert "Warning" not in laptop.type(replacement)
         assert laptop.type(f"docker exec {node} cat /var/lib/inline/canary") == "inline\n"
         assert laptop.type(f"docker cp --follow-link {node}:/data - | tar -xO") == "claimed\n"
@@ -394,7 +394,7 @@ def test_a_snapshot_of_an_earlier_release_is_restored_and_names_what_it_lacks(la
         laptop.type(f"docker exec {container_of('w1')} mkdir -p {path}")
         laptop.type(f"docker cp copies{path}/. {container_of('w1')}:{path}")
     has_canaries(laptop, "w1")
-    laptop.type(f"kubus down; docker rm {container_of('w1')}; kubus up --detach")
+    laptop.type(f"docker rm --force {container_of('w1')}; kubus up --detach")
     has_canaries(laptop, "w1")
 
 

@@ -120,7 +120,8 @@ def test_a_process_loses_no_write_when_a_pod_first_mounts_its_directory(laptop: 
 
     laptop.type(f"docker cp site {NODE}:/site")
     start_pod(laptop, "/site", "site")
-    assert "Warning: /site is lost" in laptop.type(f"docker rm --force {NODE}; kubus up --detach")
+    assert "Warning" not in laptop.type(f"docker rm --force {NODE}; kubus up --detach")
+    assert list(backup(laptop, "/site")) == ["Dockerfile"]
 
 
 def test_an_upgrade_from_links_keeps_all_files_although_it_is_killed_at_every_step(laptop: Laptop):

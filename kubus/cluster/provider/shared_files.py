@@ -4,13 +4,15 @@ The node's root directory is in the volume, but `docker exec` and `docker cp` ad
 stored in one of the two, and is never moved while a process can write to it:
 
 - What only the node has is mounted in the container, and gets one of its `mount_slots` for `docker cp`.
-- What only the container has is *lent* to the node when a Pod's volume names it: it is mounted on a placeholder. When
-  the container stops, the node *adopts* it: it is copied into the volume, and gets a slot.
+- The node *adopts* what only the container has when a Pod's volume names it: it is copied into the volume, and gets a
+  slot. If a process is using it, it is *lent* instead, as a mount on a placeholder, until the container stops.
 - A directory that both have is shared entry by entry. A file that both have, such as /etc/hosts, stays separate.
 """
 
+import contextlib
 import os
 from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from kubus.cluster.node_namespaces import layout
@@ -97,7 +99,7 @@ class SharedFiles:
             if self._only_node_has(path):
                 self._mount_in_container(path)
             elif outer.exists() and not os.path.lexists(inner) and not self._contains_unshared(path):
-                self._lend(path)
+                self._give_to_node(path)
             if not self._is_common_directory(path):
                 return
         if wanted in WHOLE_DIRECTORIES:  # it is not shared as a whole if it has the data directory
@@ -190,6 +192,29 @@ class SharedFiles:
             self._slots.release(number)
             _remove_mount_point(outer)
 
+    def _give_to_node(self, path: Path) -> None:
+        """Adopt a path at once if no process can write to it, so that it outlives the container. Otherwise, lend it.
+
+        A read-only mount refuses new writers. Only a search after that proves that none is inside.
+        """
+        outer, inner = self._trees.in_container(path), self._trees.in_node(path)
+        if outer.is_symlink() or not (outer.is_dir() or outer.is_file()) or not self._slots.free():
+            return self._lend(path)
+        if _is_in_use(outer) or any(point.is_relative_to(outer) for point in deletion.mounts_below(outer.parent)):
+            return self._lend(path)
+        self._trees.create_placeholder(path)
+        mounting.bind_readonly(outer, outer)
+        try:
+            if not _is_in_use(outer):
+                with ThreadPoolExecutor(1, initializer=libc.unshare_mounts) as thread:  # only there is it writable
+                    thread.submit(self._adopt, path).result()
+        finally:
+            if is_placeholder(inner):
+                deletion.detach_from_container(outer)
+                mounting.bind_recursively(outer, inner)
+            else:
+                self._bind(outer)
+
     def _lend(self, path: Path) -> None:
         outer, inner = self._trees.in_container(path), self._trees.in_node(path)
         if outer.is_symlink():
@@ -245,6 +270,20 @@ class SharedFiles:
         elif outer.is_file():
             os.truncate(outer, 0)
         self._journal.unlink()
+
+
+def _is_in_use(path: Path) -> bool:
+    """Return whether a process works in a tree, or has opened or mapped one of its files."""
+    for process in Path("/proc").glob("[0-9]*"):
+        links = [process / "cwd", process / "root"]
+        for directory in (process / "fd", process / "map_files"):
+            with contextlib.suppress(OSError):  # the process has exited
+                links += directory.iterdir()
+        for link in links:
+            with contextlib.suppress(OSError):  # it has closed the file, or the path is that of a Pod's file
+                if (target := link.readlink()).is_relative_to(path) and link.samefile(target):
+                    return True
+    return False
 
 
 def _remove_mount_point(path: Path) -> None:

@@ -6,6 +6,7 @@ A mount namespace stands for one run of the container. tests/e2e/long_provider_f
 import contextlib
 import os
 import subprocess
+import threading
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -92,6 +93,15 @@ def write(path: Path, text: str = "data") -> None:
     path.write_text(text)
 
 
+def lend(container: Container, path: str) -> None:
+    """Let a Pod mount a path of the container that is in use."""
+    descriptor = os.open(container.root / path, os.O_RDONLY)
+    try:
+        container.files.share(Path("/", path))
+    finally:
+        os.close(descriptor)
+
+
 def content(top: Path) -> dict[str, str]:
     top.lstat()
     paths = [top] if top.is_symlink() or top.is_file() else [path for path in top.rglob("*") if not path.is_dir()]
@@ -174,12 +184,50 @@ def test_a_process_loses_no_write_when_a_pod_first_mounts_its_directory(containe
     assert not (container.root / "app").is_symlink() and not any((container.root / "app").iterdir())
 
 
+@pytest.mark.parametrize("path", ["app", "app/seed"])
+def test_an_unused_path_outlives_its_container_as_soon_as_a_pod_mounts_it(container: Container, path: str):
+    def work() -> None:
+        write(container.root / "app/seed")
+        container.files.share(Path("/", path))
+        write(container.node / "app/from-pod")
+        write(container.root / "app/from-exec")
+        container.files.update()
+        assert content(container.root / "app") == container.docker_cp("app") == expected
+
+    expected = dict.fromkeys(("seed", "from-pod", "from-exec"), "data")
+    container.run(work, is_killed=True)
+    assert not any((container.root / "app").iterdir())
+    successor = Container(container.root.parent, "successor")
+    successor.run(is_killed=True)
+    assert successor.docker_cp("app") == expected and successor.warnings == []
+
+
+@pytest.mark.parametrize("is_full", [False, True])
+def test_a_write_during_an_adoption_is_refused_and_a_failed_one_lends(container: Container, monkeypatch, is_full: bool):
+    def copy(*words: object, run=layer_copy._run) -> None:
+        refusals.append(subprocess.run(["nsenter", f"--mount={namespace[0]}", "touch", app / "late"]).returncode)
+        run("false") if is_full else run(*words)
+
+    def work() -> None:
+        namespace.append(f"/proc/{threading.get_native_id()}/ns/mnt")
+        write(app / "seed")
+        with monkeypatch.context() as patch, pytest.raises(OSError) if is_full else contextlib.nullcontext():
+            patch.setattr(layer_copy, "_run", copy)
+            container.files.share(Path("/app"))
+        write(app / "after")
+        assert content(container.node / "app") == content(app) == {"seed": "data", "after": "data"}
+
+    app, namespace, refusals = container.root / "app", [], []
+    container.run(work)
+    assert refusals == [1]
+
+
 def test_a_lent_file_follows_its_replacement_and_removal_in_the_container(container: Container):
     def work() -> None:
         for text in ("first", "second"):
             (container.root / "file").unlink(missing_ok=True)  # as `docker cp` does
             write(container.root / "file", text)
-            container.files.share(Path("/file"))
+            lend(container, "file")
             assert (container.node / "file").read_text() == text
         (container.root / "file").unlink()
         container.files.update()
@@ -191,7 +239,7 @@ def test_a_lent_file_follows_its_replacement_and_removal_in_the_container(contai
 
 def test_a_lent_directory_survives_a_kill_and_its_loss_leaves_no_empty_volume(container: Container):
     write(container.root / "app/file")
-    container.run(lambda: container.files.share(Path("/app")), is_killed=True)
+    container.run(lambda: lend(container, "app"), is_killed=True)
     seen: list[dict[str, str]] = []
     container.run(lambda: seen.append(content(container.node / "app")), is_killed=True)
     assert seen == [{"file": "data"}]
@@ -206,7 +254,8 @@ STEPS = [(layer_copy, "_run"), (libc, "sync_file_system"), (mount_slots, "_make_
 
 
 @pytest.mark.parametrize("kill_at", range(1, 11))
-def test_an_adoption_can_be_killed_at_every_step(container: Container, monkeypatch, kill_at: int):
+@pytest.mark.parametrize("is_lent", [False, True])
+def test_an_adoption_can_be_killed_at_every_step(container: Container, monkeypatch, kill_at: int, is_lent: bool):
     def count(function: Callable[..., object]) -> Callable[..., object]:
         def counted(*arguments: object, **options: object) -> object:
             calls.append(function)
@@ -217,13 +266,15 @@ def test_an_adoption_can_be_killed_at_every_step(container: Container, monkeypat
         return counted
 
     def stop() -> None:
-        container.files.share(Path("/app"))
+        if is_lent:
+            lend(container, "app")
         with monkeypatch.context() as patch, pytest.raises(KilledError):
             for module, name in STEPS:
                 patch.setattr(module, name, count(getattr(module, name)))
-            container.files.stop()
+            container.files.stop() if is_lent else container.files.share(Path("/app"))
 
     def check() -> None:
+        container.files.share(Path("/app"))
         write(container.node / "app/third")
         assert content(container.root / "app") == container.docker_cp("app") == expected
 
@@ -243,7 +294,7 @@ def test_a_failed_adoption_keeps_the_original(container: Container, monkeypatch)
     write(container.root / "app/file")
     with monkeypatch.context() as patch, contextlib.suppress(OSError):
         patch.setattr(layer_copy, "_run", fail)
-        container.run(lambda: container.files.share(Path("/app")))
+        container.run(lambda: lend(container, "app"))
     assert container.docker_cp("app") == {"file": "data"} and layer_copy.is_placeholder(container.node / "app")
     container.run()
     assert content(container.node / "app") == {"file": "data"}
