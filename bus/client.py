@@ -59,7 +59,10 @@ class Client:
         if isinstance(endpoints, str) and endpoints.startswith(relay.PREFIX):
             server, name, socket = relay.parse_relayed_endpoint(endpoints)
             wrapped = relay.ForwardRequest(name, socket, request.method, encode(request))
-            return decode((await self.request(server, wrapped, timeout_s=timeout_s, cause=cause)).body, request.reply)
+            forwarded = await self.request(
+                server, wrapped, timeout_s=timeout_s, cause=cause, retry=retry, message_id=message_id
+            )
+            return decode(forwarded.body, request.reply)
         if request.stream:
             raise Refused(f"{request.method} is a streaming method; use stream()")
         loop = asyncio.get_running_loop()
@@ -90,11 +93,14 @@ class Client:
                 return decode(response, request.reply)
         raise Unavailable("cannot send the request: the list of endpoints is empty")
 
-    async def forward(self, endpoint: str, method: str, body: bytes, cause: str, timeout_s: float) -> bytes:
+    async def forward(
+        self, endpoint: str, method: str, body: bytes, cause: str, timeout_s: float, *, message_id: str = ""
+    ) -> bytes:
         """Send an encoded request once, and return the encoded reply. Raises BusError."""
         connection = self._get_connection(endpoint)
         await connection.wait_connected(timeout_s * CONNECT_TIMEOUT_FRACTION)
-        return await self._request_once(connection, self._new_message_id(), method, body, cause, timeout_s)
+        message_id = message_id or self._new_message_id()
+        return await self._request_once(connection, message_id, method, body, cause, timeout_s)
 
     def tell(
         self, endpoint: str, request: Request, on_reply: OnReply, *, timeout_s: float, message_id: str = ""

@@ -1,7 +1,8 @@
 """Requests to a socket that the client cannot connect to, through a server on that socket's machine.
 
 The endpoint `relay://NAME/SOCKET/SERVER` makes `Client.request` send a `ForwardRequest` to the endpoint SERVER.
-All such endpoints share the client's connection to that server. Streams are not relayed.
+All such endpoints share the client's connection to that server. The server passes on the message ID, so that the
+receiver recognizes a retry. Streams are not relayed.
 """
 
 from typing import ClassVar

@@ -41,7 +41,9 @@ class Relay:
         endpoint, method = ipc_endpoint(self._run_dir, request.name, request.socket), request.forwarded_method
         with closing(Client(context.sender)) as client:
             try:
-                reply = await client.forward(endpoint, method, request.body, context.cause, context.time_left_s)
+                reply = await client.forward(
+                    endpoint, method, request.body, context.cause, context.time_left_s, message_id=context.message_id
+                )
             except (Unavailable, DeadlineExceeded) as error:
                 raise type(error)(error.message.replace(endpoint, request.name)) from None
         return Forwarded(reply)
