@@ -74,6 +74,15 @@ class ChaosOptions(msgspec.Struct, frozen=True):
             if is_wrong:
                 raise InvalidFaultsError(message)
 
+    def describe_unused(self) -> list[str]:
+        """Return a warning for each argument of `Cluster.chaos` that has no effect. The command refuses these."""
+        unused = []
+        if self.steps is not None and self.faults is not None:
+            unused.append("faults has no effect with steps, which are the faults")
+        if not (self.probe or self.omitted_probe) and (self.gap_s or self.probe_timeout_s != PROBE_TIMEOUT_S):
+            unused.append("gap_s and probe_timeout_s have no effect without a probe")
+        return unused
+
     @property
     def has_members(self) -> bool:
         """Whether there is a workload whose members are Pods."""

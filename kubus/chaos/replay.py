@@ -2,6 +2,7 @@
 
 import dataclasses
 import os
+import warnings
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -102,4 +103,7 @@ def replay_options(
     )
     if replay.omitted_probe:
         raise InvalidProbeError(f"the recorded probe was the command {replay.omitted_probe!r}; pass it to the replay")
-    return msgspec.structs.replace(given, **replay.options)
+    options = msgspec.structs.replace(given, **replay.options)
+    if given.namespace not in ("default", options.namespace):
+        warnings.warn(f"namespace has no effect, because the recorded run used {options.namespace!r}", stacklevel=1)
+    return options

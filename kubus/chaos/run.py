@@ -9,6 +9,7 @@ import asyncio
 import dataclasses
 import fcntl
 import os
+import warnings
 from collections.abc import Callable, Coroutine, Iterator, Sequence
 from contextlib import aclosing, contextmanager
 from pathlib import Path
@@ -252,6 +253,8 @@ class ChaosRunner:
     async def build_schedule(self, options: ChaosOptions) -> list[ScheduledFault]:
         """Return the fault schedule to replay, or generate a random one. Raises InvalidFaultsError or BusError."""
         options.validate()
+        for message in options.describe_unused():
+            warnings.warn(message, stacklevel=1)
         targets = await self._discover_targets()
         if options.steps is None:
             pods = (options.namespace, options.pods) if options.pods else None

@@ -14,7 +14,7 @@ from kubus.api.errors import ApiError
 from kubus.api.meta import Object
 from kubus.bus import BusError, Client, Empty, RemoteError, Server, Unavailable, ipc_endpoint
 from kubus.bus.address import node_of, role_of
-from kubus.chaos.observations import ACTOR_EVENT
+from kubus.chaos.observations import ACTOR_EVENT, Event
 from kubus.chaos.options import ChaosOptions
 from kubus.chaos.processes import ActorProcesses
 from kubus.chaos.run import ChaosRunner
@@ -49,7 +49,7 @@ class ChaosHost:
         self._cluster, self._bug = cluster, bug
         self._recorder: TimelineRecorder | None = None
 
-    async def run(self, options: ChaosOptions) -> Timeline:
+    async def run(self, options: ChaosOptions, on_event: Callable[[Event], None] = lambda event: None) -> Timeline:
         cluster, name = self._cluster, messages.SUPERVISOR_NAME
         transport = cluster.client_process.create_transport(None)
         server = Server(name, ipc_endpoint(cluster.directory.run_dir, name, "control"), transport=transport)
@@ -66,7 +66,7 @@ class ChaosHost:
         )
         processes = ActorProcesses([Machine.local(cluster.bus, cluster.directory.run_dir)])
         runner = ChaosRunner(cluster.bus, layout, SystemClock(), processes, self._listen)
-        return await runner.plan_and_run(options, lambda event: None)
+        return await runner.plan_and_run(options, on_event)
 
     async def _read_output(self, actor: str) -> str:
         return "\n".join(str(line) for line in self._cluster.world.log if line.process == actor)
@@ -167,6 +167,7 @@ def disturb(
     bug: Bug = lambda host, event, actor: None,
     config: ClusterConfig | None = None,
     objects: Sequence[Object] = (),
+    on_event: Callable[[Event], None] = lambda event: None,
 ) -> Timeline:
     """Run `kubus chaos` in a new cluster with the same seed. The `objects` exist before its custom actors start."""
     cluster = InProcessCluster(nodes=1, seed=options.seed, config=config)
@@ -197,4 +198,4 @@ def disturb(
             cluster.start_actor(actor)
         if custom or objects:
             cluster.advance(1)
-        return cluster.run(host.run(options), RUN_LIMIT_S)
+        return cluster.run(host.run(options, on_event), RUN_LIMIT_S)

@@ -161,7 +161,7 @@ def command(
 
     fields = read_workload_options(values)
     with exit_on_error(InvalidFaultsError, InvalidProbeError, status=exits.USAGE):
-        fields |= _plan_run(values) if values["replay"] is None else _plan_replay(values, fields)
+        fields |= _plan_run(values, fields) if values["replay"] is None else _plan_replay(values, fields)
     options = ChaosOptions(faults=fields.pop("faults", None), shrink=shrink, repeat=values["repeat"], **fields)
     if options.workload is None:
         refuse_given(["history"], "needs a workload")
@@ -196,10 +196,12 @@ def _check_usage(values: dict[str, Any]) -> None:
             refuse_given(["probe_timeout"], "needs --probe")
     if values["manifests"]:
         refuse_given(TARGET_PARAMETERS, "cannot be used with --filename, whose manifests define the faults")
+        if values["leader"]:
+            echo("warning: --leader has no effect with --filename, whose manifests select the Pods", err=True)
     _check_report_paths(values["timeline"], values["page"], values["history"])
 
 
-def _plan_run(values: dict[str, Any]) -> dict[str, Any]:
+def _plan_run(values: dict[str, Any], given: dict[str, Any]) -> dict[str, Any]:
     """Return the fields of the `ChaosOptions` of a run that is not a replay."""
     from kubus.chaos.probe import PROBE_TIMEOUT_S
 
@@ -208,7 +210,7 @@ def _plan_run(values: dict[str, Any]) -> dict[str, Any]:
     fields["probe_timeout_s"] = values["probe_timeout"] or PROBE_TIMEOUT_S
     if values["manifests"]:
         steps = _read_manifests(values["manifests"], seed, values["namespace"], values["duration"])
-        fields |= {"namespace": values["namespace"]} if values["members"] else {}
+        fields |= {"namespace": values["namespace"]} if given["workload"] and given["workload"].members else {}
         return fields | {"steps": steps, "duration_s": max(step.at_s + step.fault.for_s for step in steps)}
     kinds = None if values["faults"] is None else tuple(word.strip() for word in values["faults"].split(","))
     fields |= {"duration_s": values["duration"], "faults": kinds, "actors": values["actors"]}
