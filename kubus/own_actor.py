@@ -86,7 +86,7 @@ def method(function: Any = None, /, *, roles: Iterable[str] = ()) -> Any:
     """
 
     def marked(function: Function) -> Function:
-        setattr(function, ROLES_ATTRIBUTE, frozenset(roles))
+        setattr(function, ROLES_ATTRIBUTE, frozenset([roles] if isinstance(roles, str) else roles))
         return function
 
     return marked if function is None else marked(function)
