@@ -149,6 +149,14 @@ class FakeTestbed(Operator):
         return not fault
 
 
+def use_virtual_time(monkeypatch, testbed: FakeTestbed, *more_modules) -> None:
+    clock = SimpleNamespace(sleep=testbed.sleep, monotonic=lambda: testbed.now, time=lambda: testbed.date().timestamp())
+    for module in (baseline, exploration, observer, run, schedule, timers, *more_modules):
+        monkeypatch.setattr(module, "time", clock)
+    calendar = SimpleNamespace(now=lambda zone: testbed.date(), fromisoformat=datetime.fromisoformat)
+    monkeypatch.setattr(observer, "datetime", calendar)
+
+
 def explore_script(
     monkeypatch, script, checks=(), *, step=None, ignore=(), fault="500", watches=True, variants=None, **options
 ) -> Report:
@@ -158,11 +166,7 @@ def explore_script(
     testbed = FakeTestbed(script, scenario)
     testbed.watched *= watches
     monkeypatch.setattr(exploration, "Testbed", lambda *arguments: testbed)
-    clock = SimpleNamespace(sleep=testbed.sleep, monotonic=lambda: testbed.now, time=lambda: testbed.date().timestamp())
-    for module in (baseline, exploration, observer, run, schedule, timers):
-        monkeypatch.setattr(module, "time", clock)
-    calendar = SimpleNamespace(now=lambda zone: testbed.date(), fromisoformat=datetime.fromisoformat)
-    monkeypatch.setattr(observer, "datetime", calendar)
+    use_virtual_time(monkeypatch, testbed)
     journal = options.pop("journal", None)
     chosen = Options(faults=fault.split() or None, **options)
     return Exploration(scenario, SPEC, lambda: SimpleNamespace(end=list), chosen, str, journal_file=journal).run()
