@@ -56,6 +56,8 @@ def install(config: Path | None, data_dir: Path, only: tuple[str, ...], start: b
             err=True,
         )
     if only_print:
+        if start:
+            echo("Warning: --start has no effect with --print, which installs nothing.", err=True)
         echo_data(text, nl=False)
         return
     if is_rootless_data_dir(data_dir):

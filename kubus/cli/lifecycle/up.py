@@ -166,6 +166,7 @@ def _start_in_containers(
     begun: float,
 ) -> None:
     from kubus.cli.provider import lifecycle, refusals
+    from kubus.cluster.provider import record
     from kubus.cluster.up.kubernetes_version import version_of
 
     refusals.refuse_if_unavailable(click.get_current_context())
@@ -175,6 +176,10 @@ def _start_in_containers(
         _provide_kubectl(report, version_of(config), install_missing=options["install_missing"], is_joining=False)
     else:
         report.progress("No --config given; using the config with which the cluster was created.")
+        if options["install_missing"]:
+            with lifecycle.exit_on_provider_error():
+                version = version_of(record.load(data_dir).requested)
+            _provide_kubectl(report, version, install_missing=True, is_joining=False)
     lifecycle.up(data_dir, config, report, begun, image=image, is_port_fixed=is_port_fixed)
     if not options["detach"]:
         lifecycle.stay_in_foreground(data_dir)

@@ -85,6 +85,21 @@ def test_service_is_installed_and_removed(machine):
     ]
 
 
+def test_the_command_selects_nodes_and_starts_the_service_unless_it_only_prints(machine):
+    nodes = {
+        "m1": {"roles": ["state", "apiserver"], "address": "192.0.2.1"},
+        "w1": {"roles": ["kubelet"], "address": "192.0.2.2"},
+    }
+    (config := machine / "cluster.yaml").write_bytes(msgspec.json.encode({"nodes": nodes}))
+    words = ["service", "install", f"--data-dir={machine}/data", f"--config={config}", "--only=w1", "--start"]
+    printed = CliRunner().invoke(main.kubus, [*words, "--print"])
+    assert "--only w1\n" in printed.stdout and "--start has no effect" in printed.stderr
+    assert not [*machine.glob("*.service")]
+    assert CliRunner().invoke(main.kubus, words).exit_code == exits.OK
+    (unit,) = machine.glob("*.service")
+    assert (unit.read_text(), recorded_calls(machine)[-1]) == (printed.stdout, f"start {unit.name}")
+
+
 def test_a_cluster_that_was_started_by_hand_is_not_started_twice(machine, tmp_path):
     held = DataDir(tmp_path / "data")
     try:
