@@ -59,7 +59,7 @@ def command(actor: str, method: str | None, argument: str, data_dir: Path, timeo
         if method is None:
             _print_methods(cluster.methods(actor, timeout_s=timeout))
             return
-        is_stream = cluster.is_stream(actor, method)
+        is_stream = cluster.is_stream(actor, method, timeout_s=timeout)
         try:
             for item in cluster.stream(actor, method, arguments, timeout_s=timeout):
                 echo_data(json.dumps(item, indent=None if is_stream else 2, ensure_ascii=False))

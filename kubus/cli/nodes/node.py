@@ -334,6 +334,8 @@ def _register_remote_node(data_dir: Path, name: str, address: str, like: str | N
     if is_rootless_data_dir(data_dir):
         fail(f"a rootless cluster runs on one machine; add a local node with `kubus node add {name}`")
     config = _load_recorded_config(data_dir)
+    if like and name in config.nodes:
+        echo(f"Warning: --like has no effect, because the cluster's config defines {name}.", err=True)
     with exit_on_error(machines.JoinError, BundleError, BadKeys, OSError):
         model = (None if like else _template_of_pool_expecting_node(data_dir, config, name)) or _worker_template(
             config, like
