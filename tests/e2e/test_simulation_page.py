@@ -9,7 +9,7 @@ import pytest
 from tests.support import installed
 from tests.support.pages import ROOT, examples, words_of
 
-pytestmark = [pytest.mark.long, pytest.mark.processes]
+pytestmark = pytest.mark.processes
 
 CONFIG = """
 nodes:
@@ -80,13 +80,20 @@ def test_the_example_check_holds_for_the_operator_and_an_idle_actor_is_inconclus
 
 def test_a_failure_shrinks_to_one_fault_and_its_command_replays_it(kubus):
     expected = {"actor": "faulty:StartsOnlyOnce", "status": 1}
-    report = kubus(*SIMULATE, "--seed=18", "--duration=6", "--faults=kill", "--config=cluster.yaml", **expected).stdout
+    words = (*SIMULATE, "--seed=18", "--duration=6", "--faults=kill", "--config=cluster.yaml")
+    assert len(re.findall(r"fault \d+ at ", kubus(*words, "--no-shrink", **expected).stdout)) > 1
+    report = kubus(*words, **expected).stdout
     verdict = report.splitlines()[0]
     assert "FAILED no-crash" in verdict and "FileExistsError" in report
     assert re.findall(r"fault \d+ at .* s: (\S+ \S+)", report) == ["kill sites@w1"]
     replay = words_of(re.search("replay: (.*)", report)[1])
     assert replay[replay.index("--keep") + 1].isdigit()
     assert verdict in kubus(*replay, **expected).stdout.splitlines()
+
+
+def test_the_cluster_has_the_requested_nodes(kubus):
+    options = ("--seed=0", "--duration=1", "--keep=none", "--nodes=4", "--control-plane-nodes=1", "--trace")
+    assert set(re.findall(r"@([mw]\d)\b", kubus(*SIMULATE, *options).stdout)) == {"m1", "w1", "w2", "w3", "w4"}
 
 
 def test_the_next_seed_runs_after_a_worker_has_exited(kubus):
