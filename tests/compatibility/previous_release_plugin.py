@@ -83,10 +83,14 @@ def pytest_load_initial_conftests() -> None:
 
 
 def pytest_sessionstart() -> None:
-    """The tests that install Kubus themselves would build it with the earlier metadata."""
     from tests.support import installed
 
+    # The tests that install Kubus themselves would build it with the earlier metadata.
     installed.built_wheel = lambda: Path(os.environ[WHEEL_VARIABLE])
+    # Containers mount the environments of the first two entries. In an editable checkout, the wheel's environment takes
+    # its dependencies from another one, which comes second once repeated entries are gone.
+    search_path = installed.search_path
+    installed.search_path = lambda **options: os.pathsep.join(dict.fromkeys(search_path(**options).split(os.pathsep)))
 
 
 def pytest_exception_interact(node, call, report) -> None:
