@@ -119,6 +119,7 @@ PLATFORMS = [
         workers=2,
         splits_files=True,
     ),
+    on_current("provider-files", 9, "e2e/test_provider_files.py", workers=2, splits_files=True),
     rotating_on_current("provider-commands", 6, each(PROVIDER + "::test_{}*", "three_control commands")),
     rotating_on_current("provider-platforms", 6, "e2e/long_provider_platforms.py"),
     rotating_on_current(

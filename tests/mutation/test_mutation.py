@@ -2,6 +2,7 @@
 
 import os
 import re
+import shlex
 import subprocess
 import sys
 from pathlib import Path
@@ -9,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from tests.mutation.subjects import SUBJECTS
-from tests.support.pages import ROOT
+from tests.support.pages import ROOT, examples
 
 PRODUCT = """\
 import functools, logging
@@ -77,6 +78,13 @@ def test_exactly_the_unnoticed_mutants_are_listed(tmp_path):
 def test_a_test_that_always_fails_notices_nothing(tmp_path):
     done = mutate(tmp_path, "product.py:10", tests=TESTS + "    assert False")
     assert done.returncode == 1 and "test_countdown" in done.stderr and "noticed" not in done.stdout
+
+
+@pytest.mark.processes
+def test_the_documented_commands_try_mutants():
+    for line in examples("CONTRIBUTING.md", "Mutation testing")[0].splitlines():
+        command = [sys.executable, *shlex.split(line, comments=True)[1:], "--sample", "3"]
+        assert "of 3 mutants" in subprocess.check_output(command, cwd=ROOT, text=True)
 
 
 def test_the_paths_of_the_subjects_exist():

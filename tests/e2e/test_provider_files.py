@@ -19,7 +19,7 @@ from tests.e2e.provider_steps import (
 from tests.support.docker_desktop import Laptop
 from tests.support.polling import eventually
 
-pytestmark = [pytest.mark.long, pytest.mark.real, pytest.mark.timeout(1800)]
+pytestmark = [pytest.mark.real, pytest.mark.timeout(1800)]
 
 desktop, laptop = provider_fixtures.desktop, provider_fixtures.laptop
 
@@ -80,6 +80,7 @@ def test_docker_cp_copies_a_host_path_from_and_to_a_running_or_stopped_container
         prints(laptop, f"kubectl exec {pod} -- ls /seed", "by-exec by-pod running stopped")
 
 
+@pytest.mark.long
 def test_the_container_follows_the_files_of_its_node(laptop: Laptop):
     def in_node(script: str) -> None:
         laptop.type(f"kubus shell --node w1 sh -ec {shlex.quote(script)}")
@@ -100,6 +101,7 @@ def test_the_container_follows_the_files_of_its_node(laptop: Laptop):
     laptop.type(f"kubus up --detach; docker exec {NODE} test ! -e /opt/app")
 
 
+@pytest.mark.long
 def test_a_process_loses_no_write_when_a_pod_first_mounts_its_directory(laptop: Laptop):
     laptop.type(f"{UP}; docker exec {NODE} mkdir /app")
     writer = laptop.start(f"docker exec {NODE} sh -ec {shlex.quote(WRITER)}")
@@ -124,6 +126,7 @@ def test_a_process_loses_no_write_when_a_pod_first_mounts_its_directory(laptop: 
     assert list(backup(laptop, "/site")) == ["Dockerfile"]
 
 
+@pytest.mark.long
 def test_an_upgrade_from_links_keeps_all_files_although_it_is_killed_at_every_step(laptop: Laptop):
     (laptop.home / "release").mkdir()
     earlier = f"export PATH={releases.earlier('0.8.0', laptop.home / 'release').programs}:$PATH;"
@@ -144,6 +147,7 @@ def test_an_upgrade_from_links_keeps_all_files_although_it_is_killed_at_every_st
     assert "needs Kubus 0.9.0" in laptop.type(f"{earlier} kubus up --detach || true")
 
 
+@pytest.mark.long
 def test_a_snapshot_of_a_node_with_links_is_restored_with_its_files(laptop: Laptop):
     restore_snapshot_of(laptop, "0.8.0")
     has_backups_of_canaries(laptop)
