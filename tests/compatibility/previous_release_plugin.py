@@ -88,9 +88,11 @@ def pytest_sessionstart() -> None:
     # The tests that install Kubus themselves would build it with the earlier metadata.
     installed.built_wheel = lambda: Path(os.environ[WHEEL_VARIABLE])
     # Containers mount the environments of the first two entries. In an editable checkout, the wheel's environment takes
-    # its dependencies from another one, which comes second once repeated entries are gone.
-    search_path = installed.search_path
-    installed.search_path = lambda **options: os.pathsep.join(dict.fromkeys(search_path(**options).split(os.pathsep)))
+    # its dependencies from another one, so that must come second.
+    if not Path(pytest.__file__).is_relative_to(sys.prefix):
+        first = f"{Path(sys.executable).parent}{os.pathsep}{Path(pytest.__file__).parents[4] / 'bin'}{os.pathsep}"
+        search_path = installed.search_path
+        installed.search_path = lambda **options: first + search_path(**options)
 
 
 def pytest_exception_interact(node, call, report) -> None:
