@@ -12,7 +12,7 @@ import json
 import re
 import sys
 import time
-from collections.abc import Generator, Iterator, Sequence
+from collections.abc import Generator, Iterator, Mapping
 from pathlib import PurePosixPath
 from typing import Any
 
@@ -20,7 +20,7 @@ from kubus.api.quantity import parse_quantity
 from tests.conformance.access import MERGE, STRATEGIC
 from tests.differential import intended
 from tests.differential.node.kubelets import SIDES, Nodes, started
-from tests.differential.node.pods import END_OF_REPORT, SHARED_OBJECTS, Case, Object, generate
+from tests.differential.node.pods import END_OF_REPORT, SHARED_OBJECTS, Case, Object, generated
 from tests.support.report import excuse
 
 CONCURRENCY = 15  # Pods on each node at a time
@@ -60,9 +60,14 @@ class Side:
         for resource in ("memory", "ephemeral-storage"):
             self._values[str(int(parse_quantity(allocatable[resource])))] = f"<allocatable {resource}>"
 
-    def create(self, pod: Object) -> None:
-        text = json.dumps(pod).replace("$SIDE", self.name).replace("$HOST", str(self._host_directory))
-        self.api.json("POST", f"{self.path}/pods", json.loads(text))
+    def create(self, case: Case, name: str) -> None:
+        text = json.dumps(case.pod).replace("$POD", name).replace("$SIDE", self.name)
+        pod, node = json.loads(text.replace("$HOST", str(self._host_directory))), f"node-{self.name}"
+        pod["spec"] |= {} if case.is_bound_later else {"nodeName": node}
+        self.api.json("POST", f"{self.path}/pods", pod)
+        if case.is_bound_later:
+            binding = {"metadata": {"name": name}, "target": {"kind": "Node", "name": node}}
+            self.api.json("POST", f"{self.path}/pods/{name}/binding", binding)
 
     def refresh(self) -> None:
         self.pods = {pod["metadata"]["name"]: pod for pod in self.api.json("GET", f"{self.path}/pods")["items"]}
@@ -104,7 +109,7 @@ class Side:
         for pattern, replacement in RANDOM_TEXT:
             text = re.sub(pattern, replacement, text)
         # Kubernetes merges the resolver options in a map, so their order is random.
-        text = re.sub(r"(?<=resolv\.conf:options ).*", lambda options: " ".join(sorted(options[0].split())), text)
+        text = re.sub(r"(?<=resolv\.conf:\d:options ).*", lambda options: " ".join(sorted(options[0].split())), text)
         return set(text.split("\n")), has_reports and _has_settled(pod, {event["reason"] for event in events})
 
     def _log(self, pod: str, container: Object) -> str:
@@ -131,9 +136,9 @@ def _directories_of_later_subpaths(pod: Object, name: str) -> tuple[str, ...]:
     own, *later = containers[names.index(name) :]
     found = []
     for other in later:
-        for mount in other["volumeMounts"]:
+        for mount in other.get("volumeMounts", ()):
             path = PurePosixPath(mount.get("subPath") or mount.get("subPathExpr", "").replace("$(NAME)", other["name"]))
-            roots = [each["mountPath"] for each in own["volumeMounts"] if each["name"] == mount["name"]]
+            roots = [each["mountPath"] for each in own.get("volumeMounts", ()) if each["name"] == mount["name"]]
             found += [f"file {root}/{part} directory " for root in roots for part in (path, *path.parents) if part.name]
     return tuple(found)
 
@@ -158,6 +163,7 @@ def _comparable(status: Object) -> Object:
     """Return a copy of a status without the values that depend on when it is read, or on the OCI runtime."""
     status = json.loads(json.dumps(status))
     status["conditions"] = {condition["type"]: condition for condition in status.get("conditions") or ()}
+    status["orderOfConditions"] = " ".join(status["conditions"])
     for container in _container_statuses(status):
         container["restartCount"] = min(container["restartCount"], 1)
         for state in (container["state"], container.get("lastState") or {}):
@@ -201,11 +207,10 @@ def _compare(sides: list[Side], name: str, stage: str) -> Generator[None, None, 
             return found or [f"{stage}: the Pod did not settle"]
 
 
-def _run_case(sides: list[Side], case: Case) -> Generator[None, None, list[str]]:
+def _run_case(sides: list[Side], case: Case, name: str) -> Generator[None, None, list[str]]:
     """Run the stages of one Pod, and return the differences of the first stage that has any."""
-    name = case.pod["metadata"]["name"]
     for side in sides:
-        side.create(case.pod)
+        side.create(case, name)
     found = yield from _compare(sides, name, "created")
     # Kubernetes rewrites the status of a rejected Pod after any update, which Kubus does not do.
     is_rejected = not _container_statuses(sides[0].pods[name]["status"])
@@ -222,47 +227,47 @@ def _run_case(sides: list[Side], case: Case) -> Generator[None, None, list[str]]
     return found
 
 
-def _run_seed(sides: list[Side], seed: int, retried: dict[int, list[str]]) -> Generator[None, None, list[str]]:
-    """Run a seed, and run it again if it differs, because containers race with probes and with each other."""
-    first = yield from _run_case(sides, generate(seed))
-    second = (yield from _run_case(sides, generate(seed, 1))) if first else []
+def _judge(sides: list[Side], case: Case, name: str, retried: dict[str, list[str]]) -> Generator[None, None, list[str]]:
+    """Run a case, and run it again if it differs, because containers race with probes and with each other."""
+    first = yield from _run_case(sides, case, f"pod-{name}-0")
+    second = (yield from _run_case(sides, case, f"pod-{name}-1")) if first else []
     if first and not second:
-        retried[seed] = first
+        retried[name] = first
     return second
 
 
-def _run_seeds(sides: list[Side], seeds: Sequence[int], concurrency: int) -> Iterator[tuple[int, list[str]]]:
-    """Yield each seed with its differences. Fail at the end if too many agreed only in their second run."""
-    waiting = list(seeds)
-    retried: dict[int, list[str]] = {}
-    running: dict[int, Generator[None, None, list[str]]] = {}
+def _run_cases(sides: list[Side], cases: Mapping[str, Case], concurrency: int) -> Iterator[tuple[str, list[str]]]:
+    """Yield each name with its differences. Fail at the end if too many agreed only in their second run."""
+    waiting = list(cases)
+    retried: dict[str, list[str]] = {}
+    running: dict[str, Generator[None, None, list[str]]] = {}
     while waiting or running:
         if waiting and len(running) < concurrency:
-            seed = waiting.pop(0)
-            running[seed] = _run_seed(sides, seed, retried)
-        for seed, case in list(running.items()):
+            name = waiting.pop(0)
+            running[name] = _judge(sides, cases[name], name, retried)
+        for name, case in list(running.items()):
             try:
                 next(case)
             except StopIteration as end:
-                del running[seed]
-                yield seed, end.value
+                del running[name]
+                yield name, end.value
         time.sleep(POLL_S)
         for side in sides:
             side.refresh()
-    excuse("retried Pods", retried, limit=1 + int(MAX_RETRIED_SHARE * len(seeds)))
+    excuse("retried Pods", retried, limit=1 + int(MAX_RETRIED_SHARE * len(cases)))
 
 
 def sides_of(nodes: Nodes) -> list[Side]:
     return [Side(nodes, name) for name in SIDES]
 
 
-def compare(sides: list[Side], seeds: Sequence[int], concurrency: int = CONCURRENCY) -> list[int]:
-    """Print the result of each seed, and return the seeds that differ."""
+def compare(sides: list[Side], cases: Mapping[str, Case], concurrency: int = CONCURRENCY) -> list[str]:
+    """Print the result of each case, and return the names of those that differ."""
     differing = []
-    for seed, found in _run_seeds(sides, seeds, concurrency):
-        differing += [seed] if found else []
-        print("\n".join(f"{seed} {line}" for line in found or ["agrees"]), flush=True)
-    print(f"{len(differing)} of {len(seeds)} Pods differ")
+    for name, found in _run_cases(sides, cases, concurrency):
+        differing += [name] if found else []
+        print("\n".join(f"{name} {line}" for line in found or ["agrees"]), flush=True)
+    print(f"{len(differing)} of {len(cases)} Pods differ")
     return differing
 
 
@@ -277,11 +282,12 @@ def main() -> int:
     parser.add_argument("--concurrency", type=int, default=CONCURRENCY, help="Pods on each node at a time")
     parser.add_argument("--show", action="store_true", help="print the cases instead of running them")
     options = parser.parse_args()
+    cases = generated(options.seeds)
     if options.show:
-        print(json.dumps([vars(generate(seed)) for seed in options.seeds], indent=2))
+        print(json.dumps([vars(case) for case in cases.values()], indent=2))
         return 0
     with started() as nodes:
-        return int(bool(compare(sides_of(nodes), options.seeds, options.concurrency)))
+        return int(bool(compare(sides_of(nodes), cases, options.concurrency)))
 
 
 if __name__ == "__main__":

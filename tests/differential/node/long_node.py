@@ -8,14 +8,13 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.differential.node import campaign, kubelets
+from tests.differential.node import campaign, kubelets, pods
 from tests.differential.node.kubelets import REFERENCE_NODE
 from tests.differential.node.pods import IMAGE
 from tests.support.polling import eventually
 
 pytestmark = pytest.mark.long
 
-PAST_FAILURES = (168660096, 168660172)
 CSI_NODES = "/apis/storage.k8s.io/v1/csinodes"
 # The fields whose values depend on the time, the node's configuration or the program's version.
 MACHINE_VALUE = re.compile(
@@ -131,9 +130,9 @@ def sides(nodes):
 @pytest.mark.timeout(3 * 3600)
 def test_pods_agree(sides):
     seeds = os.environ.get("KUBUS_NODE_SEEDS", "0:30")
-    assert campaign.compare(sides, range(*map(int, seeds.split(":")))) == []
+    assert campaign.compare(sides, pods.generated(range(*map(int, seeds.split(":"))))) == []
 
 
 @pytest.mark.timeout(900)
-def test_pods_that_once_differed_agree(sides):
-    assert campaign.compare(sides, PAST_FAILURES) == []
+def test_written_pods_agree(sides):
+    assert campaign.compare(sides, pods.written()) == []

@@ -2,6 +2,7 @@
 
 import random
 
+from tests.differential.orders import varied
 from tests.differential.scenarios import quotas, scheduling, volumes, workloads
 from tests.differential.scenarios.steps import Step
 
@@ -14,7 +15,8 @@ def scenario(name: str) -> list[Step]:
     """Return the steps of a written scenario, or of GENERATOR:SEED. Raises KeyError."""
     if name in WRITTEN:
         return WRITTEN[name]
-    return GENERATORS[name.partition(":")[0]](random.Random(name))
+    rng = random.Random(name)
+    return varied(GENERATORS[name.partition(":")[0]](rng), rng)
 
 
 def generated(seeds: range, generators: list[str] | None = None) -> list[str]:

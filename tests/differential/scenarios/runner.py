@@ -31,6 +31,7 @@ MAX_CHANGED_POLLS = 200  # a control plane that is seen to write this often afte
 ATTEMPTS = 3
 OBSERVING_KINDS = {"Deployment", "ReplicaSet", "ReplicationController", "StatefulSet", "DaemonSet"}
 UNUSED_UID = "00000000-0000-0000-0000-000000000000"
+ADDRESS_STRIDE = 173  # is coprime to 250, and orders addresses differently by time, as numbers and as text
 TERMINAL_PHASES = {"succeeded": "Succeeded", "failed": "Failed"}
 
 _numbers = itertools.count(1)
@@ -271,15 +272,14 @@ class Side:
         if conditions.get("Ready", {}).get("status") != str(is_ready):
             conditions["Ready"] = {"type": "Ready", "status": str(is_ready), "lastTransitionTime": at}
         number = list(self.view.seen).index(("Pod", pod["metadata"]["name"]))
-        address = f"10.244.{number // 250}.{number % 250 + 1}"
+        address = f"10.244.{number // 250}.{number * ADDRESS_STRIDE % 250 + 1}"
+        containers = sorted(pod["spec"]["containers"], key=lambda each: each["name"])
         return {
             "phase": TERMINAL_PHASES.get(state, "Running"),
             "conditions": list(conditions.values()),
             "podIP": address,
             "podIPs": [{"ip": address}],
-            "containerStatuses": [
-                container | {"name": each["name"], "image": each["image"]} for each in pod["spec"]["containers"]
-            ],
+            "containerStatuses": [container | {"name": each["name"], "image": each["image"]} for each in containers],
         }
 
 

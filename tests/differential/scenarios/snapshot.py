@@ -131,8 +131,11 @@ def _without_chance(kind: str, obj: Object) -> Object:
             status["observedGeneration"] -= generation
     if status.get("conditions"):
         status["conditions"] = {condition["type"]: condition for condition in status["conditions"]}
+        status["orderOfConditions"] = " ".join(status["conditions"])
     if kind == "Pod":
         is_pinned = any(owner["kind"] == "DaemonSet" for owner in metadata.get("ownerReferences") or ())
+        if "apps.kubernetes.io/pod-index" in _labels(obj):  # the volumes of a StatefulSet's claims come from a map
+            obj["spec"]["volumes"] = _sorted(obj["spec"].get("volumes"))
         if obj["spec"].get("nodeName") and not is_pinned and not EXACT_PLACEMENT.items() <= _labels(obj).items():
             obj["spec"]["nodeName"] = "<node>"
         # The message counts the Nodes of other scenarios.
@@ -142,7 +145,10 @@ def _without_chance(kind: str, obj: Object) -> Object:
     elif kind in ("Endpoints", "EndpointSlice"):
         # The annotation is only set if a Pod's transition was seen in a sync of its own.
         (metadata.get("annotations") or {}).pop("endpoints.kubernetes.io/last-change-trigger-time", None)
-        obj |= {field: _sorted(obj[field]) for field in ("subsets", "endpoints", "ports") if field in obj}
+        # Ports and subsets are ordered by a hash of Go values, and the endpoints of a slice come from a map. Only the
+        # addresses of a subset have a defined order.
+        for part in (*(obj.get("subsets") or ()), obj):
+            part |= {field: _sorted(part[field]) for field in ("subsets", "endpoints", "ports") if field in part}
     return obj
 
 
@@ -154,10 +160,8 @@ def _without_empty(value: Any) -> Any:
     return [*map(_without_empty, value)] if isinstance(value, list) else value
 
 
-def _sorted(value: Any) -> Any:
-    if isinstance(value, dict):
-        return {name: _sorted(item) for name, item in value.items()}
-    return sorted(map(_sorted, value), key=_text) if isinstance(value, list) else value
+def _sorted(items: list[Any] | None) -> list[Any]:
+    return sorted(items or (), key=_text)
 
 
 def _text(value: Any) -> str:

@@ -34,8 +34,12 @@ PROPAGATIONS = ("Background", "Foreground", "Orphan")
 Change = Callable[[], Step | list[Step]]
 
 
+def _containers(image: str, **main: Any) -> list[Object]:
+    return [{"name": "main", "image": image, **main}, {"name": "helper", "image": "helper"}]
+
+
 def template(image: str = "v1", grace_s: int = 0, labels: dict[str, str] = APP, **spec: Any) -> Object:
-    containers = [{"name": "main", "image": image}]
+    containers = _containers(image)
     common = {"containers": containers, "terminationGracePeriodSeconds": grace_s, "automountServiceAccountToken": False}
     return {"metadata": {"labels": labels}, "spec": common | without_none(spec)}
 
@@ -55,7 +59,7 @@ def edit(kind: str, **spec: Any) -> Step:
 
 
 def set_image(kind: str, image: str, **spec: Any) -> Step:
-    return edit(kind, template={"spec": {"containers": [{"name": "main", "image": image}], **spec}})
+    return edit(kind, template={"spec": {"containers": _containers(image), **spec}})
 
 
 def relabel(kind: str, target: Target, **labels: str | None) -> Step:
@@ -187,6 +191,7 @@ def stateful_sets(rng: Random) -> list[Step]:
     # period; see stateful-set-after-stale-claim in the list of intended differences.
     has_claims = rng.random() < 0.4
     claim = {"accessModes": ["ReadWriteOnce"], "storageClassName": "", "resources": {"requests": {"storage": "1Gi"}}}
+    claims = [{"metadata": {"name": f"data{number}"}, "spec": claim} for number in range(rng.randint(1, 3))]
     # Without a partition, no Pod may vanish at once; see revision-without-partition in the same list.
     lacks_partition = not has_claims and rng.random() < 0.4
     initial = {"type": "RollingUpdate"} if lacks_partition else rng.choice([None, without_none(strategy())])
@@ -199,7 +204,7 @@ def stateful_sets(rng: Random) -> list[Step]:
         updateStrategy=initial,
         minReadySeconds=rng.choice([None, None, HOUR_S]),
         revisionHistoryLimit=rng.choice([None, 0, 1]),
-        volumeClaimTemplates=[{"metadata": {"name": "data"}, "spec": claim}] if has_claims else None,
+        volumeClaimTemplates=claims if has_claims else None,
         persistentVolumeClaimRetentionPolicy=retention() if has_claims else None,
     )
     changes: list[tuple[float, Change]] = [
@@ -250,10 +255,8 @@ def daemon_sets(rng: Random) -> list[Step]:
 
     # Which old Pod goes first is a tie, so all available old Pods must be alike: a broken template fits on no Node.
     too_large = {"requests": {"cpu": "100"}}
-    broken = [
-        {"name": "main", "image": f"broken{number}", "resources": too_large} for number in range(rng.randint(0, 2))
-    ]
-    rollouts = [edit("DaemonSet", template={"spec": {"containers": [container]}}) for container in broken]
+    broken = [_containers(f"broken{number}", resources=too_large) for number in range(rng.randint(0, 2))]
+    rollouts = [edit("DaemonSet", template={"spec": {"containers": containers}}) for containers in broken]
     rollouts += [set_image("DaemonSet", "v2"), set_image("DaemonSet", "v1")]
 
     def roll_out() -> Step | list[Step]:
@@ -294,12 +297,15 @@ def _job_spec(rng: Random) -> Object:
         spec["backoffLimit"] = None
         actions.append("FailIndex")
     if is_indexed and rng.random() < 0.3:
-        rule = rng.choice([{"succeededCount": 2}, {"succeededIndexes": "0"}, {"succeededIndexes": "0-1"}])
-        spec["successPolicy"] = {"rules": [rule]}
+        rules = [{"succeededCount": 2}, {"succeededIndexes": "0"}, {"succeededIndexes": "0-1"}]
+        spec["successPolicy"] = {"rules": rng.sample(rules, rng.randint(1, 2))}
     if restart_policy == "Never" and rng.random() < 0.4:
         codes = {"operator": rng.choice(["In", "NotIn"]), "values": [42]}
+        codes |= rng.choice([{}, {}, {"containerName": "main"}])
         disrupted = {"action": "Ignore", "onPodConditions": [{"type": "DisruptionTarget", "status": "True"}]}
-        spec["podFailurePolicy"] = {"rules": [disrupted, {"action": rng.choice(actions), "onExitCodes": codes}]}
+        spec["podFailurePolicy"] = {
+            "rules": rng.sample([disrupted, {"action": rng.choice(actions), "onExitCodes": codes}], 2)
+        }
     elif rng.random() < 0.4:
         spec["podReplacementPolicy"] = "Failed"
     return without_none(spec)
@@ -455,19 +461,22 @@ def endpoints(rng: Random) -> list[Step]:
             {"name": "dns", "port": 53, "protocol": "UDP", "targetPort": 53},
             {"name": "admin", "port": 81, "targetPort": "admin", "appProtocol": "http"},
         ]
-        return rng.sample(choices, rng.randint(1, 2))
+        return rng.sample(choices, rng.randint(1, 3))
 
     def member(number: int) -> Step:
         named = [
             {"name": name, "containerPort": port + rng.randrange(2)} for name, port in (("web", 80), ("admin", 90))
         ]
-        containers = [{"name": "main", "image": "v1", "ports": named[: rng.randint(0, 2)]}]
+        containers = _containers("v1", ports=rng.sample(named, rng.randint(0, 2)))
+        containers[1]["ports"] = rng.choice([[], [], [{"name": "web", "containerPort": 82}]])
         spec = {"hostname": f"host-{number}", "subdomain": rng.choice(["app", "other"])} if rng.random() < 0.4 else {}
         labels, place = APP | EXACT_PLACEMENT, f"$ID-n{rng.randrange(2)}"
         return pod(f"app-{number}", labels, grace_s=30, nodeName=place, containers=containers, **spec)
 
     def manual_endpoints() -> Step:
-        subset = {"addresses": [{"ip": "192.0.2.7"}], "ports": [{"name": "web", "port": 8080}]}
+        addresses = [{"ip": f"192.0.2.{host}"} for host in rng.sample([7, 9, 10], rng.randint(1, 3))]
+        listed = rng.sample([{"name": "web", "port": 8080}, {"name": "admin", "port": 90}], rng.randint(1, 2))
+        subset = {"addresses": addresses, "ports": listed}
         subset |= rng.choice([{}, {"notReadyAddresses": [{"ip": "192.0.2.8", "hostname": "spare"}]}])
         return create({"kind": "Endpoints", "metadata": {"name": "app", "labels": {"by": "hand"}}, "subsets": [subset]})
 
@@ -495,7 +504,7 @@ def endpoints(rng: Random) -> list[Step]:
         (1, lambda: [kubelet("ready", "app-0"), kubelet(rng.choice(["failed", "succeeded"]), "app-0")]),
     ]
     nodes = [node(f"n{number}", {"topology.kubernetes.io/zone": f"zone-{number}"}) for number in range(2)]
-    start = [*nodes, *map(member, range(rng.randint(1, 3))), service, kubelet("ready")]
+    start = [*nodes, *map(member, range(rng.randint(1, 5))), service, kubelet("ready")]
     return [*start, *_changes(rng, changes + _pod_changes(rng, finishes=False), 8)]
 
 
