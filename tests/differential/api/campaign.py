@@ -43,6 +43,7 @@ from tests.differential.api.comparison import (
     compare,
     content,
 )
+from tests.differential.orders import with_shuffled_keys
 from tests.differential.reference import VERSION, Reference, entered, feature_flags, feature_set, with_features
 from tests.support.cluster import Cluster
 from tests.support.polling import eventually
@@ -129,7 +130,8 @@ class Campaign:
             if not is_wanted or not re.fullmatch(kinds, obj["kind"]):
                 continue
             self._known = set()
-            cases = self._cases(obj, int(count * sizes[index] / sum(sizes)), random.Random(f"{seed} {index}"))
+            shuffled = with_shuffled_keys(obj, random.Random(f"{seed} keys {index}"))
+            cases = self._cases(shuffled, int(count * sizes[index] / sum(sizes)), random.Random(f"{seed} {index}"))
             for number, case in enumerate(cases):
                 if only is None or not case.change or f"{index}/{number}" in only:
                     self._check(f"{index}/{number}", obj, case)

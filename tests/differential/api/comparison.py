@@ -100,7 +100,7 @@ def compare(responses: list[Response], contents: list[Json], sent: str) -> list[
     causes = [(each.get("details") or {}).get("causes", ()) for each in contents]
     paths = [sorted({cause.get("field", "") for cause in each}) for each in causes]
     errors = [(actual.status, paths[0]), (expected.status, paths[1])]
-    warnings = [sorted(response.warnings) for response in responses]
+    warnings = [list(response.warnings) for response in responses]
     for letter, (one, other) in (("e", errors), ("f", messages), ("f", warnings)):
         if one != other:
             found.append(Difference(letter, f"{one} | {other}"))

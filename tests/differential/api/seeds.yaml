@@ -10,6 +10,7 @@
 #   parts       fragments that several seeds share
 #   fixtures    objects that exist during the whole run
 #   seeds       valid objects; each is stored alone and deleted after its cases. `postTo` names a subresource to POST to.
+# Lists of several items are not sorted, so that a server that sorts one differs from a server that does not.
 # Timestamps are in 2020, so that they differ from those that a server sets. No host named here is contacted.
 
 verbs: {update: 24, subresource: 22, strategic-merge: 11, apply: 8, apply-other: 8, json: 6, merge: 6, table: 5, list: 6,
@@ -75,20 +76,23 @@ parts:
   - &meta {name: seed, labels: {app: web, example.com/tier: front}, annotations: {example.com/note: text}}
   - &owned
     <<: *meta
-    finalizers: [example.com/keep]
-    ownerReferences: [{apiVersion: v1, kind: Node, name: n1, uid: u1, controller: true, blockOwnerDeletion: true}]
-  - &selector {matchLabels: {app: web}, matchExpressions: [{key: app, operator: In, values: [web, db]}]}
-  - &nodes {nodeSelectorTerms: [{matchExpressions: [{key: zone, operator: In, values: [a]}]}]}
+    finalizers: [example.com/keep, example.com/hold]
+    ownerReferences: [{apiVersion: v1, kind: Node, name: n1, uid: u1, controller: true, blockOwnerDeletion: true},
+      {apiVersion: v1, kind: Node, name: m1, uid: t1}]
+  - &selector {matchLabels: {app: web}, matchExpressions: [{key: app, operator: In, values: [web, db]}, {key: absent, operator: DoesNotExist}]}
+  - &nodes {nodeSelectorTerms: [{matchExpressions: [{key: zone, operator: In, values: [b, a]}, {key: disk, operator: Exists}]}]}
   - &then "2020-01-02T03:04:05Z"
   - &micro "2020-01-02T03:04:05.000006Z"
-  - &conditions [{type: Ready, status: "True", reason: Fine, message: fine, lastTransitionTime: *then}]
+  - &conditions [{type: Ready, status: "True", reason: Fine, message: fine, lastTransitionTime: *then},
+    {type: Degraded, status: "False", reason: Fine, message: fine, lastTransitionTime: *then}]
   - &container {name: main, image: "example.com/web:1", resources: {requests: {cpu: 100m}, limits: {memory: 64Mi}}}
-  - &template {metadata: {labels: {app: web}}, spec: {containers: [*container]}}
-  - &once {metadata: {labels: {app: web}}, spec: {restartPolicy: Never, containers: [*container]}}
+  - &helper {name: helper, image: example.com/helper}
+  - &template {metadata: {labels: {app: web}}, spec: {containers: [*container, *helper]}}
+  - &once {metadata: {labels: {app: web}}, spec: {restartPolicy: Never, containers: [*container, *helper]}}
   - &claim {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}, storageClassName: fast}
   - &ref {apiVersion: v1, kind: Pod, name: web, namespace: differ, uid: u1}
   - &secret {name: s, namespace: differ}
-  - &rule {apiGroups: [unused.example.com], apiVersions: [v1], operations: [CREATE, UPDATE], resources: [things], scope: "*"}
+  - &rule {apiGroups: [unused.example.com], apiVersions: [v1], operations: [UPDATE, CREATE], resources: [things, items], scope: "*"}
   - &hook
     name: check.example.com
     admissionReviewVersions: [v1]
@@ -196,19 +200,19 @@ seeds:
       hostname: web
       subdomain: shop
       dnsConfig: {nameservers: [10.1.2.3], searches: [example.com], options: [{name: ndots, value: "2"}]}
-      hostAliases: [{ip: 10.1.2.4, hostnames: [db.example.com]}]
-      imagePullSecrets: [{name: pull}]
-      readinessGates: [{conditionType: example.com/ready}]
-      securityContext: {runAsUser: 1000, fsGroup: 2000, supplementalGroups: [3], seccompProfile: {type: RuntimeDefault},
+      hostAliases: [{ip: 10.1.2.4, hostnames: [db.example.com, cache]}, {ip: 10.1.2.3, hostnames: [web]}]
+      imagePullSecrets: [{name: pull}, {name: mirror}]
+      readinessGates: [{conditionType: example.com/ready}, {conditionType: example.com/joined}]
+      securityContext: {runAsUser: 1000, fsGroup: 2000, supplementalGroups: [3, 2], seccompProfile: {type: RuntimeDefault},
         sysctls: [{name: net.ipv4.tcp_syncookies, value: "1"}]}
-      initContainers: [{name: side, image: example.com/side, restartPolicy: Always}]
+      initContainers: [{name: side, image: example.com/side, restartPolicy: Always}, *helper]
       containers:
         - name: main
           image: example.com/web:1
           command: [serve]
-          ports: [{name: http, containerPort: 80, hostPort: 8080}]
+          ports: [{name: http, containerPort: 80, hostPort: 8080}, {name: dns, containerPort: 53, protocol: UDP}]
           env:
-            - {name: A, value: a}
+            - {name: E, value: a}
             - {name: B, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
             - {name: C, valueFrom: {resourceFieldRef: {resource: limits.memory, divisor: 1Mi}}}
             - {name: D, valueFrom: {secretKeyRef: {name: s, key: k}}}
@@ -243,9 +247,9 @@ seeds:
       os: {name: linux}
       restartPolicy: OnFailure
       automountServiceAccountToken: false
-      schedulingGates: [{name: example.com/wait}]
+      schedulingGates: [{name: example.com/wait}, {name: example.com/quota}]
       nodeSelector: {disk: ssd}
-      tolerations: [{key: a, operator: Equal, value: b, effect: NoExecute, tolerationSeconds: 30}]
+      tolerations: [{key: a, operator: Equal, value: b, effect: NoExecute, tolerationSeconds: 30}, {key: B, operator: Exists}]
       topologySpreadConstraints: [{maxSkew: 1, topologyKey: zone, whenUnsatisfiable: DoNotSchedule, labelSelector: {matchLabels: {app: web}}}]
       affinity:
         nodeAffinity:
@@ -263,7 +267,7 @@ seeds:
       spec:
         containers: [*container]
         volumes:
-          - {name: a, secret: {secretName: s, defaultMode: 256}}
+          - {name: i, secret: {secretName: s, defaultMode: 256}}
           - {name: b, hostPath: {path: /data, type: Directory}}
           - {name: c, downwardAPI: {items: [{path: l, fieldRef: {fieldPath: metadata.labels}}, {path: m, resourceFieldRef: {containerName: main, resource: limits.cpu}}]}}
           - {name: d, projected: {sources: [{serviceAccountToken: {path: t}}, {configMap: {name: c, items: [{key: k, path: k}]}}]}}
@@ -279,7 +283,7 @@ seeds:
   - {apiVersion: v1, kind: ConfigMap, metadata: {name: seed, labels: {guarded: "yes"}}, data: {address: 10.1.2.3, amount: 5Mi}}
   - {apiVersion: v1, kind: Secret, metadata: *meta, immutable: true, data: {a: YWJj}, stringData: {b: text}}
   - {apiVersion: v1, kind: Secret, metadata: *meta, type: kubernetes.io/dockerconfigjson, data: {.dockerconfigjson: e30=}}
-  - {apiVersion: v1, kind: ServiceAccount, metadata: *meta, secrets: [{name: s}], imagePullSecrets: [{name: pull}]}
+  - {apiVersion: v1, kind: ServiceAccount, metadata: *meta, secrets: [{name: s}, {name: r}], imagePullSecrets: [{name: pull}, {name: mirror}]}
   - {apiVersion: v1, kind: Namespace, metadata: {name: seed, labels: {pod-security.kubernetes.io/warn: baseline}}, status: {phase: Active, conditions: *conditions}}
   - apiVersion: v1
     kind: Service
@@ -289,10 +293,10 @@ seeds:
       clusterIP: 10.96.0.50
       selector: {app: web}
       ports: [{name: http, port: 80, targetPort: http, nodePort: 30010, appProtocol: http}, {name: dns, port: 53, protocol: UDP, nodePort: 30011}]
-      externalIPs: [10.1.2.3]
+      externalIPs: [10.1.2.3, 10.1.2.2]
       externalTrafficPolicy: Local
       healthCheckNodePort: 30012
-      loadBalancerSourceRanges: [10.1.0.0/16]
+      loadBalancerSourceRanges: [10.1.0.0/16, 10.0.0.0/16]
       sessionAffinity: ClientIP
       sessionAffinityConfig: {clientIP: {timeoutSeconds: 60}}
     status: {loadBalancer: {ingress: [{ip: 10.1.2.3, ipMode: VIP, ports: [{port: 80, protocol: TCP}]}]}, conditions: *conditions}
@@ -301,7 +305,8 @@ seeds:
   - apiVersion: v1
     kind: Endpoints
     metadata: *meta
-    subsets: [{addresses: [{ip: 10.1.2.3, hostname: a, nodeName: n1, targetRef: *ref}], notReadyAddresses: [{ip: 10.1.2.4}], ports: [{name: http, port: 80}]}]
+    subsets: [{addresses: [{ip: 10.1.2.3, hostname: a, nodeName: n1, targetRef: *ref}, {ip: 10.1.2.2}], notReadyAddresses: [{ip: 10.1.2.4}],
+      ports: [{name: http, port: 80}, {name: dns, port: 53}]}]
   - {apiVersion: v1, kind: Event, metadata: *meta, involvedObject: *ref, reason: Pulled, message: pulled, type: Normal, count: 2,
     source: {component: kubelet, host: n1}, firstTimestamp: *then, lastTimestamp: *then}
   - {apiVersion: events.k8s.io/v1, kind: Event, metadata: *meta, regarding: *ref, reason: Pulled, note: pulled, type: Normal, action: Pull,
@@ -321,7 +326,7 @@ seeds:
   - apiVersion: v1
     kind: Node
     metadata: *meta
-    spec: {podCIDR: 10.1.2.0/24, podCIDRs: [10.1.2.0/24], providerID: "x://a", taints: [{key: a, value: b, effect: NoSchedule}]}
+    spec: {podCIDR: 10.1.2.0/24, podCIDRs: [10.1.2.0/24], providerID: "x://a", taints: [{key: a, value: b, effect: NoSchedule}, {key: B, effect: NoSchedule}]}
     status: {capacity: {cpu: "4", pods: "110"}, allocatable: {cpu: "3"}, conditions: *conditions, addresses: [{type: InternalIP, address: 10.2.0.1}],
       daemonEndpoints: {kubeletEndpoint: {Port: 10250}}, images: [{names: [a], sizeBytes: 1}]}
   - apiVersion: v1
@@ -329,7 +334,7 @@ seeds:
     metadata: *meta
     spec:
       capacity: {storage: 1Gi}
-      accessModes: [ReadWriteOnce]
+      accessModes: [ReadWriteOnce, ReadOnlyMany]
       storageClassName: fast
       mountOptions: [ro]
       claimRef: {name: data, namespace: differ}
@@ -361,7 +366,7 @@ seeds:
     kind: StatefulSet
     metadata: *meta
     spec: {replicas: 2, serviceName: web, selector: *selector, template: *template, ordinals: {start: 1},
-      updateStrategy: {type: RollingUpdate, rollingUpdate: {partition: 1}}, volumeClaimTemplates: [{metadata: {name: data}, spec: *claim}]}
+      updateStrategy: {type: RollingUpdate, rollingUpdate: {partition: 1}}, volumeClaimTemplates: [{metadata: {name: data}, spec: *claim}, {metadata: {name: cache}, spec: *claim}]}
     status: {replicas: 2, readyReplicas: 1, currentRevision: a, conditions: *conditions}
   - apiVersion: batch/v1
     kind: Job
@@ -411,8 +416,9 @@ seeds:
     kind: EndpointSlice
     metadata: *meta
     addressType: IPv4
-    endpoints: [{addresses: [10.1.2.3], conditions: {ready: true}, hostname: a, nodeName: n1, zone: a, targetRef: *ref, hints: {forZones: [{name: a}]}}]
-    ports: [{name: http, port: 80, appProtocol: http}]
+    endpoints: [{addresses: [10.1.2.3], conditions: {ready: true}, hostname: a, nodeName: n1, zone: a, targetRef: *ref, hints: {forZones: [{name: a}]}},
+      {addresses: [10.1.2.2]}]
+    ports: [{name: http, port: 80, appProtocol: http}, {name: dns, port: 53}]
   - apiVersion: networking.k8s.io/v1
     kind: Ingress
     metadata: *meta
@@ -433,7 +439,7 @@ seeds:
       egress: [{to: [{ipBlock: {cidr: 10.1.0.0/16, except: [10.1.2.0/24]}}], ports: [{protocol: UDP, port: 53, endPort: 60}]}]
   - {apiVersion: networking.k8s.io/v1, kind: IPAddress, metadata: {name: 10.200.0.5}, spec: {parentRef: {group: example.com, resource: things, namespace: differ, name: a}}}
   - {apiVersion: networking.k8s.io/v1, kind: ServiceCIDR, metadata: *meta, spec: {cidrs: [10.201.0.0/24]}, status: {conditions: *conditions}}
-  - {apiVersion: rbac.authorization.k8s.io/v1, kind: Role, metadata: *meta, rules: [{apiGroups: [""], resources: [pods], resourceNames: [a], verbs: [get]}]}
+  - {apiVersion: rbac.authorization.k8s.io/v1, kind: Role, metadata: *meta, rules: [{apiGroups: [""], resources: [pods], resourceNames: [b, a], verbs: [watch, get]}]}
   - {apiVersion: rbac.authorization.k8s.io/v1, kind: ClusterRole, metadata: *meta, aggregationRule: {clusterRoleSelectors: [*selector]},
     rules: [{nonResourceURLs: [/healthz], verbs: [get]}, {apiGroups: [apps], resources: ["*"], verbs: [list]}]}
   - {apiVersion: rbac.authorization.k8s.io/v1, kind: RoleBinding, metadata: *meta, subjects: *subjects, roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: r}}
@@ -515,6 +521,6 @@ seeds:
   - apiVersion: example.com/v1
     kind: Widget
     metadata: *meta
-    spec: {color: red, replicas: 2, ratio: 1.5, id: abc, since: *then, address: 10.1.2.3, size: 50%, tags: [a, b], ports: [{port: 80, name: http}],
+    spec: {color: red, replicas: 2, ratio: 1.5, id: abc, since: *then, address: 10.1.2.3, size: 50%, tags: [b, a], ports: [{port: 80, name: http}, {port: 53}],
       weights: {a: 1}, source: {git: main}, free: {a: {b: [1]}}, inner: {apiVersion: v1, kind: ConfigMap, metadata: {name: a}, data: {a: b}}}
     status: {replicas: 1, conditions: [{type: Ready, status: "True"}]}

@@ -60,8 +60,8 @@ def fields(value, path: str = "") -> Iterator[str]:
         for key in value.keys() - {"managedFields", "images"}:
             yield from fields(value[key], f"{path}.{key}")
     elif isinstance(value, list) and value:
-        for item in value:
-            yield from fields(item, f"{path}[{item.get('type', '') if isinstance(item, dict) else ''}]")
+        for index, item in enumerate(value):
+            yield from fields(item, f"{path}[{index if isinstance(item, dict) else ''}]")
     else:
         yield f"{path} = {value}"
 

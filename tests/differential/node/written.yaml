@@ -12,6 +12,10 @@ unsorted-lists:
   subresource: ephemeralcontainers
   patch: {spec: {ephemeralContainers: [{name: trace, run: exit 2}, {name: debug, run: exit 2}]}}
 
+rejected-after-binding:
+  is_bound_later: true
+  spec: {nodeSelector: {absent: label}, containers: [{name: app}]}
+
 # The remaining Pods once differed.
 deadline-during-crash-loop-beside-sidecar:
   spec:

@@ -32,6 +32,7 @@ ATTEMPTS = 3
 OBSERVING_KINDS = {"Deployment", "ReplicaSet", "ReplicationController", "StatefulSet", "DaemonSet"}
 UNUSED_UID = "00000000-0000-0000-0000-000000000000"
 ADDRESS_STRIDE = 173  # is coprime to 250, and orders addresses differently by time, as numbers and as text
+KUBELET_CONDITIONS = {"Ready": 1, "PodScheduled": 2}  # a kubelet puts them after those of others, in this order
 TERMINAL_PHASES = {"succeeded": "Succeeded", "failed": "Failed"}
 
 _numbers = itertools.count(1)
@@ -273,13 +274,20 @@ class Side:
             conditions["Ready"] = {"type": "Ready", "status": str(is_ready), "lastTransitionTime": at}
         number = list(self.view.seen).index(("Pod", pod["metadata"]["name"]))
         address = f"10.244.{number // 250}.{number * ADDRESS_STRIDE % 250 + 1}"
-        containers = sorted(pod["spec"]["containers"], key=lambda each: each["name"])
+        containers = {
+            "containerStatuses": sorted(pod["spec"]["containers"], key=lambda each: each["name"]),
+            "initContainerStatuses": [
+                each for each in pod["spec"].get("initContainers", ()) if "restartPolicy" in each
+            ],
+        }
         return {
             "phase": TERMINAL_PHASES.get(state, "Running"),
-            "conditions": list(conditions.values()),
+            "conditions": sorted(conditions.values(), key=lambda each: KUBELET_CONDITIONS.get(each["type"], 0)),
             "podIP": address,
             "podIPs": [{"ip": address}],
-            "containerStatuses": [container | {"name": each["name"], "image": each["image"]} for each in containers],
+        } | {
+            name: [container | {"name": each["name"], "image": each["image"]} for each in listed]
+            for name, listed in containers.items()
         }
 
 

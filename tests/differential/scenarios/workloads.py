@@ -282,8 +282,9 @@ def daemon_sets(rng: Random) -> list[Step]:
 def _job_spec(rng: Random) -> Object:
     is_indexed = rng.random() < 0.5
     restart_policy = rng.choice(["Never", "Never", "Never", "OnFailure"])
+    sidecars = rng.choice([None, [{"name": "agent", "image": "agent", "restartPolicy": "Always"}]])
     spec: Object = {
-        "template": template(grace_s=rng.choice([0, 30]), restartPolicy=restart_policy),
+        "template": template(grace_s=rng.choice([0, 30]), restartPolicy=restart_policy, initContainers=sidecars),
         "parallelism": rng.randint(1, 3),
         "completions": rng.randint(2, 4) if is_indexed or rng.random() < 0.7 else None,
         "completionMode": "Indexed" if is_indexed else None,
@@ -538,6 +539,17 @@ WRITTEN = {
         workload("Job", template(restartPolicy="Never")),
         kubelet("failed", age_s=-HOUR_S),
         delete("Pod", pick()),
+    ],
+    "job-failure-policy-with-sidecar": [
+        node("n"),
+        workload(
+            "Job",
+            template(
+                restartPolicy="Never", initContainers=[{"name": "agent", "image": "v1", "restartPolicy": "Always"}]
+            ),
+            podFailurePolicy={"rules": [{"action": "FailJob", "onExitCodes": {"operator": "In", "values": [1]}}]},
+        ),
+        kubelet("failed"),
     ],
     "deployment-past-its-deadline": [
         node("n"),
