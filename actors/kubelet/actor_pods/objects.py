@@ -78,8 +78,8 @@ def build_status(pod: Pod, actor: ActorRuns, host_ip: str, pod_ip: str, now_s: f
     container = _container_status(actor)
     status = pod.get("status") or {}
     conditions = {condition["type"]: condition for condition in status.get("conditions") or ()}
-    values = dict.fromkeys(("PodReadyToStartContainers", "Initialized", "PodScheduled"), "True")
-    for kind, value in (values | dict.fromkeys(("ContainersReady", "Ready"), str(container["ready"]))).items():
+    for kind in ("PodReadyToStartContainers", "Initialized", "Ready", "ContainersReady", "PodScheduled"):
+        value = str(container["ready"]) if kind in ("Ready", "ContainersReady") else "True"
         if conditions.get(kind, {}).get("status") != value:
             conditions[kind] = {"type": kind, "status": value, "lastTransitionTime": rfc3339(now_s)}
             if value == "False":

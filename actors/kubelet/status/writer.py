@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any
 from kubus.actors.kubelet.pods import pod as pods
 from kubus.actors.kubelet.pods.events import RecordEvent
 from kubus.actors.kubelet.resources import PODS
+from kubus.actors.kubelet.status.pod_status import KUBELET_OWNED_CONDITIONS
 from kubus.actors.kubelet.status.write_slots import WriteSlots
 from kubus.api import features
 from kubus.api.client import ApiClient
@@ -30,8 +31,8 @@ if TYPE_CHECKING:
     from kubus.api_types.core_v1 import Pod, PodCondition, PodStatus
 
 MAX_RETRY_DELAY_S = 10.0
-# Owned by the kubelet, and removed when not true.
-TRANSIENT_CONDITIONS = frozenset({"PodResizePending", "PodResizeInProgress"})
+# The conditions that only the kubelet writes, in the order in which they follow those of other components.
+OWN_CONDITIONS = ("PodResizePending", "PodResizeInProgress", *KUBELET_OWNED_CONDITIONS)
 # Status fields that other components own.
 EXTERNAL_FIELDS = ("nominatedNodeName", "resourceClaimStatuses", "extendedResourceClaimStatus", "resize")
 NULL_TIMES: PodCondition = {"lastProbeTime": None, "lastTransitionTime": None}
@@ -191,7 +192,11 @@ def _share_stored_status(entry: _PendingStatus) -> None:
 
 def _comparable_status(status: PodStatus) -> dict[str, Any]:
     """Return a status without the differences that writing it causes: the order of conditions, and null times."""
-    return {**status, "conditions": {item["type"]: NULL_TIMES | item for item in status.get("conditions") or ()}}
+    return {**status, "conditions": _by_type(status.get("conditions") or [])}
+
+
+def _by_type(conditions: list[PodCondition]) -> dict[str, PodCondition]:
+    return {item["type"]: NULL_TIMES | item for item in conditions}
 
 
 def _newer_pod_version(one: Pod, other: Pod) -> Pod:
@@ -226,7 +231,7 @@ def _status_patch(entry: _PendingStatus) -> dict[str, Any] | None:
         changed["resize"] = progress
     if "conditions" in changed:
         changed["conditions"] = _merge_conditions(stored.get("conditions") or [], entry.wanted["conditions"])
-        if changed["conditions"] == stored.get("conditions"):
+        if _by_type(changed["conditions"]) == _by_type(stored.get("conditions") or []):  # order alone is no change
             del changed["conditions"]
     if not changed:
         return None
@@ -243,8 +248,8 @@ def _resize_progress(status: PodStatus) -> str | None:
 
 
 def _merge_conditions(now: list[PodCondition], own: list[PodCondition]) -> list[PodCondition]:
-    """Merge the kubelet's conditions into the current list, preserving those of other components."""
-    own_by_type = {item["type"]: item for item in own}
-    stored = [item for item in now if item["type"] in own_by_type or item["type"] not in TRANSIENT_CONDITIONS]
-    kept = [own_by_type.pop(item["type"]) if item["type"] in own_by_type else item for item in stored]
-    return kept + list(own_by_type.values())
+    """Return the current conditions of other components, followed by the kubelet's, as in Kubernetes."""
+    merged = {item["type"]: item for item in now if item["type"] not in OWN_CONDITIONS}
+    merged |= {item["type"]: item for item in own}
+    others = [item for kind, item in merged.items() if kind not in OWN_CONDITIONS]
+    return others + [merged[kind] for kind in OWN_CONDITIONS if kind in merged]

@@ -50,6 +50,8 @@ def test_the_status_follows_the_actor_and_is_written_once(start_cluster: StartCl
         assert objects.build_status(pod, state, "10.0.0.2", "10.0.0.1", 20.0) == pod["status"]
         (container,) = status["containerStatuses"]
         seen.append((container["ready"], container["state"].get("waiting", {}).get("reason")))
+    kinds = [condition["type"] for condition in pod["status"]["conditions"]]
+    assert kinds == ["PodReadyToStartContainers", "Initialized", "Ready", "ContainersReady", "PodScheduled"]
     assert seen == [(False, "ContainerCreating"), (True, None), (False, None), (False, "CrashLoopBackOff")]
     assert not objects.is_outdated(pod, objects.build_pod("etcd-a", crashed, NODE, 1.0))
     assert objects.is_outdated(pod, objects.build_pod("etcd-a", crashed, NODE, 2.0))

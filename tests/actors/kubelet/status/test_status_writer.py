@@ -5,6 +5,7 @@ import copy
 from typing import Any
 from unittest.mock import Mock
 
+import pytest
 import structlog
 
 from kubus.actors.kubelet.status.write_slots import WriteSlots
@@ -169,3 +170,28 @@ def test_proposed_resize_follows_the_conditions_until_it_is_done() -> None:
 
     asyncio.run(scenario())
     assert [patch["status"]["resize"] for patch in api.patches] == ["Deferred", "InProgress", None]
+
+
+@pytest.mark.parametrize(
+    ("stored", "own", "expected"),
+    [
+        ("PodScheduled", "Initialized Ready PodScheduled", "Initialized Ready PodScheduled"),
+        ("Ready gate", "Ready PodResizePending", "gate PodResizePending Ready"),
+        ("PodResizePending Ready gate", "Ready DisruptionTarget", "gate DisruptionTarget Ready"),
+        ("PodScheduled gate", "", "gate"),  # the Pod was rejected at admission
+        ("PodScheduled Ready gate", "Ready PodScheduled", "PodScheduled Ready gate"),  # nothing is written
+    ],
+)
+def test_conditions_of_the_kubelet_follow_those_of_others(stored: str, own: str, expected: str) -> None:
+    def status(kinds: str) -> dict[str, Any]:
+        return {"conditions": [{"type": kind, "status": "True"} for kind in kinds.split()]}
+
+    api = OnePod(status(stored))
+
+    async def scenario() -> None:
+        writer = StatusWriter(api, WriteSlots(1), structlog.get_logger(), Mock())  # type: ignore[arg-type]
+        writer.submit(api.pod, status(own))
+        await writer.wait_until_written(api.pod["metadata"]["uid"])
+
+    asyncio.run(scenario())
+    assert api.pod["status"] == status(expected)
