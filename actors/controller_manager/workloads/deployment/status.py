@@ -63,7 +63,10 @@ def set_condition(status: DeploymentStatus, type_: str, value: str, reason: str,
 
 
 def renew_condition(status: DeploymentStatus, type_: str, value: str, reason: str, message: str, now: float) -> None:
-    """Set a condition and always refresh its lastUpdateTime."""
+    """Set a condition, always refresh its lastUpdateTime, and move it to the end of the list as Kubernetes does.
+
+    The first Progressing condition goes to the front, because Kubernetes writes it before it computes the others.
+    """
     stamp = rfc3339(now)
     entry: DeploymentCondition = {
         "type": type_,
@@ -73,14 +76,11 @@ def renew_condition(status: DeploymentStatus, type_: str, value: str, reason: st
         "reason": reason,
         "message": message,
     }
-    conditions = status.setdefault("conditions", [])
-    for index, current in enumerate(conditions):
-        if current.get("type") == type_:
-            if current.get("status") == value:
-                entry["lastTransitionTime"] = current.get("lastTransitionTime", stamp)
-            conditions[index] = entry
-            return
-    conditions.append(entry)
+    current = get_condition(status.get("conditions"), type_)
+    if current is not None and current.get("status") == value:
+        entry["lastTransitionTime"] = current.get("lastTransitionTime", stamp)
+    others = [each for each in status.get("conditions") or () if each is not current]
+    status["conditions"] = [entry, *others] if current is None and type_ == "Progressing" else [*others, entry]
 
 
 def copy_replica_failure(status: DeploymentStatus, rollout: Rollout, now: float) -> None:

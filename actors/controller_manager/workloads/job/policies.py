@@ -7,7 +7,6 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from kubus.actors.controller_manager.workloads.job.indexes import IndexSet
 from kubus.api.meta import condition_of, key_of
-from kubus.api.objects.pods import container_statuses
 
 if TYPE_CHECKING:
     from kubus.api_types.batch_v1 import Job, PodFailurePolicyRule
@@ -42,7 +41,9 @@ def _match_exit_codes(rule: PodFailurePolicyRule, pod: Pod) -> str:
     wanted = rule.get("onExitCodes")
     if not wanted:
         return ""
-    for container in container_statuses(pod):
+    status = pod.get("status") or {}
+    # The message names the first match, for which Kubernetes prefers the regular containers.
+    for container in (*(status.get("containerStatuses") or ()), *(status.get("initContainerStatuses") or ())):
         terminated = (container.get("state") or {}).get("terminated")
         if wanted.get("containerName") not in (None, container["name"]) or not terminated or not terminated["exitCode"]:
             continue

@@ -355,3 +355,14 @@ def test_stopped_old_pods_count_as_progress_when_the_new_replica_set_is_created(
     found = deployment(replicas=1, image="web:2", recreate=True, status={"replicas": 1})
     status = status_of(decide(found, rs_of(found, "web-old", 0, status={"observedGeneration": 1})))
     assert condition_of({"status": status}, "Progressing")["reason"] == "ReplicaSetUpdated"
+
+
+def test_the_condition_that_changed_last_comes_last():
+    found = deployment()
+    found["status"] = status_of(decide(found))
+    orders = [[each["type"] for each in found["status"]["conditions"]]]
+    for available in (3, 0):
+        counts = {"replicas": 3, "readyReplicas": available, "availableReplicas": available, "observedGeneration": 1}
+        found["status"] = status_of(decide(found, rs_of(found, "web-new", 3, status=counts)))
+        orders.append([each["type"] for each in found["status"]["conditions"]])
+    assert orders == [["Progressing", "Available"], ["Available", "Progressing"], ["Progressing", "Available"]]

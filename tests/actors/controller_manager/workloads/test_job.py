@@ -5,6 +5,7 @@ import pytest
 from kubus.actors.controller_manager.workloads.job.controller import JobController, JobOrphanController
 from kubus.actors.controller_manager.workloads.job.indexes import IndexSet
 from kubus.actors.controller_manager.workloads.job.job_pod import TRACKING_FINALIZER, completion_index, new_pod
+from kubus.actors.controller_manager.workloads.job.policies import match_failure_policy
 from kubus.actors.controller_manager.workloads.job.reconcile import reconcile
 from kubus.api.meta import condition_of, rfc3339
 from kubus.api.objects.pods import is_active, is_terminal, phase
@@ -176,6 +177,14 @@ def test_failure_policy_ignores_or_fails_by_exit_code():
     ended.run()
     assert ended.why("Failed") == "PodFailurePolicy"
     assert "failed with exit code 42 matching FailJob rule at index 0" in condition_of(ended.job, "Failed")["message"]
+
+
+def test_failure_policy_names_a_regular_container_before_a_sidecar():
+    killed = {"state": {"terminated": {"exitCode": 137}}}
+    status = {"initContainerStatuses": [{"name": "agent", **killed}], "containerStatuses": [{"name": "main", **killed}]}
+    failed = {"metadata": {"namespace": "default", "name": "work-a"}, "status": status}
+    match = match_failure_policy(job(1, 1, podFailurePolicy=rules("FailJob", 137)), failed)
+    assert match.message.startswith("Container main for pod default/work-a ")
 
 
 @pytest.mark.parametrize("seed", tiered(SEEDS))
