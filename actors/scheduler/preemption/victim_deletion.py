@@ -79,7 +79,9 @@ class VictimDeleter:
         if status is None:
             return
         metadata, target = pod["metadata"], get_condition(status["conditions"], DISRUPTION_TARGET)
-        patch = {"metadata": {"uid": metadata["uid"]}, "status": {"conditions": [target]}}
+        # Kubernetes appends the condition. The cache lacks the others, but the kubelet puts PodScheduled last.
+        order = {"$setElementOrder/conditions": [{"type": "PodScheduled"}, {"type": DISRUPTION_TARGET}]}
+        patch = {"metadata": {"uid": metadata["uid"]}, "status": {"conditions": [target], **order}}
         await self._api.patch(
             "pods", metadata["name"], patch, metadata["namespace"], subresource="status", kind="strategic"
         )

@@ -64,6 +64,12 @@ def test_preemptor_waits_for_victims_on_nominated_node(cluster: InProcessCluster
         whole.create(CLASSES, {**kind, "metadata": {"name": name}, "value": value})
     space.create("pods", a_pod("low", "1"))
     assert bound_to(space, "low")
+    space.patch(
+        "pods",
+        "low",
+        {"status": {"conditions": [{"type": kind, "status": "True"} for kind in ("Ready", "PodScheduled")]}},
+        "status",
+    )
     space.create("pods", a_pod("high", "1", priorityClassName="high"))
 
     def nominated_node(name: str) -> str:
@@ -72,6 +78,7 @@ def test_preemptor_waits_for_victims_on_nominated_node(cluster: InProcessCluster
     space.settle()
     assert nominated_node("high") == "n1"
     low = space.get("pods", "low")
+    assert [each["type"] for each in low["status"]["conditions"]] == ["Ready", "PodScheduled", "DisruptionTarget"]
     target = get_condition(low["status"]["conditions"], "DisruptionTarget")
     assert (target["reason"], low["metadata"]["deletionGracePeriodSeconds"]) == ("PreemptionByScheduler", 30)
     assert events(space, "Preempted") == [f"Preempted by pod {space.get('pods', 'high')['metadata']['uid']} on node n1"]
