@@ -101,6 +101,19 @@ def from_match(labels: Mapping[str, str] | None, expressions: Any) -> Selector:
     return Selector(tuple(found))
 
 
+def format_selector(selector: Mapping[str, Any] | None) -> str:
+    """Format a LabelSelector or a label map as in `!a,b=c,d in (e,f)`. Terms are sorted by key, as in Kubernetes."""
+    selector = selector or {}
+    if "matchLabels" not in selector and "matchExpressions" not in selector:
+        selector = {"matchLabels": selector}
+    terms = [(key, f"{key}={value}") for key, value in (selector.get("matchLabels") or {}).items()]
+    for expression in selector.get("matchExpressions") or ():
+        key, values = expression["key"], ",".join(sorted(expression.get("values") or ()))
+        forms = {"In": f"{key} in ({values})", "NotIn": f"{key} notin ({values})", "Exists": key}
+        terms.append((key, forms.get(expression["operator"], f"!{key}")))
+    return ",".join(text for _, text in sorted(terms, key=lambda term: term[0]))
+
+
 def parse_label_selector(text: str) -> Selector:
     """Parse a `labelSelector` query parameter. Raises SelectorError if it is invalid."""
     if not text.strip():

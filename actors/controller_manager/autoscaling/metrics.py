@@ -19,12 +19,12 @@ from kubus.api.durations import parse_duration_s
 from kubus.api.errors import ApiError
 from kubus.api.quantity import BadQuantity
 from kubus.api.quantity import cpu_millis as milli
+from kubus.api.selectors import format_selector
 from kubus.bus import BusError
 from kubus.thread_safety import prepared
 
 if TYPE_CHECKING:
     from kubus.api_types.autoscaling_v2 import MetricIdentifier, MetricSpec, ObjectMetricSource
-    from kubus.api_types.meta_v1 import LabelSelector
 
 RESOURCE_METRICS_GROUP = "metrics.k8s.io"
 CUSTOM, EXTERNAL = "custom.metrics.k8s.io", "external.metrics.k8s.io"
@@ -139,7 +139,7 @@ class MetricsReader:
     async def _read_pods_metric(self, metric: MetricIdentifier, namespace: str, selector: str) -> Samples:
         base = await self._custom_metrics_api_path()
         path = f"{base}/namespaces/{quote(namespace, safe='')}/pods/*/{quote(metric['name'], safe='')}"
-        query = {"labelSelector": selector, "metricLabelSelector": selector_string(metric.get("selector"))}
+        query = {"labelSelector": selector, "metricLabelSelector": format_selector(metric.get("selector"))}
         found = await self._query_metrics_api(path, "custom", _MetricValueList, **query)
         if not found.items:
             raise MetricsUnavailableError("no metrics returned from custom metrics API")
@@ -162,7 +162,7 @@ class MetricsReader:
             except (ScaleUnavailableError, ApiError, BusError) as error:
                 raise MetricsUnavailableError(f"unable to fetch metrics from custom metrics API: {error}") from error
             path = f"{place}/{found.name}/{described}/{name}"
-        query = {"metricLabelSelector": selector_string(source["metric"].get("selector"))}
+        query = {"metricLabelSelector": format_selector(source["metric"].get("selector"))}
         path = f"{await self._custom_metrics_api_path()}/{path}"
         values = (await self._query_metrics_api(path, "custom", _MetricValueList, **query)).items
         if not values:
@@ -171,7 +171,7 @@ class MetricsReader:
 
     async def _read_external_metric(self, metric: MetricIdentifier, namespace: str) -> int:
         place = f"namespaces/{quote(namespace, safe='')}/{quote(metric['name'], safe='')}"
-        query = {"labelSelector": selector_string(metric.get("selector"))}
+        query = {"labelSelector": format_selector(metric.get("selector"))}
         found = await self._query_metrics_api(
             f"/apis/{EXTERNAL}/v1beta1/{place}", "external", _MetricValueList, **query
         )
@@ -203,16 +203,6 @@ def _object_metric_error(source: ObjectMetricSource, namespace: str, cause: Metr
     if features.enabled("ObjectMetricErrorOrder"):
         return f"unable to get metric {metric} on {kind} {namespace}/{name}: {cause}"
     return f"unable to get metric {metric}: {kind} on {namespace} {name}/{cause}"
-
-
-def selector_string(selector: LabelSelector | None) -> str:
-    """Format a LabelSelector as the value of a query parameter."""
-    requirements = [f"{key}={value}" for key, value in sorted(((selector or {}).get("matchLabels") or {}).items())]
-    for one in (selector or {}).get("matchExpressions") or ():
-        key, values = one["key"], ",".join(sorted(one.get("values") or ()))
-        forms = {"In": f"{key} in ({values})", "NotIn": f"{key} notin ({values})", "Exists": key}
-        requirements.append(forms.get(one["operator"], f"!{key}"))
-    return ",".join(requirements)
 
 
 def _window_or_default(seconds: float | None) -> float:

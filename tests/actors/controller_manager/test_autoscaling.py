@@ -17,7 +17,6 @@ from kubus.actors.controller_manager.autoscaling.metrics import (
     MetricsReader,
     MetricsUnavailableError,
     PodMetricSample,
-    selector_string,
 )
 from kubus.actors.controller_manager.autoscaling.reconcile import (
     MetricResult,
@@ -346,7 +345,6 @@ def test_custom_and_external_metrics_are_parsed():
     assert (
         read(Served(**{"external.metrics.k8s.io/v1beta1/namespaces/default/m": values}), metric("External", {})) == 5500
     )
-    assert selector_string({"matchExpressions": [{"key": "k", "operator": "DoesNotExist"}]}) == "!k"
 
 
 @pytest.mark.parametrize(

@@ -11,9 +11,9 @@ from kubus.actors.apiserver.resources.columns.cells import (
     string_column,
 )
 from kubus.actors.apiserver.resources.columns.durations import human_duration
-from kubus.actors.apiserver.resources.kinds.scale import format_selector
 from kubus.actors.apiserver.resources.resource import Column
 from kubus.api.meta import true_conditions
+from kubus.api.selectors import format_selector
 
 
 def _count_column(name: str, path: str) -> Column:

@@ -7,9 +7,9 @@ from collections.abc import Callable, Iterable
 from typing import Any
 
 from kubus.actors.apiserver.resources.columns.durations import UNKNOWN, Elapsed
-from kubus.actors.apiserver.resources.kinds.scale import format_selector
 from kubus.actors.apiserver.resources.resource import Column
 from kubus.api.objects.default_classes import is_default_class
+from kubus.api.selectors import format_selector
 
 NONE, UNSET = "<none>", "<unset>"
 WIDE_PRIORITY = 1  # priority of columns that only `-o wide` shows

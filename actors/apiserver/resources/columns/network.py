@@ -13,9 +13,9 @@ from kubus.actors.apiserver.resources.columns.cells import (
     read_path,
     string_column,
 )
-from kubus.actors.apiserver.resources.kinds.scale import format_selector
 from kubus.actors.apiserver.resources.resource import Column
 from kubus.api.addresses import Address
+from kubus.api.selectors import format_selector
 
 MAX_ITEMS_PER_CELL = 3  # addresses or ports per cell; the rest appear as "+ N more..."
 

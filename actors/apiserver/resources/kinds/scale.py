@@ -5,8 +5,7 @@ from kubus.actors.apiserver.resources.validation import field
 from kubus.api import errors
 from kubus.api.errors import Cause
 from kubus.api.meta import Object
-
-_SELECTOR_OPERATOR_FORMATS = {"In": "in", "NotIn": "notin"}
+from kubus.api.selectors import format_selector
 
 UNSET_REPLICAS = -(2**31)  # what a patch of the Scale sees in Kubernetes if a custom object has no replica count
 
@@ -39,21 +38,3 @@ def apply_scale(resource: Resource, obj: Object, scale: Object) -> Object:
         if metadata.get(name):
             changed["metadata"][name] = metadata[name]
     return changed
-
-
-def format_selector(selector: Object | None) -> str:
-    """Format a LabelSelector or a plain label map as a string such as `app=web,tier in (a,b)`."""
-    if not selector:
-        return ""
-    if "matchLabels" not in selector and "matchExpressions" not in selector:
-        return ",".join(f"{key}={value}" for key, value in sorted(selector.items()))
-    terms = [f"{key}={value}" for key, value in sorted((selector.get("matchLabels") or {}).items())]
-    for expression in selector.get("matchExpressions") or ():
-        key, operator = expression["key"], expression["operator"]
-        if operator in _SELECTOR_OPERATOR_FORMATS:
-            terms.append(
-                f"{key} {_SELECTOR_OPERATOR_FORMATS[operator]} ({','.join(sorted(expression.get('values') or ()))})"
-            )
-        else:
-            terms.append(key if operator == "Exists" else f"!{key}")
-    return ",".join(terms)

@@ -2,10 +2,11 @@
 
 import pytest
 
-from kubus.actors.apiserver.resources.kinds.scale import apply_scale, format_selector, to_scale
+from kubus.actors.apiserver.resources.kinds.scale import apply_scale, to_scale
 from kubus.actors.apiserver.resources.prepare import prepare_for_update
 from kubus.actors.apiserver.resources.validation.validation import validate_status
 from kubus.api.errors import ApiError
+from kubus.api.selectors import format_selector
 from tests.actors.apiserver.resources.objects import NOW, UID, causes, created, loaded, refusal, resource, updated
 
 
@@ -231,5 +232,5 @@ class TestScale:
             {"key": "c", "operator": "DoesNotExist"},
         ]
         selector = {"matchLabels": {"l": "m"}, "matchExpressions": expressions}
-        assert format_selector(selector) == "l=m,a in (x,y),b,!c"
+        assert format_selector(selector) == "a in (x,y),b,!c,l=m"
         assert format_selector({"plain": "map"}) == "plain=map"
