@@ -41,15 +41,17 @@ def parse_arguments() -> argparse.Namespace:
     if options.jobs < 1 or (options.sample is not None and options.sample < 1):
         parser.error("--jobs and --sample must be positive")
     subjects = [SUBJECTS[name] for name in options.sources if name in SUBJECTS]
-    if not options.tests and len(subjects) < len(options.sources):
-        parser.error("name the --tests of a source that is not a subject")
+    files = [name for name in options.sources if name not in SUBJECTS]
+    for source in files:
+        path = Path(match["path"]) if (match := SOURCE.fullmatch(source)) else None
+        if not path or path.is_absolute() or not (path.is_dir() or (path.suffix == ".py" and path.exists())):
+            parser.error(
+                f"{source!r} is no subject ({', '.join(SUBJECTS)}), and no module or directory of this checkout"
+            )
+    if files and not options.tests:
+        parser.error(f"name the --tests of {files[0]}")
     options.tests = options.tests or sorted({path for subject in subjects for path in subject.tests.split()})
-    options.sources = [
-        each for name in options.sources for each in (SUBJECTS[name].sources.split() if name in SUBJECTS else [name])
-    ]
-    for source in options.sources:
-        if not (match := SOURCE.fullmatch(source)) or not Path(match["path"]).exists() or Path(source).is_absolute():
-            parser.error(f"{source!r} is neither a subject nor a path below the working directory")
+    options.sources = [*files, *(each for subject in subjects for each in subject.sources.split())]
     return options
 
 
@@ -87,6 +89,8 @@ def main() -> int:
         status = pytest.main([*PYTEST_OPTIONS, "--tier", options.tier, *options.tests], plugins=[runner])
     if status == pytest.ExitCode.OK:
         print(f"The tests noticed {sum(bool(each.noticed_by) for each in outcomes)} of {len(outcomes)} mutants.")
+        if options.max_test_seconds < math.inf:
+            print(f"Tests that need more than {options.max_test_seconds:g} s of CPU time were left out.")
     return status
 
 

@@ -81,6 +81,14 @@ def test_a_test_that_always_fails_notices_nothing(tmp_path):
 
 
 @pytest.mark.processes
+@pytest.mark.parametrize("source", ["rafft", "", "conftest.txt"])
+def test_a_source_that_is_no_module_is_refused(tmp_path, source):
+    (tmp_path / "conftest.txt").touch()
+    done = mutate(tmp_path, source)
+    assert done.returncode == 2 and "is no subject (raft, " in done.stderr
+
+
+@pytest.mark.processes
 def test_the_documented_commands_try_mutants():
     for line in examples("CONTRIBUTING.md", "Mutation testing")[0].splitlines():
         command = [sys.executable, *shlex.split(line, comments=True)[1:], "--sample", "3"]

@@ -11,6 +11,8 @@ def main() -> None:
     parser.add_argument("report", type=Path)
     parser.add_argument("--rows", type=int, default=40)
     options = parser.parse_args()
+    if not options.report.is_file():
+        parser.error(f"{options.report} does not exist; set KUBUS_TEST_REPORT to it, and run the tests")
     tests = [entry for entry in map(json.loads, options.report.read_text().splitlines()) if "test" in entry]
     print(f"{len(tests)} tests took {sum(test['seconds'] for test in tests):.0f} s, including their fixtures.")
     for title, separator in (("FILE", "::"), ("FUNCTION", "[")):
