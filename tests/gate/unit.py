@@ -12,6 +12,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 LIMIT_MINUTES, EMULATED_LIMIT_MINUTES = 15, 45  # the most that an interrupted run can lose
+MAY_BE_LONG = re.compile(r"mark\.long|\btiered\(")
 
 
 @dataclass(frozen=True)
@@ -87,7 +88,7 @@ def implicit_units(root: Path, declared: Sequence[Unit]) -> list[Unit]:
         Unit(re.sub("[/_]", "-", name.replace("long_", "").removesuffix(".py")), 3, name, has_current_programs=True)
         for name in undeclared(tests.rglob("long_*.py"))
     ]
-    marked = [file for file in tests.rglob("test_*.py") if "mark.long" in file.read_text()]
+    marked = [file for file in tests.rglob("test_*.py") if MAY_BE_LONG.search(file.read_text())]
     if rest := undeclared(marked):
         units.append(Unit("other", 6, " ".join(rest), has_current_programs=True, workers=4))
     return units
