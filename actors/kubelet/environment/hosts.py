@@ -69,4 +69,16 @@ def _apply_dns_config(base: Dns, extra: PodDNSConfig) -> Dns:
         options[option["name"]] = option["name"] if value in (None, "") else f"{option['name']}:{value}"
     servers = dict.fromkeys((*base.servers, *(extra.get("nameservers") or ())))
     searches = dict.fromkeys((*base.searches, *(extra.get("searches") or ())))
-    return Dns(tuple(servers)[:MAX_NAMESERVERS], tuple(searches)[:MAX_SEARCH_DOMAINS], tuple(options.values()))
+    return Dns(tuple(servers), tuple(searches), tuple(options.values()))
+
+
+def within_resolver_limits(wanted: Dns) -> tuple[Dns, list[str]]:
+    """Return the part of a DNS configuration that applies, and Kubernetes' warning for each list that was cut."""
+    applied = Dns(wanted.servers[:MAX_NAMESERVERS], wanted.searches[:MAX_SEARCH_DOMAINS], wanted.options)
+    template = "{} limits were exceeded, some {} have been omitted, the applied {} line is: {}"
+    warnings = []
+    if applied.servers != wanted.servers:
+        warnings.append(template.format("Nameserver", "nameservers", "nameserver", " ".join(applied.servers)))
+    if applied.searches != wanted.searches:
+        warnings.append(template.format("Search Line", "search paths", "search", " ".join(applied.searches)))
+    return applied, warnings

@@ -14,7 +14,7 @@ from kubus.actors.kubelet.devices.node_devices import NodeDevices
 from kubus.actors.kubelet.environment import environment
 from kubus.actors.kubelet.environment.environment import PodEnvironment
 from kubus.actors.kubelet.environment.files import UNKNOWN_POD, Environment, PodFileManager
-from kubus.actors.kubelet.environment.hosts import hosts_file, pod_dns_config, uses_cluster_dns
+from kubus.actors.kubelet.environment.hosts import hosts_file, pod_dns_config, uses_cluster_dns, within_resolver_limits
 from kubus.actors.kubelet.environment.name_servers import NameServers
 from kubus.actors.kubelet.environment.objects import ALL_TRUST_BUNDLES, ObjectCache
 from kubus.actors.kubelet.environment.pod_certificates import PodCertificates
@@ -238,7 +238,11 @@ class PodFiles(PodFileManager):
             self._record_event(pod, "Warning", "MissingClusterDNS", message)
         servers = self._name_servers
         node = servers.node_dns_config() if pods.is_host_network(pod) else servers.node_dns_for_pod_network(service)
-        return pod_dns_config(pod, cluster, self._domain, node)
+        applied, warnings = within_resolver_limits(pod_dns_config(pod, cluster, self._domain, node))
+        if self._record_event is not None:
+            for message in warnings:
+                self._record_event(pod, "Warning", "DNSConfigForming", message)
+        return applied
 
     def image_pull_credentials(self, pod: Pod, reference: str) -> Sequence[ImageAuth]:
         return credentials_for_image(reference, (secret for _, secret in self._pull_secrets(pod) if secret is not None))

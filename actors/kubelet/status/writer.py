@@ -230,8 +230,8 @@ def _status_patch(entry: _PendingStatus) -> dict[str, Any] | None:
     if has_resize_field and (progress := _resize_progress(entry.wanted)) != stored["resize"]:
         changed["resize"] = progress
     if "conditions" in changed:
-        changed["conditions"] = _merge_conditions(stored.get("conditions") or [], entry.wanted["conditions"])
-        if _by_type(changed["conditions"]) == _by_type(stored.get("conditions") or []):  # order alone is no change
+        changed["conditions"] = merged = _merge_conditions(stored.get("conditions") or [], entry.wanted["conditions"])
+        if _by_type(merged) == _by_type(stored.get("conditions") or []):  # order alone is no change
             del changed["conditions"]
     if not changed:
         return None

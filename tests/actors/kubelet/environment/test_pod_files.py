@@ -6,6 +6,7 @@ from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 
+import pytest
 import structlog
 
 from kubus.actors.kubelet.environment.name_servers import NameServers
@@ -76,4 +77,19 @@ def test_a_pod_that_loses_the_cluster_dns_gets_an_event(tmp_path: Path) -> None:
             files.dns(pod(**spec))
         assert reasons == ["MissingClusterDNS"]
 
+    asyncio.run(main())
+
+
+@pytest.mark.parametrize(("server_count", "search_count"), [(3, 32), (4, 32), (3, 33)])
+def test_dns_settings_beyond_the_limits_are_dropped_with_an_event(tmp_path: Path, server_count, search_count) -> None:
+    async def main() -> None:
+        files, events = files_of(tmp_path), []
+        files._record_event = lambda pod, kind, reason, message: events.append((reason, message.rpartition(": ")[2]))
+        applied = files.dns(pod(dnsPolicy="None", dnsConfig={"nameservers": servers, "searches": searches}))
+        assert (list(applied.servers), list(applied.searches)) == (servers[:3], searches[:32])
+        cut = [servers[:3]] * (server_count > 3) + [searches[:32]] * (search_count > 32)
+        assert events == [("DNSConfigForming", " ".join(line)) for line in cut]
+
+    servers = [f"192.0.2.{number}" for number in range(server_count)]
+    searches = [f"d{number}.test" for number in range(search_count)]
     asyncio.run(main())
