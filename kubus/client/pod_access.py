@@ -13,6 +13,7 @@ from kubus.actors.kubelet import messages as kubelet
 from kubus.api.client import ApiClient, path_of
 from kubus.api.meta import Object, is_terminating, key_of
 from kubus.api.objects.pods import is_ready, phase
+from kubus.api.selectors import format_selector
 from kubus.bus import BusError, Client, Duplex
 from kubus.client.resource_names import find_resource
 from kubus.cluster.client.connection import create_blocking_client
@@ -21,7 +22,6 @@ from kubus.runtime.objects import ObjectT, ResourceName
 
 if TYPE_CHECKING:
     from kubus.api_types.core_v1 import Pod
-    from kubus.api_types.meta_v1 import LabelSelector
 
 CHUNK_BYTES = 64 * 1024
 OPEN_TIMEOUT_S = 30.0  # for the kubelet's first response, on a busy machine
@@ -63,20 +63,11 @@ async def find_pod(
     if resource == "pods":
         return cast("Pod", found), found
     declared: Any = found["spec"].get("selector") or {}
-    selector = _format_selector({"matchLabels": declared} if resource == "services" else declared)
+    selector = format_selector({"matchLabels": declared} if resource == "services" else declared)
     pods = (await api.list("pods", namespace, label_selector=selector))["items"] if selector else []
     if not pods:
         raise LookupError(f"{found['kind']} {key_of(found)} has no Pods")
     return max(pods, key=lambda pod: (not is_terminating(pod), is_ready(pod) or phase(pod) == "Succeeded")), found
-
-
-def _format_selector(selector: "LabelSelector") -> str:
-    terms = [f"{key}={value}" for key, value in (selector.get("matchLabels") or {}).items()]
-    for each in selector.get("matchExpressions") or ():
-        key, operator = each["key"], each["operator"]
-        existence = {"Exists": key, "DoesNotExist": f"!{key}"}
-        terms.append(existence.get(operator) or f"{key} {operator.lower()} ({','.join(each['values'])})")
-    return ",".join(terms)
 
 
 def default_container(pod: "Pod | Object") -> str:
