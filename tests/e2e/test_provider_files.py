@@ -1,9 +1,11 @@
 """`docker cp`, `docker exec` and Pods see the same files of a node in a Docker container."""
 
+import re
 import shlex
 
 import pytest
 
+from kubus.cluster.provider import mount_slots
 from tests import releases
 from tests.e2e import provider_fixtures
 from tests.e2e.provider_steps import (
@@ -99,6 +101,15 @@ def test_the_container_follows_the_files_of_its_node(laptop: Laptop):
     laptop.type(f"docker kill {NODE}")
     laptop.type(f"docker start {NODE}", status=1)
     laptop.type(f"kubus up --detach; docker exec {NODE} test ! -e /opt/app")
+
+
+@pytest.mark.long
+def test_a_path_without_a_mount_fails_a_copy_and_is_reached_as_advised(laptop: Laptop):
+    script = f"for number in $(seq 100 {100 + mount_slots.COUNT}); do mkdir /opt/app-$number; done"
+    output = laptop.type(f"{UP}; kubus shell --node w1 sh -ec {shlex.quote(script)}; kubus down; kubus up --detach")
+    path, advice = re.search(r"do not reach \d+ paths of the node, such as (\S+); use `(.+?)`", output).groups()
+    laptop.type(f"docker cp {NODE}:{path} copy", status=1)
+    laptop.type(f"{advice} w1 test -d {path}")
 
 
 @pytest.mark.long

@@ -74,6 +74,9 @@ FOLLOWED = {
         "cli/provider/snapshot.py:restore",
         "cluster/provider/restoration.py:check_is_unused",
     ],
+    "e2e/test_provider_files.py::test_a_path_without_a_mount_fails_a_copy_and_is_reached_as_advised": [
+        "cluster/provider/shared_files.py:start"
+    ],
     "e2e/long_provider.py::test_a_cluster_survives_the_loss_of_its_image": [
         "cluster/provider/lifecycle.py:LOST_IMAGE_ADVICE"
     ],
