@@ -50,5 +50,6 @@ NOT_TESTED = {
         "restoring",
         "restoring.done",
     ),
+    "exists only in a Docker container, which test_provider_files.py damages": ("container-mounts",),
     "belongs to the file system": ("actors/lost+found", "lost+found"),
 }
