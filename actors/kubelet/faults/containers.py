@@ -23,7 +23,7 @@ from kubus.actors.kubelet.messages import (
 )
 from kubus.actors.kubelet.pods import pod as pods
 from kubus.actors.kubelet.pods.kuberuntime.observed import is_running
-from kubus.actors.kubelet.runtime.runtime import Container
+from kubus.actors.kubelet.runtime.runtime import Container, ContainerRuntimeError
 from kubus.bus import RemoteError
 from kubus.node.machine import CGROUP_ROOT, read_text_or_empty, uses_cgroups
 from kubus.runtime.system.deletion import cgroup_pids
@@ -61,7 +61,12 @@ async def stop(target: Target) -> AsyncIterator[Observer]:
 
 async def _kill_all(target: Target, containers: Sequence[Container]) -> None:
     for container in containers:
-        await target.node.driver.stop_container(container.id, KILL_WAIT_S, "SIGKILL")
+        try:
+            await target.node.driver.stop_container(container.id, KILL_WAIT_S, "SIGKILL")
+        except ContainerRuntimeError:
+            # containerd fails to kill a container that is just exiting. The caller would inject the fault again.
+            if not await _exits_soon(target, container):
+                raise
         await target.node.pleg.refresh_container(container.id)
 
 
@@ -96,11 +101,16 @@ async def _in_each_instance(
 
 async def _require_exit(target: Target, container: Container, problem: str) -> None:
     """Raise RemoteError unless the container's exit explains the end of an effect."""
+    if not await _exits_soon(target, container):
+        raise RemoteError(problem, kind=FAILED)
+
+
+async def _exits_soon(target: Target, container: Container) -> bool:
     for _ in range(EXIT_POLLS):
         if not is_running(await target.node.pleg.refresh_container(container.id)):
-            return
+            return True
         await asyncio.sleep(EXIT_POLL_S)
-    raise RemoteError(problem, kind=FAILED)
+    return False
 
 
 def pause(target: Target, effect: PauseContainers) -> AbstractAsyncContextManager[Observer]:

@@ -1,7 +1,10 @@
 """The decisions behind the faults of Pods. tests/chaos/test_pod_faults.py checks them against the kernel."""
 
+import asyncio
+import contextlib
 import ipaddress
 import random
+from types import SimpleNamespace
 
 import dns.message
 import dns.rcode
@@ -9,12 +12,15 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from kubus.actors.kubelet.faults import containers
 from kubus.actors.kubelet.faults.dns_relay import faulty_response
 from kubus.actors.kubelet.faults.packets import render_table
 from kubus.actors.kubelet.faults.queue_worker import DESTINATION, MAX_QUEUED_FRAMES, Queue
 from kubus.actors.kubelet.faults.queues import queue_arguments
 from kubus.actors.kubelet.messages import DropPackets, EmulateNetwork, FailDns, HoldFaultRequest
+from kubus.actors.kubelet.runtime.runtime import ContainerRuntimeError
 from kubus.bus import RemoteError
+from tests.actors.kubelet.sample_pods import container, instance, pod, runtime
 
 
 @pytest.mark.parametrize(
@@ -85,3 +91,30 @@ def test_the_queue_in_user_space_schedules_frames_of_100_bytes(settings, count, 
         found.append(wait_s)
         assert queue.pop() == frame
     assert found == due_s
+
+
+@pytest.mark.parametrize("state", ["exited", "running"])
+def test_a_failed_kill_ends_a_fault_only_if_the_container_keeps_running(monkeypatch, state):
+    """containerd can refuse to stop a container that a power loss has just killed."""
+
+    async def refuse(*_):
+        raise ContainerRuntimeError("ttrpc: closed")
+
+    async def refresh_container(_):
+        target.runtime = runtime(status := instance(web, state))
+        return status
+
+    async def main() -> str:
+        async with containers.stop(target) as observe:
+            return await observe(None)
+
+    monkeypatch.setattr(containers, "EXIT_POLL_S", 0)
+    web = container("web")
+    node = SimpleNamespace(
+        driver=SimpleNamespace(stop_container=refuse),
+        pleg=SimpleNamespace(refresh_container=refresh_container),
+        starter=SimpleNamespace(hold_back=contextlib.nullcontext),
+    )
+    target = SimpleNamespace(pod=pod(web), runtime=runtime(instance(web)), node=node)
+    with pytest.raises(ContainerRuntimeError) if state == "running" else contextlib.nullcontext():
+        assert asyncio.run(main()) == "no container is running"
