@@ -106,7 +106,8 @@ def test_the_container_follows_the_files_of_its_node(laptop: Laptop):
 @pytest.mark.long
 def test_a_path_without_a_mount_fails_a_copy_and_is_reached_as_advised(laptop: Laptop):
     script = f"for number in $(seq 100 {100 + mount_slots.COUNT}); do mkdir /opt/app-$number; done"
-    output = laptop.type(f"{UP}; kubus shell --node w1 sh -ec {shlex.quote(script)}; kubus down; kubus up --detach")
+    laptop.type(f"{UP}; kubus shell --node w1 sh -ec {shlex.quote(script)}")
+    output = laptop.type(f"docker rm --force {NODE}; kubus up --detach")
     path, advice = re.search(r"do not reach \d+ paths of the node, such as (\S+); use `(.+?)`", output).groups()
     laptop.type(f"docker cp {NODE}:{path} copy", status=1)
     laptop.type(f"{advice} w1 test -d {path}")
