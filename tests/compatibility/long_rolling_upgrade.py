@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from kubus.runtime.release import VERSION
+from kubus.runtime.release import VERSION, is_older
 from tests import releases
 from tests.chaos.api_history import Clients, Door
 from tests.compatibility.upgrade import upgrade
@@ -17,6 +17,7 @@ from tests.support.real_tier import need_real
 
 pytestmark = [pytest.mark.long, pytest.mark.real, pytest.mark.timeout(900)]
 
+FIRST_THAT_RELAYS = "0.8.0"  # from this release on, a supervisor passes on the commands of other machines
 CONFIG, BEGIN, GROW, JOIN, *_ = (each.replace("10.0.0.", "10.77.0.") for each in examples("machines.md"))
 CONTROL_PLANE, WORKERS = ("m1", "m2", "m3"), ("w1", "w2")
 
@@ -95,8 +96,12 @@ def test_no_request_fails_and_no_container_restarts(tmp_path: Path, version: str
         kubeconfig = m1.directory / "admin.conf"
         upgrade_under_load(hosts, (*CONTROL_PLANE, "w1"), Door(kubeconfig, hosts["w2"].namespace), version)
         status = m1.run("kubus status")
-        assert "kubelet@w1" in status and "supervisor@w2: unsupported: it runs an earlier release" in status
-        assert "run the command on that machine" in m1.run("kubus kill kubelet@w2", status=1)
+        assert "kubelet@w1" in status
+        if is_older(version, FIRST_THAT_RELAYS):
+            assert "supervisor@w2: unsupported: it runs an earlier release" in status
+            assert "run the command on that machine" in m1.run("kubus kill kubelet@w2", status=1)
+        else:
+            assert "kubelet@w2" in status and "serving" in m1.run("kubus call kubelet@w2 control.health")
         upgrade_under_load(hosts, ("w2",), Door(kubeconfig, hosts["w1"].namespace), version)
 
         pods = json.loads(m1.run("kubectl get pods -o json"))["items"]
