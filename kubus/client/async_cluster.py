@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-import asyncio
 import os
-import sys
 import warnings
 from collections import deque
 from collections.abc import Awaitable, Callable, Mapping, Sequence
@@ -19,14 +17,14 @@ from kubus.api.client.paths import object_path, path_segment
 from kubus.api.meta import key_of
 from kubus.bus.blocking import has_running_loop
 from kubus.bus.errors import Unavailable
-from kubus.chaos import disk_faults, pod_faults
 from kubus.client import deferred
 from kubus.client.api import QueueingApiClient, warn_caller
 from kubus.client.commands import COMMAND_LINE, COMMAND_TIMEOUT_S, CommandFailedError, environment_for, run_command
+from kubus.client.faults import FaultMethods
 from kubus.client.resource_names import names_object, request_resource
 from kubus.client.wait_timeout import DEFAULT_WAIT_TIMEOUT_S
-from kubus.cluster.client.connection import AsyncConnection, operation, select_data_dir
-from kubus.cluster.client.fork_safety import LazyAttribute, fork_lock
+from kubus.cluster.client.connection import operation, select_data_dir
+from kubus.cluster.client.fork_safety import LazyAttribute
 from kubus.cluster.client.targets import OMITTED, Omitted, check_namespace, parse_target, resource_of, target_of
 from kubus.cluster.client.time_limits import requests_within, time_left_s
 from kubus.cluster.up.records import running_config
@@ -36,11 +34,6 @@ from kubus.runtime.supervisor.datadir import ROOTLESS_DIR, has_provider
 
 if TYPE_CHECKING:
     from kubus.api_types.core_v1 import Pod
-    from kubus.chaos.observations import Event
-    from kubus.chaos.plan import ScheduledFault
-    from kubus.chaos.pod_injector import FaultProof
-    from kubus.chaos.timeline import Timeline
-    from kubus.chaos.workload.definition import Workload
     from kubus.client.watch import Watch
     from kubus.cluster.client.manifests import Manifest
     from kubus.tracing.model import Trace
@@ -54,7 +47,7 @@ Patch = ReadOnlyObject | Sequence[ReadOnlyObject]
 Result = TypeVar("Result")
 
 
-class AsyncCluster(AsyncConnection):
+class AsyncCluster(FaultMethods):
     """The asyncio form of `kubus.Cluster`. It serves one event loop.
 
     A `resource` is a name such as "pods", "deploy" or "deployments.apps", or a `ResourceName`, which also gives the
@@ -463,101 +456,6 @@ class AsyncCluster(AsyncConnection):
             target, namespace = f"{named.unversioned_resource}/{named.name}", named.namespace or ""
         return await deferred.reader.find_trace(self._actor_client, await self._current_names(), target, namespace)
 
-    # -- faults
-
-    partition = pod_faults.for_asyncio(pod_faults.partition)
-    lose_packets = pod_faults.for_asyncio(pod_faults.lose_packets)
-    delay_packets = pod_faults.for_asyncio(pod_faults.delay_packets)
-    limit_bandwidth = pod_faults.for_asyncio(pod_faults.limit_bandwidth)
-    fail_dns = pod_faults.for_asyncio(pod_faults.fail_dns)
-    stress = pod_faults.for_asyncio(pod_faults.stress)
-    pause_containers = pod_faults.for_asyncio(pod_faults.pause_containers)
-    power_off = pod_faults.for_asyncio(disk_faults.power_off)
-    stall_disk = pod_faults.for_asyncio(disk_faults.stall_disk)
-    slow_disk = pod_faults.for_asyncio(disk_faults.slow_disk)
-    fill_disk = pod_faults.for_asyncio(disk_faults.fill_disk)
-
-    async def power_loss(
-        self,
-        pods: str | None = None,
-        *,
-        node: str | None = None,
-        namespace: str = "default",
-        count: int | None = None,
-        timeout_s: float | None = None,
-    ) -> FaultProof:
-        """Cut the power as `power_off` does, and restore it at once. The Pods then start as after a reboot."""
-        await self._begin_call()
-        async with self.power_off(pods, node=node, namespace=namespace, count=count, timeout_s=timeout_s) as proof:
-            return proof
-
-    async def kill_containers(
-        self,
-        pods: str,
-        containers: str | Sequence[str] = (),
-        *,
-        namespace: str = "default",
-        count: int | None = None,
-        timeout_s: float | None = None,
-    ) -> FaultProof:
-        """Kill the Pods' containers, or the named ones, and return when they have exited."""
-        kill = partial(pod_faults.kill_containers, self, pods, containers, namespace=namespace, count=count)
-        await self._begin_call()
-        return await asyncio.to_thread(kill, timeout_s=timeout_s)
-
-    @operation
-    async def chaos(
-        self,
-        *,
-        seed: int = 0,
-        duration_s: float = 30.0,
-        faults: Sequence[str] | None = None,
-        probe: str | Callable[[], object] = "",
-        gap_s: float | None = None,
-        steps: Sequence[ScheduledFault] | None = None,
-        shrink: bool = False,
-        on_event: Callable[[Event], None] | None = None,
-        probe_timeout_s: float | None = None,
-        actors: str | Sequence[str] = (),
-        pods: str = "",
-        namespace: str = "default",
-        peers: str = "",
-        workload: Workload | Literal["datastore"] | None = None,
-        targets: str | Sequence[str] = (),
-        leader: str | Callable[..., object] = "",
-        fault_duration_s: float | tuple[float, float] | None = None,
-        replay: Timeline | str | os.PathLike[str] | None = None,
-        repeat: int = 1,
-        timeout_s: float | None = None,
-    ) -> Timeline:
-        """Inject faults, and return the timeline, which is true if the test has passed. See docs/guides/chaos.md.
-
-        `workload` writes to the `pods` and reads from them meanwhile. `replay` repeats an earlier run or its JSON file,
-        and `steps` only its faults. `shrink` searches for the fewest faults that reproduce a failure. Raises ValueError
-        for invalid faults or probes, NotSteady or BusError.
-        """
-        with fork_lock:
-            from kubus.chaos.options import ChaosOptions
-            from kubus.chaos.probe import PROBE_TIMEOUT_S
-            from kubus.chaos.replay import replay_options
-            from kubus.chaos.run import run_chaos
-            from kubus.chaos.timeline import ProgressPrinter
-            from kubus.chaos.workload.datastore import resolve_workload
-
-        kinds = None if faults is None else _as_tuple(faults)
-        probe_s = PROBE_TIMEOUT_S if probe_timeout_s is None else probe_timeout_s
-        # `()` is a former default. The steps of a run are a list, so the replay of an empty one injects nothing.
-        schedule = None if steps is None or steps == () else tuple(steps)
-        wanted = ChaosOptions(
-            seed, duration_s, kinds, probe, gap_s or 0.0, schedule, shrink, probe_s, _as_tuple(actors), pods,
-            namespace, peers or "", resolve_workload(workload), _as_tuple(targets), leader, fault_duration_s, repeat,
-        )  # fmt: skip
-        if replay is not None:
-            wanted = replay_options(replay, wanted, gap_s, probe_timeout_s)
-        if on_event is None:
-            on_event = ProgressPrinter(partial(print, file=sys.stderr)) if wanted.workload else lambda event: None
-        return await run_chaos(self._actor_client, self.data_dir, self._run_dir, wanted, on_event)
-
     @LazyAttribute
     def _api(self) -> ApiClient:
         return QueueingApiClient(self._actor_client, self._names.work_of_role("apiserver"), self._explain)
@@ -586,10 +484,6 @@ class AsyncCluster(AsyncConnection):
     async def _run_command(self, *command: str, stdin: str = "", timeout_s: float) -> str:
         await self._begin_call()
         return await run_command([*self._enter_network, *command], self.environment(), stdin, timeout_s)
-
-
-def _as_tuple(names: str | Sequence[str]) -> tuple[str, ...]:
-    return (names,) if isinstance(names, str) else tuple(names)
 
 
 def connect_async(data_dir: str | os.PathLike[str] | None = None, *, name: str | None = None) -> AsyncCluster:
