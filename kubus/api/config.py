@@ -5,7 +5,7 @@ config in `Setup.settings["cluster"]` and its node's section in `Setup.settings[
 its description in the configuration reference.
 
 A release rejects keys that it does not know. A new key therefore defaults to UNSET, which is not saved, and is listed
-in the rollback table of docs/reference/upgrades.md.
+in the rollback table of docs/guides/upgrades.md.
 """
 
 from typing import Any, Literal

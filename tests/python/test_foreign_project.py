@@ -1,7 +1,8 @@
 """Runs the documented Python examples from the wheel, in projects whose directory names collide with Kubus' own.
 
-Each block of python.md that starts with a file name becomes that file. The tour's examples form a second project,
-which an ordinary user runs. KUBUS_PYTHONS="python3.12 python3.14" repeats the tests with these interpreters.
+Each block of python.md and pytest.md that starts with a file name becomes that file. The tour's examples form a second
+project, which an ordinary user runs.
+KUBUS_PYTHONS="python3.12 python3.14" repeats the tests with these interpreters.
 """
 
 import functools
@@ -72,8 +73,8 @@ LIMIT_S = 900 if PYTHONS else 300  # with the installation of all that Kubus nee
 
 
 def blocks() -> dict[str, str]:
-    """Return the files in python.md. `e2e/test_typed_examples.py` runs the page's one shell command."""
-    others = examples("python.md")
+    """Return the files in the two guides. `e2e/test_typed_examples.py` runs their one shell command."""
+    others = examples("python.md") + examples("pytest.md")
     files = [found.groups() for each in others if (found := FILE.fullmatch(each))]
     assert len(files) == len(others) - 1, "an example does not say which file it is"
     return dict(files)

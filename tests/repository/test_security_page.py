@@ -1,4 +1,4 @@
-"""Check that security.md lists each CIS recommendation once, names existing tests, and has a valid config."""
+"""Check that each CIS recommendation is assessed once, and that security.md tells users what is left to them."""
 
 import ast
 import re
@@ -6,6 +6,7 @@ from collections import Counter
 from pathlib import Path
 
 import pytest
+import yaml
 
 from kubus.api.config import ClusterConfig
 from kubus.cluster.up.checks import check
@@ -13,8 +14,7 @@ from kubus.runtime.config import parse
 
 TESTS = Path(__file__).resolve().parents[1]
 PAGE = (TESTS.parent / "docs" / "reference" / "security.md").read_text()
-ROW = re.compile(r"^\| (?P<points>\d.*?) \| (?P<about>.+?) \| (?P<state>.+?) \| (?P<why>.+) \|$", re.M)
-ROWS = [found.groupdict() for found in ROW.finditer(PAGE)]
+ROWS = yaml.safe_load(Path(__file__).with_name("cis_benchmark.yaml").read_text())
 STATES = {"met", "by configuration", "not applicable", "not met"}
 POINTS = {  # section of the CIS Kubernetes Benchmark 1.12 -> how many points it has
     "1.1": 21, "1.2": 30, "1.3": 7, "1.4": 2, "2": 7, "3.1": 3, "3.2": 2, "4.1": 10, "4.2": 14, "4.3": 1,
@@ -33,18 +33,28 @@ def numbers(points: str) -> list[str]:
 
 
 def test_each_cis_recommendation_is_listed_once():
-    covered = Counter(number for row in ROWS for number in numbers(row["points"]))
+    covered = Counter(number for row in ROWS for number in numbers(row["numbers"]))
     assert covered == Counter(f"{section}.{each}" for section, many in POINTS.items() for each in range(1, many + 1))
 
 
-@pytest.mark.parametrize("row", ROWS, ids=lambda row: row["points"])
+@pytest.mark.parametrize("row", ROWS, ids=lambda row: row["numbers"])
 def test_named_tests_exist(row):
-    shown = re.findall(r"`([\w/]+\.py)::(\w+)`", row["why"])
-    assert row["state"] in STATES
-    assert shown or row["state"] != "met"
+    shown = re.findall(r"`([\w/]+\.py)::(\w+)`", row["notes"])
+    assert row["status"] in STATES
+    assert shown or row["status"] != "met"
     for path, name in shown:
         functions = (ast.FunctionDef, ast.AsyncFunctionDef)
         assert name in {each.name for each in ast.parse((TESTS / path).read_text()).body if isinstance(each, functions)}
+
+
+def test_the_page_lists_what_is_not_met_by_default():
+    listed = {
+        number: "not met" if advice.startswith("Not met") else "by configuration"
+        for points, advice in re.findall(r"^\| (\d.*?) \| (.+) \|$", PAGE, re.M)
+        for number in numbers(points)
+    }
+    remaining = [row for row in ROWS if row["status"] in ("by configuration", "not met")]
+    assert listed == {number: row["status"] for row in remaining for number in numbers(row["numbers"])}
 
 
 def test_documented_config_is_valid():
