@@ -119,6 +119,7 @@ tested:
   - limitations/test_component_limitations.py::test_service_needs_its_own_chains
   Cluster DNS:
   - limitations/test_component_limitations.py::test_cluster_records_cannot_be_cached
+  - control_plane/test_addons.py::test_only_the_default_corefile_gives_way_to_a_creation_or_an_apply_without_force
   Default StorageClass:
   - actors/controller_manager/volumes/test_local_volumes.py::test_a_claim_binds_without_a_pod_and_is_placed_with_the_first_one
   ReadWriteMany:
