@@ -18,7 +18,7 @@ pytestmark = [pytest.mark.long, pytest.mark.real, pytest.mark.timeout(840)]
 MAX_INTERNAL_SHARE = 0.1  # if more tests need a changed internal, too little of the subject is checked
 
 MALFORMED, EMPTY = "tests/python/test_malformed_arguments.py", "tests/kubus/cluster/test_empty_values.py"
-# The tests that expect a wrong result, with the reason. No other test may fail. Empty this table at each release.
+# The tests that expect a wrong result, with the reason. Empty this table and the next at each release.
 WRONG_RESULTS = {
     f"{MALFORMED}::test_a_malformed_argument_changes_nothing['']": (
         'expects the refusal of subresource="" and peer_namespace="", which correct programs of 0.7.0 pass'
@@ -39,6 +39,8 @@ WRONG_RESULTS = {
         for words in ("delete cluster --name=", "delete cluster", "load docker-image a --nodes=,")
     },
 }
+# These fail because something was added to what they enumerate. test_interface.py finds what was removed.
+ENUMERATIONS = [f"{MALFORMED}::test_every_public_method_is_classified"]
 
 
 @pytest.fixture(scope="module")
@@ -54,7 +56,7 @@ def test_the_tests_of_the_previous_release_pass(tree, subject):
     files, others = subjects.pop(subject), {file for files in subjects.values() for file in files}
     assert files, "the rule selects no file"
     results = previous_release.run_tests(tree, files)
-    excepted = [test for test in WRONG_RESULTS if test.partition("::")[0] not in others]
+    excepted = [test for test in (*WRONG_RESULTS, *ENUMERATIONS) if test.partition("::")[0] not in others]
     problems = previous_release.find_problems(results, files, excepted, previous_release.wheel_package())
     assert not problems, "\n".join(problems)
     print(*(f"not run, because {error}: {test}" for test, error in results.internal.items()), sep="\n")
