@@ -54,6 +54,7 @@ from kubus.runtime.messages import (
 from kubus.runtime.problems import current_problems
 from kubus.runtime.process import logging, stack_dump, task_dump
 from kubus.runtime.process.exits import EXIT_CANNOT_SERVE, EXIT_CRASHED, EXIT_DISK_FULL, EXIT_ORPHANED, exit_reason_path
+from kubus.runtime.process.stalls import StallMonitor
 from kubus.runtime.sandbox import gateway
 from kubus.runtime.supervisor import rundir
 from kubus.runtime.system.full_disk import is_from_full_disk
@@ -219,7 +220,7 @@ class Actor:
     def request_stop(self) -> None:
         self.__stopping.set()
 
-    async def live(self, lifeline: int | None) -> int:
+    async def live(self, lifeline: int | None, stalls: StallMonitor | None = None) -> int:
         """Start the actor, serve until a stop is requested, shut down, and return the exit status."""
         self.__open_control_socket()
         loop = asyncio.get_running_loop()
@@ -229,8 +230,10 @@ class Actor:
         if lifeline is not None:
             loop.add_reader(lifeline, self.__on_supervisor_exit, lifeline)
         try:
-            await self.__serve_until_stopped()
+            await self.__serve_until_stopped(stalls)
         finally:
+            if stalls is not None:
+                stalls.stop()
             await self.__shut_down_actor()
         if isinstance(self.__failure, CannotServe):
             self.__write_exit_reason(str(self.__failure))
@@ -285,7 +288,7 @@ class Actor:
         self.__control.start()
         self.__open_sandbox_sockets(self.__control, "control")
 
-    async def __serve_until_stopped(self) -> None:
+    async def __serve_until_stopped(self, stalls: StallMonitor | None) -> None:
         starting = asyncio.create_task(self.__start_and_serve(), name=stack_dump.START_TASK_NAME)
         stopping = asyncio.ensure_future(self.__stopping.wait())
         await asyncio.wait((starting, stopping), return_when=asyncio.FIRST_COMPLETED)
@@ -294,6 +297,9 @@ class Actor:
             await asyncio.wait((starting,))
         elif (error := starting.exception()) is not None:
             self.fail(error)
+        elif stalls is not None:
+            self.__metrics.register(stalls)
+            stalls.start()
         await stopping
 
     async def __start_and_serve(self) -> None:
@@ -469,7 +475,7 @@ def run(target: str, setup: Setup, lifeline: int | None = None) -> int:
     async def main() -> int:
         asyncio.get_running_loop().call_later(RELEASE_MEMORY_AFTER_S, libc.release_free_memory)
         actor = getattr(importlib.import_module(module), name)(setup)
-        return await Actor.live(actor, lifeline)  # a subclass can have another use for the name
+        return await Actor.live(actor, lifeline, StallMonitor(log))  # a subclass can have another use for the name
 
     try:
         return uvloop.run(main())

@@ -25,6 +25,8 @@ T = TypeVar("T")
 UNLIMITED_S = float("inf")
 TIMER_RETRY_S = 0.001
 OLDEST_GENERATION = 2
+# Finalizers, callbacks of the garbage collector, and the stall monitor's signal handler, which must send its probe.
+UNINTERRUPTIBLE_FUNCTIONS = frozenset({"__del__", "_exempt_full_collection", "_on_gc_event", "_on_cpu_timer"})
 WEAKREF_MODULES = frozenset({weakref.__file__, _weakrefset.__file__})
 
 
@@ -133,7 +135,7 @@ def _is_in_finalizer(frame: types.FrameType | None) -> bool:
     """Return whether a finalizer or weak reference callback is running, where Python would discard an exception."""
     while frame is not None:
         code = frame.f_code
-        if code.co_name in ("__del__", _exempt_full_collection.__name__) or code.co_filename in WEAKREF_MODULES:
+        if code.co_name in UNINTERRUPTIBLE_FUNCTIONS or code.co_filename in WEAKREF_MODULES:
             return True
         frame = frame.f_back
     return False
