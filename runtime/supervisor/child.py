@@ -5,6 +5,8 @@
                   +--------> BACKOFF <---+      on a crash; FAILED after too many crashes
     any       -> STOPPING -> STOPPED            on Stop; back to WAITING on Restart
 
+A child that is held does not leave WAITING. While a hold pauses it, it has no health checks and no deadline.
+
 Each start gets a new incarnation number, so that late responses about an earlier process can be ignored.
 """
 
@@ -21,6 +23,7 @@ from kubus.runtime.supervisor.events import (
     ProbeResult,
     SignalChild,
 )
+from kubus.runtime.supervisor.messages import HoldRequest
 from kubus.runtime.supervisor.process import CpuTime
 from kubus.runtime.supervisor.spec import ChildSpec, RestartPolicy
 
@@ -78,6 +81,8 @@ class SupervisedChild:
         self.last_failure = ""  # why an earlier process crashed or was killed as hung
         self.again = False  # whether to start again after STOPPING
         self.is_killed = False  # killed on request, so the exit is not a crash
+        self.hold: HoldRequest | None = None  # the strongest
+        self.hold_signal: signal.Signals | None = None  # SIGSTOP or SIGKILL, if a hold has sent it to this process
         self.gave_up = False  # crashed too often and has not served for a full window since
         self.served_at = 0.0
         self.crashes: deque[float] = deque(maxlen=policy.intensity + 1)
@@ -88,10 +93,57 @@ class SupervisedChild:
 
     @property
     def health(self) -> str:
-        """The state that `kubus status` shows: the phase, or `unhealthy` if the child stopped responding."""
+        """The state that `kubus status` shows: the phase, unless a hold, a kill or a health check overrides it."""
+        if self.hold and self.phase is ChildPhase.WAITING:
+            return ChildPhase.STOPPED.value
+        if self.is_killed and self.pid:
+            return ChildPhase.STOPPING.value
+        if self.hold_signal is signal.SIGSTOP:
+            return "paused"
         if self.phase is ChildPhase.SERVING and not self.is_healthy:
             return "unhealthy"
         return self.phase.value
+
+    @property
+    def health_reason(self) -> str:
+        return (self.hold.reason or f"held by {self.hold.id}") if self.hold else self.reason
+
+    def apply_hold(self, hold: HoldRequest | None, now: float) -> list[Action]:
+        """Take the next step towards the state that a hold asks for, or back from it. This is idempotent."""
+        self.hold = hold
+        if hold is None:
+            return self._resume(now) if self.hold_signal is signal.SIGSTOP else []
+        if self.phase in (ChildPhase.BACKOFF, ChildPhase.FAILED):
+            self.phase, self.wake_at = ChildPhase.WAITING, None
+        if not self.pid or self.hold_signal is signal.SIGKILL:
+            return []
+        if hold.mode == "kill":
+            self.is_killed = True
+            return [self._send_hold_signal(signal.SIGKILL)]
+        if self.phase is ChildPhase.STOPPING:
+            return []
+        if hold.mode == "stop":
+            return self.stop(now, again=True)
+        if self.hold_signal is signal.SIGSTOP:
+            return []
+        return [
+            self._send_hold_signal(signal.SIGSTOP),
+            AnnounceLifecycleChange(self.name, "paused", self.health_reason),
+        ]
+
+    def _send_hold_signal(self, number: signal.Signals) -> Action:
+        self.hold_signal = number
+        self.probe_at = self.wake_at = None
+        return SignalChild(self.name, self.pid, number)
+
+    def _resume(self, now: float) -> list[Action]:
+        """The pause counts against no limit. The child serves again when it has answered a health check."""
+        self.hold_signal = None
+        self.is_healthy, self.failed_probes, self.reason = False, 0, "resuming"
+        self.probe_at, self.cpu_baseline = now, (now, None)
+        if self.phase is ChildPhase.STARTING:
+            self.wake_at = now + self.spec.start_deadline_s
+        return [SignalChild(self.name, self.pid, signal.SIGCONT)]
 
     def fork(self, now: float) -> list[Action]:
         self.phase = ChildPhase.FORKING
@@ -116,6 +168,8 @@ class SupervisedChild:
         return [ProbeChild(self.name, self.incarnation)]
 
     def on_probe_result(self, result: ProbeResult, now: float) -> list[Action]:
+        if self.hold_signal:
+            return []
         if result.health == SERVING_STATE or self.cpu_baseline[1] is None:
             self.cpu_baseline = now, result.cpu
         self.is_starved = is_cpu_starved(self.cpu_baseline, result.cpu, now, self.policy)
@@ -193,7 +247,11 @@ class SupervisedChild:
 
     def _terminate(self, now: float) -> list[Action]:
         self.wake_at = now + self.spec.stop_deadline_s
-        return [SignalChild(self.name, self.pid, signal.SIGTERM)]
+        actions: list[Action] = [SignalChild(self.name, self.pid, signal.SIGTERM)]
+        if self.hold_signal is signal.SIGSTOP:
+            self.hold_signal = None
+            actions.append(SignalChild(self.name, self.pid, signal.SIGCONT))
+        return actions
 
     def on_exited(self, detail: str, now: float, cause: str = "") -> list[Action]:
         """Handle any exit of the process. `cause` is the exception or the place of a hang, if that is known."""
@@ -223,7 +281,7 @@ class SupervisedChild:
 
     def _forget_process(self) -> None:
         self.pid = 0
-        self.probe_at = None
+        self.probe_at = self.hold_signal = None
 
     def _finish_stopping(self) -> list[Action]:
         self.wake_at = None

@@ -15,17 +15,28 @@ from kubus.bus.transport import ZmqTransport
 from kubus.runtime.problems import current_problems
 from kubus.runtime.sandbox import gateway
 from kubus.runtime.supervisor import process
-from kubus.runtime.supervisor.child import ChildPhase, SupervisedChild
-from kubus.runtime.supervisor.events import AnnounceLifecycleChange, RestartRequested
+from kubus.runtime.supervisor.child import SERVING_STATE, SupervisedChild
+from kubus.runtime.supervisor.events import (
+    AnnounceLifecycleChange,
+    HoldReleased,
+    HoldRenewed,
+    HoldRequested,
+    RestartRequested,
+)
 from kubus.runtime.supervisor.messages import (
+    HELD,
     LIFECYCLE_TOPIC,
     NO_SUCH_CHILD,
+    NO_SUCH_HOLD,
     NOT_RUNNING,
     SUPERVISOR_NAME,
     ActorRuns,
     ChildStatus,
+    HoldRequest,
     KillReply,
     KillRequest,
+    ReleaseRequest,
+    RenewRequest,
     RestartRequest,
     RunsReply,
     RunsRequest,
@@ -44,6 +55,10 @@ if TYPE_CHECKING:
 
 MIB = 1024 * 1024
 LEADER_TIMEOUT_S = 0.5  # how long a status request waits for one child
+MAX_HOLDS = 1024  # more than a machine has children; a further hold is refused
+MAX_LEASE_S = 86400.0  # a longer hold needs no lease
+# The effect of any other signal depends on the program.
+PREDICTABLE_SIGNALS = frozenset({signal.SIGKILL, signal.SIGTERM, signal.SIGSTOP, signal.SIGCONT})
 
 
 class SupervisorControlServer:
@@ -66,6 +81,9 @@ class SupervisorControlServer:
         self._server.register(StopRequest, self._handle_stop)
         self._server.register(RestartRequest, self._handle_restart)
         self._server.register(KillRequest, self._handle_kill)
+        self._server.register(HoldRequest, self._handle_hold)
+        self._server.register(RenewRequest, self._handle_renew)
+        self._server.register(ReleaseRequest, self._handle_release)
         cluster = self._supervisor.cluster
         Relay(cluster.run_dir, cluster.data_dir / "logs", self._list_actors).register(self._server)
         self.bind()
@@ -123,17 +141,14 @@ class SupervisorControlServer:
             run_dir=str(supervisor.cluster.run_dir),
             problems=current_problems(),
             name=supervisor.cluster.supervisor_name,
+            holds=list(supervisor.core.holds.active.values()),
         )
         rows = zip(children, leads, memory[2:], strict=True)
         return Status(itself, [_build_child_status(child, leader, pss_mb, now) for child, leader, pss_mb in rows])
 
     async def _is_leader(self, child: SupervisedChild) -> bool | None:
         """Query whether a child is the leader. Return None if it does not respond promptly."""
-        if (
-            child.phase is not ChildPhase.SERVING
-            or not child.is_healthy
-            or not isinstance(child.spec.launch, ActorLaunchSpec)
-        ):
+        if child.health != SERVING_STATE or not isinstance(child.spec.launch, ActorLaunchSpec):
             return None
         try:
             async with asyncio.timeout(LEADER_TIMEOUT_S):
@@ -144,7 +159,9 @@ class SupervisorControlServer:
     def _handle_runs(self, request: RunsRequest, context: Context) -> RunsReply:
         runs = self._supervisor.runs
         actors = [
-            ActorRuns(name, child.spec.role, child.spec.node, child.health, child.reason, child.restarts, runs.of(name))
+            ActorRuns(
+                name, child.spec.role, child.spec.node, child.health, child.health_reason, child.restarts, runs.of(name)
+            )
             for name, child in self._supervisor.core.children.items()
             if isinstance(child.spec.launch, ActorLaunchSpec)
         ]
@@ -155,23 +172,56 @@ class SupervisorControlServer:
         return Empty()
 
     def _handle_restart(self, request: RestartRequest, context: Context) -> Empty:
-        self._require_child(request.name)
+        _refuse_if_held(self._require_child(request.name))
         self._supervisor.handle_event(RestartRequested(request.name))
         return Empty()
 
-    def _handle_kill(self, request: KillRequest, context: Context) -> KillReply:
-        self._require_child(request.name)
+    async def _handle_kill(self, request: KillRequest, context: Context) -> KillReply:
+        child = self._require_child(request.name)
+        if request.signal == signal.SIGCONT:
+            _refuse_if_held(child)
         if request.signal not in signal.valid_signals():
             raise RemoteError(f"{request.signal} is not a valid signal number", kind="invalid")
         pid = self._supervisor.signal(request.name, request.signal)
         if not pid:
             raise RemoteError(f"{request.name} is not running, so it has no process", kind=NOT_RUNNING)
+        if request.signal not in PREDICTABLE_SIGNALS and child.health == SERVING_STATE:
+            await self._supervisor.probe_child(child.name, child.incarnation)  # so that the next status is true
         return KillReply(pid)
 
-    def _require_child(self, name: str) -> None:
+    def _handle_hold(self, request: HoldRequest, context: Context) -> Empty:
+        core = self._supervisor.core
+        for name in request.names:
+            self._require_child(name)
+        if request.lease_s is not None and not 0 < request.lease_s <= MAX_LEASE_S:
+            raise RemoteError(f"lease_s must be greater than 0 and at most {MAX_LEASE_S:g}", kind="invalid")
+        if request.id not in core.holds.active and len(core.holds.active) >= MAX_HOLDS:
+            raise RemoteError(f"this machine already has {MAX_HOLDS} holds", kind="invalid")
+        if core.stopping:
+            raise RemoteError("the supervisor is stopping", kind=NOT_RUNNING)
+        self._supervisor.handle_event(HoldRequested(request))
+        return Empty()
+
+    def _handle_renew(self, request: RenewRequest, context: Context) -> Empty:
+        if request.id not in self._supervisor.core.holds.active:
+            raise RemoteError(f"the hold {request.id} has expired or was released", kind=NO_SUCH_HOLD)
+        self._supervisor.handle_event(HoldRenewed(request.id))
+        return Empty()
+
+    def _handle_release(self, request: ReleaseRequest, context: Context) -> Empty:
+        self._supervisor.handle_event(HoldReleased(request.id))
+        return Empty()
+
+    def _require_child(self, name: str) -> SupervisedChild:
         children = self._supervisor.core.children
         if name not in children:
             raise RemoteError(f"no actor {name} on this machine", {"names": list(children)}, kind=NO_SUCH_CHILD)
+        return children[name]
+
+
+def _refuse_if_held(child: SupervisedChild) -> None:
+    if child.hold:
+        raise RemoteError(f"{child.name} is {child.health}: {child.health_reason}", kind=HELD)
 
 
 def _memory_mb(pids: list[int]) -> list[float]:
@@ -190,7 +240,7 @@ def _build_child_status(child: SupervisedChild, leader: bool | None, pss_mb: flo
         uptime_s=round(now - child.started_at, 3) if child.pid else 0.0,
         restarts=child.restarts,
         pss_mb=pss_mb,
-        reason=child.reason,
+        reason=child.health_reason,
         user=host_user_id(process.effective_uid(child.pid)),
         last_failure=child.last_failure,
         is_paused=bool(child.pid) and process.is_stopped(child.pid),

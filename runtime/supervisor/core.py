@@ -21,6 +21,9 @@ from kubus.runtime.supervisor.events import (
     ForkFailed,
     ForkServerLost,
     ForkServerReady,
+    HoldReleased,
+    HoldRenewed,
+    HoldRequested,
     KilledOnRequest,
     KillForkServer,
     ProbeResult,
@@ -31,6 +34,7 @@ from kubus.runtime.supervisor.events import (
     StopRequested,
     TimerFired,
 )
+from kubus.runtime.supervisor.holds import Holds
 from kubus.runtime.supervisor.spec import ChildSpec, RestartPolicy, check_specs
 
 FORK_SERVER_NAME = "warm-parent"  # the fork server's name in announcements
@@ -54,6 +58,7 @@ class SupervisorStateMachine:
         self.children: dict[str, SupervisedChild] = {}
         self.parent = ForkServerPhase.DOWN
         self.stopping = False
+        self.holds = Holds()
         self.parent_crashes: list[float] = []
         self._parent_wake_at: float | None = None
         self._reported_stopped = False
@@ -64,11 +69,11 @@ class SupervisorStateMachine:
 
     def handle(self, event: Event, now: float) -> list[Action]:
         """Process one event and return the actions to perform, in order."""
-        return self._dispatch_event(event, now) + self._next_actions(now)
+        return self._dispatch_event(event, now) + self._apply_holds(now) + self._next_actions(now)
 
     def next_timer_at(self) -> float | None:
         """Return the time at which the next TimerFired event is due, or None."""
-        times = [self._parent_wake_at]
+        times = [self._parent_wake_at, self.holds.next_expiry_at()]
         can_fork = self.parent is ForkServerPhase.READY and not self.stopping  # otherwise a due restart stays due
         for child in self.children.values():
             times.append(child.probe_at)
@@ -88,8 +93,8 @@ class SupervisorStateMachine:
             case ForkServerLost(reason):
                 return self._on_fork_server_lost(reason, now)
             case RestartRequested(name):
-                is_ending = self.stopping or name in self._removing
-                return [] if is_ending else self.children[name].stop(now, again=True)
+                stays_down = self.stopping or name in self._removing or self.children[name].hold
+                return [] if stays_down else self.children[name].stop(now, again=True)
             case KilledOnRequest(name):
                 self.children[name].is_killed = True
                 return []
@@ -102,11 +107,28 @@ class SupervisorStateMachine:
             case StopRequested():
                 self.stopping = True
                 self._parent_wake_at = None
-                return []
+                return self.holds.release(*self.holds.active)  # a child may need a paused one to stop gracefully
+            case HoldRequested() | HoldRenewed() | HoldReleased():
+                return self._handle_hold_event(event, now)
             case TimerFired():
                 return self._on_timer(now)
             case _:
                 return self._handle_child_event(event, now)
+
+    def _handle_hold_event(self, event: HoldRequested | HoldRenewed | HoldReleased, now: float) -> list[Action]:
+        match event:
+            case HoldRequested(hold):
+                return [] if self.stopping else self.holds.place(hold, now)
+            case HoldRenewed(hold_id):
+                self.holds.renew(hold_id, now)
+                return []
+            case HoldReleased(hold_id):
+                return self.holds.release(hold_id)
+
+    def _apply_holds(self, now: float) -> list[Action]:
+        holds = self.holds.strongest_by_child()
+        affected = [child for name, child in self.children.items() if child.hold or name in holds]
+        return [action for child in affected for action in child.apply_hold(holds.get(child.name), now)]
 
     def _handle_child_event(self, event: Event, now: float) -> list[Action]:
         match event:
@@ -169,7 +191,7 @@ class SupervisorStateMachine:
         return actions
 
     def _on_timer(self, now: float) -> list[Action]:
-        actions = self._check_fork_server_timer(now)
+        actions = self._check_fork_server_timer(now) + self.holds.expire(now)
         for child in self.children.values():
             if child.probe_at is not None and now >= child.probe_at:
                 actions += child.start_health_check()
@@ -211,7 +233,7 @@ class SupervisorStateMachine:
 
     def _can_start(self, child: SupervisedChild, now: float) -> bool:
         if child.phase is ChildPhase.WAITING:
-            return all(self.children[needed].has_served for needed in child.spec.after)
+            return not child.hold and all(self.children[needed].has_served for needed in child.spec.after)
         return (
             child.phase in (ChildPhase.BACKOFF, ChildPhase.FAILED)
             and child.wake_at is not None

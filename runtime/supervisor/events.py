@@ -2,6 +2,7 @@
 
 from msgspec import Struct
 
+from kubus.runtime.supervisor.messages import HoldRequest
 from kubus.runtime.supervisor.process import CpuTime
 from kubus.runtime.supervisor.spec import ChildSpec
 
@@ -77,6 +78,18 @@ class KilledOnRequest(Struct, frozen=True):
     name: str
 
 
+class HoldRequested(Struct, frozen=True):
+    hold: HoldRequest
+
+
+class HoldRenewed(Struct, frozen=True):
+    id: str
+
+
+class HoldReleased(Struct, frozen=True):
+    id: str
+
+
 class AddChildren(Struct, frozen=True):
     """The event that adds child processes to the supervisor. A conflict with existing children raises SpecError."""
 
@@ -104,6 +117,9 @@ Event = (
     | TimerFired
     | RestartRequested
     | KilledOnRequest
+    | HoldRequested
+    | HoldRenewed
+    | HoldReleased
     | AddChildren
     | RemoveChildren
     | StopRequested
@@ -143,12 +159,19 @@ class ProbeChild(Struct, frozen=True):
 class AnnounceLifecycleChange(Struct, frozen=True):
     """The action that logs and publishes a change in a child's lifecycle.
 
-    `what` is starting, serving, unhealthy, killed, exited, failed, stopping or stopped.
+    `what` is starting, serving, unhealthy, paused, killed, exited, failed, stopping or stopped.
     """
 
     name: str
     what: str
     detail: str = ""
+
+
+class HoldChanged(Struct, frozen=True):
+    """Action: report a change of the holds. `what` is placed, released or expired."""
+
+    hold: HoldRequest
+    what: str
 
 
 class ChildRemoved(Struct, frozen=True):
@@ -168,6 +191,7 @@ Action = (
     | SignalChild
     | ProbeChild
     | AnnounceLifecycleChange
+    | HoldChanged
     | ChildRemoved
     | AllStopped
 )

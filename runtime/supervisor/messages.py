@@ -1,12 +1,12 @@
 """The bus methods that the supervisor serves for the `kubus` command, on the socket `supervisor.control`.
 
 The supervisor also publishes lifecycle notifications on `supervisor.events`. Each is a map of `name`, `what` (starting,
-serving, unhealthy, killed, exited, failed, stopping or stopped), `detail` and `pid`.
+serving, unhealthy, paused, killed, exited, failed, stopping or stopped), `detail` and `pid`.
 
 In a cluster of several machines, a supervisor is named `supervisor@NODE`. Its local sockets keep their names.
 """
 
-from typing import Any, ClassVar
+from typing import Any, ClassVar, Literal
 
 from kubus.bus.record import ANYONE, Empty, Record, Request
 from kubus.bus.relay import ForwardRequest as ForwardRequest
@@ -17,6 +17,48 @@ OPERATOR_ROLES = frozenset({"cli", "chaos"})
 
 NO_SUCH_CHILD = "no_such_child"
 NOT_RUNNING = "not_running"
+NO_SUCH_HOLD = "no_such_hold"
+HELD = "held"
+
+HoldMode = Literal["pause", "stop", "kill"]  # from the weakest to the strongest
+
+
+class HoldRequest(Request, frozen=True, array_like=True, gc=False):
+    """A request to keep children paused or down. The reply is immediate. Fails with NO_SUCH_CHILD.
+
+    It replaces a hold with the same ID. Of several holds on a child, the strongest applies. The child's health becomes
+    `paused`, or `stopped` once it has no process. No hold outlasts the supervisor.
+    """
+
+    method: ClassVar[str] = "supervisor.hold"
+    roles: ClassVar[frozenset[str]] = OPERATOR_ROLES
+    reply: ClassVar[type[Record]] = Empty
+
+    id: str
+    names: tuple[str, ...] = ()
+    mode: HoldMode = "stop"
+    lease_s: float | None = None  # if set, the hold ends this long after its last renewal
+    reason: str = ""  # shown in the status of the children
+
+
+class RenewRequest(Request, frozen=True, array_like=True, gc=False):
+    """A request to renew the lease of a hold. Fails with NO_SUCH_HOLD if the hold has ended."""
+
+    method: ClassVar[str] = "supervisor.renew"
+    roles: ClassVar[frozenset[str]] = OPERATOR_ROLES
+    reply: ClassVar[type[Record]] = Empty
+
+    id: str
+
+
+class ReleaseRequest(Request, frozen=True, array_like=True, gc=False):
+    """A request to end a hold, if it exists. Children without another hold resume, or start without backoff."""
+
+    method: ClassVar[str] = "supervisor.release"
+    roles: ClassVar[frozenset[str]] = OPERATOR_ROLES
+    reply: ClassVar[type[Record]] = Empty
+
+    id: str
 
 
 class ChildStatus(Record, frozen=True, array_like=True, gc=False):
@@ -24,7 +66,7 @@ class ChildStatus(Record, frozen=True, array_like=True, gc=False):
     role: str
     node: str
     pid: int  # 0: no process
-    health: str  # waiting forking starting serving unhealthy backoff failed stopping stopped
+    health: str  # waiting forking starting serving unhealthy paused backoff failed stopping stopped
     leader: bool | None  # None if the role has no leader election
     uptime_s: float
     restarts: int
@@ -45,6 +87,7 @@ class SupervisorStatus(Record, frozen=True, array_like=True, gc=False):
     run_dir: str
     problems: list[str] = []  # failures of its own work, such as the repair of a node
     name: str = SUPERVISOR_NAME
+    holds: list[HoldRequest] = []
 
 
 class Status(Record, frozen=True, array_like=True, gc=False):
@@ -105,7 +148,7 @@ class StopRequest(Request, frozen=True, array_like=True, gc=False):
 
 
 class RestartRequest(Request, frozen=True, array_like=True, gc=False):
-    """A request to restart a child gracefully. The reply is immediate. Fails with NO_SUCH_CHILD."""
+    """A request to restart a child gracefully. The reply is immediate. Fails with NO_SUCH_CHILD or HELD."""
 
     method: ClassVar[str] = "supervisor.restart"
     roles: ClassVar[frozenset[str]] = OPERATOR_ROLES
@@ -119,7 +162,7 @@ class KillReply(Record, frozen=True, array_like=True, gc=False):
 
 
 class KillRequest(Request, frozen=True, array_like=True, gc=False):
-    """A request to send a signal to a child's process. Fails with NO_SUCH_CHILD or NOT_RUNNING."""
+    """A request to send a signal to a child's process. Fails with NO_SUCH_CHILD, NOT_RUNNING or HELD."""
 
     method: ClassVar[str] = "supervisor.kill"
     roles: ClassVar[frozenset[str]] = OPERATOR_ROLES

@@ -234,16 +234,18 @@ class Supervisor:
                     self.link.kill()
             case events.ForkChild(name, incarnation):
                 self._fork_child(name, incarnation)
-            case events.SignalChild(name, pid, signal.SIGKILL):
+            case events.SignalChild(name, pid, signal.SIGKILL) if not self.core.children[name].hold_signal:
                 child, started = self.core.children[name], self.records.start_time_of(name)
                 self._hangs.setdefault(name, child.reason)
                 self._start_background_task(self._kill_hung_child(child.spec, pid, started))
             case events.SignalChild(name, _, number):
                 self.signal(name, number)
             case events.ProbeChild(name, incarnation):
-                self._start_background_task(self._probe_child(name, incarnation))
+                self._start_background_task(self.probe_child(name, incarnation))
             case events.AnnounceLifecycleChange():
                 self._announce_change(action)
+            case events.HoldChanged(hold, what):
+                self._journal.write(f"hold {what}", hold=hold.id, mode=hold.mode, children=list(hold.names))
             case events.ChildRemoved(name):
                 self.runs.forget(name)
                 self._logs.release(name)
@@ -422,7 +424,8 @@ class Supervisor:
             "custom_users": cluster.custom_users,
         }
 
-    async def _probe_child(self, name: str, incarnation: int) -> None:
+    async def probe_child(self, name: str, incarnation: int) -> None:
+        """Check a child's health, and pass the result to the state machine."""
         child = self.core.children.get(name)
         if child is None:  # removed before this task ran
             return

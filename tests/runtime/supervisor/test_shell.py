@@ -17,7 +17,15 @@ from kubus.cluster.up import file_repair
 from kubus.runtime.messages import InspectRequest
 from kubus.runtime.supervisor import journal, process, records
 from kubus.runtime.supervisor.datadir import DataDir, DataDirError, DataDirInUseError, lock_holder_pid
-from kubus.runtime.supervisor.messages import KillRequest, RestartRequest, StatusRequest, StopRequest
+from kubus.runtime.supervisor.messages import (
+    HoldRequest,
+    KillRequest,
+    ReleaseRequest,
+    RenewRequest,
+    RestartRequest,
+    StatusRequest,
+    StopRequest,
+)
 from kubus.runtime.supervisor.rundir import find_run_dir, prepare_run_dir
 from kubus.runtime.supervisor.shell import ClusterSettings, Supervisor
 from kubus.runtime.supervisor.spec import ActorLaunchSpec, ChildSpec, CommandLaunchSpec, RestartPolicy
@@ -384,3 +392,44 @@ def test_removed_sockets_and_lock_come_back(play, monkeypatch):
             repairing.cancel()
 
     play(scenario, actor("a@n"))
+
+
+@pytest.mark.processes
+def test_a_process_does_not_serve_after_a_fatal_signal(play):
+    async def scenario(running):
+        for number in (signal.SIGKILL, signal.SIGTERM, signal.SIGALRM):
+            await running.until({"a@n": "serving"})
+            os.kill(running.supervisor.link.pid, signal.SIGSTOP)  # so that the exit goes unnoticed
+            await running.send_request(KillRequest("a@n", number))
+            health = running.supervisor.core.children["a@n"].health
+            os.kill(running.supervisor.link.pid, signal.SIGCONT)
+            assert health != "serving"
+
+    play(scenario, actor("a@n"))
+
+
+@pytest.mark.processes
+def test_holds_keep_processes_down_or_paused(play):
+    async def scenario(running):
+        await running.until({"a@n": "serving", "b@n": "serving"})
+        holds = [HoldRequest("down", ("a@n",), "kill", reason="for a test"), HoldRequest("pause", ("b@n",), "pause")]
+        for hold in holds:
+            await running.send_request(hold)
+        await running.until({"a@n": "stopped", "b@n": "paused"})
+        await until(lambda: process.is_stopped(running.pid("b@n")), "the pause", LIMIT_S)
+        for request, error in [
+            (RestartRequest("a@n"), "a@n is stopped: for a test"),
+            (KillRequest("b@n", signal.SIGCONT), "b@n is paused: held by pause"),
+            (HoldRequest("x", ("a@n", "c@n")), "no actor c@n"),
+            (HoldRequest("x", lease_s=float("nan")), "lease_s must be"),
+            (RenewRequest("x"), "has expired or was released"),
+        ]:
+            with pytest.raises(RemoteError, match=error):
+                await running.send_request(request)
+        assert (await running.send_request(StatusRequest())).supervisor.holds == holds
+        await running.send_request(ReleaseRequest("down"))
+        await running.send_request(HoldRequest("pause", ("b@n",), "pause", lease_s=0.01))
+        await running.until({"a@n": "serving", "b@n": "serving"})
+        assert [(row.restarts, row.last_failure) for row in (await running.status()).values()] == [(1, ""), (0, "")]
+
+    play(scenario, actor("a@n"), actor("b@n"))

@@ -55,6 +55,8 @@ def describe(action: events.Action) -> str:
             return f"probe {name}#{incarnation}"
         case events.SignalChild(name, pid, number):
             return f"{signal.Signals(number).name} {name} {pid}"
+        case events.HoldChanged(hold, what):
+            return f"{hold.id} {what}"
     return repr(action)
 
 
