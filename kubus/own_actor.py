@@ -52,6 +52,7 @@ from kubus.runtime.own_methods import (
 )
 from kubus.runtime.problems import MAX_PROBLEM_CHARS
 from kubus.runtime.process.stack_dump import describe_error, location_in_traceback
+from kubus.runtime.progress import stuck_work
 from kubus.runtime.user_modules import UnloadableClassError, import_subclass
 from kubus.runtime.workqueue import QueueShutDownError, WorkQueue
 from kubus.thread_safety import prepared
@@ -275,7 +276,7 @@ class Actor(RuntimeActor):
 
     def _handle_health(self, request: HealthRequest, context: Context) -> Health:
         health = super()._handle_health(request, context)
-        return msgspec.structs.replace(health, detail="\n".join(self.__access.problems()))
+        return msgspec.structs.replace(health, detail="\n".join([*self.__access.problems(), *stuck_work()]))
 
     def __retry_denied_keys(self) -> None:
         for queue, key in self.__denied_keys:

@@ -8,6 +8,7 @@ sandbox/                   confinement of custom actors to a dedicated user
 process/                   exit codes, logging, garbage collection and limits of one process
 system/                    atomic file writes, guarded deletion, full disks, subprocesses, network namespaces
 informer, workqueue        building blocks for controllers
+progress                   the lengths of work queues, and the work that does not end
 lister_watcher             the interface of an informer's source
 tracing                    recording the steps of an actor, and their causes
 objects                    the static types of API objects

@@ -41,6 +41,8 @@ from kubus.runtime.messages import (
     ListenRequest,
     MetricsRequest,
     MetricsText,
+    Progress,
+    ProgressRequest,
     SetTimeRequest,
     SpansRequest,
     StopRequest,
@@ -55,6 +57,7 @@ from kubus.runtime.problems import current_problems
 from kubus.runtime.process import logging, stack_dump, task_dump
 from kubus.runtime.process.exits import EXIT_CANNOT_SERVE, EXIT_CRASHED, EXIT_DISK_FULL, EXIT_ORPHANED, exit_reason_path
 from kubus.runtime.process.stalls import StallMonitor
+from kubus.runtime.progress import queue_reports
 from kubus.runtime.sandbox import gateway
 from kubus.runtime.supervisor import rundir
 from kubus.runtime.system.full_disk import is_from_full_disk
@@ -279,6 +282,7 @@ class Actor:
         self.__control.register(
             MetricsRequest, lambda request, context: MetricsText(generate_latest(self.__metrics).decode())
         )
+        self.__control.register(ProgressRequest, lambda request, context: Progress(queue_reports()))
         self.__control.register(TrafficRequest, lambda request, context: Traffic(self.__server.traffic))
         loop = asyncio.get_running_loop()
         self.__control.register(TasksRequest, lambda request, context: TasksText(task_dump.format_tasks(loop)))

@@ -91,6 +91,28 @@ class ClockRequest(Request, frozen=True, array_like=True, gc=False):
     wall_shift_s: float = 0.0
 
 
+class QueueProgress(Record, frozen=True, array_like=True, gc=False):
+    """The state of one work queue. Keys that wait for a delay or a backoff are not counted."""
+
+    name: str
+    waiting: int = 0
+    working: int = 0
+    oldest_s: float = 0.0  # the longest time for which a key has been waiting, or in progress
+    stuck: list[str] = []  # describes the oldest keys whose work does not end
+
+
+class Progress(Record, frozen=True, array_like=True, gc=False):
+    queues: list[QueueProgress]
+
+
+class ProgressRequest(Request, frozen=True, array_like=True, gc=False):
+    """Return the length, the oldest work and the stuck keys of each work queue."""
+
+    method: ClassVar[str] = "control.progress"
+    roles: ClassVar[frozenset[str]] = ANYONE
+    reply: ClassVar[type[Record]] = Progress
+
+
 class TasksText(Record, frozen=True, array_like=True, gc=False):
     text: str
 

@@ -16,6 +16,7 @@ from kubus.runtime import cluster_time, tracing
 from kubus.runtime.clock import Clock
 from kubus.runtime.cluster_time import Pace
 from kubus.runtime.histograms import Histogram
+from kubus.runtime.progress import Backlog, WorkTracker
 
 BASE_DELAY_S = 0.005  # after a key's first failure; doubles with each further failure
 MAX_DELAY_S = 1000.0
@@ -51,12 +52,13 @@ class WorkQueue:
     """A queue of keys to reconcile. A worker calls `key = await get()`, processes the key and calls `done(key)`."""
 
     def __init__(self, clock: Clock, limiter: RetryLimiter | None = None, *, name: str = "reconcile"):
-        """Create a queue. `name` is what a trace calls the processing of a key."""
+        """Create a queue. `name` is what traces and `kubus status` call the processing of a key."""
         self._clock = clock
         self._limiter = limiter or RetryLimiter()
         self._ready: deque[Any] = deque()
-        self._dirty: dict[Any, float] = {}  # when each key was added
-        self._working: dict[Any, asyncio.Task[Any] | None] = {}  # the worker of each key
+        self._dirty: dict[Any, float] = {}  # when each key was added, the oldest first
+        self.tracker = WorkTracker(name, self._backlog)
+        self._working = self.tracker.running
         self._timers: dict[Any, tuple[float, cluster_time.Timer]] = {}
         self._waiters: deque[asyncio.Future[None]] = deque()
         self._closed = False
@@ -77,7 +79,7 @@ class WorkQueue:
         return len(self._working)
 
     def keys_in_progress(self) -> "dict[Any, asyncio.Task[Any] | None]":
-        return self._working
+        return {key: work.task for key, work in self._working.items()}
 
     def is_waiting(self, key: Any) -> bool:
         """Return whether the key is due to be processed. A key whose delay has not yet passed is not."""
@@ -153,7 +155,7 @@ class WorkQueue:
                 raise
         key = self._ready.popleft()
         self.waits_s.observe(self._clock.monotonic() - self._dirty.pop(key))
-        self._working[key] = asyncio.current_task()
+        self.tracker.begin(key, asyncio.current_task())
         causes = self._causes.pop(key, ()) if self._causes else ()
         if self._tracer.is_on:
             self._scopes[key] = self._tracer.work(self._name, key, causes)
@@ -167,7 +169,7 @@ class WorkQueue:
 
     def done(self, key: Any) -> None:
         """Mark the key as processed, and requeue it if it was added in the meantime."""
-        self._working.pop(key, None)
+        self.tracker.end(key)
         if self._scopes:
             self.end_step(key)
         if key in self._dirty:
@@ -176,11 +178,16 @@ class WorkQueue:
 
     def shut_down(self) -> None:
         self._closed = True
+        self.tracker.close()
         for _, timer in self._timers.values():
             timer.cancel()
         self._timers.clear()
         while self._waiters:
             self._wake_one_worker()
+
+    def _backlog(self) -> Backlog:
+        now_s = self._clock.monotonic()
+        return Backlog(len(self._dirty), now_s - next(iter(self._dirty.values()), now_s))
 
     def _on_timer(self, key: Any) -> None:
         self._timers.pop(key, None)

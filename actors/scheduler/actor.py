@@ -18,9 +18,13 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 from kubus.actors.scheduler.binding import BindingError, BindingRejectedError, bind_pod, write_unscheduled_status
 from kubus.actors.scheduler.claims import device_claims
-from kubus.actors.scheduler.claims.device_binding import RESOURCE_CLAIMS, ResourceClaimBinder
+from kubus.actors.scheduler.claims.device_binding import (
+    BINDING_CONDITIONS_TIMEOUT_S,
+    RESOURCE_CLAIMS,
+    ResourceClaimBinder,
+)
 from kubus.actors.scheduler.claims.extended_resources import extended_claim_status
-from kubus.actors.scheduler.claims.pvc_binding import PvcBinder
+from kubus.actors.scheduler.claims.pvc_binding import BIND_TIMEOUT_S, PvcBinder
 from kubus.actors.scheduler.core import SchedulerCore
 from kubus.actors.scheduler.decisions import (
     SCHEDULER_ERROR,
@@ -55,6 +59,7 @@ from kubus.runtime.cluster_time import Pace
 from kubus.runtime.informer import Handler, Informer, TransformingListerWatcher
 from kubus.runtime.lister_watcher import ListerWatcher
 from kubus.runtime.objects import ObjectT, ResourceName
+from kubus.runtime.progress import Backlog, WorkTracker
 from kubus.runtime.user_modules import UnloadableClassError
 
 if TYPE_CHECKING:
@@ -120,6 +125,7 @@ class SchedulerActor(Actor):
             retry_period_s=controllers.retry_period_s,
         )
         self._tracer = tracing.of_process()
+        self._bindings = WorkTracker("scheduling", self._backlog)
         self._wake = asyncio.Event()
         self._binding_slot_freed = asyncio.Event()
         self._reports = asyncio.Semaphore(MAX_CONCURRENT_STATUS_UPDATES)
@@ -167,6 +173,12 @@ class SchedulerActor(Actor):
             "synced": all(informer.has_synced for informer in self._informers),
             "events_dropped": sum(recorder.dropped for recorder in self._recorders.values()) + self.broadcaster.dropped,
         }
+
+    def _backlog(self) -> Backlog:
+        if not self.elector.is_leader:  # its queue keeps the Pods that the leader has found unschedulable
+            return Backlog()
+        times_s, now_s = self.core.queue.active_since_s(), self.clock.monotonic()
+        return Backlog(len(times_s), now_s - min(times_s, default=now_s))
 
     def _register_watches(self) -> None:
         core, storage, limits = self.core, self.core.volumes, self.core.volume_limits
@@ -311,10 +323,13 @@ class SchedulerActor(Actor):
 
     def _start_binding(self, decision: BindDecision) -> None:
         if decision.claims or decision.devices or decision.claim_status != extended_claim_status(decision.pod):
-            self.spawn(self._traced(decision, self._bind_claims_then_pod(decision)), f"bind claims of {decision.key}")
+            work, extra_s = self._bind_claims_then_pod(decision), BIND_TIMEOUT_S + BINDING_CONDITIONS_TIMEOUT_S
         else:
             self._in_flight += 1
-            self.spawn(self._traced(decision, self._bind_pod(decision)), f"bind {decision.key}")
+            work, extra_s = self._bind_pod(decision), 0.0
+        task = self.spawn(self._traced(decision, work), f"bind {decision.key}")
+        self._bindings.begin(decision.key, task, extra_s)
+        task.add_done_callback(lambda _: self._bindings.end(decision.key))
 
     def _start_report(self, decision: NotScheduledDecision) -> None:
         """Handle an unscheduled Pod. Plain reports are queued, because decisions are much faster than status writes."""

@@ -66,6 +66,10 @@ class SchedulingQueue:
     def counts_by_state(self) -> dict[str, int]:
         return {state.value: count for state, count in self._counts.items()}
 
+    def active_since_s(self) -> list[float]:
+        """Return the time at which each active Pod became active."""
+        return [entry[1] for entry in self._active if self._is_heap_entry_current(entry)]
+
     def add(self, key: str, priority: int, now_s: float, gated: bool = False) -> None:
         """Put a new or updated Pod in the active queue, unless it has scheduling gates or is being scheduled."""
         pod = self._pods.get(key)

@@ -2,10 +2,12 @@
 
 import asyncio
 import faulthandler
+import inspect
 import os
 import re
 import signal
-from types import CoroutineType, FrameType
+from types import CoroutineType, FrameType, GeneratorType
+from typing import Any
 
 import kubus
 
@@ -14,6 +16,8 @@ START_TASK_NAME = "actor start"
 _STACK_HEADING = "(most recent call first):"  # of faulthandler, which prints the main thread last
 _FRAME_PATTERN = re.compile(r'File "([^"<\n][^"\n]*)", line (\d+),? in (\S+)')
 _STDERR = 2
+# Nearly every task waits inside these modules, so their lines do not show what it is doing.
+_INFRASTRUCTURE = ("asyncio.", "contextlib", "kubus.api.client.", "kubus.bus.", "kubus.runtime.", "kubus.own_")
 
 
 def enable_stack_dumps() -> None:
@@ -28,13 +32,29 @@ def _dump_unfinished_start(number: int, frame: FrameType | None) -> None:
         tasks = () if asyncio.current_task() else asyncio.all_tasks()
     except RuntimeError:  # no event loop is running
         return
-    awaited: object = next((task.get_coro() for task in tasks if task.get_name() == START_TASK_NAME), None)
-    lines = []
-    while isinstance(awaited, CoroutineType) and (frame := awaited.cr_frame) is not None:
-        lines.append(f'  File "{frame.f_code.co_filename}", line {frame.f_lineno} in {frame.f_code.co_name}\n')
-        awaited = awaited.cr_await
+    frames = [frame for task in tasks if task.get_name() == START_TASK_NAME for frame in _awaiting_frames(task)]
+    lines = [f'  File "{each.f_code.co_filename}", line {each.f_lineno} in {each.f_code.co_name}\n' for each in frames]
     if lines:
-        os.write(_STDERR, os.fsencode(f"Task {START_TASK_NAME} {_STACK_HEADING}\n{''.join(reversed(lines))}"))
+        os.write(_STDERR, os.fsencode(f"Task {START_TASK_NAME} {_STACK_HEADING}\n{''.join(lines)}"))
+
+
+def _awaiting_frames(task: "asyncio.Task[Any]") -> list[FrameType]:
+    """Return the frames of a suspended task, the innermost first."""
+    awaited: object = task.get_coro()
+    frames = []
+    while isinstance(awaited, CoroutineType) and (frame := awaited.cr_frame) is not None:
+        frames.append(frame)
+        awaited = awaited.cr_await
+        if isinstance(awaited, GeneratorType):  # a wrapper that steps through a coroutine, such as a CPU limit
+            awaited = next(filter(inspect.iscoroutine, inspect.getgeneratorlocals(awaited).values()), None)
+    return frames[::-1]
+
+
+def location_of_task(task: "asyncio.Task[Any]") -> str:
+    """Return the place at which a task waits, or "" if it has ended."""
+    frames = _awaiting_frames(task)
+    frames = [each for each in frames if not each.f_globals.get("__name__", "").startswith(_INFRASTRUCTURE)] or frames
+    return _location([(each.f_code.co_filename, str(each.f_lineno), each.f_code.co_name) for each in frames])
 
 
 def location_in_dump(output: str) -> str:

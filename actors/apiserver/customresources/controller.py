@@ -37,7 +37,7 @@ class CrdController:
     def __init__(self, server: Server, served: ServedResources) -> None:
         self._server = server
         self._served = served
-        self.queue = WorkQueue(server.clock)
+        self.queue = WorkQueue(server.clock, name="crd controller")
         self._resource = crd_resource()
         served.on_change = self._on_crd_changed
 

@@ -15,6 +15,7 @@ from kubus.actors.kubelet.pods.kuberuntime.backoff import Backoff
 from kubus.actors.kubelet.pods.kuberuntime.starter import ContainerStarter
 from kubus.actors.kubelet.pods.kuberuntime.terminator import ContainerTerminator
 from kubus.actors.kubelet.pods.pleg import Pleg
+from kubus.actors.kubelet.pods.pod_workers import sync_tracker
 from kubus.actors.kubelet.pods.pod_workers.sync_queue import SyncQueue
 from kubus.actors.kubelet.probes.prober import ProberInterface
 from kubus.actors.kubelet.runtime.runtime import RuntimeDriver
@@ -61,4 +62,5 @@ class WorkerDependencies:
     host_ips: Sequence[str]
     clock: Clock
     log: FilteringBoundLogger
+    syncs: sync_tracker.SyncTracker = field(default_factory=sync_tracker.of_process)
     tracer: tracing.Tracer = field(default_factory=tracing.of_process)

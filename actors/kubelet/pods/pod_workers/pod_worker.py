@@ -30,7 +30,7 @@ from kubus.api.meta import is_terminating, parse_time
 from kubus.api.objects.pods import is_ready, is_terminal, phase
 from kubus.bus import BusError
 from kubus.node import mounting
-from kubus.runtime import cluster_time, tracing
+from kubus.runtime import cluster_time, environment, tracing
 from kubus.runtime.retry_log import RetryLog
 
 if TYPE_CHECKING:
@@ -65,6 +65,9 @@ class PodWorker:
         # Created on first use, because a process can have 150,000 Pods that only run.
         self._resizer: PodResizer | None = None
         self._termination: PodTermination | None = None
+
+    def __str__(self) -> str:
+        return pods.key(self.pod)
 
     # -- notifications
 
@@ -117,6 +120,7 @@ class PodWorker:
         if self._is_scheduled or self.is_removed:
             return
         self._is_scheduled = True
+        self._deps.syncs.scheduled_s[self] = environment.monotonic()
         if self._deps.sync_queue is None:
             self._start_task()
         else:
@@ -206,12 +210,14 @@ class PodWorker:
         self._deps.spawn(self._run(), f"pod {pods.key(self.pod)}")
 
     async def _run(self) -> None:
-        limiter, counts = self._deps.limiter, self._deps.counts
+        limiter, counts, syncs = self._deps.limiter, self._deps.counts, self._deps.syncs
         try:
             while self._dirty and not self.is_removed:
                 await self._deps.turns.acquire()
                 self._dirty = False
+                syncs.scheduled_s.pop(self, None)
                 try:
+                    syncs.begin(self, asyncio.current_task(), pods.grace_period_s(self.pod))
                     begun_s = self._deps.clock.monotonic()
                     with self.traced_step():
                         await self._sync()
@@ -239,6 +245,8 @@ class PodWorker:
                     self._deps.log.error("unexpected error in pod sync", pod=pods.key(self.pod), exc_info=error)
                     self._schedule_retry(error)
         finally:
+            syncs.scheduled_s.pop(self, None)
+            syncs.end(self)
             self._is_scheduled = False
         if self.is_removed:
             if self._timer is not None:
