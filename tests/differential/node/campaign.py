@@ -16,6 +16,8 @@ from collections.abc import Generator, Iterator, Mapping
 from pathlib import PurePosixPath
 from typing import Any
 
+from kubus.api.durations import parse_duration_s
+from kubus.api.meta import parse_time
 from kubus.api.quantity import parse_quantity
 from tests.conformance.access import MERGE, STRATEGIC
 from tests.differential import intended
@@ -29,6 +31,7 @@ POLL_S = 1.0
 AGREEMENT_S = 4.0
 DISAGREEMENT_S = 60.0  # without any change on either side; a busy machine delays the reference by tens of seconds
 STAGE_TIMEOUT_S = 240.0
+DELETION_MARGIN_S = 10.0  # in which a busy kubelet must see a deletion, before it would restart a container
 SPAM_FILTER_BURST = 25  # Events of one type that client-go sends about an object before it drops them
 STATUS_LISTS = ("initContainerStatuses", "containerStatuses", "ephemeralContainerStatuses")
 STARTING_REASONS = ("ContainerCreating", "PodInitializing")
@@ -207,6 +210,28 @@ def _compare(sides: list[Side], name: str, stage: str) -> Generator[None, None, 
             return found or [f"{stage}: the Pod did not settle"]
 
 
+def _backoffs_left_s(pod: Object) -> Iterator[float]:
+    """Yield the time until the next start of each container in a crash loop."""
+    for container in _container_statuses(pod["status"]):
+        if backoff := re.match(r"back-off (\w+) restarting", container["state"].get("waiting", {}).get("message", "")):
+            ended_s = parse_time(container["lastState"]["terminated"]["finishedAt"])
+            yield ended_s + parse_duration_s(backoff[1]) - time.time()
+
+
+def _await_long_backoff(sides: list[Side], name: str) -> Generator[None, None, None]:
+    """Yield until no crash loop is about to restart, so that a deletion does not meet a container on one side only.
+
+    The backoff doubles, so such a moment comes.
+    """
+
+    def left_s() -> list[float]:
+        return [seconds for side in sides for seconds in _backoffs_left_s(side.pods[name])]
+
+    loops, deadline_s = len(left_s()), time.monotonic() + STAGE_TIMEOUT_S
+    while sum(seconds >= DELETION_MARGIN_S for seconds in left_s()) < loops and time.monotonic() < deadline_s:
+        yield
+
+
 def _run_case(sides: list[Side], case: Case, name: str) -> Generator[None, None, list[str]]:
     """Run the stages of one Pod, and return the differences of the first stage that has any."""
     for side in sides:
@@ -219,6 +244,7 @@ def _run_case(sides: list[Side], case: Case, name: str) -> Generator[None, None,
             side.api.json("PATCH", f"{side.path}/pods/{name}/{case.subresource}".rstrip("/"), case.patch, STRATEGIC)
         found = yield from _compare(sides, name, "changed")
     if not found and not is_rejected:
+        yield from _await_long_backoff(sides, name)
         for side in sides:
             side.api.json("DELETE", f"{side.path}/pods/{name}")
         found = yield from _compare(sides, name, "deleted")
