@@ -7,7 +7,8 @@ process of its container.
 
 import contextlib
 import os
-from collections.abc import Collection
+import signal
+from collections.abc import Collection, Mapping
 
 from kubus.containerd.paths import ContainerdPaths
 from kubus.runtime.system.mountinfo import unescape_octal
@@ -25,8 +26,7 @@ def container_pids(paths: ContainerdPaths, pod_uids: Collection[str] | None = No
     found = []
     for pid in (int(name) for name in os.listdir("/proc") if name.isdigit()):
         mounts = read_proc_file(pid, "mountinfo")
-        root = b"".join(line for line in mounts.splitlines() if line.split(b" ", 5)[4] == b"/")
-        is_overlay_snapshot = upper_directory in unescape_octal(os.fsdecode(root))
+        is_overlay_snapshot = upper_directory in _root_mount(mounts)
         if not is_overlay_snapshot and not (native_snapshots and _inode_id(f"/proc/{pid}/root") in native_snapshots):
             continue
         # Kubus in a container may use the same paths, and this process may itself run in a Pod of another cluster.
@@ -35,6 +35,31 @@ def container_pids(paths: ContainerdPaths, pod_uids: Collection[str] | None = No
         if pod_uids is None or any(f"/pods/{uid}/".encode() in mounts for uid in pod_uids):
             found.append(pid)
     return found
+
+
+def kill_by_snapshot(paths: ContainerdPaths, snapshots: Mapping[str, str]) -> dict[str, list[int]]:
+    """Kill the processes of a node's containers, and return their PIDs by container ID.
+
+    `snapshots` has the writable directory of each container's snapshot. Call this inside the node.
+    """
+    own = {owner: directory for owner, directory in snapshots.items() if directory.startswith(f"{paths.root}/")}
+    # The mount table is read once for each root directory. Those of other users' processes are not accessible.
+    owner_by_root = {_inode_id(directory): owner for owner, directory in own.items()} | {None: "", _inode_id("/"): ""}
+    killed: dict[str, list[int]] = {}
+    for pid in (int(name) for name in os.listdir("/proc") if name.isdigit()):
+        root = _inode_id(f"/proc/{pid}/root")
+        if root not in owner_by_root and (mount := _root_mount(read_proc_file(pid, "mountinfo"))):
+            owner_by_root[root] = next((owner for owner in own if f"upperdir={own[owner]}," in mount), "")
+        if (owner := owner_by_root.get(root)) and pid_namespace_depth(pid) <= 1:  # a nested Kubus has the same paths
+            with contextlib.suppress(ProcessLookupError):
+                os.kill(pid, signal.SIGKILL)
+                killed.setdefault(owner, []).append(pid)
+    return killed
+
+
+def _root_mount(mountinfo: bytes) -> str:
+    lines = (line for line in mountinfo.splitlines() if line.split(b" ", 5)[4] == b"/")
+    return unescape_octal(os.fsdecode(b"".join(lines)))
 
 
 def pid_namespace_depth(pid: int) -> int:

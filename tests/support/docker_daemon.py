@@ -117,6 +117,20 @@ class DockerDaemon:
             raise RuntimeError(f"the Docker daemon exited:\n{(self.directory / 'log').read_text()[-3000:]}")
         return self.socket.is_socket() and bool(self.run("version", "--format", "{{.Server.Version}}"))
 
+    def pids(self) -> list[int]:
+        """Return the PIDs of containerd and dockerd."""
+        return [process.pid for process in self._processes]
+
+    def crash(self, pid: int) -> None:
+        """Kill containerd or dockerd and start it again, as systemd would."""
+        index = self.pids().index(pid)
+        process = self._processes[index]
+        process.kill()
+        process.wait()
+        with (self.directory / "log").open("ab") as log:
+            self._processes[index] = subprocess.Popen(process.args, env=self.environment(), stdout=log, stderr=log)
+        eventually(self._responds, "dockerd responds", LIMIT_S)
+
     def stop(self) -> None:
         """Stop the daemon, which stops its containers. `start` starts it again with the same data."""
         while self._processes:

@@ -13,7 +13,7 @@ import contextlib
 import functools
 import re
 import signal
-from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
+from collections.abc import AsyncGenerator, Awaitable, Callable, Collection, Mapping, Sequence, Set
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -26,9 +26,9 @@ from kubus.actors.kubelet.containerd.images.node_images import NodeImages
 from kubus.actors.kubelet.containerd.oci.crun_script import ReadOnlyCrunMount
 from kubus.actors.kubelet.containerd.oci.sandbox_configs import SandboxConfigs
 from kubus.actors.kubelet.containerd.paths import ContainerdPaths, containerd_paths
-from kubus.actors.kubelet.containerd.recovery import crash_cleanup
-from kubus.actors.kubelet.containerd.recovery.crash_cleanup import OrphanedShimCleaner
 from kubus.actors.kubelet.containerd.recovery.detached_calls import CrashSurvivingConnection
+from kubus.actors.kubelet.containerd.recovery.reconciler import LeftoverReconciler, delete_task
+from kubus.actors.kubelet.containerd.recovery.task_remains import TaskRemains
 from kubus.actors.kubelet.containerd.streaming.streaming import ContainerdStreams, exec_sync
 from kubus.actors.kubelet.devices import cdi
 from kubus.actors.kubelet.network import network_repair
@@ -59,11 +59,12 @@ from kubus.actors.kubelet.runtime.runtime import (
 from kubus.api.config import NodeConfig, cluster_config_from_settings, node_config_from_settings
 from kubus.containerd import registry_logins
 from kubus.containerd.call import READ_TIMEOUT_S, Call
+from kubus.containerd.container_processes import kill_by_snapshot
 from kubus.containerd.errors import UnimplementedError, conflicting_sandbox_id
 from kubus.containerd.handlers import CRUN, OciRuntimes, choose_userns_handler, load_handlers
 from kubus.containerd.image_store import ImageStore
 from kubus.containerd.proto import cri_pb2 as cri
-from kubus.containerd.proto import tasks_pb2
+from kubus.containerd.proto import snapshots_pb2, tasks_pb2
 from kubus.containerd.registries import pull_secret_servers
 from kubus.containerd.snapshotter import recorded_snapshotter
 from kubus.node.mounting import is_readonly
@@ -193,7 +194,7 @@ class ContainerdDriver(LinuxDriver):
         self._pull_secret_servers = functools.partial(
             pull_secret_servers, cluster_config_from_settings(setup.settings), node
         )
-        self._orphaned_shims = OrphanedShimCleaner(self._call, self.paths)
+        self._leftovers = LeftoverReconciler(self._call, self.list, TaskRemains(self.paths))
         self._readonly_crun = ReadOnlyCrunMount(self.paths.crun_readonly_mount_point)
 
     # -- lifecycle --
@@ -212,7 +213,7 @@ class ContainerdDriver(LinuxDriver):
         self._surviving_connection = CrashSurvivingConnection(Connection, self.socket, LONG_OPERATION_TIMEOUT_S)
 
     async def close(self) -> None:
-        await self._orphaned_shims.close()
+        await self._leftovers.close()
         if self._connection is not None:
             await self.streams.close()
             await self._connection.close()
@@ -272,14 +273,10 @@ class ContainerdDriver(LinuxDriver):
         """Set up the Pod network, import the built-in images, and clean up after earlier crashes."""
         if self._is_external:
             await self._use_external_containerd_settings()
-        state = await self.list()
         if self._manages_network:
-            await self._configure_network(pod_cidrs, state)
+            await self._configure_network(pod_cidrs, await self.list())
         if not self._is_external:
-            await crash_cleanup.delete_stale_leases(self._call, self.socket)
-            sandbox_ids = {item.id for item in state.sandboxes}
-            await self._orphaned_shims.clean_up_unknown_containers(sandbox_ids | {item.id for item in state.containers})
-            await crash_cleanup.delete_unused_network_namespaces(self._call, self.paths, sandbox_ids)
+            await self._leftovers.after_connecting()
             await self._node_images.remove_possibly_corrupt_images()
             await asyncio.to_thread(network_repair.delete_empty_ipam_leases, self.paths.ipam_data_dir)
         await self._node_images.ensure_initial_images()
@@ -351,8 +348,7 @@ class ContainerdDriver(LinuxDriver):
         with contextlib.suppress(NotInRuntimeError):
             await self._stop_or_remove_sandbox("StopPodSandbox", cri.StopPodSandboxRequest(pod_sandbox_id=sandbox_id))
         if not self._is_external:
-            await self._orphaned_shims.kill_idle_shim(sandbox_id)
-            await self._orphaned_shims.kill_lost_containers(sandbox_id)
+            await self._leftovers.after_stop(sandbox_id)
 
     async def remove_sandbox(self, sandbox_id: str) -> None:
         await self._host_ports.close(sandbox_id)
@@ -360,8 +356,9 @@ class ContainerdDriver(LinuxDriver):
             await self._stop_or_remove_sandbox(
                 "RemovePodSandbox", cri.RemovePodSandboxRequest(pod_sandbox_id=sandbox_id)
             )
-        await self._remove_orphaned_shim(sandbox_id)
         self._sandbox_configs.remove_sandbox(sandbox_id)
+        if not self._is_external:
+            await self._leftovers.after_removal(sandbox_id)
 
     async def _stop_or_remove_sandbox(self, method: str, request: Any) -> None:
         """Stop or remove a sandbox, retrying once if a corrupt CNI cache file or a leaked task had to be deleted."""
@@ -371,7 +368,7 @@ class ContainerdDriver(LinuxDriver):
             sandbox_id = request.pod_sandbox_id
             if not (
                 await asyncio.to_thread(network_repair.delete_corrupt_cni_cache, sandbox_id)
-                or await crash_cleanup.delete_leaked_tasks(self._call, cri.ContainerFilter(pod_sandbox_id=sandbox_id))
+                or await self._delete_blocking_tasks(cri.ContainerFilter(pod_sandbox_id=sandbox_id))
             ):
                 raise
             await self._call(method, request, LONG_OPERATION_TIMEOUT_S)
@@ -420,15 +417,38 @@ class ContainerdDriver(LinuxDriver):
             try:
                 await self._call("RemoveContainer", request, LONG_OPERATION_TIMEOUT_S)
             except RuntimeRejectedError:
-                if not await crash_cleanup.delete_leaked_tasks(self._call, cri.ContainerFilter(id=container_id)):
+                if not await self._delete_blocking_tasks(cri.ContainerFilter(id=container_id)):
                     raise
                 await self._call("RemoveContainer", request, LONG_OPERATION_TIMEOUT_S)
-        await self._remove_orphaned_shim(container_id)
         self._sandbox_configs.remove_container(container_id)
-
-    async def _remove_orphaned_shim(self, container_id: str) -> None:
         if not self._is_external:
-            await self._orphaned_shims.clean_up_container(container_id)
+            await self._leftovers.after_removal(container_id)
+
+    async def _delete_blocking_tasks(self, selector: cri.ContainerFilter) -> bool:
+        """Delete the tasks of containers that do not run according to the CRI, and return whether there were any.
+
+        An interrupted start can leave such a task, and containerd then refuses forever to remove the container.
+        """
+        listed = await self._call("ListContainers", cri.ListContainersRequest(filter=selector), READ_TIMEOUT_S)
+        not_running = [item.id for item in listed.containers if item.state != cri.CONTAINER_RUNNING]
+        return any([await delete_task(self._call, container_id) for container_id in not_running])
+
+    async def containers_with_cgroups(self, pod_uid: str) -> Set[str]:
+        if self._is_external and self._external_info is None:  # its cgroup driver determines the paths
+            await self._use_external_containerd_settings()
+        return await super().containers_with_cgroups(pod_uid)
+
+    async def kill_processes(self, pod_uid: str, runtime_ids: Set[str]) -> Mapping[str, Collection[int]]:
+        if self._uses_cgroups:
+            return await super().kill_processes(pod_uid, runtime_ids)
+        roots = {}
+        for runtime_id in runtime_ids:
+            request = snapshots_pb2.MountsRequest(snapshotter=self._layers.snapshotter, key=runtime_id)
+            with contextlib.suppress(NotInRuntimeError):
+                mount = (await self._call("Snapshots.Mounts", request, READ_TIMEOUT_S)).mounts[0]
+                options = dict(option.partition("=")[::2] for option in mount.options)
+                roots[runtime_id] = options.get("upperdir", mount.source)
+        return await asyncio.to_thread(kill_by_snapshot, self.paths, roots) if roots else {}
 
     async def update_resources(self, container_id: str, resources: Resources) -> None:
         """Update a container's resources. Reject a memory limit below its usage, which would kill it or fail."""

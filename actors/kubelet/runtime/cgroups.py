@@ -11,7 +11,9 @@ called again.
 import errno
 import math
 import os
+import re
 import threading
+from collections.abc import Iterable
 from dataclasses import replace
 from pathlib import Path
 
@@ -26,6 +28,7 @@ from kubus.runtime.histograms import DurationHistograms
 from kubus.runtime.system import deletion
 
 POD_CGROUP_PREFIX = "pod"
+CONTAINER_ID_PATTERN = re.compile(r"[0-9a-f]{64}")  # in the name of a cgroup, with either cgroup driver
 MIN_SHARES, MAX_SHARES = 2, 262_144  # the kernel's range for cpu.shares
 BEST_EFFORT_SHARES = MIN_SHARES  # as Kubernetes gives to pods without requests
 SHARES_PER_CPU = 1024
@@ -268,6 +271,26 @@ class Cgroups:
         for pod, node in self._pod_directories(uid):
             deletion.kill_cgroup(pod, inside=node)
         return False
+
+    def container_ids(self, uid: str) -> set[str]:
+        """Return the IDs of a Pod's sandboxes and containers that have a cgroup."""
+        names = {name for pod, _ in self._pod_directories(uid) for name in child_cgroup_names(pod)}
+        return {match[0] for name in names if (match := CONTAINER_ID_PATTERN.search(name))}
+
+    def kill_containers(self, uid: str, container_ids: Iterable[str]) -> dict[str, set[int]]:
+        """Remove the cgroups of containers. Kill the processes of those that are in use, and return their PIDs.
+
+        Only the removal proves that a cgroup was empty, because its list omits the processes of other PID namespaces.
+        A frozen cgroup is not thawed, because a snapshot or a fault may depend on it.
+        """
+        survivors: dict[str, set[int]] = {}
+        for container_id in container_ids:
+            name = self.container_cgroup_path(uid, container_id).rpartition("/")[2]
+            for pod, node in self._pod_directories(uid):
+                if not _remove_cgroup_tree(pod / name, node):
+                    survivors.setdefault(container_id, set()).update(deletion.cgroup_pids(pod / name, inside=node))
+                    deletion.kill_cgroup(pod / name, inside=node)
+        return survivors
 
     def _pod_directories(self, uid: str) -> list[tuple[Path, Path]]:
         """Return the directories of a Pod's cgroup and of the node's cgroup, for each hierarchy."""

@@ -2,7 +2,7 @@
 
 import abc
 import asyncio
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Mapping, Sequence, Set
 
 from kubus.actors.kubelet.network import network
 from kubus.actors.kubelet.network.host_ports import HostPorts
@@ -70,6 +70,13 @@ class LinuxDriver(abc.ABC):
 
     def pods_with_cgroups(self) -> Collection[str]:
         return self.cgroups.pod_uids()
+
+    async def containers_with_cgroups(self, pod_uid: str) -> Set[str]:
+        return self.cgroups.container_ids(pod_uid) if self._uses_cgroups else frozenset()
+
+    async def kill_processes(self, pod_uid: str, runtime_ids: Set[str]) -> Mapping[str, Collection[int]]:
+        remaining = runtime_ids & await self.containers_with_cgroups(pod_uid)
+        return await asyncio.to_thread(self.cgroups.kill_containers, pod_uid, remaining) if remaining else {}
 
     async def remove_pod(self, pod_uid: str) -> None:
         if not await asyncio.to_thread(self.cgroups.remove_pod_cgroup_or_kill_processes, pod_uid):

@@ -11,7 +11,7 @@ the object was removed. Any other exception crashes the kubelet.
 
 import enum
 import re
-from collections.abc import AsyncGenerator, Collection, Mapping, Sequence
+from collections.abc import AsyncGenerator, Collection, Mapping, Sequence, Set
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Protocol
@@ -246,6 +246,15 @@ class RuntimeDriver(Protocol):
 
     def pods_with_cgroups(self) -> Collection[str]:
         """Return the UIDs of Pods that have a cgroup, including cgroups left by a previous kubelet process."""
+
+    async def containers_with_cgroups(self, pod_uid: str) -> Set[str]:
+        """Return the IDs of a Pod's sandboxes and containers that have a cgroup, even if the runtime has lost them."""
+
+    async def kill_processes(self, pod_uid: str, runtime_ids: Set[str]) -> Mapping[str, Collection[int]]:
+        """Kill the processes of sandboxes and containers through the kernel, without waiting.
+
+        Return those that are not gone yet, with the PIDs that the node can see. Can also raise OSError.
+        """
 
     async def remove_pod(self, pod_uid: str) -> None:
         """Remove the cgroup of a Pod that has no sandboxes. Idempotent, but fails while the cgroup has processes."""

@@ -100,6 +100,8 @@ class StatusInputs(Struct, frozen=True):
     pod_level_resources: PodStatus | None = None  # Pod-level resource status fields
     more_conditions: Mapping[str, tuple[str, str]] = field(default_factory=dict)  # type -> (reason, message)
     finished: bool = False  # no container will be started again
+    may_have_processes: bool = False  # the kernel has not confirmed the exits that the runtime reports
+    stray_message: str = ""  # names the processes that have outlived their containers
     ending: TerminationReason | None = None
     recursive_readonly: bool = False  # the kernel can make mounts inside a volume read-only
 

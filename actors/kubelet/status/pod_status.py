@@ -1,7 +1,7 @@
 """Pure functions that compute a PodStatus from the Pod's spec, runtime state and probe results.
 
 `previous` is the last status. It supplies transition times and data that the runtime has lost. A terminal phase is
-reported only when no container is running, and never changes afterwards. Fields and reasons follow "Pod Lifecycle" in
+reported only when no process is left, and never changes afterwards. Fields and reasons follow "Pod Lifecycle" in
 the Kubernetes documentation.
 """
 
@@ -44,7 +44,7 @@ def generate_pod_status(pod: Pod, runtime: PodRuntime, previous: PodStatus, inpu
         pod, pods.ephemeral_containers(pod), runtime, previous, inputs, "ephemeralContainerStatuses"
     )
     phase = _compute_phase(pod, regular, inits, inputs, previous.get("phase") or "Pending")
-    if phase in TERMINAL_PHASES and runtime.running_containers():
+    if phase in TERMINAL_PHASES and (inputs.may_have_processes or runtime.running_containers()):
         phase = previous.get("phase") or "Pending"
     status: PodStatus = {"phase": phase}
     if pod["metadata"].get("generation"):
@@ -64,6 +64,8 @@ def generate_pod_status(pod: Pod, runtime: PodRuntime, previous: PodStatus, inpu
     status |= inputs.pod_level_resources or {}
     status["qosClass"] = previous.get("qosClass") or qos.qos_class(pod)
     status |= _reason_and_message_fields(previous, inputs)
+    if inputs.stray_message and phase not in TERMINAL_PHASES:
+        status["message"] = inputs.stray_message
     drop_disabled("pods", {"status": status})  # otherwise the stored status would never equal this one
     return status
 

@@ -31,6 +31,9 @@ class PodRuntime(Struct, frozen=True):
     def ready_sandbox(self) -> SandboxStatus | None:
         return next((item for item in self.sandboxes if item.sandbox.ready), None)
 
+    def ids(self) -> set[str]:
+        return {item.sandbox.id for item in self.sandboxes} | {item.container.id for item in self.containers}
+
     def instances(self, name: str) -> Sequence[ContainerStatus]:
         return self._by_name.get(name, ())
 

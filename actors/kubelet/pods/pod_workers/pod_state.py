@@ -34,7 +34,7 @@ _NEXT_STATE = {PodWorkerState.SYNC: PodWorkerState.TERMINATING, PodWorkerState.T
 
 
 class PodState:
-    __slots__ = ("_interruption", "_state", "ending", "is_gone", "pod", "uid", "was_interrupted")
+    __slots__ = ("_interruption", "_state", "ending", "is_gone", "pod", "stray_message", "uid", "was_interrupted")
 
     def __init__(self, pod: Pod):
         self.pod = pod  # the latest API object
@@ -42,6 +42,7 @@ class PodState:
         self.is_gone = False  # the Pod no longer exists in the API
         self.ending: TerminationReason | None = None  # set if the kubelet itself terminates the Pod
         self.was_interrupted = False  # an operation was cancelled, so the PLEG cache may be incomplete
+        self.stray_message = ""  # names the stray processes that the Pod waits for
         self._state = PodWorkerState.SYNC
         self._interruption: asyncio.Timeout | None = None  # cancels the current `run_unless_terminating`
 

@@ -370,6 +370,8 @@ class PodWorker:
             pod_level_resources=self._resizing.pod_level_status(),
             more_conditions=self._resizing.conditions,
             finished=self._state.is_terminated,
+            may_have_processes=not self._state.is_terminated,
+            stray_message=self._state.stray_message,
             ending=self._state.ending,
             recursive_readonly=mounting.supports_recursive_readonly(),
         )

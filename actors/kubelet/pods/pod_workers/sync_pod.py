@@ -11,13 +11,14 @@ from collections.abc import Callable
 from kubus.actors.kubelet.pods import pod as pods
 from kubus.actors.kubelet.pods.admission import PodRejectedError
 from kubus.actors.kubelet.pods.kuberuntime.compute import PodActions, backoff_key, exit_time_s
-from kubus.actors.kubelet.pods.kuberuntime.observed import has_exited
+from kubus.actors.kubelet.pods.kuberuntime.observed import PodRuntime, has_exited
 from kubus.actors.kubelet.pods.kuberuntime.restart_rules import should_restart_after_exit
 from kubus.actors.kubelet.pods.kuberuntime.rootless_limits import RootlessLimitError
 from kubus.actors.kubelet.pods.kuberuntime.starter import RETRY_DELAY_S, StartError
 from kubus.actors.kubelet.pods.kuberuntime.terminator import GracePeriod
 from kubus.actors.kubelet.pods.pod_workers.dependencies import INTERMEDIATE_STATUS_DELAY_S, WorkerDependencies
 from kubus.actors.kubelet.pods.pod_workers.pod_state import PodState
+from kubus.actors.kubelet.pods.pod_workers.stray_processes import ended_ids, kill_stray_processes
 from kubus.actors.kubelet.pods.resize import ResizeState
 from kubus.actors.kubelet.runtime.runtime import SandboxStatus
 from kubus.actors.kubelet.status.container_status import WaitingReason
@@ -29,13 +30,14 @@ from kubus.runtime import cluster_time
 from kubus.runtime.failpoint import trigger_if_armed
 
 VOLUME_UPDATE_RETRY_DELAY_S = 60.0  # retry delay after a failed volume update, unless a watch event comes first
+STRAY_PROCESSES_REASON = "OldProcessesRunning"
 SANDBOX_RETRY_KEY, FILES_RETRY_KEY = "/sandbox", "/files"  # keys that cannot collide with container names
 
 
 class PodSync:
     __slots__ = (
         *("files_are_stale", "refresh_at_s", "waiting", "retry_s", "post_start_container"),
-        *("_deps", "_state", "_resizing", "_report", "_schedule_sync", "_isolated_sandbox_id"),
+        *("_deps", "_state", "_resizing", "_report", "_schedule_sync", "_isolated_sandbox_id", "_gone_ids"),
     )
 
     def __init__(
@@ -56,6 +58,7 @@ class PodSync:
         self._deps, self._state, self._resizing = deps, state, resizing
         self._report, self._schedule_sync = report, schedule_sync
         self._isolated_sandbox_id = ""  # the ID of the sandbox whose NetworkPolicy rules are written
+        self._gone_ids: tuple[str, ...] = ()  # the sandboxes and containers that the kernel has shown to be gone
 
     async def sync_pod(self, actions: PodActions) -> None:
         """Run the actions that bring a Pod to its desired state. Stop early if the Pod starts terminating."""
@@ -63,17 +66,22 @@ class PodSync:
         self.waiting = {name: waiting for name, waiting in self.waiting.items() if name in wanted}
         times = (self._deps.files.next_refresh_time_s(self._state.pod), self.refresh_at_s)
         due = any(at_s is not None and at_s <= self._deps.clock.wall() for at_s in times)
+        runtime = self._deps.pleg.pod(self._state.uid)
         if actions.is_idle and not self.files_are_stale and not due:
+            await self._confirm_exits(actions, runtime)
             return
         status_timer = cluster_time.call_later(INTERMEDIATE_STATUS_DELAY_S, self._report_intermediate_status, actions)
         try:
             if not self.files_are_stale and not due:
                 await self._kill_containers(actions)
                 ready = True
-            elif actions.kill_pod or actions.kill or actions.remove:
+            elif actions.kill_pod or actions.kill:
                 ready = await self._prepare_while_killing_containers(actions)
             else:
                 ready = await self._state.run_unless_terminating(self._prepare_files_and_volumes())
+            if not await self._confirm_exits(actions, runtime):
+                return
+            await self._remove_containers(actions, runtime)
             sandbox = await self._ensure_sandbox(actions) if ready else None
             if sandbox is not None and await self._apply_network_policies(actions, sandbox):
                 await self._start_containers(actions, sandbox)
@@ -159,6 +167,35 @@ class PodSync:
         ]
         if kills:
             await self._state.run_unless_terminating(asyncio.gather(*kills))
+
+    async def _confirm_exits(self, actions: PodActions, runtime: PodRuntime) -> bool:
+        """Make sure that what has ended has no process. Return whether `actions`, planned for `runtime`, still apply.
+
+        Raises RuntimeRejectedError while a process remains. A first start has no predecessor, and needs no check.
+        """
+        if self._state.is_terminating:  # this interrupts the kills, and the containers get a new grace period
+            return False
+        stopped = (
+            runtime.ids() if actions.kill_pod else {*actions.remove, *(kill.container_id for kill in actions.kill)}
+        )
+        ended = tuple(sorted(ended_ids(runtime, stopped)))
+        is_replacing = any(start.restart_count for start in actions.start)
+        if ended == self._gone_ids and not is_replacing and not self._state.stray_message:
+            return True
+
+        def report() -> None:
+            waiting = WaitingReason(STRAY_PROCESSES_REASON, self._state.stray_message)
+            self.waiting |= {start.name: waiting for start in actions.start}
+            self._report()
+
+        if not await kill_stray_processes(self._deps, self._state, report, stopped):
+            return False
+        self._gone_ids = ended
+        self.waiting = {name: item for name, item in self.waiting.items() if item.reason != STRAY_PROCESSES_REASON}
+        return True
+
+    async def _remove_containers(self, actions: PodActions, runtime: PodRuntime) -> None:
+        deps, by_id = self._deps, {item.container.id: item for item in runtime.containers}
         for identity in actions.remove:
             await deps.driver.remove_container(identity)
             deps.files.remove_container(by_id[identity])

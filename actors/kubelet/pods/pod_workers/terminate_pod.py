@@ -14,6 +14,7 @@ from kubus.actors.kubelet.pods.kuberuntime.terminator import GracePeriod
 from kubus.actors.kubelet.pods.pleg import STATUS_POLL_DELAY_RANGE_S
 from kubus.actors.kubelet.pods.pod_workers.dependencies import INTERMEDIATE_STATUS_DELAY_S, WorkerDependencies
 from kubus.actors.kubelet.pods.pod_workers.pod_state import PodState
+from kubus.actors.kubelet.pods.pod_workers.stray_processes import kill_stray_processes
 from kubus.api.errors import ApiError
 from kubus.api.meta import is_terminating
 from kubus.runtime import cluster_time
@@ -56,6 +57,8 @@ class PodTermination:
         status_timer = cluster_time.call_later(INTERMEDIATE_STATUS_DELAY_S, self._report)
         try:
             await self._stop_containers()
+            while not await kill_stray_processes(deps, self._state, self._report):
+                await self._stop_containers()
             await deps.files.release_devices(self._state.uid)
         finally:
             status_timer.cancel()

@@ -10,7 +10,7 @@ import asyncio
 import dataclasses
 import ipaddress
 import itertools
-from collections.abc import AsyncGenerator, Iterator, Sequence
+from collections.abc import AsyncGenerator, Iterator, Mapping, Sequence, Set
 from typing import TYPE_CHECKING, Any, TypeVar, cast
 
 from kubus.actors.kubelet.messages import SIMULATED_RUNTIME_NAME
@@ -201,6 +201,12 @@ class SimulatedDriver:
 
     def pods_with_cgroups(self) -> Sequence[str]:
         return ()
+
+    async def containers_with_cgroups(self, pod_uid: str) -> Set[str]:
+        return frozenset()
+
+    async def kill_processes(self, pod_uid: str, runtime_ids: Set[str]) -> Mapping[str, Sequence[int]]:
+        return {}
 
     async def remove_pod(self, pod_uid: str) -> None:
         return None

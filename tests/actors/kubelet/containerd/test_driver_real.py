@@ -17,7 +17,6 @@ import msgspec
 import psutil
 import pytest
 
-from kubus.actors.kubelet.containerd.recovery.crash_cleanup import SHIM_PROGRAM, TASK_BUNDLES_SUBDIR
 from kubus.actors.kubelet.network import network_repair
 from kubus.actors.kubelet.runtime import pause_profile
 from kubus.actors.kubelet.runtime.runtime import (
@@ -37,7 +36,7 @@ from kubus.actors.kubelet.runtime.runtime import (
 )
 from kubus.cluster.purge.leftovers import find_machine_resources
 from kubus.containerd.handlers import HANDLER_NAMES
-from kubus.containerd.paths import containerd_paths, shim_socket
+from kubus.containerd.paths import SHIM_PROGRAM, containerd_paths, shim_socket
 from kubus.containerd.unsynced_images import UnflushedImageMarker
 from kubus.former_names.definitions import parse_flows
 from kubus.node.images.archive import ImageDescription, LayerEntry, build_image_archive
@@ -725,8 +724,8 @@ def test_leftovers_of_a_killed_containerd_are_removed_for_each_handler(node):
         async with node.driver() as driver:
             left = {name: places.runtime_state_dir(name) / "k8s.io" / f"left-by-{name}" for name in HANDLER_NAMES}
             for record in left.values():
-                (places.state_dir / TASK_BUNDLES_SUBDIR / record.name).mkdir()
-                os.utime(places.state_dir / TASK_BUNDLES_SUBDIR / record.name, (1.0, 1.0))
+                (places.bundles_dir / record.name).mkdir()
+                os.utime(places.bundles_dir / record.name, (1.0, 1.0))
                 record.mkdir(parents=True)
             await driver.ensure_network([POD_CIDR])
             assert [record for record in left.values() if record.exists()] == []
