@@ -12,6 +12,7 @@ from kubus.bus.address import node_of
 from kubus.bus.errors import BusError, Refused
 from kubus.cluster.client.connection import AsyncConnection
 from kubus.cluster.client.machine import SERVING, UNREACHABLE, MachineStatus
+from kubus.cluster.client.record_json import to_json_value
 from kubus.cluster.control_plane import datastore_health
 from kubus.cluster.machine.findings import check_machine
 from kubus.runtime.supervisor.messages import StatusRequest
@@ -34,13 +35,13 @@ async def fetch_cluster_status(connection: AsyncConnection) -> StatusDocument:
 
 
 def merge_statuses(survey: list[MachineStatus], findings: list[Findings]) -> StatusDocument:
-    nearest = next((asdict(each.status.supervisor) for each in survey if each.status), None)
+    nearest = next((to_json_value(each.status.supervisor) for each in survey if each.status), None)
     lists = ("supervisors", "actors", "localhost_ports", *PROBLEM_LISTS, "warnings")
     document: StatusDocument = {"supervisor": nearest, **{key: [] for key in lists}, "snapshot_problem": ""}
     for each, found in zip(survey, findings, strict=True):
         machine = each.machine
         document["supervisors"].append(
-            (asdict(each.status.supervisor) if each.status else {})
+            (to_json_value(each.status.supervisor) if each.status else {})
             | {"name": machine.name, "nodes": list(machine.nodes), "health": each.health, "reason": each.reason}
         )
         for child in each.status.actors if each.status else ():

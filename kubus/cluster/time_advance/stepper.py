@@ -17,7 +17,6 @@ from kubus.bus.address import ipc_endpoint
 from kubus.cluster.time_advance import quiet
 from kubus.runtime import cluster_time
 from kubus.runtime.messages import Activity, ActivityRequest, SetTimeRequest
-from kubus.runtime.supervisor.child import ChildPhase
 from kubus.runtime.supervisor.messages import SUPERVISOR_NAME
 from kubus.runtime.supervisor.shell import Supervisor
 from kubus.runtime.system.files import atomic_write
@@ -31,15 +30,15 @@ MAX_REPORTED = 8  # reasons or timers in an error message
 class SteppedCluster(NamedTuple):
     data_dir: Path
     run_dir: Path
-    # Returns the process IDs of the actors that are serving, and the phases of the others.
+    # Returns the process IDs of the actors that are serving, and the health of the others that are not held down.
     list_actors: Callable[[], tuple[dict[str, int], dict[str, str]]]
 
     @classmethod
     def of_supervisor(cls, supervisor: Supervisor) -> "SteppedCluster":
         def list_actors() -> tuple[dict[str, int], dict[str, str]]:
-            children = supervisor.core.children
-            running = {name: child.pid for name, child in children.items() if child.phase is ChildPhase.SERVING}
-            return running, {name: child.phase.value for name, child in children.items() if name not in running}
+            children = {name: child for name, child in supervisor.core.children.items() if child.health != "stopped"}
+            running = {name: child.pid for name, child in children.items() if child.health in ("serving", "unhealthy")}
+            return running, {name: child.health for name, child in children.items() if name not in running}
 
         return cls(supervisor.cluster.data_dir, supervisor.cluster.run_dir, list_actors)
 
