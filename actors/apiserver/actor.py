@@ -52,6 +52,7 @@ from kubus.actors.apiserver.messages import (
     ApiRequest,
     ApiStreamRequest,
     MetricsRequest,
+    QuorumRequest,
     RenewLeasesRequest,
     WaitForAccessRequest,
 )
@@ -228,6 +229,7 @@ class ApiServerActor(Actor):
         self.server.register(ApiBatchRequest, bus_handler.handle_batch)
         self.server.register(RenewLeasesRequest, bus_handler.handle_renewals)
         self.server.register(ApiStreamRequest, bus_handler.handle_stream)
+        self.server.register(QuorumRequest, lambda request, context: self._backend.check_quorum())
         FaultInjectionMethods(self._server, self._handler).register(self.server)
         self.server.register(WaitForAccessRequest, partial(wait_for_access, self._server, identities))
         self._https.start()

@@ -282,3 +282,15 @@ class HistoryObjectRequest(Request, frozen=True, array_like=True, gc=False):
     resource: str
     name: str
     namespace: str = "default"
+
+
+class QuorumReply(Record, frozen=True, array_like=True, gc=False):
+    problem: str = ""  # names the missing members; empty unless the quorum is known to be lost
+
+
+class QuorumRequest(Request, frozen=True, array_like=True, gc=False):
+    """A request to check whether the datastore members that this API server reaches have a quorum."""
+
+    method: ClassVar[str] = "apiserver.quorum"
+    roles: ClassVar[frozenset[str]] = frozenset({"cli"})
+    reply: ClassVar[type[Record]] = QuorumReply

@@ -19,7 +19,7 @@ from kubus.actors.state import errors
 from kubus.actors.state.messages import MAX_REQUEST_BYTES
 from kubus.actors.state.raft.node import Node
 from kubus.actors.state.raft.ready import NotLeaderError, RaftRole, Ready, UncommittedLimitError
-from kubus.actors.state.raft.records import AddressedMessage, Entry, Message
+from kubus.actors.state.raft.records import AddressedMessage, Entry, Message, RequestVoteResponse
 from kubus.actors.state.snapshots import image
 from kubus.actors.state.snapshots.image import RestoredState
 from kubus.actors.state.state_machine import commands
@@ -31,6 +31,7 @@ RETRY_AFTER_MS = 50  # about the time of a few syncs
 RETAINED_LOG_BYTES = 8 << 20  # applied entries retained in memory for followers that lag slightly
 ENTRY_OVERHEAD_BYTES = 256  # memory overhead per entry
 MIN_TRIM_BYTES = 2 << 20  # minimum to trim at a time, because trimming moves all remaining entries
+MISSING_AFTER_ELECTIONS = 4  # election timeouts, in which a member without a leader campaigns at least twice
 
 
 class AppliedCommand(msgspec.Struct, frozen=True):
@@ -53,6 +54,7 @@ class MemberCore:
         self.node = node
         self.pinned: dict[object, int] = {}  # entries after these indexes stay in memory during a snapshot transfer
         self._commands: dict[int, tuple[int, Command]] = {}  # proposed here and not applied: (term, command)
+        self._silent_ticks: dict[str, int] = {}  # by voter; counted only while this member campaigns
         log = node.log
         kept = log.entries_between(log.offset, log.applied)
         self._kept_bytes = sum(len(entry.data) + ENTRY_OVERHEAD_BYTES for entry in kept)
@@ -69,6 +71,13 @@ class MemberCore:
     @property
     def leader(self) -> str:
         return self.node.leader
+
+    @property
+    def missing_voters(self) -> list[str]:
+        """The voters that do not answer this member's campaigns, if the others are no quorum."""
+        limit, members = MISSING_AFTER_ELECTIONS * self.node.timing.election, self.node.members
+        missing = {name for name, ticks in self._silent_ticks.items() if ticks > limit}
+        return [] if self.leader or members.is_quorum(members.voters - missing) else sorted(missing)
 
     @property
     def pending_command_count(self) -> int:
@@ -108,10 +117,14 @@ class MemberCore:
         self.node.read(context)
 
     def step(self, sender: str, message: Message) -> None:
+        if type(message) is RequestVoteResponse:  # only a response shows that both directions work
+            self._silent_ticks.pop(sender, None)
         self.node.step(sender, message)
 
     def tick(self) -> None:
         self.node.tick()
+        asked = () if self.leader or not self.node.may_campaign else self.node.members.voters - {self.node.name}
+        self._silent_ticks = {name: self._silent_ticks.get(name, 0) + 1 for name in asked}
 
     def ready(self) -> Ready | None:
         if self._skip is not None and self.is_leader:

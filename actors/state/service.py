@@ -263,6 +263,7 @@ class DatastoreService:
             self.store.live_bytes,
             list(node.members.votes),
             node.may_vote,
+            core.missing_voters,
         )
 
     def _read_linearizably(self, read: Callable[[], Record]) -> ReplyOrAwaitable:

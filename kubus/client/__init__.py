@@ -5,6 +5,7 @@ async_cluster   `AsyncCluster`, which adds objects, Pods, images and chaos to th
 faults          its methods that inject faults
 deferred        the modules that only some methods need, imported on first use
 api             the API client that queues requests and issues warnings
+no_quorum       the errors that name the missing members of the datastore
 updates         the retry of `update`
 watch           a watch that resumes after a failover
 wait_loop       `wait` and its verdict

@@ -16,6 +16,7 @@ from kubus.api.client.api_client import REQUEST_TIMEOUT_S, ApiClient, resource_o
 from kubus.api.client.request_window import RequestWindow
 from kubus.api.errors import ApiError
 from kubus.bus import BusError, Client, DeadlineExceeded, Overloaded, Unavailable
+from kubus.client import no_quorum
 from kubus.cluster.client.time_limits import time_left_s
 
 MAX_REQUESTS_IN_FLIGHT = 32  # even a busy machine answers this many within a request's timeout
@@ -40,7 +41,7 @@ class QueueingApiClient(ApiClient):
         self, client: Client, endpoints: Sequence[str], explain: Callable[[BusError], Awaitable[BusError]]
     ) -> None:
         super().__init__(client, endpoints)
-        self._explain = explain
+        self._client, self._explain = client, explain
         self._turns = RequestWindow(MAX_REQUESTS_IN_FLIGHT)
         self._outage: BusError | None = None  # the last failure after a whole timeout without any response
 
@@ -58,11 +59,14 @@ class QueueingApiClient(ApiClient):
                 try:
                     return await super().call(verb, path, query, timeout_s=deadline_s - now_s(), **options)
                 except (ApiError, Overloaded) as error:
+                    if isinstance(error, ApiError) and (lost := no_quorum.from_response(error)):
+                        raise lost from None
                     delay_s = _retry_delay_s(error)
                     if delay_s is None or now_s() + delay_s >= deadline_s:
                         raise
                 except (Unavailable, DeadlineExceeded) as error:
-                    explained = await self._explain(error)
+                    timeout = await no_quorum.from_timeout(error, verb, self._client, self._servers.last_failed)
+                    explained = timeout or await self._explain(error)
                     if self.answers.total() == responses and round(now_s() - began_s) >= timeout_s:
                         self._outage = explained
                     raise explained from None

@@ -66,7 +66,7 @@ class DashboardState:
 
 MAX_EVENTS = 200  # number of events retained
 OUTAGE_STATES = frozenset(
-    {"killed", "exited", "unhealthy", "stopping", "stopped", "failed", "not ready", "disconnected"}
+    {"killed", "exited", "unhealthy", "paused", "stopping", "stopped", "failed", "not ready", "disconnected"}
 )
 RECOVERED_STATES = frozenset({"serving", "ready", "connected"})
 

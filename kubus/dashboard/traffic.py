@@ -5,14 +5,17 @@ from collections.abc import Mapping
 from typing import Any
 
 from kubus.actors.apiserver.messages import HistoryObjectRequest, HistoryRequest
+from kubus.actors.state.messages import StatusRequest
 from kubus.runtime.own_methods import ListCustomMethodsRequest
 
 MessageCounts = Mapping[str, Mapping[str, int]]  # message counts by caller and method
 
 RATE_WINDOW_S = 12.0  # longer than the 10 s between a kubelet's Lease renewals, so that its arrow does not flicker
 MAX_LISTED_METHODS = 3  # methods listed for each pair of actors
-# The dashboard calls these methods on every API server or custom actor. Their arrows would hide the cluster's own.
-OBSERVATION_METHODS = frozenset({HistoryRequest.method, HistoryObjectRequest.method, ListCustomMethodsRequest.method})
+# The dashboard calls these methods on every actor that has them. Their arrows would hide the cluster's own.
+OBSERVATION_METHODS = frozenset(
+    {HistoryRequest.method, HistoryObjectRequest.method, ListCustomMethodsRequest.method, StatusRequest.method}
+)
 
 
 class TrafficMeter:

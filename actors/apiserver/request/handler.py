@@ -40,8 +40,10 @@ from kubus.actors.apiserver.resources.resource import Resource
 from kubus.actors.apiserver.serializer import encodings
 from kubus.actors.apiserver.serializer.negotiation import negotiate
 from kubus.actors.apiserver.serializer.protobuf import wire
+from kubus.actors.apiserver.storage.client import LostQuorum
 from kubus.actors.state.messages import COMPACTED, NO_SPACE, NOT_LEADER, REQUEST_TOO_LARGE
 from kubus.api import errors
+from kubus.api.client.quorum import NO_QUORUM_CAUSE, UNKNOWN_OUTCOME_NOTE
 from kubus.bus import BusError, DeadlineExceeded, Overloaded, RemoteError, Unavailable
 
 if TYPE_CHECKING:
@@ -459,8 +461,13 @@ def _build_request_sample(call: ApiCall, response: ApiResponse | StreamResponse)
 
 def api_error_from_bus(error: BusError, is_write: bool) -> errors.ApiError:
     """Convert a datastore error to an ApiError. After a write times out, its outcome is unknown."""
+    outcome = UNKNOWN_OUTCOME_NOTE if is_write else ""
+    if isinstance(error.detail, LostQuorum):  # with Retry-After, kubectl would wait ten times before it says why
+        message = error.detail.message
+        lost = errors.timeout(message + outcome) if isinstance(error, DeadlineExceeded) else errors.unavailable(message)
+        lost.details["causes"] = [errors.Cause(NO_QUORUM_CAUSE, message).to_dict()]
+        return lost
     if isinstance(error, DeadlineExceeded):
-        outcome = "; the outcome of the write is unknown" if is_write else ""
         return errors.timeout(f"the datastore did not respond in time{outcome}", 0 if is_write else RETRY_AFTER_S)
     if isinstance(error, Overloaded):
         return errors.too_many_requests("the datastore is overloaded", max(1, error.retry_after_ms // 1000))

@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+from kubus.actors.apiserver.messages import QuorumReply
 from kubus.actors.apiserver.storage.client import BusStateClient, StateClient
 from kubus.api.config import ClusterConfig
 from kubus.bus import BusError
@@ -76,6 +77,9 @@ class Backend:
     state: StateClient
     background_task: Coroutine[Any, Any, None] | None = None  # must run while the backend is in use
     close: Callable[[], Awaitable[None]] | None = None
+
+    async def check_quorum(self) -> QuorumReply:
+        return QuorumReply(await self.state.describe_lost_quorum() if isinstance(self.state, BusStateClient) else "")
 
 
 def open_backend(actor: Actor, config: ClusterConfig) -> Backend:

@@ -16,7 +16,7 @@ import asyncio
 import functools
 from collections.abc import AsyncIterator, Awaitable, Mapping
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
-from typing import Any, Protocol
+from typing import Any, NamedTuple, Protocol
 
 from msgspec.structs import replace
 
@@ -44,6 +44,7 @@ from kubus.actors.state.messages import (
     WatchBatch,
     WatchRequest,
 )
+from kubus.api.client.quorum import describe_lost_quorum, fetch_member_statuses
 from kubus.bus import BusError, Client, DeadlineExceeded, Overloaded, RemoteError, Request, Unavailable
 from kubus.bus.streams.stream_in import Records
 from kubus.runtime import environment
@@ -62,6 +63,13 @@ WATCH_STALL_TIMEOUT_S = 0.5  # how long a watch may lag behind a known revision 
 FAILED_MEMBER_COOLDOWN_S = 0.3  # how long an unresponsive member is avoided; longer than an election
 RESPONSE_ITERATIONS = 2  # event loop iterations that a response needs to reach its caller
 CONNECT_TIMEOUT_S = 0.2  # connection timeout; short, so that a dead member costs less time than an election
+QUORUM_QUERY_TIMEOUT_S = 0.3  # for the members' status, which only explains a request that has already failed
+
+
+class LostQuorum(NamedTuple):
+    """The `detail` of an error whose cause is that the datastore has no quorum."""
+
+    message: str
 
 
 class StateClient(Protocol):
@@ -97,6 +105,7 @@ class BusStateClient:
         self._slow_attempts: dict[str, dict[asyncio.Timeout, None]] = {}  # by member, while a task polls for them
         self._stalled = ""  # the member whose watch last fell behind
         self._failed_at: dict[str, float] = {}  # when each member last failed to respond
+        self._quorum_query: asyncio.Task[dict[str, StatusReply]] | None = None
 
     async def range(self, range_: Range) -> RangeReply:
         return await self._request_with_retries(RangeRequest(range_), READ_TIMEOUT_S)
@@ -117,6 +126,13 @@ class BusStateClient:
 
     async def ping_leader(self) -> None:
         await self._request_with_retries(LeaseTimeToLiveRequest(NO_LEASE), READ_TIMEOUT_S)
+
+    async def describe_lost_quorum(self) -> str:
+        """Name the members that are missing for a quorum, or return "". Concurrent callers share one query."""
+        if self._quorum_query is None or self._quorum_query.done():
+            query = fetch_member_statuses(self._client, self._endpoints, QUORUM_QUERY_TIMEOUT_S)
+            self._quorum_query = asyncio.create_task(query)
+        return describe_lost_quorum(self._names, await asyncio.shield(self._quorum_query))
 
     @asynccontextmanager
     async def watch(self, request: WatchRequest) -> AsyncIterator[AsyncIterator[WatchBatch]]:
@@ -203,15 +219,19 @@ class BusStateClient:
             try:
                 reply = await self._send_attempt(target, request, message_id, min(attempt_s, left_s))
             except (Unavailable, Overloaded, DeadlineExceeded) as error:
-                if end_s - loop.time() <= pause_s:
-                    raise _error_after_last_retry(error, request) from error
                 if not isinstance(error, Overloaded):
                     self._switch_member(target)
                     attempt_s = attempt_s * 2 if isinstance(error, DeadlineExceeded) else attempt_s
                     request = repeat or request
+                if end_s - loop.time() <= pause_s:
+                    raise await self._explain_last_error(error, request, request is repeat) from error
             except RemoteError as error:
-                if error.kind != NOT_LEADER or end_s - loop.time() <= pause_s:
-                    raise _error_after_last_retry(error, request) from error
+                if error.kind == UNKNOWN_OUTCOME:
+                    raise DeadlineExceeded(f"{request.method}: {error.message}") from error
+                if error.kind != NOT_LEADER:
+                    raise
+                if end_s - loop.time() <= pause_s:
+                    raise await self._explain_last_error(error, request, request is repeat) from error
                 self._follow_leader_hint(target, error)
             else:
                 if not isinstance(reply, LeaseReply):
@@ -219,6 +239,16 @@ class BusStateClient:
                 return reply
             await asyncio.sleep(pause_s)
             pause_s = min(pause_s * 2, MAX_BACKOFF_S)
+
+    async def _explain_last_error(self, error: BusError, request: Request, may_have_happened: bool) -> BusError:
+        """A refusal of the last attempt does not show that an earlier attempt had no effect."""
+        if isinstance(error, RemoteError):
+            error = Unavailable(f"{request.method}: the datastore currently has no leader")
+        if may_have_happened:
+            error = DeadlineExceeded(error.message)
+        if not isinstance(error, Overloaded) and (problem := await self.describe_lost_quorum()):
+            return type(error)(f"{request.method}: {problem}", LostQuorum(problem))
+        return error
 
     def _send_attempt(self, target: str, request: Request, message_id: str, timeout_s: float) -> Awaitable[Any]:
         endpoint = self._endpoints[target]
@@ -328,15 +358,6 @@ class WatchProgress:
             self.revision = max(self.revision, batch.revision)
             self.progressed_at = asyncio.get_running_loop().time()
             yield batch
-
-
-def _error_after_last_retry(error: BusError, request: Request) -> BusError:
-    """Return the error to raise for a request that will not be retried."""
-    if isinstance(error, RemoteError) and error.kind == UNKNOWN_OUTCOME:
-        return DeadlineExceeded(f"{request.method}: {error.message}")
-    if isinstance(error, RemoteError) and error.kind == NOT_LEADER:
-        return Unavailable(f"{request.method}: the datastore currently has no leader")
-    return error
 
 
 async def iter_key_values(state: StateClient, range_: Range) -> AsyncIterator[KeyValue]:

@@ -25,6 +25,7 @@ class StatusReply(Record, frozen=True, array_like=True, gc=False):
     live_bytes: int = 0
     members: list[str] = []  # according to this member's log
     can_vote: bool = True  # False while it is known to have lost data
+    missing_voters: list[str] = []  # if it has no quorum: those that do not answer its requests for votes
 
 
 class StatusRequest(Request, frozen=True, array_like=True, gc=False):

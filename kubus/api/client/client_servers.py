@@ -55,6 +55,7 @@ class Servers:
         self._client = client
         self._endpoints = tuple(endpoints)
         self._index = 0  # index of the current server
+        self.last_failed = ""  # the endpoint of the server that failed most recently
         self._health_checks: dict[str, asyncio.Task[bool]] = {}  # health checks in progress, by endpoint
         self._streams: dict[Records, str] = {}
         self._monitor: asyncio.Task[None] | None = None
@@ -111,6 +112,7 @@ class Servers:
 
     def _fail_over(self, endpoint: str) -> None:
         """Switch from the failed API server `endpoint` to the next one, unless another request has already done so."""
+        self.last_failed = endpoint
         if self._endpoints[self._index] == endpoint:
             self._index = (self._index + 1) % len(self._endpoints)
 

@@ -46,6 +46,7 @@ async def _serve_dashboard(data_dir: Path, run_dir: Path, port: int, opens: bool
     from kubus.cluster.up.records import recorded_config
     from kubus.dashboard.actions import ActionHandler
     from kubus.dashboard.collect import DashboardCollector
+    from kubus.dashboard.datastore import poll_quorum
     from kubus.dashboard.details import DetailReader
     from kubus.dashboard.partitions import NetworkPartitions
     from kubus.dashboard.remote import RemoteActorCollector
@@ -71,6 +72,7 @@ async def _serve_dashboard(data_dir: Path, run_dir: Path, port: int, opens: bool
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(collector.run())
             tasks.create_task(RemoteActorCollector(state, api, client, directory).run())
+            tasks.create_task(poll_quorum(state, client, directory))
             tasks.create_task(page.run())
     finally:
         client.close()

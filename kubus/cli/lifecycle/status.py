@@ -23,8 +23,8 @@ from kubus.runtime.supervisor.datadir import has_provider, lock_holder_pid
 
 TABLE_COLUMNS = ("NAME", "PID", "HEALTH", "LEADER", "UPTIME", "RESTARTS", "PSS", "USER")
 NO_QUORUM_ADVICE = (
-    "The cluster accepts no writes. Start the missing members; if they are lost for good, run `kubus down`, then "
-    "`kubus member reset`."
+    "The cluster accepts no writes. Start or reconnect the missing members; if they are lost for good, run "
+    "`kubus down`, then `kubus member reset`."
 )
 COLOR_BY_HEALTH = {
     "serving": "green",
@@ -195,7 +195,7 @@ def _format_datastore_lines(datastore: dict[str, Any] | None) -> list[str]:
     details = [f"  {each['name']}: {each['health']}" + (each["reason"] and f": {each['reason']}") for each in unhealthy]
     if datastore["health"] == "no-quorum":
         advice = [NO_QUORUM_ADVICE] if len(members) > 1 else []
-        return [click.style("datastore: NO QUORUM", fg="red"), *details, *advice]
+        return [click.style("datastore: NO QUORUM", fg="red"), *details, *filter(None, [datastore["reason"]]), *advice]
     summary = f"{len(members) - len(unhealthy)} of {len(members)} members healthy, leader {datastore['leader']}"
     return [click.style(f"datastore: {summary}", fg="yellow" if unhealthy else None), *details]
 

@@ -10,7 +10,8 @@ from collections.abc import Mapping, Sequence
 
 import msgspec
 
-from kubus.actors.state.messages import MemberListRequest, MembersReply, StatusReply, StatusRequest
+from kubus.actors.state.messages import MemberListRequest, MembersReply, StatusReply
+from kubus.api.client.quorum import describe_lost_quorum, fetch_member_statuses
 from kubus.bus import BusError, Client
 
 RESPONSE_TIMEOUT_S = 1.0  # for one member to respond
@@ -30,22 +31,7 @@ class DatastoreHealth(msgspec.Struct, frozen=True):
     health: str  # OK, DEGRADED or NO_QUORUM
     leader: str
     members: list[MemberHealth]
-
-
-async def fetch_member_statuses(
-    client: Client, endpoints: Mapping[str, str], timeout_s: float
-) -> dict[str, StatusReply]:
-    """Return the status of each member that responds in time."""
-
-    async def fetch_status(endpoint: str) -> StatusReply | None:
-        try:
-            reply: StatusReply = await client.request(endpoint, StatusRequest(), timeout_s=timeout_s)
-        except BusError:
-            return None
-        return reply
-
-    replies = await asyncio.gather(*map(fetch_status, endpoints.values()))
-    return {name: reply for name, reply in zip(endpoints, replies, strict=True) if reply is not None}
+    reason: str = ""  # names the members that are missing for a quorum
 
 
 async def poll_datastore_health(client: Client, endpoints: Mapping[str, str], local: Sequence[str]) -> DatastoreHealth:
@@ -81,9 +67,8 @@ def evaluate_health(
     """
     if group is None:
         known = next((status.members for status in statuses.values() if status.members), configured)
-        return DatastoreHealth(
-            NO_QUORUM, "", [_member_health_without_leader(name, statuses.get(name)) for name in known]
-        )
+        members = [_member_health_without_leader(name, statuses.get(name)) for name in known]
+        return DatastoreHealth(NO_QUORUM, "", members, describe_lost_quorum(configured, statuses))
     members = [
         _member_health_with_leader(each.name, statuses.get(each.name), each.is_active, target_index)
         for each in group.members
@@ -108,6 +93,10 @@ def _member_health_with_leader(
         return MemberHealth(name, OK if is_active else "unreachable")
     if status.alarms:
         return MemberHealth(name, "alarm", status.alarms[0])
+    if status.missing_voters:
+        return MemberHealth(
+            name, "no-leader", f"no quorum: it gets no response from {', '.join(status.missing_voters)}"
+        )
     if status.applied_index < target_index:
         return MemberHealth(name, "behind", f"it has applied {status.applied_index} of {target_index} log entries")
     return (

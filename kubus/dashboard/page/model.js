@@ -1,7 +1,7 @@
 // The browser's copy of the server's rows, the user's selection, and the WebSocket connection.
 
 const RECONNECT_DELAY_MS = 1000;
-const KINDS = ["cluster", "actor", "remote", "link", "node", "pod", "traffic", "event"];
+const KINDS = ["cluster", "datastore", "actor", "remote", "link", "node", "pod", "traffic", "event"];
 const POD_TONES = new Map([["Running", "good"], ["Succeeded", "done"], ["Pending", "busy"], ["Terminating", "busy"]]);
 
 export const HEALTH_TONES = new Map([["working", "good"], ["progressing", "busy"], ["failed", "bad"]]);
@@ -135,11 +135,13 @@ export function describeActor(actor) {
 
 export const isServing = (actor) => actor.health === "serving" && actor.responding;
 export const isDegraded = (actor) => actor.problems?.length > 0;
+export const missingVoters = (actor) => rows.datastore.get("")?.missing[`${actor.role}@${actor.node}`];
 
 export function actorStatus(actor) {
+  if (missingVoters(actor) && ["serving", "remote"].includes(actor.health)) return { text: "No quorum", tone: "bad" };
   if (actor.health === "remote") return actor.leader ? { text: "Leader", tone: "leader" } : { text: "Remote", tone: "remote" };
   if (actor.health !== "serving") {
-    const tone = ["failed", "unhealthy", "backoff", "stopped"].includes(actor.health) ? "bad" : "busy";
+    const tone = ["failed", "unhealthy", "paused", "backoff", "stopped"].includes(actor.health) ? "bad" : "busy";
     return { text: actor.health[0].toUpperCase() + actor.health.slice(1), tone };
   }
   if (!actor.responding) return { text: "No response", tone: "bad" };

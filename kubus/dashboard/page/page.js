@@ -24,14 +24,14 @@ function draw() {
   const changed = new Set(stale);
   stale.clear();
   const any = (...kinds) => kinds.some((kind) => changed.has(kind));
-  if (any("cluster", "actor", "remote", "link", "node", "pod")) drawSummary();
+  if (any("cluster", "datastore", "actor", "remote", "link", "node", "pod")) drawSummary();
   VIEWS.get(view)(any);
   drawPanel(any);
 }
 
 // The header lists only problems, the most serious first, or else the size of the cluster.
 function drawSummary() {
-  const fault = rows.cluster.get("")?.fault;
+  const fault = rows.cluster.get("")?.fault || rows.datastore.get("")?.fault;
   const actors = pluralize(rows.actor.size, rows.remote.size ? "local actor" : "actor");
   const [nodes, pods] = [pluralize(rows.node.size, "node"), pluralize(rows.pod.size, "Pod")];
   const problems = [

@@ -5,7 +5,7 @@ import {
   box, button, entry, find, formatRate, formatTime, make, note, onObjectEntered, pluralize, setAttribute, setChildren, setText,
 } from "./elements.js";
 import {
-  actorStatus, describeActor, hooks, isConnected, knownActors, nodeStatus, nodeTone, podStatus, podTone, podsOf, rows, select,
+  actorStatus, describeActor, hooks, isConnected, knownActors, missingVoters, nodeStatus, nodeTone, podStatus, podTone, podsOf, rows, select,
   SUPERVISOR, selection, sendAction, supervisorStatus, trafficPairs,
 } from "./model.js";
 import { formatAge } from "./tables.js";
@@ -179,6 +179,7 @@ function actorSections() {
     isLocal && section("actions", name, () => ACTOR_ACTIONS.map(([label, action]) => actionButton(label, action, name))),
     isLocal && section("process", process, (pairs) => [facts(pairs)]),
     actor.reason && section("findings", actor.reason, (reason) => [box("div", "finding bad", reason)]),
+    missingVoters(actor) && section("quorum", missingVoters(actor), (names) => [box("div", "finding bad", `No response from ${names.join(", ")}`)]),
     actor.problems?.length && section("problems", actor.problems, (problems) => problems.map((text) => box("div", "finding busy", text))),
     events.length && section("restarts", events, () => [make("h3", "Events"), entries(events.map(([key, each]) => eventEntry(each, key)))]),
     siblings.length > 1 && siblingSection(siblings),

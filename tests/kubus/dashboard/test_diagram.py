@@ -161,6 +161,18 @@ def test_failed_leader_loses_its_arrows_and_cards_stay_in_place(page):
     check_with_axe(page, "dark")
 
 
+def test_a_lost_quorum_names_the_missing_members(page):
+    fault = "the datastore has no quorum: state@m1 gets no response from state@m2, state@m3"
+    datastore = {"fault": fault, "missing": {"state@m1": ["state@m2", "state@m3"]}}
+    show(page, cluster_rows(3, 3, 20) | {("datastore", ""): datastore})
+    page.get_by_text(fault).wait_for()
+    assert page.locator("#summary").evaluate("summary => summary.scrollWidth <= summary.clientWidth")
+    check_geometry(page)
+    page.get_by_role("button", name="state@m1: No quorum").click()
+    page.get_by_text("No response from state@m2, state@m3", exact=True).wait_for()
+    page.keyboard.press("Escape")
+
+
 def test_actors_of_other_machines_have_cards_but_no_buttons(page):
     remote = {("remote", f"{role}@m2"): actor(role, "m2", health="remote") for role in CONTROL_PLANE_ROLES}
     remote["remote", "state@m2"]["leader"] = True
