@@ -2,33 +2,39 @@
 
 An image has at most one loop device, which all of its mounts share, in whichever namespace they are. The kernel frees
 the device with the last mount, so there is nothing to record, and nothing to clean up after a crash or a reboot.
-The kubelets of a machine lock the directory of an image while they create, grow or mount it.
+The kubelets of a machine lock the directory of an image while they create, grow, repair or mount it.
 """
 
 import contextlib
 import errno
 import os
-import struct
+import shlex
+import shutil
 import subprocess
 import time
 from collections.abc import Iterator
 from pathlib import Path
 from typing import BinaryIO
 
+from kubus.node import ext4
 from kubus.runtime.linux import libc, loop
-from kubus.runtime.linux.loop import LoopFileSystem
+from kubus.runtime.linux.loop import Failure, LoopFileSystem
 from kubus.runtime.system.command import find_program
-from kubus.runtime.system.files import locked_directory, sync_directory
+from kubus.runtime.system.files import locked_directory, non_hole_ranges, sync_directory
+from kubus.runtime.system.full_disk import DiskFullError, full_disk_message
 from kubus.runtime.system.user_namespace import is_in_user_namespace
 
 BLOCK_BYTES, GROUP_BYTES = 4096, 128 << 20  # of ext4
 MIN_GROUP_BYTES = 8 << 20  # ext4 omits the journal of a smaller file system, and can omit a smaller last group
 MAX_IMAGE_BYTES = 15 << 40  # a file on ext4 must be smaller than 16 TiB
-BLOCK_COUNT_OFFSET = 1028  # of s_blocks_count_lo in the superblock, which suffices up to MAX_IMAGE_BYTES
 # No blocks are reserved for root. A new sparse file reads as zeros, so the journal needs no initialization.
 MKFS_OPTIONS = f"-q -F -t ext4 -b {BLOCK_BYTES} -I 256 -i 16384 -m 0 -E lazy_journal_init=1"
 E2FSCK_CORRECTED = 1  # an exit status
+CORRUPTION_ERRNOS = (errno.EBADMSG, 117)  # a wrong checksum, and EUCLEAN, which only Linux defines
 RELEASE_TIMEOUT_S, RELEASE_POLL_S = 10.0, 0.02  # for killed processes to exit; after that, the mount fails
+MIN_REPAIR_BYTES = 4 << 20  # with less free space on the machine, a repair waits, because the disk would fail again
+# The kernel discards deleted blocks just after a sync. After the timeout, a copy notices that the image still changes.
+DISCARD_QUIET_S, DISCARD_TIMEOUT_S = 0.02, 10.0
 
 
 def check_supported() -> None:
@@ -57,7 +63,8 @@ def create(image: Path, capacity_bytes: int, root_mode: int) -> None:
             with _replacing(image) as partial:
                 os.truncate(partial, image_bytes(capacity_bytes))
                 _run("mke2fs", *MKFS_OPTIONS.split(), partial)
-                _prepare_root(partial, root_mode)
+                with loop.attach(partial) as device:
+                    _prepare_root(device, partial, root_mode)
 
 
 def grow(image: Path, capacity_bytes: int) -> bool:
@@ -90,17 +97,21 @@ def _grow_offline(image: Path, size_bytes: int) -> None:
         os.truncate(partial, max(size_bytes, partial.stat().st_size))
         _run("e2fsck", "-f", "-p", partial, highest_success=E2FSCK_CORRECTED)
         _run("resize2fs", partial, str(size_bytes // BLOCK_BYTES))
-        _prepare_root(partial)
+        with loop.attach(partial) as device:
+            _prepare_root(device, partial)
+
+
+def _read_superblock(file: BinaryIO) -> ext4.Superblock | None:
+    return ext4.parse_superblock(os.pread(file.fileno(), ext4.HEADER_BYTES, 0))
 
 
 def _file_system_bytes(file: BinaryIO) -> int:
-    field = os.pread(file.fileno(), 4, BLOCK_COUNT_OFFSET).ljust(4, b"\0")
-    return int(struct.unpack("<I", field)[0]) * BLOCK_BYTES
+    return superblock.blocks * BLOCK_BYTES if (superblock := _read_superblock(file)) else 0
 
 
-def _prepare_root(image: Path, mode: int | None = None) -> None:
+def _prepare_root(device: BinaryIO, image: Path, mode: int | None = None) -> None:
     """Remove an empty lost+found, because PostgreSQL and others refuse a data directory that is not empty."""
-    with loop.attach(image) as device, LoopFileSystem.of_device(device, image) as file_system:
+    with LoopFileSystem.of_device(device, image) as file_system:
         if not any((file_system.root / "lost+found").iterdir()):
             (file_system.root / "lost+found").rmdir()
         if mode is not None:
@@ -109,7 +120,7 @@ def _prepare_root(image: Path, mode: int | None = None) -> None:
 
 
 def mount(image: Path, target: Path) -> None:
-    """Mount an image. After a power loss, first wait until the file system that was shut down has no user left."""
+    """Mount an image. After a failure or a power loss, first wait until the old file system has no user left."""
     deadline_s = time.monotonic() + RELEASE_TIMEOUT_S
     with locked_directory(image.parent):
         while not _try_mount(image, target):
@@ -119,16 +130,83 @@ def mount(image: Path, target: Path) -> None:
 
 
 def _try_mount(image: Path, target: Path) -> bool:
+    shared = loop.find_device(image)
     try:
-        device = loop.find_device(image) or loop.attach(image)
+        device = shared or loop.attach(image)
     except BlockingIOError:  # the kernel is freeing its device
         return False
-    with device, LoopFileSystem.of_device(device, image) as file_system:
-        if file_system.is_shut_down():
-            file_system.thaw()  # a frozen file system outlives its mounts
-            return False
-        libc.mount(device.name, target, 0, "ext4")
+    with device:
+        if not shared and _needs_repair(device, image):
+            _repair(device, image)
+        with LoopFileSystem.of_device(device, image) as file_system:
+            if not shared:
+                _trim(file_system)  # a power loss drops pending discards, and release 0.8.0 made none
+            if file_system.failure():
+                file_system.thaw()  # a frozen file system outlives its mounts
+                return False
+            libc.mount(device.name, target, 0, "ext4")
     return True
+
+
+def _needs_repair(device: BinaryIO, image: Path) -> bool:
+    """Let the kernel replay the journal, which it keeps if a write fails. That can be the only copy of synced data."""
+    try:
+        LoopFileSystem.of_device(device, image).close()
+    except OSError as error:
+        check_space_for_repair(image)
+        if error.errno not in CORRUPTION_ERRNOS:
+            raise
+        return True
+    return (superblock := _read_superblock(device)) is not None and superblock.has_errors
+
+
+def _repair(device: BinaryIO, image: Path) -> None:
+    """Make only the repairs that lose no data. e2fsck holds the device, and so the image, even if the kubelet dies."""
+    check_space_for_repair(image)
+    try:
+        _run("e2fsck", "-f", "-p", device.name, highest_success=E2FSCK_CORRECTED)
+    except OSError as error:
+        advice = f"delete the volume's Pods, back up its image, and run `e2fsck -f {shlex.quote(str(image))}`"
+        raise OSError(error.errno, f"the file system needs a manual repair: {advice}. {error.strerror}") from error
+    _prepare_root(device, image)
+
+
+def check_space_for_repair(image: Path) -> None:
+    """Raise DiskFullError while the disk below an image is full."""
+    if (disk := shutil.disk_usage(image)).free < min(MIN_REPAIR_BYTES, disk.total):  # some report no sizes
+        raise DiskFullError(errno.ENOSPC, f"{full_disk_message(image)}; the volume recovers when you free up space")
+
+
+def update_mount_options(image: Path, target: Path) -> None:
+    """Give today's options to a file system that an earlier release has mounted."""
+    with LoopFileSystem(target, image) as file_system:
+        if "errors=continue" in file_system.options():
+            libc.mount("", target, libc.MS_REMOUNT, options=",".join(loop.MOUNT_OPTIONS))
+            _trim(file_system)
+
+
+def trim(image: Path) -> None:
+    """Remove deleted files from an image. This mounts it, so it must not be a file that a Pod could have written."""
+    with (
+        locked_directory(image.parent),
+        loop.find_device(image) or loop.attach(image) as device,
+        LoopFileSystem.of_device(device, image) as file_system,
+    ):
+        _sync(file_system)
+        _trim(file_system)
+
+
+def _trim(file_system: LoopFileSystem) -> None:
+    """Skip the groups without data, which are most of a large disk. The bitmaps of a failed one can be wrong."""
+    with file_system.open_device() as device, file_system.image.open("rb") as file:
+        ranges = non_hole_ranges(file.fileno(), _file_system_bytes(device))
+        groups = {group for start, end in ranges for group in range(start // GROUP_BYTES, (end - 1) // GROUP_BYTES + 1)}
+    try:
+        for group in () if file_system.failure() else sorted(groups):
+            file_system.trim(group * GROUP_BYTES, GROUP_BYTES)
+    except OSError:
+        if not file_system.failure():  # otherwise the trim has found damage, which the next mount repairs
+            raise
 
 
 @contextlib.contextmanager
@@ -157,11 +235,28 @@ def device_number(image: Path) -> str:
         return file_system.device_number if file_system else ""
 
 
-def flush(image: Path) -> None:
-    """Write everything that Pods have written to a mounted image into its file."""
+def failure_of(image: Path) -> Failure | None:
+    """Return how the file system of an image has failed, if it is mounted and has."""
     with open_if_mounted(image) as file_system:
-        if file_system and not file_system.is_shut_down():
-            libc.sync_file_system(file_system.root)
+        return file_system.failure() if file_system else None
+
+
+def flush(image: Path) -> None:
+    """Write everything that Pods have written to a mounted image into its file, and wait until the file is at rest."""
+    with open_if_mounted(image) as file_system:
+        if file_system is None:
+            return
+        _sync(file_system)
+    deadline_s, before = time.monotonic() + DISCARD_TIMEOUT_S, -1
+    while (blocks := image.stat().st_blocks) != before and time.monotonic() < deadline_s:
+        before = blocks
+        time.sleep(DISCARD_QUIET_S)
+
+
+def _sync(file_system: LoopFileSystem) -> None:
+    if failure := file_system.failure():
+        raise OSError(errno.EIO, f"its file system {failure.value}")
+    libc.sync_file_system(file_system.root)
 
 
 def thaw(image: Path) -> None:

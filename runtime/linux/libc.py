@@ -17,7 +17,7 @@ MNT_DETACH, UMOUNT_NOFOLLOW = 2, 8
 MOUNT_ATTR_RDONLY = 1
 SYS_OPEN_TREE, SYS_MOVE_MOUNT, SYS_MOUNT_SETATTR = 428, 429, 442  # the same on all architectures
 SYS_FSOPEN, SYS_FSCONFIG, SYS_FSMOUNT = 430, 431, 432
-FSOPEN_CLOEXEC, FSMOUNT_CLOEXEC, FSCONFIG_SET_STRING, FSCONFIG_CMD_CREATE = 1, 1, 1, 6
+FSOPEN_CLOEXEC, FSMOUNT_CLOEXEC, FSCONFIG_SET_FLAG, FSCONFIG_SET_STRING, FSCONFIG_CMD_CREATE = 1, 1, 0, 1, 6
 OPEN_TREE_CLONE, MOVE_MOUNT_F_EMPTY_PATH = 1, 4
 AT_FDCWD, AT_RECURSIVE = -100, 0x8000  # <linux/fcntl.h>
 CLONE_FS, CLONE_NEWNS, CLONE_NEWUSER, CLONE_NEWNET = 0x200, 0x20000, 0x10000000, 0x40000000  # <linux/sched.h>
@@ -80,12 +80,15 @@ def clone_mount_tree(path: Path) -> int:
     return _call("syscall", SYS_OPEN_TREE, AT_FDCWD, os.fsencode(path), flags, action=f"bind-mount {path}")
 
 
-def create_unattached_mount(file_system: str, device: str) -> int:
+def create_unattached_mount(file_system: str, device: str, *options: str) -> int:
     """Return a descriptor of a mount that has no mount point, and ends when its last file is closed."""
     action = f"mount the {file_system} file system on {device}"
     context = _call("syscall", SYS_FSOPEN, file_system.encode(), FSOPEN_CLOEXEC, action=action)
     try:
-        _call("syscall", SYS_FSCONFIG, context, FSCONFIG_SET_STRING, b"source", os.fsencode(device), 0, action=action)
+        for option in (f"source={device}", *options):
+            key, _, value = os.fsencode(option).partition(b"=")
+            command = FSCONFIG_SET_STRING if value else FSCONFIG_SET_FLAG
+            _call("syscall", SYS_FSCONFIG, context, command, key, value or None, 0, action=action)
         _call("syscall", SYS_FSCONFIG, context, FSCONFIG_CMD_CREATE, None, None, 0, action=action)
         return _call("syscall", SYS_FSMOUNT, context, FSMOUNT_CLOEXEC, 0, action=action)
     finally:

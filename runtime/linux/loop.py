@@ -5,6 +5,7 @@ The ioctls that shut down and freeze a file system accept any file system, inclu
 """
 
 import contextlib
+import enum
 import errno
 import fcntl
 import os
@@ -19,6 +20,12 @@ from kubus.runtime.linux.files import get_xattr
 
 LOOP_CONTROL = Path("/dev/loop-control")
 SYS_BLOCK, SYS_DEVICE_NUMBERS = Path("/sys/block"), Path("/sys/dev/block")
+SYS_EXT4, PROC_EXT4 = Path("/sys/fs/ext4"), Path("/proc/fs/ext4")
+MOUNT_OPTIONS = (
+    "discard",  # deleted files become holes in the image, but only after the journal has committed their deletion
+    "noinit_itable",  # holes already read as zeros, and the background writes would disturb a copy of the image
+    "errors=remount-ro",  # damage does not spread before it is repaired
+)
 MAX_ATTACH_ATTEMPTS = 100  # another process can take the free device first
 
 # <linux/loop.h>
@@ -27,8 +34,16 @@ LOOP_GET_STATUS64, LOOP_SET_CAPACITY, LOOP_CONFIGURE, LOOP_CTL_GET_FREE = 0x4C05
 LOOP_INFO = struct.Struct("=QQ216x")  # lo_device, lo_inode
 LOOP_CONFIG = struct.Struct("=I56xI240x")  # fd, info.lo_flags
 # <linux/fs.h> and <linux/ext4.h>
-FIFREEZE, FITHAW = 0xC0045877, 0xC0045878
+FIFREEZE, FITHAW, FITRIM = 0xC0045877, 0xC0045878, 0xC0185879
 EXT4_IOC_SHUTDOWN, EXT4_IOC_RESIZE_FS, EXT4_GOING_FLAGS_NOLOGFLUSH = 0x8004587D, 0x40086610, 2
+
+
+class Failure(enum.Enum):
+    """Why a file system needs a new mount. Each value completes the sentence "The file system ..."."""
+
+    ERRORS = "has had an error, for example because the machine's disk was full"
+    READ_ONLY = "has become read-only"
+    SHUT_DOWN = "was shut down"
 
 
 class ForeignFileSystemError(PermissionError):
@@ -114,7 +129,12 @@ class LoopFileSystem:
     @classmethod
     def of_device(cls, device: BinaryIO, image: Path) -> Self:
         """Open a device's file system without a mount point. All mounts of a device share one file system."""
-        mount = libc.create_unattached_mount("ext4", device.name)
+        try:
+            mount = libc.create_unattached_mount("ext4", device.name, *MOUNT_OPTIONS)
+        except OSError as error:
+            if error.errno != errno.EBUSY:  # a file system that has become read-only refuses a writable mount
+                raise
+            mount = libc.create_unattached_mount("ext4", device.name, "ro")
         try:
             return cls(Path(f"/proc/self/fd/{mount}"), image)
         finally:
@@ -140,11 +160,15 @@ class LoopFileSystem:
         """MAJOR:MINOR, as in mount tables and cgroups."""
         return f"{LOOP_MAJOR}:{os.minor(os.fstat(self._descriptor).st_dev)}"
 
+    @property
+    def _device_name(self) -> str:
+        return (SYS_DEVICE_NUMBERS / self.device_number).readlink().name
+
     def open_device(self) -> BinaryIO:
         """Open the device below the descriptor. Raises ForeignFileSystemError unless it is the image's."""
         number = os.fstat(self._descriptor).st_dev
         if os.major(number) == LOOP_MAJOR:
-            device = _open_device((SYS_DEVICE_NUMBERS / self.device_number).readlink().name)
+            device = _open_device(self._device_name)
             if os.fstat(device.fileno()).st_rdev == number and _is_backed_by(device, self._image_status):
                 return device
             device.close()
@@ -155,6 +179,17 @@ class LoopFileSystem:
         if sys.platform != "linux":
             raise unavailable("O_TMPFILE")
         return open(os.open(self.root, os.O_TMPFILE | os.O_WRONLY, 0o600), "wb", buffering=0)
+
+    def options(self) -> list[str]:
+        return (PROC_EXT4 / self._device_name / "options").read_text().split()
+
+    def failure(self) -> Failure | None:
+        """Return how the file system has failed, if it has. One that is frozen, slow or full has not."""
+        if int((SYS_EXT4 / self._device_name / "errors_count").read_text()):
+            return Failure.ERRORS
+        if self.is_shut_down():
+            return Failure.SHUT_DOWN
+        return Failure.READ_ONLY if {"ro", "emergency_ro"}.intersection(self.options()) else None
 
     def is_shut_down(self) -> bool:
         """Read an attribute, because that fails after a shutdown, and does not block on a frozen file system."""
@@ -168,7 +203,7 @@ class LoopFileSystem:
 
     def shut_down(self) -> None:
         """Discard the data and the journal entries that are not on the device, and fail all further operations."""
-        self._control(EXT4_IOC_SHUTDOWN, EXT4_GOING_FLAGS_NOLOGFLUSH, "=I")
+        self._control(EXT4_IOC_SHUTDOWN, EXT4_GOING_FLAGS_NOLOGFLUSH, unit="I")
 
     def freeze(self) -> None:
         """Sync the file system, and block all writes. Not even SIGKILL ends a blocked process before `thaw`."""
@@ -187,6 +222,14 @@ class LoopFileSystem:
             fcntl.ioctl(device, LOOP_SET_CAPACITY)
         self._control(EXT4_IOC_RESIZE_FS, blocks)
 
-    def _control(self, request: int, argument: int = 0, layout: str = "=Q") -> None:
+    def trim(self, start_bytes: int, length_bytes: int) -> None:
+        """Turn the free blocks of a range into holes in the image, if the machine's file system supports holes."""
+        try:
+            self._control(FITRIM, start_bytes, length_bytes, 0)
+        except OSError as error:
+            if error.errno != errno.EOPNOTSUPP:
+                raise
+
+    def _control(self, request: int, *arguments: int, unit: str = "Q") -> None:
         with self.open_device():
-            fcntl.ioctl(self._descriptor, request, struct.pack(layout, argument))
+            fcntl.ioctl(self._descriptor, request, struct.pack(f"={len(arguments)}{unit}", *arguments))

@@ -6,6 +6,7 @@ that a step is complete.
 """
 
 import contextlib
+import errno
 import fcntl
 import os
 import sys
@@ -63,6 +64,20 @@ def locked_directory(path: Path) -> Iterator[None]:
         yield
     finally:
         os.close(descriptor)
+
+
+def non_hole_ranges(file: int, size_bytes: int) -> Iterator[tuple[int, int]]:
+    """Yield the start and end of each part of a sparse file that has data. Raises OSError."""
+    end = 0
+    while end < size_bytes:
+        try:
+            start = os.lseek(file, end, os.SEEK_DATA)
+            end = os.lseek(file, start, os.SEEK_HOLE)
+        except OSError as error:
+            if error.errno != errno.ENXIO:  # only a hole follows
+                raise
+            return
+        yield start, min(end, size_bytes)
 
 
 def sync_trees(roots: Iterable[Path]) -> None:

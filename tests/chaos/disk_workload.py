@@ -1,6 +1,10 @@
 """Pods with virtual disks, and the kernel's view of their images."""
 
+import os
+import shutil
 import subprocess
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
@@ -67,3 +71,19 @@ def loop_devices(part_of_path: str | Path) -> list[str]:
     """Return the lines of losetup for the images with this text in their paths."""
     listing = subprocess.run(["losetup", "--raw"], capture_output=True, text=True, check=True).stdout
     return [line for line in listing.splitlines() if str(part_of_path) in line]
+
+
+def report_error(image: Path) -> None:
+    """Make the mounted file system of an image act as if it had found damage."""
+    listing = subprocess.run(["losetup", "-nO", "NAME", "-j", image], capture_output=True, text=True, check=True)
+    (device,) = listing.stdout.split()
+    Path("/sys/fs/ext4", Path(device).name, "trigger_fs_error").write_text("a test")
+
+
+@contextmanager
+def full_disk(small_mount: Path, free_bytes: int = 0) -> Iterator[None]:
+    disk = shutil.disk_usage(small_mount)
+    assert os.path.ismount(small_mount) and disk.total < 2**30, "this is not a test's own file system"
+    with open(os.open(small_mount, os.O_TMPFILE | os.O_WRONLY), "wb") as ballast:
+        os.posix_fallocate(ballast.fileno(), 0, disk.free - free_bytes)
+        yield

@@ -65,6 +65,7 @@ def test_a_power_loss_discards_the_unsynced_writes_that_a_kill_keeps(pods: DiskP
         assert pods.client.power_loss("test=disks").pods == ["default/a", "default/b"]
         pods.wait("a", "b")
         assert [pods.shell(name, f"{READ_BOTH}; rm -f /data/unsynced") for name in "ab"] == ["synced", "synced"]
+    assert "VolumeFailed" not in str(pods.cluster.get("events"))
 
 
 def test_a_power_loss_closes_no_connection_but_a_kill_does(pods: DiskPods):

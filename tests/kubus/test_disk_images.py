@@ -1,16 +1,21 @@
 """The images of virtual disks on real loop devices."""
 
 import os
+import random
+import subprocess
 from collections.abc import Iterator
+from contextlib import suppress
 from pathlib import Path
 
 import pytest
 
 from kubus.node import disk_images
-from kubus.runtime.linux import loop
-from kubus.runtime.linux.loop import ForeignFileSystemError, LoopFileSystem
+from kubus.runtime.linux import libc, loop
+from kubus.runtime.linux.loop import Failure, ForeignFileSystemError, LoopFileSystem
 from kubus.runtime.system import deletion
-from tests.chaos.disk_workload import loop_devices
+from kubus.runtime.system.files import sync_directory
+from kubus.runtime.system.full_disk import DiskFullError
+from tests.chaos.disk_workload import full_disk, loop_devices, report_error
 from tests.support.polling import eventually
 from tests.support.real_tier import need_real
 
@@ -23,7 +28,7 @@ def image(tmp_path: Path) -> Iterator[Path]:
     need_real()
     disk_images.create(tmp_path / "a.img", 16 * MIB, 0o777)
     yield tmp_path / "a.img"
-    for point in deletion.mounts_below(tmp_path):
+    for point in sorted(deletion.mounts_below(tmp_path), reverse=True):
         unmount(point)
     eventually(lambda: not loop_devices(tmp_path), "the loop devices are free")
 
@@ -103,3 +108,101 @@ def test_a_damaged_image_is_neither_formatted_nor_changed(image: Path):
         disk_images.grow(image, 10 * 2**40)
     assert image.read_bytes() == b"damaged" * MIB
     assert not image.with_suffix(".new").exists()
+
+
+def write_synced(path: Path, content: bytes) -> None:
+    with path.open("wb") as file:
+        file.write(content)
+        file.flush()
+        os.fsync(file.fileno())
+    sync_directory(path.parent)
+
+
+@pytest.mark.parametrize("mounted_by", ["this release", "0.8.0, adopted", "0.8.0, mounted again", "0.8.0, unused"])
+def test_a_deleted_file_leaves_the_image(image: Path, mounted_by: str):
+    target = mount(image)
+    if mounted_by != "this release":
+        libc.mount("", target, libc.MS_REMOUNT, options="nodiscard,errors=continue")
+    write_synced(target / "kept", b"kept")
+    write_synced(target / "file", b"deleted" * MIB)
+    (target / "file").unlink()
+    disk_images.flush(image)
+    if mounted_by == "0.8.0, adopted":
+        disk_images.update_mount_options(image, target)
+    elif mounted_by != "this release":
+        unmount(target)
+        eventually(lambda: not loop_devices(image), "its device is free")
+        assert b"deleted" in image.read_bytes()
+        (disk_images.trim if mounted_by == "0.8.0, unused" else mount)(image)
+    eventually(lambda: b"deleted" not in image.read_bytes(), "its blocks are discarded")
+    assert image.stat().st_blocks * 512 < MIB
+    assert (mount(image, "second") / "kept").read_text() == "kept"
+    with disk_images.open_if_mounted(image) as file_system:
+        assert "discard" in file_system.options() and "init_itable=10" not in file_system.options()
+
+
+def test_a_power_loss_undoes_an_unsynced_deletion_with_the_content(image: Path):
+    target = mount(image)
+    libc.mount("", target, libc.MS_REMOUNT, options="commit=600")
+    write_synced(target / "file", b"synced" * MIB)
+    (target / "file").unlink()
+    with LoopFileSystem(target, image) as file_system:
+        file_system.trim(0, 16 * MIB)
+        file_system.shut_down()
+    unmount(target)
+    assert (mount(image) / "file").read_bytes() == b"synced" * MIB
+
+
+@pytest.mark.parametrize("failure", list(Failure))
+def test_each_failure_is_seen_and_ends_with_a_new_mount(image: Path, failure: Failure):
+    write_synced((target := mount(image)) / "file", b"synced")
+    with LoopFileSystem(target, image) as file_system:
+        file_system.freeze()
+        while_frozen = disk_images.failure_of(image)
+        file_system.thaw()
+        {
+            Failure.ERRORS: lambda: report_error(image),
+            Failure.READ_ONLY: lambda: libc.mount("", target, libc.MS_REMOUNT | libc.MS_RDONLY),
+            Failure.SHUT_DOWN: file_system.shut_down,
+        }[failure]()
+    assert (while_frozen, disk_images.failure_of(image)) == (None, failure)
+    unmount(target)
+    assert [path.read_text() for path in mount(image).iterdir()] == ["synced"]
+    assert disk_images.failure_of(image) is None
+
+
+@pytest.mark.parametrize("seed", range(8))
+def test_synced_files_survive_a_full_machine(image: Path, seed: int):
+    (small := image.with_name("small")).mkdir()
+    libc.mount("small", small, 0, "tmpfs", "size=12m")
+    disk_images.create(image := small / "a.img", 256 * MIB, 0o777)
+    target, chance, synced, errors = mount(image), random.Random(seed), {}, []
+    with full_disk(small, free_bytes=chance.randrange(50, 300) * 4096):
+        for number in range(200):
+            content = chance.randbytes(chance.randrange(1, 60_000))
+            try:
+                write_synced(target / str(number), content)
+                synced[str(number)] = content
+            except OSError as error:
+                errors.append(error)
+                with suppress(OSError):  # a failed write of data alone does not reach the journal
+                    sync_directory(target)
+        assert synced and errors and disk_images.failure_of(image)
+        unmount(target)
+        with pytest.raises(DiskFullError):
+            mount(image)
+    write_synced(mount(image) / "again", b"writable")
+    assert [name for name, content in synced.items() if (target / name).read_bytes() != content] == []
+
+
+def test_a_repair_that_would_lose_files_is_left_to_the_user(image: Path):
+    (mount(image) / "directory").mkdir()
+    write_synced(image.with_name("mount") / "directory/file", b"synced")
+    unmount(image.with_name("mount"))
+    eventually(lambda: not loop_devices(image), "its device is free")
+    subprocess.run(["debugfs", "-w", "-f-", image], input=b"unlink directory\nssv state 3\n", check=True)
+    for _ in range(2):
+        with pytest.raises(OSError, match=f"needs a manual repair.*e2fsck -f {image}"):
+            mount(image)
+    subprocess.run(["e2fsck", "-fy", image], check=False)
+    assert [path.read_text() for path in mount(image).rglob("file")] == ["synced"]

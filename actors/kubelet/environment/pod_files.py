@@ -51,6 +51,7 @@ if TYPE_CHECKING:
     from structlog.typing import FilteringBoundLogger
 
     from kubus.actors.kubelet.volumes.csi.csi_volumes import CsiVolumes
+    from kubus.actors.kubelet.volumes.disk_recovery import DiskRecovery
     from kubus.api_types.core_v1 import Container, Pod, ResourceStatus, Secret, Service, Volume
 
 NODE_HOSTS_FILE = Path("/etc/hosts")
@@ -83,7 +84,8 @@ class PodFiles(PodFileManager):
         self._domain, self._host_ips, self._allocatable = domain, host_ips, allocatable
         self._name_servers, self._certificates = name_servers, certificates
         self._volumes = Volumes(paths, claims.location, log, keys, filesystem)
-        self._record_event = record_event
+        self._driver, self._record_event = driver, record_event
+        self._disk_recovery: DiskRecovery | None = None  # created for the first virtual disk
         self._shares_host_paths = filesystem is None and not paths.has_private_root
         self._image_volumes = ImageVolumes(driver, paths)
         self._logs = SystemLogs(paths.logs)
@@ -113,7 +115,7 @@ class PodFiles(PodFileManager):
         outdated = await self._mount_csi_volumes(pod)
         if not pods.is_static(pod):  # static Pods must start without the API server
             await self._services.synced()
-        outdated += await self._prepare_volumes(pod)
+        outdated += await self._prepare_volumes_and_recover_disks(pod)
         if self._shares_host_paths and self._record_event is not None:
             for warning in await run_in_thread_if(is_large_data(pod), record_written_host_paths, self._paths, pod):
                 self._record_event(pod, "Warning", "HostPathShared", warning)
@@ -152,6 +154,21 @@ class PodFiles(PodFileManager):
             except VolumeError as error:
                 failures.append(error)
         return failures
+
+    async def _prepare_volumes_and_recover_disks(self, pod: Pod) -> Sequence[VolumeError]:
+        locations = {volume: self._claims.location(pods.uid(pod), volume) for volume in claim_volumes(pod)}
+        disks = {volume: location for volume, location in locations.items() if location and location.disk}
+        if not disks or self._record_event is None:
+            return await self._prepare_volumes(pod)
+        if self._disk_recovery is None:
+            from kubus.actors.kubelet.volumes.disk_recovery import DiskRecovery
+
+            self._disk_recovery = DiskRecovery(self._driver, self._record_event, self.refresh_volumes)
+        await self._disk_recovery.release_failed(pod, disks)
+        outdated = await self._prepare_volumes(pod)
+        retried = {error.volume for error in outdated}
+        self._disk_recovery.watch(pod, {volume: disks[volume] for volume in disks.keys() - retried})
+        return outdated
 
     async def _prepare_volumes(self, pod: Pod) -> Sequence[VolumeError]:
         """Set up a Pod's volumes. A thread is used for large objects and for PVCs, which may need a recursive chown."""
@@ -260,6 +277,8 @@ class PodFiles(PodFileManager):
         self._tokens.release(uid)
         if self._certificates is not None:
             self._certificates.release(uid)
+        if self._disk_recovery is not None:
+            self._disk_recovery.forget(uid)
         self._claims.release(uid)
         await self._image_volumes.release(uid)
         await self._volumes.remove(uid)

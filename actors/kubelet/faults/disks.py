@@ -51,11 +51,11 @@ class PodDisk(NamedTuple):
     image: Path
 
     def open(self) -> LoopFileSystem | None:
-        """Open the file system, unless it has not been mounted again since a power loss. Raises OSError."""
+        """Open the file system, unless it has not been mounted again since a failure or power loss. Raises OSError."""
         if not os.path.ismount(self.mount_point):
             return None
         file_system = LoopFileSystem(self.mount_point, self.image)
-        if file_system.is_shut_down():
+        if file_system.failure():
             file_system.close()
             return None
         return file_system
@@ -132,7 +132,7 @@ def _exclusively(target: Target, disk: PodDisk, effect: DiskEffect) -> Iterator[
 
 @asynccontextmanager
 async def _follow_mount(target: Target, disk: PodDisk, effect: DiskEffect) -> AsyncIterator[Renewal]:
-    """Let go of a file system that has lost power, because its image cannot be mounted again while it is open."""
+    """Let go of a file system that has failed or lost power, because it cannot be mounted again while open."""
     record = target.record.with_name(f"{target.record.name}-{disk.volume}")
     applied: tuple[LoopFileSystem, Renewal] | None = None
 
@@ -151,10 +151,10 @@ async def _follow_mount(target: Target, disk: PodDisk, effect: DiskEffect) -> As
             applied = opened, await apply(opened)
         file_system, renew_applied = applied
         try:
-            if not file_system.is_shut_down():
+            if not file_system.failure():
                 return await renew_applied()
         except (OSError, RemoteError):
-            if not file_system.is_shut_down():
+            if not file_system.failure():
                 raise
         applied = None
         await stack.aclose()

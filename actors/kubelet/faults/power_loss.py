@@ -23,6 +23,7 @@ from kubus.actors.kubelet.node.paths import KubeletPaths
 from kubus.actors.kubelet.pods import pod as pods
 from kubus.actors.kubelet.pods.kuberuntime.compute import backoff_prefix
 from kubus.actors.kubelet.volumes.claims import claim_volumes
+from kubus.actors.kubelet.volumes.disk_recovery import unpowered_pods
 from kubus.api.errors import ApiError
 from kubus.api.meta import has_true_condition
 from kubus.bus import BusError, RemoteError
@@ -33,8 +34,7 @@ from kubus.runtime.system import deletion
 SHARED_DISK_WAIT_S, SHARED_DISK_POLL_S = 1.5, 0.01
 REPORT_WAIT_S, REPORT_POLL_S = 3.0, 0.1  # after that, the power returns although the API server shows a ready Pod
 
-_unpowered: set[str] = set()  # the UIDs of the Pods that have this fault
-_halted: set[str] = set()  # those of them whose processes no longer run
+_halted: set[str] = set()  # the UIDs of the Pods with this fault whose processes no longer run
 
 
 def check(target: Target, effect: PowerLoss) -> None:
@@ -48,15 +48,15 @@ def check(target: Target, effect: PowerLoss) -> None:
 @asynccontextmanager
 async def cut_power(target: Target) -> AsyncIterator[Observer]:
     uid, disks, sandbox = pods.uid(target.pod), disks_of(target), target.runtime.ready_sandbox
-    if uid in _unpowered:
+    if uid in unpowered_pods:
         raise RemoteError("the Pod has already lost power", kind=FAILED)
     if sandbox is None:
         raise RemoteError("the Pod has no sandbox yet", kind=NOT_RUNNING)
     if target.node.starter.is_starting(uid):
         raise RemoteError("a container is being started", kind=NOT_RUNNING)
     async with AsyncExitStack() as outage:
-        _unpowered.add(uid)
-        outage.callback(_unpowered.remove, uid)
+        unpowered_pods.add(uid)
+        outage.callback(unpowered_pods.remove, uid)
         keep_stopped = await outage.enter_async_context(containers.stop(target))
         async with _frozen(target) as cgroups:
             _halted.add(uid)

@@ -157,9 +157,11 @@ def location_in_volume_store(
         _check_volume_node_affinity(volume, node)
     if local_volumes.is_pinned_to_nodes(volume):
         _move_volume_data_into_store(store, volume, node["metadata"]["name"], has_run)
+    is_disk = local_volumes.is_virtual_disk(volume)
     if store.path(name).is_dir():
         store.record_claim(name, f"{namespace}/{claim['metadata']['name']}")
-    is_disk = local_volumes.is_virtual_disk(volume)
+        if is_disk:
+            store.record_disk(name)
     path = store.path(name) / DISK_IMAGE if is_disk else store.path(name)
     disk = VirtualDisk(path, capacity_bytes(volume)) if is_disk else None
     lost = f'the data of volume "{name}" is missing: {path} does not exist. {remedy}'

@@ -18,7 +18,7 @@ from pathlib import Path
 from kubus.actors.kubelet.messages import VolumeCopies, VolumeCopy
 from kubus.actors.kubelet.node.paths import KubeletPaths
 from kubus.api.machine.data_dir_location import MACHINE_ID, recorded_location
-from kubus.api.machine.volume_store import CLAIMS, DISK_IMAGE, STORES, VOLUMES, is_volume_name, store_ids
+from kubus.api.machine.volume_store import CLAIMS, DISK_IMAGE, DISKS, STORES, VOLUMES, is_volume_name, store_ids
 from kubus.api.objects.local_volumes import INSTANCE_LABEL, STORE_LABEL
 from kubus.runtime import environment
 from kubus.runtime.names import InvalidNameError, parse_volume_name
@@ -124,6 +124,10 @@ class VolumeStore:
                 make_directory(self.root / CLAIMS)
                 atomic_write(self.root / CLAIMS / name, f"{claim}\n")
 
+    def record_disk(self, name: str) -> None:
+        make_directory(self.root / DISKS)
+        (self.root / DISKS / name).touch()
+
     def find(self, name: str, legacy_path: Path) -> VolumeCopies:
         """Return the directories on this machine that may hold a volume's data. `legacy_path` is its PersistentVolume's
         path.
@@ -167,7 +171,8 @@ class VolumeStore:
             if target.name == name and target.is_dir() and not self._is_volume_of_another_cluster(target):
                 deletion.remove_tree(target, inside=target.parent)
             each.unlink(missing_ok=True)
-        (self.root / CLAIMS / name).unlink(missing_ok=True)
+        for records in (DISKS, CLAIMS):
+            (self.root / records / name).unlink(missing_ok=True)
         sync_directory(self.root)
 
     def _is_volume_of_another_cluster(self, directory: Path) -> bool:

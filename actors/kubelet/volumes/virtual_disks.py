@@ -1,6 +1,6 @@
 """Mounts virtual disks in the directories of their Pods. This module is loaded when the first Pod has one.
 
-A mount is removed with its Pod's directory, like any other. A mount whose file system was shut down by a power loss is
+A mount is removed with its Pod's directory, like any other. A mount whose file system has failed or lost power is
 replaced when the Pod's volumes are next prepared, so the recovery is the same if the kubelet has died meanwhile.
 """
 
@@ -20,16 +20,17 @@ if TYPE_CHECKING:
 
 
 def is_usable(disk: VirtualDisk, target: Path) -> bool:
-    """Return whether a disk is mounted and has power. Raises OSError if something else is mounted in its place."""
+    """Return whether a disk is mounted and works. Raises OSError if something else is mounted in its place."""
     if not os.path.ismount(target):
         return False
     with LoopFileSystem(target, disk.image) as file_system:
-        return not file_system.is_shut_down()
+        return file_system.failure() is None
 
 
 def ensure_mounted(disk: VirtualDisk, target: Path, pod_directory: Path, log: FilteringBoundLogger) -> None:
     """Mount a disk for a Pod unless it is usable. Can block. Raises OSError."""
     if is_usable(disk, target):
+        disk_images.update_mount_options(disk.image, target)
         return
     disk_images.check_supported()
     _remove_dead_mounts(target, pod_directory)

@@ -78,7 +78,7 @@ class VolumeError(Exception):
     def __init__(self, volume: str, message: str, step: str = "SetUp", retry_after_s: float | None = None):
         """Describe a failed setup step of a volume. `retry_after_s` overrides the default retry delay."""
         super().__init__(f'MountVolume.{step} failed for volume "{volume}" : {message}')
-        self.retry_after_s = retry_after_s
+        self.volume, self.retry_after_s = volume, retry_after_s
 
 
 class AttachLimitError(VolumeError):

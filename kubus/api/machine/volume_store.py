@@ -4,6 +4,7 @@
       kubus-disk.img   except for a virtual disk, whose directory has only this image of its file system
     .stores/ID         an empty file for each identity by which PersistentVolumes refer to this store
     .claims/PV-NAME    the volume's PersistentVolumeClaim as namespace/name, for commands that run without a cluster
+    .disks/PV-NAME     an empty file for each virtual disk, because a Pod can give any file the name of an image
 
 The identity is stored with the data, so it follows a move, a backup and a restore, and it is absent when the disk is
 not mounted. Each identity is a separate file so that copying one store into another merges them.
@@ -15,7 +16,7 @@ from pathlib import Path
 
 from kubus.runtime.names import InvalidNameError, parse_volume_name
 
-VOLUMES, STORES, CLAIMS = "volumes", ".stores", ".claims"
+VOLUMES, STORES, CLAIMS, DISKS = "volumes", ".stores", ".claims", ".disks"
 DISK_IMAGE = "kubus-disk.img"
 
 
@@ -41,6 +42,11 @@ def disk_images_in(data_dir: Path) -> list[Path]:
     """Return the images of the virtual disks in a data directory."""
     images = (directory / DISK_IMAGE for directory in data_dir.glob(f"{VOLUMES}/*"))
     return sorted(image for image in images if os.path.isfile(image) and not image.is_symlink())
+
+
+def recorded_disks(data_dir: Path) -> list[str]:
+    """Return the volumes that are virtual disks, except those that no Pod has used since release 0.8.0."""
+    return _list_directory(data_dir / VOLUMES / DISKS)
 
 
 def store_ids(data_dir: Path) -> list[str]:

@@ -19,6 +19,7 @@ import msgspec
 
 from kubus.actors.state.snapshots.archive import FileExtent, InvalidArchiveError, VolumeFileEntry
 from kubus.runtime.linux.files import get_xattr, list_xattrs, set_xattr
+from kubus.runtime.system.files import non_hole_ranges
 
 EXTENT_BYTES = 1 << 20  # the most file content that is in memory at one time
 MAX_DEPTH = 400  # each level holds a descriptor and a stack frame; a deeper tree is an error
@@ -184,25 +185,12 @@ def _read_extents(found: _WalkEntry) -> Iterator[FileExtent]:
     try:
         if not os.path.samestat(os.fstat(file), found.status):
             return
-        for start, end in _non_hole_ranges(file, found.status.st_size):
+        for start, end in non_hole_ranges(file, found.status.st_size):
             while start < end and (data := os.pread(file, min(EXTENT_BYTES, end - start), start)):
                 yield FileExtent(start, data)
                 start += len(data)
     finally:
         os.close(file)
-
-
-def _non_hole_ranges(file: int, size_bytes: int) -> Iterator[tuple[int, int]]:
-    end = 0
-    while end < size_bytes:
-        try:
-            start = os.lseek(file, end, os.SEEK_DATA)
-            end = os.lseek(file, start, os.SEEK_HOLE)
-        except OSError as error:
-            if error.errno != errno.ENXIO:  # only a hole follows
-                raise
-            return
-        yield start, min(end, size_bytes)
 
 
 class TreeWriter:

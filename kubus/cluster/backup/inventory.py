@@ -8,7 +8,7 @@ from pathlib import Path, PurePosixPath
 import msgspec
 
 from kubus.api.machine.volume_store import CLAIMS, VOLUMES, is_volume_name, store_ids
-from kubus.api.objects.local_volumes import BUILTIN_PROVISIONERS, PROVISIONED_BY, is_unused
+from kubus.api.objects.local_volumes import BUILTIN_PROVISIONERS, PROVISIONED_BY, is_unused, is_virtual_disk
 from kubus.api.objects.static_volumes import data_path, written_on
 from kubus.cluster.backup.file_trees import disk_usage
 from kubus.runtime.supervisor.datadir import NEW_FILESYSTEM_ENTRIES
@@ -23,6 +23,7 @@ class PersistentVolume:
     is_provisioned_by_kubus: bool
     node_path: str = ""  # of a static hostPath or local volume
     nodes: tuple[str, ...] = ()  # on which Pods have written to that path
+    is_virtual_disk: bool = False
 
     def is_among(self, node_files: Iterable[str]) -> bool:
         """Return whether the volume's data is in these files of nodes, each of which is given as NODE:PATH."""
@@ -92,6 +93,7 @@ def persistent_volumes_in_datastore(values: Mapping[bytes, bytes]) -> dict[str, 
                 (volume["metadata"].get("annotations") or {}).get(PROVISIONED_BY) in BUILTIN_PROVISIONERS,
                 data_path(volume) if spec else "",
                 tuple(written_on(volume)),
+                is_virtual_disk(volume),
             )
     return found
 

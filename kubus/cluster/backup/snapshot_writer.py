@@ -32,7 +32,7 @@ from kubus.api.machine import added_nodes
 from kubus.api.machine.data_dir_location import is_vacated, previous_path
 from kubus.api.machine.network import instance_id_at
 from kubus.api.machine.state_inventory import KEYS, NODE_LOGS, classify
-from kubus.api.machine.volume_store import DISK_IMAGE, VOLUMES, is_volume_name
+from kubus.api.machine.volume_store import DISK_IMAGE, VOLUMES, is_volume_name, recorded_disks
 from kubus.api.meta import now_rfc3339
 from kubus.api.shared_keys import KeyFileError
 from kubus.bus import Client, Directory
@@ -156,6 +156,9 @@ def save(
         listings = [*stores.values(), {f"nodes/{path.name}": path.stat().st_size for path in waiting}]
         added = data_dir / added_nodes.RECORD
         node_trees = node_files.find_trees(data_dir)
+        disks = set(recorded_disks(data_dir))
+        if volumes:
+            job.trim_disks(disks)  # before they are measured, and before Pods are paused
         contents = BackupInventory(
             list(job.here),
             added.read_bytes() if added.exists() else b"",
@@ -172,12 +175,14 @@ def save(
         with freezer.freeze_pods(_writers(data_dir, _volume_trees(data_dir) + node_trees) if pause_together else ()):
             with cluster_lock:
                 manifest = job.write_state(contents)
+            known = inventory.persistent_volumes_in_datastore(job.volume_objects.values)
             if volumes:
-                _write_volumes(job.output, data_dir, node_trees)
+                job.trim_disks({name for name, volume in known.items() if volume.is_virtual_disk} - disks)
+                _write_volumes(job.output, data_dir, node_trees, job.warnings.append)
         if images:
             _write_images(job.output, stores, waiting)
         job.output.end()
-    return SaveResult(manifest, inventory.persistent_volumes_in_datastore(job.volume_objects.values), job.warnings)
+    return SaveResult(manifest, known, list(dict.fromkeys(job.warnings)))
 
 
 def _instance_id_in_cgroup_names(data_dir: Path) -> str:
@@ -226,6 +231,17 @@ class _SaveJob:
                     raise
                 self.warnings.append(f"the images of {name} are not included, and could not be listed: {error}")
         return stores
+
+    def trim_disks(self, names: set[str]) -> None:
+        """Remove deleted files from this machine's virtual disks. A damaged one must not prevent the snapshot."""
+        for name in sorted(names.intersection(inventory.volume_names(self._data_dir))):
+            if not (image := self._data_dir / VOLUMES / name / DISK_IMAGE).exists():
+                self.warnings.append(f"the data of volume {name} is missing: {image} does not exist")
+                continue
+            try:
+                disk_images.trim(image)
+            except OSError as error:
+                self.warnings.append(f"the copy of volume {name} can contain deleted files: {error.strerror}")
 
     def write_state(self, contents: BackupInventory) -> ArchiveManifest:
         """Write the snapshot's manifest, key and config files, and a copy of the datastore if this machine has one."""
@@ -337,7 +353,7 @@ def _writers(data_dir: Path, trees: list[str]) -> frozenset[Path]:
     return frozenset().union(*writers.values())
 
 
-def _write_volumes(output: _SnapshotWriter, data_dir: Path, node_trees: list[str]) -> None:
+def _write_volumes(output: _SnapshotWriter, data_dir: Path, node_trees: list[str], warn: Callable[[str], None]) -> None:
     for name in inventory.list_volumes_directory(data_dir):
         if not is_volume_name(name):
             output.add(file_trees.read_tree(data_dir / VOLUMES, name))
@@ -351,6 +367,7 @@ def _write_volumes(output: _SnapshotWriter, data_dir: Path, node_trees: list[str
         members, pods = sorted(group.volumes), group.pods
         for _ in range(COPY_ATTEMPTS):
             with freezer.freeze_pods(pods):
+                _flush_disks(data_dir, members, warn)
                 if _try_consistent_copy(output, data_dir, members):
                     break
             pods = _writers(data_dir, members)  # a Pod may have started
@@ -366,10 +383,16 @@ def _describe(tree: str) -> str:
     return f"volume {name}" if directory == VOLUMES else tree
 
 
+def _flush_disks(data_dir: Path, trees: list[str], warn: Callable[[str], None]) -> None:
+    for tree in trees:
+        try:
+            disk_images.flush(data_dir / tree / DISK_IMAGE)
+        except OSError as error:  # its image is still consistent, as after a power loss
+            warn(f"the copy of {_describe(tree)} can lack writes that were not synced: {error.strerror}")
+
+
 def _try_consistent_copy(output: _SnapshotWriter, data_dir: Path, trees: list[str]) -> bool:
     discard = output.checkpoint()
-    for tree in trees:
-        disk_images.flush(data_dir / tree / DISK_IMAGE)
     before = [file_trees.fingerprint(*_source(data_dir, tree)) for tree in trees]
     for tree in trees:
         parts = file_trees.read_tree(*_source(data_dir, tree))

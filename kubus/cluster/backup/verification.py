@@ -20,7 +20,7 @@ from kubus.actors.state.snapshots.archive import (
     VolumeFileEntry,
 )
 from kubus.api.machine.config_files import path_in_data_dir
-from kubus.api.machine.volume_store import CLAIMS, STORES, VOLUMES, is_volume_name
+from kubus.api.machine.volume_store import CLAIMS, DISK_IMAGE, DISKS, STORES, VOLUMES, is_volume_name
 from kubus.api.meta import Object
 from kubus.api.objects import local_volumes
 from kubus.cluster.backup import file_trees, image_archives, node_files
@@ -35,6 +35,10 @@ from kubus.cluster.backup.snapshot_restore import (
 )
 from kubus.cluster.placement import is_multi_machine
 from kubus.cluster.up.records import CONFIG_RECORD
+from kubus.node import ext4
+from kubus.node.disk_images import BLOCK_BYTES
+
+RECORDS = (STORES, CLAIMS, DISKS)
 
 
 @dataclass
@@ -48,6 +52,33 @@ class Verification:
     external_keys: list[str] = field(default_factory=list)  # which a restore needs in addition to the snapshot
 
 
+@dataclass
+class _SavedDirectory:
+    """What the checks need to know about a directory in DATA/volumes."""
+
+    names: set[str] = field(default_factory=set)  # of its entries, if it holds records
+    image_bytes: int | None = None  # the length of its DISK_IMAGE
+    superblock: ext4.Superblock | None = None
+
+    def note_disk_image(self, tree: Iterable[VolumeFileEntry | FileExtent]) -> Iterator[VolumeFileEntry | FileExtent]:
+        """Pass the parts of the directory through."""
+        is_image = False
+        for part in tree:
+            if isinstance(part, VolumeFileEntry):
+                if is_image := (part.depth, part.name) == (1, DISK_IMAGE.encode()):
+                    self.image_bytes = part.size_bytes
+            elif is_image and part.offset < ext4.HEADER_BYTES:
+                self.superblock = ext4.parse_superblock(bytes(part.offset) + part.data)
+            yield part
+
+    def disk_image_problem(self) -> str:
+        if self.image_bytes is None:
+            return "is missing"
+        if self.superblock is None:
+            return "has no ext4 file system"
+        return "is truncated" if self.image_bytes < self.superblock.blocks * BLOCK_BYTES else ""
+
+
 def verify(file: Path) -> Verification:
     """Read a whole snapshot. Raises RestoreError if the file is damaged, and OSError."""
     result = Verification(read_snapshot(file))
@@ -56,7 +87,7 @@ def verify(file: Path) -> Verification:
         result.problems.append(f"it lacks {CA_CERT_PATH}, so a restore invalidates all kubeconfigs")
     if contents.has_state:
         _verify_objects(result)
-    listing: dict[str, set[str]] = {}
+    listing: dict[str, _SavedDirectory] = {}
     try:
         # The volumes form one group, and each archive of images another.
         groups = itertools.groupby(result.archive.volume_and_image_parts(), lambda part: getattr(part, "number", None))
@@ -75,7 +106,9 @@ def verify(file: Path) -> Verification:
         result.problems.append(f"it lacks the images {', '.join(contents.images)}")
     if contents.has_volumes:
         result.volumes = set(filter(is_volume_name, listing))
-        result.problems += _find_missing_volumes(result, listing.get(STORES, ()), listing.get(CLAIMS, ()))
+        stores, claims, disks = (listing.get(name, _SavedDirectory()).names for name in RECORDS)
+        result.problems += _find_missing_volumes(result, stores, claims)
+        result.problems += _find_damaged_disks(result, listing, disks)
     return result
 
 
@@ -113,19 +146,20 @@ def _verify_objects(result: Verification) -> None:
     result.external_keys += [f"the KMS plugin {name}" for name in decrypted.kms_plugins]
 
 
-def _list_volumes(parts: Iterable[VolumeFileEntry | FileExtent]) -> dict[str, set[str]]:
-    """Check all trees, and return the directories in DATA/volumes, with the names in those that are not volumes."""
-    listing: dict[str, set[str]] = {}
+def _list_volumes(parts: Iterable[VolumeFileEntry | FileExtent]) -> dict[str, _SavedDirectory]:
+    """Check all trees, and return the directories in DATA/volumes."""
+    listing: dict[str, _SavedDirectory] = {}
     seen = set()
     for top, tree in file_trees.split_trees(parts):
         name = os.fsdecode(top.name) if top.directory == VOLUMES else node_files.tree_of(top)
-        entries = (entry for path, entry in file_trees.check_tree(tree) if len(path) == 2 and name in (STORES, CLAIMS))
-        names = {os.fsdecode(entry.name) for entry in entries}
+        directory = _SavedDirectory()
+        entries = file_trees.check_tree(directory.note_disk_image(tree))
+        directory.names = {os.fsdecode(entry.name) for path, entry in entries if len(path) == 2 and name in RECORDS}
         if name in seen:
             raise InvalidArchiveError(f"the volume entry {name} is repeated")
         seen.add(name)
         if top.is_directory and top.directory == VOLUMES:
-            listing[name] = names
+            listing[name] = directory
     return listing
 
 
@@ -145,6 +179,17 @@ def _find_missing_volumes(result: Verification, stores: Collection[str], claims:
         yield f"{VOLUMES}/ in the data directory has been emptied, or its disk is not mounted"
     for name in sorted(set(claims) - result.volumes):
         yield f"it lacks the data of volume {name} (if that was deleted on purpose, remove {VOLUMES}/{CLAIMS}/{name})"
+
+
+def _find_damaged_disks(result: Verification, listing: Mapping[str, _SavedDirectory], disks: set[str]) -> Iterator[str]:
+    if result.archive.manifest.inventory.has_state:
+        volumes = _persistent_volumes(result.objects)
+        disks = {
+            name for name, each in volumes if local_volumes.is_virtual_disk(each) and _must_have_data(each, (), ())
+        }
+    for name in sorted(disks & result.volumes):
+        if problem := listing[name].disk_image_problem():
+            yield f"it lacks the data of volume {name}: its {DISK_IMAGE} {problem}"
 
 
 def _persistent_volumes(objects: Mapping[bytes, bytes]) -> Iterator[tuple[str, Object]]:

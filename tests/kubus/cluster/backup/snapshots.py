@@ -34,7 +34,7 @@ def encrypted_secret() -> Put:
     return Put(SECRET_KEY, cipher.prefix + cipher.seal(SECRET_KEY, json.dumps(SECRET).encode()))
 
 
-def placed_volume(name: str, node: str = "m1", store: str = "disk", phase: str = "Bound") -> Put:
+def placed_volume(name: str, node: str = "m1", store: str = "disk", phase: str = "Bound", *, is_disk=False) -> Put:
     """Return a PersistentVolume that a Pod has used on a node."""
     volume = {
         "apiVersion": "v1",
@@ -43,6 +43,8 @@ def placed_volume(name: str, node: str = "m1", store: str = "disk", phase: str =
         "spec": {"claimRef": {"namespace": "shop", "name": "db"}, "persistentVolumeReclaimPolicy": "Delete"},
         "status": {"phase": phase},
     }
+    if is_disk:
+        volume["metadata"]["annotations"][local_volumes.PROVISIONED_BY] = local_volumes.DISK_PROVISIONER
     return Put(f"/registry/persistentvolumes/{name}".encode(), msgspec.json.encode(volume))
 
 

@@ -57,6 +57,23 @@ def test_a_snapshot_with_volumes_must_have_those_of_its_machine(stopped, kubus, 
     assert "Not included: the data of these volumes" in kubus("snapshot verify file")
 
 
+@pytest.mark.parametrize("machine", ["", "w1"])
+def test_a_virtual_disk_needs_its_whole_image(stopped, kubus, machine):
+    data_dir = stopped(machine, objects=[placed_volume("db", is_disk=True)])
+    (data_dir / "volumes/db").mkdir()
+    if machine:  # a worker has no API objects
+        (data_dir / "volumes/.disks").mkdir()
+        (data_dir / "volumes/.disks/db").touch()
+    two_blocks = (bytes(1028) + b"\2" + bytes(51) + b"\x53\xef").ljust(8192, b"\0")
+    assert "kubus-disk.img does not exist" in kubus(f"snapshot save file --volumes --data-dir {data_dir}")
+    assert "volume db: its kubus-disk.img is missing" in kubus("snapshot verify file", status=1)
+    outcomes = {b"": "has no ext4", b"x" * 8192: "has no ext4", two_blocks[:-1]: "is truncated", two_blocks: "Verified"}
+    for content, outcome in outcomes.items():
+        (data_dir / "volumes/db/kubus-disk.img").write_bytes(content)
+        kubus(f"snapshot save file --volumes --data-dir {data_dir}")
+        assert outcome in kubus("snapshot verify file", status=int(outcome != "Verified"))
+
+
 def test_the_volume_of_a_machine_that_joined_at_run_time_is_not_missing(stopped, kubus):
     data_dir = stopped(objects=[placed_volume("remote", node="joined")])
     configure(data_dir, nodes={"m1": {"roles": ["state", "apiserver"], "address": "10.0.0.1"}})
