@@ -18,7 +18,7 @@ from pathlib import Path
 from kubus.containerd import exporter, importer
 from kubus.containerd.paths import ContainerdPaths, containerd_paths
 from kubus.node.errors import RuntimeRejectedError
-from kubus.node.images.pull_records import PullRecords
+from kubus.node.images.pull_records import UNKNOWN_ORDER, PullRecords
 from kubus.node.paths import PULL_RECORDS_DIR
 from kubus.runtime.process.logging import get_logger
 from kubus.runtime.system.files import sync_trees
@@ -69,7 +69,8 @@ async def copy_imported_images_to_node(node: ContainerdPaths, track_write: impor
     async with lock_imported_images(node.data_dir):
         for archive in sorted((node.data_dir / "nodes").glob(EXPORTED_ARCHIVE_GLOB)):
             try:
-                pull_records_of_node(node).record_imported_images(await importer.import_archive(node.socket, archive))
+                names = await importer.import_archive(node.socket, archive)
+                pull_records_of_node(node).record_imported_images(names, UNKNOWN_ORDER)
             except RuntimeRejectedError as error:
                 LOG.warning("could not import the images of another node", error=str(error))
             else:
@@ -109,7 +110,7 @@ async def _copy_image(
         return False
     finally:
         archive.unlink(missing_ok=True)
-    pull_records_of_node(node).record_imported_images([name])
+    pull_records_of_node(node).record_imported_images([name], pull_records_of_node(source).import_order().get(name))
     return True
 
 

@@ -18,5 +18,6 @@ build_secrets              reads and provides `--secret`
 cache                      stores the layers of RUN for later builds
 stale_builds               cleans up after killed builds
 image_commands             `kubus image import`, `list` and `remove`
+prune_plan, prune_command  `kubus image prune`: its decisions, and their execution
 workloads                  finds and restarts the workloads that run an earlier build
 """

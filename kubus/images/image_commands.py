@@ -55,7 +55,7 @@ def find_containerd_nodes(data_dir: Path, *, allow_docker_only: bool = False) ->
     directory = data_dir / "nodes"
     names = sorted(path.name for path in directory.iterdir() if path.is_dir()) if directory.is_dir() else []
     nodes = [paths for paths in (containerd_paths(data_dir, name) for name in names) if paths.socket.is_socket()]
-    if not nodes and _docker_images_by_node(data_dir):
+    if not nodes and docker_images_by_node(data_dir):
         if allow_docker_only:
             return []
         raise ImageCommandError("this cluster runs on Docker; build the image with `docker build`, and Pods can use it")
@@ -66,7 +66,7 @@ def find_containerd_nodes(data_dir: Path, *, allow_docker_only: bool = False) ->
     return nodes
 
 
-def _docker_images_by_node(data_dir: Path) -> dict[str, "DockerImages"]:
+def docker_images_by_node(data_dir: Path) -> dict[str, "DockerImages"]:
     if not any(data_dir.glob("nodes/*/docker")):
         return {}
     from kubus.actors.kubelet.docker.daemon import find_docker_nodes  # other clusters do not need the driver
@@ -75,7 +75,7 @@ def _docker_images_by_node(data_dir: Path) -> dict[str, "DockerImages"]:
 
 
 @contextlib.contextmanager
-def _add_node_name_to_errors(node: str) -> Iterator[None]:
+def add_node_name_to_errors(node: str) -> Iterator[None]:
     try:
         yield
     except (ArchiveError, ContainerRuntimeError) as error:
@@ -84,10 +84,10 @@ def _add_node_name_to_errors(node: str) -> Iterator[None]:
 
 async def _import_into_docker(data_dir: Path, archive: Path) -> list[str]:
     names: list[str] = []
-    for node, images in _docker_images_by_node(data_dir).items():
+    for node, images in docker_images_by_node(data_dir).items():
         from kubus.node.images.import_check import image_ids_by_name
 
-        with _add_node_name_to_errors(node):
+        with add_node_name_to_errors(node):
             image_ids = await images.load(archive, await asyncio.to_thread(image_ids_by_name, archive))
         names += image_ids
         records_dir = data_dir / "nodes" / node / PULL_RECORDS_DIR
@@ -106,7 +106,7 @@ async def import_archive(
     async with image_sharing.lock_imported_images(data_dir):
         nodes = [] if sockets else find_containerd_nodes(data_dir, allow_docker_only=True)
         nodes = [paths for paths in nodes if not only or paths.node in only]
-        if stopped := set(only) - {paths.node for paths in nodes} - _docker_images_by_node(data_dir).keys():
+        if stopped := set(only) - {paths.node for paths in nodes} - docker_images_by_node(data_dir).keys():
             raise ImageCommandError(f"no containerd is running on {', '.join(sorted(stopped))}")
         names += [] if sockets else await _import_into_docker(data_dir, archive)
         for socket in sockets or [paths.socket for paths in nodes]:
@@ -142,8 +142,8 @@ async def connect_to_containerd(paths: ContainerdPaths) -> AsyncIterator[Call]:
 async def list_images(data_dir: Path) -> list[ImageListRow]:
     """Return the images of every node, by node and name. Raises ImageCommandError."""
     rows: list[ImageListRow] = []
-    for node, images in _docker_images_by_node(data_dir).items():
-        with _add_node_name_to_errors(node):
+    for node, images in docker_images_by_node(data_dir).items():
+        with add_node_name_to_errors(node):
             rows += image_list_rows(node, await images.list())
     for paths in find_containerd_nodes(data_dir, allow_docker_only=True):
         async with connect_to_containerd(paths) as call:
@@ -158,16 +158,16 @@ async def remove_images(data_dir: Path, names: Sequence[str], *, force: bool = F
     not set.
     """
     nodes, found = find_containerd_nodes(data_dir, allow_docker_only=True), dict[str, dict[str, Image]]()
-    missing, docker_nodes = set(names), _docker_images_by_node(data_dir)
+    missing, docker_nodes = set(names), docker_images_by_node(data_dir)
     for node, docker in docker_nodes.items():
-        with _add_node_name_to_errors(node):
+        with add_node_name_to_errors(node):
             by_name = await docker.find_removable(names)
         missing -= by_name.keys()
         found[node] = by_name
     for paths in nodes:
         async with connect_to_containerd(paths) as call:
             by_name = {name: image for name in names if (image := await ImageStore(call).status(name)) is not None}
-            if not force and (reason := await _fetch_image_in_use_reason(call, by_name)):
+            if not force and (reason := image_in_use_reason(by_name, await list_containers(call))):
                 raise ImageCommandError(f"node {paths.node}: {reason}; use --force to remove it anyway")
         missing -= by_name.keys()
         found[paths.node] = by_name
@@ -178,7 +178,7 @@ async def remove_images(data_dir: Path, names: Sequence[str], *, force: bool = F
         async with connect_to_containerd(paths) as call:
             rows += image_list_rows(paths.node, await _remove_names(ImageStore(call), found[paths.node]))
     for node, docker in docker_nodes.items():
-        with _add_node_name_to_errors(node):
+        with add_node_name_to_errors(node):
             rows += image_list_rows(node, await _remove_names(docker, found[node]))
     return rows
 
@@ -198,10 +198,9 @@ async def _remove_names(store: "ImageStore | DockerImages", by_name: Mapping[str
     return removed
 
 
-async def _fetch_image_in_use_reason(call: Call, wanted: Mapping[str, Image]) -> str:
-    """Return a message if one of the `wanted` images is in use on the node, or else an empty string."""
+async def list_containers(call: Call) -> list[Container]:
     reply = await call("ListContainers", cri.ListContainersRequest(), READ_TIMEOUT_S)
-    return image_in_use_reason(wanted, [parse_container(message) for message in reply.containers])
+    return [parse_container(message) for message in reply.containers]
 
 
 def image_in_use_reason(wanted: Mapping[str, Image], containers: Sequence[Container]) -> str:

@@ -5,15 +5,18 @@ container and mounts disappear with its process.
 """
 
 import contextlib
+import fcntl
 import os
 import tempfile
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 
+from kubus.api.machine.volume_store import size_of
 from kubus.containerd.paths import containerd_paths
 from kubus.node.machine import CGROUP_ROOT
 from kubus.runtime.supervisor.process import start_time
 from kubus.runtime.system import deletion
+from kubus.runtime.system.files import locked_directory
 
 BUILD_NAME_PREFIX = "kubus-build-"
 
@@ -40,6 +43,7 @@ def scratch_directory(data_dir: Path) -> Iterator[Path]:
     It is in the data directory if that is writable, because /tmp is often too small for an image.
     """
     top = Path(tempfile.gettempdir())
+    lock: contextlib.AbstractContextManager[None] = contextlib.nullcontext()
     if os.access(data_dir, os.W_OK):
         top = containerd_paths(data_dir, "").builds_dir
         top.mkdir(mode=0o700, parents=True, exist_ok=True)
@@ -48,8 +52,20 @@ def scratch_directory(data_dir: Path) -> Iterator[Path]:
         for name in stale_build_names(path.name for path in top.glob(f"{BUILD_NAME_PREFIX}*")):
             with contextlib.suppress(OSError):  # the next build tries again
                 deletion.remove_tree(top / name, inside=top)
-    with tempfile.TemporaryDirectory(prefix=f"{current_build_name()}-", dir=top) as directory:
+        lock = locked_directory(top, fcntl.LOCK_SH)
+    with lock, tempfile.TemporaryDirectory(prefix=f"{current_build_name()}-", dir=top) as directory:
         yield Path(directory)
+
+
+def clear_builds_directory(data_dir: Path, *, dry_run: bool) -> int:
+    """Delete the build cache and what killed builds left, and return its size. Raises BlockingIOError if in use."""
+    if not (top := containerd_paths(data_dir, "").builds_dir).is_dir():
+        return 0
+    with locked_directory(top, fcntl.LOCK_EX | fcntl.LOCK_NB):
+        size_bytes = size_of(top)
+        for path in () if dry_run else list(top.iterdir()):
+            deletion.remove_tree(path, inside=top)
+    return size_bytes
 
 
 def remove_cgroups(parent: str) -> None:

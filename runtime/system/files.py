@@ -56,11 +56,11 @@ def make_directory(path: Path, mode: int = 0o777) -> None:
 
 
 @contextlib.contextmanager
-def locked_directory(path: Path) -> Iterator[None]:
-    """Hold an exclusive lock on a directory, waiting for other threads and processes. Raises OSError."""
+def locked_directory(path: Path, operation: int = fcntl.LOCK_EX) -> Iterator[None]:
+    """Hold a lock on a directory. By default it is exclusive, and waits for other holders. Raises OSError."""
     descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
     try:
-        fcntl.flock(descriptor, fcntl.LOCK_EX)
+        fcntl.flock(descriptor, operation)
         yield
     finally:
         os.close(descriptor)

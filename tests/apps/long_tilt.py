@@ -1,5 +1,6 @@
 """The Tiltfile of docs/guides/develop.md deploys an application, and redeploys it after an edit."""
 
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -28,7 +29,10 @@ def test_tilt_redeploys_after_an_edit(cluster: Cluster, prefix: Path, tmp_path: 
 
     with terminal.following("tilt up --stream") as output:
         eventually(lambda: serves("first"), "Tilt has deployed the application", 120)
-        (tmp_path / "site" / "index.html").write_text("second")
-        eventually(lambda: serves("second"), "Tilt has deployed the edit", 120)
+        for page in ("second", "third", "fourth", "fifth"):
+            (tmp_path / "site" / "index.html").write_text(page)
+            eventually(partial(serves, page), "Tilt has deployed the edit", 120)
+            eventually(lambda: len(cluster.get("pods", "-l", "app=site")["items"]) == 1, "the old Pod is gone", 60)
+    assert len({line.split()[1] for line in terminal.type("kubus image list | grep /site:").splitlines()}) == 3
     terminal.type("tilt down")
     assert "site" not in cluster.kubectl("get", "deployments")

@@ -164,6 +164,9 @@ def test_built_images_reach_added_workers_and_restart_their_workloads(laptop: La
 
     assert "this build yet: Deployment default/app" in build("two", "$PWD/app app:1")
     assert "Restarted Deployment default/app" in build("two", "app app:1 --restart --file app/Dockerfile")
+    build("unused", "app app:3")
+    pruned = laptop.type("kubus image prune app --keep 0")
+    assert re.findall(r"(w\d)  removed .*/(app:\d)", pruned) == [("w1", "app:3"), ("w2", "app:3")]
     serves("two")
     laptop.type("kubectl scale deployment app --replicas 0; kubectl delete pods --all --now")
     laptop.type("kubus node remove w2")

@@ -55,7 +55,7 @@ UNLOCKED = {
     ),
     "they only restart or disturb actors, which every command must tolerate": ("restart", "kill", "chaos", "ui"),
     "they only write API objects, as kubectl does": ("node cordon", "node uncordon", "node drain"),
-    "containerd serializes their changes": ("image build", "image import", "image remove"),
+    "containerd serializes their changes": ("image build", "image import", "image prune", "image remove"),
     "it sends any bus request, for debugging": ("call",),
     "the supervisor serializes advances": ("time advance",),
     "they use no cluster": ("envtest", "node image", "kind install", "kind convert", "kind version"),

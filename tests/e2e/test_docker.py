@@ -77,6 +77,10 @@ def test_the_tour_runs_on_docker_and_a_purge_removes_only_what_kubus_created(tmp
         eventually(lambda: terminal.type("kubectl exec site -- wget -qO- localhost:8080") == "hello", "it responds")
         before["images"] += docker.run("images", "--format", "{{.Repository}}:{{.Tag}} {{.ID}}", "site").splitlines()
 
+        terminal.type("mkdir app; for i in 2 1; do echo $i >app/file; kubus image build app app:$i; done")
+        assert terminal.type("kubus image prune 2>/dev/null") == "w1  removed docker.io/library/app:2 (0.0 MiB)\n"
+        assert docker.run("images", "--format", "{{.Tag}}", "app").split() == ["1"]
+
         assert undeclared_paths(cluster.data_dir) == []
         terminal.type("kubus down --purge")
         assert machine_state(cluster) == before

@@ -81,9 +81,12 @@ def test_a_built_image_outlives_disk_pressure_until_the_user_removes_it(cluster:
     try:
         selector = "--field-selector=reason=ImagesKept,involvedObject.name=disk"
         (event,) = eventually(lambda: cluster.get("events", "-A", selector)["items"], "the Event", WAIT_S)
+        selector = selector.replace("ImagesKept", "DiskSpaceLow")
+        (usage,) = eventually(lambda: cluster.get("events", "-A", selector)["items"], "the report", WAIT_S)
     finally:
         filler.unlink()
     assert "docker.io/library/built:1" in event["message"]
+    assert commands_in(usage["message"]) == [f"kubus image prune --data-dir {cluster.data_dir}"]
     assert cluster.kubus("image", "list").stdout.count("built:1") == 2
     (advice,) = commands_in(event["message"])
     cluster.kubus(*advice.replace("NAME", "built:1").split()[1:])

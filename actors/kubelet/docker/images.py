@@ -75,6 +75,10 @@ class DockerImages:
             images.append(replace(image, pinned=not (has_added_names or was_replaced)))
         return images
 
+    async def ids_in_use(self) -> set[str]:
+        """Return the images of all containers, including stopped ones and those of Docker's other users."""
+        return {each["ImageID"] for each in await self._engine.request("GET", "/containers/json", {"all": 1})}
+
     def is_tagged_by_kubus(self, name: str, image_id: str) -> bool:
         """Return whether Kubus, and not another user of Docker, tagged the given image with the given name."""
         return KubusImageTagRecord(full_name_of(name), image_id) in self._read_records()
@@ -180,8 +184,7 @@ class DockerImages:
                 raise RuntimeRejectedError(
                     f"Kubus did not add {name} to Docker; remove it with `docker rmi` (--force has no effect on Docker)"
                 )
-            containers = await self._engine.request("GET", "/containers/json", {"all": 1})
-            if any(container["ImageID"] == image.id for container in containers):
+            if image.id in await self.ids_in_use():
                 raise RuntimeRejectedError(
                     f"a Docker container uses {name}; delete its Pod or the container first "
                     "(--force has no effect on Docker)"

@@ -6,6 +6,7 @@ Pods that exceed their ephemeral storage limits are evicted regardless of node p
 from __future__ import annotations
 
 import asyncio
+import math
 from collections import Counter
 from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, NamedTuple
@@ -107,6 +108,7 @@ def _ephemeral_storage_limit(container: Container) -> str:
 MONITORING_INTERVAL_S = 10.0  # Kubernetes' housekeeping interval
 SANDBOX_GC_INTERVAL_S = 60.0
 IMAGE_GC_INTERVAL_S = 300.0
+DISK_REPORT_INTERVAL_S = 300.0  # a report reads whole directory trees, and counts against the Node's limit of Events
 UNLIMITED_BYTES = 1 << 62
 HARD_EVICTION_GRACE_S = 1.0  # the grace period for a hard eviction
 CLEANUP_TIMEOUT_S = 30.0  # how long to wait for an evicted Pod to free its resources, as in Kubernetes
@@ -139,6 +141,8 @@ class EvictionManager:
         self._deadline_s = 0.0  # when to stop waiting for that Pod
         self.conditions: frozenset[str] = frozenset()
         self.evictions: Counter[str] = Counter()  # by signal
+        self._reports: asyncio.TaskGroup | None = None  # only on real nodes
+        self._next_disk_report_s = 0.0
         self._check_retries = RetryLog(log, "eviction check failed")
 
     def _image_volumes(self) -> list[str]:
@@ -146,8 +150,10 @@ class EvictionManager:
 
     async def run(self) -> None:
         """Check the eviction thresholds periodically until cancelled. Runtime errors are retried at the next check."""
-        while True:
-            await self._check_and_pause()
+        async with asyncio.TaskGroup() as reports:  # a report can be slow, and must not delay an eviction
+            self._reports = reports
+            while True:
+                await self._check_and_pause()
 
     async def run_while_under_pressure(self, max_usage: Callable[[], NodeUsage]) -> None:
         """Check the thresholds periodically until the node has no pressure and cannot meet a threshold.
@@ -207,6 +213,9 @@ class EvictionManager:
             verdict, signals = self._evaluate_thresholds()
             if verdict.due != due:
                 return False
+            if self._reports is not None and self._clock.monotonic() >= self._next_disk_report_s:
+                self._next_disk_report_s = math.inf
+                self._reports.create_task(self._report_disk_usage(due.signal))
         return await self._evict_one_pod(due, signals[due.signal])
 
     # -- observing
@@ -223,6 +232,22 @@ class EvictionManager:
         """Return the usage of the file system that holds the images, even if it is also the node's file system."""
         images_dir = self._driver.images_dir
         return disk_usage(images_dir) if images_dir is not None and images_dir.exists() else None
+
+    async def _report_disk_usage(self, signal: str) -> None:
+        from kubus.actors.kubelet.eviction.disk_report import describe_disk  # most nodes never need it
+
+        try:
+            unused = await self._images.count_kept_images(self._clock.wall())
+            usages = (await self._sampler.sample_with_disk_usage()).pods
+            message = await asyncio.to_thread(
+                describe_disk, signal, self._sampler.paths, self._driver.images_dir, unused, usages
+            )
+        except (ContainerRuntimeError, OSError) as error:
+            self._log.warning("cannot measure what uses the disk", error=str(error))
+        else:
+            self._log.warning("disk space is low", usage=message)  # a full datastore accepts no Event
+            self._record_node_event("Warning", "DiskSpaceLow", message)
+        self._next_disk_report_s = self._clock.monotonic() + DISK_REPORT_INTERVAL_S
 
     # -- reclaiming
 

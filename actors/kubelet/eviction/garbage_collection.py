@@ -149,6 +149,11 @@ class ImageGC:
                 self._record_node_event("Warning", "ImagesKept", kept_images_message(kept, self._records.data_dir))
             return freed
 
+    async def count_kept_images(self, now_s: float) -> int:
+        """Return the number of unused images that only the user may remove."""
+        async with self._lock:
+            return sum(map(self._records.is_irreplaceable, await self._scan_images(now_s))) if self._records else 0
+
     async def _scan_images(self, now_s: float) -> Sequence[Image]:
         """Update last-use times and return the unused images, least recently used first."""
         state = await self._driver.list()

@@ -98,14 +98,14 @@ def _process_and_thread_count() -> int:
 def directory_bytes(path: Path) -> int:
     """Return the disk usage of a directory tree in bytes. This is slow for many files, so call it in a thread.
 
-    Files that are deleted during the scan are skipped.
+    Files that are deleted during the scan are skipped, and so are other file systems.
     """
     total = 0
     pending = [path]
     while pending:
         with contextlib.suppress(OSError), os.scandir(pending.pop()) as entries:  # deleted or unreadable
             for entry in entries:
-                if entry.is_dir(follow_symlinks=False):
+                if entry.is_dir(follow_symlinks=False) and not os.path.ismount(entry.path):
                     pending.append(Path(entry.path))
                 with contextlib.suppress(FileNotFoundError):
                     total += entry.stat(follow_symlinks=False).st_blocks * 512

@@ -195,7 +195,7 @@ class UsageSampler:
         """Create a sampler. `watched` returns the Pods to sample, and `claimed` returns a Pod's PVC names and paths."""
         self._claimed = claimed
         self._reader, self._watched, self._driver = reader, watched, driver
-        self._paths, self._clock, self._log = paths, clock, log
+        self.paths, self._clock, self._log = paths, clock, log
         self._latest: UsageSample | None = None
         # the monotonic time and counters at the start of the rate window
         self._before: tuple[float, dict[str, int]] | None = None
@@ -264,13 +264,13 @@ class UsageSampler:
             return {}
 
     def _add_pod_disk_usage(self, usage: PodUsage, pod: Pod, layers: dict[str, int]) -> PodUsage:
-        logs = log_directory(self._paths.logs, pod)
+        logs = log_directory(self.paths.logs, pod)
         containers = tuple(
             replace(item, rootfs_bytes=layers.get(item.id, 0), logs_bytes=directory_bytes(logs / item.name))
             for item in usage.containers
         )
         volumes = {
-            volume["name"]: directory_bytes(self._paths.volume(usage.uid, "empty-dir", volume["name"]))
+            volume["name"]: directory_bytes(self.paths.volume(usage.uid, "empty-dir", volume["name"]))
             for volume in pod["spec"].get("volumes") or ()
             if "emptyDir" in volume and (volume["emptyDir"] or {}).get("medium") != "Memory"
         }

@@ -33,8 +33,7 @@ def list_volumes(data_dir: Path) -> list[StoredVolume]:
     root = data_dir / VOLUMES
     names = sorted(name for name in _list_directory(root) if is_volume_name(name) and (root / name).is_dir())
     return [
-        StoredVolume(name, _read_claim_name(root, name), (root / name).resolve(), size_of(root / name))
-        for name in names
+        StoredVolume(name, claim_of(data_dir, name), (root / name).resolve(), size_of(root / name)) for name in names
     ]
 
 
@@ -82,8 +81,9 @@ def _list_directory(directory: Path) -> list[str]:
         return []
 
 
-def _read_claim_name(root: Path, name: str) -> str:
+def claim_of(data_dir: Path, name: str) -> str:
+    """Return the claim of a volume as namespace/name, or "" if it has no record."""
     try:
-        return (root / CLAIMS / name).read_text().strip()
+        return (data_dir / VOLUMES / CLAIMS / name).read_text().strip()
     except FileNotFoundError:
         return ""

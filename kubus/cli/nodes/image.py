@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 
 import click
 
+from kubus.cli.nodes.image_prune import MIB, prune
 from kubus.cli.parameter_types import PathType
 from kubus.cli.shared_options import data_dir_option, echo, echo_data, exit_on_error, fail, in_cluster_namespaces
 from kubus.cluster import exits
@@ -16,8 +17,6 @@ from kubus.runtime.supervisor.datadir import lock_holder_pid
 
 if TYPE_CHECKING:
     from kubus.runtime.objects import Object
-
-MIB = 1024 * 1024
 
 
 class ImageCommandGroup(click.Group):
@@ -238,3 +237,6 @@ def remove_images(names: tuple[str, ...], data_dir: Path, force: bool) -> None:
         rows = image_commands.remove_images_sync(data_dir.absolute(), names, force=force)
     for row in rows:
         echo(f"{row.node}  {row.name}")
+
+
+command.add_command(prune)

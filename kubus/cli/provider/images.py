@@ -1,5 +1,6 @@
 """`kubus image` for a cluster whose nodes are containers. Each worker has its own images."""
 
+import json
 import os
 import shutil
 import subprocess
@@ -33,6 +34,18 @@ def _require_all_workers(call: Invocation) -> None:
 def remove_image(call: Invocation) -> int:
     _require_all_workers(call)
     return on_each_worker(call)
+
+
+def prune_images(call: Invocation) -> int:
+    """List the workloads from here, because a worker may not."""
+    from kubus.cli.nodes.image_prune import fetch_workloads
+
+    with tempfile.NamedTemporaryFile("w", prefix="kubus-", suffix=".json") as file:
+        if "workloads" not in call.values:
+            json.dump({"items": fetch_workloads(call.data_dir)}, file)
+            file.flush()
+            call.values["workloads"] = file.name
+        return on_each_worker(call)
 
 
 def import_image(call: Invocation) -> int:

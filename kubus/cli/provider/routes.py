@@ -10,7 +10,7 @@ from pathlib import Path
 
 import click
 
-from kubus.cli.provider.images import build_image, import_image, on_each_worker, remove_image
+from kubus.cli.provider.images import build_image, import_image, on_each_worker, prune_images, remove_image
 from kubus.cli.provider.invocation import Invocation, command_name
 from kubus.cli.provider.lifecycle import exit_on_provider_error, print_data_of, print_note
 from kubus.cli.provider.refusals import refuse_if_unavailable
@@ -117,6 +117,7 @@ ROUTES: dict[str, Route] = {
     "ui": ui,
     "image list": on_each_worker,
     "image remove": remove_image,
+    "image prune": prune_images,
     "image import": import_image,
     "image build": build_image,
     "node add": add_node,

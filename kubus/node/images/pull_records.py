@@ -27,6 +27,7 @@ from kubus.runtime.system.files import atomic_write
 
 API_VERSION = "kubelet.config.k8s.io/v1beta1"
 MAX_SECRETS_PER_IMAGE = 100  # Secrets recorded per image; Pods with further Secrets pull every time
+UNKNOWN_ORDER = 0  # of inherited images, which count as equally old
 
 VerificationPolicyName = Literal[
     "NeverVerifyPreloadedImages", "NeverVerify", "NeverVerifyAllowlistedImages", "AlwaysVerify"
@@ -101,17 +102,34 @@ class PullRecords:
     def record_pull(self, reference: str, image_id: str, auth: ImageAuth | None, now_s: float) -> None:
         """Record a successful pull and its credentials, if any."""
         self._add_credentials(reference, image_id, auth, now_s)
-        _record_path(self._loaded, full_name_of(reference)).unlink(missing_ok=True)
+        self.forget_imported_images([reference])
 
-    def record_imported_images(self, references: Iterable[str]) -> None:
-        """Record that images were imported from an archive, so that they count as preloaded rather than pulled."""
+    def record_imported_images(self, references: Iterable[str], order: int | None = None) -> None:
+        """Record that images were imported from an archive, so that they count as preloaded rather than pulled.
+
+        By default they become the newest in `import_order`, whatever the clock says.
+        """
+        if order is None:
+            order = max(self.import_order().values(), default=UNKNOWN_ORDER) + 1
         for reference in references:
-            _write_record(_record_path(self._loaded, full_name_of(reference)), {"image": reference})
+            _write_record(_record_path(self._loaded, full_name_of(reference)), {"image": reference, "order": order})
+
+    def forget_imported_images(self, references: Iterable[str]) -> None:
+        for reference in references:
+            _record_path(self._loaded, full_name_of(reference)).unlink(missing_ok=True)
+
+    def import_order(self) -> dict[str, int]:
+        """Return the full names of the imported images, each with a number that is higher for a later import."""
+        orders = {}
+        for path in self._loaded.glob("sha256-" + "?" * 64):
+            with contextlib.suppress(FileNotFoundError):
+                if (record := _read_record(path) or {}).get("image"):  # up to release 0.8.0, it had no order
+                    orders[full_name_of(record["image"])] = record.get("order", path.stat().st_mtime_ns)
+        return orders
 
     def imported_image_names(self) -> set[str]:
         """Return the full names of the images that were imported. Some may have been removed since."""
-        records = (_read_record(path) or {} for path in self._loaded.glob("sha256-" + "?" * 64))
-        return {full_name_of(record["image"]) for record in records if record.get("image")}
+        return set(self.import_order())
 
     def was_imported_after(self, reference: str, time_ns: int) -> bool:
         record = _record_path(self._loaded, full_name_of(reference))
