@@ -122,11 +122,13 @@ def _prepare_root(device: BinaryIO, image: Path, mode: int | None = None) -> Non
 def mount(image: Path, target: Path) -> None:
     """Mount an image. After a failure or a power loss, first wait until the old file system has no user left."""
     deadline_s = time.monotonic() + RELEASE_TIMEOUT_S
-    with locked_directory(image.parent):
-        while not _try_mount(image, target):
-            if time.monotonic() > deadline_s:
-                raise OSError(errno.EBUSY, f"a process still holds an earlier mount of {image}")
-            time.sleep(RELEASE_POLL_S)
+    while True:
+        with locked_directory(image.parent):  # not while it waits, because the other users need it to let go
+            if _try_mount(image, target):
+                return
+        if time.monotonic() > deadline_s:
+            raise OSError(errno.EBUSY, f"a process still holds an earlier mount of {image}")
+        time.sleep(RELEASE_POLL_S)
 
 
 def _try_mount(image: Path, target: Path) -> bool:
@@ -216,7 +218,9 @@ def open_if_mounted(image: Path) -> Iterator[LoopFileSystem | None]:
     if not is_file or _is_unused(image) or (device := loop.find_device(image)) is None:
         yield None
         return
-    with device, LoopFileSystem.of_device(device, image) as file_system:
+    with device, locked_directory(image.parent):  # a mount would disturb a repair
+        file_system = LoopFileSystem.of_device(device, image)
+    with file_system:
         yield file_system
 
 
