@@ -5,7 +5,7 @@ messages, own_methods      the bus methods of every actor, and those of custom a
 own_events                 subscriptions to the events of custom actors
 supervisor/, forkserver/   starting, monitoring and restarting actors; forking them quickly
 sandbox/                   confinement of custom actors to a dedicated user
-process/                   exit codes, logging, garbage collection and limits of one process
+process/                   exit codes, logging, garbage collection, stalls and limits of one process
 system/                    atomic file writes, guarded deletion, full disks, subprocesses, network namespaces
 informer, workqueue        building blocks for controllers
 progress                   the lengths of work queues, and the work that does not end
@@ -16,6 +16,7 @@ packing                    many similar JSON documents in little memory
 clock                      injectable clocks
 cluster_time, quiescence   timers that follow an advance of time; reporting whether an actor is idle
 background, offload        background tasks; running slow work in a thread
+time_slice                 dividing long work on the event loop
 retry_log, problems        warnings for a step that keeps failing; the failures that `kubus status` prints
 task_throttle              throttling of tasks that become ready together
 fair_share                 limits that one client cannot use up
@@ -30,7 +31,7 @@ release                    the version number, and which releases can open a dat
 tls                        server TLS settings and certificate reloading
 http_server, http_client   a small HTTP server; the response reader of every HTTP client
 https_server               accepting HTTPS connections within limits
-histograms                 lightweight histograms for Prometheus
+histograms, exposition     lightweight histograms for Prometheus; rendering metrics in steps
 stream_writes              writing to a connection that may be closed
 failpoint                  named points for fault injection
 """

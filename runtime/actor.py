@@ -18,13 +18,14 @@ from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
 import msgspec
 import uvloop
-from prometheus_client import CollectorRegistry, generate_latest
+from prometheus_client import CollectorRegistry
 
 from kubus.bus import Client, Context, Directory, Empty, Keyring, Publisher, RemoteError, Server, keys
 from kubus.bus.address import ipc_endpoint
 from kubus.bus.zeromq.socket import destroy_context
 from kubus.runtime import background, cluster_time, environment, failpoint, tracing
 from kubus.runtime.clock import Clock, SystemClock
+from kubus.runtime.exposition import render_metrics
 from kubus.runtime.key_messages import TrustKeysRequest
 from kubus.runtime.linux import libc
 from kubus.runtime.messages import (
@@ -61,6 +62,7 @@ from kubus.runtime.progress import queue_reports
 from kubus.runtime.sandbox import gateway
 from kubus.runtime.supervisor import rundir
 from kubus.runtime.system.full_disk import is_from_full_disk
+from kubus.runtime.time_slice import run_in_slices
 
 if TYPE_CHECKING:
     from kubus.runtime.quiescence import ActivityReporter
@@ -279,10 +281,8 @@ class Actor:
         self.__control.register(ClockRequest, self.__handle_clock_shift)
         self.__control.register(SetTimeRequest, self.__handle_set_time)
         self.__control.register(ActivityRequest, self.__handle_activity)
-        self.__control.register(
-            MetricsRequest, lambda request, context: MetricsText(generate_latest(self.__metrics).decode())
-        )
         self.__control.register(ProgressRequest, lambda request, context: Progress(queue_reports()))
+        self.__control.register(MetricsRequest, self.__handle_metrics)
         self.__control.register(TrafficRequest, lambda request, context: Traffic(self.__server.traffic))
         loop = asyncio.get_running_loop()
         self.__control.register(TasksRequest, lambda request, context: TasksText(task_dump.format_tasks(loop)))
@@ -362,6 +362,9 @@ class Actor:
             "state": self.__state,
             "bus": self.__server.load,
         } | self.inspect()
+
+    async def __handle_metrics(self, request: MetricsRequest, context: Context) -> MetricsText:
+        return MetricsText(b"".join(await run_in_slices(render_metrics(self.__metrics))).decode())
 
     def __handle_stop_request(self, request: StopRequest, context: Context) -> Empty:
         asyncio.get_running_loop().call_soon(self.request_stop)

@@ -54,6 +54,7 @@ from kubus.actors.apiserver.messages import (
     MetricsRequest,
     QuorumRequest,
     RenewLeasesRequest,
+    StreamPortsRequest,
     WaitForAccessRequest,
 )
 from kubus.actors.apiserver.monitoring.audit.auditor import AuditCollector, Auditor
@@ -180,7 +181,8 @@ class ApiServerActor(Actor):
             scrape_metrics=self._start_metrics_scraper(config).scrape,
         )
         self._extensions = ApiExtensions(self._server, pki)
-        publish, metrics = partial(self.publisher.publish, "apiserver.requests"), RequestMetrics(self.metrics)
+        publish = partial(self.publisher.publish, "apiserver.requests")
+        metrics = RequestMetrics(self.metrics, self._server.serves)
         self._handler = self._create_handler(self._server, metrics, self._readiness_checks, publish)
         self._audit = self._start_audit(config.apiserver.audit)
         dispatcher = HttpDispatcher(self._handler, self._server.authorizer, self._server.bearer, self.log, nodes)
@@ -230,6 +232,7 @@ class ApiServerActor(Actor):
         self.server.register(RenewLeasesRequest, bus_handler.handle_renewals)
         self.server.register(ApiStreamRequest, bus_handler.handle_stream)
         self.server.register(QuorumRequest, lambda request, context: self._backend.check_quorum())
+        self.server.register(StreamPortsRequest, self._dispatcher.streams.handle_request)
         FaultInjectionMethods(self._server, self._handler).register(self.server)
         self.server.register(WaitForAccessRequest, partial(wait_for_access, self._server, identities))
         self._https.start()

@@ -128,6 +128,22 @@ class WaitForAccessRequest(Request, frozen=True, array_like=True, gc=False):
     version: str = ""
 
 
+class StreamPorts(Record, frozen=True, array_like=True, gc=False):
+    opened: list[int]
+    closed: list[int]
+
+
+class StreamPortsRequest(Request, frozen=True, array_like=True, gc=False):
+    """Yield the source ports of the HTTPS connections from `host` that carry a stream, and then their changes."""
+
+    method: ClassVar[str] = "apiserver.stream_ports"
+    roles: ClassVar[frozenset[str]] = frozenset({"balancer"})
+    reply: ClassVar[type[Record]] = StreamPorts
+    stream: ClassVar[bool] = True
+
+    host: str
+
+
 class MetricsReply(Record, frozen=True, array_like=True, gc=False):
     text: bytes  # in Prometheus' text format
 

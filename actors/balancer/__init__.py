@@ -1,1 +1,4 @@
-"""A TCP load balancer in front of the API servers. `relay` copies bytes, and `backends` tracks server health."""
+"""A TCP load balancer in front of the API servers.
+
+`relay` copies bytes, `backends` tracks server health, and `streams` knows the connections that are costly to abort.
+"""

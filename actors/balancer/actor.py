@@ -16,10 +16,12 @@ from prometheus_client import Counter, Gauge
 from kubus.actors.apiserver.messages import DATASTORE_READINESS_CHECK, ApiRequest
 from kubus.actors.balancer.backends import MAX_DOWN_AFTER_S, Backend, BackendHealth, Backends
 from kubus.actors.balancer.relay import RelayConnection
+from kubus.actors.balancer.streams import StreamPortsWatch
 from kubus.api.addresses import Address, apiserver_address, balancer_bind, nodes_of_role, parse_address
 from kubus.api.config import cluster_config_from_settings
 from kubus.api.machine.free_port import free_port
 from kubus.bus import BusError, DeadlineExceeded
+from kubus.bus.address import node_of
 from kubus.runtime.actor import Actor, CannotServe, Setup
 from kubus.runtime.fair_share import FairShareLimit, peer_ip
 from kubus.runtime.system.files import write_if_changed
@@ -42,6 +44,7 @@ class BalancerActor(Actor):
         self._nodes = {f"apiserver@{node}": node for node in nodes_of_role(self._config, "apiserver")}
         self.backends = Backends(self._nodes, self.clock.monotonic())
         self._relays: dict[RelayConnection, str] = {}  # API server name by client connection
+        self._stream_watches: dict[tuple[str, str], list[StreamPortsWatch]] = {}  # by API server and source host
         self._inactive: FairShareLimit[RelayConnection] = FairShareLimit(MAX_INACTIVE_CONNECTIONS)
         self._opening: set[asyncio.Task[None]] = set()
         self._server: asyncio.Server | None = None
@@ -87,6 +90,8 @@ class BalancerActor(Actor):
                 self._abort_connections(name, "the API server is not responding")
             elif self.backends.should_fail_over(name, now):
                 self._abort_connections(name, "the API server cannot reach the datastore")
+            elif self.backends.should_abort_streams(name, now):
+                self._abort_connections(name, "the API server has not recovered", keep_streams=False)
 
     async def _probe_backend(self, name: str) -> None:
         endpoint, sent_at = self.setup.directory.work(name), self.clock.monotonic()
@@ -106,13 +111,31 @@ class BalancerActor(Actor):
         if self.backends[name].health is not before:
             self.log.info("API server health changed", server=name, health=self.backends[name].health.name)
 
-    def _abort_connections(self, name: str, reason: str) -> None:
-        """Abort all connections to an unusable API server, so that their clients reconnect to another one."""
+    def _abort_connections(self, name: str, reason: str, *, keep_streams: bool = True) -> None:
+        """Abort the connections to an unusable API server, so that their clients reconnect to another one."""
         clients = [client for client, where in self._relays.items() if where == name]
+        if keep_streams:
+            clients = [client for client in clients if not self._carries_stream(name, client)]
         self.log.warning("aborting connections to API server", server=name, reason=reason, connections=len(clients))
         self._aborted_connections.inc(len(clients))
         for client in clients:
             client.abort()
+
+    def _carries_stream(self, name: str, client: RelayConnection) -> bool:
+        assert client.other is not None, "a relay has both sides"
+        host, port = client.other.local_address
+        return any(port in watch.ports for watch in self._stream_watches[name, host])
+
+    def _watch_streams(self, name: str, host: str) -> None:
+        """Start following the streams from one of this machine's addresses, in all processes of an API server."""
+        directory = self.setup.directory
+        watches = self._stream_watches[name, host] = [
+            StreamPortsWatch(self.client, directory.work(process), host, self.log)
+            for process in directory.of_role("apiserver")
+            if node_of(process) == self._nodes[name]
+        ]
+        for watch in watches:
+            self.spawn(watch.run(), f"streams of {name}")
 
     # Connections
 
@@ -153,6 +176,9 @@ class BalancerActor(Actor):
             if client.transport is None:
                 server.close()
                 return
+            host, _ = server.local_address
+            if (name, host) not in self._stream_watches:
+                self._watch_streams(name, host)
             self._relays[client] = name
             self.backends[name].connections += 1
             client.start_relaying_to(server)

@@ -6,8 +6,9 @@
     SUSPECT    has not responded recently; avoided for new connections
     DOWN       has refused a connection, or has stopped responding
 
-When a server stops responding, its connections are aborted because their clients could otherwise wait forever. Callers
-pass in the time as monotonic seconds.
+When a server stops responding, its connections are aborted because their clients could otherwise wait forever. A
+request is cheap to repeat and an exec is not, so streams get STREAM_GRACE_S more. Callers pass
+in the time as monotonic seconds.
 
 On an overloaded machine, healthy servers respond slowly too, and aborting their connections would only add load. A
 server's timeouts therefore grow with its recent response times, and are longest while no other server responds.
@@ -28,6 +29,7 @@ FAILOVER_DELAY_S = 0.2
 LATENCY_MARGIN = 4  # a slow server is DOWN after this multiple of its longest recent response time
 LATENCY_HALF_LIFE_S = 5.0  # the time in which the effect of a slow response halves
 MAX_DOWN_AFTER_S = 5.0
+STREAM_GRACE_S = 4.0  # covers a pause of 3 s, and the time in which the server then catches up or finds a new leader
 # One silence cannot be told from a hang. A server that returns and falls silent again this soon is short of CPU time.
 RELAPSE_WITHIN_S = 1.0
 
@@ -60,6 +62,7 @@ class Backend:
     silences: int = 0  # how often it became DOWN by not responding, each time soon after its last recovery
     peak_latency_s: float = 0.0
     peak_latency_at: float = 0.0
+    streams_end_at: float = math.inf  # finite from the abort of its other connections until it works again
 
     def record_latency(self, sent_at: float, now: float) -> None:
         """Record the response time of a health check, unless an outage and not the load explains it."""
@@ -74,6 +77,9 @@ class Backend:
 
     def _recent_latency_s(self, now: float) -> float:
         return self.peak_latency_s * math.pow(0.5, max(0.0, now - self.peak_latency_at) / LATENCY_HALF_LIFE_S)
+
+    def begin_stream_grace(self, now: float) -> None:
+        self.streams_end_at = min(self.streams_end_at, now + STREAM_GRACE_S)
 
     def set_health(self, health: BackendHealth, now: float) -> None:
         if health is not self.health:
@@ -100,6 +106,8 @@ class Backends:
         if backend.health is BackendHealth.DOWN and backend.silences > 1 and silence_s < MAX_DOWN_AFTER_S:
             backend.peak_latency_s, backend.peak_latency_at = silence_s, now
         backend.responded_at = now
+        if not is_lost:
+            backend.streams_end_at = math.inf
         backend.set_health(
             BackendHealth.UP if is_ready else BackendHealth.LOST if is_lost else BackendHealth.DRAINING, now
         )
@@ -108,6 +116,7 @@ class Backends:
         """Exclude time in which the balancer did not run, and so sent no health checks, from a server's silence."""
         backend = self._backends[name]
         backend.responded_at = min(now, backend.responded_at + stalled_s)
+        backend.streams_end_at += stalled_s
 
     def mark_down_if_unresponsive(self, name: str, now: float) -> bool:
         """Downgrade an API server's health if it has not responded recently. Return True if it just became DOWN."""
@@ -120,6 +129,7 @@ class Backends:
             is_relapse = backend.responded_at - backend.recovered_at < RELAPSE_WITHIN_S
             backend.silences = backend.silences + 1 if is_relapse else 1
             backend.set_health(BackendHealth.DOWN, now)
+            backend.begin_stream_grace(now)
             return True
         if silence_s >= SUSPECT_AFTER_S:
             backend.set_health(BackendHealth.SUSPECT, now)
@@ -136,7 +146,17 @@ class Backends:
         steady_since = now - FAILOVER_DELAY_S - (backend.down_after_s(now) - DOWN_AFTER_S)
         is_better = any(each.health is BackendHealth.UP and each.since <= steady_since for each in self)
         backend.has_failed_over = is_better and backend.since <= steady_since
+        if backend.has_failed_over:
+            backend.begin_stream_grace(now)
         return backend.has_failed_over
+
+    def should_abort_streams(self, name: str, now: float) -> bool:
+        """Return True once, when a server has not recovered within STREAM_GRACE_S of losing its other connections."""
+        backend = self._backends[name]
+        if now < backend.streams_end_at:
+            return False
+        backend.streams_end_at = math.inf
+        return True
 
     def record_connection_failure(self, name: str, now: float, *, is_refused: bool = True) -> None:
         """Avoid a server after a failed connection attempt.

@@ -35,10 +35,12 @@ class RelayConnection(asyncio.Protocol):
         self._on_lost = on_lost
         self._early: list[bytes] = []
         self._early_bytes = 0
+        self.local_address: tuple[str, int] = ("", 0)
         self.has_ended = False  # the peer has sent EOF
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self.transport = cast(asyncio.Transport, transport)
+        self.local_address = transport.get_extra_info("sockname")[:2]
         _set_socket_options(transport.get_extra_info("socket"))
         if self.on_made is not None:
             self.on_made()

@@ -48,6 +48,10 @@ class Aggregator:
     def remote_api_services(self) -> list[ApiServiceInfo]:
         return list(self._known.values())
 
+    def is_registered(self, group: str, version: str) -> bool:
+        """Return whether an APIService assigns a group version to an extension API server."""
+        return (group, version) in self._known
+
     def extension_server_for(self, group: str, version: str) -> ExtensionServer | None:
         """Return the extension API server for a group version, or None. Raises ApiError if it is unavailable."""
         known = self._known.get((group, version))

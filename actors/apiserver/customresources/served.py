@@ -15,13 +15,13 @@ from kubus.actors.apiserver.customresources import conditions
 from kubus.actors.apiserver.customresources.definition import crd_resource
 from kubus.actors.apiserver.customresources.resources import build_resources, crd_without_schemas, storage_prefix
 from kubus.actors.apiserver.customresources.versions import BatchConverter, ServedVersion
-from kubus.actors.apiserver.request.offload import Steps
 from kubus.actors.apiserver.resources.registry import METRICS_GROUP
 from kubus.actors.apiserver.resources.resource import Registry, Resource
 from kubus.actors.apiserver.resources.schema import custom_schemas
 from kubus.actors.apiserver.storage.cache.entry import DELETED, CacheEvent, Entry
 from kubus.actors.apiserver.storage.cache.watch_cache import WatchCache
 from kubus.api.meta import Object, is_terminating
+from kubus.runtime.time_slice import Steps
 
 Converter = Callable[[Object], BatchConverter | None]  # takes a CRD
 

@@ -193,6 +193,8 @@ class FairnessCollector(Collector):
         waited = CounterMetricFamily(
             "apiserver_flowcontrol_request_wait_seconds", "Total queue time of dispatched requests.", labels=labels[:1]
         )
+        for deleted in self._gate.waited_s.keys() - {level.name for level in levels}:
+            del self._gate.waited_s[deleted]
         for level_name, seconds in self._gate.waited_s.items():
             waited.add_metric([level_name], seconds)
         yield waited

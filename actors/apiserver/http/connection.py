@@ -100,7 +100,7 @@ class Connection(ResponseWriter):
         self.certificate_expires_s = 0.0  # 0 without a client certificate
         self.authorization = b""  # header of the last request, cached with its token because it rarely changes
         self.token: str | None = None
-        self.source = ""  # the peer's address
+        self.source, self.source_port = "", 0  # the peer's address
         self.since = self._loop.time()  # when the connection became idle or the current request started
 
     # Connection lifecycle
@@ -110,7 +110,7 @@ class Connection(ResponseWriter):
         self._parser = httptools.HttpRequestParser(self)
         self._connections.add(self)
         peer = transport.get_extra_info("peername")
-        self.source = peer[0] if isinstance(peer, tuple) else ""
+        self.source, self.source_port = peer[:2] if isinstance(peer, tuple) else ("", 0)
         tls = transport.get_extra_info("ssl_object")
         if tls is not None:
             certificate = tls.getpeercert()

@@ -17,6 +17,7 @@ from kubus.actors.apiserver.authentication.joined_nodes import JoinedNodes
 from kubus.actors.apiserver.authorization.authorizer import Authorizer, authorization_attributes
 from kubus.actors.apiserver.flowcontrol.limits import RETRY_AFTER_S, ReleaseFunction
 from kubus.actors.apiserver.http.connection import Connection
+from kubus.actors.apiserver.http.open_streams import OpenStreams
 from kubus.actors.apiserver.http.request import Request
 from kubus.actors.apiserver.request.call import (
     ANONYMOUS,
@@ -118,6 +119,7 @@ class HttpDispatcher:
         self._log = log
         self._nodes = nodes
         self.request_count = 0
+        self.streams = OpenStreams()
         drawn = new_uid()  # one UID plus a counter, which is faster than a new UID per request
         self._audit_prefix, self._audit_numbers = drawn[:-12], count(int(drawn[-12:], 16) >> 1)
 
@@ -157,14 +159,18 @@ class HttpDispatcher:
             else:
                 connection.write_response(response, head, is_head=request.method == "HEAD")
         elif isinstance(response, UpgradeResponse):
-            await self._run_upgraded_protocol(connection, response)
+            with self.streams.track(connection.source, connection.source_port):
+                await self._run_upgraded_protocol(connection, response)
         else:
             head = b"audit-id: %b\r\n%b%b" % (
                 call.audit_id.encode("latin-1"),
                 _encode_response_headers(response),
                 call.response_headers,
             )
-            await self._write_stream(connection, response, head, response.is_compressible and _accepts_gzip(request))
+            with self.streams.track(connection.source, connection.source_port):
+                await self._write_stream(
+                    connection, response, head, response.is_compressible and _accepts_gzip(request)
+                )
 
     async def preauthorize(self, connection: Connection, request: Request) -> bool:
         """Return whether the request is authorized based on its headers. `serve` reports any error later."""

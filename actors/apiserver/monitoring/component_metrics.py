@@ -59,13 +59,16 @@ class ApiServiceCollector(Collector):
     """A collector that reports which APIServices are unavailable."""
 
     api_services: ApiServices
-    outages: Mapping[tuple[str, str], int]  # by APIService name and reason
+    outages: dict[tuple[str, str], int]  # by APIService name and reason; those of deleted APIServices are removed
 
     def collect(self) -> Iterator[Metric]:
         found = GaugeMetricFamily(
             "aggregator_unavailable_apiservice", "1 for an APIService that is not available.", labels=["name"]
         )
-        for name, api_service in sorted(self.api_services().items()):
+        api_services = self.api_services()
+        for key in [key for key in self.outages if key[0] not in api_services]:
+            del self.outages[key]
+        for name, api_service in sorted(api_services.items()):
             conditions = (api_service.get("status") or {}).get("conditions") or ()
             available = any(one["type"] == "Available" and one["status"] == "True" for one in conditions)
             found.add_metric([name], 0 if available else 1)

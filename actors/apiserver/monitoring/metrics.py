@@ -1,16 +1,16 @@
 """Request and server metrics for /metrics, with the upstream names.
 
 A request only increments counters, and formatting happens at scrape time. Requests for unknown resources are not
-counted, so that clients cannot create new series.
+counted, so that clients cannot create new series. A scrape removes the series of resources that no longer exist.
 """
 
 from bisect import bisect_left
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from itertools import accumulate
 
 from prometheus_client import CollectorRegistry
-from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, HistogramMetricFamily, Metric
+from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
 from prometheus_client.registry import Collector
 
 from kubus.actors.apiserver.flowcontrol.limits import InFlightLimiter
@@ -19,6 +19,7 @@ from kubus.actors.apiserver.request.call import ApiCall
 from kubus.actors.apiserver.request.request_info import RequestInfo
 from kubus.actors.apiserver.storage.cache.watch_cache import REGISTRY_PREFIX, WatchCache
 from kubus.api import features
+from kubus.runtime.exposition import FormattedFamily, format_labels
 
 MAX_SERIES = 5_000  # enough for all verbs of a few hundred resources; further series are merged
 LABELS = ["verb", "dry_run", "group", "version", "resource", "subresource", "scope", "component"]
@@ -42,6 +43,7 @@ _CONNECT_SUBRESOURCES = frozenset({"exec", "attach", "portforward", "proxy", "lo
 _COUNTED_PATHS = ("/healthz", "/livez", "/readyz", "openapi/v3")
 
 SeriesKey = tuple[str, ...]
+HistogramRow = tuple[SeriesKey, list[int], float]  # label values, the count of each bucket, and the sum
 
 
 class RequestSeries:
@@ -65,7 +67,9 @@ class RequestSeries:
 
 
 class RequestMetrics(Collector):
-    def __init__(self, registry: CollectorRegistry) -> None:
+    def __init__(self, registry: CollectorRegistry, is_served: Callable[[str, str, str], bool]) -> None:
+        """Register the collector. `is_served` takes the group, version and plural of a resource."""
+        self._is_served = is_served
         self._series: dict[SeriesKey, RequestSeries] = {}
         self.terminated = {429: 0, 504: 0}  # by status code; requests rejected or timed out to protect the server
         self.unauthenticated = 0
@@ -91,21 +95,22 @@ class RequestMetrics(Collector):
         return series
 
     def collect(self) -> Iterator[Metric]:
-        total = CounterMetricFamily("apiserver_request", "Requests by kind and HTTP code.", labels=[*LABELS, "code"])
-        duration = HistogramMetricFamily("apiserver_request_duration_seconds", "Response latency.", labels=LABELS)
-        sizes = HistogramMetricFamily("apiserver_response_sizes", "Response size in bytes.", labels=LABELS)
-        for key, series in self._series.items():
-            labels = list(key)
-            for code, count in series.codes.items():
-                total.add_metric([*labels, str(code)], count)
-            if any(series.time_buckets):
-                duration.add_metric(labels, _cumulative_buckets(DURATION_BOUNDS_S, series.time_buckets), series.seconds)
-            if series.bytes:
-                sizes.add_metric(labels, _cumulative_buckets(SIZE_BOUNDS_BYTES, series.size_buckets), series.bytes)
-        yield total
-        yield duration
-        yield self._sli_duration_metric()
-        yield sizes
+        self._remove_unserved_series()
+        series = dict(self._series)  # requests add series during a scrape
+        durations = ((key, one.time_buckets, one.seconds) for key, one in series.items())
+        sizes = ((key, one.size_buckets, one.bytes) for key, one in series.items())
+        yield FormattedFamily("apiserver_request", "Requests by kind and HTTP code.", "counter", _count_lines(series))
+        yield _histograms(
+            "apiserver_request_duration_seconds", "Response latency.", LABELS, DURATION_BOUNDS_S, durations
+        )
+        yield _histograms(
+            "apiserver_request_sli_duration_seconds",
+            "Response latency for service level indicators.",
+            [label for label in LABELS if label != "dry_run"],
+            SERVICE_LEVEL_BOUNDS_S,
+            _service_level_durations(series),
+        )
+        yield _histograms("apiserver_response_sizes", "Response size in bytes.", LABELS, SIZE_BOUNDS_BYTES, sizes)
         terminated = CounterMetricFamily(
             "apiserver_request_terminations",
             "Requests that the API server terminated to protect itself.",
@@ -118,28 +123,55 @@ class RequestMetrics(Collector):
             "authentication_attempts", "Requests by outcome of authentication.", labels=["result"]
         )
         attempts.add_metric(["failure"], self.unauthenticated)
-        counted = sum(sum(series.codes.values()) for series in self._series.values())
+        counted = sum(sum(one.codes.values()) for one in self._series.values())
         attempts.add_metric(["success"], counted + self._uncounted)
         yield attempts
 
-    def _sli_duration_metric(self) -> Metric:
-        """Return the request durations with the name and buckets of the upstream SLI metric."""
-        found = HistogramMetricFamily(
-            "apiserver_request_sli_duration_seconds", "Response latency for service level indicators.",
-            labels=[label for label in LABELS if label != "dry_run"],
-        )  # fmt: skip
-        skipped = len(DURATION_BOUNDS_S) - len(SERVICE_LEVEL_BOUNDS_S)
-        sums: dict[SeriesKey, tuple[list[int], float]] = {}
-        for (verb, dry_run, *others), series in self._series.items():
-            if verb in _STREAMING_VERBS or (dry_run and features.enabled("DryRunsOutsideServiceLevels")):
-                continue
-            buckets = [sum(series.time_buckets[: skipped + 1]), *series.time_buckets[skipped + 1 :]]
-            before, seconds = sums.get((verb, *others), ([0] * len(buckets), 0.0))
-            sums[verb, *others] = [a + b for a, b in zip(before, buckets, strict=True)], seconds + series.seconds
-        for key, (buckets, seconds) in sums.items():
-            if any(buckets):
-                found.add_metric(list(key), _cumulative_buckets(SERVICE_LEVEL_BOUNDS_S, buckets), seconds)
-        return found
+    def _remove_unserved_series(self) -> None:
+        for key in list(self._series):
+            _, _, group, version, plural, *_ = key
+            if plural and not self._is_served(group, version, plural):
+                self._uncounted += sum(self._series.pop(key).codes.values())  # a total must not fall
+        self.deprecated.requested = {one for one in self.deprecated.requested if self._is_served(*one[:3])}
+
+
+def _count_lines(series: Mapping[SeriesKey, RequestSeries]) -> Iterator[str]:
+    for key, one in series.items():
+        labels = format_labels(zip(LABELS, key, strict=True))
+        yield "".join(
+            f'apiserver_request_total{{code="{code}",{labels}}} {count}.0\n' for code, count in one.codes.items()
+        )
+
+
+def _service_level_durations(series: Mapping[SeriesKey, RequestSeries]) -> Iterator[HistogramRow]:
+    """Yield the request durations with the labels and buckets of the upstream SLI metric."""
+    merged = len(DURATION_BOUNDS_S) - len(SERVICE_LEVEL_BOUNDS_S) + 1
+    groups: dict[SeriesKey, list[RequestSeries]] = {}
+    for (verb, dry_run, *others), one in series.items():
+        if verb not in _STREAMING_VERBS and not (dry_run and features.enabled("DryRunsOutsideServiceLevels")):
+            groups.setdefault((verb, *others), []).append(one)
+    for key, group in groups.items():
+        counts = list(map(sum, zip(*(one.time_buckets for one in group), strict=True)))
+        yield key, [sum(counts[:merged]), *counts[merged:]], sum(one.seconds for one in group)
+
+
+def _histograms(
+    name: str, documentation: str, label_names: list[str], bounds: Iterable[float], rows: Iterable[HistogramRow]
+) -> Metric:
+    bound_texts = (*(str(float(bound)) for bound in bounds), "+Inf")
+
+    def format_row(key: SeriesKey, counts: list[int], total: float) -> str:
+        pairs = list(zip(label_names, key, strict=True))
+        before = format_labels(pair for pair in pairs if pair[0] < "le")  # the labels of a sample are sorted
+        after = format_labels(pair for pair in pairs if pair[0] > "le")
+        buckets = zip(bound_texts, accumulate(counts), strict=True)
+        lines = [f'{name}_bucket{{{before},le="{bound}",{after}}} {count}.0\n' for bound, count in buckets]
+        lines.append(f"{name}_count{{{before},{after}}} {sum(counts)}.0\n")
+        lines.append(f"{name}_sum{{{before},{after}}} {float(total)}\n")
+        return "".join(lines)
+
+    texts = (format_row(key, counts, total) for key, counts, total in rows if any(counts))
+    return FormattedFamily(name, documentation, "histogram", texts)
 
 
 def _is_counted(call: ApiCall, info: RequestInfo | None, code: int) -> bool:
@@ -168,11 +200,6 @@ def _request_labels(info: RequestInfo) -> SeriesKey:
     scope = "resource" if info.name or info.verb == "create" else "namespace" if info.namespace else "cluster"
     dry_run = "" if "dryRun" not in info.query else "All" if info.query["dryRun"] == "All" else "invalid"
     return (verb, dry_run, info.group, info.version, info.resource, info.subresource, scope, COMPONENT)
-
-
-def _cumulative_buckets(bounds: tuple[float, ...], counts: list[int]) -> list[tuple[str, float]]:
-    labels = (*(str(float(bound)) for bound in bounds), "+Inf")
-    return list(zip(labels, accumulate(map(float, counts)), strict=True))
 
 
 @dataclass(frozen=True, slots=True)

@@ -11,7 +11,6 @@ import orjson
 from kubus.actors.apiserver.monitoring import health
 from kubus.actors.apiserver.monitoring.component_metrics import render_slis
 from kubus.actors.apiserver.request.call import JSON, ApiCall, ApiResponse, LargeResponse, object_response
-from kubus.actors.apiserver.request.offload import run_generator_cooperatively
 from kubus.actors.apiserver.request.request_info import RequestInfo
 from kubus.actors.apiserver.request.server import Server
 from kubus.actors.apiserver.resources.discovery import discovery
@@ -21,6 +20,7 @@ from kubus.actors.apiserver.serializer.negotiation import negotiate, wants_aggre
 from kubus.actors.apiserver.serializer.protobuf.openapi_v2 import MEDIA_TYPE as OPENAPI_V2_PROTOBUF
 from kubus.api import errors
 from kubus.api.monitoring import zpages
+from kubus.runtime.time_slice import run_in_slices
 
 if TYPE_CHECKING:
     from kubus.actors.apiserver.aggregator.remote import ExtensionServer
@@ -44,7 +44,8 @@ async def serve_nonresource_path(server: Server, call: ApiCall, info: RequestInf
     if path == "/version":
         return _indented_json_response(version_info())
     if path == "/metrics":
-        return ApiResponse(200, await server.scrape_metrics(), METRICS_CONTENT_TYPE)
+        chunks = await server.scrape_metrics()
+        return LargeResponse(lambda: iter(chunks), sum(map(len, chunks)), METRICS_CONTENT_TYPE)
     if path == "/metrics/slis":
         return ApiResponse(200, render_slis(checks()), METRICS_CONTENT_TYPE)
     if path in ("/api", "/apis") or path.startswith(("/api/", "/apis/")):
@@ -81,7 +82,7 @@ async def _serve_discovery(server: Server, call: ApiCall, path: str) -> ApiRespo
     parts, discovered = path[1:].split("/"), server.discovery
     if len(parts) == 1:
         if wants_aggregated_discovery(call.accept):
-            found = await run_generator_cooperatively(discovered.aggregated_document(parts[0] == "api"))
+            found = await run_in_slices(discovered.aggregated_document(parts[0] == "api"))
             return _response_with_etag(call, found.body, found.tag, AGGREGATED_DISCOVERY_TYPE)
         negotiate(call.accept, has_table=False)
         return object_response(discovery.api_versions() if parts[0] == "api" else discovered.api_group_list())
@@ -107,7 +108,7 @@ def _response_with_etag(call: ApiCall, body: bytes, tag: str, content_type: str)
 
 async def _serve_openapi_path(server: Server, call: ApiCall, path: str) -> ApiResponse:
     if path == "/openapi/v3":
-        index = await run_generator_cooperatively(server.openapi.v3_index())
+        index = await run_in_slices(server.openapi.v3_index())
         paths = {name: {"serverRelativeURL": f"/openapi/v3/{name}?hash={digest}"} for name, digest in index.items()}
         if server.aggregator is not None:
             paths |= {at: {"serverRelativeURL": url} for at, url in server.aggregator.openapi_paths().items()}
@@ -125,17 +126,17 @@ async def _serve_openapi_v2(server: Server, call: ApiCall) -> ApiResponse:
     form, media_type = (
         (DocumentFormat.V2_PROTOBUF, OPENAPI_V2_PROTOBUF) if is_protobuf else (DocumentFormat.V2, OPENAPI_V2_TYPE)
     )
-    tag = await run_generator_cooperatively(server.openapi.v2_etag(form))
+    tag = await run_in_slices(server.openapi.v2_etag(form))
     headers = {"ETag": f'"{tag}"', "Vary": "Accept"}
     if headers["ETag"] in call.header("if-none-match"):
         return ApiResponse(304, b"", media_type, headers)
-    document = await run_generator_cooperatively(server.openapi.v2_document(form))
+    document = await run_in_slices(server.openapi.v2_document(form))
     return LargeResponse(document.chunks, document.size_bytes, media_type, headers)
 
 
 async def _serve_openapi_v3(server: Server, call: ApiCall, name: str) -> ApiResponse:
     """Return one OpenAPI v3 document. If it is requested by hash, it is marked as immutable for caching."""
-    current = (await run_generator_cooperatively(server.openapi.v3_index())).get(name)
+    current = (await run_in_slices(server.openapi.v3_index())).get(name)
     if current is None:
         raise errors.PageNotFound()
     requested = dict(parse_qsl(call.query)).get("hash", "")
@@ -147,7 +148,7 @@ async def _serve_openapi_v3(server: Server, call: ApiCall, name: str) -> ApiResp
         headers |= {"Cache-Control": "public, immutable", "Expires": expires}
     if headers["ETag"] in call.header("if-none-match"):
         return ApiResponse(304, b"", JSON, headers)
-    document = await run_generator_cooperatively(server.openapi.v3_document(name))
+    document = await run_in_slices(server.openapi.v3_document(name))
     if document is None:  # removed since the index was read
         raise errors.PageNotFound()
     return LargeResponse(document.chunks, document.size_bytes, JSON, headers)

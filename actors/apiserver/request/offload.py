@@ -1,17 +1,13 @@
-"""Runs CPU-heavy work in a thread or in small steps, so that it does not block the event loop.
+"""Runs CPU-heavy work in a thread, so that it does not block the event loop.
 
 Every processing stage of a large object runs in a thread, because a megabyte of small fields takes about a second. Work
 on a small object starts on the event loop and is restarted in a thread if it turns out to be slow. For example, a CEL
 rule usually takes microseconds but may take seconds. Work in a thread is interrupted after MAX_CPU_S of CPU time or
 when its request is cancelled or abandoned by its client.
-
-Work that grows with the number of CRDs is written as a generator (`Steps`), so that the event loop can serve requests
-between steps. A step covers one CRD or one group version, which has a bounded size.
 """
 
-import asyncio
 import os
-from collections.abc import Callable, Generator
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextvars import copy_context
 from functools import partial
@@ -22,21 +18,6 @@ from kubus.actors.apiserver.flowcontrol.disconnects import cancel_if_client_leav
 from kubus.api import errors
 from kubus.api.loop_budget import LoopBudgetExceededError, run_with_loop_budget
 from kubus.runtime.process.cpu_limit import CpuLimitExceededError, run_in_thread_with_cpu_limit
-
-ResultT = TypeVar("ResultT")
-Steps = Generator[None, None, ResultT]
-
-
-async def run_generator_cooperatively(steps: Steps[ResultT]) -> ResultT:
-    """Run a generator to completion, letting other tasks run at each `yield`, and return its return value."""
-    while True:
-        try:
-            next(steps)
-        except StopIteration as end:
-            result: ResultT = end.value
-            return result
-        await asyncio.sleep(0)
-
 
 MAX_CPU_S = 20.0  # CPU time limit; the most expensive CEL rule that Kubernetes allows takes a few seconds
 LARGE_OBJECT_BYTES = 16 * 1024  # a stage takes up to about 10 ms for an object or patch of this size

@@ -60,7 +60,7 @@ class Server(Dependencies):
     tokens: ServiceAccountTokens
     kubelets: KubeletClient
     components: ComponentHealthChecker
-    scrape_metrics: Callable[[], Awaitable[bytes]]
+    scrape_metrics: Callable[[], Awaitable[list[bytes]]]
     data_dir: Path = Path()
     cache_dir: Path | None = None  # keeps the OpenAPI documents across restarts
     static_tokens: StaticTokenAuthenticator | None = None
@@ -83,3 +83,9 @@ class Server(Dependencies):
         self.discovery = Discovery(self.registry)
         self.zpages = ZPages("kube-apiserver", DEBUGGING_PATHS, self.config.apiserver)
         self.bearer = BearerTokenAuthenticator(self.tokens, bootstrap, self.static_tokens, self.issuers, legacy)
+
+    def serves(self, group: str, version: str, plural: str) -> bool:
+        """Return whether a resource exists here, or may exist in an extension API server."""
+        if self.registry.lookup(group, version, plural) is not None:
+            return True
+        return self.aggregator is not None and self.aggregator.is_registered(group, version)

@@ -31,7 +31,7 @@ from kubus.actors.apiserver.serializer.representation import (
     Representation,
     list_json_prefix,
 )
-from kubus.actors.apiserver.storage.cache.time_slice import TimeSlice
+from kubus.runtime.time_slice import TimeSlice
 
 CELL_BYTES = 100  # approximate memory of a table cell, in addition to its text
 

@@ -26,6 +26,7 @@ PAUSE_S = 0.01  # initial retry delay; doubles on each attempt
 MAX_PAUSE_S = 0.2
 ANSWER_TIMEOUT_S = 1.0  # interval of health checks while a request is pending or a stream is open
 HEALTH_CHECK_TIMEOUT_S = 1.5  # health check timeout; even a busy API server responds in milliseconds
+STREAM_GRACE_S = 2.0  # timeout of a second check before streams are aborted, so that they survive a pause of 3 s
 
 HEALTH_CHECK_REQUEST = ApiRequest("GET", "/livez")
 
@@ -144,13 +145,15 @@ class Servers:
         """Return a task that checks the server's health. Concurrent callers share one check."""
         check = self._health_checks.get(endpoint)
         if check is None:
-            check = self._health_checks[endpoint] = asyncio.get_running_loop().create_task(self._is_healthy(endpoint))
+            check = self._health_checks[endpoint] = asyncio.create_task(
+                self._is_healthy(endpoint, HEALTH_CHECK_TIMEOUT_S)
+            )
             check.add_done_callback(lambda task: self._health_checks.pop(endpoint, None))
         return check
 
-    async def _is_healthy(self, endpoint: str) -> bool:
+    async def _is_healthy(self, endpoint: str, timeout_s: float) -> bool:
         try:
-            await self._client.request(endpoint, HEALTH_CHECK_REQUEST, timeout_s=HEALTH_CHECK_TIMEOUT_S)
+            await self._client.request(endpoint, HEALTH_CHECK_REQUEST, timeout_s=timeout_s)
         except Overloaded:
             return True
         except BusError:
@@ -165,10 +168,13 @@ class Servers:
             self._monitor = spawn(self._monitor_streams(), "API server health checks")
 
     async def _monitor_streams(self) -> None:
-        """Abort the streams of any API server that fails a health check. Runs while streams are open."""
+        """Abort the streams of any API server that fails two health checks. Runs while streams are open."""
         while self._streams:
             await asyncio.sleep(ANSWER_TIMEOUT_S)
             for endpoint in sorted(set(self._streams.values())):
-                if not await self._health_check(endpoint):
+                if await self._health_check(endpoint):
+                    continue
+                self._fail_over(endpoint)
+                if not await self._is_healthy(endpoint, STREAM_GRACE_S):
                     for records in [each for each, where in self._streams.items() if where == endpoint]:
                         records.give_up(f"API server {endpoint} is unresponsive")

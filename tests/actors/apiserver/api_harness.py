@@ -109,7 +109,9 @@ class Api:
             log=self.log,
             scrape_metrics=MetricsScraper("apiserver@m1", self.metrics, None, {}, None).scrape,
         )
-        self.handler = RequestHandler(self.server, RequestMetrics(self.metrics), lambda: {"ping": ""})
+        self.handler = RequestHandler(
+            self.server, RequestMetrics(self.metrics, self.server.serves), lambda: {"ping": ""}
+        )
         self.extensions = ApiExtensions(self.server)
         self.identity = ADMIN
 

@@ -1,6 +1,6 @@
 """Runs the step-by-step generators of the API server without an event loop."""
 
-from kubus.actors.apiserver.request.offload import ResultT, Steps
+from kubus.runtime.time_slice import ResultT, Steps
 
 
 def run_generator_to_end(steps: Steps[ResultT]) -> ResultT:

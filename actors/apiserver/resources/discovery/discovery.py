@@ -15,7 +15,6 @@ from typing import Any, NamedTuple, Protocol
 
 import orjson
 
-from kubus.actors.apiserver.request.offload import Steps
 from kubus.actors.apiserver.resources.discovery.priorities import (
     GroupVersion,
     Priority,
@@ -25,6 +24,7 @@ from kubus.actors.apiserver.resources.discovery.priorities import (
 from kubus.actors.apiserver.resources.resource import Registry, Resource, Subresource
 from kubus.api import features
 from kubus.runtime.system.architecture import go_architecture
+from kubus.runtime.time_slice import Steps
 
 _SOURCE_DIRECTORY = Path(__file__).resolve().parents[2]
 

@@ -18,7 +18,6 @@ from typing import Any, NamedTuple
 import msgspec
 import orjson
 
-from kubus.actors.apiserver.request.offload import Steps
 from kubus.actors.apiserver.resources.discovery import openapi_custom
 from kubus.actors.apiserver.resources.discovery.openapi_operations import DELETE_OPTIONS, PATCH, STATUS, WATCH_EVENT
 from kubus.actors.apiserver.resources.discovery.openapi_parts import (
@@ -52,6 +51,7 @@ from kubus.actors.apiserver.serializer.protobuf import openapi_v2 as protobuf
 from kubus.api import features
 from kubus.runtime.process.logging import get_logger
 from kubus.runtime.system.files import atomic_write
+from kubus.runtime.time_slice import Steps
 from kubus.thread_safety import prepared
 
 CACHE_FORMAT_VERSION = 12  # increment whenever the content of the documents changes, to invalidate caches

@@ -5,7 +5,6 @@ from pathlib import Path
 
 import msgspec
 
-from kubus.actors.apiserver.request.offload import Steps
 from kubus.actors.apiserver.resources import schema
 from kubus.actors.apiserver.resources.discovery import openapi_custom
 from kubus.actors.apiserver.resources.discovery.openapi_rendering import V2_REF_PREFIX, V3_REF_PREFIX
@@ -13,6 +12,7 @@ from kubus.actors.apiserver.resources.resource import Resource
 from kubus.actors.apiserver.resources.schema.definitions import OPENAPI_FILE, non_null_type, read_definitions, ref_name
 from kubus.api import features
 from kubus.api.meta import Object
+from kubus.runtime.time_slice import Steps
 from kubus.runtime.user_files.documents import MANIFESTS, parse_document
 
 _OMITTED_KEYWORDS = ("type", "enum", "properties", "items", "additionalProperties", "oneOf", "$ref")

@@ -12,7 +12,7 @@ from kubus.actors.apiserver.storage.cache.entry import Entry
 from kubus.actors.apiserver.storage.cache.resource_cache import NAME_FIELD, NODE_FIELD, ResourceCache
 from kubus.actors.apiserver.storage.cache.revision_view import RevisionView
 from kubus.actors.apiserver.storage.cache.selection import Selection
-from kubus.actors.apiserver.storage.cache.time_slice import TimeSlice
+from kubus.runtime.time_slice import TimeSlice
 
 SCAN_BATCH = 1000  # objects that a scan takes from the cache at a time
 

@@ -10,7 +10,7 @@ from collections.abc import Callable, Set
 from typing import TYPE_CHECKING
 
 from kubus.actors.apiserver.storage.cache.entry import ADDED, DELETED, CacheEvent, Entry
-from kubus.actors.apiserver.storage.cache.time_slice import TimeSlice
+from kubus.runtime.time_slice import TimeSlice
 
 if TYPE_CHECKING:
     from kubus.actors.apiserver.storage.cache.resource_cache import ResourceCache

@@ -11,7 +11,6 @@ import math
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any
 
-from kubus.actors.apiserver.request.offload import Steps, run_generator_cooperatively
 from kubus.actors.apiserver.resources.resource import Resource
 from kubus.actors.apiserver.storage.cache.entry import (
     CacheEvent,
@@ -23,6 +22,7 @@ from kubus.actors.apiserver.storage.cache.resource_cache import ResourceCache
 from kubus.actors.apiserver.storage.cache.stored_cache import StorageVersionCache
 from kubus.actors.state.messages import Event, KeyValue
 from kubus.api import errors
+from kubus.runtime.time_slice import Steps, run_in_slices
 
 REGISTRY_PREFIX = b"/registry/"
 MAX_PENDING_OWN_WRITES = 1024  # writes of this process that are remembered until their watch events arrive
@@ -149,7 +149,7 @@ class WatchCache:
     async def prepare_reload(self, entries: Sequence[Entry]) -> None:
         """Run the callbacks that preprocess a datastore snapshot before it is loaded, without blocking other tasks."""
         for prefix, expect in self._expecting.items():
-            await run_generator_cooperatively(expect([entry for entry in entries if entry.key.startswith(prefix)]))
+            await run_in_slices(expect([entry for entry in entries if entry.key.startswith(prefix)]))
 
     def check_readable(self, wanted: bytes) -> None:
         """Raise ApiError if the object at a key, or any object under a prefix, exists but is unreadable."""

@@ -3,7 +3,6 @@
 import asyncio
 
 import pytest
-from prometheus_client import generate_latest
 
 from kubus.actors.apiserver.monitoring import health
 from kubus.actors.apiserver.monitoring.component_metrics import ApiServiceCollector, BuildInfoCollector
@@ -126,7 +125,7 @@ async def test_metrics_have_kubernetes_names(api):
     await api.must("POST", CMS, config_map("a"))
     await api.get(CMS)
     await api.get("/api/v1/namespaces/default/nothing/x")
-    text = generate_latest(api.metrics).decode()
+    text = b"".join(await api.server.scrape_metrics()).decode()
 
     def labels(scope: str, verb: str) -> str:
         of = f'resource="configmaps",scope="{scope}",subresource="",verb="{verb}",version="v1"'

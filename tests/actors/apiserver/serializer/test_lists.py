@@ -10,7 +10,7 @@ from kubus.actors.apiserver.resources.columns.table import compute_cells, format
 from kubus.actors.apiserver.resources.registry import REGISTRY
 from kubus.actors.apiserver.serializer import cache, encodings, lists
 from kubus.actors.apiserver.serializer.protobuf import catalog, codegen, encode, wire
-from kubus.actors.apiserver.storage.cache import time_slice
+from kubus.runtime import time_slice
 from tests.actors.apiserver.api_harness import config_map, pod, with_api
 from tests.actors.apiserver.serializer.samples import CMS, METADATA_LIST, PROTOBUF, answered, events_of, sample
 

@@ -7,7 +7,7 @@ import pytest
 
 from kubus.actors.apiserver.resources.registry import REGISTRY
 from kubus.actors.apiserver.storage.cache import entry as entry_module
-from kubus.actors.apiserver.storage.cache import lookup, resource_cache, time_slice
+from kubus.actors.apiserver.storage.cache import lookup, resource_cache
 from kubus.actors.apiserver.storage.cache.channel import WatchChannel
 from kubus.actors.apiserver.storage.cache.entry import Entry
 from kubus.actors.apiserver.storage.cache.lookup import read_page
@@ -16,6 +16,7 @@ from kubus.actors.apiserver.storage.cache.selection import MATCH_ALL, Selection,
 from kubus.actors.apiserver.storage.cache.watch_cache import WatchCache
 from kubus.actors.apiserver.storage.cache.watcher import Watcher
 from kubus.actors.apiserver.storage.stored import encode_stored
+from kubus.runtime import time_slice
 
 PODS = REGISTRY.lookup("", "v1", "pods")
 PREFIX = PODS.storage_prefix

@@ -1,0 +1,43 @@
+"""Learns from an API server process which connections carry a watch, a log, an exec or a forwarded port.
+
+A connection is identified by its source address. Behind NAT, or if the server is too old to report them, streams are
+therefore treated like ordinary requests.
+"""
+
+import asyncio
+from typing import Any
+
+from kubus.actors.apiserver.messages import StreamPortsRequest
+from kubus.bus import BusError, Client, Refused
+
+OPEN_TIMEOUT_S = 5.0
+RETRY_DELAY_S = 0.1
+REFUSED_RETRY_DELAY_S = 5.0  # an API server refuses until it is upgraded
+
+
+class StreamPortsWatch:
+    """`ports` has the source ports of the streams from `host`. It is kept while the server does not respond."""
+
+    def __init__(self, client: Client, endpoint: str, host: str, log: Any) -> None:
+        self._client, self._endpoint, self._host, self._log = client, endpoint, host, log
+        self.ports: set[int] = set()
+
+    async def run(self) -> None:
+        while True:
+            delay_s = RETRY_DELAY_S
+            try:
+                await self._watch()
+            except BusError as error:
+                self._log.debug("cannot watch the streams of an API server", server=self._endpoint, error=str(error))
+                if isinstance(error, Refused):
+                    self.ports, delay_s = set(), REFUSED_RETRY_DELAY_S
+            await asyncio.sleep(delay_s)
+
+    async def _watch(self) -> None:
+        ports: set[int] = set()
+        request = StreamPortsRequest(self._host)
+        async with self._client.stream(self._endpoint, request, timeout_s=OPEN_TIMEOUT_S) as changes:
+            async for change in changes:
+                ports.update(change.opened)
+                ports.difference_update(change.closed)
+                self.ports = ports
