@@ -5,14 +5,16 @@ of 700, an actor that caches thousands of objects spends a quarter of its time i
 actor would retain 2 MB of garbage. The threshold therefore follows the number of live objects, counted after each full
 collection, and the amount of garbage found. A busy API server, for example, finds almost none.
 
-A full collection pauses the process for a time that is proportional to the number of live objects. When many objects
-survive one, they are therefore frozen, and later collections skip them. Reference counting still frees frozen objects.
-Frozen objects in reference cycles are freed by the first full collection after UNFREEZE_INTERVAL_S, which examines all
-objects again.
+A collection pauses the process for a time that is proportional to the objects that it examines. Full collections are
+therefore frequent, and when many objects survive one, they are frozen, so that later collections skip them. Reference
+counting still frees frozen objects. Those in reference cycles need a collection of the whole heap, which Python cannot
+divide. It runs only if the heap has grown, because otherwise no garbage is accumulating.
 """
 
 import atexit
 import gc
+import math
+import sys
 import time
 
 MIN_THRESHOLD, MAX_THRESHOLD = 700, 10_000  # Python's default threshold, and the value above which nothing is gained
@@ -20,17 +22,24 @@ MIN_THRESHOLD_DIVISOR = 20  # the threshold is at least the number of live objec
 MAX_THRESHOLD_DIVISOR = 4  # the threshold is at most the number of live objects divided by this
 HIGH_GARBAGE_DIVISOR = 10  # garbage above 1/10 of the threshold halves the threshold
 LOW_GARBAGE_DIVISOR = 100  # garbage below 1/100 of the threshold doubles the threshold
-MIN_FROZEN_OBJECTS = 200_000  # a full collection of fewer objects takes less than 0.1 s
-UNFREEZE_INTERVAL_S = 600.0  # limits both the lifetime of frozen garbage and the frequency of long pauses
-# Collections of the middle generation between two full ones. With Python's default, a growing process would accumulate
-# more than a million objects for each full collection.
-DEFAULT_FULL_THRESHOLD, FROZEN_FULL_THRESHOLD = 10, 1
+# Examining an object takes up to 1 us. A small process freezes nothing, so all its garbage is found.
+MIN_FROZEN_OBJECTS = 30_000
+MIN_FURTHER_FROZEN_OBJECTS = 5_000  # fewer survivors are mostly requests in progress
+NEW_OBJECTS_PER_FULL_COLLECTION = 20_000  # more than a million with Python's default thresholds and MAX_THRESHOLD
+DEFAULT_OLDER_THRESHOLD = 10
+MAX_COLLECTION_INTERVAL_CPU_S = 0.1  # in which an actor replaces about MAX_THRESHOLD cached objects
+UNFREEZE_INTERVAL_S = 600.0  # between checks of the heap's growth; the first ends the time in which caches fill
+UNFREEZE_GROWTH = 1.25  # of the heap since its smallest check, which bounds the new frozen garbage
 COMMAND_FIRST_THRESHOLD = 100_000  # more objects than the imports of most commands create
 
 
 class _State:
     bounds: tuple[int, int] = (MIN_THRESHOLD, MIN_THRESHOLD)
-    frozen_since_s: float | None = None
+    threshold = MIN_THRESHOLD
+    collected_cpu_s = 0.0
+    frozen_objects = 0  # including those that have been freed since
+    checked_s = 0.0
+    smallest_heap_blocks = math.inf
 
 
 _state = _State()
@@ -52,9 +61,17 @@ def next_gc_threshold(threshold: int, found: int, least: int, most: int) -> int:
     return min(max(least, threshold), most)
 
 
+def older_gc_thresholds(young: int) -> tuple[int, int]:
+    """Return the thresholds of the two older generations. Python collects one when its count exceeds its threshold."""
+    collections = NEW_OBJECTS_PER_FULL_COLLECTION // young
+    middle = min(max(0, collections - 3), DEFAULT_OLDER_THRESHOLD)
+    return middle, max(0, collections // (middle + 2) - 1)
+
+
 def enable_adaptive_gc() -> None:
     """Enable garbage collection with an adaptive threshold."""
-    _state.bounds, _state.frozen_since_s = (MIN_THRESHOLD, MIN_THRESHOLD), None
+    _state.bounds, _state.frozen_objects = (MIN_THRESHOLD, MIN_THRESHOLD), 0
+    _state.smallest_heap_blocks = math.inf
     gc.callbacks.append(_on_gc_event)
     gc.enable()
 
@@ -75,9 +92,19 @@ def tune_for_command() -> None:
     atexit.register(gc.freeze)
 
 
+def hasten_overdue_collection() -> None:
+    """Make the next allocations start a collection if a large process has worked for long without one.
+
+    Python counts allocations minus deallocations. While cached objects are only replaced, it would start no collection,
+    and the next one would examine the whole cache.
+    """
+    if _state.frozen_objects and time.process_time() - _state.collected_cpu_s >= MAX_COLLECTION_INTERVAL_CPU_S:
+        gc.set_threshold(1)
+
+
 def collect_frozen_garbage() -> None:
     """Free frozen garbage now, with one long pause. Call this after dropping a large structure that has cycles."""
-    if _state.frozen_since_s is not None:
+    if _state.frozen_objects:
         _unfreeze()
         gc.collect()
 
@@ -85,27 +112,36 @@ def collect_frozen_garbage() -> None:
 def _on_gc_event(phase: str, info: dict[str, int]) -> None:
     is_full = info["generation"] == 2
     if phase == "start":
-        since_s = _state.frozen_since_s
-        if is_full and since_s is not None and time.monotonic() - since_s >= UNFREEZE_INTERVAL_S:
-            _unfreeze()
+        if is_full and _state.frozen_objects and time.monotonic() - _state.checked_s >= UNFREEZE_INTERVAL_S:
+            _unfreeze_if_heap_has_grown()
         return
-    young, middle, full = gc.get_threshold()
     if is_full:
         _freeze_if_many_survived()
-        full = DEFAULT_FULL_THRESHOLD if _state.frozen_since_s is None else FROZEN_FULL_THRESHOLD
-    gc.set_threshold(next_gc_threshold(young, info["collected"], *_state.bounds), middle, full)
+    _state.threshold = next_gc_threshold(_state.threshold, info["collected"], *_state.bounds)
+    _state.collected_cpu_s = time.process_time()
+    gc.set_threshold(_state.threshold, *older_gc_thresholds(_state.threshold))
 
 
 def _freeze_if_many_survived() -> None:
     living = len(gc.get_objects())  # excludes frozen objects
-    if _state.frozen_since_s is None:
-        _state.bounds = gc_threshold_bounds(living)
-    if living >= MIN_FROZEN_OBJECTS:
-        gc.freeze()
-        if _state.frozen_since_s is None:
-            _state.frozen_since_s = time.monotonic()
+    _state.bounds = gc_threshold_bounds(living + _state.frozen_objects)
+    if living < (MIN_FURTHER_FROZEN_OBJECTS if _state.frozen_objects else MIN_FROZEN_OBJECTS):
+        return
+    gc.freeze()
+    if not _state.frozen_objects:
+        _state.checked_s = time.monotonic()
+        if _state.smallest_heap_blocks < math.inf:  # the whole heap was collected, so all of it is in use
+            _state.smallest_heap_blocks = sys.getallocatedblocks()
+    _state.frozen_objects += living
+
+
+def _unfreeze_if_heap_has_grown() -> None:
+    blocks = sys.getallocatedblocks()
+    _state.checked_s, _state.smallest_heap_blocks = time.monotonic(), min(blocks, _state.smallest_heap_blocks)
+    if blocks >= UNFREEZE_GROWTH * _state.smallest_heap_blocks:
+        _unfreeze()
 
 
 def _unfreeze() -> None:
     gc.unfreeze()
-    _state.frozen_since_s = None
+    _state.frozen_objects = 0

@@ -28,6 +28,8 @@ from typing import Any
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
 from prometheus_client.registry import Collector
 
+from kubus.runtime.process import python_gc
+
 CPU_PERIOD_S = 0.01  # a probe costs some tens of microseconds
 WALL_PERIOD_S = 2.0
 # Python delays a signal handler until a call into C returns. The expired timer restarts with this value, so what is
@@ -48,7 +50,7 @@ class _Probe:
 
 
 class StallMonitor(Collector):
-    """The monitor of the main thread's event loop. It uses SIGVTALRM, so a process can have only one."""
+    """The monitor of the main thread's event loop. It uses SIGPROF, so a process can have only one."""
 
     def __init__(self, log: Any) -> None:
         self.longest_wall_s = self.longest_cpu_s = 0.0
@@ -60,14 +62,16 @@ class StallMonitor(Collector):
         self._stopped = threading.Event()
 
     def start(self) -> None:
-        signal.signal(signal.SIGVTALRM, self._on_cpu_timer)
-        signal.siginterrupt(signal.SIGVTALRM, False)
-        signal.setitimer(signal.ITIMER_VIRTUAL, CPU_PERIOD_S, TIMER_RELOAD_S)
+        if signal.getsignal(signal.SIGPROF) is signal.SIG_DFL:  # otherwise a profiler uses or has disabled it
+            signal.signal(signal.SIGPROF, self._on_cpu_timer)
+            signal.siginterrupt(signal.SIGPROF, False)
+            signal.setitimer(signal.ITIMER_PROF, CPU_PERIOD_S, TIMER_RELOAD_S)
         threading.Thread(target=self._watch_wall_time, name="stall monitor", daemon=True).start()
 
     def stop(self) -> None:
         self._stopped.set()
-        signal.setitimer(signal.ITIMER_VIRTUAL, 0)
+        if signal.getsignal(signal.SIGPROF) == self._on_cpu_timer:
+            signal.setitimer(signal.ITIMER_PROF, 0)
 
     def collect(self) -> Iterator[Metric]:
         longest = GaugeMetricFamily(
@@ -82,7 +86,7 @@ class StallMonitor(Collector):
     def _on_cpu_timer(self, number: int, frame: FrameType | None) -> None:
         if self._stopped.is_set():
             return
-        left_s, _ = signal.setitimer(signal.ITIMER_VIRTUAL, CPU_PERIOD_S, TIMER_RELOAD_S)
+        left_s, _ = signal.setitimer(signal.ITIMER_PROF, CPU_PERIOD_S, TIMER_RELOAD_S)
         late_s = max(0.0, TIMER_RELOAD_S - left_s) if left_s > TIMER_RELOAD_S / 100 else 0.0  # or it has not expired
         is_stalled = self._probe is not None or late_s > CPU_PERIOD_S
         probe = self._probe or self._send_probe(late_s, late_s)
@@ -116,6 +120,7 @@ class StallMonitor(Collector):
         self._probe, now_s = None, time.monotonic()
         wall_s = now_s - probe.due_s
         cpu_s = min(wall_s, time.process_time() - probe.due_cpu_s)  # threads can run in parallel
+        python_gc.hasten_overdue_collection()
         is_longest = cpu_s > self.longest_cpu_s or wall_s > self.longest_wall_s
         self.longest_wall_s, self.longest_cpu_s = max(self.longest_wall_s, wall_s), max(self.longest_cpu_s, cpu_s)
         if cpu_s < LONG_CPU_S and wall_s < LONG_WALL_S:

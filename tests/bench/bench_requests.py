@@ -130,7 +130,8 @@ def count_instructions(program: Path) -> list[tuple[str, float]]:
         callgrind = ["valgrind", "-q", "--tool=callgrind", "--trace-children=yes", "--instr-atstart=no", pipes]
         callgrind.append(f"--callgrind-out-file={directory}/counts.%p")
         callgrind.append(f"--log-file={directory}/log.%p")  # a copy of stderr would keep the command's pipe open
-        with MeasuredCluster(program, config, wrapper=callgrind) as cluster:
+        # The stall monitor's cost is a share of the CPU time, which valgrind multiplies.
+        with MeasuredCluster(program, config, wrapper=["env", "--ignore-signal=PROF", *callgrind]) as cluster:
             cluster.up()
             pids = [cluster.actor(f"{role}@m1")["pid"] for role in STORAGE_ROLES]
 

@@ -39,7 +39,34 @@ def test_full_collection_updates_the_threshold_bounds(untouched: None, monkeypat
     living = [{"number": [number]} for number in range(100_000)]
     gc.collect()
     assert gc.get_threshold()[0] >= len(living) // python_gc.MIN_THRESHOLD_DIVISOR
-    assert gc.get_threshold()[1:] == (10, 10)
+
+
+def test_no_collection_examines_a_large_part_of_a_growing_heap(untouched: None) -> None:
+    examined = []
+
+    def count_objects(phase: str, info: dict[str, int]) -> None:
+        examined.append(len(gc.get_objects()))
+
+    gc.freeze()
+    python_gc.enable_adaptive_gc()
+    gc.collect()
+    gc.callbacks.append(count_objects)
+    try:
+        living = [[] for _ in range(500_000)]
+    finally:
+        gc.callbacks.remove(count_objects)
+    assert max(examined) < len(living) / 5
+
+
+def test_replaced_objects_do_not_accumulate_for_one_collection(untouched: None, monkeypatch) -> None:
+    monkeypatch.setattr(python_gc, "MAX_COLLECTION_INTERVAL_CPU_S", 0)
+    python_gc.enable_adaptive_gc()
+    pages = [[set() for _ in range(1000)] for _ in range(200)]
+    gc.collect()
+    for number in range(len(pages)):
+        pages[number] = [set() for _ in range(1000)]
+        python_gc.hasten_overdue_collection()
+    assert len(gc.get_objects()) < 100_000
 
 
 class Cycle:
@@ -64,7 +91,10 @@ def test_survivors_of_a_large_collection_are_skipped_until_they_are_unfrozen(
         python_gc.collect_frozen_garbage()
     else:
         monkeypatch.setattr(python_gc, "UNFREEZE_INTERVAL_S", 0.0)
-        gc.collect()
+        monkeypatch.setattr(python_gc.sys, "getallocatedblocks", lambda: heap_blocks)
+        for heap_blocks in (2000, 1000, 1200, 1300):
+            assert frozen() is not None, heap_blocks
+            gc.collect()
     assert frozen() is None
 
 
