@@ -31,6 +31,24 @@ class TimeSlice:
         self._end_s = self._now() + SLICE_S
 
 
+class SharedTimeSlice:
+    """One slice of CPU time in each event loop iteration for a group of workers, whose jobs may never have to wait."""
+
+    def __init__(self) -> None:
+        self._end_s: float | None = None  # None until a job starts in this iteration
+
+    async def acquire(self) -> None:
+        """Wait until the next job may start."""
+        while self._end_s is not None and environment.cpu_time() >= self._end_s:  # noqa: ASYNC110 - once per iteration
+            await asyncio.sleep(0)
+        if self._end_s is None:
+            self._end_s = environment.cpu_time() + SLICE_S
+            asyncio.get_running_loop().call_soon(self._on_next_iteration)
+
+    def _on_next_iteration(self) -> None:
+        self._end_s = None
+
+
 async def run_in_slices(steps: Steps[ResultT]) -> ResultT:
     """Run a generator to completion, and return its return value. Other tasks may run at any `yield`."""
     time_slice = TimeSlice()

@@ -5,7 +5,7 @@ Informers exist for one term of leadership. A standby controller manager caches 
 
 import asyncio
 from collections.abc import Callable, Iterable
-from typing import Any
+from typing import Any, TypedDict
 
 from kubus.api.client import ApiClient
 from kubus.api.meta import Object
@@ -25,6 +25,14 @@ _METADATA_FIELDS = (
     "deletionTimestamp",
     "deletionGracePeriodSeconds",
 )
+
+
+class _WithoutContent(TypedDict, total=False):
+    """The part of an object that a metadata-only informer decodes. The schemas of all CRDs can have tens of MB."""
+
+    apiVersion: str
+    kind: str
+    metadata: dict[str, Any]
 
 
 class SharedInformers:
@@ -51,7 +59,10 @@ class SharedInformers:
         name = (resource, field_selector, metadata_only)
         informer = self._informers.get(name)
         if informer is None:
-            source: ListerWatcher = self._api.source(resource, field_selector=field_selector, unhurried=metadata_only)
+            shape = _WithoutContent if metadata_only else None
+            source: ListerWatcher = self._api.source(
+                resource, field_selector=field_selector, unhurried=metadata_only, shape=shape
+            )
             if metadata_only:
                 source = TransformingListerWatcher(source, partial_metadata)
             informer = Informer(source, name=resource, log=self._log, clock=self._clock)

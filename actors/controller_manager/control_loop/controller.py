@@ -40,6 +40,7 @@ from kubus.runtime.clock import Clock
 from kubus.runtime.informer import Handler, Informer
 from kubus.runtime.objects import ObjectT, ReadOnlyObject, ResourceName
 from kubus.runtime.process.cpu_limit import CpuLimit, CpuLimitExceededError, limit_cpu_per_step
+from kubus.runtime.time_slice import SharedTimeSlice
 from kubus.runtime.workqueue import MAX_DELAY_S, RetryLimiter, WorkQueue
 
 # Keys that one controller processes concurrently. They overlap only while waiting for the API server.
@@ -133,6 +134,7 @@ class Controller:
             context.rng,
         )
         self._limit = CpuLimit(DECISION_CPU_LIMIT_S)
+        self._time_slice = SharedTimeSlice()
         self.slow_keys = SlowKeys(DECISION_CPU_LIMIT_S)
         self.register_watches()
         self._replay_cached_objects(self._handlers)
@@ -265,6 +267,7 @@ class Controller:
                 self._add_worker(group)
             pause_s = 0.0
             try:
+                await self._time_slice.acquire()
                 pause_s = await self._reconcile(key)
             finally:
                 if pause_s:

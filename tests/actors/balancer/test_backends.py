@@ -134,3 +134,18 @@ def test_backend_loses_its_connections_although_a_new_one_timed_out_first():
     backends.record_connection_failure("apiserver@m1", 0.26, is_refused=False)
     assert backends.names_by_preference()[-1] == "apiserver@m1"
     assert backends.mark_down_if_unresponsive("apiserver@m1", DOWN_AFTER_S)
+
+
+@pytest.mark.parametrize("is_lost", [False, True])
+@pytest.mark.parametrize(("outage_s", "stream_aborts"), [(3.5, 0), (5.0, 1), (20.0, 1)])
+def test_streams_outlast_a_pause_but_not_an_outage(is_lost, outage_s, stream_aborts):
+    backends, name = ready(), NAMES[0]
+    failovers, aborts = [], []
+    for now in (tick / 10 for tick in range(1, 300)):
+        if is_lost or now > outage_s:
+            backends.record_probe_response(name, is_ready=now > outage_s, is_lost=now <= outage_s, now=now)
+        if backends.mark_down_if_unresponsive(name, now) or backends.should_fail_over(name, now):
+            failovers.append(now)
+        aborts.append(backends.should_abort_streams(name, now))
+    assert len(failovers) == 1 and failovers[0] < 1
+    assert sum(aborts) == stream_aborts

@@ -3,6 +3,7 @@
 import asyncio
 
 import pytest
+from prometheus_client.parser import text_string_to_metric_families
 
 from kubus.actors.apiserver.monitoring import health
 from kubus.actors.apiserver.monitoring.component_metrics import ApiServiceCollector, BuildInfoCollector
@@ -164,7 +165,12 @@ async def test_metrics_include_server_gauges(api):
 @with_api()
 async def test_metrics_count_the_requests_that_kubernetes_counts(api):
     def counted(name: str, *labels: str) -> list[tuple[str, ...]]:
-        samples = (sample for family in api.metrics.collect() for sample in family.samples if sample.name == name)
+        samples = (
+            sample
+            for family in text_string_to_metric_families(text)
+            for sample in family.samples
+            if sample.name == name
+        )
         own = (sample for sample in samples if sample.labels["resource"] in ("podtemplates", ""))
         return [tuple(sample.labels[label] for label in labels) for sample in own]
 
@@ -178,6 +184,7 @@ async def test_metrics_count_the_requests_that_kubernetes_counts(api):
     for identity in (Identity("nobody", ()), Identity("admin", ("system:masters",))):
         response = await api.handler.handle(ApiCall(identity, "GET", path, "watch=true"))
     await response.close()
+    text = b"".join(await api.server.scrape_metrics()).decode()
     assert counted("apiserver_request_total", "verb", "code", "dry_run", "component") == [
         ("GET", "404", "", "apiserver"),
         ("DELETE", "422", "invalid", "apiserver"),

@@ -130,6 +130,23 @@ def test_a_stream_of_one_that_hangs_ends_and_the_next_one_is_elsewhere(world):
     world(test)
 
 
+@pytest.mark.parametrize("begin_s", [0.1, 0.5, 0.99])
+def test_a_stream_survives_a_pause_of_three_seconds(world, monkeypatch, begin_s):
+    monkeypatch.undo()  # restores the real timeouts
+
+    async def test(servers, first, second):
+        async with servers.stream(ApiStreamRequest("/watch"), 5.0) as chunks:
+            await anext(chunks)
+            await asyncio.sleep(begin_s)
+            first.hangs = True
+            await asyncio.sleep(3)
+            first.hangs = False
+            with pytest.raises(TimeoutError):  # and not StreamLost
+                await asyncio.wait_for(anext(chunks), 10)
+
+    world(test)
+
+
 def test_the_own_nodes_api_server_comes_first_and_others_are_spread(tmp_path):
     names = [f"apiserver@m{number}" for number in (1, 2, 3)]
     directory = Directory(tmp_path, names)
