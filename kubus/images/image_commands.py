@@ -10,7 +10,7 @@ from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, TypeAlias
 
 from kubus.containerd import image_sharing, importer
 from kubus.containerd.call import READ_TIMEOUT_S, Call
@@ -29,6 +29,8 @@ from kubus.node.records import Container, Image, image_ids_in_use
 
 if TYPE_CHECKING:
     from kubus.actors.kubelet.docker.images import DockerImages
+
+AnyImageStore: TypeAlias = "ImageStore | DockerImages"
 
 FILE_TIME_LAG_NS = 1_000_000_000  # file times come from a coarse clock, and some file systems round them to seconds
 
@@ -183,7 +185,7 @@ async def remove_images(data_dir: Path, names: Sequence[str], *, force: bool = F
     return rows
 
 
-async def _remove_names(store: "ImageStore | DockerImages", by_name: Mapping[str, Image]) -> list[Image]:
+async def _remove_names(store: AnyImageStore, by_name: Mapping[str, Image]) -> list[Image]:
     """Return the images with the tags that they have lost. An image stays if only some of its tags are named."""
     removed = []
     for image in {image.id: image for image in by_name.values()}.values():

@@ -4,28 +4,25 @@ from collections.abc import Callable, Collection, Mapping
 from contextlib import AsyncExitStack
 from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from kubus.api.client import ApiClient
 from kubus.containerd import exporter, image_sharing
 from kubus.containerd.image_store import ImageStore
 from kubus.images import image_commands
-from kubus.images.image_commands import ImageCommandError, add_node_name_to_errors
+from kubus.images.image_commands import AnyImageStore, ImageCommandError, add_node_name_to_errors
 from kubus.images.prune_plan import WORKLOAD_KINDS, Decision, Selection, decide
 from kubus.node.images.image_names import full_repository_of
 from kubus.node.images.pull_records import PullRecords
 from kubus.node.paths import PULL_RECORDS_DIR
 from kubus.runtime.objects import Object
 
-if TYPE_CHECKING:
-    from kubus.actors.kubelet.docker.images import DockerImages
-
 PAGE_SIZE = 500  # as kubectl's
 CONTAINER_REASON = "a container uses it"
 
 
 class _Node(NamedTuple):
-    store: "ImageStore | DockerImages"
+    store: AnyImageStore
     needed: Mapping[str, str]
 
 
@@ -91,7 +88,7 @@ async def _open_nodes(data_dir: Path, needed: Mapping[str, str], stack: AsyncExi
     return nodes
 
 
-async def _remove(decision: Decision, store: "ImageStore | DockerImages") -> None:
+async def _remove(decision: Decision, store: AnyImageStore) -> None:
     with add_node_name_to_errors(decision.node):
         if decision.has_other_names:
             for name in decision.names:
