@@ -3,11 +3,12 @@
 A server calls `refresh` before each handshake. Existing connections keep their certificate.
 """
 
+import contextlib
 import ssl
 import time
 from pathlib import Path
 
-from kubus.runtime.system.files import file_fingerprint
+from kubus.runtime.system.files import Fingerprint, file_fingerprint
 
 CIPHERS = "ECDHE+AESGCM:ECDHE+CHACHA20"  # TLS 1.2 ciphers with forward secrecy and AEAD, which TLS 1.3 always has
 CHECK_INTERVAL_S = 1.0  # minimum interval between checks of the certificate file
@@ -28,27 +29,29 @@ def server_context(authority: Path) -> ssl.SSLContext:
 
 
 class ReloadingContext:
-    """A TLS context that reloads its certificate when the file changes."""
+    """A server's TLS context, which is replaced when its certificate or the CA of its clients changes."""
 
-    def __init__(self, context: ssl.SSLContext, certificate: Path, key: Path) -> None:
-        """Load the certificate. Raises OSError or ssl.SSLError."""
-        self.context = context
-        self._certificate, self._key = certificate, key
-        self._mark = file_fingerprint(certificate)
+    def __init__(self, certificate: Path, key: Path, authority: Path) -> None:
+        """Load the certificates. Raises OSError or ssl.SSLError."""
+        self._certificate, self._key, self._authority = certificate, key, authority
+        self._loaded = self._fingerprints()
         self._checked_at = time.monotonic()
-        context.load_cert_chain(certificate, key)
+        self.context = self._load()
 
     def refresh(self) -> None:
-        """Reload the certificate if its file has changed. If the new file is invalid, keep the previous certificate."""
+        """Reload the certificates if a file has changed. While a file is missing or invalid, keep the previous ones."""
         now = time.monotonic()
         if now - self._checked_at < CHECK_INTERVAL_S:
             return
         self._checked_at = now
-        mark = file_fingerprint(self._certificate)
-        if mark is None or mark == self._mark:
-            return
-        self._mark = mark
-        try:
-            self.context.load_cert_chain(self._certificate, self._key)
-        except (OSError, ssl.SSLError):
-            return
+        if (fingerprints := self._fingerprints()) != self._loaded:
+            with contextlib.suppress(OSError):  # includes ssl.SSLError
+                self.context, self._loaded = self._load(), fingerprints
+
+    def _fingerprints(self) -> tuple[Fingerprint, Fingerprint]:
+        return file_fingerprint(self._certificate), file_fingerprint(self._authority)
+
+    def _load(self) -> ssl.SSLContext:
+        context = server_context(self._authority)
+        context.load_cert_chain(self._certificate, self._key)
+        return context

@@ -113,6 +113,7 @@ from kubus.runtime.clock import ClusterClock
 from kubus.runtime.histograms import DurationHistograms
 from kubus.runtime.problems import add_permanent_problem
 from kubus.runtime.system.files import write_if_changed
+from kubus.runtime.system.followed_file import POLL_INTERVAL_S, FollowedFile
 from kubus.runtime.tls import ReloadingContext
 from kubus.runtime.user_files.files import UserFileError
 
@@ -214,7 +215,10 @@ class ApiServerActor(Actor):
 
     async def _ensure_initial_objects(self, pki: Path) -> None:
         await ensure_system_objects(self._server, self._handler, self._advertised)
-        await ensure_cluster_info(self._server, self._handler, self._advertised, pki / "ca.crt")
+        ca = FollowedFile(pki / "ca.crt")
+        await ensure_cluster_info(self._server, self._handler, self._advertised, ca.content)
+        if self._extensions.auth_config_map is not None:
+            self.spawn(self._publish_renewed_cas(ca, FollowedFile(pki / "front-proxy-ca.crt")), "renewed CAs")
         addons = AddonSetup(self._server, self._advertised, self._send_as_apiserver)
         await asyncio.gather(  # concurrent writes share one sync of the disk
             self._extensions.ensure_extension_auth_config_map(partial(send_loopback_request, self._handler)),
@@ -222,6 +226,18 @@ class ApiServerActor(Actor):
         )
         if not addons.is_complete:
             self.spawn(addons.run_until_complete(), "add-on objects")
+
+    async def _publish_renewed_cas(self, ca: FollowedFile, front_proxy_ca: FollowedFile) -> None:
+        renewed, write = asyncio.Event(), partial(send_loopback_request, self._handler)
+        for file in (ca, front_proxy_ca):
+            self.spawn(file.follow(renewed.set), "CA reload")
+        while await renewed.wait():
+            renewed.clear()
+            self._extensions.set_authorities(ca.content, front_proxy_ca.content)
+            while not await self._extensions.ensure_extension_auth_config_map(write):
+                self.log.warning("cannot publish the renewed CA to extension API servers; retrying")
+                await asyncio.sleep(POLL_INTERVAL_S)
+            await ensure_cluster_info(self._server, self._handler, self._advertised, ca.content)
 
     async def _start_serving(self, config: Any) -> None:
         """Start accepting requests, publish the URL of this server, and start the background controllers."""

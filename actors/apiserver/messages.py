@@ -233,6 +233,18 @@ class CompactHistoryRequest(Request, frozen=True, array_like=True, gc=False):
     revision: int
 
 
+class CaCertificate(Record, frozen=True, array_like=True, gc=False):
+    pem: bytes
+
+
+class CaCertificateRequest(Request, frozen=True, array_like=True, gc=False):
+    """Return the certificate of the cluster's CA, for a worker machine whose copy is due for renewal."""
+
+    method: ClassVar[str] = "apiserver.ca_certificate"
+    roles: ClassVar[frozenset[str]] = frozenset({"kubelet"})
+    reply: ClassVar[type[Record]] = CaCertificate
+
+
 class HistoryRecord(Record, frozen=True, array_like=True, gc=False):
     """One write of an object. The history files store the same fields."""
 

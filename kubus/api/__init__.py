@@ -15,5 +15,6 @@ patterns, loop_budget              user-supplied regular expressions, and the ti
 supervisor_messages                the supervisor's bus methods for adding and removing nodes
 machine/                           the host's kernel, DNS configuration and data directory
 token_keys, shared_keys            token signing keys, and the key files that control-plane nodes share
+authorities, certificate_fields    the renewal of a CA, and a light reader of certificates
 etcd/, spdy/, protobuf/            protocols that more than one component uses
 """

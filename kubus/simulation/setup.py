@@ -12,9 +12,10 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from msgspec.structs import replace
 
+from kubus.api.authorities import CA_LIFETIME
 from kubus.api.config import ApiServerConfig, ClusterConfig, NodeConfig, StateConfig
 from kubus.api.features import DEFAULT_VERSION
-from kubus.cluster.keys.pki import CA_LIFETIME_DAYS, KEY_MODE, RenewalOptions, ensure_pki, private_key_pem
+from kubus.cluster.keys.pki import KEY_MODE, RenewalOptions, ensure_pki, private_key_pem
 from kubus.runtime.config import ConfigError
 from kubus.simulation.world.process import EPOCH_S
 
@@ -91,7 +92,7 @@ def _key_files() -> Mapping[str, bytes]:
         for number, name in enumerate(("ca", "front-proxy-ca"), 2):
             key = ec.derive_private_key(number, ec.SECP256R1())
             subject = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, f"simulated-{name}")])
-            validity = now - datetime.timedelta(days=1), now + datetime.timedelta(days=CA_LIFETIME_DAYS)
+            validity = now - datetime.timedelta(days=1), now + CA_LIFETIME
             certificate = (
                 x509.CertificateBuilder(subject, subject, key.public_key(), number)
                 .not_valid_before(validity[0])

@@ -10,7 +10,9 @@ from urllib.parse import urlsplit
 
 import pytest
 
+from kubus.cluster.locking.machine_lock import machine_lock
 from tests.support.cluster import Cluster
+from tests.support.expired_certificates import certificates_of_1970
 from tests.support.polling import eventually
 
 pytestmark = pytest.mark.processes
@@ -62,6 +64,31 @@ def test_renewed_certificates_are_served_without_dropping_connections(cluster: C
     doctor = cluster.kubus("doctor", status=None).stdout
     assert "encrypted with the cluster's own key" in doctor
     assert "renewed automatically" in doctor
+
+
+def test_a_cluster_from_1970_recovers_while_it_runs_and_at_its_start(cluster: Cluster):
+    pki, expired = cluster.data_dir / "pki", certificates_of_1970(cluster.data_dir)
+
+    def expire() -> None:
+        for name, content in expired.items():
+            (pki / name).write_bytes(content)
+
+    def is_ca_published() -> bool:
+        published = cluster.kubectl("get", "configmap", "kube-root-ca.crt", r"-o=jsonpath={.data.ca\.crt}")
+        return published.strip() == (pki / "ca.crt").read_text().strip()
+
+    def is_refused() -> bool:
+        return "expired" in cluster.run("kubectl", "get", "--raw", "/version", status=None).stderr
+
+    with machine_lock(cluster.data_dir, print):  # delays the renewal until the API server has loaded the files
+        expire()
+        eventually(is_refused, "the API server has the expired certificates")
+    eventually(is_ca_published, "the supervisor renews them", 60, interval_s=1)
+    assert cluster.actor("apiserver@m1")["restarts"] == 0
+    cluster.kubus("down")
+    expire()
+    cluster.up()
+    eventually(is_ca_published, "the CA is renewed at the start")
 
 
 def test_tokens_stay_valid_after_key_rotation(cluster: Cluster):

@@ -9,6 +9,7 @@ import pytest
 
 from tests.chaos.machines import Machines
 from tests.e2e.machines_guide import BEGIN, COMMAND, CONFIG, GROW, JOIN, LOOK, REMOVE, RENEW, REPLACE, SHRINK, Manual
+from tests.support.expired_certificates import certificates_of_1970
 from tests.support.polling import eventually
 from tests.support.real_tier import need_real
 
@@ -50,6 +51,13 @@ def test_control_plane_signs_certificates_for_a_worker(manual: Manual):
     assert "kubelet: valid until" in manual.type("w1", "kubus certs renew all")
     assert file.read_bytes() != before
     assert "Approved,Issued" in manual.type("m1", "kubectl --kubeconfig admin.conf get csr")
+
+
+def test_a_worker_replaces_its_expired_copy_of_the_ca(manual: Manual):
+    founder, worker = (manual.machines[name].data_dir for name in ("m1", "w1"))
+    (worker / "pki" / "ca.crt").write_bytes(certificates_of_1970(founder)["ca.crt"])
+    manual.type("w1", "kubus certs renew --due")
+    assert (worker / "pki" / "ca.crt").read_bytes() == (founder / "pki" / "ca.crt").read_bytes()
 
 
 def test_a_worker_is_removed_and_a_lost_one_replaced(manual: Manual):

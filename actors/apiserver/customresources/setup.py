@@ -36,17 +36,26 @@ class ApiExtensions:
         if pki and proxy and proxy.authority.exists():  # under envtest, the flags define this ConfigMap
             self.auth_config_map = authentication_info.build_config_map(pki / "ca.crt", proxy)
 
-    async def ensure_extension_auth_config_map(self, write: WriteFunction) -> None:
+    async def ensure_extension_auth_config_map(self, write: WriteFunction) -> bool:
         """Create or update the ConfigMap with which extension API servers authenticate requests from this server.
 
-        The function `write` sends a request with the identity of the API server.
+        The function `write` sends a request with the identity of the API server. Returns whether it succeeded.
         """
         if self.auth_config_map is None:
-            return
+            return True
         path = f"/api/v1/namespaces/{authentication_info.NAMESPACE}/configmaps"
         status, _ = await write("POST", path, self.auth_config_map)
         if status == 409:
-            await write("PUT", f"{path}/{authentication_info.NAME}", self.auth_config_map)
+            status, _ = await write("PUT", f"{path}/{authentication_info.NAME}", self.auth_config_map)
+        return status in (200, 201)
+
+    def set_authorities(self, client_ca: bytes, front_proxy_ca: bytes) -> None:
+        """Put renewed CAs into `auth_config_map`, in place, because it is also used to recreate the ConfigMap."""
+        if self.auth_config_map is not None:
+            self.auth_config_map["data"] |= {
+                "client-ca-file": client_ca.decode(),
+                "requestheader-client-ca-file": front_proxy_ca.decode(),
+            }
 
     async def run(self) -> None:
         async with asyncio.TaskGroup() as tasks:

@@ -13,7 +13,7 @@ from kubus.api.machine.network import IP_FREEBIND
 from kubus.runtime import environment
 from kubus.runtime.actor import CannotServe
 from kubus.runtime.fair_share import FairShareLimit
-from kubus.runtime.tls import ReloadingContext, server_context
+from kubus.runtime.tls import ReloadingContext
 
 BACKLOG = 4096  # connections that wait to be accepted
 # Connections whose client has not authenticated yet. At the limit, the source address with the most such connections
@@ -56,7 +56,7 @@ def open_listening_socket(address: str, port: int, *, is_shared: bool = False, i
 
 def create_server_tls_context(certificate: Path, key: Path, authority: Path) -> ReloadingContext:
     """Return a reloadable server TLS context that accepts only client certificates from the given CA."""
-    return ReloadingContext(server_context(authority), certificate, key)
+    return ReloadingContext(certificate, key, authority)
 
 
 class HttpsServer:

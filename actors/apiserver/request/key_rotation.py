@@ -23,6 +23,8 @@ from kubus.actors.apiserver.messages import (
     ADMIN_LEASE_NAMESPACE,
     REPORTED_KEYS,
     SHARED_KEYS,
+    CaCertificate,
+    CaCertificateRequest,
     CompactHistoryRequest,
     KeyringReply,
     KeyringRequest,
@@ -75,6 +77,7 @@ class KeyRotationHandler:
         server.register(RewriteRequest, self.handle_reencrypt_request)
         server.register(KeyUsageRequest, self.key_usage)
         server.register(CompactHistoryRequest, self.compact_history)
+        server.register(CaCertificateRequest, self.ca_certificate)
 
     async def watch_token_key_files(self) -> None:
         """Reload the ServiceAccount token keys whenever another process changes their files."""
@@ -103,6 +106,12 @@ class KeyRotationHandler:
 
     async def key_usage(self, request: KeyUsageRequest, context: Context) -> KeyUsageReply:
         return await read_key_usage(self._state.unencrypted, request.start)
+
+    def ca_certificate(self, request: CaCertificateRequest, context: Context) -> CaCertificate:
+        try:
+            return CaCertificate((self._pki / "ca.crt").read_bytes())
+        except OSError as error:
+            raise RemoteError(f"cannot read the CA certificate: {error}") from error
 
     async def compact_history(self, request: CompactHistoryRequest, context: Context) -> Empty:
         try:

@@ -6,9 +6,10 @@ name to avoid caching unrelated ConfigMaps.
 
 from __future__ import annotations
 
-from pathlib import Path
+from collections.abc import Iterable
 from typing import TYPE_CHECKING, Generic
 
+from kubus.actors.controller_manager.auth.ca_controller import CaController
 from kubus.actors.controller_manager.control_loop.actions import Action, Create, Failure, Update
 from kubus.actors.controller_manager.control_loop.controller import Controller
 from kubus.api.meta import is_terminating, split_key
@@ -84,13 +85,12 @@ class ServiceAccountController(_PerNamespaceController["ServiceAccount"]):
         return reconcile_service_account(*self.get_namespace_and_object(key))
 
 
-class RootCaPublisher(_PerNamespaceController["ConfigMap"]):
+class RootCaPublisher(_PerNamespaceController["ConfigMap"], CaController):
     name = "root-ca-certificate-publisher"
     resource, object_name = ResourceName["ConfigMap"]("configmaps"), ROOT_CA_CONFIG_MAP
 
-    async def on_caches_synced(self) -> None:
-        path = Path(self.context.data_dir) / "pki" / "ca.crt"
-        self._certificate = path.read_text(encoding="ascii")
+    def keys_affected_by_ca(self) -> Iterable[str]:
+        return self.namespaces.keys()
 
     async def compute_actions(self, key: str, failure: Failure | None) -> list[Action]:
-        return reconcile_root_ca(*self.get_namespace_and_object(key), self._certificate)
+        return reconcile_root_ca(*self.get_namespace_and_object(key), self.ca.content.decode())

@@ -21,10 +21,12 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.asymmetric.types import PrivateKeyTypes
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
+from kubus.api.authorities import CA_LIFETIME, is_ca_due, renewed_ca
+
 if TYPE_CHECKING:
     from kubus.api_types.core_v1 import Secret
 
-CA_LIFETIME = datetime.timedelta(days=3650)
+CA_NAME = "Kubus Ingress CA"
 LIFETIME = datetime.timedelta(days=365)
 RENEW_BEFORE = datetime.timedelta(days=120)
 CLOCK_SKEW = datetime.timedelta(hours=1)
@@ -64,7 +66,7 @@ def _normalize_pem(encoded_chain: str, encoded_key: str) -> str:
 
 def create_ca(now: datetime.datetime) -> dict[str, str]:
     """Create a CA for names under `localhost`, and return it as the `data` of a TLS Secret."""
-    key, name = ec.generate_private_key(ec.SECP256R1()), _x509_name("Kubus Ingress CA")
+    key, name = ec.generate_private_key(ec.SECP256R1()), _x509_name(CA_NAME)
     loopback = (x509.IPAddress(ipaddress.ip_network(network)) for network in ("127.0.0.0/8", "::1/128"))
     usage = x509.KeyUsage(
         digital_signature=False, key_cert_sign=True, crl_sign=True, content_commitment=False, key_encipherment=False,
@@ -81,15 +83,29 @@ def create_ca(now: datetime.datetime) -> dict[str, str]:
     return {file: base64.b64encode(content).decode() for file, content in files.items()}
 
 
+def renew_ca_if_due(ca_secret: Secret, now: datetime.datetime) -> Secret | None:
+    """Return the Secret with a renewed certificate, unless it is a user's CA. Raises InvalidCertificateError."""
+    ca, key = _load_ca(ca_secret)
+    if not (ca.subject == ca.issuer == _x509_name(CA_NAME) and is_ca_due(ca, now)):
+        return None
+    encoded = base64.b64encode(_certificate_pem(renewed_ca(ca, key, now))).decode()
+    return {**ca_secret, "data": {**ca_secret["data"], "tls.crt": encoded}}
+
+
+def _load_ca(ca_secret: Secret) -> tuple[x509.Certificate, ec.EllipticCurvePrivateKey]:
+    ca_pem = pem_of_secret(ca_secret).encode()
+    ca, ca_key = x509.load_pem_x509_certificate(ca_pem), serialization.load_pem_private_key(ca_pem, None)
+    if not isinstance(ca_key, ec.EllipticCurvePrivateKey):
+        raise InvalidCertificateError("tls.key is not an elliptic-curve key")
+    return ca, ca_key
+
+
 def ensure_default_certificate(current: str, ca_secret: Secret, hosts: Collection[str], now: datetime.datetime) -> str:
     """Return `current` if it is still valid for the `localhost` names among `hosts`, and otherwise a new PEM text.
 
     Raises InvalidCertificateError if the CA's Secret is invalid.
     """
-    ca_pem = pem_of_secret(ca_secret).encode()
-    ca, ca_key = x509.load_pem_x509_certificate(ca_pem), serialization.load_pem_private_key(ca_pem, None)
-    if not isinstance(ca_key, ec.EllipticCurvePrivateKey):
-        raise InvalidCertificateError("tls.key is not an elliptic-curve key")
+    ca, ca_key = _load_ca(ca_secret)
     names = ["localhost", *sorted({host for host in hosts if host.endswith(".localhost")})[:MAX_NAMES]]
     if _is_certificate_usable(current, ca, names, now):
         return current

@@ -150,6 +150,8 @@ class IngressController(Controller):
         merged = self._merge_ingress_routes(served)
         try:
             actions = _publish_routing_table(merged, secret, ca, now, failed)
+            if renewed := certificates.renew_ca_if_due(ca, now):
+                actions.append(Update("secrets", renewed, failed=failed))
         except certificates.InvalidCertificateError as error:
             message = f"Secret {CA_SECRET_KEY} is invalid: {error}; delete it, and Kubus creates a new CA"
             return [EmitEvent(served[0], "Warning", "SyncFailed", message)]

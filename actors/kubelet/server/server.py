@@ -17,7 +17,7 @@ from kubus.api.client.delegated_auth import ReviewFailedError, User, user_from_c
 from kubus.runtime.http_server import MalformedRequestError, Request, encode_chunk, encode_response_head
 from kubus.runtime.https_server import FIRST_REQUEST_TIMEOUT_S, BaseHttpsServer
 from kubus.runtime.stream_writes import send, write
-from kubus.runtime.tls import ReloadingContext, server_context
+from kubus.runtime.tls import ReloadingContext
 
 if TYPE_CHECKING:
     from structlog.typing import FilteringBoundLogger
@@ -29,7 +29,7 @@ MAX_FORM_BYTES = 32 << 10
 
 def load_tls_context(pki: Path) -> ReloadingContext:
     """Return the TLS context with the kubelet's certificate and the cluster CA. Raises `OSError` or `SSLError`."""
-    return ReloadingContext(server_context(pki / "ca.crt"), *serving_cert_paths(pki))
+    return ReloadingContext(*serving_cert_paths(pki), pki / "ca.crt")
 
 
 class HttpsServer(BaseHttpsServer):

@@ -203,18 +203,18 @@ def _make_stream_decoder(method: Method) -> RequestDecoder:
 
 def _server_credentials(tls: Path) -> grpc.ServerCredentials:
     """Return server credentials that reload a renewed certificate at the next handshake."""
-    authority = (tls / "ca.crt").read_bytes()
-    known = file_fingerprint(tls / "server.crt")
+    certificates = tls / "server.crt", tls / "ca.crt"
+    known = [*map(file_fingerprint, certificates)]
 
     def load_certificate_config() -> grpc.ServerCertificateConfiguration:
         own = (tls / "server.key").read_bytes(), (tls / "server.crt").read_bytes()
-        return grpc.ssl_server_certificate_configuration([own], authority)
+        return grpc.ssl_server_certificate_configuration([own], (tls / "ca.crt").read_bytes())
 
     def reload_if_renewed() -> grpc.ServerCertificateConfiguration | None:
         nonlocal known
-        if (mark := file_fingerprint(tls / "server.crt")) == known or mark is None:
+        if (marks := [*map(file_fingerprint, certificates)]) == known or None in marks:
             return None
-        known = mark
+        known = marks
         return load_certificate_config()
 
     return grpc.dynamic_ssl_server_credentials(

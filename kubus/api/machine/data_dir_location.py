@@ -12,12 +12,13 @@ from pathlib import Path
 
 import msgspec
 
+from kubus.api.certificate_fields import is_same_ca
 from kubus.api.machine.network import instance_id, instance_id_at
 from kubus.thread_safety import prepared
 
 RECORD = "place.json"
 MACHINE_ID = Path("/etc/machine-id")  # see machine-id(5); may be missing in a container or a rescue system
-SHARED = (RECORD, "pki/ca.crt")  # files that are identical only in a copy and its original
+SHARED = (RECORD, "pki/ca.crt")  # files that agree only in a copy and its original
 
 _CONTAINERD_ROOT_PATTERN = re.compile(r'^root = "(.+)/nodes/[^/"]+/containerd/root"$', re.MULTILINE)
 
@@ -79,9 +80,10 @@ def is_original(path: Path, data_dir: Path) -> bool:
     """Return whether `path` is the directory that `data_dir` was copied from, or another path to `data_dir`."""
     if not path.is_dir():
         return False
-    return os.path.samefile(path, data_dir) or all(
-        _read_bytes_or_empty(path / it) == _read_bytes_or_empty(data_dir / it) for it in SHARED
-    )
+    if os.path.samefile(path, data_dir):
+        return True
+    records, authorities = ([_read_bytes_or_empty(each / name) for each in (path, data_dir)] for name in SHARED)
+    return records[0] == records[1] and is_same_ca(*authorities)
 
 
 def _read_bytes_or_empty(path: Path) -> bytes:

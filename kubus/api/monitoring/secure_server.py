@@ -24,7 +24,7 @@ from kubus.runtime.http_server import (
 )
 from kubus.runtime.https_server import FIRST_REQUEST_TIMEOUT_S, BaseHttpsServer
 from kubus.runtime.stream_writes import send
-from kubus.runtime.tls import ReloadingContext, server_context
+from kubus.runtime.tls import ReloadingContext
 
 
 class SecureMetricsServer(BaseHttpsServer):
@@ -40,7 +40,7 @@ class SecureMetricsServer(BaseHttpsServer):
         log: Any,
         zpages: ZPages | None = None,
     ) -> None:
-        tls = ReloadingContext(server_context(pki / "ca.crt"), pki / "apiserver.crt", pki / "apiserver.key")
+        tls = ReloadingContext(pki / "apiserver.crt", pki / "apiserver.key", pki / "ca.crt")
         super().__init__(listener, tls, log)
         self._auth, self._handler, self._zpages = DelegatedAuth(api, clock), handler, zpages
 

@@ -38,6 +38,7 @@ def check_expiration(data_dir: Path) -> None:
     rows = [("CERTIFICATE", "EXPIRES", "RESIDUAL TIME", "CERTIFICATE AUTHORITY")]
     for each in _read_expiries(data_dir):
         left = f"{(each.end - now).days}d" if each.end > now else "ended"
+        left = "not yet valid" if now < each.start else left
         rows.append((each.name, f"{each.end:%b %d, %Y %H:%M} UTC", left, "" if each.is_ca else each.authority))
     echo("\n".join(format_table(rows)))
 
@@ -65,6 +66,7 @@ def _renew_certificates(names: tuple[str, ...], due: bool, data_dir: Path) -> No
     from kubus.cluster.keys.pki import PkiError
     from kubus.cluster.keys.renewal import RenewalError
     from kubus.cluster.keys.renewal import renew as renewed
+    from kubus.cluster.keys.user_kubeconfig import refresh_named_cluster_context
 
     before = _read_expiries(data_dir)
     own = [each.name for each in before if not each.is_ca and each.name != KUBECONFIG]
@@ -76,10 +78,13 @@ def _renew_certificates(names: tuple[str, ...], due: bool, data_dir: Path) -> No
             renewed(data_dir.absolute(), wanted)
         else:
             _renew_kubelet_certificate(data_dir.absolute(), due)
-    after = {each.name: each.end for each in _read_expiries(data_dir)}
-    for each in before:
-        if after[each.name] != each.end:
-            echo(f"{each.name}: valid until {after[each.name]:%Y-%m-%d}")
+    changed = {each.name: each.end for each in _read_expiries(data_dir) if each not in before}
+    for name, end in changed.items():
+        echo(f"{name}: valid until {end:%Y-%m-%d}")
+    if changed.keys() & {"ca", KUBECONFIG}:
+        refresh_named_cluster_context(data_dir.absolute(), echo)
+    if "ca" in changed:
+        echo("Copies of the old CA certificate work only while it is valid; `kubus kubeconfig` prints the new one.")
 
 
 def _renew_token_key(data_dir: Path) -> None:
@@ -112,7 +117,7 @@ def _rotate_token_signing_key(data_dir: Path) -> None:
 
 
 def _renew_kubelet_certificate(data_dir: Path, due: bool) -> None:
-    """Renew the kubelet certificate of a worker machine by requesting a new one from the control plane."""
+    """Renew the certificates of a worker machine by requesting them from the control plane."""
     import asyncio
 
     from kubus.api.errors import ApiError
@@ -124,11 +129,14 @@ def _renew_kubelet_certificate(data_dir: Path, due: bool) -> None:
     pki, config = data_dir / "pki", config_if_started(data_dir)
     if config is None or not (pki / kubelet_certificate.CERTIFICATE_FILE).exists():
         return
-    if due and not kubelet_certificate.needs_renewal(pki, datetime.datetime.now(datetime.UTC)):
+    names = kubelet_certificate.due_files(pki, datetime.datetime.now(datetime.UTC))
+    if not due:
+        names.add(kubelet_certificate.CERTIFICATE_FILE)
+    if not names:
         return
     run_dir, _ = require_running_cluster(data_dir)
     renewal = kubelet_certificate.renew(
-        data_dir, config, recorded_local_nodes(data_dir), load_actor_directory(data_dir, run_dir)
+        data_dir, config, recorded_local_nodes(data_dir), load_actor_directory(data_dir, run_dir), names
     )
     try:
         asyncio.run(renewal)

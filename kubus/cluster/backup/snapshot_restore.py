@@ -30,6 +30,7 @@ from kubus.actors.state.snapshots.archive import (
 )
 from kubus.api import shared_keys
 from kubus.api.addresses import nodes_of_role
+from kubus.api.certificate_fields import is_same_ca
 from kubus.api.config import ClusterConfig
 from kubus.api.machine import added_nodes, config_files, state_inventory
 from kubus.api.machine.state_inventory import SNAPSHOT_SERIES, Saved, Use
@@ -196,7 +197,7 @@ def _may_be_stored(path: str, is_config_file: bool) -> bool:
 def _read_api_objects_archive(file: Path, machine: Archive) -> Archive:
     state = machine if file.samefile(machine.path) else read_snapshot(file)
     authorities = [each.file_content(CA_CERT_PATH) for each in (state, machine)]
-    if all(authorities) and authorities[0] != authorities[1]:
+    if all(authorities) and not is_same_ca(*authorities):
         raise RestoreError(f"{file} and {machine.path} are snapshots of different clusters: their CAs differ")
     return state
 

@@ -8,6 +8,5 @@ user_kubeconfig                            adds and removes a cluster's context 
 machine_bundle                             the credentials and config for another machine, in one file
 encryption, token_keys, masters            rotate the keys for encryption at rest and for tokens on all API servers
 expiry, renewal, kubelet_certificate       certificate expiry and renewal
-certificate_fields                         reads a certificate's issuer and expiry date
 key_checks                                 the credential checks of `kubus doctor`
 """

@@ -1,7 +1,7 @@
 """Reads the expiry dates of the cluster's certificates, and produces warnings.
 
-A running cluster renews its certificates long before the warning threshold. A warning therefore concerns a CA, a file
-that another machine must supply, or a stopped cluster.
+A running cluster renews its certificates long before the warning threshold. A warning therefore concerns a wrong clock,
+a file that another machine must supply, or a stopped cluster.
 """
 
 import base64
@@ -10,7 +10,7 @@ from pathlib import Path
 
 import msgspec
 
-from kubus.cluster.keys.certificate_fields import read_issuer_and_expiry
+from kubus.api.certificate_fields import read_fields
 
 EXPIRY_WARNING_DAYS = 90  # less than RENEW_BEFORE_DAYS, so that automatic renewal comes first
 CA_EXPIRY_WARNING_DAYS = 365  # replacing a CA requires new kubeconfigs for all users, which takes planning
@@ -19,6 +19,7 @@ KUBECONFIG = "kubeconfig"
 
 class CertificateExpiry(msgspec.Struct, frozen=True):
     name: str  # the file name without its suffix, such as apiserver or etcd/server, or "kubeconfig"
+    start: datetime.datetime
     end: datetime.datetime
     authority: str  # the issuer's common name
 
@@ -27,7 +28,12 @@ class CertificateExpiry(msgspec.Struct, frozen=True):
         return self.name.endswith("ca")
 
     def warning(self, now: datetime.datetime) -> str:
-        """Return a warning if the certificate has expired or expires soon, and otherwise an empty string."""
+        """Return a warning if the certificate is not valid or expires soon, and otherwise an empty string."""
+        if now < self.start:
+            return (
+                f"the certificate {self.name} is not valid before {self.start:%Y-%m-%d %H:%M} UTC, and this machine's "
+                f"clock shows {now:%Y-%m-%d %H:%M}; if that is wrong, set the clock"
+            )
         left = self.end - now
         if left > datetime.timedelta(days=CA_EXPIRY_WARNING_DAYS if self.is_ca else EXPIRY_WARNING_DAYS):
             return ""
@@ -55,10 +61,10 @@ def expiry_warnings(data_dir: Path, now: datetime.datetime) -> list[str]:
 
 def _parse_expiry(name: str, content: bytes, path: Path) -> CertificateExpiry:
     try:
-        issuer, end = read_issuer_and_expiry(content)
+        fields = read_fields(content)
     except ValueError as error:
         raise ValueError(f"{path} does not contain a valid certificate: {error}") from error
-    return CertificateExpiry(name, end, issuer)
+    return CertificateExpiry(name, fields.start, fields.end, fields.issuer)
 
 
 def _read_client_certificate(kubeconfig: Path, pki: Path) -> bytes:

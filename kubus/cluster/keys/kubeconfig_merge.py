@@ -7,6 +7,7 @@ files that kubectl has rewritten. The merge edits YAML nodes, so that every othe
 import base64
 from typing import Any
 
+from kubus.api.certificate_fields import is_same_ca
 from kubus.runtime.user_files.documents import LARGE_SETTINGS, parse_document, parse_root
 from kubus.runtime.user_files.files import UserFileError
 from kubus.runtime.user_files.syntax import find_comments
@@ -90,17 +91,30 @@ def merge(existing: str, own: str, *, select: bool = False) -> str:
     return comments + dump_nodes(root)
 
 
+def refresh(existing: str, own: str) -> str:
+    """Merge `own` into `existing` only if that has its current context, with the same CA. Raises MergeError."""
+    before, context = parse_kubeconfig(existing), current_context(own)
+    has_context = any(entry["name"] == context for entry in before.get("contexts") or ())
+    return merge(existing, own) if has_context and _shared_clusters(before, parse_kubeconfig(own)) else existing
+
+
+def _shared_clusters(before: dict[str, Any], own: dict[str, Any]) -> set[str]:
+    """Return the names of the clusters that have the same CA in both kubeconfigs."""
+    known = {entry["name"]: _certificate("cluster", entry) for entry in before.get("clusters") or ()}
+    return {
+        entry["name"]
+        for entry in own["clusters"]
+        if entry["name"] in known and is_same_ca(known[entry["name"]], _certificate("cluster", entry))
+    }
+
+
 def remove_cluster(existing: str, own: str) -> str:
     """Return the kubeconfig `existing` without the entries that have the names of those in `own`. Raises MergeError.
 
     Nothing is removed unless the cluster entry has the CA of `own`, because the name may belong to a newer cluster.
     """
     before, removed = parse_kubeconfig(existing), parse_kubeconfig(own)
-    field = CERTIFICATE_FIELDS["cluster"]
-    authorities = {entry["name"]: entry["cluster"].get(field) for entry in before.get("clusters") or ()}
-    own_clusters = {
-        entry["name"] for entry in removed["clusters"] if authorities.get(entry["name"]) == entry["cluster"][field]
-    }
+    own_clusters = _shared_clusters(before, removed)
     if not own_clusters:
         return existing
     contexts = {
@@ -178,10 +192,16 @@ def _is_valid_entry(entry: Any, field: str) -> bool:
     )
 
 
+def _certificate(field: str, entry: dict[str, Any]) -> bytes:
+    try:
+        return base64.b64decode(entry[field][CERTIFICATE_FIELDS[field]])
+    except (LookupError, TypeError, ValueError):
+        return b""
+
+
 def _has_kubus_certificate(field: str, entry: dict[str, Any]) -> bool:
     try:
-        pem = base64.b64decode(entry[field][CERTIFICATE_FIELDS[field]])
-        return ISSUER in base64.b64decode(pem.split(b"-----")[2])
+        return ISSUER in base64.b64decode(_certificate(field, entry).split(b"-----")[2])
     except (LookupError, TypeError, ValueError):
         return False
 

@@ -12,6 +12,7 @@ import msgspec
 
 from kubus.api import registries
 from kubus.api.addresses import MASTER_ROLES, kubelet_names, roles_of
+from kubus.api.certificate_fields import extends_validity, is_same_ca
 from kubus.api.config import ClusterConfig
 from kubus.api.shared_keys import (
     ENCRYPTION_FILE,
@@ -22,7 +23,7 @@ from kubus.api.shared_keys import (
     merge_token_keys,
 )
 from kubus.cluster.keys import bus_keys, encryption
-from kubus.cluster.keys.pki import CERTIFICATE_MODE, KEY_MODE, PkiPaths, issue_kubelet_certificate
+from kubus.cluster.keys.pki import CERTIFICATE_MODE, KEY_MODE, PkiError, PkiPaths, issue_kubelet_certificate
 from kubus.runtime.names import InvalidNameError, parse_node_name
 from kubus.runtime.system.files import atomic_write
 from kubus.runtime.system.output_files import own_file_predicate_by_content
@@ -72,7 +73,7 @@ def create_bundle(data_dir: Path, config: ClusterConfig, nodes: Sequence[str], *
         names += tuple(name for name in OPTIONAL_FILES if (pki.directory / name).exists())
     files = {name: (pki.directory / name).read_text() for name in names}
     if not is_master:
-        files[KUBELET_CERT_FILE] = b"".join(issue_kubelet_certificate(pki, kubelet_names(config, nodes))).decode()
+        files[KUBELET_CERT_FILE] = _kubelet_pem(pki, config, nodes)
     return _encode_bundle(
         MachineBundle(BUNDLE_FORMAT_VERSION, config.name, list(nodes), keys, files, config, _registry_files(data_dir))
     )
@@ -109,10 +110,17 @@ def create_worker_bundle(data_dir: Path, config: ClusterConfig, node: str) -> tu
     pki = _require_pki_with_ca_key(data_dir)
     names = _actor_names(config, [node])
     keys = bus_keys.generate_keys_for_new_node(bus_keys.key_directory(data_dir), names)
-    kubelet = b"".join(issue_kubelet_certificate(pki, kubelet_names(config, [node]))).decode()
+    kubelet = _kubelet_pem(pki, config, [node])
     files = {CA_CERT_FILE: pki.ca_crt.read_text(), KUBELET_CERT_FILE: kubelet}
     bundle = MachineBundle(BUNDLE_FORMAT_VERSION, config.name, [node], keys, files, config, _registry_files(data_dir))
     return _encode_bundle(bundle), {name: keys.public[name] for name in names}
+
+
+def _kubelet_pem(pki: PkiPaths, config: ClusterConfig, nodes: Sequence[str]) -> str:
+    try:
+        return b"".join(issue_kubelet_certificate(pki, kubelet_names(config, nodes))).decode()
+    except PkiError as error:
+        raise BundleError(str(error)) from error
 
 
 def _require_pki_with_ca_key(data_dir: Path) -> PkiPaths:
@@ -168,7 +176,7 @@ def unpack_bundle(data_dir: Path, config: ClusterConfig, here: Sequence[str], te
     if strange := bundle.files.keys() - {*CONTROL_PLANE_FILES, KUBELET_CERT_FILE, *ETCD_FILES, *OPTIONAL_FILES}:
         raise BundleError(f"the bundle contains {min(strange)!r}, which is not a valid bundle file")
     pki = PkiPaths(data_dir / "pki")
-    if pki.ca_crt.exists() and pki.ca_crt.read_text() != bundle.files.get(CA_CERT_FILE):
+    if pki.ca_crt.exists() and not is_same_ca(pki.ca_crt.read_bytes(), bundle.files.get(CA_CERT_FILE, "").encode()):
         raise BundleError(f"{pki.ca_crt} belongs to a different cluster than the bundle; use another --data-dir")
     pki.directory.mkdir(mode=0o755, parents=True, exist_ok=True)
     for name, content in _merge_with_local_key_files(pki.directory, bundle.files).items():
@@ -183,6 +191,10 @@ def unpack_bundle(data_dir: Path, config: ClusterConfig, here: Sequence[str], te
 def _merge_with_local_key_files(pki: Path, files: dict[str, str]) -> dict[str, str]:
     """Merge a join bundle's key files with this machine's, so that unpacking an old bundle loses no newer key."""
     files = dict(files)
+    for name in [name for name in files if name.endswith(CA_CERT_FILE) and (pki / name).exists()]:
+        offered, stored = files[name].encode(), (pki / name).read_bytes()
+        if offered != stored and is_same_ca(offered, stored) and not extends_validity(offered, stored):
+            del files[name]
     if ENCRYPTION_FILE in files and (own := encryption.read(pki)):
         try:
             files[ENCRYPTION_FILE] = merge_encryption(own, files[ENCRYPTION_FILE])

@@ -4,8 +4,8 @@ A separate front-proxy CA serves aggregated API servers, which accept a forwarde
 certificate.
 
 `ensure_pki` creates missing files under DATA/pki and keeps valid ones, so it can run at every start and periodically. A
-certificate is reissued for the same key if a third of its lifetime remains, its CA changed or its names changed.
-Servers reload it automatically. The CA is never replaced, because every kubeconfig depends on it.
+certificate is reissued for the same key if a third of its lifetime remains, it is not yet valid, or its CA or names
+changed. Servers reload it automatically. A CA's key is never replaced, because every kubeconfig depends on it.
 
 Private keys are written atomically with mode 0600. A damaged file raises `PkiError`, because silently replacing a key
 would lock out all clients.
@@ -24,16 +24,17 @@ from cryptography.hazmat.primitives.asymmetric import ec, rsa
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from kubus.api.addresses import address_for_pods, is_unspecified, kubelet_names, nodes_gateway, nodes_of_role
+from kubus.api.authorities import CA_LIFETIME, is_ca_due, renewed_ca
 from kubus.api.config import ClusterConfig
 from kubus.api.machine.own_address import own_address
 from kubus.api.machine.state_inventory import ENCRYPTION_IN_USE
 from kubus.api.monitoring.targets import pod_facing_host
+from kubus.api.pem import pem_blocks
 from kubus.api.token_keys import public_key_pem, split_pem_blocks
 from kubus.cluster.keys import encryption
 from kubus.cluster.keys.pki_files import ADMIN_RSA, PkiPaths
 from kubus.runtime.system.files import atomic_write
 
-CA_LIFETIME_DAYS = 3650  # the same as in kubeadm
 LEAF_LIFETIME_DAYS = 365  # the same as in kubeadm
 RENEW_BEFORE_DAYS = LEAF_LIFETIME_DAYS // 3  # a wide margin for machines that are off for a long time
 BACKDATE_S = 300  # certificates are backdated for clients whose clocks are behind
@@ -119,6 +120,8 @@ def issue_serving_certificate(pki: PkiPaths, names: Collection[str]) -> tuple[by
 def _issue_with_new_key(pki: PkiPaths, subject: x509.Name, hosts: ServerNames, days: int) -> tuple[bytes, bytes]:
     when, key = RenewalOptions(datetime.datetime.now(datetime.UTC)), _generate_key(is_rsa=hosts is None)
     ca = _Issuer(pki, _load_certificate(pki.ca_crt), _load_or_create_key(pki.ca_key), when)
+    if when.now >= ca.certificate.not_valid_after_utc:
+        raise PkiError(f"{pki.ca_crt} has expired; run `kubus certs renew --due`")
     return _sign_certificate(ca, subject, key, hosts, days), private_key_pem(key)
 
 
@@ -162,23 +165,28 @@ def _ensure_etcd_certificates(pki: PkiPaths, config: ClusterConfig, when: Renewa
 
 def _ensure_ca(pki: PkiPaths, name: str, common_name: str, when: RenewalOptions) -> _Issuer:
     path, key, now = pki.crt(name), _load_or_create_key(pki.key(name)), when.now
+    subject = _subject_name(common_name)
     if path.exists():
         ca = _load_certificate(path)
         if ca.public_key() != key.public_key():
             raise PkiError(f"{path} does not match the private key {path.with_suffix('.key')}")
-        if now < ca.not_valid_before_utc:
+        if ca.subject == ca.issuer == subject and is_ca_due(ca, now):
+            ca = renewed_ca(ca, key, now)
+            _, *appended = (block for _, block in pem_blocks(path.read_bytes()))
+            atomic_write(path, b"".join([ca.public_bytes(serialization.Encoding.PEM), *appended]), CERTIFICATE_MODE)
+        elif not ca.not_valid_before_utc <= now < ca.not_valid_after_utc:
             raise PkiError(
-                f"this machine's clock shows {now:%Y-%m-%d %H:%M} UTC, but {path} is not valid before "
-                f"{ca.not_valid_before_utc:%Y-%m-%d %H:%M}, so clients cannot connect. Set the clock (timedatectl)"
+                f"this machine's clock shows {now:%Y-%m-%d %H:%M} UTC, but {path} is valid only from "
+                f"{ca.not_valid_before_utc:%Y-%m-%d %H:%M} to {ca.not_valid_after_utc:%Y-%m-%d %H:%M}, so clients "
+                "cannot connect. Set the clock, or replace that certificate, which Kubus did not issue"
             )
         return _Issuer(pki, ca, key, when)
-    subject = _subject_name(common_name)
     usage = x509.KeyUsage(
         digital_signature=True, key_cert_sign=True, crl_sign=True, content_commitment=False, key_encipherment=False,
         data_encipherment=False, key_agreement=False, encipher_only=False, decipher_only=False,
     )  # fmt: skip
     ca = (
-        _certificate_builder(subject, subject, key, now, now + datetime.timedelta(days=CA_LIFETIME_DAYS))
+        _certificate_builder(subject, subject, key, now, now + CA_LIFETIME)
         .add_extension(x509.BasicConstraints(ca=True, path_length=None), critical=True)
         .add_extension(usage, critical=True)
         .add_extension(x509.SubjectKeyIdentifier.from_public_key(key.public_key()), critical=False)

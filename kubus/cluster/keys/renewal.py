@@ -5,6 +5,7 @@ memory. Servers detect a changed certificate file and reload it.
 """
 
 import asyncio
+import contextlib
 import datetime
 import subprocess
 import sys
@@ -12,12 +13,14 @@ from collections.abc import Awaitable, Callable, Iterable
 from functools import partial
 from pathlib import Path
 
+from kubus.api.certificate_fields import read_fields
 from kubus.api.machine.own_address import own_address, wait_for_address_change
 from kubus.cluster.keys.pki_files import ADMIN_RSA
 from kubus.runtime.clock import Clock, wall_clock_jumps
 from kubus.runtime.system.command import python_subprocess_env
 
 RENEWAL_INTERVAL_S = 24 * 3600.0  # gives about 120 attempts within the last third of a certificate's lifetime
+FIRST_POLL_S = 2.0  # doubles up to POLL_INTERVAL_S
 POLL_INTERVAL_S = 600.0  # interval for checking the wall clock, which keeps running while the machine is suspended
 RENEWAL_PROCESS_TIMEOUT_S = 600.0  # for the process to get the administrative lock, twice, and to finish
 
@@ -46,15 +49,32 @@ def renew(data_dir: Path, names: Iterable[str] = (), now: datetime.datetime | No
         kubeconfig.write(data_dir, config, recorded_local_nodes(data_dir))
 
 
-async def renew_periodically(work: Callable[[], Awaitable[None]], clock: Clock) -> None:
-    """Call the certificate renewal function `work` every RENEWAL_INTERVAL_S, counting time spent suspended."""
-    # Run soon after startup, because a worker can renew only while the cluster runs.
-    done_at = clock.wall() - RENEWAL_INTERVAL_S
+async def renew_periodically(
+    work: Callable[[], Awaitable[None]], clock: Clock, is_urgent: Callable[[], bool] = lambda: False
+) -> None:
+    """Call the renewal function `work` every RENEWAL_INTERVAL_S, counting time spent suspended, and while it is urgent.
+
+    The first checks come early, because the clock is often set during the start, and a worker can renew only while the
+    cluster runs.
+    """
+    done_at, delay_s = clock.wall() - RENEWAL_INTERVAL_S + POLL_INTERVAL_S, FIRST_POLL_S
     while True:
-        await asyncio.sleep(POLL_INTERVAL_S)
-        if clock.wall() - done_at >= RENEWAL_INTERVAL_S:
+        await asyncio.sleep(delay_s)
+        delay_s = min(2 * delay_s, POLL_INTERVAL_S)
+        if not 0 <= clock.wall() - done_at < RENEWAL_INTERVAL_S or is_urgent():
             await work()
             done_at = clock.wall()
+
+
+def has_invalid_certificate(data_dir: Path) -> bool:
+    """Return whether a certificate that each machine has is expired or not yet valid."""
+    now = datetime.datetime.now(datetime.UTC)
+    for name in ("ca.crt", "kubelet.crt" if (data_dir / "pki" / "ca.key").exists() else "kubelet.pem"):
+        with contextlib.suppress(OSError, ValueError):  # `kubus status` reports a missing or damaged file
+            fields = read_fields((data_dir / "pki" / name).read_bytes())
+            if not fields.start <= now < fields.end:
+                return True
+    return False
 
 
 async def renew_after_machine_changes(

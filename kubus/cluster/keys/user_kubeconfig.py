@@ -76,6 +76,15 @@ def add_named_cluster_context(data_dir: Path, report: Reporter) -> None:
         report(f"Warning: the cluster's context was not added to your kubeconfig: {error}")
 
 
+def refresh_named_cluster_context(data_dir: Path, report: Reporter) -> None:
+    """Put renewed certificates into the files that a named cluster was merged into. A failure is only reported."""
+    try:
+        for output in filter(Path.is_file, map(Path, _merged_kubeconfig_paths(data_dir))):
+            _update_file(output, lambda text: kubeconfig_merge.refresh(text, render_admin_kubeconfig(data_dir)), report)
+    except (KubeconfigUpdateError, OSError, ValueError) as error:
+        report(f"Warning: your kubeconfig still has the old certificates: {error}")
+
+
 def remove_named_cluster_context(data_dir: Path, report: Reporter, files: Sequence[str] = ()) -> None:
     """Remove a named cluster's entries from `files`, or from those it was merged into. A failure is only reported."""
     try:

@@ -20,7 +20,12 @@ from kubus.cluster.control_plane import members
 from kubus.cluster.fork import marker
 from kubus.cluster.keys import kubeconfig
 from kubus.cluster.keys.generation import is_bootstrap_machine
-from kubus.cluster.keys.renewal import renew_after_machine_changes, renew_in_subprocess, renew_periodically
+from kubus.cluster.keys.renewal import (
+    has_invalid_certificate,
+    renew_after_machine_changes,
+    renew_in_subprocess,
+    renew_periodically,
+)
 from kubus.cluster.node_network.desired_state import NodeNetworks
 from kubus.cluster.nodes.local_nodes import LocalNodeManager
 from kubus.cluster.placement import is_multi_machine, local_nodes
@@ -121,7 +126,7 @@ async def run_supervisor(
     renew = partial(renew_in_subprocess, data_dir, partial(supervisor.log_event, "certificates"))
     follows_address = _has_node_with_detected_ip(config)
     maintenance = {
-        "renewing": renew_periodically(renew, SystemClock()),
+        "renewing": renew_periodically(renew, SystemClock(), partial(has_invalid_certificate, data_dir)),
         "machine changes": renew_after_machine_changes(renew, SystemClock(), follows_address=follows_address),
         "networks of nodes": repair_node_networks_periodically(nodes.networks, supervisor.log_event, repair_ports),
         "namespaces of nodes": nodes.maintain_namespaces(files.recreate_records),

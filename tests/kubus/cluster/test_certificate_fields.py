@@ -8,7 +8,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from cryptography.hazmat.primitives.serialization import Encoding
 
-from kubus.cluster.keys.certificate_fields import read_issuer_and_expiry
+from kubus.api.certificate_fields import read_fields
 
 pytestmark = pytest.mark.processes
 
@@ -21,12 +21,12 @@ def certificate(end: datetime) -> x509.Certificate:
 
 @pytest.mark.parametrize("year", [1950, 1999, 2049, 2050, 9999])
 def test_both_formats_of_time_are_read(year):
-    end = datetime(year, 12, 31, 23, 59, 58, tzinfo=UTC)
-    assert read_issuer_and_expiry(certificate(end).public_bytes(Encoding.PEM)) == ("Zürich", end)
+    start, end = datetime(1950, 1, 1, tzinfo=UTC), datetime(year, 12, 31, 23, 59, 58, tzinfo=UTC)
+    assert read_fields(certificate(end).public_bytes(Encoding.PEM))[:3] == ("Zürich", start, end)
 
 
 def test_a_truncated_certificate_is_refused():
     der = certificate(datetime(2030, 1, 1)).public_bytes(Encoding.DER)
     for text in ("", *(ssl.DER_cert_to_PEM_cert(der[:size]) for size in range(len(der)))):
         with pytest.raises(ValueError):
-            read_issuer_and_expiry(text.encode())
+            read_fields(text.encode())

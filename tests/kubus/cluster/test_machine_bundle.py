@@ -224,3 +224,12 @@ def test_accept_refuses_an_input_beyond_the_size_limit(tmp_path):
         file.truncate(65 << 20)
     result = CliRunner().invoke(main.kubus, ["bundle", "accept", file.name, f"--data-dir={tmp_path / 'data'}"])
     assert result.exit_code == 1 and "keys: more than the size limit of 64 MiB" in result.output
+
+
+def test_bundles_from_before_and_after_a_renewal_leave_the_renewed_ca(founder, tmp_path):
+    old = machine_bundle.create_bundle(founder, CONFIG, ["w1"])
+    later = datetime.datetime.now(datetime.UTC) + datetime.timedelta(days=3000)
+    renewed = pki.ensure_pki(founder, CONFIG, pki.RenewalOptions(later)).ca_crt.read_text()
+    for bundle in (old, machine_bundle.create_bundle(founder, CONFIG, ["w1"]), old):
+        machine_bundle.unpack_bundle(tmp_path / "w1", CONFIG, ["w1"], bundle)
+    assert (tmp_path / "w1" / "pki" / "ca.crt").read_text() == renewed != json.loads(old)["files"]["ca.crt"]

@@ -70,15 +70,15 @@ def test_certificate_near_expiry_is_renewed(tmp_path, monkeypatch):
     assert end > datetime.datetime.now(datetime.UTC) + datetime.timedelta(days=300)
 
 
-def test_clock_set_back_reissues_leaves_or_reports_the_ca(tmp_path):
-    """Clients reject a certificate that is not yet valid. Leaf certificates can be reissued, but the CA cannot."""
+def test_clock_set_back_reissues_leaves_and_the_ca(tmp_path):
+    """Clients reject a certificate that is not yet valid."""
     now, day = datetime.datetime.now(datetime.UTC), datetime.timedelta(days=1)
     made = pki.ensure_pki(tmp_path, config(), pki.RenewalOptions(now - 2 * day))
     pki.ensure_pki(tmp_path, config(), pki.RenewalOptions(now, frozenset([made.crt("admin")])))
     pki.ensure_pki(tmp_path, config(), pki.RenewalOptions(now - day))
     assert x509.load_pem_x509_certificate(made.crt("admin").read_bytes()).not_valid_before_utc < now - day
-    with pytest.raises(pki.PkiError, match="clock shows .* clients cannot connect"):
-        pki.ensure_pki(tmp_path, config(), pki.RenewalOptions(now - 3 * day))
+    pki.ensure_pki(tmp_path, config(), pki.RenewalOptions(now - 3 * day))
+    assert x509.load_pem_x509_certificate(made.ca_crt.read_bytes()).not_valid_before_utc < now - 3 * day
 
 
 def test_damaged_key_is_named_and_not_replaced(tmp_path):

@@ -7,7 +7,6 @@ system:apiserver.
 
 import asyncio
 from collections.abc import Sequence
-from pathlib import Path
 
 import orjson
 
@@ -151,10 +150,11 @@ async def ensure_system_objects(server: Server, handler: RequestHandler, address
     await _ensure_dns_service(server, handler)
 
 
-async def ensure_cluster_info(server: Server, handler: RequestHandler, address: tuple[str, int], ca_file: Path) -> None:
+async def ensure_cluster_info(
+    server: Server, handler: RequestHandler, address: tuple[str, int], ca_certificate: bytes
+) -> None:
     """Write or delete kube-public/cluster-info and its role, as the config requires. Users' objects are left alone."""
     is_enabled = server.config.cluster_info
-    ca_certificate = ca_file.read_bytes() if is_enabled else b""
     for obj in cluster_info.build_objects(connectable_address(Address(*address)), ca_certificate):
         entry = _find_stored_entry(server, obj)
         stored = entry.decode() if entry is not None else None

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import base64
 import datetime
+from collections.abc import Iterable
 from pathlib import Path
 from typing import TYPE_CHECKING, cast
 
@@ -16,6 +17,7 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric.types import CertificateIssuerPrivateKeyTypes, CertificatePublicKeyTypes
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
+from kubus.actors.controller_manager.auth.ca_controller import CaController
 from kubus.actors.controller_manager.auth.certificates.signers import (
     RESOURCE,
     SIGNERS,
@@ -27,7 +29,6 @@ from kubus.actors.controller_manager.auth.certificates.signers import (
     status_with_condition,
 )
 from kubus.actors.controller_manager.control_loop.actions import Action, Failure, Update
-from kubus.actors.controller_manager.control_loop.controller import Controller
 from kubus.runtime import cluster_time
 from kubus.runtime.objects import ResourceName
 
@@ -45,10 +46,6 @@ class CertificateAuthority:
     def __init__(self, certificate_pem: bytes, key_pem: bytes) -> None:
         self._certificate = x509.load_pem_x509_certificate(certificate_pem)
         self._key = cast(CertificateIssuerPrivateKeyTypes, serialization.load_pem_private_key(key_pem, password=None))
-
-    @classmethod
-    def from_directory(cls, directory: Path) -> CertificateAuthority:
-        return cls((directory / "ca.crt").read_bytes(), (directory / "ca.key").read_bytes())
 
     def issue(self, csr: CertificateSigningRequest, now_s: float) -> str:
         """Return a base64-encoded PEM certificate for the request. Raises MalformedRequestError if it is malformed."""
@@ -117,16 +114,21 @@ def reconcile(csr: CertificateSigningRequest, authority: CertificateAuthority, n
     return [Update(RESOURCE, {**csr, "status": new_status}, subresource="status")]
 
 
-class CsrSigningController(Controller):
+class CsrSigningController(CaController):
     name = "csrsigning"
     workers = 2
 
     def register_watches(self) -> None:
         self.requests = self.watch(ResourceName["CertificateSigningRequest"](RESOURCE))
 
+    def keys_affected_by_ca(self) -> Iterable[str]:
+        return self.requests.keys()
+
     async def on_caches_synced(self) -> None:
-        self._authority = CertificateAuthority.from_directory(Path(self.context.data_dir) / "pki")
+        self._key_pem = (Path(self.context.data_dir) / "pki" / "ca.key").read_bytes()
 
     async def compute_actions(self, key: str, failure: Failure | None) -> list[Action]:
         csr = self.requests.get(key)
-        return [] if csr is None else reconcile(csr, self._authority, self.clock.wall())
+        if csr is None:
+            return []
+        return reconcile(csr, CertificateAuthority(self.ca.content, self._key_pem), self.clock.wall())

@@ -10,8 +10,8 @@ import hashlib
 from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
+from kubus.actors.controller_manager.auth.ca_controller import CaController
 from kubus.actors.controller_manager.control_loop.actions import Action, Create, Delete, Failure, Update
-from kubus.actors.controller_manager.control_loop.controller import Controller
 from kubus.api.meta import key_of
 from kubus.runtime.objects import ResourceName
 
@@ -37,7 +37,7 @@ def reconcile(published: Iterable[ClusterTrustBundle], certificate: str) -> list
     return [Delete.of(BUNDLES, bundle) for bundle in outdated.values()]
 
 
-class TrustBundlePublisher(Controller):
+class TrustBundlePublisher(CaController):
     name = "kube-apiserver-serving-clustertrustbundle-publisher"
 
     def register_watches(self) -> None:
@@ -47,9 +47,11 @@ class TrustBundlePublisher(Controller):
             field_selector=f"spec.signerName={SIGNER}",
         )
 
+    def keys_affected_by_ca(self) -> Iterable[str]:
+        return (SIGNER,)
+
     async def on_caches_synced(self) -> None:
-        self._certificate = (self.context.data_dir / "pki" / "ca.crt").read_text(encoding="ascii")
         self.queue.add(SIGNER)
 
     async def compute_actions(self, key: str, failure: Failure | None) -> list[Action]:
-        return reconcile(self.bundles.list(), self._certificate)
+        return reconcile(self.bundles.list(), self.ca.content.decode())

@@ -7,12 +7,12 @@ certificate. It is deleted if the ServiceAccount is deleted or recreated with a 
 from __future__ import annotations
 
 import base64
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from kubus.actors.controller_manager.auth.ca_controller import CaController
 from kubus.actors.controller_manager.control_loop.actions import Action, ConfirmAbsent, Delete, Failure, Update
-from kubus.actors.controller_manager.control_loop.controller import Controller
 from kubus.api.meta import is_terminating, key_of
 from kubus.api.token_keys import TokenKeys
 from kubus.runtime.objects import ResourceName
@@ -71,7 +71,7 @@ def service_account_key(secret: Secret) -> str:
     return f"{secret['metadata']['namespace']}/{name}"
 
 
-class ServiceAccountTokenController(Controller):
+class ServiceAccountTokenController(CaController):
     name = "serviceaccount-token"
     workers = 2
 
@@ -80,15 +80,17 @@ class ServiceAccountTokenController(Controller):
         self.caches.index(self.secrets, _BY_ACCOUNT, lambda secret: (service_account_key(secret),))
         self.accounts = self.watch(ResourceName["ServiceAccount"]("serviceaccounts"), self._keys_affected_by_account)
 
+    def keys_affected_by_ca(self) -> Iterable[str]:
+        return self.secrets.keys()
+
     async def on_caches_synced(self) -> None:
         self._pki = Path(self.context.data_dir) / "pki"
-        self._authority = (self._pki / "ca.crt").read_bytes()
 
     async def compute_actions(self, key: str, failure: Failure | None) -> list[Action]:
         secret = self.secrets.get(key)
         if secret is None:
             return []
-        return reconcile(secret, self.accounts.get(service_account_key(secret)), self._authority, self._sign_token)
+        return reconcile(secret, self.accounts.get(service_account_key(secret)), self.ca.content, self._sign_token)
 
     def _keys_affected_by_account(self, key: str, old: ServiceAccount | None, new: ServiceAccount | None) -> list[str]:
         if old is not None and new is not None and old["metadata"]["uid"] == new["metadata"]["uid"]:

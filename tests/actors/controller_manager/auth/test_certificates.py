@@ -39,7 +39,8 @@ APPROVED = {"type": "Approved", "status": "True", "lastUpdateTime": rfc3339(NOW)
 @pytest.fixture(scope="module")
 def authority(tmp_path_factory) -> CertificateAuthority:
     config = ClusterConfig(nodes={"m1": NodeConfig(roles=["apiserver"])})
-    return CertificateAuthority.from_directory(ensure_pki(tmp_path_factory.mktemp("pki"), config).directory)
+    pki = ensure_pki(tmp_path_factory.mktemp("pki"), config)
+    return CertificateAuthority(pki.ca_crt.read_bytes(), pki.ca_key.read_bytes())
 
 
 def request(signer: str, pem: bytes, usages: tuple[str, ...] = CLIENT, *conditions: dict, **spec) -> dict:

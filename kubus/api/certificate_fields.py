@@ -1,11 +1,12 @@
-"""Reads the issuer and the expiry date of an X.509 certificate (RFC 5280, section 4.1).
+"""Reads the issuer, validity and key of an X.509 certificate (RFC 5280, section 4.1).
 
 Importing the cryptography library would add half to the duration of `kubus status`. Nothing here verifies a
-certificate, so use the result only for messages.
+certificate, so never use the result to authenticate.
 """
 
 import base64
 import datetime
+from typing import NamedTuple
 
 from kubus.api.pem import CERTIFICATE, pem_blocks
 
@@ -14,20 +15,42 @@ LONG_LENGTH = 0x80  # with this bit, the other bits of the byte count the bytes 
 COMMON_NAME_OID = bytes([0x55, 4, 3])  # 2.5.4.3
 
 
-def read_issuer_and_expiry(pem: bytes) -> tuple[str, datetime.datetime]:
-    """Return the common name of the first certificate's issuer, and the end of its validity. Raises ValueError."""
+class CertificateFields(NamedTuple):
+    issuer: str  # the common name
+    start: datetime.datetime
+    end: datetime.datetime
+    public_key: bytes
+
+
+def read_fields(pem: bytes) -> CertificateFields:
+    """Return the fields of the first certificate. Raises ValueError."""
     block = next((block for kind, block in pem_blocks(pem) if kind == CERTIFICATE), None)
     if block is None:
         raise ValueError("it has no PEM block of the type CERTIFICATE")
     try:
         (certificate,) = _split(base64.b64decode(block.split(b"-----")[2]))
         signed, _algorithm, _signature = _split(certificate)
-        _serial, _algorithm, issuer, validity, *_ = _split(signed)[signed.startswith(bytes([VERSION_TAG])) :]
+        fields = _split(signed)[signed.startswith(bytes([VERSION_TAG])) :]
+        _serial, _algorithm, issuer, validity, _subject, key, *_ = fields
         names = {oid: value for part in _split(issuer) for oid, value in map(_split, _split(part))}
-        _start, end = _split(validity)
-        return names.get(COMMON_NAME_OID, b"").decode(errors="replace"), _parse_time(end.decode())
+        start, end = (_parse_time(each.decode()) for each in _split(validity))
+        return CertificateFields(names.get(COMMON_NAME_OID, b"").decode(errors="replace"), start, end, key)
     except ValueError as error:
         raise ValueError("its encoding is damaged") from error
+
+
+def is_same_ca(first: bytes, second: bytes) -> bool:
+    """Return whether two PEM texts are of one CA. Its key identifies it, because a renewal changes the certificate."""
+    try:
+        return first == second or read_fields(first).public_key == read_fields(second).public_key
+    except ValueError:
+        return False
+
+
+def extends_validity(offered: bytes, own: bytes) -> bool:
+    """Return whether the certificate `offered` is valid at a time at which `own` is not. Raises ValueError."""
+    new, old = read_fields(offered), read_fields(own)
+    return new.start < old.start or new.end > old.end
 
 
 def _split(der: bytes) -> list[bytes]:

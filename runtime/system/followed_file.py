@@ -1,0 +1,24 @@
+"""Follows a small file that another process replaces atomically, such as a renewed certificate."""
+
+import asyncio
+import contextlib
+from collections.abc import Callable
+from pathlib import Path
+
+POLL_INTERVAL_S = 10.0  # changes are years apart, so an idle cluster should rarely wake for them
+
+
+class FollowedFile:
+    def __init__(self, path: Path) -> None:
+        """Read the file into `content`. Raises OSError."""
+        self._path, self.content = path, path.read_bytes()
+
+    async def follow(self, on_change: Callable[[], object]) -> None:
+        """Update `content` until cancelled. While the file is missing or empty, the last content stays."""
+        while True:
+            await asyncio.sleep(POLL_INTERVAL_S)
+            previous = self.content
+            with contextlib.suppress(OSError):
+                self.content = self._path.read_bytes() or previous
+            if self.content != previous:
+                on_change()
