@@ -84,15 +84,29 @@ class ManualClock:
         self._monotonic += seconds
         self._wall += seconds
 
+    def jump(self, seconds: float) -> None:
+        """Set the wall clock forward or back."""
+        self._wall += seconds
+
+
+class JumpDetector:
+    def __init__(self, clock: Clock) -> None:
+        self._clock, self._offset_s = clock, clock.wall() - clock.monotonic()
+
+    def take_jump_s(self) -> float:
+        """Return the seconds by which the wall clock has jumped since the last call, or 0."""
+        previous_s, self._offset_s = self._offset_s, self._clock.wall() - self._clock.monotonic()
+        jump_s = self._offset_s - previous_s
+        return jump_s if abs(jump_s) >= MIN_JUMP_S else 0.0
+
 
 async def wall_clock_jumps(clock: Clock) -> AsyncIterator[float]:
     """Yield the seconds by which the wall clock has jumped, as it does after a suspend or when it is set.
 
     Timers use the monotonic clock, which stops during a suspend. A timer for a wall-clock deadline would fire late.
     """
-    offset_s = clock.wall() - clock.monotonic()
+    detector = JumpDetector(clock)
     while True:
         await asyncio.sleep(JUMP_CHECK_PERIOD_S)
-        previous_s, offset_s = offset_s, clock.wall() - clock.monotonic()
-        if abs(offset_s - previous_s) >= MIN_JUMP_S:
-            yield offset_s - previous_s
+        if jump_s := detector.take_jump_s():
+            yield jump_s

@@ -312,7 +312,8 @@ def test_later_nftables_firewall_is_reported_with_a_working_remedy(cluster: Clus
         cluster.run("nft", "delete", "table", "inet", "laptop")
 
 
-def test_tokens_are_renewed_after_a_suspend(cluster: Cluster):
+@pytest.mark.parametrize("jump_s", [3000, -3000])
+def test_tokens_are_renewed_after_a_clock_jump(cluster: Cluster, jump_s: int):
     """A suspend moves the wall clock but not the monotonic clock."""
 
     def read_token() -> str:
@@ -320,7 +321,7 @@ def test_tokens_are_renewed_after_a_suspend(cluster: Cluster):
         return json.loads(base64.urlsafe_b64decode(token.split(".")[1] + "=="))["jti"]
 
     before = read_token()
-    cluster.kubus("call", "kubelet@w1", "control.clock", '{"wall_shift_s": 3000}')
+    cluster.kubus("call", "kubelet@w1", "control.clock", json.dumps({"wall_shift_s": jump_s}))
     try:
         eventually(lambda: read_token() != before, "the Pod has a new token", 15)
     finally:

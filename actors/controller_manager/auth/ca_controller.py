@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Iterable
+from functools import cached_property
 from pathlib import Path
 
 from kubus.actors.controller_manager.control_loop.controller import Controller
@@ -12,8 +13,11 @@ class CaController(Controller):
     def keys_affected_by_ca(self) -> Iterable[str]:
         raise NotImplementedError
 
+    @cached_property
+    def ca(self) -> FollowedFile:
+        return FollowedFile(Path(self.context.data_dir) / "pki" / "ca.crt")
+
     async def run(self) -> None:
-        self.ca = FollowedFile(Path(self.context.data_dir) / "pki" / "ca.crt")
         async with asyncio.TaskGroup() as group:
             group.create_task(self.ca.follow(self._on_ca_renewed), name=f"{self.name} CA")
             await super().run()

@@ -68,6 +68,15 @@ class ScalingHistory(NamedTuple):
     def with_recommendation(self, count: int, now: float) -> ScalingHistory:
         return self._replace(recommended=(*_unexpired_entries(self.recommended, now), TimestampedReplicas(now, count)))
 
+    def shifted(self, jump_s: float) -> ScalingHistory:
+        """Return the history in which each entry has the same age after a jump of the clock."""
+        pending = self.pending_change
+        return ScalingHistory(
+            tuple(entry._replace(at=entry.at + jump_s) for entry in self.recommended),
+            tuple(entry._replace(at=entry.at + jump_s) for entry in self.changes),
+            pending._replace(at=pending.at + jump_s) if pending else None,
+        )
+
     def is_steady(self, autoscaler: HorizontalPodAutoscaler, now: float) -> bool:
         """Return whether no stabilization window or scaling policy of the HPA can affect a later decision."""
         rules = [behavior_of(autoscaler, direction) for direction in DEFAULT_BEHAVIOR]

@@ -21,6 +21,7 @@ from kubus.actors.controller_manager.objects.timestamps import to_epoch_seconds
 from kubus.api.errors import ApiError
 from kubus.api.selectors import Selector, SelectorError, parse_label_selector
 from kubus.runtime import cluster_time
+from kubus.runtime.clock import JumpDetector
 from kubus.runtime.cluster_time import Pace
 from kubus.runtime.objects import ResourceName
 
@@ -43,6 +44,7 @@ class HorizontalPodAutoscalerController(Controller):
         index_by_label(self.caches, self.pods)
         self._scales = ScaleReader(self.context.api)
         self._histories: dict[str, ScalingHistory] = {}
+        self._jumps = JumpDetector(self.clock)
         self._selectors: dict[str, Selector] = {}
         self._offsets_s: dict[str, float] = {}  # of cluster time at each HPA's last reconcile
 
@@ -51,9 +53,14 @@ class HorizontalPodAutoscalerController(Controller):
         if autoscaler is None:
             return []
         period_s = self.context.config.controllers.horizontal_pod_autoscaler_sync_period_s
+        self._follow_clock_jump()
         self._record_skipped_recommendation(key, period_s)
         actions, is_steady = await self._reconcile_autoscaler(key, autoscaler, failure)
         return [*actions, RequeueAfter(period_s, Pace.POLL if is_steady else Pace.DEADLINE)]
+
+    def _follow_clock_jump(self) -> None:
+        if jump_s := self._jumps.take_jump_s():
+            self._histories = {key: history.shifted(jump_s) for key, history in self._histories.items()}
 
     def _record_skipped_recommendation(self, key: str, period_s: float) -> None:
         """Repeat the last recommendation for the period that an advance of time has skipped, as windows need it."""
@@ -80,6 +87,7 @@ class HorizontalPodAutoscalerController(Controller):
         found = await self._read_metrics(autoscaler, namespace, text)
         pods = self._select_pods(key, namespace, text)
         target = reconcile.ScaleTarget(resource, scale, pods, self._conflicting_autoscalers(key, pods))
+        self._follow_clock_jump()  # again, because reading the metrics takes time
         history = self._histories.get(key, behavior.ScalingHistory())
         decided = await self.decide(
             key, reconcile.reconcile, autoscaler, target, found, history, self.clock.wall(), failure

@@ -77,7 +77,7 @@ def no_execute_taints(node: Node | None) -> list[Taint]:
 
 class _EvictionTimer(NamedTuple):
     uid: str  # of the Pod, because a new Pod with the same name starts its own timer
-    due: float
+    due: float  # monotonic, so that a change of the clock neither shortens nor extends a toleration
 
 
 class TaintEvictionController(Controller):
@@ -105,9 +105,9 @@ class TaintEvictionController(Controller):
             timer = None
         if seconds == NEVER:
             cancelled = EmitEvent(pod, "Normal", NODE_TAINT_EVICTOR.event, f"Cancelling deletion of Pod {key}")
-            return [cancelled] if timer is not None and timer.due > now else []
-        timer = self._timers[key] = timer or _EvictionTimer(uid, now + seconds)
-        return evict_when_due(pod, timer.due, now, NODE_TAINT_EVICTOR)
+            return [cancelled] if timer is not None and timer.due > self.clock.monotonic() else []
+        timer = self._timers[key] = timer or _EvictionTimer(uid, self.clock.monotonic() + seconds)
+        return evict_when_due(pod, now + (timer.due - self.clock.monotonic()), now, NODE_TAINT_EVICTOR)
 
     def _keys_affected_by_node(self, key: str, old: Node | None, new: Node | None) -> Iterable[str]:
         return () if no_execute_taints(new) == no_execute_taints(old) else self._pod_keys_on_node(key)

@@ -54,6 +54,7 @@ class _Credential:
     issued: tuple[bytes, bytes] | None = None  # the key and the chain, as PEM
     expires_s: float = 0.0
     request_at_s: float = 0.0  # when to send the next request
+    since_s: float = 0.0  # when the last request was sent, or its certificate became valid if that is earlier
     request_name: str = ""
     next_key: tuple[bytes, bytes] | None = None  # the key as PEM, and its PKCS#10 request as DER
     error: str = NOT_ISSUED
@@ -79,7 +80,11 @@ class PodCertificates:
         """Send the requests that are due, without waiting for the signer. `get` reports failures."""
         for source in sources:
             credential = self._by_pod.setdefault(pods.uid(pod), {}).setdefault(_source_key(source), _Credential())
-            if credential.request_at_s <= self._real_time_s():
+            now_s = self._real_time_s()
+            if now_s < credential.since_s and credential.request_at_s < math.inf:  # the clock was set back
+                credential.request_at_s = now_s
+            if credential.request_at_s <= now_s:
+                credential.since_s = now_s
                 try:
                     await self._request(pod, source, credential)
                 except (ApiError, BusError) as error:
@@ -222,6 +227,7 @@ def _record_outcome(credential: _Credential, status: PodCertificateRequestStatus
             parse_time(status["beginRefreshAt"]),
             parse_time(status["notAfter"]),
         )
+        credential.since_s = min(credential.since_s, parse_time(status["notBefore"]))
     else:
         explanation = f'reason="{outcome["reason"]}" message="{outcome.get("message", "")}"'
         credential.error = f"PodCertificateRequest was permanently {outcome['type'].lower()}: {explanation}"

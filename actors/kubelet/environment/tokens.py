@@ -41,7 +41,9 @@ class _Token:
     issued_s: float
     expires_s: float
 
-    def next_refresh_time_s(self) -> float:
+    def next_refresh_time_s(self, now_s: float) -> float:
+        if now_s < self.issued_s:  # the clock was set back, so the token is not yet valid
+            return now_s
         return min(
             self.issued_s + (self.expires_s - self.issued_s) * RENEW_AT_LIFETIME_FRACTION, self.issued_s + RENEW_AFTER_S
         )
@@ -78,7 +80,8 @@ class TokenCache:
     def next_refresh_time_s(self, pod: Pod, sources: Iterable[TokenSource]) -> float | None:
         """Return the earliest wall-clock time at which one of the given service account tokens must be renewed."""
         known = (self._tokens.get(_token_cache_key(pod, source)) for source in sources)
-        return min((token.next_refresh_time_s() for token in known if token is not None), default=None)
+        now_s = self._clock.wall()
+        return min((token.next_refresh_time_s(now_s) for token in known if token is not None), default=None)
 
     def release(self, uid: str) -> None:
         for key in [key for key in self._tokens if key[0] == uid]:
@@ -86,7 +89,7 @@ class TokenCache:
 
     async def _ensure_valid_token(self, pod: Pod, key: _TokenKey, source: TokenSource) -> None:
         token, now_s = self._tokens.get(key), self._clock.wall()
-        if token is not None and now_s < token.next_refresh_time_s():
+        if token is not None and now_s < token.next_refresh_time_s(now_s):
             return
         try:
             self._tokens[key] = await self._request_token(pod, source, now_s)

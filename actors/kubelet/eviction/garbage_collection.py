@@ -162,7 +162,8 @@ class ImageGC:
             self._records.prune({image.id for image in images}, now_s)
         in_use = image_ids_in_use(state.containers, images) | await self._image_volume_ids()
         self._last_used = {
-            image.id: now_s if image.id in in_use else self._last_used.get(image.id, now_s) for image in images
+            image.id: now_s if image.id in in_use else min(self._last_used.get(image.id, now_s), now_s)
+            for image in images
         }
         return sorted(
             (item for item in images if is_image_removable(item, in_use)), key=lambda item: self._last_used[item.id]

@@ -108,7 +108,7 @@ class ImagePuller:
         image_name, name = container["image"], container.get("name", "")
         key = f"{pods.uid(pod)}/{reference}"
         failed_s, reason = self._failures.get(key, (0.0, ""))
-        due_s = self._backoff.next_retry_time_s(key, failed_s)
+        due_s = self._backoff.next_retry_time_s(key, failed_s, self._clock.wall())
         if due_s > self._clock.wall():
             message = f'Back-off pulling image "{image_name}"'
             self._record_event(pod, "Normal", "BackOff", message, name)

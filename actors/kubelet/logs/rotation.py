@@ -7,6 +7,7 @@ steps, the next check finds the log missing and makes the runtime reopen it.
 from __future__ import annotations
 
 import asyncio
+import calendar
 import contextlib
 import time
 from collections.abc import Callable, Iterable
@@ -24,6 +25,7 @@ if TYPE_CHECKING:
 
 DEFAULT_MAX_SIZE, DEFAULT_MAX_FILES = "10Mi", 5  # as in Kubernetes
 ROTATION_CHECK_INTERVAL_S = 10.0
+STAMP_FORMAT = "%Y%m%d-%H%M%S"
 
 
 class LogLimits(NamedTuple):
@@ -55,7 +57,10 @@ def needs_rotation(path: Path, limits: LogLimits) -> bool:
 def rotate_file(path: Path, wall_s: float, limits: LogLimits) -> None:
     """Rename the current log file and delete the oldest rotated files."""
     if path.exists():
-        stamp = time.strftime("%Y%m%d-%H%M%S", time.gmtime(wall_s))
+        for rotated in log_files(path)[:-1]:  # the names give the order, also after the clock was set back
+            with contextlib.suppress(ValueError):  # not a timestamp
+                wall_s = max(wall_s, calendar.timegm(time.strptime(rotated.suffix[1:], STAMP_FORMAT)) + 1)
+        stamp = time.strftime(STAMP_FORMAT, time.gmtime(wall_s))
         path.rename(path.with_name(f"{path.name}.{stamp}"))
     for old in log_files(path)[: -limits.files]:
         old.unlink(missing_ok=True)

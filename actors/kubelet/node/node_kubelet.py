@@ -253,7 +253,7 @@ class NodeKubelet:
     def resync(self) -> None:
         """Update the Node's status, and sync all Pods, which also renews their expiring tokens."""
         self.registration.schedule_status_update()
-        self.pods.sync_all()
+        self.pods.refresh_all()
 
     async def check_sandbox(self, *, force: bool) -> CheckSandboxReply:
         if self._sandbox_check is None:

@@ -138,6 +138,11 @@ class NodePods:
             worker.retry_now()
         self._clean_up_orphans()
 
+    def refresh_all(self) -> None:
+        """Sync all Pods immediately, including their volumes, whose next refresh is scheduled by the wall clock."""
+        for worker in list(self._workers.values()):
+            worker.on_referenced_objects_changed()
+
     async def run_orphan_cleanup(self) -> None:
         """Periodically remove the Pods that exist in the container runtime or on disk but not in the API."""
         while True:

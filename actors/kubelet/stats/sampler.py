@@ -208,7 +208,7 @@ class UsageSampler:
 
     def sample(self) -> UsageSample:
         """Return the resource usage of the node and its Pods, measured at most MAX_SAMPLE_AGE_S ago."""
-        if self._latest is None or self._clock.wall() - self._latest.time_s > MAX_SAMPLE_AGE_S:
+        if self._latest is None or abs(self._clock.wall() - self._latest.time_s) > MAX_SAMPLE_AGE_S:
             return self._take_sample()
         return self._latest
 

@@ -49,10 +49,11 @@ class RotatingFile:
             number += 1
             target = self._backup_path(f"{stamp}.{number}")
         self._path.rename(target)
-        self._delete_old_backups(now)
+        self._delete_old_backups(target, now)
 
-    def _delete_old_backups(self, now: float) -> None:
+    def _delete_old_backups(self, newest: Path, now: float) -> None:
         old = sorted(self._path.parent.glob(f"{self._path.stem}-*{self._path.suffix}"), reverse=True)
+        old.sort(key=lambda path: path != newest)  # its name is the earliest if the clock was set back
         for number, path in enumerate(old):
             too_many = bool(self._max_backups) and number >= self._max_backups
             too_old = bool(self._max_age_s) and path.stat().st_mtime < now - self._max_age_s

@@ -5,6 +5,7 @@ after 10 minutes without a failure. Times are wall-clock seconds, because they a
 The state is kept in memory, so a kubelet restart resets it.
 """
 
+import math
 from dataclasses import dataclass
 
 INITIAL_BACKOFF_S = 10.0  # this value and the next two are documented Kubernetes behaviour
@@ -21,6 +22,7 @@ def restart_backoff(maximum_s: float) -> "Backoff":
 class _BackoffEntry:
     delay_s: float
     updated_s: float
+    noticed_s: float = math.inf  # when a failure with a time in the future was first seen
 
 
 class Backoff:
@@ -31,8 +33,14 @@ class Backoff:
         self._maximum_s = maximum_s
         self._entries: dict[str, _BackoffEntry] = {}
 
-    def next_retry_time_s(self, key: str, failed_s: float) -> float:
-        """Return the earliest time for a retry after the failure at `failed_s`. It can be in the past."""
+    def next_retry_time_s(self, key: str, failed_s: float, now_s: float = math.inf) -> float:
+        """Return the earliest time for a retry after the failure at `failed_s`. It can be in the past.
+
+        A failure after `now_s` means that the clock was set back. The delay then counts from the first such call.
+        """
+        if failed_s > now_s and (entry := self._entries.get(key)):
+            failed_s = entry.noticed_s = min(entry.noticed_s, now_s)
+        failed_s = min(failed_s, now_s)
         entry = self._active_entry(key, failed_s)
         return failed_s if entry is None else failed_s + entry.delay_s
 

@@ -341,7 +341,8 @@ def _apply_backoff(pod: Pod, actions: PodActions, backoff: Backoff, now_s: float
     for item in actions.start:
         if item.replaces is None or item.replaces.container.state is ContainerState.CREATED:
             continue
-        due_s = backoff.next_retry_time_s(_backoff_key(pod, named[item.name]), exit_time_s(item.replaces, now_s))
+        failed_s = item.replaces.finished_ns / NS_PER_S if has_exited(item.replaces) else now_s
+        due_s = backoff.next_retry_time_s(_backoff_key(pod, named[item.name]), failed_s, now_s)
         if due_s > now_s:
             delayed[item.name] = due_s
     if not delayed:

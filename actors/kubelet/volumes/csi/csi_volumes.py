@@ -182,7 +182,8 @@ class CsiVolumes:
     async def mount(self, pod: Pod, volume: CsiVolume, progress: ownership.Progress | None = None) -> None:
         """Stage and publish a volume for a Pod. Raises `VolumeError` on failure."""
         key = (pods.uid(pod), volume.name)
-        if self._published.get(key, 0.0) > self._clock.wall():
+        due_s, now_s = self._published.get(key, 0.0), self._clock.wall()
+        if due_s == NEVER_REPUBLISH or now_s < due_s <= now_s + REPUBLISH_INTERVAL_S:  # later if the clock was set back
             return
         step = "SetUp"
         try:

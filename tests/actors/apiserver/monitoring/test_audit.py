@@ -291,6 +291,15 @@ def written(path, **limits) -> RotatingFile:
     return file
 
 
+def test_newest_backup_stays_after_the_clock_was_set_back(tmp_path):
+    clock = ManualClock()
+    file = RotatingFile(tmp_path / "audit.log", clock, max_bytes=3, max_backups=1, max_age_days=0)
+    for line in (b"a\n", b"b\n", b"c\n"):
+        file.write(line)
+        clock.jump(-3600)
+    assert {path.read_bytes() for path in tmp_path.iterdir()} == {b"b\n", b"c\n"}
+
+
 def test_log_files_rotate_and_excess_backups_are_deleted(tmp_path):
     written(tmp_path / "logs" / "audit.log")
     files = sorted((tmp_path / "logs").iterdir())

@@ -88,6 +88,9 @@ def test_certificate_is_requested_renewed_and_finally_denied(start_cluster: Star
         assert certificates.get(owner, source) == (key, chain)
         await conclude(renewal, issued_status(renewal))
         assert certificates.get(owner, source)[0] != key
+        (after_jump,) = await requests_at(-86400)
+        await conclude(after_jump, issued_status(after_jump))
+        assert await requests_at(-86400) == []
         (last,) = await requests_at(REFRESH_AFTER_S)
         await conclude(last, outcome("Denied"))
         with pytest.raises(ConfigError, match='permanently denied: reason="Test"'):

@@ -169,14 +169,15 @@ def test_tail_text_returns_the_end_of_the_log(log: Path) -> None:
     assert tail_text(log, lines=80, limit_bytes=16) == "line 98\nline 99\n"
 
 
-def test_large_logs_are_rotated_and_old_files_deleted(tmp_path: Path) -> None:
+@pytest.mark.parametrize("clock_step_s", [1, -3600])
+def test_large_logs_are_rotated_and_old_files_deleted(tmp_path: Path, clock_step_s: int) -> None:
     assert log_rotation.LogLimits.of(KubeletConfig()) == (10 * 2**20, 5)
     limits = log_rotation.LogLimits.of(KubeletConfig(container_log_max_size="10", container_log_max_files=3))
     path = tmp_path / "0.log"
     for number in range(8):
         path.write_text(f"a log that is too long {number}")
         assert log_rotation.needs_rotation(path, limits)
-        log_rotation.rotate_file(path, 1_700_000_000 + number, limits)
+        log_rotation.rotate_file(path, 1_700_000_000 + number * clock_step_s, limits)
         assert log_rotation.needs_rotation(path, limits), "one that is missing is to be reopened"
         path.write_text("new")
         assert not log_rotation.needs_rotation(path, limits)

@@ -234,6 +234,9 @@ def test_inline_volume_is_republished_with_pod_info(tmp_path: Path) -> None:
             world.clock.advance(due_s - world.clock.wall())
             await world.volumes.mount(named("a"), volume)
             assert world.driver.called_methods() == ["NodePublishVolume"] * 2, "such a volume is not staged"
+            world.clock.jump(-3600)
+            await world.volumes.mount(named("a"), volume)
+            assert world.driver.called_methods() == ["NodePublishVolume"] * 3
             assert world.volumes.is_published("uid-a", volume), "regardless of the driver's next response"
             await world.volumes.unmount("uid-a")
             assert world.volumes.next_refresh_time_s("uid-a") is None
