@@ -8,8 +8,10 @@ import pytest
 from kubus.api import features
 from kubus.api.certificate_fields import is_same_ca, read_fields
 from kubus.api.config import ClusterConfig
+from kubus.api.machine.joined_nodes import secret_name
 from kubus.api.objects import ingress
 from kubus.cluster.keys.pki import RenewalOptions, ensure_pki
+from kubus.cluster.nodes.machines import unregister_worker
 from kubus.simulation.cluster import InProcessCluster
 from kubus.simulation.world.process import EPOCH_S
 from tests.actors.controller_manager.ingresses import rule
@@ -168,3 +170,11 @@ def test_objects_follow_a_renewed_ca(cluster, space):
     }
     assert copies == {pki.ca_crt.read_text()} != {old}
     assert for_extensions["requestheader-client-ca-file"] == pki.crt("front-proxy-ca").read_text()
+
+
+def test_a_repeated_removal_of_a_node_keeps_its_certificates_revoked(cluster, space):
+    def record_after_removal(now_s: float) -> dict:
+        cluster.run(unregister_worker(cluster.api, "w9", (), now_s))
+        return Space(space.api, "kube-system").get("secrets", secret_name("w9"))["data"]
+
+    assert record_after_removal(EPOCH_S) == record_after_removal(0) != record_after_removal(EPOCH_S + 1)

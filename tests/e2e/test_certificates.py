@@ -1,5 +1,6 @@
 """Certificates are renewed in a running cluster without dropping connections."""
 
+import base64
 import datetime
 import http.client
 import os
@@ -89,6 +90,15 @@ def test_a_cluster_from_1970_recovers_while_it_runs_and_at_its_start(cluster: Cl
     expire()
     cluster.up()
     eventually(is_ca_published, "the CA is renewed at the start")
+
+
+def test_a_stopped_cluster_with_an_expired_ca_issues_a_kubeconfig_after_a_renewal(cluster: Cluster):
+    cluster.kubus("down")
+    ca = cluster.data_dir / "pki" / "ca.crt"
+    ca.write_bytes(certificates_of_1970(cluster.data_dir)["ca.crt"])
+    assert "`kubus certs renew --due" in cluster.kubus("kubeconfig", "--user", "jane", status=1).stderr
+    assert "`kubus kubeconfig" in cluster.kubus("certs", "renew", "--due").stdout
+    assert base64.b64encode(ca.read_bytes()).decode() in cluster.kubus("kubeconfig", "--user", "jane").stdout
 
 
 def test_tokens_stay_valid_after_key_rotation(cluster: Cluster):

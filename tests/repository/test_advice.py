@@ -20,6 +20,10 @@ FOLLOWED = {
     "python/test_client.py::test_a_cluster_without_its_recorded_config_starts_again_with_its_data": [
         "cluster/up/records.py:running_config",
     ],
+    "e2e/test_certificates.py::test_a_stopped_cluster_with_an_expired_ca_issues_a_kubeconfig_after_a_renewal": [
+        "cluster/keys/pki.py:_issue_with_new_key",
+        "cli/keys/certs.py:_renew_certificates",
+    ],
     "e2e/test_tracing.py::test_the_guide": [
         "cli/debugging/trace.py:_switch",
         "tracing/collector.py:OFF_MESSAGE",

@@ -88,9 +88,12 @@ async def unregister_worker(api: ApiClient, name: str, keys: Collection[str], no
 
     `keys` are the node's public keys that this machine knows. The call is idempotent. Raises ApiError.
     """
-    await _update_join_record(
-        api, name, lambda known: msgspec.structs.replace(_with_keys_revoked(known, keys), void_before=now_s)
-    )
+
+    def revoke(known: JoinedNode) -> JoinedNode:
+        void_before = max(now_s, known.void_before)  # a clock that was set back must not undo a revocation
+        return msgspec.structs.replace(_with_keys_revoked(known, keys), void_before=void_before)
+
+    await _update_join_record(api, name, revoke)
     await delete_node(api, name)
 
 
