@@ -10,6 +10,7 @@ relay                                requests to a socket that only its own mach
 pubsub                               best-effort notifications (hints)
 keys                                 CURVE keys that authenticate actors across machines
 transport, zeromq/                   the transport interface and its ZeroMQ implementation
+link_faults                          injected partitions and delays between actors
 
 wire.md specifies the protocol. This package does not depend on Kubernetes concepts. It treats a role only as the
 part of an actor's name before the `@`.

@@ -27,7 +27,8 @@ from kubus.bus.zeromq.socket import AuthenticatedLoopSocket, Frames, LoopSocket,
 RECONNECT_MS = 10  # initial reconnect delay; doubles each time
 RECONNECT_MAX_MS = 200
 HANDSHAKE_TIMEOUT_MS = 5_000  # time for a remote peer to authenticate before it is disconnected
-HEARTBEAT_MS = 1_000  # heartbeat interval for remote peers; three missed heartbeats close the connection
+HEARTBEAT_MS = 1_000  # heartbeat interval for remote peers
+HEARTBEAT_TIMEOUT_MS = 3 * HEARTBEAT_MS  # a connection that is silent for this long is closed
 HANDSHAKE_RETRY_DELAY_S = 1.0  # delay before retrying a rejected handshake; the key may be trusted by then
 CONNECT_TIMEOUT_MS = 2_000  # TCP connect timeout, after which the connection is retried
 HANDSHAKE_FAILURE_REASONS: dict[int, str] = {
@@ -354,7 +355,7 @@ def _enable_curve_server(socket: zmq.Socket, keyring: Keyring) -> OnChange:
 def _set_network_options(socket: zmq.Socket, address: str) -> None:
     """Enable heartbeats and timeouts, so that a peer that loses power is detected within seconds."""
     socket.setsockopt(zmq.HEARTBEAT_IVL, HEARTBEAT_MS)
-    socket.setsockopt(zmq.HEARTBEAT_TIMEOUT, 3 * HEARTBEAT_MS)
+    socket.setsockopt(zmq.HEARTBEAT_TIMEOUT, HEARTBEAT_TIMEOUT_MS)
     socket.setsockopt(zmq.CONNECT_TIMEOUT, CONNECT_TIMEOUT_MS)
     socket.setsockopt(zmq.IPV6, "[" in address)
 

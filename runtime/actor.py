@@ -22,19 +22,17 @@ from prometheus_client import CollectorRegistry
 
 from kubus.bus import Client, Context, Directory, Empty, Keyring, Publisher, RemoteError, Server, keys
 from kubus.bus.address import ipc_endpoint
+from kubus.bus.link_faults import FaultyTransport, LinkFault
 from kubus.bus.zeromq.socket import destroy_context
-from kubus.runtime import background, cluster_time, environment, failpoint, tracing
+from kubus.runtime import background, cluster_time, environment, tracing
 from kubus.runtime.clock import Clock, SystemClock
 from kubus.runtime.exposition import render_metrics
+from kubus.runtime.injected_faults import InjectedFaults
 from kubus.runtime.key_messages import TrustKeysRequest
 from kubus.runtime.linux import libc
 from kubus.runtime.messages import (
     Activity,
     ActivityRequest,
-    ClockRequest,
-    FailpointRequest,
-    Failpoints,
-    FailpointsRequest,
     Health,
     HealthRequest,
     Inspection,
@@ -61,6 +59,7 @@ from kubus.runtime.process.stalls import StallMonitor
 from kubus.runtime.progress import queue_reports
 from kubus.runtime.sandbox import gateway
 from kubus.runtime.supervisor import rundir
+from kubus.runtime.supervisor.messages import SUPERVISOR_NAME
 from kubus.runtime.system.full_disk import is_from_full_disk
 from kubus.runtime.time_slice import run_in_slices
 
@@ -93,6 +92,7 @@ class Setup(msgspec.Struct, frozen=True):
     keys_dir: Path | None = None  # directory of CURVE keys; without it the actor cannot communicate with other machines
     custom_users: dict[str, int] = {}  # user IDs of the confined custom roles; see `kubus.runtime.sandbox`
     last_words_descriptor: int = -1  # open exit-reason file for a confined actor, which cannot open it itself
+    link_faults: dict[str, LinkFault] = {}  # those that are in effect at the start
 
     @property
     def is_confined(self) -> bool:
@@ -161,7 +161,8 @@ class Actor:
             cluster_time.of_process().raise_offset(cluster_time.read_offset_s(Path(setup.data_dir)))
         self.clock: Clock = self.clock_type()
         self.__metrics = CollectorRegistry()
-        self.__transport = provider.create_transport(setup.keyring)
+        self.__transport = FaultyTransport(provider.create_transport(setup.keyring), setup.name, SUPERVISOR_NAME)
+        self.__transport.set_faults(setup.link_faults)
         self.__client = Client(setup.name, self.__transport, provider.message_id_source())
         self.__server = self.__create_server("work")
         self.__publisher = provider.create_publisher(
@@ -276,9 +277,7 @@ class Actor:
         self.__control.register(InspectRequest, lambda request, context: Inspection(self._collect_diagnostics()))
         self.__control.register(StopRequest, self.__handle_stop_request)
         self.__control.register(ListenRequest, self.__handle_listen)
-        self.__control.register(FailpointRequest, self.__handle_failpoint)
-        self.__control.register(FailpointsRequest, lambda request, context: Failpoints(sorted(self.failpoints())))
-        self.__control.register(ClockRequest, self.__handle_clock_shift)
+        InjectedFaults(self.__control, self.__transport, lambda: self.clock, self.failpoints, self.log).register()
         self.__control.register(SetTimeRequest, self.__handle_set_time)
         self.__control.register(ActivityRequest, self.__handle_activity)
         self.__control.register(ProgressRequest, lambda request, context: Progress(queue_reports()))
@@ -394,16 +393,6 @@ class Actor:
             self.__server.hang_up(name)
         return Empty()
 
-    def __handle_failpoint(self, request: FailpointRequest, context: Context) -> Empty:
-        if request.name not in self.failpoints():
-            there = ", ".join(sorted(self.failpoints())) or "none"
-            raise RemoteError(f"{self.name} has no failpoint {request.name!r}; available: {there}", kind="invalid")
-        try:
-            failpoint.arm(request.name, request.action, request.skip)
-        except ValueError as error:
-            raise RemoteError(str(error), kind="invalid") from error
-        return Empty()
-
     def __handle_tracing(self, request: TracingRequest, context: Context) -> TracingState:
         if request.enabled is not None:
             marker = self.dir / TRACING_MARKER
@@ -416,13 +405,6 @@ class Actor:
                 raise RemoteError(f"cannot change {marker}: {error.strerror}") from error
             tracing.of_process().switch(self.name, request.enabled)
         return TracingState(tracing.of_process().is_on)
-
-    def __handle_clock_shift(self, request: ClockRequest, context: Context) -> Empty:
-        if not isinstance(self.clock, SystemClock):
-            raise RemoteError("this actor does not use the system clock", kind="invalid")
-        self.log.warning("shifted the wall clock for a clock skew test", by_s=request.wall_shift_s)
-        self.clock.wall_shift_s = request.wall_shift_s
-        return Empty()
 
     def __handle_set_time(self, request: SetTimeRequest, context: Context) -> Empty:
         cluster_time.of_process().raise_offset(request.offset_s)

@@ -24,10 +24,14 @@ class _ArmedFailpoints(dict[str, _ArmedFailpoint]):
     """The armed failpoints of a process, by name."""
 
 
-def arm(name: str, action: str, skip: int = 0) -> None:
-    """Enable a fault injection point, or disable it with the action `off`. Raises ValueError for an unknown action."""
+def check_action(action: str) -> None:
     if action not in FAILPOINT_ACTIONS:
         raise ValueError(f"unknown failpoint action {action!r}; expected one of {', '.join(FAILPOINT_ACTIONS)}")
+
+
+def arm(name: str, action: str, skip: int = 0) -> None:
+    """Enable a fault injection point, or disable it with the action `off`. Raises ValueError for an unknown action."""
+    check_action(action)
     armed = environment.current().local(_ArmedFailpoints)
     if action == "off":
         armed.pop(name, None)

@@ -2,6 +2,7 @@
 
 from typing import Any, ClassVar, Literal
 
+from kubus.bus.link_faults import LinkFault
 from kubus.bus.record import ANYONE, Empty, Record, Request
 
 
@@ -79,6 +80,8 @@ class FailpointRequest(Request, frozen=True, array_like=True, gc=False):
     name: str
     action: str = "crash"
     skip: int = 0
+    holder: str = ""  # the same request of the same holder only renews the lease
+    lease_s: float | None = None
 
 
 class ClockRequest(Request, frozen=True, array_like=True, gc=False):
@@ -89,6 +92,30 @@ class ClockRequest(Request, frozen=True, array_like=True, gc=False):
     reply: ClassVar[type[Record]] = Empty
 
     wall_shift_s: float = 0.0
+    holder: str = ""  # the offsets of different holders add up
+    lease_s: float | None = None
+
+
+class SetLinkFaultsRequest(Request, frozen=True, array_like=True, gc=False):
+    """A request to replace the partitions and delays of the actor's connections."""
+
+    method: ClassVar[str] = "control.set_link_faults"
+    roles: ClassVar[frozenset[str]] = frozenset({"supervisor"})
+    reply: ClassVar[type[Record]] = Empty
+
+    faults: dict[str, LinkFault]  # by the ID of their hold
+
+
+class LinkFaults(Record, frozen=True, array_like=True, gc=False):
+    connections: dict[str, int]  # how many each fault affects, by the ID of its hold
+
+
+class LinkFaultsRequest(Request, frozen=True, array_like=True, gc=False):
+    """A request for the partitions and delays that the actor applies."""
+
+    method: ClassVar[str] = "control.link_faults"
+    roles: ClassVar[frozenset[str]] = frozenset({"cli", "chaos"})
+    reply: ClassVar[type[Record]] = LinkFaults
 
 
 class QueueProgress(Record, frozen=True, array_like=True, gc=False):

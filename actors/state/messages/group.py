@@ -44,6 +44,7 @@ class DiskFullRequest(Request, frozen=True, array_like=True, gc=False):
     reply: ClassVar[type[Record]] = Empty
 
     for_s: float = 0.0
+    holder: str = ""  # the disk is full while any holder has time left
 
 
 class SaveChunk(Record, frozen=True, array_like=True, gc=False):

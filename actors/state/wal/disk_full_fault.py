@@ -4,8 +4,7 @@ RLIMIT_FSIZE makes the kernel reject this process's file writes, so the real err
 unaffected. The fault expires on a timer, even if the requester has exited.
 """
 
-import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from typing import Any
 
 from kubus.actors.state import errors
@@ -13,33 +12,28 @@ from kubus.actors.state.messages import DiskFullRequest
 from kubus.bus.record import Empty
 from kubus.bus.server import Context, Server
 from kubus.runtime import environment
-
-MAX_DURATION_S = 3600.0
+from kubus.runtime.injected_faults import MAX_LEASE_S, LeasedValues
 
 
 class DiskFullFault:
     def __init__(self, log: Any) -> None:
         self._log = log
-        self._allow_writes: Callable[[], None] = lambda: None
-        self._end: asyncio.TimerHandle | None = None
+        self._allow_writes: Callable[[], None] | None = None
+        self._holders = LeasedValues[bool](self._on_holders_changed)
 
     def register(self, server: Server) -> None:
         server.register(DiskFullRequest, self.simulate_full_disk)
 
     def simulate_full_disk(self, request: DiskFullRequest, context: Context) -> Empty:
-        if not 0 <= request.for_s <= MAX_DURATION_S:
-            raise errors.invalid(f"for_s must be from 0 to {MAX_DURATION_S:g}: {request.for_s}")
-        if self._end is not None:
-            self._end.cancel()
-        elif request.for_s:
-            self._log.warning("simulating a full disk, as requested", for_s=request.for_s)
-            self._allow_writes = environment.current().reject_disk_writes()
-        if request.for_s:
-            self._end = asyncio.get_running_loop().call_later(request.for_s, self._end_simulation)
-        else:
-            self._end_simulation()
+        if not 0 <= request.for_s <= MAX_LEASE_S:
+            raise errors.invalid(f"for_s must be from 0 to {MAX_LEASE_S:g}: {request.for_s}")
+        self._holders.set(request.holder, True if request.for_s else None, request.for_s)
         return Empty()
 
-    def _end_simulation(self) -> None:
-        self._end = None
-        self._allow_writes()
+    def _on_holders_changed(self, holders: Mapping[str, bool]) -> None:
+        if self._allow_writes is None:
+            self._log.warning("simulating a full disk, as requested")
+            self._allow_writes = environment.current().reject_disk_writes()
+        elif not holders:
+            self._allow_writes()
+            self._allow_writes = None
