@@ -53,6 +53,7 @@ _PLACES = {
     "Hint": "kubus.bus.pubsub",
     "History": "kubus.chaos.history.operations",
     "Informer": "kubus.runtime.informer",
+    "Leader": "kubus.chaos.actor_state",
     "Member": "kubus.chaos.workload.definition",
     "NoEffectError": "kubus.chaos.processes",
     "NoTraceError": "kubus.tracing.model",

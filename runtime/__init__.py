@@ -34,6 +34,7 @@ https_server               accepting HTTPS connections within limits
 histograms, exposition     lightweight histograms for Prometheus; rendering metrics in steps
 stream_writes              writing to a connection that may be closed
 failpoint                  named points for fault injection
+injected_faults            the control methods that inject faults, and their leases
 """
 
 if __name__ == "runtime":  # imported from a checkout under its former name

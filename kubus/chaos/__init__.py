@@ -14,6 +14,9 @@ custom_actors  observes the work of the user's actors
 replay         derives the options of a replay from a timeline
 probe          runs the user's availability check
 injector       injects, verifies and reverts a fault
+actor_faults   the faults of actors as context managers
+actor_state    finds leaders, and waits until actors work again
+blocks         holds a fault for a block of a script or test
 processes      kills and pauses actors through their supervisors
 pods           deletes the user's Pods, and checks that they recover
 pod_selection  decides which Pods and which of their packets a fault affects

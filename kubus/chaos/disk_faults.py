@@ -9,7 +9,8 @@ from collections.abc import Sequence
 from contextlib import AbstractContextManager
 from typing import TYPE_CHECKING
 
-from kubus.chaos.pod_faults import Cluster, as_list, hold, inject_effect
+from kubus.chaos.blocks import Cluster
+from kubus.chaos.pod_faults import as_list, hold, inject_effect
 from kubus.cluster.client.fork_safety import fork_lock
 
 if TYPE_CHECKING:

@@ -21,6 +21,8 @@ KINDS_BY_NAME = {
     "failpoint": Kinds("failpoints", "failpoint"),
     "node-down": Kinds("node-down", "power-loss"),
 }
+# A simulation has no packets, so its faults of the network are those of messages.
+SIMULATED_ALIASES = {"isolate": "partition", "delay-messages": "slow-link"}
 NAMES_OF_POD_FAULTS = ("pause", "partition")  # if Pods are selected
 
 
@@ -36,7 +38,7 @@ def real_kinds(names: Iterable[str], has_pods: bool) -> list[str]:
 
 def simulated_kinds(names: Iterable[str]) -> list[str]:
     """Return the kinds for a simulation. Other names pass through."""
-    kinds = dict(KINDS_BY_NAME.values())
+    kinds = dict(KINDS_BY_NAME.values()) | SIMULATED_ALIASES
     return [kinds.get(name, name) for name in names]
 
 

@@ -25,7 +25,8 @@ from kubus.actors.kubelet.messages import (
 )
 from kubus.api.client.paths import is_blank
 from kubus.api.selectors import parse_label_selector
-from kubus.bus.address import node_of
+from kubus.bus.address import node_of, role_of
+from kubus.bus.link_faults import MAX_DELAY_S, Direction
 from kubus.runtime.names import parse_namespace
 from kubus.thread_safety import prepared
 
@@ -51,6 +52,30 @@ class PauseFault(msgspec.Struct, frozen=True, tag_field="fault", tag="stop"):
 
     def __str__(self) -> str:
         return f"pause {self.actor} for {self.for_s:g} s"
+
+
+class KeepDownFault(msgspec.Struct, frozen=True, tag_field="fault", tag="keep-down"):
+    """A fault that kills an actor, or those of a role or node, and delays their restart."""
+
+    target: str
+    for_s: float
+
+    def __str__(self) -> str:
+        return f"keep {self.target} down for {self.for_s:g} s"
+
+
+class MessageFault(msgspec.Struct, frozen=True, omit_defaults=True, tag_field="fault", tag="messages"):
+    """A fault that drops or delays the bus messages that an actor, role or node exchanges with all other actors."""
+
+    target: str
+    direction: Direction
+    for_s: float
+    delay_ms: Annotated[float, msgspec.Meta(gt=0, le=1000 * MAX_DELAY_S)] | None = None
+
+    def __str__(self) -> str:
+        action = "drop" if self.delay_ms is None else f"delay by {self.delay_ms:g} ms"
+        verbs = {"to": "sends", "from": "receives", "both": "sends and receives"}
+        return f"{action} the messages that {self.target} {verbs[self.direction]} for {self.for_s:g} s"
 
 
 class FailpointFault(msgspec.Struct, frozen=True, tag_field="fault", tag="failpoint"):
@@ -304,6 +329,8 @@ Fault = (
     | PodKillFault
     | PodFault
     | PauseFault
+    | KeepDownFault
+    | MessageFault
     | FailpointFault
     | ClockSkewFault
     | DiskFullFault
@@ -314,11 +341,19 @@ Fault = (
 )
 
 
+def actors_of(target: str, actors: Sequence[str]) -> list[str]:
+    """Return the actor with this name, or else those with this role, or else those on this node."""
+    named = [actor for actor in actors if target in (actor, role_of(actor))]
+    return named or [actor for actor in actors if node_of(actor) == target]
+
+
 def fault_targets(fault: Fault, actors: Sequence[str]) -> list[str]:
     """Return the components, roles or network links that a fault affects. A target has one fault at a time."""
     match fault:
         case KillFault(actor) | PauseFault(actor) | ClockSkewFault(actor) | DiskFullFault(actor):
             return [actor]
+        case KeepDownFault(target) | MessageFault(target):
+            return actors_of(target, actors) or [target]
         case PodKillFault():
             return ["Pods"]
         case PodFault():

@@ -1,165 +1,338 @@
-"""Injects chaos faults of actors and nodes, verifies that each fault took effect, and always reverts the fault."""
+"""The faults of actors and nodes, as context managers that begin when the fault is proved, and always revert it.
+
+Chaos runs and the blocks of the Python client use the same ones. All raise InvalidFaultsError, NoEffectError, BusError
+or CommandError.
+"""
 
 import asyncio
 import contextlib
-from collections.abc import Callable, Mapping
+import math
+from collections.abc import AsyncIterator, Callable, Collection, Mapping, Sequence
+from contextlib import AbstractAsyncContextManager, asynccontextmanager
+from typing import NamedTuple
+
+from msgspec.structs import replace
 
 from kubus.actors.state.messages import DiskFullRequest
-from kubus.bus import BusError
+from kubus.bus import BusError, Request
 from kubus.bus.address import node_of, role_of
+from kubus.bus.link_faults import Direction, LinkFault
 from kubus.chaos import links
+from kubus.chaos.actor_state import disk_full_alarm
 from kubus.chaos.faults import (
     ClockSkewFault,
     ContainerdDownFault,
     DiskFullFault,
     FailpointFault,
     Fault,
+    KeepDownFault,
     KillFault,
+    MessageFault,
     NodeDownFault,
     PartitionFault,
     PauseFault,
     ThrottleFault,
+    actors_of,
 )
 from kubus.chaos.nodes import IsolatedNode
+from kubus.chaos.plan import InvalidFaultsError
 from kubus.chaos.processes import (
+    LEASE_S,
     POLL_INTERVAL_S,
-    SIGNAL_EFFECT_TIMEOUT_S,
     ActorProcesses,
     NoEffectError,
     event_loop_time,
+    new_holder_id,
+    renewing,
+    running,
+    wait_for_proof,
 )
-from kubus.runtime.messages import ClockRequest, FailpointRequest, InspectRequest
+from kubus.cluster.client.method_calls import NON_ACTOR_ROLE
+from kubus.runtime.messages import ClockRequest, FailpointRequest, FailpointsRequest, LinkFaultsRequest
+from kubus.runtime.supervisor.messages import HoldRequest
+from kubus.verdict import counted
 
 FAILPOINT_HIT_TIMEOUT_S = 30.0  # time allowed for an actor to reach a failpoint
 REQUEST_TIMEOUT_S = 1.0  # request timeout for an actor that may be paused
 REVERT_TIMEOUT_S = 10.0  # request timeout for reverting a fault; the actor may have to resume first
 LINK_POLL_S = 0.2  # interval for checking that a link fault has affected packets
 
+Target = str | Sequence[str]
 EvidenceCallback = Callable[[str], None]
 
 
+class ActorFaultProof(NamedTuple):
+    """The actors in which a fault has taken effect, and what was observed."""
+
+    actors: list[str]
+    evidence: str
+
+
 class FaultInjector:
-    def __init__(self, processes: ActorProcesses, nodes: Mapping[str, IsolatedNode]) -> None:
-        self._processes = processes
-        self._nodes = nodes
+    """`omitted` describes the machines that are out of reach."""
+
+    def __init__(
+        self, processes: ActorProcesses, nodes: Mapping[str, IsolatedNode], omitted: Sequence[str] = ()
+    ) -> None:
+        self._processes, self._nodes, self._omitted = processes, nodes, omitted
 
     async def inject(self, fault: Fault, report_evidence: EvidenceCallback) -> None:
-        """Inject a fault, call `report_evidence` with evidence that it took effect, and return after reverting it.
+        """Inject a scheduled fault, call `report_evidence` when it has taken effect, and return after reverting it."""
+        try:
+            if isinstance(fault, KillFault):
+                report_evidence(f"{fault.actor} exited (pid {await self._processes.kill_and_wait(fault.actor)})")
+            elif isinstance(fault, FailpointFault):
+                actors = await self._select(fault.role)
+                async with _Failpoint(self._processes, actors, fault.name, fault.skip).armed(report_evidence):
+                    pass
+            else:
+                async with self._holding(fault) as proof:
+                    report_evidence(proof.evidence)
+                    await asyncio.sleep(fault.for_s)
+        except InvalidFaultsError as error:  # the cluster has changed since the schedule was validated
+            raise NoEffectError(str(error)) from None
 
-        Raises NoEffectError, BusError or CommandError.
-        """
+    def _holding(self, fault: Fault) -> AbstractAsyncContextManager[ActorFaultProof]:
         match fault:
-            case KillFault(actor):
-                report_evidence(f"{actor} exited (pid {await self._processes.kill_and_wait(actor)})")
-            case PauseFault(actor, for_s):
-                async with self._processes.paused(actor) as pid:
-                    report_evidence(f"{actor} is paused (pid {pid})")
-                    await asyncio.sleep(for_s)
-            case FailpointFault():
-                await self._crash_at_failpoint(fault, report_evidence)
-            case ClockSkewFault(actor, shift_s, for_s):
-                try:
-                    await self._processes.request(actor, ClockRequest(shift_s), SIGNAL_EFFECT_TIMEOUT_S)
-                    report_evidence(f"{actor} applied the clock shift")
-                    await asyncio.sleep(for_s)
-                finally:
-                    # the actor has exited, and its replacement has the correct time
-                    with contextlib.suppress(BusError):
-                        await self._processes.request(actor, ClockRequest(0.0), REVERT_TIMEOUT_S)
-            case DiskFullFault():
-                await self._simulate_full_disk(fault, report_evidence)
+            case PauseFault(actor):
+                return self.pause(actor)
+            case KeepDownFault(target):
+                return self.keep_down(target)
+            case ContainerdDownFault(node):
+                return self.keep_down(f"{NON_ACTOR_ROLE}@{node}")
+            case MessageFault(target, direction, _, delay_ms):
+                return self.disturb_messages(target, None, direction, delay_ms and delay_ms / 1000)
+            case ClockSkewFault(actor, shift_s):
+                return self.shift_clock(actor, shift_s)
+            case DiskFullFault(actor):
+                return self.disk_full(actor)
             case PartitionFault() | ThrottleFault():
-                await self._disrupt_link(fault, report_evidence)
-            case ContainerdDownFault(node, for_s):
-                actor = f"containerd@{node}"
-                report_evidence(f"{actor} exited (pid {await self._processes.kill_and_wait(actor)})")
-                await self._processes.prevent_restart(actor, for_s)
-            case NodeDownFault():
-                await self._simulate_power_loss(fault, report_evidence)
+                return self._disrupt_link(fault)
+            case NodeDownFault(node):
+                return self.node_down(node)
+        raise TypeError(f"not a lasting fault of actors: {fault}")
 
-    async def _crash_at_failpoint(self, point: FailpointFault, report_evidence: EvidenceCallback) -> None:
-        """Enable a failpoint in all components of one role, including restarted ones, until one of them crashes."""
-        processes: dict[str, int] = {}  # PIDs; a request without a reply may still have armed the actor
-        armed: set[str] = set()
-        contacted: set[str] = set()
-        deadline = event_loop_time() + FAILPOINT_HIT_TIMEOUT_S
+    # -- faults that supervisors hold
+
+    @asynccontextmanager
+    async def pause(self, target: Target) -> AsyncIterator[ActorFaultProof]:
+        async with self._processes.held(await self._select(target), "pause") as pids:
+            yield _proof_of_processes(pids, "is paused")
+
+    @asynccontextmanager
+    async def keep_down(self, target: Target) -> AsyncIterator[ActorFaultProof]:
+        async with self._processes.held(await self._select(target), "kill") as pids:
+            yield _proof_of_processes(pids, "exited")
+
+    @asynccontextmanager
+    async def disturb_messages(
+        self, target: Target, peers: Target | None, direction: Direction, delay_s: float | None = None
+    ) -> AsyncIterator[ActorFaultProof]:
+        """Drop or delay messages. The proof is that every running actor on both sides applies the fault."""
+        actors = await self._select_on_bus(target)
+        fault = LinkFault(tuple(actors), None, direction, delay_s)
+        others = [name for name in await self._processes.fetch_pids() if _is_on_bus(name) and name not in actors]
+        if peers is not None:
+            others = await self._select_on_bus(peers)
+            fault = replace(fault, peers=tuple(others))
+        if not any(actor != other for actor in actors for other in others):
+            raise InvalidFaultsError(f"there is no other actor from which to separate {', '.join(actors)}")
+        hold = HoldRequest(new_holder_id(), lease_s=LEASE_S, links=fault)
+        connections: dict[str, int] = {}
+
+        async def find_unconfirmed() -> str:
+            for name in await self._running([*actors, *others]):
+                if name not in connections:
+                    applied = (await self._processes.request(name, LinkFaultsRequest(), REQUEST_TIMEOUT_S)).connections
+                    if hold.id not in applied:
+                        return f"{name} does not apply the fault"
+                    connections[name] = applied[hold.id]
+            return ""
+
+        async with self._processes.leased(hold, [*actors, *others]):
+            await wait_for_proof(find_unconfirmed)
+            effect = "dropped" if delay_s is None else "delayed"
+            evidence = f"messages are {effect} in {counted(sum(connections.values()), 'connection')}"
+            yield ActorFaultProof(actors, "; not on ".join([evidence, *self._omitted]))
+
+    # -- faults that actors hold
+
+    @asynccontextmanager
+    async def shift_clock(self, target: Target, shift_s: float) -> AsyncIterator[ActorFaultProof]:
+        actors, holder = await self._select_on_bus(target), new_holder_id()
+        async with self._requested(actors, ClockRequest(shift_s, holder, LEASE_S), ClockRequest(0.0, holder)):
+            yield ActorFaultProof(actors, f"{', '.join(actors)} applied the clock shift")
+
+    @asynccontextmanager
+    async def disk_full(self, target: Target) -> AsyncIterator[ActorFaultProof]:
+        """One alarm is the proof, because the followers of a leader that cannot write have nothing to write."""
+        if not (actors := [name for name in await self._select(target) if role_of(name) == "state"]):
+            raise InvalidFaultsError(f"only the disk of a state actor can be full, and {target!r} has none")
+        holder, alarms = new_holder_id(), []
+
+        async def find_alarm() -> str:
+            for name in await self._running(actors):
+                if alarm := await disk_full_alarm(self._processes, name):
+                    alarms.append(f"{name} raised a disk-full alarm ({alarm})")
+                    return ""
+            return f"{', '.join(actors)} attempted no write while its disk was simulated as full"
+
+        async with self._requested(actors, DiskFullRequest(LEASE_S, holder), DiskFullRequest(0.0, holder), "work"):
+            await wait_for_proof(find_alarm)
+            yield ActorFaultProof(actors, alarms[0])
+
+    @asynccontextmanager
+    async def crash_at(self, target: Target, name: str, skip: int) -> AsyncIterator[ActorFaultProof]:
+        available = {
+            actor: (await self._processes.request(actor, FailpointsRequest(), REVERT_TIMEOUT_S)).names
+            for actor in await self._running(await self._select_on_bus(target))
+        }
+        if not (actors := [actor for actor, names in available.items() if name in names]):
+            choices = ", ".join(sorted({each for names in available.values() for each in names})) or "none"
+            raise InvalidFaultsError(f"no running actor of {target!r} has the failpoint {name!r}; available: {choices}")
+        failpoint = _Failpoint(self._processes, actors, name, skip)
+        async with failpoint.armed(lambda evidence: None):
+            await wait_for_proof(failpoint.find_unarmed)
+            yield ActorFaultProof(actors, f"{name} is armed in {', '.join(actors)}")
+
+    @asynccontextmanager
+    async def _requested(
+        self, actors: Sequence[str], begin: Request, end: Request, socket: str = "control"
+    ) -> AsyncIterator[None]:
+        """Keep sending `begin`, which renews its lease and reaches restarted actors, and finally send `end`."""
+
+        async def send_to_all() -> str:
+            for name in (names := await self._running(actors)):
+                await self._processes.request(name, begin, REQUEST_TIMEOUT_S, socket)
+            return "" if names else f"none of {', '.join(actors)} is running"
+
         try:
-            while event_loop_time() < deadline:
-                pids = await self._processes.fetch_pids()
-                for actor in [actor for actor, pid in processes.items() if pids.get(actor) != pid]:
-                    if not self._processes.was_killed_by_test(actor, processes.pop(actor)):
-                        report_evidence(f"{actor} crashed at the failpoint")
-                        return
-                    armed.discard(actor)
-                await self._arm_failpoint(point, pids, processes, armed)
-                contacted |= processes.keys()
-                await asyncio.sleep(POLL_INTERVAL_S)
-            raise NoEffectError(f"no {point.role} reached failpoint {point.name} within {FAILPOINT_HIT_TIMEOUT_S:g} s")
+            await wait_for_proof(send_to_all)
+            async with renewing(lambda: self._processes.notify(actors, begin, REQUEST_TIMEOUT_S, socket)):
+                yield
         finally:
-            await asyncio.gather(*(self._disarm_failpoint(actor, point.name) for actor in contacted | processes.keys()))
+            await self._processes.notify(actors, end, REVERT_TIMEOUT_S, socket)
 
-    async def _disarm_failpoint(self, actor: str, name: str) -> None:
-        """Disable a failpoint in a Kubus component. The error is ignored if the component is unreachable."""
-        with contextlib.suppress(BusError):  # an actor that is not running is not armed
-            await self._processes.request(actor, FailpointRequest(name, "off"), REVERT_TIMEOUT_S)
+    # -- faults of a node's network
 
-    async def _arm_failpoint(
-        self, point: FailpointFault, pids: Mapping[str, int], processes: dict[str, int], armed: set[str]
-    ) -> None:
-        for actor, pid in pids.items():
-            if role_of(actor) == point.role and pid and actor not in armed:
-                processes.setdefault(actor, pid)
-                with contextlib.suppress(BusError):  # the actor is restarting or paused; retry in the next round
-                    await self._processes.request(
-                        actor, FailpointRequest(point.name, "crash", point.skip), REQUEST_TIMEOUT_S
-                    )
-                    armed.add(actor)
+    def cut_link(self, node: str, way: Direction) -> AbstractAsyncContextManager[ActorFaultProof]:
+        return self._disrupt_link(PartitionFault(node, way, math.inf))
 
-    async def _simulate_full_disk(self, fault: DiskFullFault, report_evidence: EvidenceCallback) -> None:
-        """Simulate a full disk for a datastore member. The fault expires by itself even if this process dies."""
-        until, alarm = event_loop_time() + fault.for_s, ""
-        try:
-            while (left_s := until - event_loop_time()) > 0:
-                if not alarm:
-                    with contextlib.suppress(BusError):  # the actor has exited; retry with its replacement
-                        alarm = await self._trigger_nospace_alarm(fault.actor, left_s)
-                    if alarm:
-                        report_evidence(f"{fault.actor} raised a disk-full alarm ({alarm})")
-                await asyncio.sleep(left_s if alarm else min(POLL_INTERVAL_S, left_s))
-        finally:
-            with contextlib.suppress(BusError):
-                await self._processes.request(fault.actor, DiskFullRequest(0.0), REVERT_TIMEOUT_S, "work")
-        if not alarm:
-            raise NoEffectError(f"{fault.actor} attempted no write while its disk was simulated as full")
+    def slow_link(self, node: str, kbit_s: int) -> AbstractAsyncContextManager[ActorFaultProof]:
+        return self._disrupt_link(ThrottleFault(node, kbit_s, math.inf))
 
-    async def _trigger_nospace_alarm(self, actor: str, for_s: float) -> str:
-        """Make a datastore member's disk appear full, and return the member's NOSPACE alarm if it has raised one."""
-        await self._processes.request(actor, DiskFullRequest(for_s), REQUEST_TIMEOUT_S, "work")
-        found = (await self._processes.request(actor, InspectRequest(), REQUEST_TIMEOUT_S)).state
-        return next((alarm for alarm in found.get("alarms", ()) if alarm.startswith("NOSPACE")), "")
+    @asynccontextmanager
+    async def _disrupt_link(self, fault: PartitionFault | ThrottleFault) -> AsyncIterator[ActorFaultProof]:
+        is_cut, actors = isinstance(fault, PartitionFault), await self._select_node(fault.node)
+        changes = await self._isolated_node(fault.node, "isolate" if is_cut else "delay_messages").link_changes(fault)
+        if not is_cut and await links.is_throttled(changes):
+            raise InvalidFaultsError(f"the link of {fault.node} is already throttled, and can have only one limit")
 
-    async def _disrupt_link(self, fault: PartitionFault | ThrottleFault, report_evidence: EvidenceCallback) -> None:
-        changes = await self._nodes[fault.node].link_changes(fault)
+        async def check_counters() -> str:
+            has_effect = await links.has_affected_packets(changes)
+            return "" if has_effect else "the fault did not drop or delay any packets on the node's network link"
+
         async with links.apply_link_changes(changes):
-            until = event_loop_time() + fault.for_s
-            has_effect = False
-            while (left_s := until - event_loop_time()) > 0:
-                if not has_effect and (has_effect := await links.has_affected_packets(changes)):
-                    report_evidence(
-                        "packets were delayed" if isinstance(fault, ThrottleFault) else "packets were dropped"
-                    )
-                await asyncio.sleep(left_s if has_effect else min(LINK_POLL_S, left_s))
-        if not has_effect:
-            raise NoEffectError("the fault did not drop or delay any packets on the node's network link")
+            await wait_for_proof(check_counters, LINK_POLL_S)
+            yield ActorFaultProof(actors, "packets were dropped" if is_cut else "packets were delayed")
 
-    async def _simulate_power_loss(self, fault: NodeDownFault, report_evidence: EvidenceCallback) -> None:
-        """Disconnect a node, kill all its processes, and keep them from running until the fault ends."""
-        actors = [actor for actor in await self._processes.fetch_pids() if node_of(actor) == fault.node]
-        node = self._nodes[fault.node]
-        partition = await node.link_changes(PartitionFault(fault.node, "both", fault.for_s))
-        async with links.apply_link_changes(partition), asyncio.TaskGroup() as downtime:
-            for actor in actors:
-                await self._processes.kill_and_wait(actor)
-                downtime.create_task(self._processes.prevent_restart(actor, fault.for_s))
-            pods = await node.kill_pods()
-            report_evidence(f"killed {len(actors)} actors and {pods} Pod processes")
+    @asynccontextmanager
+    async def node_down(self, name: str) -> AsyncIterator[ActorFaultProof]:
+        actors = await self._select_node(name)
+        if name not in self._nodes and all(map(_is_on_bus, actors)):  # it has neither a link nor a containerd
+            async with self.keep_down(actors) as proof:
+                yield proof
+            return
+        node = self._isolated_node(name, "keep_down")
+        partition = await node.link_changes(PartitionFault(name, "both", math.inf))
+        async with links.apply_link_changes(partition), self.keep_down(actors):
+            yield ActorFaultProof(actors, f"killed {len(actors)} actors and {await node.kill_pods()} Pod processes")
+
+    def _isolated_node(self, name: str, alternative: str) -> IsolatedNode:
+        if name not in self._nodes:
+            raise InvalidFaultsError(f"{name} is not a worker with its own network; {alternative}() works on any node")
+        return self._nodes[name]
+
+    # -- targets
+
+    async def _select(self, target: Target) -> list[str]:
+        names, wanted = list(await self._processes.fetch_pids()), [target] if isinstance(target, str) else target
+        if not isinstance(wanted, Collection) or not wanted or not all(isinstance(each, str) for each in wanted):
+            raise InvalidFaultsError(f"a target must be an actor, a role, a node or a list of these, not {target!r}")
+        for each in wanted:
+            if not actors_of(each, names):
+                message = f"no actor, role or node {each!r}; the cluster has {', '.join(names)}"
+                raise InvalidFaultsError("; ".join([message, *self._omitted]))
+        return list(dict.fromkeys(name for each in wanted for name in actors_of(each, names)))
+
+    async def _select_on_bus(self, target: Target) -> list[str]:
+        if not (actors := list(filter(_is_on_bus, await self._select(target)))):
+            raise InvalidFaultsError(f"{NON_ACTOR_ROLE} is not on the bus, so it can only be paused or kept down")
+        return actors
+
+    async def _select_node(self, node: str) -> list[str]:
+        names = await self._processes.fetch_pids()
+        if not (actors := [name for name in names if node_of(name) == node]):
+            raise InvalidFaultsError(f"no node {node!r}; choose from {', '.join(dict.fromkeys(map(node_of, names)))}")
+        return actors
+
+    async def _running(self, actors: Sequence[str]) -> list[str]:
+        statuses = await self._processes.fetch_statuses()
+        return [each.name for each in statuses if each.name in actors and each.pid and not each.is_paused]
+
+
+class _Failpoint:
+    """A failpoint that is armed in some actors, including their later processes, until one of them crashes."""
+
+    def __init__(self, processes: ActorProcesses, actors: Sequence[str], name: str, skip: int) -> None:
+        self._processes, self._actors = processes, actors
+        self._request = FailpointRequest(name, "crash", skip, new_holder_id(), LEASE_S)
+        self._pids: dict[str, int] = {}  # a request without a reply may still have armed the process
+        self._renew_at: dict[str, float] = {}  # for each process that has replied
+        self._has_crashed = False
+
+    @asynccontextmanager
+    async def armed(self, report_crash: EvidenceCallback) -> AsyncIterator[None]:
+        """The end of the context waits for the crash."""
+        try:
+            async with running(self._arm_until_crash(report_crash)) as arming:
+                yield
+                await asyncio.wait([arming], timeout=FAILPOINT_HIT_TIMEOUT_S)
+        finally:
+            await self._disarm()
+        if not self._has_crashed:
+            role, name = role_of(self._actors[0]), self._request.name
+            raise NoEffectError(f"no {role} reached failpoint {name} within {FAILPOINT_HIT_TIMEOUT_S:g} s")
+
+    async def find_unarmed(self) -> str:
+        unarmed = [] if self._has_crashed else [actor for actor in self._actors if actor not in self._renew_at]
+        return f"cannot arm the failpoint in {', '.join(unarmed)}" if unarmed else ""
+
+    async def _arm_until_crash(self, report_crash: EvidenceCallback) -> None:
+        while True:
+            statuses = [each for each in await self._processes.fetch_statuses() if each.name in self._actors]
+            for actor in [each for each in statuses if self._pids.get(each.name, each.pid) != each.pid]:
+                self._renew_at.pop(actor.name, None)
+                if not self._processes.was_killed_on_request(actor, self._pids.pop(actor.name)):
+                    self._has_crashed = True
+                    report_crash(f"{actor.name} crashed at the failpoint")
+                    return await self._disarm()
+            for actor in statuses:
+                if actor.pid and event_loop_time() >= self._renew_at.get(actor.name, -math.inf):
+                    self._pids[actor.name] = actor.pid
+                    with contextlib.suppress(BusError):  # the actor is restarting or paused; retry in the next round
+                        await self._processes.request(actor.name, self._request, REQUEST_TIMEOUT_S)
+                        self._renew_at[actor.name] = event_loop_time() + LEASE_S / 2
+            await asyncio.sleep(POLL_INTERVAL_S)
+
+    async def _disarm(self) -> None:
+        await self._processes.notify(self._actors, replace(self._request, action="off"), REVERT_TIMEOUT_S)
+
+
+def _is_on_bus(name: str) -> bool:
+    return role_of(name) != NON_ACTOR_ROLE
+
+
+def _proof_of_processes(pids: Mapping[str, int], effect: str) -> ActorFaultProof:
+    states = (f"{name} {effect} (pid {pid})" if pid else f"{name} is down" for name, pid in pids.items())
+    return ActorFaultProof(list(pids), ", ".join(states))

@@ -8,7 +8,7 @@ a fixed delay are not supported, because many kernels lack netem.
 
 import asyncio
 import json
-import os
+import secrets
 import shlex
 import sys
 from collections.abc import AsyncIterator, Sequence
@@ -63,8 +63,8 @@ def link_changes_for_fault(
             _link_change_for_throttling(node.host_veth, fault.kbit_s, (*nsenter_prefix, _find_program("tc")), to),
             _link_change_for_throttling(INTERFACE, fault.kbit_s, (*inside, _find_program("tc")), from_),
         ]
-    # includes the PID, because `kubus ui` may partition the same node
-    table = f"kubus-{networks.instance}-chaos-{fault.node}-{os.getpid()}"
+    # unique, because partitions of one node can overlap
+    table = f"kubus-{networks.instance}-chaos-{fault.node}-{secrets.token_hex(4)}"
     ends = {
         "to": _link_change_for_partition(table, INTERFACE, inside, to),
         "from": _link_change_for_partition(table, node.host_veth, nsenter_prefix, from_),
@@ -84,7 +84,7 @@ def link_changes_in_container(
 
     One end cannot queue the packets that arrive, so throttling drops those that exceed the rate.
     """
-    nft, table = (*node.exec_prefix, "nft"), f"kubus-chaos-{os.getpid()}"
+    nft, table = (*node.exec_prefix, "nft"), f"kubus-chaos-{secrets.token_hex(4)}"
     arriving = f'hook ingress device "{interface}" priority -500;'
     from_ = _test_packet_command(interface, peer.address, (*node.exec_prefix, "python"))
     if isinstance(fault, ThrottleFault):
@@ -124,6 +124,11 @@ async def apply_link_changes(changes: Sequence[LinkChange]) -> AsyncIterator[Non
         _, stderr = await reverter.communicate(b"")  # closes the guard's standard input
     if stderr:
         raise CommandError(f"could not restore a node's network link: {stderr.decode(errors='replace').strip()}")
+
+
+async def is_throttled(changes: Sequence[LinkChange]) -> bool:
+    """Return whether the link of a throttle's changes already has one. Its queue is the last change."""
+    return any(queue["kind"] == "tbf" for queue in json.loads(await run(*changes[-1].read_counters)))
 
 
 async def has_affected_packets(changes: Sequence[LinkChange]) -> bool:

@@ -24,7 +24,7 @@ from kubus.actors.kubelet.messages import (
     StallDisk,
     Stress,
 )
-from kubus.bus.address import role_of
+from kubus.bus.address import node_of, role_of
 from kubus.chaos.fault_names import list_names
 from kubus.chaos.faults import (
     ClockSkewFault,
@@ -33,7 +33,9 @@ from kubus.chaos.faults import (
     DiskFullFault,
     FailpointFault,
     Fault,
+    KeepDownFault,
     KillFault,
+    MessageFault,
     NodeDownFault,
     PartitionFault,
     PauseFault,
@@ -46,7 +48,7 @@ from kubus.chaos.faults import (
 
 FIRST_FAULT_DELAY_RANGE_S = (0.2, 1.0)  # delay before the first fault
 FAULT_INTERVAL_RANGE_S = (0.5, 3.0)  # time between the starts of two faults, so long faults can overlap
-PAUSE_DURATION_RANGE_S = (0.5, 5.0)  # how long a process is paused; the supervisor would kill it after 20 s
+PAUSE_DURATION_RANGE_S = (0.5, 5.0)
 OUTAGE_DURATION_RANGE_S = (1.0, 8.0)  # duration of node, link, containerd, clock and disk faults
 CLOCK_SKEW_RANGE_S = (-300.0, 300.0)  # the drift of an unsynchronized clock
 THROTTLE_RATES_KBIT_S = (64, 256, 1024)
@@ -169,7 +171,8 @@ def _can_affect(kind_name: str, targets: FaultTargets) -> bool:
     candidates = {
         "kill": targets.actors or targets.pods,
         "stop": targets.actors,
-        "clock": targets.bus_actors,
+        "keep-down": targets.actors,
+        **dict.fromkeys(("clock", "isolate", "delay-messages"), targets.bus_actors),
         "disk-full": targets.state_actors,
     }
     return bool(candidates.get(kind_name)) or any(kind_name in names for names in targets.failpoints.values())
@@ -259,6 +262,8 @@ def validate_selection(steps: Sequence[ScheduledFault], selected: FaultTargets) 
 
 def _fault_generator_for_kind(kind_name: str, targets: FaultTargets) -> FaultGenerator:
     """Return a function that generates a random fault of the named kind."""
+    if not targets.nodes and targets.bus_actors:
+        kind_name = KINDS_WITHOUT_LINKS.get(kind_name, kind_name)
     if targets.is_restricted and not _can_affect(kind_name, targets):
         possible = [kind for kind in FAULT_KINDS if _can_affect(kind, targets)]
         raise InvalidFaultsError(
@@ -291,6 +296,10 @@ def _candidate_targets(kind_name: str, targets: FaultTargets) -> Sequence[str]:
         raise InvalidFaultsError(f"{kind_name}: {NO_ELIGIBLE_NODES_MESSAGE}")
     if kind_name == "disk-full" and not targets.state_actors:
         raise InvalidFaultsError(f"{kind_name}: the cluster has no state actor")
+    if kind_name in KINDS_WITHOUT_LINKS.values():
+        nodes = list(dict.fromkeys(map(node_of, targets.actors)))
+        actors = targets.actors if kind_name == "keep-down" else targets.bus_actors
+        return actors if targets.is_restricted or len(nodes) == 1 else nodes
     candidates = {"clock": targets.bus_actors, "disk-full": targets.state_actors} | dict.fromkeys(
         NODE_FAULT_KINDS, targets.nodes
     )
@@ -312,8 +321,17 @@ FAULT_GENERATORS: dict[str, Callable[[Rng, str], Fault]] = {
     ),
     "containerd-down": lambda rng, node: ContainerdDownFault(node, _random_in_range(rng, OUTAGE_DURATION_RANGE_S)),
     "node-down": lambda rng, node: NodeDownFault(node, _random_in_range(rng, OUTAGE_DURATION_RANGE_S)),
+    "isolate": lambda rng, target: MessageFault(
+        target, rng.choice(("to", "from", "both")), _random_in_range(rng, OUTAGE_DURATION_RANGE_S)
+    ),
+    "delay-messages": lambda rng, target: MessageFault(
+        target, "both", _random_in_range(rng, OUTAGE_DURATION_RANGE_S), rng.choice(DELAYS_MS)
+    ),
+    "keep-down": lambda rng, target: KeepDownFault(target, _random_in_range(rng, OUTAGE_DURATION_RANGE_S)),
 }
 NODE_FAULT_KINDS = ("cut", "slow", "containerd-down", "node-down")
+# These stand in only if no target has its own network, so that a seed keeps the faults that it has always had.
+KINDS_WITHOUT_LINKS = {"cut": "isolate", "slow": "delay-messages", "node-down": "keep-down"}
 POD_EFFECTS: dict[str, Callable[[Rng], Effect]] = {
     "kill-container": lambda rng: KillContainers(),
     "pause": lambda rng: PauseContainers(),

@@ -8,63 +8,22 @@ last for the whole block, and BusError. `timeout_s` limits the wait for the proo
 
 from __future__ import annotations
 
-import asyncio
-import functools
-from collections.abc import AsyncIterator, Callable, Iterator, Sequence
-from concurrent import futures
+from collections.abc import AsyncIterator, Sequence
 from contextlib import (
-    AbstractAsyncContextManager,
     AbstractContextManager,
-    AsyncExitStack,
-    ExitStack,
     asynccontextmanager,
-    closing,
-    contextmanager,
 )
-from pathlib import Path
-from typing import TYPE_CHECKING, Any, Concatenate, Literal, ParamSpec, Protocol
+from typing import TYPE_CHECKING, Any
 
-from kubus.bus.errors import DeadlineExceeded
+from kubus.bus.client import Client
+from kubus.bus.link_faults import Direction
+from kubus.chaos import blocks
+from kubus.chaos.blocks import Cluster
 from kubus.cluster.client.fork_safety import fork_lock
 
 if TYPE_CHECKING:
     from kubus.chaos.faults import PodFault
     from kubus.chaos.pod_injector import FaultProof
-
-Direction = Literal["to", "from", "both"]
-Parameters = ParamSpec("Parameters")
-
-
-class Cluster(Protocol):
-    """A connection in its synchronous or its asyncio form."""
-
-    data_dir: Path
-    _run_dir: Path
-
-
-def for_asyncio(
-    inject: Callable[Concatenate[Cluster, Parameters], AbstractContextManager[FaultProof]],
-) -> Callable[Concatenate[Cluster, Parameters], AbstractAsyncContextManager[FaultProof]]:
-    """Return the form of a fault for `async with`."""
-
-    @functools.wraps(inject)
-    @asynccontextmanager
-    async def hold_fault(
-        cluster: Cluster, /, *arguments: Parameters.args, **options: Parameters.kwargs
-    ) -> AsyncIterator[FaultProof]:
-        # With a single thread, the exit follows the entry even if the task is cancelled while it enters.
-        thread, entered = futures.ThreadPoolExecutor(1, "kubus-fault"), ExitStack()
-
-        async def leave(*error: Any) -> None:
-            await asyncio.shield(asyncio.wrap_future(thread.submit(entered.__exit__, *error)))
-
-        async with AsyncExitStack() as cleanup:
-            cleanup.callback(thread.shutdown, wait=False)
-            cleanup.push_async_exit(leave)
-            fault = inject(cluster, *arguments, **options)
-            yield await asyncio.wrap_future(thread.submit(entered.enter_context, fault))
-
-    return hold_fault
 
 
 def partition(
@@ -234,41 +193,25 @@ def inject_effect(
     return hold(cluster, build_pod_fault(fields | {"effect": effect}), timeout_s)
 
 
-@contextmanager
-def hold(cluster: Cluster, fault: PodFault, timeout_s: float | None = None) -> Iterator[FaultProof]:
-    """Hold any fault of Pods. A separate thread and bus client renew it, whatever the block does with the cluster."""
+def hold(cluster: Cluster, fault: PodFault, timeout_s: float | None = None) -> AbstractContextManager[FaultProof]:
+    """Hold any fault of Pods."""
     with fork_lock:
         from kubus.api.client import ApiClient
         from kubus.chaos.pod_injector import PodInjector
         from kubus.chaos.site import kubelet_endpoints
-        from kubus.cluster.client.connection import create_async_client, load_actor_directory
+        from kubus.cluster.client.connection import load_actor_directory
         from kubus.cluster.up.records import running_config
 
-    data_dir = cluster.data_dir
-    directory = load_actor_directory(data_dir, cluster._run_dir)
-    proved: futures.Future[Any] = futures.Future()
-    block_ended: futures.Future[None] = futures.Future()
+    @asynccontextmanager
+    async def inject(client: Client, block: blocks.Block) -> AsyncIterator[FaultProof]:
+        directory = load_actor_directory(cluster.data_dir, cluster._run_dir)
+        api = ApiClient(client, directory.work_of_role("apiserver"))
+        if blocks.blocks_of_actors(cluster.data_dir):
+            await api.select_working_server()
+        kubelets = kubelet_endpoints(running_config(cluster.data_dir), directory)
+        injector = PodInjector(client, api, kubelets, directory.run_dir)
+        await injector.validate([fault])
+        async with injector.holding(fault) as proof:
+            yield proof
 
-    async def hold() -> None:
-        task, ended = asyncio.current_task(), asyncio.wrap_future(block_ended)
-        assert task is not None
-        ended.add_done_callback(lambda _: proved.done() or task.cancel())  # Ctrl-C before the block has begun
-        with closing(create_async_client(data_dir)) as client:
-            api = ApiClient(client, directory.work_of_role("apiserver"))
-            kubelets = kubelet_endpoints(running_config(data_dir), directory)
-            injector = PodInjector(client, api, kubelets, directory.run_dir)
-            await injector.validate([fault])
-            async with injector.holding(fault) as proof:
-                proved.set_result(proof)
-                await ended
-
-    with futures.ThreadPoolExecutor(1, "kubus-fault") as thread:
-        holding = thread.submit(asyncio.run, hold())
-        try:
-            if not futures.wait([proved, holding], timeout_s, futures.FIRST_COMPLETED).done:
-                raise DeadlineExceeded(f"{fault}: the fault did not begin within {timeout_s:g} s")
-            if proved.done():
-                yield proved.result()
-        finally:
-            block_ended.set_result(None)
-        holding.result()
+    return blocks.hold(cluster, str(fault), inject, timeout_s)

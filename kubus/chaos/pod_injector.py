@@ -48,7 +48,7 @@ from kubus.chaos.pod_selection import (
     uid_of,
 )
 from kubus.chaos.pods import delete_pod, explain_selection, longest_back_off_s
-from kubus.chaos.processes import NoEffectError, event_loop_time
+from kubus.chaos.processes import NoEffectError, event_loop_time, running
 
 PROOF_TIMEOUT_S = 30.0  # to find the Pods and to observe the effect, while another fault may affect their kubelets
 PROOF_INTERVAL_S, RENEWAL_INTERVAL_S = 0.1, 1.0
@@ -126,14 +126,8 @@ class PodInjector:
             for event in earlier:
                 await event.wait()
             proof = await held.prove()
-            renewing = asyncio.ensure_future(held.keep_renewing())
-            try:
+            async with running(held.keep_renewing()):
                 yield proof
-            finally:
-                renewing.cancel()
-                await asyncio.wait([renewing])
-            if not renewing.cancelled():
-                renewing.result()
         finally:
             try:
                 await held.release()

@@ -7,27 +7,45 @@ import asyncio
 import contextlib
 import signal
 from collections import Counter
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Coroutine, Sequence
 from contextlib import asynccontextmanager
-from typing import Any
+from typing import Any, Literal
 
-from kubus.bus import BusError, RemoteError
+from msgspec.structs import replace
+
+from kubus.bus import BusError, DeadlineExceeded, Refused, RemoteError, Unavailable
 from kubus.bus.record import Request
 from kubus.cluster.client.machine import Machine
 from kubus.cluster.control_plane.rolling_restart import RESTART_TIMEOUT_S, SERVING, actors_in_restart_order
-from kubus.runtime.supervisor.messages import NOT_RUNNING, ChildStatus, RestartRequest
+from kubus.runtime import environment
+from kubus.runtime.supervisor.messages import (
+    NOT_RUNNING,
+    ChildStatus,
+    HoldRequest,
+    ReleaseRequest,
+    RenewRequest,
+    RestartRequest,
+)
 
 POLL_INTERVAL_S = 0.02
 SIGNAL_EFFECT_TIMEOUT_S = 10.0  # time allowed for a signal to take effect, or for an actor to have a process
+PROOF_TIMEOUT_S = 30.0  # to observe the effect of a fault, while another one may affect the same actors
+LEASE_S = 10.0  # a fault ends this long after its holder has died
+RENEWAL_INTERVAL_S = 1.0
+HELD_STATES = ("paused", "stopped")  # the health of a child that a supervisor holds
 
 
 class NoEffectError(Exception):
     """An injected fault did not take effect. The message gives the reason."""
 
 
+class HoldsUnsupportedError(NoEffectError):
+    """A supervisor of release 0.8 or earlier cannot hold a fault."""
+
+
 class ActorProcesses:
     def __init__(self, machines: Sequence[Machine]) -> None:
-        self._machines = machines
+        self.machines = machines
         self._machine_by_actor: dict[str, Machine] = {}
         self._targets: set[str] = set()  # actors that are being killed
         self._killed: set[tuple[str, int]] = set()  # the actors and PIDs that this run has killed
@@ -52,7 +70,7 @@ class ActorProcesses:
 
     async def fetch_statuses(self) -> list[ChildStatus]:
         actors: list[ChildStatus] = []
-        for machine in self._machines:
+        for machine in self.machines:
             children = (await machine.processes(SIGNAL_EFFECT_TIMEOUT_S)).actors
             actors += [child for child in children if self._machine_by_actor.setdefault(child.name, machine) is machine]
         return actors
@@ -62,9 +80,24 @@ class ActorProcesses:
         machine = self._machine_of(name)
         return await machine.client.request(machine.endpoint_of(name, socket), request, timeout_s=timeout_s)
 
-    def was_killed_by_test(self, actor: str, pid: int) -> bool:
-        """Return whether this chaos test has killed, or is killing, the given process of an actor."""
-        return (actor, pid) in self._killed or actor in self._targets
+    async def notify(self, names: Collection[str], request: Request, timeout_s: float, socket: str = "control") -> None:
+        """Send a request about a leased fault to those of the actors that have a process."""
+
+        async def send(name: str) -> None:
+            with contextlib.suppress(BusError):  # the fault has ended with the process, or ends with its lease
+                await self.request(name, request, timeout_s, socket)
+
+        pids = await self.fetch_pids()
+        await asyncio.gather(*(send(name) for name in names if pids.get(name)))
+
+    async def fetch_holds(self) -> list[HoldRequest]:
+        statuses = [await machine.processes(SIGNAL_EFFECT_TIMEOUT_S) for machine in self.machines]
+        return [hold for status in statuses for hold in status.supervisor.holds]
+
+    def was_killed_on_request(self, actor: ChildStatus, pid: int) -> bool:
+        """Return whether an actor's previous process did not crash. A supervisor before 0.8 does not report that."""
+        is_reported = actor.is_paused is not None and not actor.last_failure
+        return is_reported or (actor.name, pid) in self._killed or actor.name in self._targets
 
     async def kill_and_wait(self, actor: str) -> int:
         """Kill an actor and return its PID once it has exited. Raises NoEffectError or BusError."""
@@ -83,33 +116,63 @@ class ActorProcesses:
         return pid
 
     @asynccontextmanager
-    async def paused(self, actor: str) -> AsyncIterator[int]:
-        """Pause an actor's process, and resume it when the context exits. Raises NoEffectError or BusError."""
-        try:
-            pid = await self._send_signal(actor, signal.SIGSTOP)
-            deadline = event_loop_time() + SIGNAL_EFFECT_TIMEOUT_S
+    async def held(self, names: Sequence[str], mode: Literal["pause", "kill"]) -> AsyncIterator[dict[str, int]]:
+        """Keep actors paused or down, and provide their last PIDs. Raises NoEffectError or BusError."""
+        pids: dict[str, int] = {}
+
+        async def find_restarting() -> str:
+            actors = [each for each in await self.fetch_statuses() if each.name in names]
+            pids.update({each.name: each.pid for each in actors})
+            return "; ".join(
+                f"{each.name} is {each.health}" for each in actors if each.health in ("forking", "stopping")
+            )
+
+        async def find_running() -> str:
+            actors = [each for each in await self.fetch_statuses() if each.name in names and each.health != "stopped"]
             # An earlier release reports None. Its word for the signal must do, and no process can ignore this one.
-            while (child := await self._find_process(actor, pid)) is None or child.is_paused is False:
-                if child is None or event_loop_time() > deadline:
-                    raise NoEffectError(f"{actor} did not pause after SIGSTOP")
-                await asyncio.sleep(POLL_INTERVAL_S)
-            yield pid
+            return "; ".join(f"{each.name} still runs" for each in actors if must_exit or each.is_paused is False)
+
+        await wait_for_proof(find_restarting)
+        hold = HoldRequest(new_holder_id(), tuple(names), mode, LEASE_S, "held by an injected fault")
+        must_exit = mode == "kill"
+        async with contextlib.AsyncExitStack() as stack:
+            try:
+                await stack.enter_async_context(self.leased(hold, names))
+                self.kills.update(name for name, pid in pids.items() if pid and must_exit)
+            except HoldsUnsupportedError:
+                for name in names:
+                    await stack.enter_async_context(self._paused_by_signal(name, kill_first=must_exit))
+                must_exit = False
+            await wait_for_proof(find_running)
+            yield pids
+
+    @asynccontextmanager
+    async def leased(self, hold: HoldRequest, actors: Sequence[str]) -> AsyncIterator[None]:
+        """Place a hold on the machines of these actors, and renew it. Raises NoEffectError or BusError."""
+        async with contextlib.AsyncExitStack() as stack:
+            for machine in self.machines:
+                if local := [name for name in actors if self._machine_of(name) is machine]:
+                    part = replace(hold, names=tuple(name for name in hold.names if name in local))
+                    await stack.enter_async_context(_leased_on(machine, part))
+            yield
+
+    @asynccontextmanager
+    async def _paused_by_signal(self, actor: str, *, kill_first: bool) -> AsyncIterator[None]:
+        """Stand in for a hold during an upgrade. The supervisor restarts the actor when it has missed its checks."""
+        try:
+            if kill_first:
+                await self.kill_and_wait(actor)
+            pid = await self._send_signal(actor, signal.SIGSTOP)
+            yield
+            if await self._find_process(actor, pid) is None:
+                raise NoEffectError(f"{actor} was restarted during the fault; its machine runs an earlier release")
         finally:
             with contextlib.suppress(RemoteError):  # it has no process any more
                 await self._machine_of(actor).kill(actor, signal.SIGCONT, SIGNAL_EFFECT_TIMEOUT_S)
 
-    async def prevent_restart(self, actor: str, for_s: float) -> None:
-        """Keep a killed component down for `for_s` seconds by pausing each new process of that component."""
-        with contextlib.suppress(TimeoutError):  # the duration is over
-            async with asyncio.timeout(for_s):
-                while True:
-                    with contextlib.suppress(NoEffectError):  # the new process has exited too
-                        async with self.paused(actor):
-                            await asyncio.sleep(for_s)
-
     def _machine_of(self, actor: str) -> Machine:
         """The first supervisor reports an actor that is unknown."""
-        return self._machine_by_actor.get(actor, self._machines[0])
+        return self._machine_by_actor.get(actor, self.machines[0])
 
     async def _find_process(self, actor: str, pid: int) -> ChildStatus | None:
         """Return None if the process has exited."""
@@ -126,6 +189,83 @@ class ActorProcesses:
                 if getattr(error, "kind", "") != NOT_RUNNING or event_loop_time() > deadline:
                     raise
             await asyncio.sleep(POLL_INTERVAL_S)
+
+
+@asynccontextmanager
+async def _leased_on(machine: Machine, hold: HoldRequest) -> AsyncIterator[None]:
+    async def renew() -> None:
+        try:
+            await machine.request(RenewRequest(hold.id))
+        except RemoteError as error:
+            raise NoEffectError(f"the fault ended early: {error.message}") from None
+
+    try:
+        try:
+            await machine.request(hold, SIGNAL_EFFECT_TIMEOUT_S)
+        except Refused as error:
+            raise HoldsUnsupportedError(f"{machine.name} needs an upgrade for this fault: {error.message}") from None
+        async with renewing(renew):
+            yield
+        await renew()  # proves that the hold has lasted
+    finally:
+        with contextlib.suppress(Refused):  # so was the hold
+            await machine.request(ReleaseRequest(hold.id), SIGNAL_EFFECT_TIMEOUT_S)
+
+
+def new_holder_id() -> str:
+    return f"fault-{environment.random_hex(6)}"
+
+
+@asynccontextmanager
+async def running(work: Coroutine[Any, Any, None]) -> AsyncIterator[asyncio.Task[None]]:
+    """Run a task until the context ends, and only then raise its error."""
+    task = asyncio.ensure_future(work)
+    try:
+        yield task
+    finally:
+        task.cancel()
+        await asyncio.wait([task])
+        error = None if task.cancelled() else task.exception()
+    if error is not None:
+        raise error
+
+
+@asynccontextmanager
+async def renewing(renew: Callable[[], Awaitable[None]]) -> AsyncIterator[None]:
+    """Renew a lease until the context ends. Raises NoEffectError then if it may have expired."""
+    renewed_at = event_loop_time()
+
+    def check_lease() -> None:
+        if event_loop_time() > renewed_at + LEASE_S:
+            raise NoEffectError(f"the fault ended early: it was not renewed for {LEASE_S:g} s")
+
+    async def keep_renewing() -> None:
+        nonlocal renewed_at
+        while True:
+            await asyncio.sleep(RENEWAL_INTERVAL_S)
+            check_lease()
+            with contextlib.suppress(Unavailable, DeadlineExceeded):  # the lease allows for another attempt
+                await renew()
+                renewed_at = event_loop_time()
+
+    async with running(keep_renewing()):
+        yield
+    check_lease()
+
+
+async def wait_for_proof(find_doubt: Callable[[], Awaitable[str]], interval_s: float = POLL_INTERVAL_S) -> None:
+    """Repeat a check until it returns "". Raises NoEffectError with its last result."""
+    deadline = event_loop_time() + PROOF_TIMEOUT_S
+    while True:
+        try:
+            doubt = await find_doubt()
+        except (Unavailable, DeadlineExceeded) as error:  # an actor is starting, or has just been struck
+            doubt = error.message
+        if not doubt:
+            return
+        if event_loop_time() > deadline:
+            raise NoEffectError(doubt)
+        await asyncio.sleep(interval_s)
 
 
 def _is_serving_with_new_pid(row: ChildStatus, before: int) -> bool:

@@ -2,7 +2,6 @@
 
 import dataclasses
 import os
-import warnings
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -17,6 +16,7 @@ from kubus.chaos.timeline import Timeline
 from kubus.chaos.workload.datastore import DATASTORE
 from kubus.chaos.workload.definition import Workload
 from kubus.chaos.workload.members import Leader
+from kubus.runtime.unused_arguments import warn_unused
 from kubus.runtime.user_files.files import UserFileError, read_text
 from kubus.thread_safety import prepared
 
@@ -105,5 +105,5 @@ def replay_options(
         raise InvalidProbeError(f"the recorded probe was the command {replay.omitted_probe!r}; pass it to the replay")
     options = msgspec.structs.replace(given, **replay.options)
     if given.namespace not in ("default", options.namespace):
-        warnings.warn(f"namespace has no effect, because the recorded run used {options.namespace!r}", stacklevel=1)
+        warn_unused(f"namespace has no effect, because the recorded run used {options.namespace!r}")
     return options

@@ -9,7 +9,6 @@ import asyncio
 import dataclasses
 import fcntl
 import os
-import warnings
 from collections.abc import Callable, Coroutine, Iterator, Sequence
 from contextlib import aclosing, contextmanager
 from pathlib import Path
@@ -71,6 +70,7 @@ from kubus.runtime.clock import Clock, SystemClock
 from kubus.runtime.messages import FailpointsRequest
 from kubus.runtime.process import forking
 from kubus.runtime.supervisor import messages
+from kubus.runtime.unused_arguments import warn_unused
 from kubus.verdict import counted
 
 REQUEST_TIMEOUT_S = 5.0
@@ -186,7 +186,7 @@ class ChaosRunner:
         self._layout = layout
         self._clock = clock
         self._processes = processes
-        self._injector = FaultInjector(processes, layout.nodes)
+        self._injector = FaultInjector(processes, layout.nodes, layout.omitted)
         self._listen = listen
         self._api = ApiClient(client, layout.apiservers)
         self._pod_injector = PodInjector(client, self._api, layout.kubelets, layout.run_dir)
@@ -254,7 +254,7 @@ class ChaosRunner:
         """Return the fault schedule to replay, or generate a random one. Raises InvalidFaultsError or BusError."""
         options.validate()
         for message in options.describe_unused():
-            warnings.warn(message, stacklevel=1)
+            warn_unused(message)
         targets = await self._discover_targets()
         if options.steps is None:
             pods = (options.namespace, options.pods) if options.pods else None

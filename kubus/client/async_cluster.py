@@ -15,6 +15,7 @@ from kubus.api.client import ApiClient
 from kubus.api.client.api_client import Propagation
 from kubus.api.client.paths import object_path, path_segment
 from kubus.api.meta import key_of
+from kubus.bus.address import node_of
 from kubus.bus.blocking import has_running_loop
 from kubus.bus.errors import Unavailable
 from kubus.client import deferred
@@ -65,11 +66,24 @@ class AsyncCluster(FaultMethods):
         self.kubeconfig = self.data_dir / "kubeconfig"
         self.verdicts: deque[Verdict] = deque(maxlen=MAX_VERDICTS)
         self._enter_network: Sequence[str] = ()  # the prefix of commands, if the cluster has its own network namespace
+        self._only_apiservers: list[str] = []  # if set, requests go to no others
+        self._views: dict[str, AsyncCluster] = {}  # the open results of `through`
 
     @property
     def real(self) -> bool:
         """Whether containers run. Otherwise, the nodes are simulated."""
         return deferred.simulate.has_real_nodes(running_config(self.data_dir))
+
+    def through(self, node: str) -> AsyncCluster:
+        """Return a client that reads and writes objects only through this node's API server, even if it is cut off.
+
+        It is closed with this client. Raises ValueError if the node has no API server.
+        """
+        if (view := self._views.get(node)) is None:
+            view = self._views[node] = self._connect_through(node)
+            view._opened.callback(self._views.pop, node, None)
+            self._opened.callback(view._opened.close)
+        return view
 
     # -- objects
 
@@ -458,18 +472,34 @@ class AsyncCluster(FaultMethods):
 
     @LazyAttribute
     def _api(self) -> ApiClient:
-        return QueueingApiClient(self._actor_client, self._names.work_of_role("apiserver"), self._explain)
+        return self._create_api_client()
 
     @LazyAttribute
     def _user_api(self) -> ApiClient:
         """The client for the requests that the user has asked for. Those for a report or a poll issue no warnings."""
-        api = QueueingApiClient(self._actor_client, self._names.work_of_role("apiserver"), self._explain)
+        api = self._create_api_client()
         api.on_warning = warn_caller
         return api
+
+    def _create_api_client(self) -> ApiClient:
+        endpoints = [self._names.work(name) for name in self._only_apiservers or self._names.of_role("apiserver")]
+        api = QueueingApiClient(self._actor_client, endpoints, self._explain)
+        api.expects_partitions = self._has_actor_faults
+        return api
+
+    def _connect_through(self, node: str) -> Self:
+        servers = self._names.of_role("apiserver")
+        if not (selected := [name for name in servers if node in (name, node_of(name))]):
+            nodes = ", ".join(dict.fromkeys(map(node_of, servers)))
+            raise ValueError(f"{node!r} is not a node with an API server; choose from {nodes}")
+        second = self._connect_again()
+        second._only_apiservers = selected
+        return second
 
     def _connect_again(self) -> Self:
         second = super()._connect_again()
         second.verdicts, second._enter_network = self.verdicts, self._enter_network
+        second._only_apiservers = self._only_apiservers
         return second
 
     async def _request(

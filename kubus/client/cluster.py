@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Literal, TypeVar, overload
 
 from kubus.api.client import ApiClient
 from kubus.bus.address import Directory
-from kubus.chaos import disk_faults, pod_faults
+from kubus.chaos import actor_faults, disk_faults, pod_faults
 from kubus.client.async_cluster import AsyncCluster, Patch
 from kubus.client.commands import CommandFailedError
 from kubus.client.wait_timeout import DEFAULT_WAIT_TIMEOUT_S, WaitError
@@ -53,6 +53,19 @@ class Cluster(connection.Cluster):
     set_tracing = blocking(AsyncCluster.set_tracing)
     trace = blocking(AsyncCluster.trace)
     chaos = blocking(AsyncCluster.chaos)
+    leader = blocking(AsyncCluster.leader)
+    crash = blocking(AsyncCluster.crash)
+    keep_down = actor_faults.keep_down
+    pause = actor_faults.pause
+    isolate = actor_faults.isolate
+    partition_actors = actor_faults.partition_actors
+    delay_messages = actor_faults.delay_messages
+    shift_clock = actor_faults.shift_clock
+    disk_full = actor_faults.disk_full
+    crash_at = actor_faults.crash_at
+    node_down = actor_faults.node_down
+    cut_link = actor_faults.cut_link
+    slow_link = actor_faults.slow_link
     partition = pod_faults.partition
     lose_packets = pod_faults.lose_packets
     delay_packets = pod_faults.delay_packets
@@ -170,9 +183,24 @@ class Cluster(connection.Cluster):
         """Return the environment in which kubectl, kubus and `kubus.connect()` find this cluster."""
         return self._async.environment()
 
+    def through(self, node: str) -> Cluster:
+        if (view := self._views.get(node)) is None:
+            view = Cluster.__new__(Cluster)  # not a subclass, whose end could remove the cluster
+            view._attach(self._async._connect_through(node))
+            view._opened.callback(self._views.pop, node, None)
+            self._opened.callback(view.close)
+            self._views[node] = view
+        return view
+
+    through.__doc__ = AsyncCluster.through.__doc__
+
     def connect_async(self) -> AsyncCluster:
         """Return a new asyncio connection to this cluster, for use with `async with`."""
         return self._async._connect_again()
+
+    def _attach(self, connection: connection.AsyncConnection) -> None:
+        super()._attach(connection)
+        self._views: dict[str, Cluster] = {}  # the open results of `through`
 
     @property
     def _names(self) -> Directory:

@@ -10,11 +10,13 @@ from typing import TYPE_CHECKING
 from kubus.cluster.client.fork_safety import fork_lock
 
 _PACKAGES = {
+    "actor_state": "kubus.chaos",
     "collector": "kubus.tracing",
     "dockerfile": "kubus.images",
     "failure_report": "kubus.client",
     "manifests": "kubus.cluster.client",
     "pod_access": "kubus.client",
+    "processes": "kubus.chaos",
     "reader": "kubus.tracing",
     "simulate": "kubus.cluster.machine",
     "updates": "kubus.client",
@@ -23,6 +25,8 @@ _PACKAGES = {
 }
 
 if TYPE_CHECKING:
+    from kubus.chaos import actor_state as actor_state
+    from kubus.chaos import processes as processes
     from kubus.client import failure_report as failure_report
     from kubus.client import pod_access as pod_access
     from kubus.client import updates as updates

@@ -9,30 +9,62 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Literal
 
-from kubus.chaos import disk_faults, pod_faults
+from kubus.chaos import actor_faults, disk_faults, pod_faults
+from kubus.chaos.blocks import blocks_of_actors, end_blocks, for_asyncio
+from kubus.client import deferred
 from kubus.cluster.client.connection import AsyncConnection, operation
 from kubus.cluster.client.fork_safety import fork_lock
 
 if TYPE_CHECKING:
+    from kubus.chaos.actor_state import Leader
+    from kubus.chaos.injector import ActorFaultProof
     from kubus.chaos.observations import Event
     from kubus.chaos.plan import ScheduledFault
     from kubus.chaos.pod_injector import FaultProof
+    from kubus.chaos.processes import ActorProcesses
     from kubus.chaos.timeline import Timeline
     from kubus.chaos.workload.definition import Workload
 
 
 class FaultMethods(AsyncConnection):
-    partition = pod_faults.for_asyncio(pod_faults.partition)
-    lose_packets = pod_faults.for_asyncio(pod_faults.lose_packets)
-    delay_packets = pod_faults.for_asyncio(pod_faults.delay_packets)
-    limit_bandwidth = pod_faults.for_asyncio(pod_faults.limit_bandwidth)
-    fail_dns = pod_faults.for_asyncio(pod_faults.fail_dns)
-    stress = pod_faults.for_asyncio(pod_faults.stress)
-    pause_containers = pod_faults.for_asyncio(pod_faults.pause_containers)
-    power_off = pod_faults.for_asyncio(disk_faults.power_off)
-    stall_disk = pod_faults.for_asyncio(disk_faults.stall_disk)
-    slow_disk = pod_faults.for_asyncio(disk_faults.slow_disk)
-    fill_disk = pod_faults.for_asyncio(disk_faults.fill_disk)
+    keep_down = for_asyncio(actor_faults.keep_down)
+    pause = for_asyncio(actor_faults.pause)
+    isolate = for_asyncio(actor_faults.isolate)
+    partition_actors = for_asyncio(actor_faults.partition_actors)
+    delay_messages = for_asyncio(actor_faults.delay_messages)
+    shift_clock = for_asyncio(actor_faults.shift_clock)
+    disk_full = for_asyncio(actor_faults.disk_full)
+    crash_at = for_asyncio(actor_faults.crash_at)
+    node_down = for_asyncio(actor_faults.node_down)
+    cut_link = for_asyncio(actor_faults.cut_link)
+    slow_link = for_asyncio(actor_faults.slow_link)
+
+    partition = for_asyncio(pod_faults.partition)
+    lose_packets = for_asyncio(pod_faults.lose_packets)
+    delay_packets = for_asyncio(pod_faults.delay_packets)
+    limit_bandwidth = for_asyncio(pod_faults.limit_bandwidth)
+    fail_dns = for_asyncio(pod_faults.fail_dns)
+    stress = for_asyncio(pod_faults.stress)
+    pause_containers = for_asyncio(pod_faults.pause_containers)
+    power_off = for_asyncio(disk_faults.power_off)
+    stall_disk = for_asyncio(disk_faults.stall_disk)
+    slow_disk = for_asyncio(disk_faults.slow_disk)
+    fill_disk = for_asyncio(disk_faults.fill_disk)
+
+    @operation
+    async def leader(self, role: str, *, timeout_s: float | None = None) -> Leader:
+        """Wait until an actor leads a role, and return its name. One that is cut off does not count.
+
+        Raises Unavailable after `timeout_s`, by default 60 s, and ValueError if the role elects no leader.
+        """
+        processes = await self._actor_processes()
+        return await deferred.actor_state.find_leader(processes, role, self._has_actor_faults(), timeout_s)
+
+    async def crash(self, target: actor_faults.Target, *, timeout_s: float | None = None) -> ActorFaultProof:
+        """Kill an actor, or all those of a role or node, and return when they serve again."""
+        await self._begin_call()
+        async with self.keep_down(target, timeout_s=timeout_s) as proof:
+            return proof
 
     async def power_loss(
         self,
@@ -114,6 +146,18 @@ class FaultMethods(AsyncConnection):
         if on_event is None:
             on_event = ProgressPrinter(partial(print, file=sys.stderr)) if wanted.workload else lambda event: None
         return await run_chaos(self._actor_client, self.data_dir, self._run_dir, wanted, on_event)
+
+    def _has_actor_faults(self) -> bool:
+        return bool(blocks_of_actors(self.data_dir))
+
+    async def _actor_processes(self) -> ActorProcesses:
+        survey = await self._machines.survey()
+        return deferred.processes.ActorProcesses([each.machine for each in survey if each.status])
+
+    async def _undo_all_faults(self) -> None:
+        """Revert what a test has left: open blocks, the holds of any process, and pauses by a signal."""
+        struck = await asyncio.to_thread(end_blocks, self.data_dir)
+        await deferred.actor_state.undo_all_faults(await self._actor_processes(), struck)
 
 
 def _as_tuple(names: str | Sequence[str]) -> tuple[str, ...]:

@@ -10,6 +10,7 @@ from typing import Literal, TypeVar
 import msgspec
 
 from kubus.api.config import ClusterConfig
+from kubus.chaos.blocks import end_blocks
 from kubus.client.cluster import Cluster
 from kubus.cluster.machine import runtime_choice
 from kubus.cluster.machine.node_choice import NodeChoice, NodesUnavailableError, choose_nodes
@@ -115,6 +116,7 @@ class TemporaryCluster(Cluster):
     def end(self) -> None:
         """Stop the cluster and remove all its resources. A forked child only closes its connections."""
         try:
+            end_blocks(self.data_dir)
             self.close()
         finally:
             if self._async._pid == os.getpid():

@@ -4,7 +4,10 @@ import asyncio
 import importlib
 import signal
 from collections.abc import Callable, Sequence
+from functools import partial
 from pathlib import Path
+
+from msgspec.structs import replace
 
 from kubus.api.client import ApiClient
 from kubus.api.config import ClusterConfig
@@ -17,6 +20,7 @@ from kubus.runtime.messages import Health, HealthRequest
 from kubus.runtime.process.exits import EXIT_CRASHED
 from kubus.runtime.supervisor import events
 from kubus.runtime.supervisor.core import SupervisorStateMachine
+from kubus.runtime.supervisor.link_faults import LinkFaultSender
 from kubus.runtime.supervisor.messages import SUPERVISOR_NAME
 from kubus.runtime.supervisor.spec import PROBE_TIMEOUT_S, ActorLaunchSpec, ChildSpec
 from kubus.runtime.system.full_disk import is_from_full_disk
@@ -77,6 +81,8 @@ class Machine:
         module, _, factory = spec.launch.target.partition(":")
         run_dir, names = self.directory.run_dir, list(self.directory.names)
         setup = Setup(spec.name, spec.role, spec.node, spec.launch.settings, self._data_dir, run_dir, names)
+        if self.supervisor is not None:
+            setup = replace(setup, link_faults=self.supervisor.core.holds.link_faults())
         if spec.role in self.config.nodes[spec.node].actors or (spec.role == "scheduler" and self.config.scheduler):
             self.before_user_code()
         try:
@@ -112,6 +118,9 @@ class _Supervisor:
         api = ApiClient(self._client, machine.directory.work_of_role("apiserver"))
         self._leases = LeaseReleaser(machine.config, api, lambda name: self.core.children[name].pid, self._log.info)
         self._cancel_timer: Callable[[], None] = lambda: None
+        create_client = partial(self.process.create_client, SUPERVISOR_NAME)
+        spawn = partial(background.spawn, name="update of link faults")
+        self._link_faults = LinkFaultSender(self.core, machine.directory, create_client, spawn)
         self.post(events.StartRequested())
 
     def post(self, event: events.Event) -> None:
@@ -135,6 +144,8 @@ class _Supervisor:
                 self.post(events.Forked(name, incarnation, process.pid))
             case events.SignalChild(name, _, number) if name in self._machine.processes:
                 self._machine.processes[name].send_signal(number)
+            case events.HoldChanged():
+                self._link_faults.on_hold_changed()
             case events.ProbeChild(name, incarnation):
                 background.spawn(self._probe(name, incarnation), "probe")
             case events.AnnounceLifecycleChange(name, what, detail):

@@ -2,6 +2,7 @@
 
 from typing import get_args
 
+from kubus.bus.link_faults import LinkFault
 from kubus.runtime.supervisor.events import Action, HoldChanged
 from kubus.runtime.supervisor.messages import HoldMode, HoldRequest
 
@@ -36,6 +37,9 @@ class Holds:
     def strongest_by_child(self) -> dict[str, HoldRequest]:
         weakest_first = sorted(self.active.values(), key=lambda hold: get_args(HoldMode).index(hold.mode))
         return {name: hold for hold in weakest_first for name in hold.names}
+
+    def link_faults(self) -> dict[str, LinkFault]:
+        return {hold.id: hold.links for hold in self.active.values() if hold.links}
 
     def _remove(self, hold_id: str) -> HoldRequest:
         self._expires_at.pop(hold_id, None)

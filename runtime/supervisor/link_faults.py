@@ -10,7 +10,7 @@ from typing import Any
 
 from kubus.bus import BusError, Client, Directory
 from kubus.runtime.messages import SetLinkFaultsRequest
-from kubus.runtime.supervisor.child import ALIVE_PHASES, ChildPhase
+from kubus.runtime.supervisor.child import ALIVE_PHASES
 from kubus.runtime.supervisor.core import SupervisorStateMachine
 from kubus.runtime.supervisor.spec import PROBE_TIMEOUT_S, ActorLaunchSpec
 
@@ -52,4 +52,4 @@ class LinkFaultSender:
 
     def _has_process(self, name: str) -> bool:
         child = self._core.children.get(name)
-        return child is not None and child.phase in (*ALIVE_PHASES, ChildPhase.STOPPING)
+        return child is not None and child.phase in ALIVE_PHASES

@@ -8,6 +8,7 @@ In a cluster of several machines, a supervisor is named `supervisor@NODE`. Its l
 
 from typing import Any, ClassVar, Literal
 
+from kubus.bus.link_faults import LinkFault
 from kubus.bus.record import ANYONE, Empty, Record, Request
 from kubus.bus.relay import ForwardRequest as ForwardRequest
 
@@ -39,6 +40,7 @@ class HoldRequest(Request, frozen=True, array_like=True, gc=False):
     mode: HoldMode = "stop"
     lease_s: float | None = None  # if set, the hold ends this long after its last renewal
     reason: str = ""  # shown in the status of the children
+    links: LinkFault | None = None  # a partition or delay, which all actors of the machine apply meanwhile
 
 
 class RenewRequest(Request, frozen=True, array_like=True, gc=False):

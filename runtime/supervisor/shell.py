@@ -33,6 +33,7 @@ from kubus.runtime.supervisor.control import SupervisorControlServer
 from kubus.runtime.supervisor.core import FORK_SERVER_START_TIMEOUT_S, SupervisorStateMachine
 from kubus.runtime.supervisor.datadir import DISK_FULL_REMEDY
 from kubus.runtime.supervisor.journal import SupervisorLog
+from kubus.runtime.supervisor.link_faults import LinkFaultSender
 from kubus.runtime.supervisor.logs import OpenLogs, cause_of_crash, one_line
 from kubus.runtime.supervisor.messages import SUPERVISOR_NAME
 from kubus.runtime.supervisor.prober import Prober
@@ -106,6 +107,9 @@ class Supervisor:
         self._failure: BaseException | None = None
         self._removals: dict[str, asyncio.Future[None]] = {}
         self._logs = OpenLogs(cluster.data_dir / "logs")
+        self._link_faults = LinkFaultSender(
+            self.core, cluster.directory, lambda: Client(SUPERVISOR_NAME), self._start_background_task
+        )
         self._hangs: dict[str, str] = {}  # why each child that is being killed counts as hung
 
     async def run(self, link: ForkServerClient | None = None) -> None:
@@ -245,7 +249,9 @@ class Supervisor:
             case events.AnnounceLifecycleChange():
                 self._announce_change(action)
             case events.HoldChanged(hold, what):
-                self._journal.write(f"hold {what}", hold=hold.id, mode=hold.mode, children=list(hold.names))
+                effect = repr(hold.links) if hold.links else hold.mode
+                self._journal.write(f"hold {what}", hold=hold.id, mode=effect, children=list(hold.names))
+                self._link_faults.on_hold_changed()
             case events.ChildRemoved(name):
                 self.runs.forget(name)
                 self._logs.release(name)
@@ -422,6 +428,7 @@ class Supervisor:
             "listen": cluster.listen.get(spec.name, {}),
             "keys_dir": str(cluster.keys_dir) if cluster.keys_dir is not None else None,
             "custom_users": cluster.custom_users,
+            "link_faults": msgspec.to_builtins(self.core.holds.link_faults()),
         }
 
     async def probe_child(self, name: str, incarnation: int) -> None:

@@ -26,7 +26,7 @@ from kubus.cluster.client.manifests import apply_object
 from kubus.runtime.clock import SystemClock
 from kubus.runtime.supervisor import messages
 from kubus.runtime.supervisor.control import _build_child_status
-from kubus.runtime.supervisor.events import RestartRequested
+from kubus.runtime.supervisor.events import HoldReleased, HoldRenewed, HoldRequested, RestartRequested
 from kubus.simulation.campaign.configs import custom_actors
 from kubus.simulation.cluster import InProcessCluster
 from kubus.simulation.world.process import SimulatedProcess
@@ -43,9 +43,12 @@ Bug = Callable[["ChaosHost", str, str], None]  # receives an event (killed, cras
 class ChaosHost:
     """Presents the simulated machines as one host, with a supervisor socket."""
 
+    has_holds = True  # unlike the supervisor of 0.8
+
     def __init__(self, cluster: InProcessCluster, bug: Bug) -> None:
         self.stuck: set[str] = set()  # actors that pass health checks but do no work, until a graceful restart
         self.events: list[tuple[str, str]] = []  # of each actor since its last graceful restart
+        self._holds: dict[str, messages.HoldRequest] = {}
         self._cluster, self._bug = cluster, bug
         self._recorder: TimelineRecorder | None = None
 
@@ -56,6 +59,10 @@ class ChaosHost:
         server.register(messages.StatusRequest, self._handle_status)
         server.register(messages.KillRequest, self._handle_kill)
         server.register(messages.RestartRequest, self._handle_restart)
+        if self.has_holds:
+            server.register(messages.HoldRequest, self._handle_hold)
+            server.register(messages.RenewRequest, lambda request, _: self._post(HoldRenewed(request.id)))
+            server.register(messages.ReleaseRequest, self._handle_release)
         server.start()
         layout = LocalClusterLayout(
             cluster.data_dir,
@@ -136,6 +143,23 @@ class ChaosHost:
             raise RemoteError(f"{request.name} has no process", kind=messages.NOT_RUNNING)
         self.kill(process.pid, process.pid, request.signal)
         return messages.KillReply(process.pid)
+
+    def _handle_hold(self, request: messages.HoldRequest, context: Any) -> Empty:
+        self._holds[request.id] = request
+        for actor in request.names:
+            self.report("stopped" if request.mode == "pause" else "killed", actor)
+        return self._post(HoldRequested(request))
+
+    def _handle_release(self, request: messages.ReleaseRequest, context: Any) -> Empty:
+        hold = self._holds.pop(request.id)
+        for actor in hold.names if hold.mode == "pause" else ():
+            self.report("goes on", actor)
+        return self._post(HoldReleased(request.id))
+
+    def _post(self, event: Any) -> Empty:
+        for machine in self._cluster.machines.values():
+            machine.supervisor.post(event)
+        return Empty()
 
     def _handle_restart(self, request: messages.RestartRequest, context: Any) -> Empty:
         self.stuck.discard(request.name)

@@ -15,12 +15,13 @@ from kubus.chaos.plan import FAULT_GENERATORS, NODE_FAULT_KINDS
 from kubus.chaos.pods import PodKiller
 from kubus.chaos.steady_state import deployment_manifest
 from kubus.simulation.cluster import InProcessCluster
-from tests.sim.chaos_runs import API, CONTROLLERS, KUBELET, SCHEDULER, STATE, disturb
+from kubus.simulation.setup import default_config
+from tests.sim.chaos_runs import API, CONTROLLERS, KUBELET, SCHEDULER, STATE, ChaosHost, disturb
 from tests.sim.seeded_runs import seeds
 
 FAULTS = tuple(kind for kind in FAULT_GENERATORS if kind not in NODE_FAULT_KINDS)
 ALL = (*FAULTS, "failpoints")
-TELLING = tuple(kind for kind in ALL if kind != "disk-full")  # no planted bug knows of a full disk
+TELLING = ("kill", "stop", "clock", "failpoints")  # no planted bug knows of the others
 ENOUGH = 30  # seeds, for a bug to be found
 
 
@@ -37,6 +38,20 @@ def test_the_same_seed_gives_the_same_faults_at_the_same_moments():
     first = [digest(seed) for seed in chosen]
     assert first == [digest(seed) for seed in chosen]
     assert len(set(first)) == len(first)
+
+
+@pytest.mark.sweep
+def test_the_control_plane_survives_partitions_delays_and_outages_of_its_nodes():
+    run = disturb(ChaosOptions(1, 20.0, ("partition", "slow-link", "node-down")), config=default_config(1, 3))
+    assert run.held, run.verdict
+    assert {str(step.fault).split()[0] for step in run.steps if step.fault.target != "w1"} == {"drop", "delay", "keep"}
+
+
+def test_a_supervisor_of_an_earlier_release_gets_signals_and_no_partition_is_pretended(monkeypatch):
+    monkeypatch.setattr(ChaosHost, "has_holds", False)
+    assert disturb(ChaosOptions(1, 8.0, ("pause", "keep-down"))).held
+    result = disturb(ChaosOptions(1, 1.0, ("isolate",))).result
+    assert result.outcome == "inconclusive"
 
 
 def hangs_after(*signs, who=None):

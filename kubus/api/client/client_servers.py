@@ -11,11 +11,12 @@ request can therefore finish, while a paused process or a network partition is d
 
 import asyncio
 import zlib
-from collections.abc import AsyncIterator, Sequence
-from contextlib import asynccontextmanager
+from collections.abc import AsyncIterator, Awaitable, Mapping, Sequence
+from contextlib import asynccontextmanager, suppress
+from http import HTTPStatus
 from typing import Any
 
-from kubus.actors.apiserver.messages import ApiRequest
+from kubus.actors.apiserver.messages import ApiReply, ApiRequest
 from kubus.bus import BusError, Client, DeadlineExceeded, Directory, Overloaded, Request, StreamLost, Unavailable
 from kubus.bus.address import node_of
 from kubus.bus.streams.stream_in import Records
@@ -29,6 +30,7 @@ HEALTH_CHECK_TIMEOUT_S = 1.5  # health check timeout; even a busy API server res
 STREAM_GRACE_S = 2.0  # timeout of a second check before streams are aborted, so that they survive a pause of 3 s
 
 HEALTH_CHECK_REQUEST = ApiRequest("GET", "/livez")
+LINEARIZABLE_READ = ApiRequest("GET", "/api/v1/namespaces", "limit=1")
 
 
 def endpoints_for(directory: Directory, node: str, asker: str = "") -> list[str]:
@@ -47,6 +49,23 @@ def endpoints_for(directory: Directory, node: str, asker: str = "") -> list[str]
     position = directory.names.index(asker) if asker in directory.names else zlib.crc32(asker.encode())
     first = processes[position % len(processes)]
     return [directory.work(name) for name in names[first:] + names[:first]]
+
+
+async def first_success(requests: Mapping[str, Awaitable[ApiReply]]) -> tuple[str, ApiReply]:
+    """Return the first server that responds with status 200, and its response. Raises Unavailable."""
+    pending = {asyncio.ensure_future(request): server for server, request in requests.items()}
+    try:
+        while pending:
+            await asyncio.wait(pending, return_when=asyncio.FIRST_COMPLETED)
+            task = next(task for task in pending if task.done())
+            server = pending.pop(task)
+            if not isinstance(task.exception(), BusError) and task.result().status == HTTPStatus.OK:
+                return server, task.result()
+    finally:
+        for task in pending:
+            task.cancel()
+        await asyncio.gather(*pending, return_exceptions=True)
+    raise Unavailable("no API server can read from the datastore")
 
 
 class Servers:
@@ -104,6 +123,14 @@ class Servers:
                 raise
             finally:
                 self._streams.pop(records, None)
+
+    async def select_working(self, timeout_s: float) -> None:
+        if len(self._endpoints) > 1:
+            reads = {
+                each: self._client.request(each, LINEARIZABLE_READ, timeout_s=timeout_s) for each in self._endpoints
+            }
+            with suppress(Unavailable):  # the next request reports it
+                self._index = self._endpoints.index((await first_success(reads))[0])
 
     @property
     def _current_endpoint(self) -> str:

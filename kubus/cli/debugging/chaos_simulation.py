@@ -156,13 +156,14 @@ def _read_options(values: dict[str, Any]) -> "RunOptions":
     from kubus.runtime.config import ConfigError
     from kubus.simulation.campaign.configs import built_in_config, load_config
     from kubus.simulation.campaign.records import CHECK_TIMEOUT_S, RunOptions
-    from kubus.simulation.faults.plan import AIMED_FAULT_KINDS, FAULT_KINDS
+    from kubus.simulation.faults.plan import AIMED_FAULT_KINDS, FAULT_KINDS, OPTIONAL_KINDS
 
     def warn(message: str) -> None:
         echo(f"warning: {message}", err=True)
 
     known, scope = (AIMED_FAULT_KINDS, " with --actor") if values["actors"] else (FAULT_KINDS, "")
     kinds = list(known) if values["faults"] is None else simulated_kinds(map(str.strip, values["faults"].split(",")))
+    known = known | OPTIONAL_KINDS
     if unknown := [kind for kind in kinds if kind not in known]:
         raise click.UsageError(
             f"--faults: a simulation{scope} has no fault {unknown[0]!r}; choose from {list_names(known)}"

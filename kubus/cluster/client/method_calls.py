@@ -101,7 +101,7 @@ class InvalidCallError(Refused):
 def find_actor(names: Collection[str], wanted: str) -> str:
     """Return an actor's full name, given its name or a role that only one actor has. Raises UnknownActorError."""
     if wanted in names:
-        return wanted
+        return str(wanted)  # the bus cannot encode a subclass, such as `Leader`
     matches = [name for name in names if role_of(name) == wanted]
     if len(matches) == 1:
         return matches[0]

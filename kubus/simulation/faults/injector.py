@@ -119,6 +119,8 @@ class FaultInjector:
         else:
             self._cluster.kill(fault.actor)
 
+    _inject_keep_down = _inject_kill
+
     async def _inject_terminate(self, fault: _Injection) -> None:
         fault.describe(fault.actor)
         self._cluster.kill(fault.actor, signal.SIGTERM)

@@ -17,6 +17,7 @@ AIMED_FAULT_KINDS = {
     "kill": 8, "bad-responses": 5, "stale-watches": 3, "conflict": 3, "terminate": 1, "pause": 1, "partition": 1,
     "skew": 1, "power-loss": 1,
 }  # fmt: skip
+OPTIONAL_KINDS = {"keep-down": 2}  # only on request, because another default would change the faults of every seed
 INSTANT_KINDS = ("kill", "terminate")
 UNCERTAIN_KINDS = ("failpoint", "bad-responses", "stale-watches", "conflict")  # these may find nothing to affect
 NODE_KINDS = ("partition", "silence", "slow-link", "skew", "power-loss", "node-loss")
@@ -30,7 +31,7 @@ FAULT_WINDOW, SPARE_FAULT_TIME = 0.8, 0.85  # as shares of the duration, so that
 AIMED_DURATIONS_S = {
     "kill": (0.0, 1.0), "terminate": (0.0,), "bad-responses": (0.0,), "conflict": (0.0,),
     "pause": (1.0, 3.0, 18.0), "partition": (1.0, 3.0, 18.0),
-    "stale-watches": (1.0,), "skew": (1.0, 3.0), "power-loss": (1.0, 3.0),
+    "stale-watches": (1.0,), "skew": (1.0, 3.0), "power-loss": (1.0, 3.0), "keep-down": (1.0, 3.0, 18.0),
 }  # fmt: skip
 AIMED_FAULTS_PER_ROUND = (1, 1, 2)
 SKIPPED_WRITES = (0, 0, 0, 1, 1, 2, 3, 5)  # a reconciliation has only a few writes
@@ -54,7 +55,8 @@ class Fault:
 def plan_faults(random: Random, actors: Sequence[str], duration_s: float, kinds: Sequence[str]) -> list[Fault]:
     """Use only a few kinds in most seeds. One kind often masks another, as a restart repairs a wrong cache."""
     certain_kinds = _certain(kinds)
-    kinds = random.choices(kinds, [FAULT_KINDS[kind] for kind in kinds], k=random.choice(KINDS_PER_SEED))
+    weights = FAULT_KINDS | OPTIONAL_KINDS
+    kinds = random.choices(kinds, [weights[kind] for kind in kinds], k=random.choice(KINDS_PER_SEED))
     count = random.randint(0, max(1, int(duration_s / SECONDS_PER_FAULT)))
     faults = []
     for number, at_s in enumerate(sorted(random.uniform(0, FAULT_WINDOW * duration_s) for _ in range(count)), 1):
@@ -71,13 +73,14 @@ def plan_aimed_faults(
 ) -> list[Fault]:
     """Plan faults for each role in each round. The first one cannot miss an actor that writes in the first round."""
     faults: list[Fault] = []
-    if not (kinds := [kind for kind in kinds if kind in AIMED_FAULT_KINDS]):
+    weights = AIMED_FAULT_KINDS | OPTIONAL_KINDS
+    if not (kinds := [kind for kind in kinds if kind in weights]):
         return faults
     for round_number, role in itertools.product(range(rounds), roles):
         for index in range(random.choice(AIMED_FAULTS_PER_ROUND)):
             is_first = (round_number, index) == (0, 0)
             choices = _certain([kind for kind in kinds if kind != "partition"] or kinds) if is_first else kinds
-            (kind,) = random.choices(choices, [AIMED_FAULT_KINDS[kind] for kind in choices])
+            (kind,) = random.choices(choices, [weights[kind] for kind in choices])
             lasts_s = random.choice(AIMED_DURATIONS_S[kind])
             # An outage that does not wait for a write hides the round's changes from the actor.
             follows_write = is_first or random.random() < (0.4 if lasts_s else 0.9)

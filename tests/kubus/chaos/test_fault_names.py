@@ -12,6 +12,11 @@ def test_names_and_aliases_reach_the_kinds_of_both_planners():
         assert set(real_kinds({name, *kinds} - {"power-loss"}, has_pods=False)) == {kinds.real}
 
 
+def test_a_simulation_knows_every_fault_of_the_cluster_except_that_of_containerd():
+    known = simulated_plan.FAULT_KINDS | simulated_plan.OPTIONAL_KINDS
+    assert set(simulated_kinds(plan.FAULT_GENERATORS)) - known.keys() == {"containerd-down"}
+
+
 def test_faults_of_pods_and_of_data_keep_their_meaning():
     assert real_kinds(["pause", "stop", "partition"], has_pods=True) == ["pause", "stop", "partition"]
     assert real_kinds(["power-loss", "node-down"], has_pods=False) == ["power-loss", "node-down"]

@@ -7,7 +7,7 @@ from kubus.chaos.faults import FailpointFault, KillFault, NodeDownFault, PodKill
 from kubus.chaos.plan import (
     FAILPOINTS_FAULT_KIND,
     FAULT_GENERATORS,
-    NODE_FAULT_KINDS,
+    KINDS_WITHOUT_LINKS,
     POD_EFFECTS,
     Aim,
     FaultTargets,
@@ -69,11 +69,21 @@ def test_unknown_faults_are_refused_and_known_ones_listed(word):
         generate_schedule(1, 5, ["kill", word], TARGETS)
 
 
-@pytest.mark.parametrize("word", NODE_FAULT_KINDS)
-def test_network_faults_are_rejected_without_own_network_nodes(word):
+def test_a_fault_of_containerd_is_rejected_without_own_network_nodes():
     simulated = msgspec.structs.replace(TARGETS, nodes=())
-    with pytest.raises(InvalidFaultsError, match=f"{word}: no node on this machine has a separate network namespace"):
-        generate_schedule(1, 5, [word], simulated)
+    with pytest.raises(InvalidFaultsError, match="no node on this machine has a separate network namespace"):
+        generate_schedule(1, 5, ["containerd-down"], simulated)
+
+
+@pytest.mark.parametrize(("kind", "substitute"), KINDS_WITHOUT_LINKS.items())
+def test_the_bus_stands_in_for_a_link_only_where_there_is_none(kind, substitute):
+    assert {step.fault.node for step in generate_schedule(1, 60, [kind], TARGETS)} == {"w1"}
+    steps = generate_schedule(1, 60, [kind], msgspec.structs.replace(TARGETS, nodes=()))
+    assert steps == generate_schedule(1, 60, [substitute], TARGETS)
+    assert {step.fault.target for step in steps} == {"m1", "w1"}
+    assert msgspec.json.decode(msgspec.json.encode(steps), type=list[ScheduledFault]) == steps
+    aimed = generate_schedule(1, 60, [kind], restrict_targets(TARGETS, ["kubelet"], None))
+    assert {step.fault.target for step in aimed} == {"kubelet@w1"}
 
 
 def test_a_full_disk_needs_a_state_actor():
@@ -128,7 +138,12 @@ def test_failpoints_spare_actors_that_are_not_selected():
     ("actors", "pods", "kinds", "message"),
     [
         (["shop"], None, ["kill"], "no actor 'shop' runs in the cluster; choose from state@m1"),
-        (["kubelet"], None, ["cut"], "'cut' cannot affect the selected targets; choose from kill, pause, clock"),
+        (
+            ["kubelet"],
+            None,
+            ["disk-full"],
+            "'disk-full' cannot affect the selected targets; choose from kill, pause, clock",
+        ),
         (["kubelet"], None, ["state.persisted"], "cannot affect"),
         (
             [],

@@ -10,12 +10,13 @@ from structlog.testing import CapturingLogger
 from kubus.actors.state.messages import DiskFullRequest
 from kubus.actors.state.wal.batch_writer import FAST_SYNC_LIMIT_S, MAX_INLINE_ENTRY_BYTES, REQUIRED_FAST_SYNCS
 from kubus.actors.state.wal.damage import NoSpaceError
-from kubus.actors.state.wal.disk_full_fault import MAX_DURATION_S, DiskFullFault
+from kubus.actors.state.wal.disk_full_fault import DiskFullFault
 from kubus.actors.state.wal.disk_space import DISK_SPACE_POLL_S, DiskSpaceWaiter
 from kubus.actors.state.wal.disk_thread import DiskThread
 from kubus.bus.errors import RemoteError
 from kubus.bus.record import Empty
 from kubus.runtime import environment
+from kubus.runtime.injected_faults import MAX_LEASE_S
 from tests.actors.state.running_member import Member, in_virtual_time, outcome_of, settle
 
 
@@ -155,7 +156,7 @@ def disk_full_fault():
     return lambda for_s: handlers[DiskFullRequest](DiskFullRequest(for_s), None), rejections
 
 
-@pytest.mark.parametrize("durations_s", [[5], [2, 5], [9, 5], [0, 5], [9, 0, 5], [MAX_DURATION_S, 5]])
+@pytest.mark.parametrize("durations_s", [[5], [2, 5], [9, 5], [0, 5], [9, 0, 5], [MAX_LEASE_S, 5]])
 @in_virtual_time
 async def test_a_simulated_full_disk_ends_as_the_last_request_says(durations_s):
     request, rejections = disk_full_fault()
@@ -168,7 +169,7 @@ async def test_a_simulated_full_disk_ends_as_the_last_request_says(durations_s):
         assert rejections == []
 
 
-@pytest.mark.parametrize("for_s", [-0.5, MAX_DURATION_S + 1, float("nan")])
+@pytest.mark.parametrize("for_s", [-0.5, MAX_LEASE_S + 1, float("nan")])
 @in_virtual_time
 async def test_a_simulated_full_disk_of_an_impossible_duration_is_refused(for_s):
     request, rejections = disk_full_fault()
