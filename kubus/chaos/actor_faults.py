@@ -55,6 +55,8 @@ def partition_actors(
     cluster: Cluster, target: Target, peers: Target, *, direction: Direction = "both", timeout_s: float | None = None
 ) -> AbstractContextManager[ActorFaultProof]:
     """Drop the messages between the target and its `peers`, or only those that go "to" or come "from" the peers."""
+    if not peers:
+        raise ValueError("peers is empty; use isolate() to separate a target from all other actors")
     _check_direction(direction)
     return _hold(cluster, target, lambda injector: injector.disturb_messages(target, peers, direction), timeout_s)
 

@@ -207,7 +207,7 @@ def hold(cluster: Cluster, fault: PodFault, timeout_s: float | None = None) -> A
         directory = load_actor_directory(cluster.data_dir, cluster._run_dir)
         api = ApiClient(client, directory.work_of_role("apiserver"))
         if blocks.blocks_of_actors(cluster.data_dir):
-            await api.select_working_server()
+            await api._select_working_server()
         kubelets = kubelet_endpoints(running_config(cluster.data_dir), directory)
         injector = PodInjector(client, api, kubelets, directory.run_dir)
         await injector.validate([fault])

@@ -57,7 +57,7 @@ class QueueingApiClient(ApiClient):
             began_s, responses = now_s(), self.answers.total()
             deadline_s = began_s + time_left_s(timeout_s)
             if self.expects_partitions():
-                await self.select_working_server((deadline_s - began_s) / 2)
+                await self._select_working_server((deadline_s - began_s) / 2)
             while True:
                 try:
                     return await super().call(verb, path, query, timeout_s=deadline_s - now_s(), **options)

@@ -7,7 +7,7 @@ import subprocess
 import sys
 
 import pytest
-from tests.support.waiting import wait_until
+from tests.support.polling import eventually
 
 import kubus
 from kubus.bus import BlockingClient, Refused
@@ -139,7 +139,7 @@ def test_faults_end_when_their_holder_dies(cluster):
     with subprocess.Popen([sys.executable, "-c", HOLDER], env=cluster.environment(), **pipes) as holder:
         assert holder.stdout.readline() == b"held\n" and len(not_serving(cluster)) == 2
         holder.kill()
-    wait_until(lambda: not not_serving(cluster))
+    eventually(lambda: not not_serving(cluster))
     write(cluster.through("m3"), timeout_s=30)
 
 

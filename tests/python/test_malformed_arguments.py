@@ -58,6 +58,14 @@ CLUSTER_CALLS = [
     ("stall_disk", PODS),
     ("slow_disk", PODS | {"iops": 5}),
     ("fill_disk", PODS),
+    *((method, {"target": "state"}) for method in ("crash", "keep_down", "pause", "isolate", "disk_full")),
+    ("partition_actors", {"target": "scheduler", "peers": "apiserver", "direction": "to"}),
+    ("delay_messages", {"target": "scheduler", "delay_ms": 50}),
+    ("shift_clock", {"target": "scheduler", "seconds": 50}),
+    ("crash_at", {"target": "state", "failpoint": "state.persisted"}),
+    ("node_down", {"node": "w1"}),
+    ("cut_link", {"node": "w1"}),
+    ("slow_link", {"node": "w1", "kbit_s": 50}),
 ]
 API_CALLS = [
     ("delete", SECRET),
@@ -82,7 +90,7 @@ MEANINGFUL = {
 # The other public methods. They only read or add, take no name, or pass on a request or command of the caller.
 OTHER_CLUSTER_METHODS = """advance_time build call close connect_async create environment exec full_status get history
     is_stream kubectl load logs methods objects port_forward recent_history run set_tracing settle status stream tap
-    actor_log trace wait watch clean end explore keep picture"""
+    actor_log trace wait watch clean end explore keep picture leader through"""
 OTHER_API_METHODS = "call get list of_node renew_node_leases source stream"
 ACTOR_METHODS = "call informer lead publish reconcile subscribe"  # an actor writes through its `api`
 

@@ -86,10 +86,6 @@ class ApiClient:
         """Create a client for an actor on `node`. It prefers the API servers on that node."""
         return cls(client, endpoints_for(directory, node, client.sender))
 
-    async def select_working_server(self, timeout_s: float = REQUEST_TIMEOUT_S) -> None:
-        """Switch to a server that reaches the datastore. One that is cut off accepts a write, and lets it time out."""
-        await self._servers.select_working(timeout_s)
-
     async def get(
         self,
         resource: ResourceName[ObjectT] | str,
@@ -331,6 +327,10 @@ class ApiClient:
         self.durations.observe(time.perf_counter() - began_s, "PUT")
         self.answers["PUT", 200] += len(revisions) - revisions.count(0)
         return revisions
+
+    async def _select_working_server(self, timeout_s: float = REQUEST_TIMEOUT_S) -> None:
+        """Switch to a server that reaches the datastore. One that is cut off accepts a write, and lets it time out."""
+        await self._servers.select_working(timeout_s)
 
     async def _request_in_batch(self, request: ApiRequest, flow: tuple[str, str], timeout_s: float) -> ApiReply:
         loop = asyncio.get_running_loop()
