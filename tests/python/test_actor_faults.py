@@ -19,7 +19,7 @@ from kubus.testing.plugin import _ClusterManager
 
 pytestmark = pytest.mark.processes
 
-MASTER = {"roles": ["state", "apiserver", "scheduler"]}
+MASTER = {"roles": ["state", "apiserver", "scheduler", "controller-manager"]}
 CONFIG = {"nodes": {"m1": MASTER, "m2": MASTER, "m3": MASTER, "w1": {"roles": ["kubelet"]}}}
 HOLDER = """
 import kubus, sys
@@ -139,7 +139,7 @@ def test_faults_end_when_their_holder_dies(cluster):
     with subprocess.Popen([sys.executable, "-c", HOLDER], env=cluster.environment(), **pipes) as holder:
         assert holder.stdout.readline() == b"held\n" and len(not_serving(cluster)) == 2
         holder.kill()
-    eventually(lambda: not not_serving(cluster))
+    eventually(lambda: not not_serving(cluster), "the end of the faults")
     write(cluster.through("m3"), timeout_s=30)
 
 
