@@ -106,15 +106,15 @@ class _LeaderSearch:
 async def wait_until_serving(
     processes: ActorProcesses, names: Collection[str], struck: Collection[str] = (), timeout_s: float | None = None
 ) -> set[str]:
-    """Wait until actors work again, as far as other faults allow. `struck` adds to the actors that holds affect.
+    """Wait until actors work again, as far as other faults allow. Raises DeadlineExceeded.
 
-    While another fault lasts, return the actors that have not recovered. Otherwise, raise DeadlineExceeded for them.
+    `struck` has the actors of the caller's other faults. If there are any, return those that do not recover instead.
     """
-    struck = {*struck, *_actors_of(await processes.fetch_holds())}
+    is_nested, struck = bool(struck), {*struck, *_actors_of(await processes.fetch_holds())}
     timeout_s = RECOVERY_TIMEOUT_S if timeout_s is None else timeout_s
     states = dict.fromkeys(sorted(names), "does not respond")
     with suppress(TimeoutError):
-        async with asyncio.timeout(min(timeout_s, NESTED_RECOVERY_TIMEOUT_S) if struck else timeout_s):
+        async with asyncio.timeout(min(timeout_s, NESTED_RECOVERY_TIMEOUT_S) if is_nested else timeout_s):
             while states:
                 actors = await processes.fetch_statuses()
                 pending = [each for each in actors if each.name in states and each.health not in HELD_STATES]
@@ -122,7 +122,7 @@ async def wait_until_serving(
                 reasons = zip(pending, await asyncio.gather(*checks), strict=True)
                 if states := {each.name: reason for each, reason in reasons if reason}:
                     await asyncio.sleep(POLL_INTERVAL_S)
-    if states and not struck:
+    if states and not is_nested:
         raise DeadlineExceeded(_with_states(f"no recovery within {timeout_s:g} s after the fault", states))
     return set(states)
 

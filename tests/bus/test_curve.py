@@ -24,7 +24,7 @@ from kubus.bus import (
     keys,
     transport,
 )
-from kubus.bus.transport import HEARTBEAT_MS, RECONNECT_MAX_MS, RECONNECT_MS
+from kubus.bus.transport import HEARTBEAT_MS, HEARTBEAT_TIMEOUT_MS, RECONNECT_MAX_MS, RECONNECT_MS
 from kubus.bus.zeromq.socket import open_socket
 from tests.bus.echo_server import LIMIT_S, Add, Count, Counter, Echo, Text, run
 from tests.support.polling import until
@@ -398,7 +398,7 @@ def test_network_sockets_time_out_and_send_heartbeats(directory, opened_sockets)
             assert connected.connect_timeout == transport.CONNECT_TIMEOUT_MS
             assert (connected.reconnect_ivl, connected.reconnect_ivl_max) == (RECONNECT_MS, RECONNECT_MAX_MS)
             for socket in (listening, connected):
-                assert (socket.heartbeat_ivl, socket.heartbeat_timeout) == (HEARTBEAT_MS, 3 * HEARTBEAT_MS)
+                assert (socket.heartbeat_ivl, socket.heartbeat_timeout) == (HEARTBEAT_MS, HEARTBEAT_TIMEOUT_MS)
         with open_socket(zmq.DEALER) as socket:
             for host, is_ipv6 in [("[::1]", True), ("127.0.0.1", False)]:
                 transport.prepare_connect(socket, f"tcp://{host}:1/test@a", Keyring(directory, "adder@b"))

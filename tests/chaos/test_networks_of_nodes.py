@@ -168,6 +168,22 @@ def test_chaos_node_faults_are_applied_and_reverted(torn: Cluster, marks: Path):
     flows_again(marks, "chaos")
 
 
+def test_blocks_of_a_link_nest(torn: Cluster, marks: Path):
+    def cuts_of_sent_packets() -> int:
+        return torn.run("nft", "list", "tables").stdout.count("chaos")
+
+    with kubus.connect(torn.data_dir) as cluster:
+        with cluster.cut_link("w1", direction="to"):
+            with cluster.cut_link("w1"):
+                assert cuts_of_sent_packets() == 2
+            assert cuts_of_sent_packets() == 1
+        with cluster.slow_link("w1", kbit_s=256):
+            with pytest.raises(ValueError, match="already throttled"), cluster.slow_link("w1", kbit_s=64):
+                pass
+            assert "rate 256Kbit" in torn.run("tc", "qdisc").stdout
+    flows_again(marks, "the blocks")
+
+
 def storm(seed: int, duration_s: float) -> list[ScheduledFault]:
     """Return the faults that a seed selects for the two nodes."""
     dice, steps, at_s = random.Random(seed), [], 0.1

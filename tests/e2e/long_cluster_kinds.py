@@ -64,6 +64,20 @@ with kubus.connect() as cluster:
     cluster.wait(cluster.create("pods", pod))
     result = cluster.chaos(steps=[ScheduledFault(0.2, fault) for fault in each], duration_s=1).result
     assert result.passed, result
+
+    def has_logs():
+        try:
+            return cluster.logs("web", timeout_s=3) is not None
+        except (kubus.ApiError, kubus.BusError):
+            return False
+
+    cluster.wait("pod/web")
+    for block in (cluster.isolate("w2"), cluster.cut_link("w2"), cluster.keep_down("w2"), cluster.pause("kubelet")):
+        assert any(has_logs() for _ in range(10))
+        with block as proof:
+            assert not has_logs(), proof
+    with cluster.shift_clock("w2", 60), cluster.disk_full(cluster.leader("state")):
+        pass
 """
 
 

@@ -7,7 +7,6 @@ import subprocess
 import sys
 
 import pytest
-from tests.support.polling import eventually
 
 import kubus
 from kubus.bus import BlockingClient, Refused
@@ -16,6 +15,7 @@ from kubus.runtime.messages import SetLinkFaultsRequest
 from kubus.runtime.supervisor.messages import HoldRequest
 from kubus.testing.cluster import Cluster
 from kubus.testing.plugin import _ClusterManager
+from tests.support.polling import eventually
 
 pytestmark = pytest.mark.processes
 

@@ -10,7 +10,6 @@ from typing import NamedTuple, TypeVar
 
 from kubus.api.errors import none_if_not_found
 from kubus.bus.address import node_of, role_of
-from kubus.bus.transport import HEARTBEAT_TIMEOUT_MS
 from kubus.runtime import failpoint
 from kubus.simulation.changes import Change
 from kubus.simulation.cluster import PERIODIC_PREFIXES, InProcessCluster
@@ -21,7 +20,7 @@ from kubus.simulation.machine import Machine
 from kubus.simulation.workload.retries import retry
 from kubus.simulation.world.event_loop import THREAD_DELAY_S
 
-SILENCE_NOTICED_S = HEARTBEAT_TIMEOUT_MS / 1000
+SILENCE_NOTICED_S = 3.0  # about the timeout of heartbeats; another value would change the faults of existing seeds
 MAX_WRITE_WAIT_S = 3.0
 MAX_REACTION_S = 0.03  # in which the components act on a write, mostly at its beginning
 TORN_WRITE_WAIT_S = 0.5  # after which a machine that has not written loses power anyway
