@@ -99,8 +99,14 @@ class DockerDaemon:
             settings |= {"bridge": "none", "iptables": False, "ip6tables": False}
         (directory / "daemon.json").write_text(json.dumps(settings | self.extra_settings))
         (directory / "containerd.toml").write_text(CONTAINERD_CONFIG.format(directory=directory))
-        self._spawn("containerd", "--config", f"{directory}/containerd.toml")
-        eventually((directory / "containerd.sock").is_socket, "containerd listens", LIMIT_S)
+        self._start_missing_processes()
+
+    def _start_missing_processes(self) -> None:
+        directory = self.directory
+        if not self._processes:
+            (directory / "containerd.sock").unlink(missing_ok=True)  # left by a crash
+            self._spawn("containerd", "--config", f"{directory}/containerd.toml")
+            eventually((directory / "containerd.sock").is_socket, "containerd listens", LIMIT_S)
         self._spawn("dockerd", "--config-file", f"{directory}/daemon.json")
         eventually(self._responds, "dockerd responds", LIMIT_S)
 
@@ -121,15 +127,13 @@ class DockerDaemon:
         """Return the PIDs of containerd and dockerd."""
         return [process.pid for process in self._processes]
 
-    def crash(self, pid: int) -> None:
-        """Kill containerd or dockerd and start it again, as systemd would."""
-        index = self.pids().index(pid)
-        process = self._processes[index]
-        process.kill()
-        process.wait()
-        with (self.directory / "log").open("ab") as log:
-            self._processes[index] = subprocess.Popen(process.args, env=self.environment(), stdout=log, stderr=log)
-        eventually(self._responds, "dockerd responds", LIMIT_S)
+    def crash(self, *, with_containerd: bool) -> None:
+        """Kill dockerd and start it again. It would never learn of a shim that died with only its containerd."""
+        for _ in range(2 if with_containerd else 1):
+            process = self._processes.pop()
+            process.kill()
+            process.wait()
+        self._start_missing_processes()
 
     def stop(self) -> None:
         """Stop the daemon, which stops its containers. `start` starts it again with the same data."""

@@ -22,7 +22,6 @@ from kubus.runtime.supervisor.process import start_time
 from kubus.runtime.system import command, deletion
 
 RUNTIME_DELETE_TIMEOUT_S = 10.0  # for the OCI runtime's `delete --force`
-CRUN_CACHE = ".cache"  # a directory among crun's records
 
 
 class TaskRemains:
@@ -37,12 +36,14 @@ class TaskRemains:
         owners = {owner for owner in candidates if shim_socket(self._paths.socket, owner).exists()}
         for parent in self._parents:
             try:
-                owners.update(os.listdir(parent))
+                names = os.listdir(parent)
             except FileNotFoundError:  # the first container creates it
                 continue
             except OSError as error:
                 raise RuntimeRejectedError(f"cannot read {parent}: {error.strerror}") from error
-        return owners - {CRUN_CACHE}
+            # crun keeps shared directories under hidden names. A hidden bundle is one that containerd began to delete.
+            owners.update(name for name in names if not (name.startswith(".") and parent in self._records.values()))
+        return owners
 
     def containerd_start_ns(self) -> int:
         """Return the time at which the running containerd created its socket. Raises OSError.

@@ -19,6 +19,7 @@ class Containerd:
         self.bundles_dir = paths.bundles_dir
         for name in bundles:
             (self.bundles_dir / name).mkdir(parents=True)
+        (paths.runtime_state_dir("crun") / "k8s.io/.empty-directory").mkdir(parents=True)  # not a container
         self.listings = self.attempts = 0
         self.error: Exception | None = None  # of the task "stuck", which otherwise never responds
         self.reconciler = reconciler.LeftoverReconciler(self._call, self._list, TaskRemains(paths))
