@@ -15,7 +15,7 @@ class NoQuorumTimeout(DeadlineExceeded, Unavailable):
     """The client has given up before the API server."""
 
 
-class NoQuorumError(ApiError, Unavailable):
+class NoQuorumError(ApiError, Unavailable):  # type: ignore[misc]  # `code` is the HTTP status
     """The API server has given up."""
 
     def __reduce__(self) -> tuple[object, ...]:

@@ -8,6 +8,7 @@ import pytest
 from kubus.actors.kubelet.messages import HoldFaultRequest, StopContainers
 from kubus.bus import DeadlineExceeded
 from kubus.dashboard import collect
+from kubus.dashboard.datastore import poll_quorum
 from kubus.dashboard.state import DashboardState, EventLog
 from tests.python.workloads import CRASHES, apply, workload
 from tests.support.polling import until
@@ -44,6 +45,16 @@ def test_the_advice_of_a_failed_actor_selects_its_cluster(tmp_path):
     collect.DashboardCollector._update_actor_row(collector, Mock(reason="run `kubus down --purge --only w1`"))
     _, _, row = collector._state.set_row.call_args.args
     assert row["reason"] == f"run `kubus down --purge --only w1 --data-dir {tmp_path}`"
+
+
+def test_the_row_of_the_datastore_names_the_missing_members(start_cluster):
+    cluster, state = start_cluster(nodes=1, control_plane_nodes=3), Mock()
+    cluster.stop_actor("state@m2")
+    cluster.pause("state@m3")
+    with pytest.raises(TimeoutError):
+        cluster.run(asyncio.wait_for(poll_quorum(state, cluster.bus, lambda: cluster.directory), 8))
+    _, _, row = state.set_row.call_args.args
+    assert "no quorum" in row["fault"] and row["missing"] == {"state@m1": ["state@m2", "state@m3"]}
 
 
 def test_the_row_of_a_pod_has_its_health_and_its_faults(start_cluster):

@@ -165,6 +165,7 @@ def test_a_lost_quorum_names_the_missing_members(page):
     fault = "the datastore has no quorum: state@m1 gets no response from state@m2, state@m3"
     datastore = {"fault": fault, "missing": {"state@m1": ["state@m2", "state@m3"]}}
     show(page, cluster_rows(3, 3, 20) | {("datastore", ""): datastore})
+    page.put("cluster", "", {"fault": ""})
     page.get_by_text(fault).wait_for()
     assert page.locator("#summary").evaluate("summary => summary.scrollWidth <= summary.clientWidth")
     check_geometry(page)

@@ -14,7 +14,7 @@ from kubus.runtime.supervisor.events import (
     RestartRequested,
 )
 from kubus.runtime.supervisor.messages import HoldRequest
-from tests.runtime.supervisor.test_transcripts import LOST, READY, SERVER_SERVING, STOP, TIMER, Transcript, spec
+from tests.runtime.supervisor.transcript import LOST, READY, SERVER_SERVING, STOP, TIMER, Transcript, spec
 
 KILLED, RELEASE = Exited("a", 11, 0, 9), HoldReleased("h")
 RESTARTED = "fork a#2 | a starting"
