@@ -268,6 +268,12 @@ class Server:
                 self._count_stream_items(stream)
         return self._traffic.by_peer()
 
+    @property
+    def request_count(self) -> int:
+        """The number of accepted unary requests."""
+        counts = (each for by_method in self._traffic.by_peer().values() for each in by_method.items())
+        return sum(count for method, count in counts if not self._methods[method][0].stream)
+
     def sent_items(self) -> dict[str, int]:
         """Return how many items each open stream has sent, by message ID."""
         return {key: stream.sent_items for of_peer in self._streams.values() for key, stream in of_peer.items()}

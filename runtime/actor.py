@@ -282,7 +282,9 @@ class Actor:
         self.__control.register(ActivityRequest, self.__handle_activity)
         self.__control.register(ProgressRequest, lambda request, context: Progress(queue_reports()))
         self.__control.register(MetricsRequest, self.__handle_metrics)
-        self.__control.register(TrafficRequest, lambda request, context: Traffic(self.__server.traffic))
+        self.__control.register(
+            TrafficRequest, lambda request, context: Traffic(self.__server.traffic, self.__server.request_count)
+        )
         loop = asyncio.get_running_loop()
         self.__control.register(TasksRequest, lambda request, context: TasksText(task_dump.format_tasks(loop)))
         for server in (self.__control, self.__server):  # other machines cannot reach the control socket

@@ -168,6 +168,7 @@ class Traffic(Record, frozen=True, array_like=True, gc=False):
     """Message counts since the actor started, by client and method. Stream items are included."""
 
     peers: dict[str, dict[str, int]]
+    requests: int | None = None  # without streams; None if the actor's release does not report it
 
 
 class TrafficRequest(Request, frozen=True, array_like=True, gc=False):

@@ -26,6 +26,8 @@ from kubus.actors.kubelet.messages import (
     CheckSandboxRequest,
     HoldFaultRequest,
     ReleaseFaultRequest,
+    StopPodsReply,
+    StopPodsRequest,
 )
 from kubus.actors.kubelet.node import debug_endpoints
 from kubus.actors.kubelet.node.machine import detect_machine, node_addresses, simulated_machine
@@ -228,6 +230,12 @@ class KubeletActor(Actor):
         if not self._simulated:
             VolumeStoreHandlers(self._kubelets[self.setup.node].store).register(self.server)
             self.server.register(CheckSandboxRequest, self._check_sandbox)
+        self.server.register(StopPodsRequest, lambda request, context: self._stop_pods(request))
+
+    async def _stop_pods(self, request: StopPodsRequest) -> StopPodsReply:
+        from kubus.actors.kubelet.node.pod_stop import stop_pods
+
+        return StopPodsReply() if self._simulated else await stop_pods(self._kubelets[self.setup.node], request)
 
     @functools.cached_property
     def _faults(self) -> FaultLeases:

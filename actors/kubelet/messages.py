@@ -270,6 +270,20 @@ class CheckSandboxRequest(Request, frozen=True, array_like=True, gc=False):
     force: bool = False  # start the sandbox even if they have passed
 
 
+class StopPodsReply(Record, frozen=True, array_like=True, gc=False):
+    containers: int = 0
+
+
+class StopPodsRequest(Request, frozen=True, array_like=True, gc=False):
+    """A request to stop all real containers gracefully, and to start none until the kubelet restarts."""
+
+    method: ClassVar[str] = "kubelet.stop_pods"
+    roles: ClassVar[frozenset[str]] = frozenset({"cli"})
+    reply: ClassVar[type[Record]] = StopPodsReply
+
+    max_grace_s: float
+
+
 class RemoveVolumeRequest(Request, frozen=True, array_like=True, gc=False):
     """A request to remove a deleted hostPath PersistentVolume's directory, if any. Errors: BAD_REQUEST, FAILED."""
 

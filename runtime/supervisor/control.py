@@ -244,4 +244,5 @@ def _build_child_status(child: SupervisedChild, leader: bool | None, pss_mb: flo
         user=host_user_id(process.effective_uid(child.pid)),
         last_failure=child.last_failure,
         is_paused=bool(child.pid) and process.is_stopped(child.pid),
+        cpu_s=process.used_cpu_s(child.pid) if child.pid else None,
     )

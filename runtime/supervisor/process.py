@@ -15,6 +15,7 @@ from msgspec import Struct
 _IS_LINUX = sys.platform == "linux"
 POLL_INTERVAL_S = 0.005  # poll interval for the exit of a process that is not a child of this one
 _STATE_FIELD, _START_TIME_FIELD = 0, 19  # field indexes in /proc/PID/stat, counted after the command name
+_CPU_TICKS_FIELDS = slice(11, 13)  # in user mode and in the kernel
 
 
 class CpuTime(Struct, frozen=True):
@@ -58,6 +59,17 @@ def cpu_time_of_all_threads(pid: int) -> CpuTime | None:
     except OSError:
         return None
     return CpuTime(sum(each.ran_s for each in times), sum(each.waited_s for each in times))
+
+
+def used_cpu_s(pid: int) -> float | None:
+    """Return the CPU time of a process, including threads that have ended, or None if there is no such process."""
+    try:
+        if not _IS_LINUX:
+            return float(sum(_psutil_process(pid).cpu_times()[:2]))
+        fields = Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].split()
+    except (OSError, LookupError):
+        return None
+    return sum(map(int, fields[_CPU_TICKS_FIELDS])) / os.sysconf("SC_CLK_TCK")
 
 
 def effective_uid(pid: int) -> int | None:

@@ -127,6 +127,7 @@ OTHER_COMMANDS = {
         "node cordon", "time advance", "bundle revoke", "certs renew", "certs rotate-token-key", "encryption disable",
         "encryption enable", "encryption rewrite", "encryption rotate",
     ),
+    "do one half of `restart`": ("actor start", "actor stop"),
     "run what the user gives them": ("call", "shell"),
     "have temporary clusters of their own": ("explore", "envtest"),
 }  # fmt: skip

@@ -83,6 +83,7 @@ MACHINE_SKIPS = [
 ]
 PLATFORMS = [
     on_current("docker", 4, "e2e/long_docker.py"),
+    on_current("stop-pods", 5, "e2e/test_stop_pods.py"),
     on_current("rootless", 5, "e2e/long_rootless.py"),
     *(
         on_current(

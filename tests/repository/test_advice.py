@@ -24,6 +24,14 @@ FOLLOWED = {
         "cluster/keys/pki.py:_issue_with_new_key",
         "cli/keys/certs.py:_renew_certificates",
     ],
+    "e2e/test_actor_commands.py::test_a_stopped_scheduler_binds_nothing_until_it_is_started": [
+        "cli/lifecycle/actor.py:change"
+    ],
+    "e2e/test_stop_pods.py::test_with_containerd": [
+        "cli/lifecycle/down.py:_stop_cluster_and_pods",
+        "cli/lifecycle/down_pods.py:report_running",
+        "kubelet/node/pod_stop.py:stop_pods",
+    ],
     "e2e/test_tracing.py::test_the_guide": [
         "cli/debugging/trace.py:_switch",
         "tracing/collector.py:OFF_MESSAGE",

@@ -11,6 +11,7 @@ import click
 from click.core import ParameterSource
 
 from kubus.cli.admin_lock import Scope, admin_lock
+from kubus.cli.lifecycle import down_pods
 from kubus.cli.parameter_types import NODE_NAME
 from kubus.cli.shared_options import (
     NAME_KEY,
@@ -125,6 +126,7 @@ def _print_users_files(data_dir: Path) -> bool:
 
 @click.command("down")
 @data_dir_option
+@click.option("--stop-pods", is_flag=True, help="Also stop the Pods, and release ports and mounts. All data is kept.")
 @click.option("--purge", is_flag=True, help="Also remove containers, networks, rules, and the data directory.")
 @click.option(
     "--only", type=NODE_NAME, metavar="NODE", help="With --purge, remove only this node's containers and data."
@@ -140,13 +142,23 @@ def _print_users_files(data_dir: Path) -> bool:
 @click.option("--dry-run", is_flag=True, help="With --purge, print what would be removed, and change nothing.")
 @click.option("--yes", "-y", is_flag=True, help="Do not prompt before deleting volume data or your own files.")
 def command(
-    data_dir: Path, purge: bool, only: NodeName | None, keep_files: bool, timeout: float, dry_run: bool, yes: bool
+    data_dir: Path,
+    stop_pods: bool,
+    purge: bool,
+    only: NodeName | None,
+    keep_files: bool,
+    timeout: float,
+    dry_run: bool,
+    yes: bool,
 ) -> None:
     """Stop the cluster.
 
-    Without --purge, containers keep running and the next `kubus up` resumes the cluster. With --purge, volumes are
+    By default, containers keep running and the next `kubus up` resumes the cluster. With --purge, volumes are
     deleted too. The command first lists the volumes, and in a terminal it prompts for confirmation before it stops the
     cluster. An interrupted purge can be run again.
+
+    With --stop-pods, each Pod gets its preStop hooks and its grace period, but at most --timeout. The next `kubus up`
+    starts the Pods as after a reboot. If the cluster is already stopped, containers get only SIGTERM and up to 30 s.
     """
     data_dir = data_dir.absolute()
     with contextlib.suppress(FileNotFoundError):
@@ -154,12 +166,14 @@ def command(
     check_lock_is_own(data_dir)
     if keep_files and only is None:
         fail("--keep-files requires --purge and --only", exits.USAGE)
+    if stop_pods and purge:
+        fail("--stop-pods keeps all data, so it cannot be combined with --purge", exits.USAGE)
     if not purge:
         if only is not None:
             fail("--only requires --purge; to run only some nodes, use `kubus up --only NODE`", exits.USAGE)
         if dry_run:
             fail("--dry-run requires --purge", exits.USAGE)
-        _stop_cluster(data_dir, timeout)
+        (_stop_cluster_and_pods if stop_pods else _stop_cluster)(data_dir, timeout)
         return
     _check_purge_target(data_dir, only)
     if dry_run:
@@ -178,8 +192,35 @@ def _stop_cluster(data_dir: Path, timeout_s: float) -> None:
         lifecycle.down(data_dir, timeout_s)
     elif pid := lock_holder_pid(data_dir):
         _stop_supervisor(data_dir, pid, timeout_s)
+        down_pods.report_running(data_dir)
     else:
+        down_pods.report_running(data_dir)
         fail(f"no Kubus cluster is running in {data_dir}{describe_unknown_name(data_dir)}", exits.NOT_RUNNING)
+
+
+def _stop_cluster_and_pods(data_dir: Path, timeout_s: float) -> None:
+    if not is_data_dir(data_dir):
+        fail(f"{data_dir} contains no Kubus cluster{describe_unknown_name(data_dir)}", exits.NOT_RUNNING)
+    if has_provider(data_dir):
+        from kubus.cli.provider import lifecycle
+
+        down_pods.stop_through_kubelets(data_dir, timeout_s)
+        lifecycle.down(data_dir, timeout_s, must_be_running=False)
+        return
+    from kubus.cluster.purge import purge
+
+    is_ordinary_user = not is_root()  # joining a user namespace changes the user ID to 0
+    join_cluster_namespaces(data_dir, files_only=True)
+    if pid := lock_holder_pid(data_dir):
+        down_pods.stop_through_kubelets(data_dir, timeout_s)
+        _stop_supervisor(data_dir, pid, timeout_s)
+    with admin_lock(data_dir, Scope.MACHINE), exit_on_error(purge.PurgeError, OSError):
+        down_pods.terminate_remaining(data_dir, timeout_s)
+        if is_ordinary_user:
+            _stop_rootless_namespaces(data_dir)
+        if failures := purge.release_resources(data_dir):
+            fail("could not release everything:\n  " + "\n  ".join(failures))
+    echo("No container is running. Ports and mounts are released, and the data is kept for `kubus up`.")
 
 
 def check_lock_is_own(data_dir: Path) -> None:

@@ -1,10 +1,15 @@
 """`kubus status`: the actors and the datastore, as a table or as JSON."""
 
+import contextlib
 import json
+import shutil
+import sys
+import time
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import click
+from click.core import ParameterSource
 
 from kubus.cli.shared_options import (
     data_dir_option,
@@ -21,6 +26,11 @@ from kubus.cluster import exits
 from kubus.runtime.printable import printable
 from kubus.runtime.supervisor.datadir import has_provider, lock_holder_pid
 
+if TYPE_CHECKING:
+    from kubus.cluster.client.connection import Cluster
+
+CLEAR_SCREEN = "\x1b[H\x1b[J"
+LIVE_COLUMNS = ("NAME", "HEALTH", "LEADER", "RESTARTS", "PSS", "CPU", "REQ/S", "QUEUED", "OLDEST")
 TABLE_COLUMNS = ("NAME", "PID", "HEALTH", "LEADER", "UPTIME", "RESTARTS", "PSS", "USER")
 NO_QUORUM_ADVICE = (
     "The cluster accepts no writes. Start or reconnect the missing members; if they are lost for good, run "
@@ -30,6 +40,7 @@ COLOR_BY_HEALTH = {
     "serving": "green",
     **dict.fromkeys(("failed", "unhealthy", "no-quorum", "alarm"), "red"),
     **dict.fromkeys(("backoff", "starting", "behind", "no-leader", "unreachable", "degraded"), "yellow"),
+    **dict.fromkeys(("stopped", "paused"), "yellow"),
 }
 
 
@@ -37,7 +48,11 @@ COLOR_BY_HEALTH = {
 @data_dir_option
 @output_format_option
 @click.option("--local", "is_local", is_flag=True, help="Check only this machine and the datastore.")
-def command(data_dir: Path, output: str, is_local: bool) -> None:
+@click.option("--watch", "-w", is_flag=True, help="Refresh until Ctrl-C, and show the load of each actor.")
+@click.option(
+    "--interval", type=click.FloatRange(0.1, 3600), default=2.0, show_default=True, help="Seconds between refreshes."
+)
+def command(data_dir: Path, output: str, is_local: bool, watch: bool, interval: float) -> None:
     """Show the health of each actor.
 
     The table lists each actor's process ID, health, leadership, uptime, restarts, memory as proportional set size
@@ -53,7 +68,13 @@ def command(data_dir: Path, output: str, is_local: bool) -> None:
     The exit status is 1 if an actor is not serving, the supervisor is paused or cannot repair something, the datastore
     has no quorum, or one of its members is unhealthy. It is also 1 if a Pod's containerd shim, a node's Docker daemon
     or the machine of a Node does not respond.
+
+    With --watch, CPU is the share of one core, and REQ/S counts the bus and HTTPS requests that an actor receives.
+    QUEUED is the work that waits in its queues. OLDEST is the age of the oldest work that waits or runs, with its
+    queue. A dash means that there is no measurement. The JSON output has one line for each refresh.
     """
+    if not watch and click.get_current_context().get_parameter_source("interval") is not ParameterSource.DEFAULT:
+        raise click.UsageError("--interval requires --watch")
     data_dir = data_dir.absolute()
     if not has_provider(data_dir):
         _require_responsive_supervisor(data_dir)
@@ -61,6 +82,10 @@ def command(data_dir: Path, output: str, is_local: bool) -> None:
     from kubus.cluster.client.cluster_status import fetch_cluster_status, is_healthy
 
     with connect_to_machines(data_dir, is_local=is_local) as cluster:
+        if watch:
+            with contextlib.suppress(KeyboardInterrupt):
+                _watch(cluster, output, interval)
+            return
         document = cluster._run(fetch_cluster_status)
     if output == "json":
         echo_data(json.dumps(with_selected_cluster(document), indent=2))
@@ -70,6 +95,37 @@ def command(data_dir: Path, output: str, is_local: bool) -> None:
         _print_notes(data_dir, document)
     if not is_healthy(document):
         raise SystemExit(exits.FAILURE)
+
+
+def _watch(cluster: "Cluster", output: str, interval_s: float) -> None:
+    from msgspec.structs import asdict
+
+    from kubus.cli.running_cluster import with_machines
+    from kubus.cluster.client.actor_load import Load, Sample, load_between, take_samples
+    from kubus.cluster.client.cluster_status import fetch_cluster_status
+
+    samples: dict[str, Sample] = {}
+    while True:
+        document = cluster._run(fetch_cluster_status)
+        earlier, samples = samples, with_machines(cluster, take_samples)
+        loads = {name: load_between(earlier.get(name), sample) for name, sample in samples.items()}
+        for actor in document["actors"]:
+            actor |= asdict(loads.get(actor["name"], Load()))
+        if output == "json":
+            echo_data(json.dumps(with_selected_cluster(document)))
+        else:
+            _print_frame(_format_status(_escaped(document), is_live=True))
+        time.sleep(interval_s)
+
+
+def _print_frame(text: str) -> None:
+    if not sys.stdout.isatty():
+        echo(f"{text}\n")
+        return
+    lines, height = text.splitlines(), max(2, shutil.get_terminal_size().lines - 1)
+    if len(lines) > height:  # the heading would scroll away
+        lines[height - 1 :] = [f"({len(lines) - height + 1} more lines do not fit)"]
+    echo(CLEAR_SCREEN + "\n".join(lines))
 
 
 def _require_responsive_supervisor(data_dir: Path) -> None:
@@ -128,10 +184,11 @@ def _escaped(value: Any) -> Any:
     return "\n".join(map(printable, value.split("\n"))) if isinstance(value, str) else value
 
 
-def _format_status(document: dict[str, Any]) -> str:
+def _format_status(document: dict[str, Any], *, is_live: bool = False) -> str:
     actors = [_with_raft_member_health(actor, document["datastore"]) for actor in document["actors"]]
     actors = [_with_degraded_health(actor) for actor in actors]
-    lines = format_table([TABLE_COLUMNS, *map(_format_actor_row, actors)])
+    columns, format_row = (LIVE_COLUMNS, _format_live_row) if is_live else (TABLE_COLUMNS, _format_actor_row)
+    lines = format_table([columns, *map(format_row, actors)])
     for index, actor in enumerate(actors, start=1):
         health = actor["health"]
         lines[index] = lines[index].replace(health, click.style(health, fg=COLOR_BY_HEALTH.get(health)), 1)
@@ -213,6 +270,19 @@ def _format_actor_row(actor: dict[str, Any]) -> tuple[str, ...]:
         f"{actor['pss_mb']:.1f} MB" if running else "-",
         actor["user_name"] or ("-" if actor["user"] is None else str(actor["user"])),
     )
+
+
+def _format_live_row(actor: dict[str, Any]) -> tuple[str, ...]:
+    def measured(key: str, template: str) -> str:
+        return "-" if actor[key] is None else template.format(actor[key], queue=actor["oldest_queue"])
+
+    cells = dict(zip(TABLE_COLUMNS, _format_actor_row(actor), strict=True)) | {
+        "CPU": measured("cpu_percent", "{:.1f}%"),
+        "REQ/S": measured("requests_per_s", "{:.1f}"),
+        "QUEUED": measured("queued", "{}"),
+        "OLDEST": measured("oldest_work_s", "{:.1f}s ({queue})"),
+    }
+    return tuple(cells[column] for column in LIVE_COLUMNS)
 
 
 def _format_duration(seconds: float) -> str:

@@ -85,10 +85,10 @@ def stay_in_foreground(data_dir: Path) -> None:
             down(data_dir, resources.STOP_TIMEOUT_S)
 
 
-def down(data_dir: Path, timeout_s: float) -> None:
+def down(data_dir: Path, timeout_s: float, *, must_be_running: bool = True) -> None:
     begun = time.monotonic()
     with exit_on_provider_error(), lifecycle.locked(data_dir, print_note) as cluster:
-        if not cluster.stop(timeout_s):
+        if not cluster.stop(timeout_s) and must_be_running:
             fail(f"no Kubus cluster is running in {data_dir}", exits.NOT_RUNNING)
     echo(f"Stopped in {time.monotonic() - begun:.2f} s.")
 

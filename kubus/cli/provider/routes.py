@@ -22,7 +22,10 @@ from kubus.runtime.release import is_older
 
 Route = Callable[[Invocation], int]
 
-BUS_CLIENTS = ("call", "chaos", "history", "kill", "logs", "restart", "status", "tap", "time advance", "trace")
+BUS_CLIENTS = (
+    *("actor start", "actor stop", "kill", "restart", "status"),
+    *("call", "chaos", "history", "logs", "tap", "time advance", "trace"),
+)
 ON_HOST = (*BUS_CLIENTS, "up", "down", "kubeconfig", "snapshot restore")
 
 

@@ -93,7 +93,11 @@ def has_running_containers(data_dir: Path, node: str) -> bool:
     paths = containerd_paths(data_dir, node)
     if not uses_cgroups():
         return bool(container_pids(paths))
-    return bool(_pids_in_cgroups(_existing_cgroups(paths.instance, parse_node_name(node))))
+    return bool(pids_in_cgroups_of(paths.instance, parse_node_name(node)))
+
+
+def pids_in_cgroups_of(instance: str, node: NodeName | None = None) -> list[int]:
+    return _pids_in_cgroups(_existing_cgroups(instance, node))
 
 
 def _list_directory(folder: Path) -> list[Path]:

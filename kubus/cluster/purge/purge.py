@@ -80,6 +80,7 @@ class PurgeScope:
     number: str = ""  # that node's number on this machine
     pod_cidr: str = "0.0.0.0/0"  # limits the routes, because another cluster may use the same route protocol
     keeps_files: bool = False  # whether the user's files of `node` stay
+    keeps_data: bool = False  # whether only that is removed which a reboot would remove
 
     def __post_init__(self) -> None:
         if self.node is not None:
@@ -98,6 +99,8 @@ def plan_purge(scope: PurgeScope, found: MachineResources) -> list[PurgeAction]:
     actions += _unmount_actions(scope, found.mounts)
     for kind, targets in _runtime_resources(scope, found).items():
         actions += [PurgeAction(kind, str(target)) for target in targets]
+    if scope.keeps_data:
+        return actions
     trees = list(scope.containerd_directories if scope.node else scope.run_dirs)
     if scope.moved_to is None:
         actions += [PurgeAction(ActionKind.REMOVE_FILE, link) for link in found.log_links]
@@ -343,6 +346,12 @@ def purge_data_dir(data_dir: Path) -> list[str]:
     return [failure for scope in scopes for failure in purge(scope)]
 
 
+def release_resources(data_dir: Path) -> list[str]:
+    """Remove a stopped cluster's processes, mounts and networks, and return the failures. Raises PurgeError."""
+    _check_is_stopped(data_dir)
+    return [failure for scope in cluster_scopes(data_dir) for failure in purge(replace(scope, keeps_data=True))]
+
+
 def purge_old_path(old: Path, data_dir: Path, config: ClusterConfig) -> list[str]:
     """Remove the processes and resources that belong to a moved data directory's old path. Return the failures."""
     return purge(_old_path_scope(old, data_dir, config))
@@ -432,7 +441,7 @@ def purge(scope: PurgeScope) -> list[str]:
 def _remove_docker_resources(scope: PurgeScope) -> list[str]:
     """Remove the containers and images that nodes created in Docker. A moved cluster keeps its images."""
     nodes = _docker_nodes(scope)
-    if not nodes:
+    if not nodes or scope.keeps_data:
         return []
     from kubus.actors.kubelet.docker.daemon import remove_node_resources
 

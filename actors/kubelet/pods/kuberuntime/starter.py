@@ -105,7 +105,7 @@ class ContainerStarter:
         self._slots, self._counts, self._log = slots, counts, log
         self._logs_dir = paths.logs
         self._rootless = node.rootless
-        self._holds: dict[asyncio.Event, str] = {}  # the UIDs of the Pods that a fault keeps down
+        self._holds: dict[asyncio.Event, str | None] = {}  # the UIDs of the Pods that are kept down; None for all
         self._starting: set[str] = set()  # Pod UIDs
 
     @contextmanager
@@ -118,6 +118,10 @@ class ContainerStarter:
         finally:
             del self._holds[released]
             released.set()
+
+    def hold_back_all(self) -> None:
+        """Start no container for the rest of this process's life."""
+        self._holds[asyncio.Event()] = None
 
     def is_starting(self, uid: str) -> bool:
         """Return whether a start of one of a Pod's containers is in progress, which `hold_back` would not stop."""
@@ -166,7 +170,7 @@ class ContainerStarter:
 
     async def start_container(self, pod: Pod, sandbox: SandboxStatus, start: StartContainerAction) -> None:
         """Create a container unless it exists, start it, and run its postStart hook."""
-        while holds := [released for released, uid in self._holds.items() if uid == pods.uid(pod)]:
+        while holds := [released for released, uid in self._holds.items() if uid in (None, pods.uid(pod))]:
             await holds[0].wait()
             if self._pleg.pod(pods.uid(pod)).ready_sandbox is None:  # a power loss has stopped it
                 raise StartError(CONTAINER_CREATING, "", self._clock.wall())

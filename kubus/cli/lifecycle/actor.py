@@ -1,0 +1,98 @@
+"""`kubus actor`: stop single actors, and start them again."""
+
+import asyncio
+from collections.abc import Sequence
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import click
+
+from kubus.cli.parameter_types import ACTOR_NAME
+from kubus.cli.shared_options import data_dir_option, echo, exit_on_error
+from kubus.cluster import exits
+
+if TYPE_CHECKING:
+    from kubus.cluster.client.machine import Machine
+    from kubus.cluster.client.machines import Machines
+
+POLL_INTERVAL_S = 0.05
+
+names_argument = click.argument("names", type=ACTOR_NAME, nargs=-1, required=True)
+timeout_option = click.option(
+    "--timeout", type=click.FloatRange(0), default=60.0, show_default=True, help="Seconds to wait for each actor."
+)
+
+
+@click.group("actor")
+def command() -> None:
+    """Stop an actor, and start it again."""
+
+
+@command.command("stop")
+@names_argument
+@data_dir_option
+@timeout_option
+def stop(names: tuple[str, ...], data_dir: Path, timeout: float) -> None:
+    """Stop actors gracefully, and keep them stopped.
+
+    Each of NAMES is an actor on any machine, such as scheduler@m1 or containerd@w1, or a role that only one actor has.
+    It stays stopped until `kubus actor start`, or until its machine's supervisor starts again. All other actors keep
+    running.
+    """
+    _run(data_dir, names, "stopped", timeout)
+
+
+@command.command("start")
+@names_argument
+@data_dir_option
+@timeout_option
+def start(names: tuple[str, ...], data_dir: Path, timeout: float) -> None:
+    """Start stopped actors, and wait until they serve.
+
+    NAMES start at the same time, so they may depend on each other. An actor that a fault keeps down stays down.
+    """
+    _run(data_dir, names, "serving", timeout)
+
+
+def _run(data_dir: Path, names: Sequence[str], health: str, timeout_s: float) -> None:
+    from kubus.cli.running_cluster import connect_to_machines, with_machines
+    from kubus.cluster.client.actor_problems import ActorFailedError
+    from kubus.runtime.supervisor.messages import HoldRequest, ReleaseRequest
+
+    async def change(machines: "Machines") -> None:
+        located = [await machines.locate(name) for name in names]  # a wrong name changes nothing
+        for machine, name in located:
+            hold = HoldRequest(f"actor-stop/{name}", (name,), reason=f"on request; run `kubus actor start {name}`")
+            await machine.request(hold if health == "stopped" else ReleaseRequest(hold.id))
+        for machine, name in located:
+            await _wait_for_health(data_dir, machine, name, health, timeout_s)
+            echo(f"{name} is {health}")
+
+    with (
+        connect_to_machines(data_dir) as cluster,
+        exit_on_error(ActorFailedError),
+        exit_on_error(TimeoutError, status=exits.NOT_READY),
+    ):
+        with_machines(cluster, change)
+
+
+async def _wait_for_health(data_dir: Path, machine: "Machine", name: str, health: str, timeout_s: float) -> None:
+    """Raises ActorFailedError or TimeoutError."""
+    from kubus.cluster.client.actor_problems import ActorFailedError, check_actors_are_starting
+
+    loop = asyncio.get_running_loop()
+    deadline_s, earlier_restarts = loop.time() + timeout_s, None
+    while name in (children := {child.name: child for child in (await machine.processes()).actors}):
+        child = children[name]
+        if child.health == health:
+            return
+        state = f"{name} is still {child.health}{child.reason and f' ({child.reason})'}"
+        if child.health in ("stopped", "paused"):  # by another hold
+            raise ActorFailedError(state)
+        earlier_restarts = child.restarts if earlier_restarts is None else earlier_restarts
+        check_actors_are_starting(data_dir, [child], earlier_restarts)
+        if loop.time() >= deadline_s:
+            stopped = ", ".join(each.name for each in children.values() if each.health == "stopped")
+            raise TimeoutError(f"{state} after {timeout_s:g} s{stopped and f'; these actors are stopped: {stopped}'}")
+        await asyncio.sleep(POLL_INTERVAL_S)
+    raise ActorFailedError(f"{name} was removed")
