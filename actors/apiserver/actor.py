@@ -76,7 +76,11 @@ from kubus.actors.apiserver.request.kubelets import BusKubeletClient
 from kubus.actors.apiserver.request.server import Server
 from kubus.actors.apiserver.resources.bootstrap import cluster_info
 from kubus.actors.apiserver.resources.bootstrap.downgrade import prune_statuses
-from kubus.actors.apiserver.resources.bootstrap.endpoint_reconciler import EndpointReconciler, peer_api_servers
+from kubus.actors.apiserver.resources.bootstrap.endpoint_reconciler import (
+    EndpointReconciler,
+    api_servers_on_other_ports,
+    peer_api_servers,
+)
 from kubus.actors.apiserver.resources.bootstrap.identity_lease import IdentityLease
 from kubus.actors.apiserver.resources.bootstrap.kubernetes_service import is_reachable_from_pods
 from kubus.actors.apiserver.resources.bootstrap.system_objects import (
@@ -282,8 +286,9 @@ class ApiServerActor(Actor):
         self.spawn(recreate_deleted_objects(self._server, self._handler, own, auth), "bootstrap objects")
         if is_reachable_from_pods(own.host):
             others = peer_api_servers(config, self.setup.node, own)
+            on_other_ports = api_servers_on_other_ports(config, self.setup.node, own)
             self._endpoints = EndpointReconciler(
-                own, others, self._server.registry, self.cache, self._write_as_apiserver
+                own, others, self._server.registry, self.cache, self._write_as_apiserver, on_other_ports
             )
             self.spawn(self._endpoints.run(), "endpoints of the API servers")
         self.log.info("listening", address=host, port=port)

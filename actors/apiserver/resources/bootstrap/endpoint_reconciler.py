@@ -3,6 +3,9 @@
 Each API server adds itself, and removes itself before it stops listening, so that an orderly restart refuses no
 connection. It also removes other API servers that accept no connections. An API server without a quorum cannot write.
 While the link between two API servers is broken, the last writer wins.
+
+An EndpointSlice has one port for all its addresses, but API servers that share an address differ in their ports. The
+endpoints then list the API servers with the lowest port that accepts connections.
 """
 
 import asyncio
@@ -48,6 +51,13 @@ def peer_api_servers(config: ClusterConfig, node: str, own: Address) -> list[Pee
     return found
 
 
+def api_servers_on_other_ports(config: ClusterConfig, node: str, own: Address) -> list[Address]:
+    """Return the API servers that Pods can reach, but that cannot be listed together with this one."""
+    others = [name for name in nodes_of_role(config, "apiserver") if name != node]
+    addresses = [address_for_pods(config, name) or apiserver_address(config, name) for name in others]
+    return [each for each in addresses if each.port != own.port and is_reachable_from_pods(each.host)]
+
+
 def with_desired_endpoints(present: dict[str, Any], wanted: dict[str, Any]) -> dict[str, Any] | None:
     """Return a stored Endpoints object or EndpointSlice with the desired endpoints, or None if it has them already."""
     fields = _ENDPOINT_FIELDS[wanted["kind"]]
@@ -62,6 +72,13 @@ def endpoint_addresses(stored: dict[str, Any]) -> set[str]:
     return in_subsets | {address for each in stored.get("endpoints") or () for address in each["addresses"]}
 
 
+def endpoint_port(stored: dict[str, Any]) -> int | None:
+    """Return the port of an Endpoints object or an EndpointSlice."""
+    return next(
+        (port.get("port") for part in stored.get("subsets") or [stored] for port in part.get("ports") or ()), None
+    )
+
+
 def desired_apiserver_addresses(listed: set[str], alive: set[str], own: str, *, is_leaving: bool) -> list[str]:
     """Return the API server addresses that the endpoints should list.
 
@@ -73,8 +90,15 @@ def desired_apiserver_addresses(listed: set[str], alive: set[str], own: str, *, 
 
 class EndpointReconciler:
     def __init__(
-        self, own: Address, others: Sequence[PeerApiServer], registry: Registry, cache: WatchCache, write: WriteFunction
+        self,
+        own: Address,
+        others: Sequence[PeerApiServer],
+        registry: Registry,
+        cache: WatchCache,
+        write: WriteFunction,
+        on_other_ports: Sequence[Address] = (),
     ) -> None:
+        self._on_other_ports = on_other_ports
         self._own = own
         self._others = others
         self._registry = registry
@@ -114,16 +138,28 @@ class EndpointReconciler:
         assert resource is not None, f"the registry must contain the kind {kind}"
         entry = self._cache.for_resource(resource).entries.get(resource.key(metadata["namespace"], metadata["name"]))
         present = entry.decode() if entry is not None else {}
-        hosts = desired_apiserver_addresses(
-            endpoint_addresses(present), self._alive, self._own.host, is_leaving=self._is_leaving
-        )
-        wanted = next(each for each in build_endpoint_objects(hosts, self._own.port) if each["kind"] == kind)
+        hosts, port = await self._desired_endpoints(endpoint_addresses(present), endpoint_port(present))
+        wanted = next(each for each in build_endpoint_objects(hosts, port) if each["kind"] == kind)
         if entry is None:
             return await self._write("POST", _API_PATHS_BY_KIND[kind], wanted)
         update = with_desired_endpoints(present, wanted)
         if update is None:
             return None
         return await self._write("PUT", f"{_API_PATHS_BY_KIND[kind]}/{metadata['name']}", update)
+
+    async def _desired_endpoints(self, listed: set[str], port: int | None) -> tuple[list[str], int]:
+        own = self._own
+        if port is not None and port != own.port and (port < own.port or self._is_leaving):
+            for other in self._on_other_ports:
+                is_listed = other.host in listed and other.port in (port, 0)  # with 0, it has chosen a free port
+                if is_listed and await _accepts_connections(Address(other.host, port)):
+                    return sorted(listed), port
+        hosts = desired_apiserver_addresses(listed, self._alive, own.host, is_leaving=self._is_leaving)
+        if self._is_leaving and own.host in hosts:  # a successor would notice only at its next check
+            for other in self._on_other_ports:
+                if other.port and await _accepts_connections(other):
+                    return [other.host], other.port
+        return hosts, own.port
 
 
 async def _accepts_connections(address: Address) -> bool:

@@ -1,15 +1,24 @@
 """Tests for the endpoints of the default/kubernetes Service."""
 
+import signal
+
+from kubus.actors.apiserver.resources.bootstrap import endpoint_reconciler
 from kubus.actors.apiserver.resources.bootstrap.endpoint_reconciler import (
     PeerApiServer,
     desired_apiserver_addresses,
     endpoint_addresses,
+    endpoint_port,
     peer_api_servers,
     with_desired_endpoints,
 )
 from kubus.actors.apiserver.resources.bootstrap.kubernetes_service import build_endpoint_objects
 from kubus.api.addresses import Address, address_for_pods
 from kubus.api.config import ApiServerConfig, ClusterConfig, NodeConfig
+
+ONE_ADDRESS = """
+apiserver: {bind: 192.0.2.1, port: 7001}
+nodes: {m1: {roles: [state, apiserver]}, m2: {roles: [apiserver]}, m3: {roles: [apiserver]}}
+"""
 
 
 def test_other_api_servers_must_be_reachable_from_pods():
@@ -61,3 +70,27 @@ def test_an_api_server_adds_only_itself_and_removes_dead_ones():
 def test_a_stopping_api_server_removes_itself_unless_it_is_the_last():
     assert desired_apiserver_addresses({"a", "b"}, {"b"}, "a", is_leaving=True) == ["b"]
     assert desired_apiserver_addresses({"a"}, {"b"}, "a", is_leaving=True) == ["a"]
+
+
+def test_api_servers_on_one_address_agree_on_the_lowest_open_port(start_cluster, monkeypatch):
+    def ports_written_within(seconds):
+        before = len(cluster.feed.changes)
+        cluster.advance(seconds)
+        changes = cluster.feed.changes[before:]
+        return [endpoint_port(each.new) for each in changes if each.key.endswith("default/kubernetes")]
+
+    async def accepts_connections(address):
+        return f"apiserver@m{address.port - 7000}" in running
+
+    running = {"apiserver@m1", "apiserver@m2", "apiserver@m3"}
+    monkeypatch.setattr(endpoint_reconciler, "_accepts_connections", accepts_connections)
+    cluster = start_cluster(ONE_ADDRESS)
+    assert ports_written_within(20) == []
+    cluster.pause("apiserver@m1")
+    running.remove("apiserver@m1")
+    assert ports_written_within(6)[-2:] == [7002, 7002]
+    cluster.resume("apiserver@m1")
+    running.add("apiserver@m1")
+    assert ports_written_within(20) == [7001, 7001]
+    cluster.kill("apiserver@m1", signal.SIGTERM)
+    assert ports_written_within(0.5)[:2] == [7002, 7002]
