@@ -7,6 +7,7 @@ deferred        the modules that only some methods need, imported on first use
 api             the API client that queues requests and issues warnings
 no_quorum       the errors that name the missing members of the datastore
 updates         the retry of `update`
+deletions       the objects of a manifest, for `delete`
 watch           a watch that resumes after a failover
 wait_loop       `wait` and its verdict
 wait_timeout    the default limit of `wait`, and `WaitError`

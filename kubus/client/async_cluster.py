@@ -26,7 +26,7 @@ from kubus.client.resource_names import names_object, request_resource
 from kubus.client.wait_timeout import DEFAULT_WAIT_TIMEOUT_S
 from kubus.cluster.client.connection import operation, select_data_dir
 from kubus.cluster.client.fork_safety import LazyAttribute
-from kubus.cluster.client.targets import OMITTED, Omitted, check_namespace, parse_target, resource_of, target_of
+from kubus.cluster.client.targets import OMITTED, Omitted, Target, check_namespace, parse_target, resource_of, target_of
 from kubus.cluster.client.time_limits import requests_within, time_left_s
 from kubus.cluster.up.records import running_config
 from kubus.runtime.names import parse_actor_name
@@ -214,7 +214,7 @@ class AsyncCluster(FaultMethods):
     @operation
     async def delete(
         self,
-        resource: ResourceName[ObjectT] | str | ObjectT,
+        resource: ResourceName[ObjectT] | Manifest,
         name: str | Omitted = OMITTED,
         namespace: str | None = "default",
         *,
@@ -226,15 +226,30 @@ class AsyncCluster(FaultMethods):
     ) -> None:
         """Delete an object, without waiting until it is gone. `uid` and `resource_version` are preconditions.
 
+        A manifest, as for `apply`, deletes all its objects. A directory must be a `Path`.
+
         Without `propagation`, the resource's default applies, which for a Job keeps its Pods and causes a warning.
         """
-        resource, name, namespace = parse_target(resource, name, namespace)
-        delete = partial(self._user_api.delete, propagation=propagation, grace_period_s=grace_period_s)
-        await self._request(
-            resource,
-            namespace,
-            lambda served, scope: delete(served, name, scope, uid=uid, resource_version=resource_version),
+        send = partial(
+            self._user_api.delete,
+            propagation=propagation,
+            grace_period_s=grace_period_s,
+            uid=uid,
+            resource_version=resource_version,
         )
+
+        def delete(target: Target) -> Awaitable[Object]:
+            return self._request(
+                target.resource, target.namespace, lambda served, scope: send(served, target.name, scope)
+            )
+
+        targets = await deferred.deletions.manifest_targets(self._api, resource, namespace) if name is OMITTED else None
+        if targets is None:
+            await delete(parse_target(cast(str | ReadOnlyObject, resource), name, namespace))
+        elif uid is None and resource_version is None:
+            await deferred.deletions.delete_all(targets, delete)
+        else:
+            raise TypeError("uid and resource_version apply to one object, and not to a manifest")
 
     def watch(
         self,
@@ -282,9 +297,20 @@ class AsyncCluster(FaultMethods):
         limit_s: float = ...,
         timeout_s: float | None = None,
     ) -> ObjectT: ...
+    @overload
     async def wait(
         self,
-        target: ResourceName[ObjectT] | str | ObjectT | float | None = None,
+        target: list[ObjectT],
+        *,
+        condition: str | Callable[[ObjectT], object] | None = None,
+        namespace: str | None = ...,
+        deleted: bool = False,
+        limit_s: float = ...,
+        timeout_s: float | None = None,
+    ) -> list[ObjectT]: ...
+    async def wait(
+        self,
+        target: ResourceName[ObjectT] | str | ObjectT | list[ObjectT] | float | None = None,
         name: str | None = None,
         condition: str | Callable[[ObjectT], object] | None = None,
         *,
@@ -292,8 +318,8 @@ class AsyncCluster(FaultMethods):
         deleted: bool = False,
         limit_s: float = DEFAULT_WAIT_TIMEOUT_S,
         timeout_s: float | None = None,
-    ) -> ObjectT | None:
-        """Wait for one object, and return it.
+    ) -> ObjectT | list[ObjectT] | None:
+        """Wait for one object, or for each in a list such as the result of `apply`, and return the new state.
 
         `condition` is a condition type such as "Ready" or "Ready=False", or a predicate. By default, the object must
         exist, and a Pod or workload must be ready and stay up. Without an object, wait for all Pods and workloads,
@@ -314,6 +340,11 @@ class AsyncCluster(FaultMethods):
                 condition = name
             if is_object:
                 target, name, _ = parse_target(target, OMITTED, namespace)
+        if isinstance(target, list):
+            if name is not None:
+                raise TypeError("objects have their own names; pass the condition as condition=...")
+            each_found = await waiter.wait_for_each(target, condition, namespace, deleted=deleted, limit_s=limit_s)
+            return cast(list[ObjectT], each_found)
         untyped = str(target) if isinstance(target, ResourceName) else target
         found = await waiter.wait(untyped, name, condition, namespace=namespace, deleted=deleted, limit_s=limit_s)
         return cast(ObjectT | None, found)

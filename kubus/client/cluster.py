@@ -147,9 +147,20 @@ class Cluster(connection.Cluster):
         limit_s: float = ...,
         timeout_s: float | None = None,
     ) -> ObjectT: ...
+    @overload
     def wait(
         self,
-        target: ResourceName[ObjectT] | str | ObjectT | float | None = None,
+        target: list[ObjectT],
+        *,
+        condition: str | Callable[[ObjectT], object] | None = None,
+        namespace: str | None = ...,
+        deleted: bool = False,
+        limit_s: float = ...,
+        timeout_s: float | None = None,
+    ) -> list[ObjectT]: ...
+    def wait(
+        self,
+        target: ResourceName[ObjectT] | str | ObjectT | list[ObjectT] | float | None = None,
         name: str | None = None,
         condition: str | Callable[[ObjectT], object] | None = None,
         *,
@@ -157,7 +168,7 @@ class Cluster(connection.Cluster):
         deleted: bool = False,
         limit_s: float = DEFAULT_WAIT_TIMEOUT_S,
         timeout_s: float | None = None,
-    ) -> ObjectT | None:
+    ) -> ObjectT | list[ObjectT] | None:
         __tracebackhide__ = True
         options = {"namespace": namespace, "deleted": deleted, "limit_s": limit_s, "timeout_s": timeout_s}
         return self._run(lambda cluster: cluster.wait(target, name, condition, **options))

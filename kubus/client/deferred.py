@@ -12,6 +12,7 @@ from kubus.cluster.client.fork_safety import fork_lock
 _PACKAGES = {
     "actor_state": "kubus.chaos",
     "collector": "kubus.tracing",
+    "deletions": "kubus.client",
     "dockerfile": "kubus.images",
     "failure_report": "kubus.client",
     "manifests": "kubus.cluster.client",
@@ -27,6 +28,7 @@ _PACKAGES = {
 if TYPE_CHECKING:
     from kubus.chaos import actor_state as actor_state
     from kubus.chaos import processes as processes
+    from kubus.client import deletions as deletions
     from kubus.client import failure_report as failure_report
     from kubus.client import pod_access as pod_access
     from kubus.client import updates as updates

@@ -17,7 +17,7 @@ from kubus.api.selectors import format_selector
 from kubus.bus import BusError, Client, Duplex
 from kubus.client.resource_names import find_resource
 from kubus.cluster.client.connection import create_blocking_client
-from kubus.cluster.client.targets import OMITTED, Omitted, parse_target
+from kubus.cluster.client.targets import OMITTED, Omitted, own_namespace, parse_target
 from kubus.runtime.objects import ObjectT, ResourceName
 
 if TYPE_CHECKING:
@@ -53,7 +53,7 @@ async def find_pod(
         kind, _, name = target.rpartition("/")
     else:
         kind, name = target.get("kind", ""), target["metadata"]["name"]
-        namespace = target["metadata"].get("namespace") or namespace
+        namespace = own_namespace(target, namespace) or namespace
     resource = RESOURCE_BY_TYPE.get(kind.lower().removesuffix("s") or "pod")
     if resource is None and (served := await find_resource(api, kind)):
         resource = served.name

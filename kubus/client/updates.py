@@ -1,6 +1,7 @@
 """Replaces an object, and repeats a change that has lost against another writer."""
 
 import asyncio
+import copy
 import inspect
 import random
 from collections.abc import Callable, Mapping
@@ -10,6 +11,7 @@ from kubus.api.client import ApiClient
 from kubus.api.errors import ApiError
 from kubus.cluster.client.time_limits import time_left_s
 from kubus.runtime.objects import ObjectT
+from kubus.runtime.unused_arguments import warn_unused
 
 RETRY_LIMIT_S = 60.0  # without `timeout_s`; after it, the conflict is raised
 BACKOFF_RANGE_S = (0.01, 1.0)  # initial and maximum; a random part of it keeps writers from colliding again
@@ -22,10 +24,16 @@ async def change_object(api: ApiClient, path: str, change: Callable[[ObjectT], o
     while True:
         current = await api.call("GET", path)
         precondition = {"resourceVersion": current["metadata"]["resourceVersion"]}
+        original = copy.deepcopy(current)
         result = change(current)
         result = await result if inspect.isawaitable(result) else result
         # A lambda can return a part of the object by accident, as `pop` and `setdefault` do.
         changed = result if isinstance(result, Mapping) and "name" in result.get("metadata", ()) else current
+        if changed is current and current == original and _is_lost_change(result, current):
+            warn_unused(
+                f'update() has not changed "{current["metadata"]["name"]}": `change` returned a partial object; '
+                "modify its argument, return the whole object, or use patch()"
+            )
         try:
             body = {**changed, "metadata": changed["metadata"] | precondition}
             return cast(ObjectT, await api.call("PUT", path, body=body))
@@ -34,3 +42,12 @@ async def change_object(api: ApiClient, path: str, change: Callable[[ObjectT], o
                 raise
         await asyncio.sleep(random.uniform(0, backoff_s))
         backoff_s = min(2 * backoff_s, BACKOFF_RANGE_S[1])
+
+
+def _is_lost_change(result: object, obj: object) -> bool:
+    return isinstance(result, Mapping) and bool(result) and not _contains(obj, result)
+
+
+def _contains(value: object, part: object) -> bool:
+    children = value.values() if isinstance(value, dict) else value if isinstance(value, list) else ()
+    return value is part or any(_contains(child, part) for child in children)

@@ -6,7 +6,7 @@ inconclusive. Any other timeout is a failure.
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from functools import partial
 from http import HTTPStatus
 from typing import Any, NamedTuple
@@ -19,6 +19,7 @@ from kubus.client import failure_report, waiting
 from kubus.client.resource_names import request_resource
 from kubus.client.wait_timeout import DEFAULT_WAIT_TIMEOUT_S, WaitError
 from kubus.cluster.client.manifests import discover_resource, parse_manifest
+from kubus.cluster.client.targets import own_namespace
 from kubus.cluster.client.time_limits import requests_within
 from kubus.diagnosis.reader import Diagnostician, list_workloads
 from kubus.diagnosis.rules import diagnose
@@ -54,6 +55,26 @@ class Waiter:
     ) -> None:
         self._api, self._diagnostician = api, Diagnostician(api)
         self._describe_actors, self._on_verdict = describe_actors, on_verdict
+        self._began_s = asyncio.get_running_loop().time()
+
+    async def wait_for_each(
+        self,
+        objects: Sequence[Mapping[str, Any]],
+        condition: waiting.Condition,
+        namespace: str | None,
+        *,
+        deleted: bool,
+        limit_s: float,
+    ) -> list[Object | None]:
+        """Wait for the objects in turn, as `kubectl wait` does. They share the time limit."""
+        if not objects:
+            raise ValueError("there is nothing to wait for, because the list of objects is empty")
+        if not all(isinstance(obj, Mapping) for obj in objects):
+            raise TypeError("expected a list of objects, such as the result of apply()")
+        return [
+            await self.wait(obj, None, condition, namespace=namespace, deleted=deleted, limit_s=limit_s)
+            for obj in objects
+        ]
 
     async def wait(
         self,
@@ -65,7 +86,6 @@ class Waiter:
         deleted: bool = False,
         limit_s: float = DEFAULT_WAIT_TIMEOUT_S,
     ) -> Object | None:
-        self._began_s = asyncio.get_running_loop().time()
         if target is None or isinstance(target, int | float):
             if name is not None or condition is not None or deleted or namespace != "default":
                 raise TypeError("a name, condition or namespace needs an object or a resource as the first argument")
@@ -78,7 +98,7 @@ class Waiter:
             name, uid = obj["metadata"]["name"], obj["metadata"].get("uid")
             with requests_within(min(limit_s, MAX_CHECK_S) + MIN_CHECK_S):
                 resource, is_namespaced = await discover_resource(self._api, obj, limit_s)
-            namespace = (obj["metadata"].get("namespace") or namespace) if is_namespaced else None
+            namespace = (own_namespace(obj, namespace) or namespace) if is_namespaced else None
         elif isinstance(target, str) and isinstance(name, str) and name:
             resource = target
         else:

@@ -5,6 +5,7 @@ from collections.abc import Mapping
 from typing import Literal
 
 from kubus.diagnosis.model import Diagnosis
+from kubus.verdict import counted
 
 # request: an API server handles a write. commit: the datastore commits it. work: an actor reacts to changes, as in a
 # reconcile. call: a part of that work, such as a call to the container runtime. wait: a gap before work, which
@@ -61,6 +62,15 @@ class Trace:
     def other_waits(self) -> tuple[str, ...]:
         """The part of `waiting_for` that the diagnosis does not state."""
         return tuple(wait for wait in self.waiting_for if wait not in waits_of(self.diagnosis))
+
+    def __repr__(self) -> str:
+        """Return one line, because a notebook displays it, and a trace can have thousands of spans."""
+        if not self.spans:
+            return "<Trace without steps>"
+        steps = (
+            f"{counted(len(self.spans), 'step')} in {self.duration_s:.3f} s{', unfinished' * bool(self.waiting_for)}"
+        )
+        return f"<Trace of {self.root.name} {self.root.object}: {steps}; print() shows the tree>"
 
     def __str__(self) -> str:
         from kubus.tracing.text import trace_lines  # that module imports this one

@@ -15,6 +15,7 @@ from pathlib import Path
 
 import psutil
 import pytest
+import yaml
 
 import kubus
 from kubus.cluster.machine import runtime_choice
@@ -123,6 +124,7 @@ def test_an_object_has_three_spellings(cluster):
         assert cluster.get(*target)["metadata"]["labels"].items() >= {("patched", str(number)), ("updated", "yes")}
         assert cluster.history(*target) and cluster.logs(*target) == cluster.logs("deploy/web")
     assert cluster.trace(made).spans and cluster.trace("deploy", name="web").spans
+    assert re.fullmatch(r"<Trace of \w+ deployments.apps/web: \d+ steps in .{1,50}>", repr(cluster.trace(made)))
     cluster.set_tracing(False)
     cluster.delete(made)
 
@@ -391,3 +393,61 @@ def test_a_cluster_without_its_recorded_config_starts_again_with_its_data(tmp_pa
             assert cluster.get(made) == made
         finally:
             cluster.run(*installed.command("down"))
+
+
+def config_maps(*names):
+    return [{"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name}} for name in names]
+
+
+def test_wait_takes_the_result_of_apply(cluster):
+    applied = cluster.apply([*config_maps("first"), workload("Deployment", "second")])
+    assert cluster.wait(applied)[1]["status"]["readyReplicas"]
+    with pytest.raises(kubus.WaitError, match="default/second"):
+        cluster.wait(applied, condition=lambda obj: obj["kind"] == "ConfigMap", timeout_s=0)
+    with pytest.raises(ValueError, match="nothing to wait for"):
+        cluster.wait([])
+    cluster.delete(applied)
+    cluster.wait(applied, deleted=True)
+
+
+def test_delete_takes_a_manifest(cluster, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    objects = config_maps("one", "two")
+    (directory := tmp_path / "deploy").mkdir()
+    (directory / "app.yaml").write_text(text := yaml.safe_dump_all(objects))
+    for manifest in (text, "./deploy/app.yaml", directory, {"apiVersion": "v1", "kind": "List", "items": objects}):
+        applied = cluster.apply(manifest, "kube-public")
+        cluster.delete(manifest, namespace="kube-public")
+        cluster.wait(applied, deleted=True, timeout_s=0)
+
+    applied = cluster.apply(objects)
+    with pytest.warns(UserWarning, match="is read as KIND/NAME"), pytest.raises(kubus.ApiError, match="deployments"):
+        cluster.delete("deploy/app.yaml")
+    for refused in (lambda: cluster.delete("deploy"), lambda: cluster.delete(objects, uid="1")):
+        with pytest.raises(TypeError):
+            refused()
+    cluster.wait(applied, timeout_s=0)
+    with pytest.raises(kubus.ApiError, match='"missing" not found'):
+        cluster.delete(config_maps("one", "missing", "two"))
+    cluster.wait(applied, deleted=True, timeout_s=0)
+
+
+def test_update_warns_only_about_a_change_that_is_lost(cluster, recwarn):
+    page = cluster.create("cm", {"metadata": {"name": "partial"}, "data": {"a": "1"}})
+    with pytest.warns(UserWarning, match="returned a partial object"):
+        assert cluster.update(page, change=lambda obj: {"data": {"a": "2"}}) == page
+    for change in (
+        lambda obj: obj.setdefault("data", {}),
+        lambda obj: obj.pop("data"),
+        lambda obj: obj.pop("data", {}),
+    ):
+        cluster.update(page, change=change)
+    assert [each for each in recwarn if each.category is UserWarning] == []
+
+
+def test_a_namespace_that_conflicts_with_the_object_causes_a_warning(cluster):
+    (made,) = cluster.apply(workload("Deployment", "placed"))
+    for method in (cluster.wait, cluster.logs):
+        with pytest.warns(UserWarning, match='namespace="other" is ignored, because the object is in .* "default"'):
+            method(made, namespace="other")
+    cluster.delete(made)

@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from typing import NamedTuple
 
 from kubus.runtime.objects import ObjectT, ReadOnlyObject, ResourceName
+from kubus.runtime.unused_arguments import warn_unused
 
 
 class Omitted(enum.Enum):
@@ -64,6 +65,14 @@ def check_namespace(obj: ReadOnlyObject, namespace: str | None) -> None:
     own = (obj.get("metadata") or {}).get("namespace")
     if own and namespace not in (None, own):
         raise ValueError(f'the namespace from the provided object "{own}" does not match the namespace "{namespace}"')
+
+
+def own_namespace(obj: ReadOnlyObject, requested: str | None) -> str:
+    """Return an object's namespace or "". Warn about a conflict, for the methods that have always accepted one."""
+    own: str = obj["metadata"].get("namespace") or ""
+    if own and requested not in (None, "default", own):
+        warn_unused(f'namespace="{requested}" is ignored, because the object is in the namespace "{own}"')
+    return own
 
 
 def resource_of(obj: ReadOnlyObject) -> str:
