@@ -75,7 +75,9 @@ _PLACES = {
     "Workload": "kubus.chaos.workload.definition",
     "connect": "kubus.client.cluster",
     "connect_async": "kubus.client.async_cluster",
+    "key_of": "kubus.api.meta",
     "method": "kubus.own_actor",
+    "owner_reference": "kubus.api.meta",
     "temporary_cluster": "kubus.harness.temporary",
 }
 __all__ = list(_PLACES)

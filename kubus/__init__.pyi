@@ -4,6 +4,8 @@ from kubus.actors.scheduler.plugin_api import PodState as PodState
 from kubus.actors.scheduler.plugin_api import ScorePlugin as ScorePlugin
 from kubus.api.client import ApiClient as ApiClient
 from kubus.api.errors import ApiError as ApiError
+from kubus.api.meta import key_of as key_of
+from kubus.api.meta import owner_reference as owner_reference
 from kubus.bus.errors import BusError as BusError
 from kubus.bus.errors import DeadlineExceeded as DeadlineExceeded
 from kubus.bus.errors import Overloaded as Overloaded

@@ -10,22 +10,25 @@ supervisor restarts it. An invalid call is rejected with `RemoteError`, and tran
 import asyncio
 import inspect
 import itertools
+import math
 import traceback
 import typing
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
+from functools import partial
 from typing import Any, TypeVar
 
 import msgspec
 
 from kubus.api.client import ApiClient, path_of
-from kubus.api.client.access import AccessAwareElector, AccessAwareInformer, AccessTrackingClient, Denial
+from kubus.api.client.access import AccessAwareElector, AccessAwareInformer, AccessTrackingClient
 from kubus.api.client.api_client import check_selector_types
 from kubus.api.client.client_servers import endpoints_for
-from kubus.api.client.election import LeaderElector, NotLeader
+from kubus.api.client.election import LeaderElector
 from kubus.api.client.paths import is_blank
+from kubus.api.client.reconciler import KeyMapper, Reconciler, Work, controller_keys
 from kubus.api.config import cluster_config_from_settings
-from kubus.api.errors import DATA_ERRORS, ApiError, bad_request
+from kubus.api.errors import ApiError, bad_request
 from kubus.bus import BusError, Context, RemoteError
 from kubus.bus.client import default_cause
 from kubus.bus.pubsub import Hint
@@ -47,14 +50,15 @@ from kubus.runtime.own_methods import (
     MethodArguments,
     MethodResult,
     WorkReport,
+    encode_result,
     request_type_for_method,
     restricted_to_roles,
 )
 from kubus.runtime.problems import MAX_PROBLEM_CHARS
 from kubus.runtime.process.stack_dump import describe_error, location_in_traceback
-from kubus.runtime.progress import stuck_work
+from kubus.runtime.progress import STUCK_AFTER_S, running_work_limit_s, stuck_work
 from kubus.runtime.user_modules import UnloadableClassError, import_subclass
-from kubus.runtime.workqueue import QueueShutDownError, WorkQueue
+from kubus.runtime.workqueue import WorkQueue
 from kubus.thread_safety import prepared
 
 # The function attribute with the roles that may call a method. Empty means users and custom actors.
@@ -70,7 +74,7 @@ RESERVED_MEMBERS |= dict.fromkeys(
 )  # fmt: skip
 
 Function = TypeVar("Function", bound=Callable[..., Any])
-Work = Callable[[str], Awaitable[float | None]]
+Related = Informer[Any] | ResourceName[Any] | str
 
 
 @typing.overload
@@ -111,8 +115,8 @@ class Actor(RuntimeActor):
         endpoints = endpoints_for(setup.directory, setup.node, super().client.sender)
         self.__access = AccessTrackingClient(super().client, endpoints, self.log, self.spawn)
         self.__access.on_grant.append(self.__retry_denied_keys)
-        self.__denied_keys: dict[tuple[WorkQueue, str], None] = {}
-        self.__failing_keys: dict[WorkQueue, dict[str, str]] = {}  # the last error of each key
+        self.__reconcilers: list[Reconciler] = []
+        self.__related_informers: dict[tuple[str, str | None], Informer[Any]] = {}  # by resource and namespace
         self.__started_s = self.clock.monotonic()
         self.__answered_calls = 0
         self.api: ApiClient = self.__access
@@ -203,37 +207,65 @@ class Actor(RuntimeActor):
         check_selector_types(label_selector, field_selector)
         if label_selector and label_selector.strip() and is_blank(label_selector):
             raise bad_request(f"the selector {label_selector!r} has no key; omit it to select all objects")
-        source = self.api.source(resource, namespace, label_selector=label_selector, field_selector=field_selector)
-        informer = AccessAwareInformer(self.__access, source, name=str(resource), log=self.log, clock=self.clock)
+        source_of = partial(self.api.source, label_selector=label_selector, field_selector=field_selector)
+        informer = AccessAwareInformer[ObjectT](
+            self.__access, source_of, str(resource), namespace, self.log, self.clock
+        )
         self.spawn(informer.run(), f"informer {resource}")
         return informer
 
     async def reconcile(
-        self, informer: Informer[Any], work: Work, *, queue: WorkQueue | None = None, workers: int = WORKERS
+        self,
+        informer: Informer[Any],
+        work: Work,
+        *,
+        owns: Related | Iterable[Related] = (),
+        watches: Mapping[Any, KeyMapper] | None = None,
+        queue: WorkQueue | None = None,
+        workers: int = WORKERS,
+        stuck_after_s: float = STUCK_AFTER_S,
     ) -> None:
         """Call `work(key)` for each object in the informer and after each change, until canceled.
 
         Only one worker processes a key at a time. If `work` returns a number, the key is requeued after that many
         seconds. The key is retried with backoff after an API or bus error, and after a LookupError, TypeError,
         ValueError, AttributeError or ArithmeticError, which a malformed object can cause. Any other exception exits the
-        actor. You can add keys to `queue` when related objects change. It keeps its keys for the next call, such as
-        that of a later term as the leader.
+        actor. A call that takes longer than `stuck_after_s` continues, but is reported as a problem.
+
+        `owns` lists informers or resources. A change of one of their objects reconciles its controller, which
+        `kubus.owner_reference` sets. `watches` maps further ones to a function, which is called with the old and the
+        new state of a changed object, one at a time, and returns the keys to reconcile. A resource is watched in the
+        namespace of `informer`.
+
+        You can also add keys to `queue`. It keeps them for the next call, such as that of a later term as the leader.
         """
+        if not 0 < stuck_after_s < math.inf:
+            raise ValueError(f"stuck_after_s must be a positive, finite number, not {stuck_after_s}")
+        watches = {} if watches is None else watches
+        if not isinstance(watches, Mapping) or not all(map(_is_plain_function, watches.values())):
+            raise TypeError("watches must map each informer or resource to a function that is not async")
+        owned = [owns] if isinstance(owns, Informer | ResourceName | str) else owns
+        to_controller: KeyMapper = partial(controller_keys, informer)
+        mappers = [*((each, to_controller) for each in owned), *watches.items()]
+        related = [(self.__related_informer(each, informer), mapper) for each, mapper in mappers]
         is_own_queue = queue is None  # an empty queue is false
         queue = WorkQueue(self.clock) if queue is None else queue
-        informer.on_change(lambda key, old, new: queue.add(key))
-        await informer.synced()
-        informer.replay(lambda key, old, new: queue.add(key))
-        tasks = [self.spawn(self.__run_worker(queue, work), f"{informer.name} {number}") for number in range(workers)]
+        queue.tracker.name, queue.tracker.stuck_after_s = f"reconcile of {informer.name}", stuck_after_s
+        self.__reconcilers.append(reconciler := Reconciler(queue, work, self.__fence, self.spawn, self.log))
         try:
-            for task in tasks:
-                await task
+            await reconciler.run(informer, related, workers)
         finally:
+            self.__reconcilers.remove(reconciler)
             if is_own_queue:
                 queue.shut_down()
-            self.__failing_keys.pop(queue, None)
-            for task in tasks:
-                task.cancel()
+
+    def __related_informer(self, related: Related, primary: Informer[Any]) -> Informer[Any]:
+        if isinstance(related, Informer):
+            return related
+        scope = str(related), primary.namespace if isinstance(primary, AccessAwareInformer) else None
+        if scope not in self.__related_informers:  # a later term as the leader uses it again
+            self.__related_informers[scope] = self.informer(*scope)
+        return self.__related_informers[scope]
 
     async def lead(
         self, work: Callable[[], Awaitable[None]], *, lease: str = "", namespace: str = "kube-system"
@@ -261,66 +293,36 @@ class Actor(RuntimeActor):
 
     def _collect_diagnostics(self) -> dict[str, Any]:
         leads = {"leader": self.__elector.is_leader} if self.__elector is not None else {}
-        failures = (f"{key}: {error}" for errors in self.__failing_keys.values() for key, error in errors.items())
+        failures = (f"{key}: {error}" for each in self.__reconcilers for key, error in each.errors.items())
+        is_starting = not all(each.has_started for each in self.__reconcilers)
         report = WorkReport(
             self.__started_s,
             self.__access.writes,
             self.__answered_calls,
             self.__access.problems(),
             list(itertools.islice(failures, MAX_REPORTED_KEYS)),
+            stuck_work(),
+            max(running_work_limit_s(), STUCK_AFTER_S if is_starting else 0.0),
         )
         methods = [each.name + each.signature for each in self.__methods]
-        return (
-            {"methods": methods, WORK_REPORT_KEY: msgspec.to_builtins(report)} | leads | super()._collect_diagnostics()
-        )
+        diagnostics = super()._collect_diagnostics()
+        encode_result("inspect", diagnostics)  # the bus would take the failure for a bug, and exit the actor
+        return {"methods": methods, WORK_REPORT_KEY: msgspec.to_builtins(report)} | leads | diagnostics
 
     def _handle_health(self, request: HealthRequest, context: Context) -> Health:
         health = super()._handle_health(request, context)
         return msgspec.structs.replace(health, detail="\n".join([*self.__access.problems(), *stuck_work()]))
 
     def __retry_denied_keys(self) -> None:
-        for queue, key in self.__denied_keys:
-            queue.add(key)
+        for reconciler in self.__reconcilers:
+            reconciler.retry_denied_keys()
 
     def _leadership_status(self) -> bool | None:
         return self.__elector.is_leader if self.__elector is not None else super()._leadership_status()
 
-    async def __run_worker(self, queue: WorkQueue, work: Work) -> None:
-        while True:
-            try:
-                key = await queue.get()
-            except QueueShutDownError:
-                return
-            try:
-                await self.__process_key(queue, work, key)
-            except asyncio.CancelledError:
-                queue.add(key)  # its work is unfinished, and no informer may know it
-                raise
-            finally:
-                queue.done(key)
-
-    async def __process_key(self, queue: WorkQueue, work: Work, key: str) -> None:
-        self.__denied_keys.pop((queue, key), None)
-        errors = self.__failing_keys.setdefault(queue, {})
-        try:
-            if self.__elector is not None:
-                self.__elector.fence()
-            requeue_after_s = await work(key)
-        except (ApiError, BusError, NotLeader) as error:
-            self.log.info("will try again", key=key, error=str(error))
-            errors[key] = str(error)
-            if Denial.from_error(error):
-                self.__denied_keys[queue, key] = None
-            queue.add_rate_limited(key)
-        except DATA_ERRORS as error:  # a malformed object must not block the other keys
-            self.log.error("reconcile failed", key=key, error=repr(error), exc_info=error)
-            errors[key] = repr(error)
-            queue.add_rate_limited(key)
-        else:
-            errors.pop(key, None)
-            queue.forget(key)
-            if requeue_after_s is not None:
-                queue.add_after(key, requeue_after_s)
+    def __fence(self) -> None:
+        if self.__elector is not None:
+            self.__elector.fence()
 
     @contextmanager
     def __forward_errors(self, method: str) -> Iterator[None]:
@@ -352,7 +354,7 @@ class Actor(RuntimeActor):
             )
             with self.__forward_errors(kind.method), step:
                 given = bound(**parameters.validate_arguments(request.arguments))
-                result = _to_method_result(await given if inspect.isawaitable(given) else given)
+                result = encode_result(kind.method, await given if inspect.isawaitable(given) else given)
             self.__answered_calls += 1
             return result
 
@@ -360,20 +362,20 @@ class Actor(RuntimeActor):
             with self.__forward_errors(kind.method):
                 async for item in bound(**parameters.validate_arguments(request.arguments)):
                     self.__answered_calls += 1
-                    yield _to_method_result(item)
+                    yield encode_result(kind.method, item)
 
         super().server.register(kind, handle_stream if is_stream else handle_call)
         return CustomMethodInfo(kind.method, parameters.signature, is_stream)
+
+
+def _is_plain_function(value: object) -> bool:
+    return callable(value) and not inspect.iscoroutinefunction(value)
 
 
 def _exposed_methods(kind: type[Actor]) -> list[tuple[str, Callable[..., Any]]]:
     return [
         (name, found) for name, found in inspect.getmembers(kind, inspect.isfunction) if hasattr(found, ROLES_ATTRIBUTE)
     ]
-
-
-def _to_method_result(result: Any) -> MethodResult:
-    return MethodResult(msgspec.to_builtins(result))
 
 
 class _MethodParameters:

@@ -119,6 +119,10 @@ class Informer(Generic[ObjectT]):
         if not after_sync:
             self._initial_list_handlers.append(handler)
 
+    def remove_handler(self, handler: Handler[ObjectT]) -> None:
+        self._handlers = [each for each in self._handlers if each != handler]
+        self._initial_list_handlers = [each for each in self._initial_list_handlers if each != handler]
+
     def replay(self, handler: Handler[ObjectT]) -> None:
         """Call `handler(key, None, object)` for each cached object, as if the object had just been listed."""
         for key, found in builtins.list(self._objects.items()):

@@ -8,6 +8,8 @@ from typing import Any, ClassVar, cast
 
 import msgspec
 
+from kubus.bus.errors import RemoteError
+from kubus.bus.frames import MAX_BODY_BYTES
 from kubus.bus.record import Record, Request
 
 OPERATOR_ROLES = frozenset({"cli", "chaos"})
@@ -15,6 +17,19 @@ OPERATOR_ROLES = frozenset({"cli", "chaos"})
 
 class MethodResult(Record, frozen=True, array_like=True, gc=False):
     value: Any = None
+
+
+def encode_result(method: str, value: Any) -> MethodResult:
+    """Return the reply for the result of a method. Raises RemoteError if the bus cannot carry it."""
+    try:
+        encoded = msgspec.msgpack.encode(msgspec.to_builtins(value))
+    except (TypeError, ValueError, OverflowError, RecursionError) as error:
+        problem = f"{error}; return plain data or dataclasses"
+    else:
+        if len(encoded) < MAX_BODY_BYTES:  # the reply's array takes one more byte
+            return MethodResult(msgspec.Raw(encoded))
+        problem = f"it exceeds {MAX_BODY_BYTES >> 20} MiB; yield it in parts"
+    raise RemoteError(f"the result of {method} cannot be sent: {problem}")
 
 
 class MethodArguments(Request, frozen=True, array_like=True, gc=False):
@@ -61,10 +76,12 @@ class WorkReport(msgspec.Struct, frozen=True):
     """What one process of a custom actor has done, and what keeps it from working. Tests use this as their evidence."""
 
     started_s: float = 0.0  # identifies the process
-    writes: int = 0  # to the Kubernetes API, except for Leases and Events
+    writes: int = 0  # that have changed an object, except for Leases and Events
     calls: int = 0  # of its methods that have succeeded, and the items of its streams
     access_problems: list[str] = []
     failing_keys: list[str] = []  # the first keys whose last reconciliation has failed, each with its error
+    stuck_keys: list[str] = []  # the oldest keys whose reconciliation does not end, each with its line
+    work_limit_s: float = 0.0  # the time after which the work in progress would be stuck; 0 if there is none
 
 
 def restricted_to_roles(kind: type[Request], roles: frozenset[str]) -> type[Request]:

@@ -84,6 +84,11 @@ def queue_reports() -> list[QueueProgress]:
     return sorted((each.report() for each in environment.current().local(_Trackers)), key=lambda report: report.name)
 
 
+def running_work_limit_s() -> float:
+    """Return the longest `stuck_after_s` of the queues that have work in progress, or 0 if all are idle."""
+    return max((each.stuck_after_s for each in environment.current().local(_Trackers) if each.running), default=0.0)
+
+
 def stuck_work() -> list[str]:
     """Return one line for each of the oldest stuck keys of each queue of this process."""
     busy = sorted((each for each in environment.current().local(_Trackers) if each.running), key=lambda each: each.name)

@@ -21,6 +21,7 @@ class ApiReply(Record, frozen=True, array_like=True, gc=False):
     content_type: str
     body: bytes
     headers: dict[str, str] = {}
+    is_no_op: bool = False  # whether an update or a deletion has left its objects as they were
 
 
 class Trigger(Record, frozen=True, array_like=True, gc=False):
@@ -111,7 +112,7 @@ class WaitForAccessRequest(Request, frozen=True, array_like=True, gc=False):
     """Wait until the sender can access a resource, and then yield one item.
 
     If `verb` is set, the sender must be authorized for it. If `version` is set, the API server must serve the resource
-    in that version.
+    in that version, or with `or_any_version` in another one.
     """
 
     method: ClassVar[str] = "api.wait_for_access"
@@ -126,6 +127,7 @@ class WaitForAccessRequest(Request, frozen=True, array_like=True, gc=False):
     namespace: str = ""
     name: str = ""
     version: str = ""
+    or_any_version: bool = False
 
 
 class StreamPorts(Record, frozen=True, array_like=True, gc=False):

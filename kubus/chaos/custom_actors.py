@@ -64,12 +64,15 @@ class CustomActorMonitor:
             return RECOVERY_TIMEOUT_S if record.has_served else 0.0
         if not record.is_selected or record.access_problems:
             return 0.0
-        if record.failing_keys:
+        if record.stuck_keys:
             return RECOVERY_TIMEOUT_S
-        if self._recorder.timeline.faults_during_work(record.role):
-            return 0.0
+        # Work in progress either ends or becomes stuck. A new process may need the recovery time to even begin it.
+        if work_limit_s := self._reports.get(record.name, WorkReport()).work_limit_s:
+            return RECOVERY_TIMEOUT_S + work_limit_s
         peers = [peer.name for peer in self._records.values() if peer.role == record.role]
-        return RECOVERY_TIMEOUT_S if self._awaiting_leadership.issuperset(peers) else RESTARTED_WORK_TIMEOUT_S
+        if record.failing_keys or self._awaiting_leadership.issuperset(peers):
+            return RECOVERY_TIMEOUT_S
+        return 0.0 if self._recorder.timeline.faults_during_work(record.role) else RESTARTED_WORK_TIMEOUT_S
 
     async def _sample(self) -> None:
         if not self._records:
@@ -99,6 +102,7 @@ class CustomActorMonitor:
         record.writes += report.writes - previous.writes
         record.calls += report.calls - previous.calls
         record.access_problems, record.failing_keys = report.access_problems, report.failing_keys
+        record.stuck_keys = report.stuck_keys
         (self._awaiting_leadership.add if state.get("leader") is False else self._awaiting_leadership.discard)(
             record.name
         )

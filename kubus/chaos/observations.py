@@ -62,6 +62,7 @@ class CustomActorRecord(msgspec.Struct):
     access_problems: list[str] = []
     failing_keys: list[str] = []
     output: str = ""  # the end of its log
+    stuck_keys: list[str] = []
 
     @property
     def role(self) -> str:

@@ -70,6 +70,7 @@ def _custom_actor_failures(timeline: Observations) -> Iterator[str]:
         elif actor.has_served and actor.down:
             yield f"{actor.name} did not recover, and is {actor.down}"
         elif actor.is_selected and not actor.access_problems:
+            yield from (f"{actor.name} is stuck: {work}" for work in actor.stuck_keys)
             yield from (f"{actor.name} keeps failing to reconcile {failure}" for failure in actor.failing_keys)
 
 
@@ -81,7 +82,7 @@ def _custom_actor_doubts(timeline: Observations) -> Iterator[str]:
         if causes:
             yield from causes
         elif all(actor.last_work_s is None for actor in actors):
-            yield f"{role} made no write and answered no call"
+            yield f"{role} changed no object and answered no call"
         elif not timeline.faults_during_work(role):
             yield f"no fault struck while {role} was working"
 

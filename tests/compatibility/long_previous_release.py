@@ -20,6 +20,9 @@ MAX_INTERNAL_SHARE = 0.1  # if more tests need a changed internal, too little of
 MALFORMED, EMPTY = "tests/python/test_malformed_arguments.py", "tests/kubus/cluster/test_empty_values.py"
 # The tests that expect a wrong result, with the reason. Empty this table and the next at each release.
 WRONG_RESULTS = {
+    "tests/python/test_fixture.py::test_chaos_affects_only_the_selected_custom_actor": (
+        "expects a pass for an operator whose only write during the test changes nothing"
+    ),
     f"{MALFORMED}::test_a_malformed_argument_changes_nothing['']": (
         'expects the refusal of subresource="" and peer_namespace="", which correct programs of 0.7.0 pass'
     ),

@@ -5,8 +5,10 @@ import asyncio
 import pytest
 
 import kubus
+from kubus.bus.frames import MAX_BODY_BYTES
+from kubus.runtime.own_methods import WORK_REPORT_KEY, request_type_for_method
 from tests.control_plane.support import grant
-from tests.support.in_process import spaces_of
+from tests.support.in_process import inspect_actor, spaces_of
 
 CONFIG = f"""
 python_path: []
@@ -16,6 +18,19 @@ nodes:
 
 
 class Tool(kubus.Actor):
+    value: object = None
+
+    def inspect(self):
+        return {"value": self.value}
+
+    @kubus.method
+    def result(self):
+        return self.value
+
+    @kubus.method
+    async def results(self):
+        yield self.value
+
     @kubus.method(roles="tool")
     def for_one_role(self) -> str:
         return "called"
@@ -108,3 +123,39 @@ def test_apply_records_its_field_manager_and_writes_a_subresource(cluster, tool)
     applied = cluster.run(tool.api.apply("resourcequotas", quota | status, field_manager="mine", subresource="status"))
     managers = {entry["manager"]: entry.get("subresource") for entry in applied["metadata"]["managedFields"]}
     assert (managers, applied["status"]) == ({"tool": None, "mine": "status"}, status["status"])
+
+
+@pytest.mark.parametrize("make", [object, lambda: 2**70, lambda: "\ud800", lambda: bytes(MAX_BODY_BYTES)])
+def test_an_unsendable_result_fails_only_its_call(cluster, tool, make):
+    async def read_stream():
+        request = request_type_for_method("tool.results", stream=True)()
+        async with cluster.bus.stream(cluster.directory.work(tool.name), request, timeout_s=5) as items:
+            return [item async for item in items]
+
+    tool.value = make()
+    for call in (
+        lambda: cluster.run(tool.call("tool", "result")),
+        lambda: cluster.run(read_stream()),
+        lambda: inspect_actor(cluster, tool.name),
+    ):
+        with pytest.raises(kubus.RemoteError, match=r"the result of \S+ cannot be sent"):
+            call()
+    tool.value = [1]
+    cluster.advance(1)
+    assert cluster.run(tool.call("tool", "result")) == [1] and cluster.actors[tool.name] is tool
+
+
+def test_only_a_write_that_changes_something_is_work(cluster, tool):
+    def writes_after(request) -> int:
+        cluster.run(request)
+        return inspect_actor(cluster, tool.name)[WORK_REPORT_KEY]["writes"]
+
+    def set_finalizers(*finalizers):
+        return tool.api.patch("configmaps", "a", {"metadata": {"finalizers": finalizers}}, "default")
+
+    path = "/api/v1/namespaces/default/configmaps"
+    assert writes_after(tool.api.call("POST", path, "dryRun=All", body={"metadata": {"name": "new"}})) == 0
+    assert writes_after(tool.api.create("selfsubjectreviews.authentication.k8s.io", {})) == 0
+    assert [writes_after(set_finalizers("example.com/keep")) for _ in range(2)] == [1, 1]
+    assert [writes_after(tool.api.delete("configmaps", "a", "default")) for _ in range(2)] == [2, 2]
+    assert writes_after(set_finalizers()) == 3

@@ -5,6 +5,7 @@ import asyncio
 import pytest
 
 import kubus
+from kubus.runtime.messages import HealthRequest, ProgressRequest
 from kubus.simulation.machine import ActorFailedError
 from tests.control_plane.support import grant
 from tests.support.in_process import spaces_of
@@ -36,8 +37,10 @@ class Blocking(kubus.Actor):
         self.queue, self.begun, self.is_released = kubus.WorkQueue(self.clock), [], asyncio.Event()
         self.namespaces = self.informer("namespaces", field_selector="metadata.name=default")
 
-    async def begin_term(self, workers: int) -> asyncio.Task:
-        return self.spawn(self.reconcile(self.namespaces, self.work, queue=self.queue, workers=workers), "term")
+    async def begin_term(self, workers: int, **options) -> asyncio.Task:
+        return self.spawn(
+            self.reconcile(self.namespaces, self.work, queue=self.queue, workers=workers, **options), "term"
+        )
 
     async def add(self, *keys: str) -> None:
         for key in keys:
@@ -90,3 +93,24 @@ def test_data_error_is_retried_and_another_exception_ends_the_actor(start_cluste
     actor.error = RuntimeError
     with pytest.raises(ActorFailedError, match="RuntimeError"):
         cluster.advance(30)
+
+
+def test_a_long_reconcile_is_named_after_its_limit_and_continues(blocking):
+    def progress():
+        (queue,) = cluster.run(cluster.bus.request(control, ProgressRequest(), timeout_s=1)).queues
+        health = cluster.run(cluster.bus.request(control, HealthRequest(), timeout_s=1))
+        return queue.waiting, queue.working, health.detail
+
+    cluster, actor = blocking
+    control = cluster.directory.control(actor.name)
+    cluster.advance(5)
+    cluster.run(actor.begin_term(1, stuck_after_s=100))
+    cluster.advance(90)
+    cluster.run(actor.add("a", "b"))
+    assert progress() == (2, 1, "")
+    cluster.advance(110)
+    line = f"test_actor_reconcile.py:{Blocking.work.__code__.co_firstlineno + 2} in work"
+    assert progress() == (2, 1, f"reconcile of namespaces: default has not finished after 200 s, and waits at {line}")
+    actor.is_released.set()
+    cluster.advance(1)
+    assert (progress(), actor.begun) == ((0, 0, ""), ["default", "a", "b"])

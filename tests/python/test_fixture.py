@@ -114,7 +114,9 @@ def test_informer_keeps_objects_when_only_its_version_is_no_longer_served(cluste
 def test_chaos_affects_only_the_selected_custom_actor(cluster: Cluster) -> None:
     before = {name: actor.pid for name, actor in cluster.status().items()}
     cluster.apply([ADMIN_BINDING, CRD, widget("a")])
-    run = cluster.chaos(duration_s=0.1, faults=["kill"], actors=["widgets"], probe="true")
+    new_widget = json.dumps(widget("") | {"metadata": {"generateName": "probe-"}})  # gives the operator work
+    probe = f"echo '{new_widget}' | kubectl create --validate=false -f -"
+    run = cluster.chaos(duration_s=0.1, faults=["kill"], actors=["widgets"], probe=probe, gap_s=30, probe_timeout_s=30)
     assert run.held, run.verdict
     assert [name for name, actor in cluster.status().items() if actor.pid != before[name]] == ["widgets@w1"]
     eventually(lambda: cluster.status()["widgets@w1"].health == "serving", "the actor has restarted")

@@ -7,7 +7,7 @@ failed test has the seed, the last changes of objects and the end of the actors'
 import contextlib
 import itertools
 import os
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from typing import Any
 
 import msgspec
@@ -37,9 +37,11 @@ def start_cluster(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatc
     clusters = request.node.stash[CLUSTERS] = []
     with contextlib.ExitStack() as stack:
 
-        def start(config: str = "", **options: Any) -> InProcessCluster:
+        def start(config: str = "", stopped: Sequence[str] = (), **options: Any) -> InProcessCluster:
             parsed = with_version(msgspec.convert(yaml.safe_load(config), ClusterConfig)) if config else None
             clusters.append(InProcessCluster(seed=SEED, config=parsed, **options))
+            for actor in stopped:
+                clusters[-1].stop_actor(actor)
             return stack.enter_context(clusters[-1])
 
         yield start

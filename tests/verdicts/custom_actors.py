@@ -16,6 +16,8 @@ CLASSES = {
     "deployer": "Deployer",
     "finished early": "FinishedEarly",
     "failing handler": "FailingHandler",
+    "deadlocked": "Deadlocked",
+    "slow": "Slow",
 }
 # A part of the cause, and a part of the subject's last output.
 EXPLANATIONS = {
@@ -25,6 +27,7 @@ EXPLANATIONS = {
     "idle": (" no ", "nothing to do"),
     "finished early": ("before the first fault", "serving"),
     "failing handler": ("a planted error", "reconcile failed"),
+    "deadlocked": ("and waits at subject_actors.py:", "taking the lock"),
 }
 
 

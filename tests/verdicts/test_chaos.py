@@ -41,3 +41,13 @@ def test_an_actor_that_writes_but_cannot_reconcile_fails():
     verdict = record("failing handler").result
     assert verdict.outcome == "failed"
     assert_explained("failing handler", verdict)
+
+
+def test_a_reconcile_that_does_not_end_fails_and_a_slow_one_passes():
+    assert [record(subject).result.outcome for subject in ("deadlocked", "slow")] == ["failed", "passed"]
+    assert_explained("deadlocked", record("deadlocked").result)
+
+
+def test_a_write_that_changes_nothing_is_no_evidence():
+    verdict = record("finished early").result
+    assert (verdict.outcome, *verdict.reasons) == ("inconclusive", "subject changed no object and answered no call")

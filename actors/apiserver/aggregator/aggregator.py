@@ -52,6 +52,9 @@ class Aggregator:
         """Return whether an APIService assigns a group version to an extension API server."""
         return (group, version) in self._known
 
+    def versions_of(self, group: str) -> list[str]:
+        return [version for known_group, version in self._known if known_group == group]
+
     def extension_server_for(self, group: str, version: str) -> ExtensionServer | None:
         """Return the extension API server for a group version, or None. Raises ApiError if it is unavailable."""
         known = self._known.get((group, version))

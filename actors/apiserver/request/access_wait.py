@@ -45,7 +45,9 @@ async def _has_access(server: Server, identity: Identity, request: WaitForAccess
 
 
 def _is_served(server: Server, request: WaitForAccessRequest) -> bool:
-    if server.registry.lookup(request.group, request.version, request.resource) is not None:
+    aggregator, group, versions = server.aggregator, request.group, [request.version]
+    if request.or_any_version:
+        versions += [*server.registry.groups().get(group, ()), *(aggregator.versions_of(group) if aggregator else ())]
+    if any(server.registry.lookup(group, version, request.resource) is not None for version in versions):
         return True
-    aggregator = server.aggregator
-    return aggregator is not None and aggregator.extension_server_for(request.group, request.version) is not None
+    return aggregator is not None and any(aggregator.extension_server_for(group, version) for version in versions)

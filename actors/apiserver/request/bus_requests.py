@@ -56,7 +56,7 @@ class BusRequestHandler:
             if isinstance(response, StreamResponse)
             else _ensure_status_body(response)
         )
-        return _as_reply(response)
+        return _as_reply(response, is_no_op=call.has_updated is False)
 
     async def handle_batch(self, message: ApiBatchRequest, context: Context) -> ApiBatchReply:
         from kubus.actors.apiserver.request.batches import PodBatch  # an idle cluster sends no batches
@@ -125,11 +125,11 @@ class BusRequestHandler:
         return ApiCall(identity, method, path, query, accept="application/json", user_agent=agent)
 
 
-def _as_reply(response: ApiResponse) -> ApiReply:
+def _as_reply(response: ApiResponse, *, is_no_op: bool = False) -> ApiReply:
     headers = dict(response.headers)
     if response.warnings:
         headers["Warning"] = "\n".join(response.warnings)
-    return ApiReply(response.status, response.content_type, response.body, headers)
+    return ApiReply(response.status, response.content_type, response.body, headers, is_no_op)
 
 
 def _ensure_status_body(response: ApiResponse) -> ApiResponse:

@@ -90,6 +90,7 @@ class ApiCall:
         "content_type",
         "encoding",
         "error_warnings",
+        "has_updated",
         "identity",
         "impersonation_constraint",
         "impersonator",
@@ -127,6 +128,7 @@ class ApiCall:
         self.identity = identity
         self.method = method
         self.raw_path = raw_path
+        self.has_updated: bool | None = None  # whether an update or a deletion had an effect; None without one
         self.was_routed = False  # whether the request was authorized and has reached the handler of a resource
         self.was_protobuf = False  # whether `body` has been converted from Protobuf to JSON
         self.query = query

@@ -226,6 +226,8 @@ class Store:
             if dry_run or (value is not None and result.body == entry.body and not await self._uses_outdated_key(key)):
                 fresh = entry if newest else await self.read(key)
                 if fresh is not None and fresh.revision == entry.revision:
+                    if call is not None and call.has_updated is None:
+                        call.has_updated = False
                     return result, value is not None
                 entry, newest = fresh, True
                 continue
@@ -236,11 +238,12 @@ class Store:
                 )
             elif write.may_remove and value is not None and not self._is_encrypted(key):
                 done, entry, is_removed = await self._swap_and_remove(resource, entry, result, value, write, call)
-                if done is not None and is_removed:
-                    return done, False
+                value = None if is_removed else value
             else:
                 done, entry = await self._compare_and_swap(resource, entry, result, value, write, call)
             if done is not None:
+                if call is not None:
+                    call.has_updated = True
                 return done, value is not None
             newest = True
         raise errors.conflict(resource.group_resource, name, "the object is being changed too often; try again")

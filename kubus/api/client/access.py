@@ -2,18 +2,22 @@
 
 Both are usually fixed from outside, by applying a binding or a CRD. Retrying with backoff would notice that late, and
 polling would load the API server. The client therefore waits until the API server reports the change.
+
+As in `kubus.Cluster`, a resource without a version has v1 if that is served, and otherwise the preferred version.
 """
 
 import asyncio
+import builtins
 import functools
 import re
 from collections.abc import AsyncGenerator, Callable, Coroutine, Sequence
 from http import HTTPStatus
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, TypeVar, cast
 
-from kubus.actors.apiserver.messages import WaitForAccessRequest
+from kubus.actors.apiserver.messages import ApiReply, ApiRequest, WaitForAccessRequest
 from kubus.api.client.api_client import WATCH_OPEN_TIMEOUT_S, ApiClient, resource_of_path
 from kubus.api.client.election import LeaderElector
+from kubus.api.client.paths import InvalidPathError
 from kubus.api.errors import ApiError, none_if_not_found
 from kubus.bus import BusError, Client
 from kubus.runtime.clock import Clock
@@ -34,11 +38,36 @@ _DENIAL = re.compile(
 _INFORMER_VERBS = ("list", "watch")
 _LEASE_VERBS = ("get", "watch", "create", "update")
 _APPLY_VERBS = ("create", "patch")
+_REVIEW_PATHS = ("/apis/authentication.k8s.io/", "/apis/authorization.k8s.io/")
+
+Method = TypeVar("Method", bound=Callable[..., Any])
 
 
-def is_work(verb: str, path: str) -> bool:
-    """Return whether a request is a write that shows progress. Even an idle or stuck actor writes Leases and Events."""
-    return verb != "GET" and resource_of_path(path) not in ("leases", "events")
+def is_work(request: ApiRequest) -> bool:
+    """Return whether a request is a write that can show progress. Even a stuck actor writes Leases and Events."""
+    is_stored = request.verb != "GET" and "dryRun=" not in request.query and not request.path.startswith(_REVIEW_PATHS)
+    return is_stored and resource_of_path(request.path) not in ("leases", "events")
+
+
+def _with_version_discovery(method: Method) -> Method:
+    """Make a method repeat its request in a served version, if the resource has no version and its path is unknown."""
+
+    @functools.wraps(method)
+    async def send(api: "AccessTrackingClient", resource: object, *arguments: Any, **options: Any) -> Any:
+        name = str(resource)
+        tried = api.with_version(name)
+        try:
+            return await method(api, tried, *arguments, **options)
+        except ApiError as error:
+            is_unknown_path = error.code == HTTPStatus.NOT_FOUND and not error.details.get("name")
+            if not is_unknown_path or tried == name or isinstance(error, InvalidPathError):
+                raise
+            await api.discover_version(name)
+            if api.with_version(name) == tried:
+                raise
+        return await method(api, api.with_version(name), *arguments, **options)
+
+    return cast(Method, send)
 
 
 class Denial(NamedTuple):
@@ -97,13 +126,15 @@ class AccessTrackingClient(ApiClient):
         self._spawn = spawn
         self._denials: dict[Denial, str] = {}
         self.missing_resources: list[str] = []
-        self.writes = 0  # the successful requests that are work
+        self.writes = 0  # the requests that are work, and have changed something
+        self._on_success = self._count_write
+        self._versions: dict[str, str] = {}  # the results of discovery, by PLURAL.GROUP
         self.on_grant: list[Callable[[], None]] = []
         self.on_warning = functools.lru_cache(MAX_REMEMBERED_WARNINGS)(
             lambda message: log.warning("warning from the API server", detail=message)
         )
 
-    def problems(self) -> list[str]:
+    def problems(self) -> builtins.list[str]:
         """Return one line for each denial, and for each resource that an informer waits for."""
         missing = [
             f"the API server does not serve {resource}. Apply its CRD, or check the name PLURAL.GROUP/VERSION."
@@ -113,12 +144,31 @@ class AccessTrackingClient(ApiClient):
 
     async def call(self, verb: str, path: str, *arguments: Any, **options: Any) -> Any:
         try:
-            response = await super().call(verb, path, *arguments, **options)
+            return await super().call(verb, path, *arguments, **options)
         except ApiError as error:
             self._record(error, is_apply="apply-patch" in options.get("content_type", ""))
             raise
-        self.writes += is_work(verb, path)
-        return response
+
+    def _count_write(self, request: ApiRequest, reply: ApiReply) -> None:
+        self.writes += is_work(request) and not reply.is_no_op
+
+    def with_version(self, resource: str) -> str:
+        """Add the version to PLURAL.GROUP. The core group has only one."""
+        needs_version = "." in resource and "/" not in resource
+        return f"{resource}/{self._versions.get(resource, 'v1')}" if needs_version else resource
+
+    async def discover_version(self, resource: str) -> bool:
+        """Select the version of PLURAL.GROUP, and return whether any is served. This needs no permission."""
+        plural, _, name = resource.partition(".")
+        group = await none_if_not_found(self.call("GET", f"/apis/{name}"))
+        versions = [each["version"] for each in group["versions"]] if group else []
+        for version in sorted(versions, key=lambda version: version != "v1"):
+            found = await none_if_not_found(self.call("GET", f"/apis/{name}/{version}"))
+            if found and any(each["name"] == plural for each in found["resources"]):
+                self._versions[resource] = version
+                return True
+        self._versions.pop(resource, None)
+        return False
 
     async def stream(self, *arguments: Any, **options: Any) -> AsyncGenerator[bytes]:
         try:
@@ -159,17 +209,33 @@ class AccessTrackingClient(ApiClient):
         for callback in list(self.on_grant):
             callback()
 
+    get = _with_version_discovery(ApiClient.get)
+    list = _with_version_discovery(ApiClient.list)
+    create = _with_version_discovery(ApiClient.create)
+    update = _with_version_discovery(ApiClient.update)
+    patch = _with_version_discovery(ApiClient.patch)
+    apply = _with_version_discovery(ApiClient.apply)
+    delete = _with_version_discovery(ApiClient.delete)
+    delete_collection = _with_version_discovery(ApiClient.delete_collection)
+
 
 class AccessAwareInformer(Informer[ObjectT]):
     """An informer that continues as soon as its resource is served and it is authorized."""
 
-    def __init__(self, api: AccessTrackingClient, source: ListerWatcher[ObjectT], *, name: str, log: Any, clock: Clock):
-        """`name` is the name of the resource."""
-        super().__init__(source, name=name, log=log, clock=clock)
-        self._api = api
-        group_resource, _, version = name.partition("/")
-        self._plural, _, self._group = group_resource.partition(".")
-        self._api_version = version or "v1"
+    def __init__(
+        self,
+        api: AccessTrackingClient,
+        source_of: Callable[[str, str | None], ListerWatcher[Any]],
+        resource: str,
+        namespace: str | None,
+        log: Any,
+        clock: Clock,
+    ) -> None:
+        self._api, self._source_of, self.namespace = api, source_of, namespace
+        self._group_resource = resource.partition("/")[0]
+        self._plural, _, self._group = self._group_resource.partition(".")
+        self._watched = api.with_version(resource)
+        super().__init__(source_of(self._watched, namespace), name=resource, log=log, clock=clock)
         self._progress = (0, "")  # the number of lists and the resourceVersion at the last retry
 
     async def _wait_before_retry(self, failure: Exception | None, pause_s: float) -> float:
@@ -180,38 +246,43 @@ class AccessAwareInformer(Informer[ObjectT]):
             pause_s = INITIAL_BACKOFF_S  # the API server ends a healthy watch whenever the CRD changes
         elif isinstance(error, ApiError) and error.code == HTTPStatus.NOT_FOUND:
             self._version = ""
-            await self._drop_objects_of_deleted_crd()
-            waited = await self._wait_until_served()
+            waited = await self._follow_discovery() or await self._wait_until_served()
         elif isinstance(error, ApiError) and (denial := Denial.from_error(error)):
-            await self._drop_objects_of_deleted_crd()
+            if self.keys():
+                await self._follow_discovery()
             waited = await self._api.wait_for_access(denial.access_request(error.details.get("name", "")))
         return INITIAL_BACKOFF_S if waited else await super()._wait_before_retry(failure, pause_s)
 
-    async def _drop_objects_of_deleted_crd(self) -> None:
-        """Empty the cache if the CRD is gone. The objects still exist if only this version is no longer served."""
-        if self.keys() and self._group and await self._is_crd_deleted():
-            self._version = ""
-            await self._apply_changes(dict.fromkeys(self.keys()))
+    @property
+    def _may_change_version(self) -> bool:
+        """Cached objects keep their version, because their reader may not understand another schema."""
+        return self._watched != self.name and not self.keys()
 
-    async def _is_crd_deleted(self) -> bool:
-        """Check with discovery, which needs no permission for the resource."""
+    async def _follow_discovery(self) -> bool:
+        """Empty the cache if the CRD is gone, and return whether the informer has changed to a served version."""
         try:
-            group = await none_if_not_found(self._api.call("GET", f"/apis/{self._group}"))
-            for version in group["versions"] if group else ():
-                found = await none_if_not_found(self._api.call("GET", f"/apis/{version['groupVersion']}"))
-                if found and any(each["name"] == self._plural for each in found["resources"]):
-                    return False
+            is_served = bool(self._group) and await self._api.discover_version(self._group_resource)
         except (ApiError, BusError) as error:
             self._log.debug("discovery failed", informer=self.name, error=str(error))
             return False
-        return True
+        if self._group and not is_served:
+            self._version = ""
+            await self._apply_changes(dict.fromkeys(self.keys()))
+        if not self._may_change_version or self._watched == self._api.with_version(self.name):
+            return False
+        self._watched = self._api.with_version(self.name)
+        self._source = self._source_of(self._watched, self.namespace)
+        return is_served
 
     async def _wait_until_served(self) -> bool | None:
-        missing = f"{self.name.partition('/')[0]}/{self._api_version}"
+        version = self._watched.partition("/")[2] or "v1"
+        missing = f"{self._group_resource}/{version}"
         self._log.info("waiting until the resource is served", resource=missing)
         self._api.missing_resources.append(missing)
         try:
-            request = WaitForAccessRequest("", self._group, self._plural, version=self._api_version)
+            request = WaitForAccessRequest(
+                "", self._group, self._plural, version=version, or_any_version=self._may_change_version
+            )
             return await self._api.wait_for_access(request)
         finally:
             self._api.missing_resources.remove(missing)

@@ -80,6 +80,7 @@ class ApiClient:
         self.durations = DurationHistograms()  # by HTTP method
         self.is_leader: Callable[[], bool] = lambda: False  # set by a LeaderElector that uses this client
         self.on_warning: Callable[[str], None] | None = None  # receives each warning of the API server
+        self._on_success: Callable[[ApiRequest, ApiReply], None] | None = None
 
     @classmethod
     def of_node(cls, client: Client, directory: Directory, node: str) -> ApiClient:
@@ -318,6 +319,8 @@ class ApiClient:
             if cause:
                 self._tracer.add_failed_call(f"{verb} {resource}", f"status {reply.status}")
             raise ApiError.from_status(orjson.loads(reply.body) if reply.body else {}, reply.status)
+        if self._on_success is not None:
+            self._on_success(request, reply)
         return decode(reply.body) if reply.body else {}
 
     async def renew_node_leases(self, leases: Sequence[tuple[str, int]], renew_time: str) -> Sequence[int]:

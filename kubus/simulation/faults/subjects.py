@@ -9,8 +9,6 @@ from http import HTTPStatus
 from random import Random
 from typing import NamedTuple
 
-import orjson
-
 from kubus.actors.apiserver.messages import ApiReply, ApiRequest
 from kubus.api.client.access import is_work
 from kubus.api.client.api_client import resource_of_path
@@ -60,7 +58,7 @@ class SubjectMonitor:
         self.request_count = 0  # except for Leases and health checks
         self._cluster = cluster
         self._subject_by_actor: dict[str, Subject] = {}
-        self._pending: dict[str, tuple[ApiRequest, int]] = {}  # writes by message ID, with the revision before them
+        self._pending: dict[str, ApiRequest] = {}  # writes by message ID
         self._doomed: set[str] = set()  # the IDs of requests that must time out
         self._traps: list[_Trap] = []
         for actor in actors:
@@ -96,10 +94,10 @@ class SubjectMonitor:
         if kind == MessageKind.REQUEST and fields[0] == ApiRequest.method:
             write = self._note_request(message_id, decode(message[-1], ApiRequest))
         elif kind in (MessageKind.REPLY, MessageKind.ERROR) and message_id in self._pending:
-            request, revision = self._pending.pop(message_id)
+            request = self._pending.pop(message_id)
             if message_id in self._doomed:
                 message = timeout_error(message_id)
-            elif kind == MessageKind.REPLY and _has_changed_object(request, decode(message[-1], ApiReply), revision):
+            elif kind == MessageKind.REPLY and _has_changed_object(decode(message[-1], ApiReply)):
                 subject.write_times_s.append(self._cluster.now_s)
                 subject.last_writer, write = actor, request
         if write is None or (trap := self._spring_trap(subject.role, kind, write)) is None:
@@ -115,9 +113,9 @@ class SubjectMonitor:
     def _note_request(self, message_id: str, request: ApiRequest) -> ApiRequest | None:
         """Return the request if it is a write."""
         self.request_count += resource_of_path(request.path) not in ("", "leases")
-        if not is_work(request.verb, request.path) or "dryRun=" in request.query:
+        if not is_work(request):
             return None
-        self._pending[message_id] = request, self._cluster.feed.revision
+        self._pending[message_id] = request
         return request
 
     def _spring_trap(self, role: str, kind: MessageKind, write: ApiRequest) -> _Trap | None:
@@ -137,11 +135,5 @@ class SubjectMonitor:
             send([*message[:-1], encode(HEALTH_CHECK_REQUEST)])
 
 
-def _has_changed_object(request: ApiRequest, reply: ApiReply, revision_before: int) -> bool:
-    """An update that changes nothing returns the earlier resourceVersion, but so does one that ends a deletion."""
-    if reply.status >= HTTPStatus.MULTIPLE_CHOICES:
-        return False
-    if request.verb not in ("PUT", "PATCH") or "json" not in reply.content_type:
-        return True
-    metadata = orjson.loads(reply.body).get("metadata", {})
-    return "deletionTimestamp" in metadata or int(metadata.get("resourceVersion") or 0) > revision_before
+def _has_changed_object(reply: ApiReply) -> bool:
+    return reply.status < HTTPStatus.MULTIPLE_CHOICES and not reply.is_no_op

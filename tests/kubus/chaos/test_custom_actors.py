@@ -107,6 +107,7 @@ def test_the_record_of_an_actor(states, changes):
 
 
 STANDBY, DOWN = {"leader": False}, {"health": "backoff"}
+BUSY = {"writes": 1, "work_limit_s": 60.0}
 WAITS = {
     "not for an actor that worked during a fault": ([{}, {"writes": 1}], {"fault_s": 1}, 0),
     "briefly for one that did not": ([{}], {}, RESTARTED_WORK_TIMEOUT_S),
@@ -115,6 +116,11 @@ WAITS = {
     "not after it": ([STANDBY, {"leader": True}], {}, RESTARTED_WORK_TIMEOUT_S),
     "not if a peer leads": ([STANDBY], {"others": {"sites@w2": [{"leader": True}]}}, RESTARTED_WORK_TIMEOUT_S),
     "for retries": ([{}, {"writes": 1, "failing_keys": ["a"]}], {"fault_s": 1}, RECOVERY_TIMEOUT_S),
+    "for an election after its work": ([{}, STANDBY | {"writes": 1}], {"fault_s": 1}, RECOVERY_TIMEOUT_S),
+    "for work in progress to end": ([{}] + [BUSY] * 9 + [{"writes": 1}], {"fault_s": 1}, 7),
+    "or to be stuck": ([BUSY] * 50 + [BUSY | {"stuck_keys": ["a"]}], {}, 47),
+    "but not forever": ([BUSY], {}, RECOVERY_TIMEOUT_S + 60),
+    "for work that a fault has held up": ([BUSY | {"stuck_keys": ["a"]}], {}, RECOVERY_TIMEOUT_S),
     "not without access": ([{"failing_keys": ["a"], "access_problems": ["denied"]}], {}, 0),
     "for a restart": ([{}, DOWN], {}, RECOVERY_TIMEOUT_S),
     "not after a crash, which has decided the verdict": ([{}, DOWN | {"restarts": 1}], {}, 0),

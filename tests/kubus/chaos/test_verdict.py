@@ -213,7 +213,7 @@ ACTOR_CASES = {
         [actor(), actor("sites@w2", has_served=False, down="failed")],
         ("inconclusive", "sites@w2 is failed"),
     ),
-    "nor was an idle one": ([actor(last_work_s=None)], ("inconclusive", "sites made no write and answered no call")),
+    "nor was an idle one": ([actor(last_work_s=None)], ("inconclusive", "sites changed no object and answered no call")),
     "a standby may be idle": ([actor(last_work_s=None), actor("sites@w2")], ("passed",)),
     "work just before the fault counts": ([actor(last_work_s=10 - RECENT_WORK_S)], ("passed",)),
     "earlier work does not": ([actor(last_work_s=9.9 - RECENT_WORK_S)], UNDISTURBED),
@@ -226,7 +226,7 @@ ACTOR_CASES = {
     "each role needs a fault": ([actor(), actor("dns@w1")], ("inconclusive", "no fault struck while dns was working")),
     "each role needs work": (
         [actor(), actor("dns@w1", last_work_s=None)],
-        ("inconclusive", "dns made no write and answered no call"),
+        ("inconclusive", "dns changed no object and answered no call"),
     ),
     "a bystander must recover": (
         [actor(**BYSTANDER, down="failed")],

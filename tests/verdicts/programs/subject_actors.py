@@ -1,5 +1,6 @@
 """Custom actors for the table of subjects."""
 
+import asyncio
 import json
 
 import kubus
@@ -71,3 +72,18 @@ class FailingHandler(NeverQuiet):
 
     async def process(self, key):
         raise KeyError("a planted error")
+
+
+class Deadlocked(FailingHandler):
+    async def process(self, key):
+        self.log.info("taking the lock")
+        async with (lock := asyncio.Lock()), lock:
+            await self.write()
+
+
+class Slow(FailingHandler):
+    """Is never idle, but each reconcile ends."""
+
+    async def process(self, key):
+        await asyncio.sleep(25)
+        return 0
