@@ -66,6 +66,7 @@ CLUSTERS = [
     rotating("advice", 10, "e2e/long_following_advice.py e2e/long_following_advice_on_machines.py"),
     rotating("newest-kubernetes", 3, "e2e/long_newest_version.py"),
     rotating_on_current("python-kubectl-agreement", 3, "python/long_kubectl_agreement.py"),
+    rotating("cronjob", 3, "python/long_cronjob.py"),
     rotating("scripts", 3, "python/long_scripts.py"),
     rotating("postgresql", 11, "postgresql/long_postgresql.py"),
     rotating("postgresql-partition", 5, "postgresql/long_partition.py"),

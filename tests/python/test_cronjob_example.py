@@ -1,18 +1,25 @@
 """The behavior of the operator in examples/cronjob, and the verdicts of its chaos test."""
 
 import random
+import re
 import runpy
+import sys
 
+import msgspec
 import pytest
+import yaml
 
+from kubus.api.config import ClusterConfig
 from kubus.api.errors import ApiError
 from kubus.api.meta import parse_time
 from kubus.api.objects.cron import Schedule
+from kubus.chaos.options import ChaosOptions
 from kubus.cluster.client.manifests import apply_object, parse_manifest
+from kubus.cluster.up.kubernetes_version import with_version
 from kubus.simulation.world.process import EPOCH_S
-from tests.support.pages import ROOT
+from tests.python.cronjob_deadlock import EXAMPLE, FAILED, PASSED, with_deadlock
+from tests.sim.chaos_runs import disturb
 
-EXAMPLE = ROOT / "examples" / "cronjob"
 CRONJOBS, OPERATOR = "cronjobs.example.com/v1alpha1", "cronjobs@m1"
 CONFIG = f"""
 python_path: [{EXAMPLE}]
@@ -120,6 +127,19 @@ def test_old_jobs_are_deleted_and_do_not_run_again(scenario, options, kept):
     assert (scenario.jobs_at(205), scenario.started()) == (kept, [60, 120, 180])
 
 
+def test_no_run_is_repeated_if_the_operator_is_killed_at_each_of_its_writes(scenario):
+    def kill_at_write(change):
+        is_own = "/cronjobs/" in change.key or ("/jobs/" in change.key and not (change.old and change.new))
+        if is_own and OPERATOR in scenario.cluster.actors:
+            killed_at.append(change.key)
+            scenario.cluster.kill(OPERATOR)
+
+    killed_at = []
+    scenario.apply(successfulJobsHistoryLimit=0)
+    scenario.cluster.observe(kill_at_write)
+    assert (scenario.jobs_at(170), scenario.started()) == ([], [60, 120]) and len(killed_at) >= 6
+
+
 def test_a_name_that_is_too_long_for_a_job_is_rejected(scenario):
     with pytest.raises(ApiError, match="52"):
         scenario.apply(name="a" * 53)
@@ -142,3 +162,18 @@ def test_schedules_agree_with_those_of_the_built_in_controller():
 def test_an_invalid_schedule_is_rejected(schedule):
     with pytest.raises(ValueError, match=r"expected five|not a number|no such date"):
         ticks_around(schedule, EPOCH_S)
+
+
+@pytest.mark.sweep
+@pytest.mark.parametrize("has_deadlock", [False, True])
+def test_chaos_passes_unless_a_deadlock_is_planted(tmp_path, monkeypatch, has_deadlock):
+    directory = with_deadlock(tmp_path) if has_deadlock else EXAMPLE
+    monkeypatch.setattr(sys, "path", [str(directory), *sys.path])
+    monkeypatch.setitem(sys.modules, "cronjob", None)  # restores the present state after the test
+    del sys.modules["cronjob"]
+    config = yaml.safe_load((EXAMPLE / "cluster.yaml").read_text()) | {"python_path": [str(directory)]}
+    config["nodes"]["w1"]["roles"].remove("balancer")
+    options = ChaosOptions(0, 30.0, ("kill", "partition"), actors=("cronjobs", "state"))
+    objects = [*parse_manifest(EXAMPLE / "install.yaml"), *parse_manifest(EXAMPLE / "sample.yaml")]
+    run = disturb(options, config=with_version(msgspec.convert(config, ClusterConfig)), objects=objects)
+    assert re.match(FAILED if has_deadlock else PASSED, str(run.result))

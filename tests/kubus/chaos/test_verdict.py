@@ -213,7 +213,10 @@ ACTOR_CASES = {
         [actor(), actor("sites@w2", has_served=False, down="failed")],
         ("inconclusive", "sites@w2 is failed"),
     ),
-    "nor was an idle one": ([actor(last_work_s=None)], ("inconclusive", "sites changed no object and answered no call")),
+    "nor was an idle one": (
+        [actor(last_work_s=None)],
+        ("inconclusive", "sites changed no object and answered no call"),
+    ),
     "a standby may be idle": ([actor(last_work_s=None), actor("sites@w2")], ("passed",)),
     "work just before the fault counts": ([actor(last_work_s=10 - RECENT_WORK_S)], ("passed",)),
     "earlier work does not": ([actor(last_work_s=9.9 - RECENT_WORK_S)], UNDISTURBED),
