@@ -53,6 +53,8 @@ def test_the_tour_runs_on_docker_and_a_purge_removes_only_what_kubus_created(tmp
     with docker_cluster(wheel=True, has_bridge=True) as cluster:
         docker = cluster.docker
         build_user_image(docker, tmp_path / "own", "own:1")
+        (tmp_path / "own/Dockerfile").write_text(USER_DOCKERFILE + "LABEL dangling=true\n")
+        dangling = docker.run("build", "--quiet", str(tmp_path / "own")).strip()
         docker.run("network", "create", "--subnet", "172.30.0.0/24", "own")
         docker.run("run", "--detach", "--name", "running", "--network", "own", "--volume", "own:/data", "own:1")
         # A container gets this label if its image was committed from one of the node's containers.
@@ -80,6 +82,7 @@ def test_the_tour_runs_on_docker_and_a_purge_removes_only_what_kubus_created(tmp
         terminal.type("mkdir app; for i in 2 1; do echo $i >app/file; kubus image build app app:$i; done")
         assert terminal.type("kubus image prune 2>/dev/null") == "w1  removed docker.io/library/app:2 (0.0 MiB)\n"
         assert docker.run("images", "--format", "{{.Tag}}", "app").split() == ["1"]
+        assert dangling in docker.run("images", "--quiet", "--no-trunc", "--filter", "dangling=true")
 
         assert undeclared_paths(cluster.data_dir) == []
         terminal.type("kubus down --purge")
