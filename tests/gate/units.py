@@ -37,6 +37,7 @@ COMPONENTS = [
 ADMINISTRATION = "chaos/long_concurrent_commands.py"
 ADMIN_SEED = Seeds("KUBUS_ADMIN_SEED", 1)
 DATABASE_SEED = Seeds("KUBUS_TEST_SEED", 3)  # the first with which all members of etcd lose power at once
+RUNS_ONCE, FAULT_SEED = "chaos/test_no_container_runs_twice.py", Seeds("KUBUS_TEST_SEED", 1)
 CLUSTERS = [
     *(
         Unit(
@@ -58,6 +59,10 @@ CLUSTERS = [
     Unit("node-pressure", 3, "real_nodes/test_node_pressure.py"),
     Unit("node-pools", 9, each("real_nodes/test_pool_{}.py", "hook losses sizes")),
     Unit("faults", 6, "chaos", workers=4),
+    on_current("shims", 2, RUNS_ONCE, allowed_skips=[f"{RUNS_ONCE}::*frozen*"]),  # that test needs cgroup v1
+    on_current("shims-containerd", 2, f"{RUNS_ONCE}::test_200_faults[containerd]", seeds=FAULT_SEED),
+    on_current("shims-docker", 4, f"{RUNS_ONCE}::test_200_faults[docker]", seeds=FAULT_SEED),
+    rotating("shims-system", 2, f"{RUNS_ONCE}::test_200_faults[containerd]", seeds=FAULT_SEED),
     Unit("disks", 7, "chaos/test_disk_faults.py e2e/long_virtual_disks.py", workers=2),
     rotating("fault-pairs", 9, "chaos/long_fault_pairs.py"),
     Unit("databases-flawed", 4, "chaos/long_examples.py::test_flawed", seeds=DATABASE_SEED),
