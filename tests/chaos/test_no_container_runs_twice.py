@@ -68,7 +68,16 @@ class Node:
         self._docker = getattr(cluster, "docker", None)
         self._paths = containerd_paths(cluster.data_dir, "w1")
         self._delays: list[threading.Timer] = []
+        if self._docker:
+            stack.callback(self._kill_empty_docker_shims)
         stack.callback(self.end_delays)
+
+    def _kill_empty_docker_shims(self) -> None:
+        """Docker's containerd leaks one if it dies during a start. It is not the cluster's, so the kubelet keeps it."""
+        for shim in self._shims():
+            with contextlib.suppress(psutil.NoSuchProcess):
+                if not shim.children():
+                    shim.kill()
 
     def end_delays(self) -> None:
         for delay in self._delays:
@@ -154,9 +163,10 @@ class Node:
         left = [*self.holders.space.list("pods"), *traces.of_pods(self.cluster.data_dir, "w1", self.cluster.inside([]))]
         if self._docker:
             left += self._docker.run("ps", "--all", "--quiet").split()
+            left += [shim for shim in self._shims() if shim.children()]
         else:
             left += self._paths.state_dir.glob("*/k8s.io/[!.]*")  # bundles and records
-        assert [*left, *self._shims()] == []
+        assert left == []
         return True
 
 

@@ -78,3 +78,24 @@ def test_a_running_container_that_the_cache_lacks_is_not_killed(tmp_path: Path):
         assert [container.id for container in (await world.driver.list()).containers] == [*processes]
 
     scenario(tmp_path, play)
+
+
+def test_a_first_start_and_an_idle_pod_do_not_ask_the_kernel(tmp_path: Path):
+    checks = []
+
+    async def containers_with_cgroups(uid):
+        checks.append(uid)
+        return set()
+
+    async def play(world: World) -> None:
+        world.driver.containers_with_cgroups = containers_with_cgroups
+        world.create()
+        await world.until(world.ready)
+        world.node.resync()
+        await asyncio.sleep(60)
+        assert checks == []
+        world.api.request_deletion("p", 1)
+        await world.until(lambda: world.api.pod("p") is None)
+        assert len(checks) == 1
+
+    scenario(tmp_path, play)
