@@ -81,7 +81,11 @@ SCENARIOS = {
     "chaos": Scenario(("kubus chaos --seed 1 --duration 3 --faults kill --actor kubelet@$NODE",)),
     "drain": Scenario(("kubus node drain $NODE", "kubus node uncordon $NODE")),
     "other-image": Scenario(
-        ("echo other >image/canary; kubus image build image other:1", "kubus image remove other:1")
+        (
+            "echo other >image/canary; kubus image build image other:1",
+            "kubus image prune --cache",
+            "kubus image remove other:1",
+        )
     ),
     "remove-node": Scenario(("kubus node remove $NODE", "kubus node add $NODE")),
     "last-member": Scenario(("! kubus member remove state@m1", "! kubus member reset --yes")),

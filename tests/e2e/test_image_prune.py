@@ -39,7 +39,6 @@ def test_prune_frees_old_builds_and_keeps_what_is_needed(real_cluster: Cluster, 
         run(f"kubectl set image deployment/pruned pruned=pruned@{digest}")
 
         assert "no node has" in run("! kubus image prune pruned misspelled 2>&1")
-        assert "without a tag" in run("! kubus image prune pruned:unused 2>&1")
         assert "nothing was removed" in run("! echo n | script -qec 'kubus image prune' /dev/null")
         (listing,) = commands_in(run("! kubus image prune --workloads app/Dockerfile 2>&1"))
         run(f"{listing} >workloads.json")
@@ -47,6 +46,9 @@ def test_prune_frees_old_builds_and_keeps_what_is_needed(real_cluster: Cluster, 
         assert prune("--dry-run --workloads workloads.json") == prune("--cache") == ["unused"]
         eventually(lambda: before_bytes - size_of(store) > 3_500_000, "two blobs and two unpacked layers are gone")
         assert prune("--keep 0 --ignore-history") == ["history", "newest"]
+        build("single")
+        (removal,) = commands_in(run("! kubus image prune pruned:single 2>&1"))
+        run(f"{removal} pruned:single")
         listed = run("kubus image list")
         assert re.findall(r"pruned:(\w+)", listed) == ["digest", "pod"]
         assert running in listed and replaced not in listed

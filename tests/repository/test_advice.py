@@ -55,6 +55,9 @@ FOLLOWED = {
     "real_nodes/test_node_pressure.py::test_a_built_image_outlives_disk_pressure_until_the_user_removes_it": [
         "kubelet/eviction/garbage_collection.py:kept_images_message"
     ],
+    "e2e/test_image_prune.py::test_prune_frees_old_builds_and_keeps_what_is_needed": [
+        "cli/nodes/image_prune.py:_parse_repository"
+    ],
     f"{ONE_MACHINE}::test_the_only_log_is_truncated": ["state/wal/damage.py:__init__", "state/actor.py:_open_data_dir"],
     f"{ONE_MACHINE}::test_a_stray_file_is_moved_away": ["state/snapshots/snapshot.py:list_snapshot_indexes"],
     "e2e/long_docker.py::test_a_purge_needs_the_daemon_and_a_node_keeps_its_daemon": [
@@ -228,6 +231,7 @@ NO_REMEDY = [
     "cluster/up/other_machines.py:wait_until_voting_members",
     "cluster/up/pool_readiness.py:wait_for_minimum_pool_sizes",
     "images/image_commands.py:remove_images",
+    "images/prune_command.py:prune_images",
 ]
 
 # No test follows these after provoking them. Do not add to this list.
