@@ -14,27 +14,27 @@ class TaskThrottle:
     """A first-in, first-out throttle that tasks await before doing CPU-heavy work."""
 
     def __init__(self) -> None:
-        self._waiting: deque[asyncio.Future[None]] = deque()
+        self._waiting: deque[tuple[asyncio.Future[None], int]] = deque()
         self._admitted = 0  # tasks admitted in this event-loop iteration
 
-    async def acquire(self) -> None:
-        """Wait until the calling task may proceed. Only a few tasks are admitted in each event loop iteration."""
+    async def acquire(self, weight: int = 1) -> None:
+        """Wait until the calling task may proceed. It counts as `weight` tasks in its event loop iteration."""
         if self._admitted < TASKS_PER_ITERATION:
-            self._count_admitted_task()
+            self._count_admitted_task(weight)
             return
         waiter = asyncio.get_running_loop().create_future()
-        self._waiting.append(waiter)
+        self._waiting.append((waiter, weight))
         await waiter
 
-    def _count_admitted_task(self) -> None:
+    def _count_admitted_task(self, weight: int) -> None:
         if not self._admitted:
             asyncio.get_running_loop().call_soon(self._on_next_iteration)
-        self._admitted += 1
+        self._admitted += weight
 
     def _on_next_iteration(self) -> None:
         self._admitted = 0
         while self._waiting and self._admitted < TASKS_PER_ITERATION:
-            waiter = self._waiting.popleft()
+            waiter, weight = self._waiting.popleft()
             if not waiter.done():  # otherwise its task was cancelled
                 waiter.set_result(None)
-                self._count_admitted_task()
+                self._count_admitted_task(weight)

@@ -28,13 +28,14 @@ from kubus.api.machine.free_port import free_port
 from tests.bench.bench_api import Target
 from tests.bench.bench_large import DEPLOYMENTS, deployment
 from tests.bench.connection import JSON, MERGE_PATCH, METADATA_LIST, Connection, Object
-from tests.bench.figures import Figures, sized
+from tests.bench.figures import Figures, print_medians, sized
 from tests.bench.operations import PROTOBUF
 from tests.support.cluster import Cluster, simulated_ha_config
 from tests.support.polling import eventually
 
-CRD_COUNT, DEPLOYMENT_COUNT, REPLICAS, NODES = sized((300, 10, 1000, 200), smoke=(10, 1, 20, 3))
-CHURN_S, SCRAPE_S, COMPACTION_S = sized((45, 10, 20), smoke=(4, 1, 1))
+CRD_COUNT, NODES = sized((300, 200), smoke=(10, 3))
+REPLICAS = {f"d{number}": size for number, size in enumerate(sized([1000, 5000, *[100] * 40], smoke=[20]))}
+CHURN_S, SCRAPE_S, COMPACTION_S = sized((90, 10, 20), smoke=(4, 1, 1))
 SNAPSHOT_BYTES = sized(64 << 20, smoke=1 << 20)
 # Schemas of about 10, 40 and 400 KB, as of Gateway API, cert-manager, and operators that embed a Pod template.
 SECTION_COUNTS = (120, *[12] * 9, *[3] * 20)
@@ -118,15 +119,14 @@ def scale(connection: Connection, name: str, replicas: int) -> None:
 
 
 def populate(connection: Connection) -> None:
-    for number in range(DEPLOYMENT_COUNT):
-        connection.call("POST", DEPLOYMENTS.format("default"), deployment(f"d{number}", REPLICAS))
-    ports = [{"port": 80}]
-    service = {"metadata": {"name": "d0"}, "spec": {"selector": {"app": "d0"}, "ports": ports}}
-    connection.call("POST", "/api/v1/namespaces/default/services", service)
+    for name, replicas in REPLICAS.items():
+        connection.call("POST", DEPLOYMENTS.format("default"), deployment(name, replicas))
+        service = {"metadata": {"name": name}, "spec": {"selector": {"app": name}, "ports": [{"port": 80}]}}
+        connection.call("POST", "/api/v1/namespaces/default/services", service)
     for number in range(CRD_COUNT):
         install_and_use_crd(connection, number)
-    for number in range(DEPLOYMENT_COUNT):
-        scale(connection, f"d{number}", REPLICAS)
+    for name, replicas in REPLICAS.items():
+        scale(connection, name, replicas)
 
 
 def churn(cluster: Cluster, target: Target) -> None:
@@ -134,8 +134,8 @@ def churn(cluster: Cluster, target: Target) -> None:
     has_ended, crd_numbers = threading.Event(), count(CRD_COUNT)
 
     def replace_pods(connection: Connection) -> None:
-        scale(connection, "d0", REPLICAS * 11 // 10)
-        scale(connection, "d0", REPLICAS)
+        scale(connection, "d0", REPLICAS["d0"] * 11 // 10)
+        scale(connection, "d0", REPLICAS["d0"])
 
     def replace_crd(connection: Connection) -> None:
         connection.timed("DELETE", install_and_use_crd(connection, next(crd_numbers)))
@@ -220,7 +220,7 @@ def relist(cluster: Cluster, connection: Connection) -> None:
     with kubus.connect(cluster.data_dir) as client:
         leaders = [name for name in names if client.call(name, "control.health").get("leader")]
     cluster.kubus("restart", "kubelet@w1", *leaders)
-    scale(connection, "d0", REPLICAS * 12 // 10)
+    scale(connection, "d0", REPLICAS["d0"] * 12 // 10)
 
 
 def measure(cluster: Cluster) -> Figures:
@@ -264,3 +264,7 @@ def figures() -> Figures:
     finally:
         cluster.purge()
         cluster.forget()
+
+
+if __name__ == "__main__":
+    print_medians(figures())

@@ -34,6 +34,7 @@ PAGE_PARTS = {
 # Modules, with their arguments, that only print their results. Each docstring gives the method and the prerequisites.
 OTHER_PARTS = {
     "limits": "bench_limits",
+    "stalls": "bench_stalls",
     "sync": "bench_kubernetes sync",
     "large-faults": "bench_large",
     "scale": "bench_simulated",

@@ -53,3 +53,16 @@ def test_cancelled_task_does_not_use_a_slot():
             await turns.acquire()
 
     asyncio.run(scenario())
+
+
+def test_a_heavy_task_has_an_iteration_to_itself():
+    async def scenario():
+        turns = TaskThrottle()
+        pending = {asyncio.ensure_future(turns.acquire(TASKS_PER_ITERATION)) for _ in range(5)}
+        while pending:
+            await asyncio.sleep(0)
+            admitted = {task for task in pending if task.done()}
+            assert len(admitted) <= 1
+            pending -= admitted
+
+    asyncio.run(scenario())

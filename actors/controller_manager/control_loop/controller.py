@@ -60,6 +60,7 @@ MAX_LARGE_BATCHES = DEFAULT_WORKER_COUNT // 2
 # CPU time limit for a decision between two awaits, so that it does not block other keys or Lease renewal. A decision
 # that exceeds it is retried in a thread (see `slow_keys`).
 DECISION_CPU_LIMIT_S = 1.0
+MAX_OBJECTS_ON_LOOP = 1500  # in a list argument of a decision; a Service takes about 20 us for each Pod
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -148,10 +149,12 @@ class Controller:
         raise NotImplementedError
 
     async def decide(self, key: str, function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
-        """Call a pure function, in a thread if the key has proved too slow for the event loop.
+        """Call a pure function, in a thread if it gets a long list or the key has proved too slow for the event loop.
 
         The caches can change meanwhile. The function may look up single objects in them, but must not iterate.
         """
+        if any(isinstance(arg, list) and len(arg) > MAX_OBJECTS_ON_LOOP for arg in args) and key not in self.slow_keys:
+            self.slow_keys.add(key)
         if key in self.slow_keys:
             return await self.slow_keys.run_in_thread(key, partial(function, *args, **kwargs))
         return function(*args, **kwargs)

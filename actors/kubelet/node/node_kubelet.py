@@ -547,8 +547,9 @@ class NodeKubelet:
     async def _run_pleg(self) -> None:
         if isinstance(self.driver, SimulatedDriver):
             await self._shared.pods.synced()
+            if pod_count := self._shared.pods.count_by_index(BY_NODE_INDEX, self.name):
+                await self._shared.turns.acquire(pod_count)  # also for the first relist, which follows at once
             for pod in self._shared.pods.by_index(BY_NODE_INDEX, self.name):
-                await self._shared.turns.acquire()
                 self.driver.restore(pod, self._owner)
         await self._runtime.load_version()
         await self.pleg.run()

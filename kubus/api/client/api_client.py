@@ -36,6 +36,7 @@ from kubus.bus.address import role_of
 from kubus.runtime import tracing
 from kubus.runtime.histograms import DurationHistograms
 from kubus.runtime.objects import ObjectT, ReadOnlyObject, ResourceName
+from kubus.runtime.time_slice import SharedTimeSlice
 
 REQUEST_TIMEOUT_S = 10.0
 LIST_TIMEOUT_S = 60.0
@@ -45,7 +46,7 @@ MAX_LEASE_REQUESTS_IN_FLIGHT = 512  # renews the Leases of 5,000 Nodes on time e
 # Part of its timeout for which a request may wait to be sent. A later request would probably time out after the API
 # server has done the work.
 MAX_QUEUE_TIME_FRACTION = 0.75
-STREAM_BYTES_PER_ITERATION = 1 << 20  # about 500 watch events, whose handlers block the event loop for under 0.1 s
+STREAM_BYTES_PER_ITERATION = 512 << 10  # about 250 watch events, whose handlers block the event loop for some 20 ms
 MAX_BATCHED_BYTES = 16 << 10  # the API server would decline a larger request in a batch
 
 PATCH_TYPES = {
@@ -77,6 +78,7 @@ class ApiClient:
         self._batched_flows = BATCHED_FLOWS.get(self._manager, ())
         self._tracer = tracing.of_process()
         self.answers: Counter[tuple[str, int]] = Counter()  # response counts by HTTP method and status code
+        self.list_time_slice = SharedTimeSlice()  # a new leader lists hundreds of resources at once
         self.durations = DurationHistograms()  # by HTTP method
         self.is_leader: Callable[[], bool] = lambda: False  # set by a LeaderElector that uses this client
         self.on_warning: Callable[[str], None] | None = None  # receives each warning of the API server

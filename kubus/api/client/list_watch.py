@@ -2,9 +2,9 @@
 
 import asyncio
 import io
-from collections.abc import AsyncIterator, Callable, Iterator
+from collections.abc import AsyncIterator, Callable
 from functools import partial
-from typing import TYPE_CHECKING, Any, Generic, TypedDict, TypeVar
+from typing import TYPE_CHECKING, Any, Generic, TypedDict
 
 import msgspec
 import orjson
@@ -19,7 +19,7 @@ from kubus.thread_safety import prepared
 if TYPE_CHECKING:
     from kubus.api.client.api_client import ApiClient
 
-LIST_PAGE = 500  # objects per page, as in client-go; decoding one blocks the event loop for under 0.1 s
+LIST_PAGE = 500  # objects per page, as in client-go
 DECODE_BATCH_SIZE = 100  # objects to decode before the event loop may send the next request or read its response
 
 MANAGED_FIELDS = "managedFields"
@@ -27,15 +27,14 @@ MANAGED_FIELDS = "managedFields"
 SHARED_RESOURCES = ("pods", "nodes")  # numerous and similar, and with no other top-level fields than `RawObject`
 MIN_SHARED_OBJECTS = 500  # in a smaller collection, the decoder's table would take more memory than it saves
 
-Item = TypeVar("Item")
 Decode = Callable[[bytes], Any]
 
 
-class _ListPage(TypedDict, Generic[Item], total=False):
+class _ListPage(TypedDict, total=False):
     kind: str
     apiVersion: str
     metadata: Object
-    items: list[Item] | None
+    items: list[msgspec.Raw] | None
 
 
 class _RawEvent(msgspec.Struct, gc=False):
@@ -43,7 +42,7 @@ class _RawEvent(msgspec.Struct, gc=False):
     object: msgspec.Raw
 
 
-_decode_raw_page = msgspec.json.Decoder(_ListPage[RawObject]).decode
+_decode_raw_page = msgspec.json.Decoder(_ListPage).decode
 _decode_raw_event = msgspec.json.Decoder(_RawEvent).decode
 _decode_raw_object = msgspec.json.Decoder(RawObject).decode
 
@@ -72,9 +71,6 @@ class ListWatch(Generic[ObjectT]):
         self._selectors = {"labelSelector": label_selector, "fieldSelector": field_selector}
         self._unhurried = unhurried
         self._shape = shape
-        self._decode: Decode = (
-            orjson.loads if shape is None else msgspec.json.Decoder(prepared(_ListPage[shape])).decode
-        )
         self._decode_shaped: Callable[[msgspec.Raw], Any] | None = None
         if shape is not None:
             self._convert_to_shape = partial(msgspec.convert, type=prepared(shape))
@@ -96,27 +92,45 @@ class ListWatch(Generic[ObjectT]):
         The API server prepares the next page while the current one is decoded and applied.
         """
         self._size = 0
-        sharing = self._sharing
-        page = await self._list_page("", sharing)
+        page = await self._list_page("")
         while True:
             self._count_objects(len(page.get("items") or ()))
             token, version = page["metadata"].get("continue", ""), page["metadata"]["resourceVersion"]
             if not token:
-                yield ListedPage(dict(_objects_of_page(page, sharing, cached)), version, is_last=True)
+                yield ListedPage(await self._decode_items(page, cached), version, is_last=True)
                 return
-            next_sharing = self._sharing
-            next_page = asyncio.create_task(self._list_page(token, next_sharing), name=f"list {self._resource}")
+            next_page = asyncio.create_task(self._list_page(token), name=f"list {self._resource}")
             try:
-                objects: dict[str, Object] = {}
-                for number, (key, found) in enumerate(_objects_of_page(page, sharing, cached)):
-                    objects[key] = found
-                    if number % DECODE_BATCH_SIZE == 0:
-                        await asyncio.sleep(0)
-                yield ListedPage(objects, version, is_last=False)
-                page, sharing = await next_page, next_sharing
+                yield ListedPage(await self._decode_items(page, cached), version, is_last=False)
+                page = await next_page
             finally:
                 if not next_page.cancel() and not next_page.cancelled():
                     next_page.exception()  # the error of a page that is no longer needed is not logged
+
+    async def _decode_items(self, page: Object, cached: Lookup) -> dict[str, Object]:
+        kind, api_version = page.get("kind", "").removesuffix("List"), page.get("apiVersion", "")
+        objects: dict[str, Object] = {}
+        for number, item in enumerate(page.get("items") or ()):
+            if number % DECODE_BATCH_SIZE == 0 and page["metadata"].get("continue"):
+                await asyncio.sleep(0)
+            await self._api.list_time_slice.acquire()
+            found = self._decode_item(item, kind, api_version, cached)
+            objects[key_of(found)] = found
+        return objects
+
+    def _decode_item(self, item: msgspec.Raw, kind: str, api_version: str, cached: Lookup) -> Object:
+        if self._sharing is None:
+            found: Object = self._decode_shaped(item) if self._decode_shaped else orjson.loads(memoryview(item))
+            found.setdefault("kind", kind)
+            found.setdefault("apiVersion", api_version)
+            found["metadata"].pop(MANAGED_FIELDS, None)
+            return found
+        raw = _decode_raw_object(item)
+        known = cached(_key_of_raw(raw))
+        if known is not None and known["metadata"]["resourceVersion"] == _metadata_field(raw, "resourceVersion"):
+            return known
+        raw.metadata.pop(MANAGED_FIELDS, None)
+        return self._sharing.decode(raw, kind, api_version)
 
     def _count_objects(self, added: int) -> None:
         self._size += added
@@ -124,7 +138,7 @@ class ListWatch(Generic[ObjectT]):
         if may_share and self._sharing is None and self._size >= MIN_SHARED_OBJECTS:
             self._sharing = SharingDecoder()
 
-    async def _list_page(self, token: str, sharing: SharingDecoder | None) -> Object:
+    async def _list_page(self, token: str) -> Object:
         try:
             return await self._api.list(
                 self._resource,
@@ -133,7 +147,7 @@ class ListWatch(Generic[ObjectT]):
                 field_selector=self._selectors["fieldSelector"],
                 limit=LIST_PAGE,
                 continue_token=token,
-                decode=self._decode if sharing is None else _decode_raw_page,
+                decode=_decode_raw_page,
             )
         except ApiError as error:
             if error.reason in ("Expired", "Gone"):
@@ -192,24 +206,6 @@ class ListWatch(Generic[ObjectT]):
         raw.metadata.pop(MANAGED_FIELDS, None)
         found = sharing.decode(raw, raw.kind, raw.api_version)
         return key_of(found), found, found["metadata"]["resourceVersion"]
-
-
-def _objects_of_page(page: Object, sharing: SharingDecoder | None, cached: Lookup) -> Iterator[tuple[str, Object]]:
-    """Yield the keys and objects of a page, whose items are still encoded if `sharing` is given."""
-    kind, api_version = page.get("kind", "").removesuffix("List"), page.get("apiVersion", "")
-    for item in page.get("items") or ():
-        if sharing is None:
-            item.setdefault("kind", kind)
-            item.setdefault("apiVersion", api_version)
-            item["metadata"].pop(MANAGED_FIELDS, None)
-            yield key_of(item), item
-            continue
-        key = _key_of_raw(item)
-        found = cached(key)
-        if found is None or found["metadata"]["resourceVersion"] != _metadata_field(item, "resourceVersion"):
-            item.metadata.pop(MANAGED_FIELDS, None)
-            found = sharing.decode(item, kind, api_version)
-        yield key, found
 
 
 def _metadata_field(raw: RawObject, name: str) -> str:

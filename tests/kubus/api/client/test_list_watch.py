@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import AsyncIterator
+from functools import cached_property
 from typing import Any, TypedDict
 
 import orjson
@@ -11,6 +12,7 @@ from kubus.api import errors
 from kubus.api.client import ListWatch
 from kubus.api.client.list_watch import LIST_PAGE
 from kubus.runtime.lister_watcher import VersionExpiredError
+from kubus.runtime.time_slice import SharedTimeSlice
 
 ENTRY = {"manager": "kubectl", "operation": "Update", "apiVersion": "v1", "fieldsType": "FieldsV1", "fieldsV1": {}}
 
@@ -29,7 +31,13 @@ def pod(name: str, version: str) -> dict[str, Any]:
     return {"kind": "Pod", "apiVersion": "v1", "metadata": metadata}
 
 
-class Played:
+class FakeClient:
+    @cached_property
+    def list_time_slice(self) -> SharedTimeSlice:
+        return SharedTimeSlice()
+
+
+class Played(FakeClient):
     """An API client with scripted responses."""
 
     async def list(self, resource: str, namespace: str | None, **options: Any) -> dict[str, Any]:
@@ -81,7 +89,7 @@ def replica(number: int, version: str) -> dict[str, Any]:
     return pod(f"p{number}", version) | {"spec": {"containers": [{"name": "a"}], "nodeName": f"n{number}"}}
 
 
-class Large:
+class Large(FakeClient):
     """An API client with two pages of Pods."""
 
     last_version = "3"
