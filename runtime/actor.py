@@ -26,7 +26,7 @@ from kubus.bus.link_faults import FaultyTransport, LinkFault
 from kubus.bus.zeromq.socket import destroy_context
 from kubus.runtime import background, cluster_time, environment, tracing
 from kubus.runtime.clock import Clock, SystemClock
-from kubus.runtime.exposition import render_metrics
+from kubus.runtime.exposition import render_metrics_text
 from kubus.runtime.injected_faults import InjectedFaults
 from kubus.runtime.key_messages import TrustKeysRequest
 from kubus.runtime.linux import libc
@@ -69,6 +69,8 @@ if TYPE_CHECKING:
 STOP_DEADLINE_S = 8.0  # for a graceful stop; then the process exits anyway
 ORPHAN_DEADLINE_S = 2.0  # the shorter deadline that applies when the supervisor has died
 RELEASE_MEMORY_AFTER_S = 3.0  # by then, an actor has usually freed the buffers of its first lists
+# While a thread computes, the event loop waits this long for the GIL after each system call. The default is 5 ms.
+GIL_SWITCH_INTERVAL_S = 0.001
 TRACING_MARKER = "tracing.on"  # in the actor's directory, from `kubus trace --on` until `kubus trace --off`
 
 
@@ -365,7 +367,7 @@ class Actor:
         } | self.inspect()
 
     async def __handle_metrics(self, request: MetricsRequest, context: Context) -> MetricsText:
-        return MetricsText(b"".join(await run_in_slices(render_metrics(self.__metrics))).decode())
+        return MetricsText(await run_in_slices(render_metrics_text(self.__metrics)))
 
     def __handle_stop_request(self, request: StopRequest, context: Context) -> Empty:
         asyncio.get_running_loop().call_soon(self.request_stop)
@@ -460,6 +462,7 @@ def run(target: str, setup: Setup, lifeline: int | None = None) -> int:
     """
     logging.configure_logging(setup.log_level, data_dir=setup.data_dir)
     stack_dump.enable_stack_dumps()
+    sys.setswitchinterval(GIL_SWITCH_INTERVAL_S)
     log = logging.actor_logger(setup.name)
     module, _, name = target.partition(":")
 

@@ -46,6 +46,15 @@ def render_metrics(registry: Collector) -> Steps[list[bytes]]:
     return [*chunks, bytes(pending)]
 
 
+def render_metrics_text(registry: Collector) -> Steps[str]:
+    """Return the text in one piece. CPython extends a string in place, whereas `join` would copy tens of MB at once."""
+    text = ""
+    for chunk in (yield from render_metrics(registry)):
+        text += chunk.decode()
+        yield
+    return text
+
+
 def format_labels(pairs: Iterable[tuple[str, str]]) -> str:
     """Return the text between the braces of a sample."""
     return ",".join(f'{name}="{_escape(value)}"' for name, value in sorted(pairs))

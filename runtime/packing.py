@@ -5,17 +5,19 @@ of those parts and a template that it shares with the others. Unlike decompressi
 operation that holds the GIL. A thread can therefore unpack all documents without waiting for the event loop each time.
 """
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable
 from functools import cached_property
 from itertools import compress
 from operator import and_, eq, not_
+
+from kubus.runtime.time_slice import Steps
 
 MIN_COLLECTION_BYTES = 64 << 20  # a smaller collection stays unpacked, because packing would save little
 DOCUMENT_BYTES = range(1024, 64 << 10)  # smaller ones save too little, and larger ones are rarely replicas
 MAX_OWN_FRACTION = 0.25  # of a document; if more of it differs, it begins a new template
 MAX_LENGTHS = 64  # different numbers of tokens, at which a packer forgets all its patterns
 MAX_VARIANTS = 4  # patterns of one length; equally long replicas can still be too unlike for one template
-KEYS_PER_STEP, DOCUMENTS_PER_STEP = 4096, 100  # to examine and to pack without yielding; each takes a few milliseconds
+KEYS_PER_STEP, DOCUMENTS_PER_STEP = 4096, 4  # to examine and to pack without yielding; a document takes up to 2 ms
 _SEPARATOR = b'"'
 
 
@@ -25,7 +27,7 @@ def unpack(template: bytes, parts: bytes) -> bytes:
 
 def pack_in_steps(
     keys: Iterable[bytes], is_due: Callable[[bytes], bool], pack: Callable[[bytes, "Packer"], None]
-) -> Iterator[None]:
+) -> Steps[None]:
     """Call `pack` for each of the present keys that `is_due`. The collection may change whenever this yields."""
     packer, packed = Packer(), 0
     for examined, key in enumerate(list(keys), 1):

@@ -118,6 +118,7 @@ from kubus.runtime.histograms import DurationHistograms
 from kubus.runtime.problems import add_permanent_problem
 from kubus.runtime.system.files import write_if_changed
 from kubus.runtime.system.followed_file import POLL_INTERVAL_S, FollowedFile
+from kubus.runtime.time_slice import run_in_slices
 from kubus.runtime.tls import ReloadingContext
 from kubus.runtime.user_files.files import UserFileError
 
@@ -536,8 +537,7 @@ class ApiServerActor(Actor):
         """Only Pods are numerous and similar enough."""
         while True:
             await asyncio.sleep(PACKING_TICK_S)
-            for _ in self.cache.for_prefix(PODS_PREFIX).pack_old_entries():
-                await asyncio.sleep(0)
+            await run_in_slices(self.cache.for_prefix(PODS_PREFIX).pack_old_entries())
 
     async def _send_bookmarks(self) -> None:
         while True:

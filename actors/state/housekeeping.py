@@ -17,6 +17,7 @@ from kubus.bus.errors import BusError, RemoteError
 from kubus.bus.record import Empty
 from kubus.runtime import cluster_time
 from kubus.runtime.clock import Clock
+from kubus.runtime.time_slice import run_in_slices
 
 # Above this size of superseded versions, only the last SHORT_HISTORY_RETENTION_S are retained. The history also keeps
 # the recent current versions from being packed, so it costs more memory than its own size.
@@ -124,5 +125,4 @@ class Housekeeping:
                 self._compacted.set()
                 await asyncio.sleep(0)
             else:
-                for _ in self._store.pack_old_values():
-                    await asyncio.sleep(0)
+                await run_in_slices(self._store.pack_old_values())

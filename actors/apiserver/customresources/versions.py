@@ -32,10 +32,11 @@ from kubus.api.errors import ApiError
 from kubus.api.meta import Object, deep_copy
 from kubus.bus import BusError
 from kubus.runtime.background import spawn
+from kubus.runtime.time_slice import TimeSlice
 
 RETRY_FIRST_S, RETRY_MAX_S = 0.5, 30.0  # backoff after a failed webhook call while there are watchers
 MAX_CONVERSION_BATCH = 500  # objects per ConversionReview, typically a few MB
-OBJECTS_PER_YIELD = 50  # objects converted before yielding to the event loop, typically a few ms
+
 # A write is converted for its response, for the watch cache, and for the next update. Each version therefore remembers
 # this many recent objects that need no change, in about 100 KB.
 MAX_UNCHANGED_DIGESTS = 1024
@@ -138,10 +139,11 @@ class ServedVersion:
             one for event in self._stored.recent_events() for one in (event.entry, event.previous) if one is not None
         )
         views: ConvertedEntries = dict.fromkeys((*self._stored.entries.values(), *recent))
-        for number, entry in enumerate(views):
+        time_slice = TimeSlice()
+        for entry in views:
             views[entry] = await offload_if_large(len(entry.body), self.try_convert, entry)
-            if number % OBJECTS_PER_YIELD == OBJECTS_PER_YIELD - 1:
-                await asyncio.sleep(0)
+            if time_slice.has_ended():
+                await time_slice.wait_for_next()
         return views
 
     def close(self) -> None:

@@ -292,7 +292,7 @@ class Controller:
         try:
             actions = await limit_cpu_per_step(self._limit, self.compute_actions(key, self._failures.get(key)))
             decided_s = environment.cpu_time() - cpu_s  # CPU time, because elapsed time varies with machine load
-            self.slow_keys.finish_decision(key)
+            decided_s = max(decided_s, self.slow_keys.finish_decision(key))
             if self.defers_large_batches and any(map(_is_large_batch, actions)):
                 has_turn = self._turns.request(key)
                 is_deferred = not has_turn

@@ -44,7 +44,10 @@ class SlowKeys:
         self._cpu_s[key] += cpu_s
         return result
 
-    def finish_decision(self, key: str) -> None:
-        """Move the key back to the event loop if its object has become small or is gone."""
-        if key in self._cpu_s and self._cpu_s.pop(key) >= self._fast_s:
+    def finish_decision(self, key: str) -> float:
+        """Return the decision's CPU time in threads. Move the key back to the event loop if that was short."""
+        if key not in self._cpu_s:
+            return 0.0
+        if (cpu_s := self._cpu_s.pop(key)) >= self._fast_s:
             self.add(key)
+        return cpu_s

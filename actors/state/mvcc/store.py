@@ -10,7 +10,6 @@ A large store packs the values that have not changed since the last compaction. 
 member does it at its own time.
 """
 
-from collections.abc import Iterator
 from itertools import islice
 
 import msgspec
@@ -21,6 +20,7 @@ from kubus.actors.state.messages import KeyValue, Range, RangeResult
 from kubus.actors.state.mvcc.history import RevisionHistory
 from kubus.actors.state.mvcc.lease import LeaseTable
 from kubus.runtime import packing
+from kubus.runtime.time_slice import Steps
 
 FIRST_REVISION = 1  # of an empty store, as in etcd; 0 means "now" in requests and "does not exist" in compares
 RANGE_END_ALL_KEYS = b"\0"  # as a range_end: everything from the key on
@@ -262,7 +262,7 @@ class Store:
         self.revision = revision
         self.history.compact(revision)
 
-    def pack_old_values(self) -> Iterator[None]:
+    def pack_old_values(self) -> Steps[None]:
         """Pack the values from before the compaction revision. The store may change whenever this yields."""
         if self.live_bytes < packing.MIN_COLLECTION_BYTES:
             return

@@ -169,6 +169,22 @@ def test_object_that_is_too_slow_for_the_event_loop_makes_progress(monkeypatch, 
     assert [reason for _, reason, _ in simulation.recorder.events].count("ReconcileTooSlow") == 1
 
 
+def test_decision_about_many_pods_starts_in_a_thread(monkeypatch):
+    module = sys.modules[WORKLOADS["replicaset"][0].__module__]
+    reconcile, is_on_loop = module.reconcile, {}
+
+    def record_thread(resource, owner, pods, *arguments):
+        is_on_loop[len(pods)] = threading.current_thread() is threading.main_thread()
+        return reconcile(resource, owner, pods, *arguments)
+
+    monkeypatch.setattr(module, "reconcile", record_thread)
+    monkeypatch.setattr(base, "MAX_OBJECTS_ON_LOOP", 2)
+    simulation, _ = simulate("replicaset", 3)
+    simulation.run()
+    assert is_on_loop[0] and not is_on_loop[3]
+    assert "ReconcileTooSlow" not in [reason for _, reason, _ in simulation.recorder.events]
+
+
 def test_endless_decision_is_interrupted_and_a_fast_one_returns_to_the_event_loop(monkeypatch):
     def endless():
         while True:

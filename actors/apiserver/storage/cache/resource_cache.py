@@ -29,6 +29,7 @@ from kubus.actors.apiserver.storage.cache.revision_view import RevisionView
 from kubus.actors.apiserver.storage.cache.selection import Selection
 from kubus.actors.apiserver.storage.cache.watcher import Watcher
 from kubus.runtime import packing
+from kubus.runtime.time_slice import Steps
 
 WINDOW_EVENTS = 200_000  # maximum events in the window, which bounds the time to find the events after a revision
 MIN_WINDOW_BYTES = 16 << 20  # memory that the window of any resource may use; enough for a briefly disconnected client
@@ -201,7 +202,7 @@ class ResourceCache:
         for revision in [each for each in self._views if each < self.horizon]:
             del self._views[revision]
 
-    def pack_old_entries(self) -> Iterator[None]:
+    def pack_old_entries(self) -> Steps[None]:
         """Pack the entries of a large cache that have left the window. The cache may change whenever this yields."""
         revisions, entries = range(self._packed_revision + 1, self.horizon + 1), self.entries
         has_enough_changes = len(revisions) * OBJECTS_PER_UNPACKED_REVISION >= len(entries)
