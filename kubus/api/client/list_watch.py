@@ -4,7 +4,7 @@ import asyncio
 import io
 from collections.abc import AsyncIterator, Callable
 from functools import partial
-from typing import TYPE_CHECKING, Any, Generic, TypedDict
+from typing import TYPE_CHECKING, Any, Generic, TypedDict, TypeVar
 
 import msgspec
 import orjson
@@ -27,14 +27,15 @@ MANAGED_FIELDS = "managedFields"
 SHARED_RESOURCES = ("pods", "nodes")  # numerous and similar, and with no other top-level fields than `RawObject`
 MIN_SHARED_OBJECTS = 500  # in a smaller collection, the decoder's table would take more memory than it saves
 
+Item = TypeVar("Item")
 Decode = Callable[[bytes], Any]
 
 
-class _ListPage(TypedDict, total=False):
+class _ListPage(TypedDict, Generic[Item], total=False):
     kind: str
     apiVersion: str
     metadata: Object
-    items: list[msgspec.Raw] | None
+    items: list[Item] | None
 
 
 class _RawEvent(msgspec.Struct, gc=False):
@@ -42,7 +43,7 @@ class _RawEvent(msgspec.Struct, gc=False):
     object: msgspec.Raw
 
 
-_decode_raw_page = msgspec.json.Decoder(_ListPage).decode
+_decode_raw_page = msgspec.json.Decoder(_ListPage[msgspec.Raw]).decode
 _decode_raw_event = msgspec.json.Decoder(_RawEvent).decode
 _decode_raw_object = msgspec.json.Decoder(RawObject).decode
 
