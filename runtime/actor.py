@@ -56,7 +56,7 @@ from kubus.runtime.problems import current_problems
 from kubus.runtime.process import logging, stack_dump, task_dump
 from kubus.runtime.process.exits import EXIT_CANNOT_SERVE, EXIT_CRASHED, EXIT_DISK_FULL, EXIT_ORPHANED, exit_reason_path
 from kubus.runtime.process.stalls import StallMonitor
-from kubus.runtime.progress import queue_reports
+from kubus.runtime.progress import queue_reports, stuck_work
 from kubus.runtime.sandbox import gateway
 from kubus.runtime.supervisor import rundir
 from kubus.runtime.supervisor.messages import SUPERVISOR_NAME
@@ -353,7 +353,7 @@ class Actor:
     def _handle_health(self, request: HealthRequest, context: Context) -> Health:
         if self.__state != "serving":
             return Health(self.__state)
-        return Health(self.__state, "\n".join(current_problems()), self._leadership_status())
+        return Health(self.__state, "\n".join(current_problems(*stuck_work())), self._leadership_status())
 
     def _leadership_status(self) -> bool | None:
         return self.inspect().get("leader")

@@ -6,7 +6,6 @@ A failure that concerns an API object belongs in an Event or a condition instead
 import asyncio
 
 from kubus.runtime import environment
-from kubus.runtime.progress import stuck_work
 
 # They are part of every health check's reply, and one process can simulate thousands of nodes.
 MAX_PROBLEMS = 10
@@ -37,13 +36,13 @@ def add_permanent_problem(summary: str, cause: str) -> None:
         causes.append(cause)
 
 
-def current_problems() -> list[str]:
-    """Return one line for each problem of this process, including its stuck work."""
+def current_problems(*others: str) -> list[str]:
+    """Return one line for each problem of this process, followed by `others`."""
     problems = environment.current().local(_Problems)
     for key in [key for key in problems if key[0] is not None and key[0].done()]:
         del problems[key]
     lines = list(dict.fromkeys(f"{summary}: {cause}" for (_, summary), causes in problems.items() for cause in causes))
-    lines += stuck_work()
+    lines += others
     if len(lines) > MAX_PROBLEMS:
         lines[MAX_PROBLEMS:] = [f"and {len(lines) - MAX_PROBLEMS} more problems"]
     return [" ".join(line[:MAX_PROBLEM_CHARS].split()) for line in lines]

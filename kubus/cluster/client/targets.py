@@ -6,7 +6,6 @@ from collections.abc import Mapping
 from typing import NamedTuple
 
 from kubus.runtime.objects import ObjectT, ReadOnlyObject, ResourceName
-from kubus.runtime.unused_arguments import warn_unused
 
 
 class Omitted(enum.Enum):
@@ -71,6 +70,8 @@ def own_namespace(obj: ReadOnlyObject, requested: str | None) -> str:
     """Return an object's namespace or "". Warn about a conflict, for the methods that have always accepted one."""
     own: str = obj["metadata"].get("namespace") or ""
     if own and requested not in (None, "default", own):
+        from kubus.runtime.unused_arguments import warn_unused  # every command imports this module
+
         warn_unused(f'namespace="{requested}" is ignored, because the object is in the namespace "{own}"')
     return own
 
