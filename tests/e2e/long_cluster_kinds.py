@@ -16,7 +16,7 @@ from pathlib import Path
 import pytest
 
 from tests.e2e.cluster_kinds import KINDS, limits_of
-from tests.e2e.readme import FILE_NAME, run_blocks, runnable_part
+from tests.e2e.readme import FILE_NAME, README_BLOCKS, run_blocks, runnable_part
 from tests.support import installed
 from tests.support.advice import commands_in
 from tests.support.docker_desktop import laptop_with_docker_desktop
@@ -139,7 +139,7 @@ def run_example(terminal: Terminal, text: str) -> str:
 
 
 def test_readme(terminal: Terminal, kind: str):
-    first, *rest = examples("README.md")
+    first, *rest = README_BLOCKS
     terminal.type(runnable_part(first.splitlines()[-1]), LIMIT_S)
     check_kind(terminal, kind)
     run_blocks(terminal, rest)

@@ -538,6 +538,13 @@ def test_refusals_name_a_command_that_works(laptop: Laptop):
     kubus("docker rm holder; kubus down --purge")
 
 
+def test_the_control_plane_example_runs_in_containers(laptop: Laptop):
+    laptop.type("kubus examples shipped")
+    options = "--kubus-nodes docker --disable-plugin-autoload -p kubus --tb short"
+    output = laptop.type(f"pytest shipped/control_plane {options}")
+    assert "real nodes in Docker containers" in output and "6 passed" in output
+
+
 def test_a_pytest_suite_runs_in_containers(laptop: Laptop):
     (command,) = examples("docker-provider.md", "Python and pytest")
     laptop.write("test_site.py", SUITE)

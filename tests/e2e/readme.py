@@ -11,7 +11,9 @@ from tests.support.pages import examples
 from tests.support.polling import eventually
 from tests.support.terminal import Terminal
 
-BLOCKS = [*examples("README.md"), *examples("tour.md")]
+# python/test_control_plane_example.py runs the test that the README quotes.
+README_BLOCKS = [block for block in examples("README.md") if not block.startswith("def test_")]
+BLOCKS = [*README_BLOCKS, *examples("tour.md")]
 FILE_NAME = re.compile(r"# (\w+\.\w+)\n")
 
 # The test has no internet access, and its environment already contains the wheel and pytest. `.ci/machine` runs the

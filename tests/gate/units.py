@@ -64,6 +64,15 @@ CLUSTERS = [
     on_current("shims-docker", 4, f"{RUNS_ONCE}::test_200_faults[docker]", seeds=FAULT_SEED),
     rotating("shims-system", 2, f"{RUNS_ONCE}::test_200_faults[containerd]", seeds=FAULT_SEED),
     Unit("disks", 7, "chaos/test_disk_faults.py e2e/long_virtual_disks.py", workers=2),
+    Unit("actor-faults", 6, "python/test_control_plane_example.py", workers=2, splits_files=True),
+    rotating(
+        "actor-faults-repeated",
+        12,
+        "python/test_control_plane_example.py::test_they_pass_for*",
+        is_timing_dependent=True,
+        workers=2,
+        splits_files=True,
+    ),
     rotating("fault-pairs", 9, "chaos/long_fault_pairs.py"),
     Unit("databases-flawed", 4, "chaos/long_examples.py::test_flawed", seeds=DATABASE_SEED),
     Unit("databases-safe", 4, "chaos/long_examples.py::test_safe", seeds=DATABASE_SEED),
@@ -128,6 +137,7 @@ PLATFORMS = [
     ),
     on_current("provider-files", 9, "e2e/test_provider_files.py", workers=2, splits_files=True),
     rotating_on_current("provider-commands", 6, each(PROVIDER + "::test_{}*", "three_control commands")),
+    rotating_on_current("provider-actor-faults", 4, f"{PROVIDER}::test_the_control_plane_example*"),
     rotating_on_current("provider-platforms", 6, "e2e/long_provider_platforms.py"),
     rotating_on_current(
         "provider-images", 7, f"e2e/long_provider_platforms.py::test_built* {PROVIDER}::test_a_cluster_survives*"
