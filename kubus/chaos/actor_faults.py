@@ -110,7 +110,7 @@ def crash_at(
 def node_down(
     cluster: Cluster, node: str, *, timeout_s: float | None = None
 ) -> AbstractContextManager[ActorFaultProof]:
-    """Keep a node's actors down, cut its link and kill its Pods. With containers, it needs a network of its own."""
+    """Cut the link of a node with its own network, keep its actors down, and kill the processes of its Pods."""
     return _hold(cluster, node, lambda injector: injector.node_down(node), timeout_s)
 
 

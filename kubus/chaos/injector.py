@@ -239,10 +239,6 @@ class FaultInjector:
     @asynccontextmanager
     async def node_down(self, name: str) -> AsyncIterator[ActorFaultProof]:
         actors = await self._select_node(name)
-        if name not in self._nodes and all(map(_is_on_bus, actors)):  # it has neither a link nor a containerd
-            async with self.keep_down(actors) as proof:
-                yield proof
-            return
         node = self._isolated_node(name, "keep_down")
         partition = await node.link_changes(PartitionFault(name, "both", math.inf))
         async with links.apply_link_changes(partition), self.keep_down(actors):

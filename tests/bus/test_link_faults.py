@@ -11,7 +11,7 @@ from kubus.bus import BusError, Client, DeadlineExceeded, StreamLost, Unavailabl
 from kubus.bus.link_faults import FaultyTransport, LinkFault
 from kubus.bus.transport import HEARTBEAT_TIMEOUT_MS
 from kubus.simulation.world.network import SimulatedNetwork
-from tests.bus.test_simulated import Add, Follow, Sum
+from tests.bus.sum_server import Add, Follow, Sum
 from tests.sim.virtual_time import run
 
 CLIENT, SERVER = "reader@b", "sum@a"

@@ -181,6 +181,8 @@ def test_blocks_of_a_link_nest(torn: Cluster, marks: Path):
             with pytest.raises(ValueError, match="already throttled"), cluster.slow_link("w1", kbit_s=64):
                 pass
             assert "rate 256Kbit" in torn.run("tc", "qdisc").stdout
+        with cluster.node_down("w2") as proof:
+            assert "Pod processes" in proof.evidence and not cluster.status()["containerd@w2"].pid
     flows_again(marks, "the blocks")
 
 

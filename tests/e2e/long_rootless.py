@@ -114,7 +114,7 @@ def test_three_nodes_enforce_a_network_policy_and_one_can_be_removed(session: Us
     session.type(f"echo '---\n{policy}' | kubectl apply -f -")
     eventually(lambda: session.type(request) == "blocked\n", "the NetworkPolicy is enforced")
     session.type("kubectl delete networkpolicy deny")
-    session.type("kubus chaos --seed 1 --duration 3 --faults cut")
+    assert "drop packets" in session.type("kubus chaos --seed 1 --duration 3 --faults cut")
     for fault in ("partition", "bandwidth", "dns"):
         session.type(f"kubus chaos --seed 1 --duration 1 --pods run=w1 --faults {fault}")
 

@@ -37,6 +37,11 @@ with kubus.connect() as cluster:
     run = cluster.chaos(steps=[ScheduledFault(0.2, fault) for fault in faults], duration_s=0.3)
     assert run.result.passed, run.result
     assert any(event.text.startswith("kubelet@w2 exited") for event in run.events if event.what == "actor")
+    with cluster.isolate("w2"):
+        late = cluster.create("pods", pod | {"metadata": {"name": "late"}})
+        cluster.wait(cluster.create("pods", {"metadata": {"name": "later"}, "spec": pod["spec"] | {"nodeName": "w1"}}))
+        assert cluster.get(late)["status"]["phase"] == "Pending"
+    cluster.wait(late)
 """
 WITH_KEY_OF_WORKER = """
 import pathlib

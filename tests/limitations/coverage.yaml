@@ -150,7 +150,7 @@ tested:
   - envtest/test_flags.py::test_an_invalid_key_file_is_refused
   - envtest/test_flags.py::test_an_unsupported_flag_is_refused
   Chaos testing:
-  - kubus/chaos/test_plan.py::test_network_faults_are_rejected_without_own_network_nodes
+  - kubus/chaos/test_plan.py::test_the_bus_stands_in_for_a_link_only_where_there_is_none
   - sim/test_pod_faults.py::test_faults_that_cannot_work_are_refused
   Bus and etcd ports:
   - actors/state/etcd/test_connection_limits.py::test_idle_connections_are_limited_in_number_and_time

@@ -84,7 +84,7 @@ def test_blocks_nest_and_end_after_an_error(cluster):
     with pytest.raises(LookupError), cluster.pause("scheduler"):
         paused = {f"scheduler@m{number}": "paused" for number in (1, 2, 3)}
         with cluster.keep_down("w1"):
-            with cluster.node_down("w1"), cluster.pause(["scheduler@m1"]):
+            with cluster.keep_down("kubelet"), cluster.pause(["scheduler@m1"]):
                 pass
             assert not_serving(cluster) == paused | {"kubelet@w1": "stopped"}
         assert not_serving(cluster) == paused
@@ -182,6 +182,7 @@ def test_only_an_administrator_can_set_a_fault(cluster):
         (lambda cluster: cluster.disk_full("w1"), "only the disk of a state actor"),
         (lambda cluster: cluster.crash_at("state", "persisted"), "available: state.before_persist"),
         (lambda cluster: cluster.cut_link("w1"), r"isolate\(\) works on any node"),
+        (lambda cluster: cluster.node_down("w1"), r"keep_down\(\) works on any node"),
         (lambda cluster: cluster.slow_link("state", kbit_s=64), "no node 'state'"),
         (lambda cluster: cluster.leader("kubelet"), "elects no leader"),
         (lambda cluster: cluster.leader("etcd"), "choose from state"),
