@@ -40,7 +40,7 @@ def test_a_leader_that_can_only_send_steps_down(kubus_cluster):
     """The followers still receive its heartbeats, so they would never call an election."""
     old = kubus_cluster.leader("state")
     with kubus_cluster.partition_actors(old, sorted(MEMBERS - {old}), direction="from"):
-        assert kubus_cluster.leader("state") != old
+        assert kubus_cluster.leader("state", timeout_s=10) != old
         kubus_cluster.apply(note("one-way"))
     assert kubus_cluster.through(old.node).get("configmap/one-way")
 

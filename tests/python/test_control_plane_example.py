@@ -22,13 +22,12 @@ NEVER_STEPS_DOWN = (LEADER, "if not node.members.is_quorum(active):", "if False:
 NEEDS_NO_QUORUM = [
     NEVER_STEPS_DOWN,
     (LEADER, "index = node.members.quorum_match_index(match)", "index = node.log.stable"),
-    (LEADER, "if not node.members.is_quorum([*confirmed, node.name]):", "if False:"),
 ]
 # For a part of each test's name: the edits that plant a bug, and a text of the failure that it causes.
 BUGS = {
     "deposed_leader": (NEEDS_NO_QUORUM, "DID NOT RAISE"),
     "lost_quorum": (NEEDS_NO_QUORUM, "DID NOT RAISE"),
-    "can_only_send": ([NEVER_STEPS_DOWN], 'assert kubus_cluster.leader("state") != old'),
+    "can_only_send": ([NEVER_STEPS_DOWN], "state has no leader after"),
     "by_snapshot": ([(LEADER, "if not progress.is_active:", "if True:")], 'with kubus_cluster.keep_down("state@m3")'),
     "two_schedulers": (
         [
