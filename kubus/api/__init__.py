@@ -2,6 +2,7 @@
 
 client/                            API client over the bus, leader election, Event recording
 errors                             API errors and their `Status` objects
+quorum                             whether the datastore has a quorum, and which members it misses
 features/                          Kubernetes versions and feature gates
 meta, names, selectors, quantity   object metadata, name validation, label and field selectors, quantities
 durations                          Go durations, such as 1h30m

@@ -12,6 +12,8 @@ from typing import Any, Self
 from kubus.runtime.objects import ObjectT
 
 MAX_CAUSES = 200  # maximum causes in one response
+NO_QUORUM_CAUSE = "NoQuorum"  # the reason in `details.causes` of an API error
+UNKNOWN_OUTCOME_NOTE = "; the outcome of the write is unknown"
 
 # Exceptions that an unexpectedly shaped object can trigger. They must be reported and fail only the work on that
 # object, not crash the process.

@@ -4,8 +4,7 @@ Each is an `Unavailable`, and also has the class of the failure that it explains
 """
 
 from kubus.actors.apiserver.messages import QuorumRequest
-from kubus.api.client.quorum import NO_QUORUM_CAUSE, UNKNOWN_OUTCOME_NOTE
-from kubus.api.errors import ApiError
+from kubus.api.errors import NO_QUORUM_CAUSE, UNKNOWN_OUTCOME_NOTE, ApiError
 from kubus.bus import BusError, Client, DeadlineExceeded, Unavailable
 
 QUERY_TIMEOUT_S = 0.7  # less than the time by which a call may exceed its limit to explain a failure

@@ -3,7 +3,7 @@
 import asyncio
 from collections.abc import Callable
 
-from kubus.api.client.quorum import describe_lost_quorum, fetch_member_statuses
+from kubus.api.quorum import describe_lost_quorum, fetch_member_statuses
 from kubus.bus import Client, Directory
 from kubus.dashboard.state import DashboardState
 

@@ -165,7 +165,10 @@ class KillReply(Record, frozen=True, array_like=True, gc=False):
 
 
 class KillRequest(Request, frozen=True, array_like=True, gc=False):
-    """A request to send a signal to a child's process. Fails with NO_SUCH_CHILD, NOT_RUNNING or HELD."""
+    """A request to send a signal to a child's process. Fails with NO_SUCH_CHILD or NOT_RUNNING.
+
+    SIGCONT for a held child fails with HELD.
+    """
 
     method: ClassVar[str] = "supervisor.kill"
     roles: ClassVar[frozenset[str]] = OPERATOR_ROLES

@@ -6,7 +6,7 @@ import pickle
 import pytest
 
 from kubus import ApiError, DeadlineExceeded, Unavailable
-from kubus.api.client.quorum import describe_lost_quorum, fetch_member_statuses
+from kubus.api.quorum import describe_lost_quorum, fetch_member_statuses
 from kubus.client.api import QueueingApiClient
 from kubus.cluster.control_plane.datastore_health import evaluate_health
 

@@ -43,7 +43,6 @@ from kubus.actors.apiserver.serializer.protobuf import wire
 from kubus.actors.apiserver.storage.client import LostQuorum
 from kubus.actors.state.messages import COMPACTED, NO_SPACE, NOT_LEADER, REQUEST_TOO_LARGE
 from kubus.api import errors
-from kubus.api.client.quorum import NO_QUORUM_CAUSE, UNKNOWN_OUTCOME_NOTE
 from kubus.bus import BusError, DeadlineExceeded, Overloaded, RemoteError, Unavailable
 
 if TYPE_CHECKING:
@@ -461,11 +460,11 @@ def _build_request_sample(call: ApiCall, response: ApiResponse | StreamResponse)
 
 def api_error_from_bus(error: BusError, is_write: bool) -> errors.ApiError:
     """Convert a datastore error to an ApiError. After a write times out, its outcome is unknown."""
-    outcome = UNKNOWN_OUTCOME_NOTE if is_write else ""
+    outcome = errors.UNKNOWN_OUTCOME_NOTE if is_write else ""
     if isinstance(error.detail, LostQuorum):  # with Retry-After, kubectl would wait ten times before it says why
         message = error.detail.message
         lost = errors.timeout(message + outcome) if isinstance(error, DeadlineExceeded) else errors.unavailable(message)
-        lost.details["causes"] = [errors.Cause(NO_QUORUM_CAUSE, message).to_dict()]
+        lost.details["causes"] = [errors.Cause(errors.NO_QUORUM_CAUSE, message).to_dict()]
         return lost
     if isinstance(error, DeadlineExceeded):
         return errors.timeout(f"the datastore did not respond in time{outcome}", 0 if is_write else RETRY_AFTER_S)

@@ -44,7 +44,7 @@ from kubus.actors.state.messages import (
     WatchBatch,
     WatchRequest,
 )
-from kubus.api.client.quorum import describe_lost_quorum, fetch_member_statuses
+from kubus.api.quorum import describe_lost_quorum, fetch_member_statuses
 from kubus.bus import BusError, Client, DeadlineExceeded, Overloaded, RemoteError, Request, Unavailable
 from kubus.bus.streams.stream_in import Records
 from kubus.runtime import environment

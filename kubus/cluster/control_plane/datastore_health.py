@@ -11,7 +11,7 @@ from collections.abc import Mapping, Sequence
 import msgspec
 
 from kubus.actors.state.messages import MemberListRequest, MembersReply, StatusReply
-from kubus.api.client.quorum import describe_lost_quorum, fetch_member_statuses
+from kubus.api.quorum import describe_lost_quorum, fetch_member_statuses
 from kubus.bus import BusError, Client
 
 RESPONSE_TIMEOUT_S = 1.0  # for one member to respond

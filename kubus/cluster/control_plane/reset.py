@@ -24,8 +24,8 @@ from kubus.actors.state.messages import StatusReply
 from kubus.actors.state.snapshots.offline import StoppedMemberState, UnreadableStateError, read_stopped_member
 from kubus.actors.state.snapshots.restoration import write_single_member_group
 from kubus.api.addresses import bus_endpoints, nodes_of_role
-from kubus.api.client.quorum import fetch_member_statuses
 from kubus.api.config import ClusterConfig
+from kubus.api.quorum import fetch_member_statuses
 from kubus.bus import keys
 from kubus.bus.address import node_of, with_server_name
 from kubus.cluster.client.identity import create_bus_client

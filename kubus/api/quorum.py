@@ -9,9 +9,6 @@ from collections.abc import Iterable, Mapping
 from kubus.actors.state.messages import StatusReply, StatusRequest
 from kubus.bus import BusError, Client
 
-NO_QUORUM_CAUSE = "NoQuorum"  # the reason in `details.causes` of an API error
-UNKNOWN_OUTCOME_NOTE = "; the outcome of the write is unknown"
-
 
 async def fetch_member_statuses(
     client: Client, endpoints: Mapping[str, str], timeout_s: float
