@@ -73,6 +73,8 @@ CLUSTERS = [
         workers=2,
         splits_files=True,
     ),
+    on_current("soak", 5, "soak/long_soak.py", seeds=Seeds("KUBUS_TEST_SEED", 1)),
+    rotating_on_current("soak-planted", 3, "soak/long_soak.py::test_each_measure*"),
     rotating("fault-pairs", 9, "chaos/long_fault_pairs.py"),
     Unit("databases-flawed", 4, "chaos/long_examples.py::test_flawed", seeds=DATABASE_SEED),
     Unit("databases-safe", 4, "chaos/long_examples.py::test_safe", seeds=DATABASE_SEED),
