@@ -163,7 +163,8 @@ class Node:
         left = [*self.holders.space.list("pods"), *traces.of_pods(self.cluster.data_dir, "w1", self.cluster.inside([]))]
         if self._docker:
             left += self._docker.run("ps", "--all", "--quiet").split()
-            left += [shim for shim in self._shims() if shim.children()]
+            parents = {each.info["ppid"] for each in psutil.process_iter(["ppid"])}
+            left += [shim for shim in self._shims() if shim.pid in parents]
         else:
             left += self._paths.state_dir.glob("*/k8s.io/[!.]*")  # bundles and records
         assert left == []
