@@ -15,6 +15,7 @@ from kubus.runtime.messages import SetLinkFaultsRequest
 from kubus.runtime.supervisor.messages import HoldRequest
 from kubus.testing.cluster import Cluster
 from kubus.testing.plugin import _ClusterManager
+from tests.support import installed
 from tests.support.polling import eventually
 
 pytestmark = pytest.mark.processes
@@ -71,6 +72,20 @@ def test_a_partition_outlasts_a_restart_and_its_end_waits_for_the_member(cluster
 def test_the_client_avoids_an_api_server_that_is_cut_off(cluster, node):
     with cluster.partition_actors(f"apiserver@{node}", "state"):
         write(cluster)
+
+
+def test_status_names_partitions_and_delays(cluster):
+    def faults() -> list[str]:
+        command = installed.command("status", "--data-dir", str(cluster.data_dir))
+        lines = subprocess.run(command, capture_output=True, text=True).stdout.splitlines()
+        return [line.removeprefix("injected fault: ") for line in lines if line.startswith("injected fault: ")]
+
+    with cluster.isolate("w1"), cluster.delay_messages("scheduler@m1", "apiserver@m1", delay_ms=5, direction="to"):
+        assert faults() == [
+            "messages between kubelet@w1 and all other actors are dropped",
+            "messages from scheduler@m1 to apiserver@m1 are delayed by 5 ms",
+        ]
+    assert faults() == []
 
 
 def test_a_leader_that_is_cut_off_does_not_count(cluster):

@@ -195,6 +195,8 @@ def _format_status(document: dict[str, Any], *, is_live: bool = False) -> str:
         if actor["reason"] and health != "serving" and not actor.get("problems"):
             lines[index] += f"  {actor['reason']}"
     lines += [_format_supervisor(each, actors) for each in document["supervisors"]]
+    holds = {hold["id"]: hold for each in document["supervisors"] for hold in each.get("holds", ())}
+    lines += [_format_link_fault(hold["links"]) for hold in holds.values() if hold["links"]]
     ports = map(_format_localhost_port, document.get("localhost_ports", ()))
     problems = [f"{actor['name']}: {problem}" for actor in actors for problem in actor.get("problems", ())]
     problems += [f"{each['name']}: {text}" for each in document["supervisors"] for text in each.get("problems", ())]
@@ -220,6 +222,15 @@ def _format_supervisor(supervisor: dict[str, Any], actors: list[dict[str, Any]])
     total_mb = sum(actor["pss_mb"] for actor in actors if actor["supervisor"] == name)
     total_mb += supervisor["pss_mb"] + supervisor["warm_parent_pss_mb"]
     return f"{name} {supervisor['pid']}, up {_format_duration(supervisor['uptime_s'])}, {total_mb:.0f} MB in all"
+
+
+def _format_link_fault(fault: dict[str, Any]) -> str:
+    """An actor that is cut off still serves, so no row of the table shows this."""
+    actors, peers = ", ".join(fault["actors"]), ", ".join(fault["peers"] or ["all other actors"])
+    routes = {"both": "between {} and {}", "to": "from {} to {}", "from": "to {} from {}"}
+    effect = "dropped" if fault["delay_s"] is None else f"delayed by {1000 * fault['delay_s']:g} ms"
+    route = routes[fault["direction"]].format(actors, peers)
+    return click.style(f"injected fault: messages {route} are {effect}", fg="yellow")
 
 
 def _with_degraded_health(actor: dict[str, Any]) -> dict[str, Any]:
