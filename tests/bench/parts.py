@@ -44,6 +44,7 @@ OTHER_PARTS = {
     "simulated": "bench_cluster",
     "real": "bench_cluster --real",
     "bus": "bench_bus",
+    "bus-release": "bench_bus_release",
     "state": "bench_state",
     "state-group": "bench_state_group",
     "beside": "bench_beside_etcd",
