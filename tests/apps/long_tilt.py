@@ -20,7 +20,9 @@ def test_tilt_redeploys_after_an_edit(cluster: Cluster, prefix: Path, tmp_path: 
     (tmp_path / "site" / "Dockerfile").write_text(examples("develop.md", "Build")[0])
     (tmp_path / "site" / "index.html").write_text("first")
     terminal = Terminal(cluster, tmp_path)
-    terminal.type("kubectl create deployment site --image site --dry-run=client -o yaml > site.yaml")
+    terminal.type("kubectl create deployment site --image site --dry-run=client -o yaml > slow.yaml")
+    patch = "spec: {template: {spec: {terminationGracePeriodSeconds: 1}}}"  # a terminating Pod keeps its image
+    terminal.type(f"kubectl patch --local -f slow.yaml -p '{patch}' -o yaml > site.yaml")
     terminal.type(f"export HOME={tmp_path} PATH=$PATH:{prefix / 'bin'} TILT_DISABLE_ANALYTICS=1")
 
     def serves(page: str) -> bool:
