@@ -2,6 +2,7 @@
 
 import os
 import pwd
+import re
 import shutil
 import subprocess
 import sys
@@ -22,23 +23,24 @@ NEVER_STEPS_DOWN = (LEADER, "if not node.members.is_quorum(active):", "if False:
 NEEDS_NO_QUORUM = [
     NEVER_STEPS_DOWN,
     (LEADER, "index = node.members.quorum_match_index(match)", "index = node.log.stable"),
+    (LEADER, "if not node.members.is_quorum([*confirmed, node.name]):", "if False:"),
 ]
-# For a part of each test's name: the edits that plant a bug, and a text of the failure that it causes.
+# For a part of each test's name: the edits that plant a bug, and a pattern of the failure that it causes.
 BUGS = {
-    "deposed_leader": (NEEDS_NO_QUORUM, "DID NOT RAISE"),
+    "deposed_leader": (NEEDS_NO_QUORUM, "DID NOT RAISE|assert 'state@m.' != "),  # `leader` finds either of two
     "lost_quorum": (NEEDS_NO_QUORUM, "DID NOT RAISE"),
     "can_only_send": ([NEVER_STEPS_DOWN], "state has no leader after"),
-    "by_snapshot": ([(LEADER, "if not progress.is_active:", "if True:")], 'with kubus_cluster.keep_down("state@m3")'),
+    "by_snapshot": ([(LEADER, "if not progress.is_active:", "if True:")], "no recovery .* state@m3"),
     "two_schedulers": (
         [
             (ELECTION, " and self._clock.monotonic() - renewed_at < self._deadline_s", ""),
             (ELECTION, "holder in (None, self._identity) and ", ""),
         ],
-        '["holderIdentity"] != new',
+        "holderIdentity.. != new",
     ),
     "cut_off": (
         [("actors/controller_manager/nodes/taint_eviction.py", '[*actions, Delete.of("pods", pod)]', "actions")],
-        '["deletionTimestamp"]',
+        "condition=.*deletionTimestamp",
     ),
 }
 
@@ -84,7 +86,7 @@ def test_each_fails_with_a_planted_bug(name):
         path = home / installed.SITE_PACKAGES.relative_to(sys.prefix) / "kubus" / file
         path.write_text(path.read_text().replace(old, new))
     output = run_example("-k", name, programs=home / "bin")
-    assert "= 1 failed" in output and symptom in output
+    assert "= 1 failed" in output and re.search(symptom, output)
 
 
 def test_the_planted_bugs_fit_the_source():
