@@ -43,7 +43,10 @@ WRONG_RESULTS = {
     },
 }
 # These fail because something was added to what they enumerate. test_interface.py finds what was removed.
-ENUMERATIONS = [f"{MALFORMED}::test_every_public_method_is_classified"]
+ENUMERATIONS = [
+    f"{MALFORMED}::test_every_public_method_is_classified",
+    "tests/python/test_client.py::test_every_method_that_blocks_has_a_timeout",
+]
 
 
 @pytest.fixture(scope="module")

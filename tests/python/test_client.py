@@ -111,7 +111,7 @@ def test_objects_are_created_patched_and_watched(cluster):
 def test_every_method_that_blocks_has_a_timeout():
     methods = inspect.getmembers(kubus.Cluster, inspect.isfunction)
     lacking = {name for name, method in methods if "timeout_s" not in inspect.signature(method).parameters}
-    assert {name for name in lacking if name[0] != "_"} == {"close", "connect_async", "environment"}
+    assert {name for name in lacking if name[0] != "_"} == {"close", "connect_async", "environment", "through"}
 
 
 def test_an_object_has_three_spellings(cluster):

@@ -49,8 +49,9 @@ def test_a_timeout_names_the_missing_members(cluster, fault):
 
 def test_an_isolated_api_server_has_no_quorum_while_the_others_have_one(cluster):
     isolate(cluster, "m1")
-    with pytest.raises(Unavailable, match=f"{NO_QUORUM}$"):
+    with pytest.raises(Unavailable, match=f"{NO_QUORUM}$") as caught:
         call(cluster, "GET", 60)
+    assert caught.value.retry_after_s == 1
     assert call(cluster, "POST", 10, "m2")
     assert describe_lost_quorum(MEMBERS, statuses(cluster)) == ""
 

@@ -461,9 +461,12 @@ def _build_request_sample(call: ApiCall, response: ApiResponse | StreamResponse)
 def api_error_from_bus(error: BusError, is_write: bool) -> errors.ApiError:
     """Convert a datastore error to an ApiError. After a write times out, its outcome is unknown."""
     outcome = errors.UNKNOWN_OUTCOME_NOTE if is_write else ""
-    if isinstance(error.detail, LostQuorum):  # with Retry-After, kubectl would wait ten times before it says why
+    if isinstance(error.detail, LostQuorum):  # Retry-After lets kubectl and client-go outlast a short outage
         message = error.detail.message
-        lost = errors.timeout(message + outcome) if isinstance(error, DeadlineExceeded) else errors.unavailable(message)
+        if isinstance(error, DeadlineExceeded):
+            lost = errors.timeout(message + outcome, 0 if is_write else RETRY_AFTER_S)
+        else:
+            lost = errors.unavailable(message, RETRY_AFTER_S)
         lost.details["causes"] = [errors.Cause(errors.NO_QUORUM_CAUSE, message).to_dict()]
         return lost
     if isinstance(error, DeadlineExceeded):
