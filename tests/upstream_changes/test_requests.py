@@ -1,9 +1,12 @@
 """Changes in the responses of the API server."""
 
 import orjson
+from prometheus_client.parser import text_string_to_metric_families
 
 from kubus.actors.apiserver.request.call import ApiCall
 from kubus.api.meta import parse_time
+from kubus.runtime.exposition import render_metrics_text
+from kubus.runtime.time_slice import run_in_slices
 from tests.actors.apiserver.admission.plugins.policy_objects import CONFIG_MAPS, binding, policy
 from tests.actors.apiserver.api_harness import ADMIN, config_map, pod
 from tests.actors.apiserver.customresources.definitions import (
@@ -63,16 +66,17 @@ async def test_infeasible_resize_is_forbidden(api):
 
 @changes_in("1.35", before=[0, 0, 1, 1], after=[0, 0, 0, 1])
 async def test_service_level_metric_counts_no_scrapes_or_dry_runs(api):
-    def count() -> float:
-        samples = (sample for family in api.metrics.collect() for sample in family.samples)
+    async def count() -> float:
+        families = text_string_to_metric_families(await run_in_slices(render_metrics_text(api.metrics)))
+        samples = (sample for family in families for sample in family.samples)
         return sum(sample.value for sample in samples if sample.name == "apiserver_request_sli_duration_seconds_count")
 
     increases = []
     creates = [("POST", f"{PODS}{query}", pod("a")) for query in ("?dryRun=All", "")]
     for request in (("GET", "/metrics"), ("GET", "/version"), *creates):
-        before = count()
+        before = await count()
         await api.must(*request)
-        increases.append(count() - before)
+        increases.append(await count() - before)
     return increases
 
 
