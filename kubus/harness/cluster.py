@@ -58,7 +58,8 @@ class Cluster(TemporaryCluster):
         self._writer.run(lambda client: self._get_clean_state(client).keep())
 
     def clean(self) -> None:
-        """Reset the cluster to its baseline. Raises ResetTimeoutError or BusError."""
+        """Revert all faults, and reset the cluster to its baseline. Raises ResetTimeoutError or BusError."""
+        self._run(lambda cluster: cluster._undo_all_faults())
         self._writer.run(lambda client: self._get_clean_state(client).restore())
         if self._pull_proxy:
             self._pull_proxy.open_ports()

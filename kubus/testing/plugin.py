@@ -86,7 +86,6 @@ class _ClusterManager:
 
         if self.cluster is not None:
             try:
-                self.cluster._run(lambda cluster: cluster._undo_all_faults())
                 self.cluster.clean()
             except (ResetTimeoutError, BusError) as error:
                 self.stop_cluster()
