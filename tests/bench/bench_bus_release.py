@@ -1,8 +1,8 @@
 """Bus requests in this checkout and in the last release: python -m tests.bench.bench_bus_release
 
 A custom actor sends the requests, so they pass through everything that an actor adds to the bus. Both clusters run at
-once and take turns, because the speed of a machine drifts. New clusters then repeat this, because the memory layout of a
-process changes its speed too.
+once and take turns, because the speed of a machine drifts. New clusters then repeat this, because the memory layout
+of a process changes its speed too.
 """
 
 import contextlib
