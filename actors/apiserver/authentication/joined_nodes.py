@@ -6,6 +6,7 @@ machine is therefore rejected from its next request on. A record cannot change t
 """
 
 import asyncio
+import contextlib
 from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any
@@ -91,6 +92,11 @@ class JoinedNodes:
 
     def _on_joined_node_secret_event(self, event: CacheEvent) -> None:
         self._apply_joined_node_secret(event.entry, is_gone=event.kind == DELETED)
+        if self._keys_dir is not None and event.entry.key.startswith(_NODE_RECORDS_PREFIX):
+            # The deletion of the Node follows at once, and a kubelet that saw it would register again.
+            with contextlib.suppress(OSError, keys.BadKeys):  # `run` repeats this, and logs the error
+                for name in _delete_revoked_bus_keys(self._keys_dir, self._due):
+                    self._hang_up(name)
 
     def _apply_joined_node_secret(self, entry: Entry, *, is_gone: bool = False) -> None:
         if not entry.key.startswith(_NODE_RECORDS_PREFIX):

@@ -44,6 +44,14 @@ def new_key() -> str:
     return keys.generate_key_pair()[0].decode()
 
 
+def test_a_key_is_revoked_before_the_next_event_is_applied(tmp_path: Path):
+    master, key = Master(tmp_path), new_key()
+    master.apply_record("w1", JoinedNode(WORKER, {"kubelet@w1": key}), 2)
+    master.nodes.sync_keys_to_disk = lambda: asyncio.sleep(0)  # its thread has not run yet
+    master.apply_record("w1", JoinedNode(void_keys=[key]), 3)
+    assert (master.believed(), master.hung_up) == ({}, ["kubelet@w1"])
+
+
 def test_joined_node_is_trusted_until_it_is_removed(tmp_path: Path):
     master, key, later = Master(tmp_path), new_key(), new_key()
     master.apply_record("w1", JoinedNode(WORKER, {"kubelet@w1": key}), 2)
