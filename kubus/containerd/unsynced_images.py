@@ -8,6 +8,7 @@ needed.
 
 import asyncio
 import secrets
+import time
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager, suppress
 from pathlib import Path
@@ -38,6 +39,10 @@ def flush_layers_to_disk(root: Path, since_ns: int) -> None:
     sync_trees(new_layers)
 
 
+def _wall_clock_offset_ns() -> int:
+    return time.time_ns() - time.monotonic_ns()
+
+
 class ImageFlushTracker:
     def __init__(self, folder: Path, root: Path):
         """`folder` holds a marker file for each image not yet flushed to disk. `root` is containerd's root."""
@@ -47,6 +52,7 @@ class ImageFlushTracker:
     async def track_until_flushed(self, reference: str, before: str = "") -> AsyncIterator[None]:
         """Keep a marker file during a pull or import, until the new layers are on disk. Raises RuntimeRejectedError."""
         marker = self._folder / secrets.token_hex(8)  # one reference can be pulled concurrently
+        clock_offset_ns = _wall_clock_offset_ns()
         await self._run_file_io_in_thread(
             reference, lambda: self._write_marker(marker, UnflushedImageMarker(reference, before, boot_id()))
         )
@@ -55,9 +61,9 @@ class ImageFlushTracker:
         except asyncio.CancelledError:
             raise  # containerd may still continue, so keep the marker
         except Exception:
-            await self._run_file_io_in_thread(reference, lambda: self._flush_layers_to_disk(marker))
+            await self._run_file_io_in_thread(reference, lambda: self._flush_layers_to_disk(marker, clock_offset_ns))
             raise
-        await self._run_file_io_in_thread(reference, lambda: self._flush_layers_to_disk(marker))
+        await self._run_file_io_in_thread(reference, lambda: self._flush_layers_to_disk(marker, clock_offset_ns))
 
     async def _run_file_io_in_thread(self, reference: str, operation: Callable[[], None]) -> None:
         try:
@@ -69,9 +75,10 @@ class ImageFlushTracker:
         make_directory(self._folder)
         atomic_write(path, msgspec.json.encode(marker))
 
-    def _flush_layers_to_disk(self, marker: Path) -> None:
+    def _flush_layers_to_disk(self, marker: Path, earlier_clock_offset_ns: int) -> None:
         """Flush the image layers that were unpacked after the marker file was written, and delete that file."""
-        flush_layers_to_disk(self._root, marker.stat().st_mtime_ns)
+        set_back_ns = max(0, earlier_clock_offset_ns - _wall_clock_offset_ns())  # later layers look this much older
+        flush_layers_to_disk(self._root, marker.stat().st_mtime_ns - set_back_ns)
         marker.unlink()
 
     def images_unflushed_before_reboot(self) -> dict[Path, UnflushedImageMarker]:

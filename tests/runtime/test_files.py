@@ -1,12 +1,14 @@
 """A file is synced before it is renamed, and its directory afterwards, so that it is complete after a power loss."""
 
+import asyncio
 import os
 import shutil
+import time
 from pathlib import Path
 
 import pytest
 
-from kubus.containerd.unsynced_images import flush_layers_to_disk
+from kubus.containerd.unsynced_images import ImageFlushTracker, flush_layers_to_disk
 from kubus.runtime.linux import libc
 from kubus.runtime.system import files
 
@@ -68,6 +70,21 @@ def test_layers_are_synced_while_another_is_removed(tmp_path, order, monkeypatch
 
     monkeypatch.setattr(Path, "stat", stat_and_remove)
     flush_layers_to_disk(tmp_path, 0)
+    assert "sync new" in order
+
+
+def test_layers_are_synced_if_the_clock_is_set_back_during_a_pull(tmp_path, order, monkeypatch):
+    hour_ns, time_ns = 3600 * 10**9, time.time_ns
+
+    async def pull():
+        monkeypatch.setattr(time, "time_ns", lambda: time_ns() + hour_ns)
+        async with ImageFlushTracker(tmp_path / "markers", tmp_path).track_until_flushed("app"):
+            (marker,) = (tmp_path / "markers").iterdir()
+            os.utime(marker, ns=(0, marker.stat().st_mtime_ns + hour_ns // 2))
+            monkeypatch.setattr(time, "time_ns", time_ns)
+            (tmp_path / "io.containerd.snapshotter.v1.native/snapshots/new").mkdir(parents=True)
+
+    asyncio.run(pull())
     assert "sync new" in order
 
 

@@ -9,6 +9,7 @@ held back, and malformed lines are passed through unchanged.
 import contextlib
 import itertools
 import os
+import time
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
@@ -171,18 +172,23 @@ def _open_next_file(path: Path, previous: os.stat_result) -> BinaryIO | None:
     """
     current = path.resolve()
     with contextlib.ExitStack() as opened:
-        candidates: list[tuple[int, BinaryIO]] = []
+        candidates: list[tuple[tuple[bool, int], BinaryIO]] = []
         for name in itertools.chain([current], _rotated_files(current)):
             with contextlib.suppress(FileNotFoundError):  # a rotation is in progress
                 file = opened.enter_context(name.open("rb"))
                 status = os.fstat(file.fileno())
-                is_newer = name == current or status.st_mtime_ns > previous.st_mtime_ns
+                is_newer = name == current or _order_of(status) > _order_of(previous)
                 if is_newer and not os.path.samestat(status, previous):
-                    candidates.append((status.st_mtime_ns, file))
+                    candidates.append((_order_of(status), file))
         if not candidates:
             return None
         _, oldest = min(reversed(candidates), key=lambda candidate: candidate[0])  # the current file loses a tie
         return os.fdopen(os.dup(oldest.fileno()), "rb")
+
+
+def _order_of(status: os.stat_result) -> tuple[bool, int]:
+    """A file with a time in the future was written before the clock was set back, and so before all others."""
+    return status.st_mtime_ns <= time.time_ns(), status.st_mtime_ns
 
 
 def _rotated_files(current: Path) -> Iterator[Path]:

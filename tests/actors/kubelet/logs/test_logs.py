@@ -1,6 +1,8 @@
 """Tests for reading and rotating CRI logs."""
 
+import os
 import random
+import time
 from pathlib import Path
 
 import pytest
@@ -133,6 +135,18 @@ def test_missing_log_file_is_read_as_empty(tmp_path: Path) -> None:
     assert list(reader.read()) == []
     write(tmp_path / "l", line(1, "now"))
     assert list(reader.read()) == [b"now\n"]
+    reader.close()
+
+
+def test_a_followed_log_skips_no_file_if_the_clock_is_set_back(tmp_path: Path) -> None:
+    path = write(tmp_path / "l", line(1, "a"))
+    reader = LogReader(path, LogOptions())
+    assert b"".join(reader.read()) == b"a\n"
+    os.utime(path.rename(tmp_path / "l.1"), (0, time.time() + 3600))
+    write(tmp_path / "l.2", line(2, "b"))
+    write(path, line(3, "c"))
+    reader.switch_to_new_file()
+    assert b"".join(reader.read()) == b"b\n"
     reader.close()
 
 
