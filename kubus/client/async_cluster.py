@@ -462,12 +462,14 @@ class AsyncCluster(FaultMethods):
 
     async def run(self, *command: str, stdin: str = "", timeout_s: float = COMMAND_TIMEOUT_S) -> str:
         """Run a command in a network namespace that reaches the cluster's Services and Pods, and return its output."""
+        self._require_all_apiservers("run")
         needs_shell = (self.data_dir / ROOTLESS_DIR).exists() or has_provider(self.data_dir)
         shell = (*COMMAND_LINE, "shell", "--") if needs_shell else ()
         return await self._run_command(*shell, *command, stdin=stdin, timeout_s=timeout_s)
 
     async def kubectl(self, *words: str, stdin: str = "", timeout_s: float = COMMAND_TIMEOUT_S) -> str:
         """Run kubectl, which must be installed, and return its output."""
+        self._require_all_apiservers("kubectl")
         return await self._run_command("kubectl", *words, stdin=stdin, timeout_s=timeout_s)
 
     def environment(self) -> dict[str, str]:
@@ -526,6 +528,13 @@ class AsyncCluster(FaultMethods):
         second = self._connect_again()
         second._only_apiservers = selected
         return second
+
+    def _require_all_apiservers(self, method: str) -> None:
+        if self._only_apiservers:
+            raise ValueError(
+                f"{method}() would not use only {self._only_apiservers[0]}, because the kubeconfig selects its server; "
+                "with through(), use methods such as apply() and get()"
+            )
 
     def _connect_again(self) -> Self:
         second = super()._connect_again()

@@ -74,6 +74,12 @@ def test_the_client_avoids_an_api_server_that_is_cut_off(cluster, node):
         write(cluster)
 
 
+@pytest.mark.parametrize("method", ["kubectl", "run"])
+def test_a_command_cannot_be_sent_through_one_node(cluster, method):
+    with pytest.raises(ValueError, match="would not use only apiserver@m2"):
+        getattr(cluster.through("m2"), method)("version")
+
+
 def test_status_names_partitions_and_delays(cluster):
     def faults() -> list[str]:
         command = installed.command("status", "--data-dir", str(cluster.data_dir))
