@@ -92,6 +92,7 @@ def test_with_containerd():
     try:
         check_as_root(cluster)
         cluster.kubus("call", "kubelet", "stop_pods", '{"max_grace_s": 30}')  # as if `down` had been interrupted
+        assert " 2/2 " not in cluster.kubectl("get", "pod", "app")
         assert "run `kubus restart kubelet@w1" in cluster.kubus("status").stdout
         cluster.kubus("restart", "kubelet@w1")
         check_log(shell_of(cluster), "start term start hook term start hook term start")

@@ -22,17 +22,15 @@ from kubus.actors.kubelet.messages import FAILED, NOT_RUNNING, SPARED_VOLUME, Ho
 from kubus.actors.kubelet.node.paths import KubeletPaths
 from kubus.actors.kubelet.pods import pod as pods
 from kubus.actors.kubelet.pods.kuberuntime.compute import backoff_prefix
+from kubus.actors.kubelet.pods.pod_workers.reported import wait_until_reported_unready
 from kubus.actors.kubelet.volumes.claims import claim_volumes
 from kubus.actors.kubelet.volumes.disk_recovery import unpowered_pods
-from kubus.api.errors import ApiError
-from kubus.api.meta import has_true_condition
-from kubus.bus import BusError, RemoteError
+from kubus.bus import RemoteError
 from kubus.runtime import environment
 from kubus.runtime.system import deletion
 
 # The requests for the Pods of one fault are sent together. After this, a Pod that shares a disk is not one of them.
 SHARED_DISK_WAIT_S, SHARED_DISK_POLL_S = 1.5, 0.01
-REPORT_WAIT_S, REPORT_POLL_S = 3.0, 0.1  # after that, the power returns although the API server shows a ready Pod
 
 _halted: set[str] = set()  # the UIDs of the Pods with this fault whose processes no longer run
 
@@ -139,20 +137,9 @@ def _kill_and_shut_down(cgroups: Sequence[Path], disks: Sequence[PodDisk]) -> No
 
 async def _reboot(target: Target, sandbox_id: str) -> None:
     node, uid = target.node, pods.uid(target.pod)
-    await _wait_until_reported(target)
+    await wait_until_reported_unready(target.node, target.pod)
     await node.driver.stop_sandbox(sandbox_id)
     node.files.clear_memory_volumes(target.pod)
     await node.pleg.refresh_sandbox(sandbox_id)
     node.backoff.forget_with_prefix(backoff_prefix(uid))
     node.files.refresh_volumes(uid)
-
-
-async def _wait_until_reported(target: Target) -> None:
-    """Keep a caller that next waits for the Pod from seeing its readiness from before the power loss."""
-    name, namespace = pods.name(target.pod), pods.namespace(target.pod)
-    try:
-        async with asyncio.timeout(REPORT_WAIT_S):
-            while has_true_condition(await target.node.api.get("pods", name, namespace), "Ready"):  # noqa: ASYNC110
-                await asyncio.sleep(REPORT_POLL_S)
-    except (ApiError, BusError, TimeoutError) as error:
-        target.node.log.info("a power loss ends before it is reported", pod=pods.key(target.pod), error=repr(error))

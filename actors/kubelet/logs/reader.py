@@ -9,7 +9,6 @@ held back, and malformed lines are passed through unchanged.
 import contextlib
 import itertools
 import os
-import time
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
@@ -18,6 +17,7 @@ from typing import BinaryIO
 import orjson
 
 from kubus.api.meta import parse_time
+from kubus.runtime import environment
 
 BLOCK_BYTES = 64 * 1024
 TIMESTAMP_LENGTH = len("2024-01-01T00:00:00.000000000Z")
@@ -188,7 +188,7 @@ def _open_next_file(path: Path, previous: os.stat_result) -> BinaryIO | None:
 
 def _order_of(status: os.stat_result) -> tuple[bool, int]:
     """A file with a time in the future was written before the clock was set back, and so before all others."""
-    return status.st_mtime_ns <= time.time_ns(), status.st_mtime_ns
+    return status.st_mtime <= environment.wall(), status.st_mtime_ns
 
 
 def _rotated_files(current: Path) -> Iterator[Path]:

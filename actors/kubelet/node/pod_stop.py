@@ -14,6 +14,7 @@ from kubus.actors.kubelet.messages import FAILED, StopPodsReply, StopPodsRequest
 from kubus.actors.kubelet.pods import pod as pods
 from kubus.actors.kubelet.pods.kuberuntime.observed import PodRuntime
 from kubus.actors.kubelet.pods.kuberuntime.terminator import GracePeriod
+from kubus.actors.kubelet.pods.pod_workers.reported import wait_until_reported_unready
 from kubus.actors.kubelet.runtime.runtime import ContainerRuntimeError
 from kubus.bus import RemoteError
 from kubus.runtime.problems import add_permanent_problem
@@ -38,6 +39,7 @@ async def stop_pods(node: NodeKubelet, request: StopPodsRequest) -> StopPodsRepl
         grace = GracePeriod(min(pods.grace_period_s(pod), limit.remaining_s), deps.clock)
         # The sandbox stays, because the Pod's worker would replace it.
         await deps.terminator.stop_pod(pod, PodRuntime(containers=runtime.containers), grace)
+        await wait_until_reported_unready(deps, pod)
         return len(runtime.running_containers())
 
     count, all_pods = 0, [worker.pod for worker in node.pods.workers()]
