@@ -107,7 +107,8 @@ class StallMonitor(Collector):
         if frame.f_code is _IDLE_LOOP and late_s < LONG_CPU_S:
             return
         waited_s = WALL_PERIOD_S if self._probe and time.monotonic() - self._probe.due_s > WALL_PERIOD_S else 0.0
-        place = _describe_threads(frame)
+        is_late_and_idle = frame.f_code is _IDLE_LOOP  # if a thread has computed, the CPU timer has seen where
+        place = "the process was paused or had no core" if is_late_and_idle else _describe_threads(frame)
         probe = self._probe or self._send_probe(late_s, 0.0)
         probe.seconds_by_place[place] += waited_s
 

@@ -72,7 +72,7 @@ def _renew_certificates(names: tuple[str, ...], due: bool, data_dir: Path) -> No
     own = [each.name for each in before if not each.is_ca and each.name != KUBECONFIG]
     wanted = own if "all" in names else ["admin" if name == KUBECONFIG else name for name in names]
     if strange := sorted(set(wanted) - set(own)):
-        fail(f"no certificate {strange[0]} to renew; valid names are {', '.join(own)}")
+        fail(f"no certificate {strange[0]} to renew; valid names are {', '.join(own)}, and --due includes the CAs")
     with exit_on_error(RenewalError, PkiError, OSError):
         if (data_dir / "pki" / "ca.key").exists():
             renewed(data_dir.absolute(), wanted)

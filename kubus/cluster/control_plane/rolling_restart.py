@@ -81,7 +81,8 @@ class RollingRestart:
         check_actors_are_starting(self._data_dir, [row], before.restarts + 1)  # the requested restart counts too
         if row.health == SERVING and row.pid not in (0, before.pid):
             return ""
-        return f"{name} is still not serving ({row.reason or row.health})"
+        cause = row.last_failure if row.last_failure != row.reason else ""
+        return f"{name} is still not serving ({row.reason or row.health}{cause and f'; last failure: {cause}'})"
 
     def _other_members_caught_up(self, name: str) -> bool:
         """Return whether all datastore members except `name` are active and have caught up with the leader."""

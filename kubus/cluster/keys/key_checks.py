@@ -28,7 +28,7 @@ def run_credential_checks(data_dir: Path, now: datetime.datetime) -> list[Check]
 def _check_certificates(data_dir: Path, now: datetime.datetime) -> Check:
     name = "certificates"
     if warnings := expiry.expiry_warnings(data_dir, now):
-        return Check(name, Verdict.DEGRADED, "; ".join(warnings), "see `kubus certs`")
+        return Check(name, Verdict.DEGRADED, "; ".join(warnings), "run `kubus certs renew --due`")
     first = min(each.end for each in expiry.read_expiries(data_dir))
     return Check(name, Verdict.OK, f"valid until {first:%Y-%m-%d}; renewed automatically before then")
 

@@ -90,3 +90,13 @@ def test_a_blocked_loop_has_wall_time_without_cpu_time(monkeypatch):
     monitor, lines = observe(block)
     assert monitor.longest_cpu_s < 0.2 < monitor.longest_wall_s
     assert "in block" in lines[0]["where"]
+
+
+def test_a_pause_is_not_blamed_on_a_waiting_thread():
+    async def check_late_while_idle():
+        log = CapturingLogger()
+        monitor = StallMonitor(log)
+        while not any("paused" in call.kwargs["where"] for call in log.calls):  # until a check meets an idle loop
+            await asyncio.to_thread(monitor._check_loop, monitor.longest_wall_s + 3)
+
+    uvloop.run(asyncio.wait_for(check_late_while_idle(), 30))
