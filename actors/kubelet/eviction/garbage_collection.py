@@ -79,8 +79,9 @@ def kept_images_message(images: Sequence[Image], data_dir: Path) -> str:
     names = ", ".join(f"{min(image.tags or image.digests)} ({image.size_bytes / 1e6:,.1f} MB)" for image in largest)
     rest = f" and {len(images) - len(largest)} more" if len(images) > len(largest) else ""
     return (
-        f"Disk space is low, but these unused images were kept because they cannot be pulled again: {names}{rest}. "
-        f"To delete one, run `kubus image remove NAME --data-dir {shlex.quote(str(data_dir))}` on the node's machine."
+        f"Disk space is low, but these images were kept because they cannot be pulled again: {names}{rest}. "
+        "No container on this node uses them, but a workload may need them. To remove only unneeded images, run "
+        f"`kubus image prune --data-dir {shlex.quote(str(data_dir))}` on the node's machine."
     )
 
 
