@@ -7,7 +7,6 @@ machine          detection of CNI plugins, busybox and capabilities
 verified_runtimes  remembers the runtimes on which a test sandbox has started
 mounting         tmpfs, overlay and bind mounts
 disk_images      the sparse files that hold virtual disks
-ext4             the superblock of their file system
 system_logs      the Pod logs in /var/log
 grpc_channel     gRPC channels to containerd and to kubelet plugins
 images/          image names, archives and pull credentials

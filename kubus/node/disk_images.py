@@ -16,15 +16,15 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import BinaryIO
 
-from kubus.node import ext4
-from kubus.runtime.linux import libc, loop
+from kubus.runtime.linux import ext4, libc, loop
+from kubus.runtime.linux.ext4 import BLOCK_BYTES
 from kubus.runtime.linux.loop import Failure, LoopFileSystem
 from kubus.runtime.system.command import find_program
 from kubus.runtime.system.files import locked_directory, non_hole_ranges, sync_directory
 from kubus.runtime.system.full_disk import DiskFullError, full_disk_message
 from kubus.runtime.system.user_namespace import is_in_user_namespace
 
-BLOCK_BYTES, GROUP_BYTES = 4096, 128 << 20  # of ext4
+GROUP_BYTES = 128 << 20  # of ext4
 MIN_GROUP_BYTES = 8 << 20  # ext4 omits the journal of a smaller file system, and can omit a smaller last group
 MAX_IMAGE_BYTES = 15 << 40  # a file on ext4 must be smaller than 16 TiB
 # No blocks are reserved for root. A new sparse file reads as zeros, so the journal needs no initialization.
@@ -35,6 +35,14 @@ RELEASE_TIMEOUT_S, RELEASE_POLL_S = 10.0, 0.02  # for killed processes to exit; 
 MIN_REPAIR_BYTES = 4 << 20  # with less free space on the machine, a repair waits, because the disk would fail again
 # The kernel discards deleted blocks just after a sync. After the timeout, a copy notices that the image still changes.
 DISCARD_QUIET_S, DISCARD_TIMEOUT_S = 0.02, 10.0
+
+
+class DamagedImageError(OSError):
+    """The content of an image keeps it from being mounted."""
+
+
+class SyncError(OSError):
+    """Some writes to a file system may not have reached its image."""
 
 
 def check_supported() -> None:
@@ -189,13 +197,20 @@ def update_mount_options(image: Path, target: Path) -> None:
 
 def trim(image: Path) -> None:
     """Remove deleted files from an image. This mounts it, so it must not be a file that a Pod could have written."""
-    with (
-        locked_directory(image.parent),
-        loop.find_device(image) or loop.attach(image) as device,
-        LoopFileSystem.of_device(device, image) as file_system,
-    ):
-        _sync(file_system)
-        _trim(file_system)
+    with locked_directory(image.parent):
+        with image.open("rb") as file:
+            if problem := ext4.image_problem(_read_superblock(file), image.stat().st_size):
+                raise DamagedImageError(errno.EINVAL, f"{image} {problem}")
+        with loop.find_device(image) or loop.attach(image) as device:
+            try:
+                file_system = LoopFileSystem.of_device(device, image)
+            except OSError as error:
+                if error.errno in (errno.EINVAL, *CORRUPTION_ERRNOS):
+                    raise DamagedImageError(error.errno, f"{image} has a damaged file system") from error
+                raise
+            with file_system:
+                _sync(file_system)
+                _trim(file_system)
 
 
 def _trim(file_system: LoopFileSystem) -> None:
@@ -259,8 +274,12 @@ def flush(image: Path) -> None:
 
 def _sync(file_system: LoopFileSystem) -> None:
     if failure := file_system.failure():
-        raise OSError(errno.EIO, f"its file system {failure.value}")
-    libc.sync_file_system(file_system.root)
+        raise SyncError(errno.EIO, f"its file system {failure.value}")
+    try:
+        libc.sync_file_system(file_system.root)
+    except OSError as error:
+        reason = os.strerror(error.errno or errno.EIO)
+        raise SyncError(error.errno, f"a write to {file_system.image} has failed: {reason}") from error
 
 
 def thaw(image: Path) -> None:

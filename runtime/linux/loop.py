@@ -15,7 +15,7 @@ import sys
 from pathlib import Path
 from typing import BinaryIO, Self
 
-from kubus.runtime.linux import libc, unavailable
+from kubus.runtime.linux import ext4, libc, unavailable
 from kubus.runtime.linux.files import get_xattr
 
 LOOP_CONTROL = Path("/dev/loop-control")
@@ -185,11 +185,19 @@ class LoopFileSystem:
 
     def failure(self) -> Failure | None:
         """Return how the file system has failed, if it has. One that is frozen, slow or full has not."""
-        if int((SYS_EXT4 / self._device_name / "errors_count").read_text()):
+        if int((SYS_EXT4 / self._device_name / "errors_count").read_text()) or self._is_journal_aborted():
             return Failure.ERRORS
         if self.is_shut_down():
             return Failure.SHUT_DOWN
         return Failure.READ_ONLY if {"ro", "emergency_ro"}.intersection(self.options()) else None
+
+    def _is_journal_aborted(self) -> bool:
+        """ext4 counts a failed commit only at the next write, but the journal's superblock shows it at once.
+
+        The kernel pins that block in the device's page cache, so it is current even if it could not be written.
+        """
+        with self.open_device() as device:
+            return ext4.is_journal_aborted(lambda length, offset: os.pread(device.fileno(), length, offset))
 
     def is_shut_down(self) -> bool:
         """Read an attribute, because that fails after a shutdown, and does not block on a frozen file system."""

@@ -66,6 +66,15 @@ def test_a_shared_disk_recovers_when_the_machine_has_space_again(pods: DiskPods,
     assert [restarts(pods, name) for name in "ab"] == [1, 1]
 
 
+def test_a_disk_that_fails_after_its_last_write_recovers(pods: DiskPods):
+    pods.start("idle")
+    pods.shell("idle", WRITE_BOTH + "; sync -f /data")
+    with full_disk(pods.cluster.data_dir / "volumes"):
+        pods.shell("idle", "mkdir /data/last")
+        eventually(lambda: "VolumeFailed" in events(pods, "idle"), "the kubelet notices", WAIT_S)
+    wait_until_recovered(pods, "idle")
+
+
 def test_a_shutdown_that_is_no_power_loss_is_a_failure(pods: DiskPods):
     pods.start("off")
     pods.shell("off", WRITE_BOTH)

@@ -195,6 +195,43 @@ def test_synced_files_survive_a_full_machine(image: Path, seed: int):
     assert [name for name, content in synced.items() if (target / name).read_bytes() != content] == []
 
 
+@pytest.mark.parametrize("capacity_bytes", [64 * MIB, 200 * 2**30])  # a large journal has a deeper extent tree
+def test_a_failed_background_commit_is_seen_without_another_write(image: Path, capacity_bytes: int):
+    (small := image.with_name("small")).mkdir()
+    libc.mount("small", small, 0, "tmpfs", "size=48m")
+    disk_images.create(image := small / "a.img", capacity_bytes, 0o777)
+    write_synced((target := mount(image)) / "file", b"synced")
+    libc.mount("", target, libc.MS_REMOUNT, options="commit=1")
+    assert disk_images.failure_of(image) is None
+    with full_disk(small):
+        (target / "directory").mkdir()
+        eventually(lambda: disk_images.failure_of(image) is Failure.ERRORS, "the failure is seen")
+    unmount(target)
+    assert (mount(image) / "file").read_text() == "synced"
+    assert disk_images.failure_of(image) is None
+
+
+def test_the_check_for_a_failure_causes_no_io(image: Path):
+    libc.mount("", target := mount(image), libc.MS_REMOUNT, options="commit=600")
+    disk_images.flush(image)
+    (target / "unsynced").write_text("unsynced")
+    statistics = loop.SYS_DEVICE_NUMBERS / disk_images.device_number(image) / "stat"
+
+    def checks_without_io() -> bool:
+        before = statistics.read_text()
+        return disk_images.failure_of(image) is None and statistics.read_text() == before
+
+    eventually(checks_without_io, "a check causes no I/O")  # a new mount reads its bitmaps in the background
+    assert b"unsynced" not in image.read_bytes()
+
+
+def test_a_trim_reports_damage_that_only_the_kernel_finds(image: Path):
+    eventually(lambda: not loop_devices(image), "its device is free")
+    image.write_bytes(image.read_bytes()[:4096].ljust(16 * MIB, b"\0"))
+    with pytest.raises(disk_images.DamagedImageError):
+        disk_images.trim(image)
+
+
 def test_a_repair_that_would_lose_files_is_left_to_the_user(image: Path):
     (mount(image) / "directory").mkdir()
     write_synced(image.with_name("mount") / "directory/file", b"synced")

@@ -29,9 +29,9 @@ from kubus.actors.kubelet.volumes.claims import claim_volumes
 from kubus.api.objects.local_volumes import DISK_CLASS
 from kubus.api.objects.pods import all_containers
 from kubus.bus import RemoteError
-from kubus.node.disk_images import BLOCK_BYTES
 from kubus.node.machine import read_text_or_empty
 from kubus.runtime import environment
+from kubus.runtime.linux.ext4 import BLOCK_BYTES
 from kubus.runtime.linux.files import preallocate
 from kubus.runtime.linux.loop import LoopFileSystem
 from kubus.runtime.system.command import python_subprocess_env, run

@@ -240,7 +240,11 @@ class _SaveJob:
                 continue
             try:
                 disk_images.trim(image)
+            except disk_images.DamagedImageError as error:
+                self.warnings.append(f"the copy of volume {name} cannot be mounted: {error.strerror}")
             except OSError as error:
+                if isinstance(error, disk_images.SyncError):  # the kernel reports a failed write to only one sync
+                    self.warnings.append(_failed_sync_warning(f"{VOLUMES}/{name}", error))
                 self.warnings.append(f"the copy of volume {name} can contain deleted files: {error.strerror}")
 
     def write_state(self, contents: BackupInventory) -> ArchiveManifest:
@@ -383,12 +387,16 @@ def _describe(tree: str) -> str:
     return f"volume {name}" if directory == VOLUMES else tree
 
 
+def _failed_sync_warning(tree: str, error: OSError) -> str:
+    return f"the copy of {_describe(tree)} can lack writes that were not synced: {error.strerror}"
+
+
 def _flush_disks(data_dir: Path, trees: list[str], warn: Callable[[str], None]) -> None:
     for tree in trees:
         try:
             disk_images.flush(data_dir / tree / DISK_IMAGE)
         except OSError as error:  # its image is still consistent, as after a power loss
-            warn(f"the copy of {_describe(tree)} can lack writes that were not synced: {error.strerror}")
+            warn(_failed_sync_warning(tree, error))
 
 
 def _try_consistent_copy(output: _SnapshotWriter, data_dir: Path, trees: list[str]) -> bool:

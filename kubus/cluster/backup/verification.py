@@ -35,8 +35,7 @@ from kubus.cluster.backup.snapshot_restore import (
 )
 from kubus.cluster.placement import is_multi_machine
 from kubus.cluster.up.records import CONFIG_RECORD
-from kubus.node import ext4
-from kubus.node.disk_images import BLOCK_BYTES
+from kubus.runtime.linux import ext4
 
 RECORDS = (STORES, CLAIMS, DISKS)
 
@@ -74,9 +73,7 @@ class _SavedDirectory:
     def disk_image_problem(self) -> str:
         if self.image_bytes is None:
             return "is missing"
-        if self.superblock is None:
-            return "has no ext4 file system"
-        return "is truncated" if self.image_bytes < self.superblock.blocks * BLOCK_BYTES else ""
+        return ext4.image_problem(self.superblock, self.image_bytes)
 
 
 def verify(file: Path) -> Verification:

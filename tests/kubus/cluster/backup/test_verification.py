@@ -1,5 +1,6 @@
 """`kubus snapshot verify` on snapshots whose checksum is valid."""
 
+import errno
 import hashlib
 import io
 import json
@@ -11,6 +12,7 @@ from pathlib import Path
 import pytest
 
 from kubus.actors.state.snapshots.archive import FileExtent, VolumeFileEntry
+from kubus.node import disk_images
 from tests.kubus.cluster.backup.snapshots import configure, encrypted_secret, key_file, placed_volume, rewrite
 
 pytestmark = pytest.mark.processes
@@ -70,7 +72,9 @@ def test_a_virtual_disk_needs_its_whole_image(stopped, kubus, machine):
     outcomes = {b"": "has no ext4", b"x" * 8192: "has no ext4", two_blocks[:-1]: "is truncated", two_blocks: "Verified"}
     for content, outcome in outcomes.items():
         (data_dir / "volumes/db/kubus-disk.img").write_bytes(content)
-        kubus(f"snapshot save file --volumes --data-dir {data_dir}")
+        saved = kubus(f"snapshot save file --volumes --data-dir {data_dir}")
+        if outcome != "Verified":
+            assert "volume db cannot be mounted" in saved and outcome in saved and "deleted files" not in saved
         assert outcome in kubus("snapshot verify file", status=int(outcome != "Verified"))
 
 
@@ -141,3 +145,15 @@ def test_the_blobs_of_images_are_checked_against_their_digests(stopped, kubus):
         (nodes / "image-1.tar").write_bytes(content)
         kubus("snapshot save file --images")
         assert message in kubus("snapshot verify file", status)
+
+
+def test_a_failed_write_that_only_the_trim_sees_is_reported(stopped, kubus, monkeypatch):
+    data_dir = stopped(objects=[placed_volume("db", is_disk=True)])
+    (data_dir / "volumes/db").mkdir()
+    (data_dir / "volumes/db/kubus-disk.img").touch()
+
+    def trim(image):
+        raise disk_images.SyncError(errno.ENOSPC, "a write has failed")
+
+    monkeypatch.setattr(disk_images, "trim", trim)
+    assert "db can lack writes that were not synced: a write has failed" in kubus("snapshot save file --volumes")
