@@ -46,6 +46,8 @@ WRONG_RESULTS = {
 ENUMERATIONS = [
     f"{MALFORMED}::test_every_public_method_is_classified",
     "tests/python/test_client.py::test_every_method_that_blocks_has_a_timeout",
+    "tests/e2e/test_admin_commands.py::test_every_command_takes_the_lock_or_has_a_reason_not_to",
+    "tests/e2e/test_admin_commands.py::test_every_path_is_an_input_or_a_protected_output",
 ]
 
 

@@ -53,7 +53,9 @@ UNLOCKED = {
         "list", "history", "trace", "time show",
         "kind get clusters", "kind get nodes", "kind get kubeconfig", "kind export kubeconfig", "kind export logs",
     ),
-    "they only restart or disturb actors, which every command must tolerate": ("restart", "kill", "chaos", "ui"),
+    "they only restart or disturb actors, which every command must tolerate": (
+        "restart", "kill", "actor stop", "actor start", "chaos", "ui",
+    ),
     "they only write API objects, as kubectl does": ("node cordon", "node uncordon", "node drain"),
     "containerd serializes their changes": ("image build", "image import", "image prune", "image remove"),
     "it sends any bus request, for debugging": ("call",),
@@ -95,6 +97,7 @@ INPUTS = {
     "bundle create": {"config"},
     "image build": {"folder", "file"},
     "image import": {"archive"},
+    "image prune": {"workloads"},
     # These edit only their own kubeconfig entries and files; see tests/kubus/kind/test_commands.py.
     "kind create cluster": {"config", "kubeconfig"},
     "kind delete cluster": {"kubeconfig"},
