@@ -88,7 +88,9 @@ def test_worker_keys_grant_access_only_to_the_api():
     api = {"api.request", "api.stream", "api.wait_for_access"}
     assert len(work_methods) > 20 and {name for name, roles in work_methods.items() if roles == ANYONE} == api
     # The API authorizes each item of a batch, and a proxy accepts only the kubelet of its own machine.
-    further_methods = {"kubelet": {"api.batch", "api.renew_leases", "proxy.isolate"}, "proxy": set[str]()}
+    # The CA's certificate is public.
+    of_kubelet = {"api.batch", "api.renew_leases", "proxy.isolate", "apiserver.ca_certificate"}
+    further_methods = {"kubelet": of_kubelet, "proxy": set[str]()}
     for role, near in further_methods.items():
         assert {name for name, roles in work_methods.items() if role in roles} == near
 

@@ -35,7 +35,7 @@ nodes:
   %s: {roles: [kubelet], runtime: simulated}
 """
 # Parameters of type text whose value is a name. Every other such parameter must be in NOT_NAMES.
-NAMES = {"cluster_name", "name", "names", "actor", "actors", "user"}
+NAMES = {"cluster_name", "name", "names", "actor", "actors", "user", "repositories"}
 NOT_NAMES = {  # no command writes to or deletes a path that is built from these
     *("address", "argument", "arguments", "deployment", "disable_controllers", "duration", "faults", "groups"),
     *("method", "namespace", "number", "pods", "probe", "replay", "secrets", "service_account", "target"),
