@@ -55,7 +55,6 @@ class Waiter:
     ) -> None:
         self._api, self._diagnostician = api, Diagnostician(api)
         self._describe_actors, self._on_verdict = describe_actors, on_verdict
-        self._began_s = asyncio.get_running_loop().time()
 
     async def wait_for_each(
         self,
@@ -71,8 +70,11 @@ class Waiter:
             raise ValueError("there is nothing to wait for, because the list of objects is empty")
         if not all(isinstance(obj, Mapping) for obj in objects):
             raise TypeError("expected a list of objects, such as the result of apply()")
+        began_s = asyncio.get_running_loop().time()
         return [
-            await self.wait(obj, None, condition, namespace=namespace, deleted=deleted, limit_s=limit_s)
+            await self.wait(
+                obj, None, condition, namespace=namespace, deleted=deleted, limit_s=limit_s, began_s=began_s
+            )
             for obj in objects
         ]
 
@@ -85,7 +87,9 @@ class Waiter:
         namespace: str | None = "default",
         deleted: bool = False,
         limit_s: float = DEFAULT_WAIT_TIMEOUT_S,
+        began_s: float | None = None,
     ) -> Object | None:
+        self._began_s = asyncio.get_running_loop().time() if began_s is None else began_s
         if target is None or isinstance(target, int | float):
             if name is not None or condition is not None or deleted or namespace != "default":
                 raise TypeError("a name, condition or namespace needs an object or a resource as the first argument")
