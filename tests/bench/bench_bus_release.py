@@ -34,10 +34,10 @@ class Sender(kubus.Actor):
         return kubus.__file__
 
     @kubus.method
-    async def measure(self, count: int, concurrency: int) -> float:
+    async def measure(self, count: int, concurrency: int, is_api: bool) -> float:
         async def send():
             for _ in range(count):
-                await self.call("echo@m1", "echo", text="x" * 100)
+                await (self.api.call("GET", "/version") if is_api else self.call("echo@m1", "echo", text="x" * 100))
         began_s = time.perf_counter()
         await asyncio.gather(*(send() for _ in range(concurrency)))
         return 1e6 * (time.perf_counter() - began_s) / count / concurrency
@@ -50,7 +50,11 @@ if __name__ == "__main__":
         for line in sys.stdin:
             print(cluster.call("sender", "measure", json.loads(line)), flush=True)
 """
-LOADS = {"one at a time": {"count": 1500, "concurrency": 1}, "64 at once": {"count": 60, "concurrency": 64}}
+LOADS = {
+    f"{target}, {concurrency} at once": {"count": count, "concurrency": concurrency, "is_api": target == "API server"}
+    for target in ("custom actor", "API server")
+    for count, concurrency in ((500, 1), (30, 64))
+}
 
 
 @contextlib.contextmanager
@@ -67,7 +71,8 @@ def sender(**variables: str) -> Iterator[Callable[[str], float]]:
                 print(json.dumps(LOADS[load]), file=process.stdin, flush=True)
                 return float(process.stdout.readline())
 
-            measure("64 at once")  # waits for the cluster, and warms it up
+            for load in LOADS:  # waits for the cluster, and warms it up
+                measure(load)
             yield measure
 
 

@@ -3,6 +3,7 @@
 Built-in components declare their methods in message modules. User-written components report theirs on request.
 """
 
+import functools
 import importlib
 import importlib.util
 import inspect
@@ -39,6 +40,7 @@ KEY_MESSAGES_MODULE = "kubus.runtime.key_messages"
 NON_ROLE_PACKAGES = ("api", "cluster")  # former packages, which `kubus.former_names` still resolves
 SUPERVISOR_MESSAGES_MODULE = "kubus.runtime.supervisor.messages"
 NODE_MESSAGES_MODULE = "kubus.api.supervisor_messages"  # the supervisor's additional methods for managing nodes
+MAX_CACHED_NAMES = 256  # finding an actor's methods searches the import path, which takes longer than a request
 
 
 def control_methods() -> dict[str, type[Request]]:
@@ -53,6 +55,7 @@ def supervisor_methods() -> dict[str, type[Request]]:
     return _request_types_in(SUPERVISOR_MESSAGES_MODULE) | _request_types_in(NODE_MESSAGES_MODULE)
 
 
+@functools.lru_cache(MAX_CACHED_NAMES)
 def is_builtin_role(role: str) -> bool:
     """Return whether a component role, such as `kubelet`, is part of Kubus rather than user-written."""
     return _module_exists(f"kubus.actors.{role.replace('-', '_')}") and role not in NON_ROLE_PACKAGES
@@ -227,7 +230,8 @@ class MethodCaller:
         return self.supervisors.get(name) or self.directory.endpoint(name, socket)
 
 
-def _declared_methods(name: str) -> dict[str, dict[str, type[Request]]]:
+@functools.lru_cache(MAX_CACHED_NAMES)
+def _declared_methods(name: str) -> Mapping[str, Mapping[str, type[Request]]]:
     """Return the remotely callable methods that a component declares, grouped by the socket that serves them."""
     role = role_of(name)
     if role == SUPERVISOR:
