@@ -86,10 +86,10 @@ def test_a_built_image_outlives_disk_pressure_until_the_user_removes_it(cluster:
     finally:
         filler.unlink()
     assert "docker.io/library/built:1" in event["message"]
-    assert commands_in(usage["message"]) == [f"kubus image prune --data-dir {cluster.data_dir}"]
+    assert commands_in(usage["message"]) == [f"kubus image prune --keep 0 --data-dir {cluster.data_dir}"]
     assert cluster.kubus("image", "list").stdout.count("built:1") == 2
     (advice,) = commands_in(event["message"])
-    cluster.kubus(*advice.replace("NAME", "built:1").split()[1:])
+    cluster.kubus(*advice.split()[1:])
     assert "built:1" not in cluster.kubus("image", "list").stdout
     eventually(lambda: condition(cluster, "disk", "DiskPressure") == "False", "the pressure ends", WAIT_S)
     eventually(lambda: not cluster.get("node", "disk")["spec"].get("taints"), "the taint is removed", WAIT_S)

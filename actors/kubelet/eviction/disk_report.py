@@ -52,7 +52,7 @@ def describe_disk(
 def _directories(data_dir: Path, images_dir: Path | None, unused_images: int) -> Iterator[tuple[Path, str, str]]:
     if images_dir and unused_images:
         name = f"images, including {unused_images} built or imported that a workload may still need"
-        yield images_dir, name, "kubus image prune"
+        yield images_dir, name, "kubus image prune --keep 0"
     elif images_dir:
         yield images_dir, "images and containers", ""
     yield containerd_paths(data_dir, "").builds_dir, "the build cache", "kubus image prune --cache"

@@ -81,7 +81,7 @@ def kept_images_message(images: Sequence[Image], data_dir: Path) -> str:
     return (
         f"Disk space is low, but these images were kept because they cannot be pulled again: {names}{rest}. "
         "No container on this node uses them, but a workload may need them. To remove only unneeded images, run "
-        f"`kubus image prune --data-dir {shlex.quote(str(data_dir))}` on the node's machine."
+        f"`kubus image prune --keep 0 --data-dir {shlex.quote(str(data_dir))}` on the node's machine."
     )
 
 

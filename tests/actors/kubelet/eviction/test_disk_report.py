@@ -22,7 +22,7 @@ def test_the_largest_users_of_a_disk_are_named_with_their_commands(tmp_path: Pat
         f"The disk of {node} has 0.1 MB left. It holds: "
         "6.0 MB in a Pod's files and logs (free it with `kubectl delete pod web -n shop`); 3.0 MB in other files; "
         "0.4 MB in images, including 7 built or imported that a workload may still need "
-        f"(free it with `kubus image prune --data-dir {tmp_path}`); "
+        f"(free it with `kubus image prune --keep 0 --data-dir {tmp_path}`); "
         "0.3 MB in the data of volume pv (free it with `kubectl delete pvc db -n shop`); "
         f"0.2 MB in the build cache (free it with `kubus image prune --cache --data-dir {tmp_path}`)."
     )

@@ -90,7 +90,7 @@ def test_kept_images_are_reported_periodically_while_space_is_short(tmp_path):
     node.collect(FULL_DISK, 0.0, 10.0, KEPT_IMAGES_REPORT_INTERVAL_S)
     first, second = (message for _, _, message in node.events)
     assert first == second and "docker.io/library/app:1 (1.0 MB)." in first and "toolbox" not in first
-    assert f"`kubus image prune --data-dir {tmp_path}`" in first
+    assert f"`kubus image prune --keep 0 --data-dir {tmp_path}`" in first
     assert "unused" not in first and "image remove" not in first  # a CronJob, for example, may need the image
 
 
