@@ -231,7 +231,7 @@ class MethodCaller:
 
 
 @functools.lru_cache(MAX_CACHED_NAMES)
-def _declared_methods(name: str) -> Mapping[str, Mapping[str, type[Request]]]:
+def _declared_methods(name: str) -> dict[str, dict[str, type[Request]]]:
     """Return the remotely callable methods that a component declares, grouped by the socket that serves them."""
     role = role_of(name)
     if role == SUPERVISOR:
