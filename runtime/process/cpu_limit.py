@@ -1,6 +1,6 @@
 """CPU time limits, so that one expensive object cannot stall the processing of all others.
 
-`CpuLimit` limits work on the event loop's thread with a user-time timer. `InterruptibleCall` wraps work in another
+`CpuLimit` limits work on the event loop's thread with a CPU-time timer. `InterruptibleCall` wraps work in another
 thread so that the event loop can interrupt it. Both raise `CpuLimitExceededError` between Python instructions, so a
 call into C finishes first. Limited work must have no important side effects, except inside `defer_cpu_limit`.
 """
@@ -52,8 +52,8 @@ class CpuLimit:
 
     def __enter__(self) -> "CpuLimit":
         if threading.current_thread() is threading.main_thread():
-            if signal.getsignal(signal.SIGVTALRM) is not _on_timer:
-                signal.signal(signal.SIGVTALRM, _on_timer)
+            if signal.getsignal(signal.SIGPROF) is not _on_timer:
+                signal.signal(signal.SIGPROF, _on_timer)
                 if _exempt_full_collection not in gc.callbacks:
                     gc.callbacks.append(_exempt_full_collection)
             CpuLimit._running = self
@@ -64,7 +64,7 @@ class CpuLimit:
         self.disable()
         if self._is_armed:
             self._is_armed = False
-            signal.setitimer(signal.ITIMER_VIRTUAL, 0)
+            signal.setitimer(signal.ITIMER_PROF, 0)
         CpuLimit._running = None
 
     def renew(self) -> None:
@@ -74,7 +74,7 @@ class CpuLimit:
             self._ends_s = environment.cpu_time() + self._most_s
             if not self._is_armed:
                 self._is_armed = True
-                signal.setitimer(signal.ITIMER_VIRTUAL, self._most_s)
+                signal.setitimer(signal.ITIMER_PROF, self._most_s)
 
     def disable(self) -> None:
         """Disable the limit, so that the remaining work is not interrupted."""
@@ -88,7 +88,7 @@ class CpuLimit:
         left_s = self._ends_s - environment.cpu_time()
         if left_s > 0:
             self._is_armed = True
-            signal.setitimer(signal.ITIMER_VIRTUAL, left_s)
+            signal.setitimer(signal.ITIMER_PROF, left_s)
         elif self._deferrals:
             self._is_overdue = True
         else:
@@ -126,7 +126,7 @@ def _on_timer(_: int, frame: types.FrameType | None) -> None:
     if CpuLimit._running is None:
         return
     if CpuLimit._running._collection_began_s is not None or _is_in_finalizer(frame):
-        signal.setitimer(signal.ITIMER_VIRTUAL, TIMER_RETRY_S)
+        signal.setitimer(signal.ITIMER_PROF, TIMER_RETRY_S)
     else:
         CpuLimit._running.raise_if_exceeded()
 

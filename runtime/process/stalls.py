@@ -4,7 +4,7 @@ A *probe* is a callback that is queued from outside the loop, and the time until
 on the loop would wake an idle actor, so probes have two other sources:
 
 - A timer of the process's CPU time, which expires only while the actor is awake anyway. It finds computation, also in a
-  thread that holds the GIL.
+  thread that holds the GIL. It does not advance in the kernel, because `CpuLimit` needs the only timer that does.
 - A thread that wakes rarely. It finds a loop that is blocked in a system call, and a process that did not run.
 
 A stall has a wall time and a CPU time. With little CPU time, the actor was blocked, paused or waiting for a core. Both
@@ -50,7 +50,7 @@ class _Probe:
 
 
 class StallMonitor(Collector):
-    """The monitor of the main thread's event loop. It uses SIGPROF, so a process can have only one."""
+    """The monitor of the main thread's event loop. It uses SIGVTALRM, so a process can have only one."""
 
     def __init__(self, log: Any) -> None:
         self.longest_wall_s = self.longest_cpu_s = 0.0
@@ -62,16 +62,16 @@ class StallMonitor(Collector):
         self._stopped = threading.Event()
 
     def start(self) -> None:
-        if signal.getsignal(signal.SIGPROF) is signal.SIG_DFL:  # otherwise a profiler uses or has disabled it
-            signal.signal(signal.SIGPROF, self._on_cpu_timer)
-            signal.siginterrupt(signal.SIGPROF, False)
-            signal.setitimer(signal.ITIMER_PROF, CPU_PERIOD_S, TIMER_RELOAD_S)
+        if signal.getsignal(signal.SIGVTALRM) is signal.SIG_DFL:  # otherwise a profiler uses or has disabled it
+            signal.signal(signal.SIGVTALRM, self._on_cpu_timer)
+            signal.siginterrupt(signal.SIGVTALRM, False)
+            signal.setitimer(signal.ITIMER_VIRTUAL, CPU_PERIOD_S, TIMER_RELOAD_S)
         threading.Thread(target=self._watch_wall_time, name="stall monitor", daemon=True).start()
 
     def stop(self) -> None:
         self._stopped.set()
-        if signal.getsignal(signal.SIGPROF) == self._on_cpu_timer:
-            signal.setitimer(signal.ITIMER_PROF, 0)
+        if signal.getsignal(signal.SIGVTALRM) == self._on_cpu_timer:
+            signal.setitimer(signal.ITIMER_VIRTUAL, 0)
 
     def collect(self) -> Iterator[Metric]:
         longest = GaugeMetricFamily(
@@ -86,7 +86,7 @@ class StallMonitor(Collector):
     def _on_cpu_timer(self, number: int, frame: FrameType | None) -> None:
         if self._stopped.is_set():
             return
-        left_s, _ = signal.setitimer(signal.ITIMER_PROF, CPU_PERIOD_S, TIMER_RELOAD_S)
+        left_s, _ = signal.setitimer(signal.ITIMER_VIRTUAL, CPU_PERIOD_S, TIMER_RELOAD_S)
         late_s = max(0.0, TIMER_RELOAD_S - left_s) if left_s > TIMER_RELOAD_S / 100 else 0.0  # or it has not expired
         is_stalled = self._probe is not None or late_s > CPU_PERIOD_S
         probe = self._probe or self._send_probe(late_s, late_s)

@@ -131,7 +131,7 @@ def count_instructions(program: Path) -> list[tuple[str, float]]:
         callgrind.append(f"--callgrind-out-file={directory}/counts.%p")
         callgrind.append(f"--log-file={directory}/log.%p")  # a copy of stderr would keep the command's pipe open
         # The stall monitor's cost is a share of the CPU time, which valgrind multiplies.
-        with MeasuredCluster(program, config, wrapper=["env", "--ignore-signal=PROF", *callgrind]) as cluster:
+        with MeasuredCluster(program, config, wrapper=["env", "--ignore-signal=VTALRM", *callgrind]) as cluster:
             cluster.up()
             pids = [cluster.actor(f"{role}@m1")["pid"] for role in STORAGE_ROLES]
 

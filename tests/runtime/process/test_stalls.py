@@ -37,7 +37,7 @@ def observe(work: Callable[[], Awaitable[Any]]) -> tuple[StallMonitor, list[dict
             await asyncio.sleep(0)
         finally:
             monitor.stop()
-            signal.signal(signal.SIGPROF, signal.SIG_DFL)
+            signal.signal(signal.SIGVTALRM, signal.SIG_DFL)
         return monitor
 
     return uvloop.run(main()), [call.kwargs for call in log.calls]
