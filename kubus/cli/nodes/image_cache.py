@@ -113,7 +113,7 @@ def _print_usage(store: "BlobStore") -> None:
     from kubus.cluster.backup.inventory import format_size
     from kubus.containerd.image_cache.store import RESERVED_BYTES
 
-    if limit_bytes := store.limit_bytes():
+    if limit_bytes := store.limit_bytes(warn=echo):
         echo_data(f"{format_size(store.size_bytes())} of {format_size(limit_bytes)} used in {store.directory.parent}.")
         if (capacity_bytes := store.capacity_bytes()) < limit_bytes:
             reserve = f"{RESERVED_BYTES >> 30} GiB"

@@ -57,10 +57,16 @@ class BlobStore:
     def __init__(self, directory: Path) -> None:
         self.directory = directory
 
-    def limit_bytes(self) -> int:
+    def limit_bytes(self, warn: Callable[[str], None] | None = None) -> int:
+        """A damaged limit means the default, because the cache must still shrink when its disk is full."""
+        path = self.directory / "limit"
         try:
-            return max(0, int((self.directory / "limit").read_text()))
-        except (FileNotFoundError, ValueError):
+            return max(0, int(path.read_text()))
+        except FileNotFoundError:
+            return DEFAULT_LIMIT_BYTES
+        except ValueError:
+            if warn:
+                warn(f"{path} is damaged, so the default limit applies. `kubus image cache limit SIZE` replaces it.")
             return DEFAULT_LIMIT_BYTES
 
     def capacity_bytes(self) -> int:

@@ -113,6 +113,9 @@ def test_commands_refuse_bad_input_and_delete_only_entries(store: BlobStore, tmp
         run("limit", size, status=2)
     assert "absolute path or off" in run("clear", status=1, KUBUS_IMAGE_CACHE="false")
     assert "switched off" in run("clear", status=1, KUBUS_IMAGE_CACHE="off")
+    assert "is damaged" not in run("list")
+    (store.directory / "limit").write_bytes(b"\xff")
+    assert "is damaged" in run("list") and store.limit_bytes() == module.DEFAULT_LIMIT_BYTES
     assert "2 B of 1.5 GB" in run("limit", "1.5G")
     assert "2 B of 2.0 GB" in run("limit", "2.0 GB")
     monkeypatch.setattr(cache_location, "user_cache_directory", lambda: tmp_path)
