@@ -59,6 +59,19 @@ def test_the_renewals_of_idle_leaders_share_a_batch_and_delay_no_other_write(mon
     run(test)
 
 
+def test_a_lease_that_was_just_released_is_acquired_without_delay(monkeypatch):
+    monkeypatch.setattr(txns_of_turn, "MIN_IDLE_S", 3600)
+    monkeypatch.setattr(txns_of_turn, "MAX_LINGER_S", 3600)
+
+    async def test(carrier, turn):
+        await turn.add(put(b"a"), 1)
+        async with asyncio.timeout(10):
+            await turn.add(put(txns_of_turn.LEADER_KEYS[0]), 1)
+        assert len(carrier.messages) == 2
+
+    run(test)
+
+
 def test_full_batch_is_sent_immediately(monkeypatch):
     monkeypatch.setattr(txns_of_turn, "MAX_TXNS", 2)
     monkeypatch.setattr(txns_of_turn, "MAX_BYTES", 100)
