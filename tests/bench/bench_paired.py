@@ -28,7 +28,7 @@ from tests.differential.reference import entered
 from tests.support.pages import ROOT
 
 SETTLE_S, REST_S = sized((15, 60), smoke=(1, 10))
-# Of each fault in each round. Election timeouts are random, so the median of 15 failovers still varies by a tenth.
+# Of each fault in each round. Election timeouts are random, so a stable median needs many samples.
 FAILOVERS = sized(8, smoke=1)
 DISK_BYTES = 8 << 30  # sparse, and large enough to cause no disk pressure
 

@@ -202,7 +202,8 @@ def main(measurements: Measurements = MEASUREMENTS) -> None:
     print("| Measurement | This checkout | Last release | Ratio |\n|---|---|---|---|")
     for name in (key.removeprefix("checkout.") for key in found if key.startswith("checkout.")):
         ours, theirs = found[f"checkout.{name}"], found[f"release.{name}"]
-        print(f"| {name} | {rounded(ours, 4)} | {rounded(theirs, 4)} | {ours / theirs:.3f} |")
+        ratio = f"{ours / theirs:.3f}" if theirs else ""
+        print(f"| {name} | {rounded(ours, 4)} | {rounded(theirs, 4)} | {ratio} |")
 
 
 if __name__ == "__main__":

@@ -28,13 +28,14 @@ PAGE_PARTS = {
     "requests": "bench_requests:figures",
     "throughput": "bench_kubernetes:throughput_figures",
     "scheduling": "bench_kubernetes:scheduling_figures",
+    "image-cache": "bench_image_cache:figures",
+    "rest": "bench_paired:rest_figures",
     "large-release": "bench_release:release_figures",
     "large": "bench_release:checkout_figures",
 }
 # Modules, with their arguments, that only print their results. Each docstring gives the method and the prerequisites.
 OTHER_PARTS = {
     "limits": "bench_limits",
-    "rest": "bench_paired rest",
     "paired": "bench_paired scheduling pods failover",
     "stalls": "bench_stalls",
     "sync": "bench_kubernetes sync",
@@ -55,7 +56,6 @@ OTHER_PARTS = {
     "docker": "bench_docker",
     "rootless": "bench_rootless",
     "provider": "bench_provider",
-    "image-cache": "bench_image_cache",
     "dns": "bench_dns",
     "network": "bench_network",
     "services": "bench_services",
