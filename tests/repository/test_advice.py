@@ -62,6 +62,9 @@ FOLLOWED = {
         "cli/nodes/image_cache.py:_print_usage",
         "cli/nodes/image_cache.py:describe_kept_cache",
     ],
+    "actors/kubelet/containerd/images/test_cache_store.py::test_commands_refuse_bad_input_and_delete_only_entries": [
+        "containerd/image_cache/store.py:limit_bytes"
+    ],
     "e2e/test_image_prune.py::test_prune_frees_old_builds_and_keeps_what_is_needed": [
         "cli/nodes/image_prune.py:_parse_repository"
     ],
