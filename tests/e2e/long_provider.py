@@ -548,7 +548,7 @@ def test_the_control_plane_example_runs_in_containers(laptop: Laptop):
 
 def test_a_pytest_suite_runs_in_containers(laptop: Laptop):
     (command,) = examples("docker-provider.md", "Python and pytest")
-    laptop.type("mkdir suite")  # the home directory also has Kubus' source, which is no part of a user's project
+    laptop.type("mkdir suite; cp -r site suite")  # in the home directory, pytest would also collect Kubus' source
     laptop.write("suite/test_site.py", SUITE)
     output = laptop.type(f"cd suite; {command} --disable-plugin-autoload -p kubus -W error")
     assert "real nodes in Docker containers" in output and "2 passed" in output
