@@ -3,7 +3,7 @@
 definition   `Workload` and `Member`, which are the public API
 datastore    the workload for Kubus' own datastore
 runner       the phases of a workload, which the next three modules implement
-self_test    before the faults: finds mistakes in the functions, and learns what a success looks like
+preflight    before the faults: finds mistakes in the functions, and learns what a success looks like
 pool         during the faults: keeps the clients running
 final_reads  after the faults: reads the end state
 account      what a workload or a probe contributes to the verdict

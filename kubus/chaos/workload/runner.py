@@ -25,7 +25,7 @@ from kubus.chaos.workload.definition import Member, Workload
 from kubus.chaos.workload.final_reads import FinalReader
 from kubus.chaos.workload.forked import ClientEnvironment
 from kubus.chaos.workload.pool import ClientPool
-from kubus.chaos.workload.self_test import SelfTest
+from kubus.chaos.workload.preflight import SelfTest
 from kubus.chaos.workload.session import Calibration
 
 POLL_INTERVAL_S = 0.5

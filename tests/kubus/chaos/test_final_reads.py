@@ -11,9 +11,9 @@ from kubus.chaos.observations import FAULT_INJECTED, Event, WorkloadRecord
 from kubus.chaos.timeline import TimelineRecorder
 from kubus.chaos.workload import application
 from kubus.chaos.workload.forked import ClientEnvironment
+from kubus.chaos.workload.preflight import VALUE_GAP
 from kubus.chaos.workload.replies import CallError
 from kubus.chaos.workload.runner import SETTLE_TIME_S, WorkloadRunner
-from kubus.chaos.workload.self_test import VALUE_GAP
 from kubus.chaos.workload.session import TEST_VALUES
 from tests.kubus.chaos.histories import read, write
 from tests.kubus.chaos.timelines import timeline

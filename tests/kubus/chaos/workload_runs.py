@@ -12,7 +12,7 @@ from kubus.chaos.history import behavior
 from kubus.chaos.observations import WorkloadRecord
 from kubus.chaos.recording import Recording
 from kubus.chaos.timeline import Timeline, TimelineRecorder
-from kubus.chaos.workload import client, final_reads, pool, runner, self_test
+from kubus.chaos.workload import client, final_reads, pool, preflight, runner
 from kubus.chaos.workload.forked import ClientEnvironment
 from tests.kubus.chaos.timelines import timeline
 
@@ -22,7 +22,7 @@ WAITS = {
     final_reads: ["ROUND_INTERVAL_S"],
     pool: ["JOURNAL_POLL_S", "MEMBER_POLL_S"],
     runner: ["POLL_INTERVAL_S", "BASELINE_TIME_S", "MAX_BASELINE_TIME_S", "SETTLE_TIME_S"],
-    self_test: ["RETRY_INTERVAL_S", "PATIENCE_S"],
+    preflight: ["RETRY_INTERVAL_S", "PATIENCE_S"],
 }
 
 
