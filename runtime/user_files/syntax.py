@@ -122,6 +122,7 @@ def find_comments(text: str) -> Iterator[str]:
             list(scanner.scan_object())
             text = text[:start] + "{}" + text[scanner.position :]
     for token in yaml.scan(text, yaml.CSafeLoader):
+        assert token.start_mark is not None and token.end_mark is not None, "a scanned token has a position"
         for line in text[position : token.start_mark.index].splitlines():
             if "#" in line:
                 yield line[line.index("#") :]
