@@ -93,8 +93,11 @@ async def _preload(
 ) -> None:
     """Store and unpack an image's blobs, which containerd keeps until `lease` is closed."""
     await asyncio.to_thread(create_private_directory, store.directory)
-    if not await asyncio.to_thread(store.limit_bytes):
+    warnings: list[str] = []
+    if not await asyncio.to_thread(store.limit_bytes, warnings.append):
         return
+    if warnings:  # the lost limit may have switched the cache off
+        raise CacheError(*warnings)
     routes = await asyncio.to_thread(find_routes, paths, name.partition("/")[0])
     with contextlib.closing(_Fetcher(store, Repository(routes, name, auth), name)) as fetcher:
         target = await fetcher.resolve()

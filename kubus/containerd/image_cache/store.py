@@ -66,7 +66,7 @@ class BlobStore:
             return DEFAULT_LIMIT_BYTES
         except ValueError:
             if warn:
-                warn(f"{path} is damaged, so the default limit applies. `kubus image cache limit SIZE` replaces it.")
+                warn(f"{path} is damaged, so pulls bypass the cache. `kubus image cache limit SIZE` replaces it.")
             return DEFAULT_LIMIT_BYTES
 
     def capacity_bytes(self) -> int:

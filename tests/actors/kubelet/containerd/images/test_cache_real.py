@@ -157,6 +157,8 @@ def test_a_layer_is_downloaded_once_unless_the_cache_is_off(node: Node, registry
         assert (pull(node, registry.image), registry.downloads()) == (image_id, 2)
     cache.set_limit(0)
     assert (pull(node, registry.image), registry.downloads(), cache.entries()) == (image_id, 3, [])
+    (cache.directory / "limit").write_text("damaged")
+    assert (pull(node, registry.image), registry.downloads(), cache.entries()) == (image_id, 4, [])
 
 
 def test_a_layer_is_uploaded_only_if_its_copy_has_vanished(node: Node, registry: Registry, monkeypatch):
