@@ -155,6 +155,15 @@ def test_pull_secrets_are_for_the_registry_and_its_relay_but_not_for_mirrors(tmp
         assert login_servers(tmp_path / "certs.d", image) == pull_secret_servers(config, "w2", image)
 
 
+def test_the_login_of_a_local_registry_is_offered_only_to_mirrors_on_localhost(tmp_path):
+    mirrors = "{mirrors: ['http://localhost:6000', 'http://cache.example']}"
+    config = prepare(tmp_path, f"registries: {{'localhost:5000': {mirrors}, docker.io: {mirrors}}}")
+    write_hosts(config, "w1", tmp_path)
+    local = login_servers(tmp_path / "certs.d", "localhost:5000/app:1")
+    assert set(local) == {"http://localhost:6000", "http://localhost:5000"}
+    assert login_servers(tmp_path / "certs.d", "nginx:1") == ["https://registry-1.docker.io"]
+
+
 def test_files_that_the_user_added_to_a_generated_directory_are_kept(tmp_path):
     config, directory = prepare(tmp_path, PRIVATE), tmp_path / "certs.d" / "private.example"
     hosts = write_hosts(config, "w1", tmp_path)
