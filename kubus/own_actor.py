@@ -56,7 +56,14 @@ from kubus.runtime.own_methods import (
 )
 from kubus.runtime.problems import MAX_PROBLEM_CHARS
 from kubus.runtime.process.stack_dump import describe_error, location_in_traceback
-from kubus.runtime.progress import STUCK_AFTER_S, longest_work_s, running_work_limit_s, stuck_work
+from kubus.runtime.progress import (
+    STUCK_AFTER_S,
+    exceeds_stated_limit,
+    is_deadlocked,
+    longest_work_s,
+    running_work_limit_s,
+    stuck_work,
+)
 from kubus.runtime.user_modules import UnloadableClassError, import_subclass
 from kubus.runtime.workqueue import WorkQueue
 from kubus.thread_safety import prepared
@@ -223,14 +230,15 @@ class Actor(RuntimeActor):
         watches: Mapping[Any, KeyMapper] | None = None,
         queue: WorkQueue | None = None,
         workers: int = WORKERS,
-        stuck_after_s: float = STUCK_AFTER_S,
+        stuck_after_s: float | None = None,
     ) -> None:
         """Call `work(key)` for each object in the informer and after each change, until canceled.
 
         Only one worker processes a key at a time. If `work` returns a number, the key is requeued after that many
         seconds. The key is retried with backoff after an API or bus error, and after a LookupError, TypeError,
         ValueError, AttributeError or ArithmeticError, which a malformed object can cause. Any other exception exits the
-        actor. A call that takes longer than `stuck_after_s` continues, but is reported as a problem.
+        actor. A call that takes longer than `stuck_after_s`, by default 30 s, continues, but is reported as a problem.
+        If you pass this limit, such a call also fails a chaos test.
 
         `owns` lists informers or resources. A change of one of their objects reconciles its controller, which
         `kubus.owner_reference` sets. `watches` maps further ones to a function, which is called with the old and the
@@ -239,7 +247,7 @@ class Actor(RuntimeActor):
 
         You can also add keys to `queue`. It keeps them for the next call, such as that of a later term as the leader.
         """
-        if not 0 < stuck_after_s < math.inf:
+        if stuck_after_s is not None and not 0 < stuck_after_s < math.inf:
             raise ValueError(f"stuck_after_s must be a positive, finite number, not {stuck_after_s}")
         watches = {} if watches is None else watches
         if not isinstance(watches, Mapping) or not all(map(_is_plain_function, watches.values())):
@@ -250,7 +258,9 @@ class Actor(RuntimeActor):
         related = [(self.__related_informer(each, informer), mapper) for each, mapper in mappers]
         is_own_queue = queue is None  # an empty queue is false
         queue = WorkQueue(self.clock) if queue is None else queue
-        queue.tracker.name, queue.tracker.stuck_after_s = f"reconcile of {informer.name}", stuck_after_s
+        queue.tracker.name = f"reconcile of {informer.name}"
+        queue.tracker.stuck_after_s = stuck_after_s or STUCK_AFTER_S
+        queue.tracker.has_stated_limit = stuck_after_s is not None
         self.__reconcilers.append(reconciler := Reconciler(queue, work, self.__fence, self.spawn, self.log))
         try:
             await reconciler.run(informer, related, workers)
@@ -304,6 +314,8 @@ class Actor(RuntimeActor):
             stuck_work(),
             max(running_work_limit_s(), STUCK_AFTER_S if is_starting else 0.0),
             longest_work_s(),
+            exceeds_stated_limit(),
+            is_deadlocked(),
         )
         methods = [each.name + each.signature for each in self.__methods]
         diagnostics = super()._collect_diagnostics()

@@ -83,6 +83,9 @@ class WorkReport(msgspec.Struct, frozen=True):
     stuck_keys: list[str] = []  # the oldest keys whose reconciliation does not end, each with its line
     work_limit_s: float = 0.0  # the time after which the work in progress would be stuck; 0 if there is none
     longest_work_s: float = 0.0  # the age of the oldest work in progress
+    # Without one of these, stuck work may be correct, and merely slow.
+    exceeds_stated_limit: bool = False
+    is_deadlocked: bool = False
 
 
 def restricted_to_roles(kind: type[Request], roles: frozenset[str]) -> type[Request]:

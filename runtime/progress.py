@@ -8,17 +8,20 @@ of cluster time does not make it stuck.
 """
 
 import asyncio
+import gc
 import heapq
 import weakref
 from collections.abc import Callable, Hashable
+from types import MethodType
 from typing import Any, NamedTuple
 
 from kubus.runtime import environment
 from kubus.runtime.messages import QueueProgress
-from kubus.runtime.process.stack_dump import location_of_task
+from kubus.runtime.process.stack_dump import awaiting_coroutines, location_of_task
 
 STUCK_AFTER_S = 30.0  # three times the timeout of an API request
 MAX_NAMED_KEYS = 3  # for each queue; the oldest stuck keys usually block the others
+_ACQUIRE_CODES = (asyncio.Lock.acquire.__code__, asyncio.Semaphore.acquire.__code__)
 
 
 class Backlog(NamedTuple):
@@ -43,6 +46,7 @@ class WorkTracker:
 
     def __init__(self, name: str, backlog: Callable[[], Backlog], stuck_after_s: float = STUCK_AFTER_S) -> None:
         self.name, self.stuck_after_s = name, stuck_after_s
+        self.has_stated_limit = False  # the user has chosen `stuck_after_s`, so that slower work is a failure
         self.running: dict[Hashable, _Work] = {}
         self._backlog = backlog
         self._now_s = environment.current().monotonic
@@ -68,13 +72,16 @@ class WorkTracker:
         oldest_s = max(backlog.oldest_s, self.longest_work_s())
         return QueueProgress(self.name, backlog.length, len(self.running), oldest_s, self.describe_stuck())
 
-    def describe_stuck(self) -> list[str]:
+    def stuck(self) -> dict[Hashable, _Work]:
         now_s = self._now_s()
-        stuck = [
-            item for item in self.running.items() if now_s - item[1].began_s >= self.stuck_after_s + item[1].extra_s
-        ]
+        return {
+            key: work for key, work in self.running.items() if now_s - work.began_s >= self.stuck_after_s + work.extra_s
+        }
+
+    def describe_stuck(self) -> list[str]:
+        now_s, stuck = self._now_s(), self.stuck()
         lines = []
-        for key, work in heapq.nsmallest(MAX_NAMED_KEYS, stuck, key=lambda item: item[1].began_s):
+        for key, work in heapq.nsmallest(MAX_NAMED_KEYS, stuck.items(), key=lambda item: item[1].began_s):
             location = location_of_task(work.task) if work.task is not None else ""
             place = f"waits at {location}" if location else "its worker has ended"
             lines.append(f"{self.name}: {key} has not finished after {now_s - work.began_s:.0f} s, and {place}")
@@ -101,3 +108,35 @@ def stuck_work() -> list[str]:
     """Return one line for each of the oldest stuck keys of each queue of this process."""
     busy = sorted((each for each in environment.current().local(_Trackers) if each.running), key=lambda each: each.name)
     return [line for tracker in busy for line in tracker.describe_stuck()]
+
+
+def exceeds_stated_limit() -> bool:
+    return any(each.has_stated_limit and each.stuck() for each in environment.current().local(_Trackers))
+
+
+def is_deadlocked() -> bool:
+    """Return whether all stuck work waits for locks or semaphores, and so does every task that may hold one of them.
+
+    These have no owner in asyncio. A task counts as a holder if one of its coroutines refers to the lock directly, as
+    it does inside `async with`. That misses a task which is not stuck work, and has called `self.lock.acquire()`.
+    """
+    trackers = environment.current().local(_Trackers)
+    locks = [_awaited_lock(work.task) for each in trackers for work in each.stuck().values() if work.task is not None]
+    waiting: set[asyncio.Task[Any]] = set()
+    while locks:
+        if (lock := locks.pop()) is None:
+            return False
+        users = {task for task in asyncio.all_tasks() - waiting if _refers_to(task, lock)}
+        waiting |= users
+        locks += map(_awaited_lock, users)
+    return bool(waiting)
+
+
+def _awaited_lock(task: "asyncio.Task[Any]") -> object | None:
+    frames = awaiting_coroutines(task).values()
+    return next((frame.f_locals["self"] for frame in frames if frame.f_code in _ACQUIRE_CODES), None)
+
+
+def _refers_to(task: "asyncio.Task[Any]", lock: object) -> bool:
+    referents = gc.get_referents(*awaiting_coroutines(task))
+    return any((each.__self__ if isinstance(each, MethodType) else each) is lock for each in referents)

@@ -13,7 +13,6 @@ from kubus.chaos.timeline import TimelineRecorder
 from kubus.cluster.control_plane.rolling_restart import SERVING
 from kubus.runtime.messages import InspectRequest
 from kubus.runtime.own_methods import WORK_REPORT_KEY, WorkReport
-from kubus.runtime.progress import STUCK_AFTER_S
 from kubus.thread_safety import prepared
 
 SAMPLE_INTERVAL_S = 0.25  # the work of a process since the last sample is not counted if it is killed
@@ -21,7 +20,7 @@ REQUEST_TIMEOUT_S = 1.0  # the actor may be paused
 RECOVERY_TIMEOUT_S = 30.0  # after the last fault; twice the time for which a dead leader's Lease stays valid
 RESTARTED_WORK_TIMEOUT_S = 5.0  # the part of that time for which an actor that serves and has no retries may be idle
 # The default of `stuck_after_s` suits a warning, but a correct reconcile can wait longer, for example for a rollout.
-# Only time tells it from a deadlock, so a test without a stated limit gives it this long.
+# A test without a stated limit waits this long. It then fails for a deadlock, and only names other unfinished work.
 SLOW_WORK_TIMEOUT_S = 120.0
 
 
@@ -40,6 +39,7 @@ class CustomActorMonitor(Observer):
         self._processes, self._recorder = processes, recorder
         self._read_output, self._limit_s = read_output, limit_s or RECOVERY_TIMEOUT_S
         self._slow_work_limit_s = limit_s or SLOW_WORK_TIMEOUT_S
+        self._has_stated_limit = limit_s is not None
         self._sampling = asyncio.Lock()  # two samples at once could count the same work twice
         self._records = {name: CustomActorRecord(name, is_selected=name in selected) for name in names}
         self._reports: dict[str, WorkReport] = {}  # the latest of each actor
@@ -80,7 +80,7 @@ class CustomActorMonitor(Observer):
             return self._limit_s if record.has_served else 0.0
         if not record.is_selected or record.access_problems:
             return 0.0
-        if record.stuck_keys:
+        if record.stuck_keys or record.unfinished_keys:
             return self._limit_s
         # Work in progress either ends or becomes stuck. A new process may need the recovery time to even begin it.
         if (report := self._reports.get(record.name, WorkReport())).work_limit_s:
@@ -118,8 +118,10 @@ class CustomActorMonitor(Observer):
         record.writes += report.writes - previous.writes
         record.calls += report.calls - previous.calls
         record.access_problems, record.failing_keys = report.access_problems, report.failing_keys
-        is_only_slow = report.work_limit_s == STUCK_AFTER_S and report.longest_work_s < self._slow_work_limit_s
-        record.stuck_keys = [] if is_only_slow else report.stuck_keys
+        is_overdue = report.exceeds_stated_limit or report.longest_work_s >= self._slow_work_limit_s
+        is_failure = report.exceeds_stated_limit or report.is_deadlocked or self._has_stated_limit
+        record.stuck_keys = report.stuck_keys if is_overdue and is_failure else []
+        record.unfinished_keys = report.stuck_keys if is_overdue and not is_failure else []
         (self._awaiting_leadership.add if state.get("leader") is False else self._awaiting_leadership.discard)(
             record.name
         )

@@ -84,7 +84,8 @@ class CustomActorRecord(msgspec.Struct):
     access_problems: list[str] = []
     failing_keys: list[str] = []
     output: str = ""  # the end of its log
-    stuck_keys: list[str] = []
+    stuck_keys: list[str] = []  # in a deadlock, or over a limit that the user has stated
+    unfinished_keys: list[str] = []  # other work that has outlasted the test
 
     @property
     def role(self) -> str:

@@ -144,7 +144,8 @@ def account_for_custom_actors(timeline: Observations) -> Account:
     actors = [actor for actor in timeline.custom_actors if actor.is_selected]
     writes, calls = sum(actor.writes for actor in actors), sum(actor.calls for actor in actors)
     work = (f"made {counted(writes, 'write')}",) * bool(writes) + (f"answered {counted(calls, 'call')}",) * bool(calls)
-    notes = ("if such work is only slow, pass stuck_after_s to reconcile()",) * any(each.stuck_keys for each in actors)
+    notes = tuple(f"{actor.name} may be stuck: {text}" for actor in actors for text in actor.unfinished_keys)
+    notes += ("such work fails a test that has a recovery timeout",) * bool(notes)
     return Account(work, tuple(_custom_actor_failures(timeline)), tuple(_custom_actor_doubts(timeline)), notes)
 
 

@@ -38,16 +38,21 @@ def _dump_unfinished_start(number: int, frame: FrameType | None) -> None:
         os.write(_STDERR, os.fsencode(f"Task {START_TASK_NAME} {_STACK_HEADING}\n{''.join(lines)}"))
 
 
-def _awaiting_frames(task: "asyncio.Task[Any]") -> list[FrameType]:
-    """Return the frames of a suspended task, the innermost first."""
+def awaiting_coroutines(task: "asyncio.Task[Any]") -> dict[object, FrameType]:
+    """Return the coroutines of a suspended task with their frames, the outermost first."""
     awaited: object = task.get_coro()
-    frames = []
+    frames: dict[object, FrameType] = {}
     while isinstance(awaited, CoroutineType) and (frame := awaited.cr_frame) is not None:
-        frames.append(frame)
+        frames[awaited] = frame
         awaited = awaited.cr_await
         if isinstance(awaited, GeneratorType):  # a wrapper that steps through a coroutine, such as a CPU limit
             awaited = next(filter(inspect.iscoroutine, inspect.getgeneratorlocals(awaited).values()), None)
-    return frames[::-1]
+    return frames
+
+
+def _awaiting_frames(task: "asyncio.Task[Any]") -> list[FrameType]:
+    """Return the frames of a suspended task, the innermost first."""
+    return list(reversed(awaiting_coroutines(task).values()))
 
 
 def location_of_task(task: "asyncio.Task[Any]") -> str:

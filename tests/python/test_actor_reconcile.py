@@ -5,7 +5,8 @@ import asyncio
 import pytest
 
 import kubus
-from kubus.runtime.messages import HealthRequest, ProgressRequest
+from kubus.runtime.messages import HealthRequest, InspectRequest, ProgressRequest
+from kubus.runtime.own_methods import WORK_REPORT_KEY
 from kubus.simulation.machine import ActorFailedError
 from tests.control_plane.support import grant
 from tests.support.in_process import spaces_of
@@ -35,6 +36,7 @@ class Blocking(kubus.Actor):
 
     async def start(self) -> None:
         self.queue, self.begun, self.is_released = kubus.WorkQueue(self.clock), [], asyncio.Event()
+        self.own_loop = asyncio.get_running_loop()
         self.namespaces = self.informer("namespaces", field_selector="metadata.name=default")
 
     async def begin_term(self, workers: int, **options) -> asyncio.Task:
@@ -114,3 +116,64 @@ def test_a_long_reconcile_is_named_after_its_limit_and_continues(blocking):
     actor.is_released.set()
     cluster.advance(1)
     assert (progress(), actor.begun) == ((0, 0, ""), ["default", "a", "b"])
+
+
+def report_after_a_minute(cluster, actor, **options) -> dict:
+    cluster.run(actor.add("other"))
+    actor.own_loop.create_task(actor.begin_term(2, **options))
+    cluster.advance(60)
+    request = cluster.bus.request(cluster.directory.control(actor.name), InspectRequest(), timeout_s=1)
+    return cluster.run(request).state[WORK_REPORT_KEY]
+
+
+@pytest.mark.parametrize(("limit_s", "is_exceeded"), [(None, False), (30, True), (100, False)])
+def test_only_a_stated_limit_can_be_exceeded(blocking, limit_s, is_exceeded):
+    report = report_after_a_minute(*blocking, stuck_after_s=limit_s)
+    assert (report["exceeds_stated_limit"], report["is_deadlocked"]) == (is_exceeded, False)
+
+
+class Locks:
+    def __init__(self, kind) -> None:
+        self.first, self.second = kind(), kind()
+
+    async def twice(self, key):
+        async with self.first, self.first:
+            pass
+
+    async def crosswise(self, key):
+        async with self.first if key == "other" else self.second:
+            await asyncio.sleep(10)
+            await (self.second if key == "other" else self.first).acquire()
+
+    async def never_released(self, key):
+        await self.first.acquire()
+
+    async def slow(self, key):
+        async with self.first:
+            await asyncio.sleep(600)
+
+    async def slow_without_a_block(self, key):
+        await self.first.acquire()
+        await asyncio.sleep(600)
+        self.first.release()
+
+    async def behind_a_slow_task(self, key):
+        background = asyncio.create_task(self.slow(key))
+        try:
+            await asyncio.sleep(1)
+            await self.slow(key)
+        finally:
+            background.cancel()
+
+
+DEADLOCKS = ["twice", "crosswise", "never_released"]
+
+
+@pytest.mark.parametrize("kind", [asyncio.Lock, asyncio.Semaphore])
+@pytest.mark.parametrize("work", [*DEADLOCKS, "slow", "slow_without_a_block", "behind_a_slow_task"])
+def test_a_deadlock_is_told_from_slow_work(blocking, work, kind):
+    cluster, actor = blocking
+    actor.work = getattr(Locks(kind), work)
+    report = report_after_a_minute(cluster, actor)
+    assert report["stuck_keys"]
+    assert report["is_deadlocked"] == (work in DEADLOCKS)

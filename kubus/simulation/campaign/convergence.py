@@ -79,7 +79,9 @@ class Convergence:
         busy = [f"{actor}: is {state}" for actor, (state, _) in reports.items() if state != "serving"]
         busy = busy or ([] if is_active else cluster.busy_reasons())
         if is_final:
-            busy += [f"{actor}: {text}" for actor, (_, report) in reports.items() for text in report.stuck_keys]
+            for actor, (_, report) in reports.items():
+                if report.exceeds_stated_limit or report.is_deadlocked:
+                    busy += [f"{actor}: {text}" for text in report.stuck_keys]
             yield _Condition("convergence", busy, self._limit_s if self._actors else CONVERGENCE_LIMIT_S)
             failing = [f"{actor}: {text}" for actor, (_, report) in reports.items() for text in report.failing_keys]
             yield _Condition("reconciliation", failing, self._limit_s)

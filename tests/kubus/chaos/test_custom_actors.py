@@ -14,6 +14,7 @@ from kubus.chaos.faults import KillFault
 from kubus.chaos.observations import FAULT_VERIFIED, CustomActorRecord, Event
 from kubus.chaos.plan import ScheduledFault
 from kubus.chaos.timeline import Timeline, TimelineRecorder
+from kubus.chaos.verdict import account_for_custom_actors
 from kubus.runtime.messages import Inspection
 from kubus.runtime.own_methods import WORK_REPORT_KEY, WorkReport
 from kubus.runtime.supervisor.messages import ChildStatus
@@ -57,7 +58,7 @@ def sample_each_second(monkeypatch):
     monkeypatch.setattr(custom_actors, "SAMPLE_INTERVAL_S", 1.0)
 
 
-def observe(*states: dict, selected=(NAME,), others=(), fault_s=3.5) -> tuple[CustomActorRecord, float]:
+def observe(*states: dict, selected=(NAME,), others=(), fault_s=3.5, limit_s=None) -> tuple[CustomActorRecord, float]:
     """Return an actor's record after a run of 3.5 s, and the time for which the end of the run was delayed."""
     scripts = {NAME: list(states), **dict(others)}
     timeline = Timeline(0, 1.0, [ScheduledFault(0, KillFault(NAME))], events=[Event(fault_s, FAULT_VERIFIED, "", 0)])
@@ -67,7 +68,7 @@ def observe(*states: dict, selected=(NAME,), others=(), fault_s=3.5) -> tuple[Cu
 
     async def scenario() -> float:
         recorder = TimelineRecorder(timeline, asyncio.get_running_loop().time, lambda event: None)
-        monitor = CustomActorMonitor(ScriptedActors(scripts), recorder, list(scripts), selected, read_output)
+        monitor = CustomActorMonitor(ScriptedActors(scripts), recorder, list(scripts), selected, read_output, limit_s)
         await monitor.prepare()
         sampling = asyncio.create_task(monitor.run())
         await asyncio.sleep(3.5)
@@ -108,6 +109,7 @@ def test_the_record_of_an_actor(states, changes):
 
 STANDBY, DOWN = {"leader": False}, {"health": "backoff"}
 BUSY = {"writes": 1, "work_limit_s": 60.0}
+STUCK = BUSY | {"stuck_keys": ["a"], "exceeds_stated_limit": True}
 WAITS = {
     "not for an actor that worked during a fault": ([{}, {"writes": 1}], {"fault_s": 1}, 0),
     "briefly for one that did not": ([{}], {}, RESTARTED_WORK_TIMEOUT_S),
@@ -118,9 +120,9 @@ WAITS = {
     "for retries": ([{}, {"writes": 1, "failing_keys": ["a"]}], {"fault_s": 1}, RECOVERY_TIMEOUT_S),
     "for an election after its work": ([{}, STANDBY | {"writes": 1}], {"fault_s": 1}, RECOVERY_TIMEOUT_S),
     "for work in progress to end": ([{}] + [BUSY] * 9 + [{"writes": 1}], {"fault_s": 1}, 7),
-    "or to be stuck": ([BUSY] * 50 + [BUSY | {"stuck_keys": ["a"]}], {}, 47),
+    "or to be stuck": ([BUSY] * 50 + [STUCK], {}, 47),
     "but not forever": ([BUSY], {}, RECOVERY_TIMEOUT_S + 60),
-    "for work that a fault has held up": ([BUSY | {"stuck_keys": ["a"]}], {}, RECOVERY_TIMEOUT_S),
+    "for work that a fault has held up": ([STUCK], {}, RECOVERY_TIMEOUT_S),
     "not without access": ([{"failing_keys": ["a"], "access_problems": ["denied"]}], {}, 0),
     "for a restart": ([{}, DOWN], {}, RECOVERY_TIMEOUT_S),
     "not after a crash, which has decided the verdict": ([{}, DOWN | {"restarts": 1}], {}, 0),
@@ -135,19 +137,28 @@ def test_the_verdict_waits(states, options, waited_s):
     assert observe(*states, **options)[1] == waited_s
 
 
-def reconciling(duration_s: int) -> list[dict]:
+def reconciling(duration_s: int, **fields) -> list[dict]:
     """Return the states during one reconcile with the default `stuck_after_s`."""
     return [
-        {"writes": 1, "work_limit_s": 30.0, "longest_work_s": age_s, "stuck_keys": ["a"] * (age_s >= 30)}
+        {"writes": 1, "work_limit_s": 30.0, "longest_work_s": age_s, "stuck_keys": ["a"] * (age_s >= 30)} | fields
         for age_s in range(duration_s)
     ]
 
 
 @pytest.mark.parametrize(
     ("states", "stuck_keys", "waited_s"),
-    [(reconciling(100), [], 98), (reconciling(45) * 9, [], 60), (reconciling(999), ["a"], 118)],
-    ids=["slow", "always slow", "endless"],
+    [(reconciling(100), [], 98), (reconciling(45) * 9, [], 60), (reconciling(999, is_deadlocked=True), ["a"], 118)],
+    ids=["slow", "always slow", "deadlocked"],
 )
 def test_a_slow_reconcile_is_not_stuck(states, stuck_keys, waited_s):
     record, actual_s = observe({}, *states, {"writes": 1}, fault_s=1)
     assert (record.stuck_keys, actual_s) == (stuck_keys, waited_s)
+
+
+@pytest.mark.parametrize(("limit_s", "expected_wait_s"), [(None, 118), (50, 50)])
+def test_an_unfinished_reconcile_is_named_and_fails_only_a_test_with_a_limit(limit_s, expected_wait_s):
+    record, waited_s = observe({}, *reconciling(999), fault_s=1, limit_s=limit_s)
+    account = account_for_custom_actors(Timeline(0, 1.0, [], custom_actors=[record]))
+    expected = ((f"{NAME} is stuck: a",), ()) if limit_s else ((), (f"{NAME} may be stuck: a",))
+    assert (account.failures, account.notes[:1]) == expected
+    assert waited_s == expected_wait_s
