@@ -8,20 +8,18 @@ of cluster time does not make it stuck.
 """
 
 import asyncio
-import gc
 import heapq
 import weakref
 from collections.abc import Callable, Hashable
-from types import MethodType
 from typing import Any, NamedTuple
 
 from kubus.runtime import environment
 from kubus.runtime.messages import QueueProgress
-from kubus.runtime.process.stack_dump import awaiting_coroutines, location_of_task
+from kubus.runtime.process.deadlocks import waits_in_deadlock
+from kubus.runtime.process.stack_dump import location_of_task
 
 STUCK_AFTER_S = 30.0  # three times the timeout of an API request
 MAX_NAMED_KEYS = 3  # for each queue; the oldest stuck keys usually block the others
-_ACQUIRE_CODES = (asyncio.Lock.acquire.__code__, asyncio.Semaphore.acquire.__code__)
 
 
 class Backlog(NamedTuple):
@@ -115,28 +113,6 @@ def exceeds_stated_limit() -> bool:
 
 
 def is_deadlocked() -> bool:
-    """Return whether all stuck work waits for locks or semaphores, and so does every task that may hold one of them.
-
-    These have no owner in asyncio. A task counts as a holder if one of its coroutines refers to the lock directly, as
-    it does inside `async with`. That misses a task which is not stuck work, and has called `self.lock.acquire()`.
-    """
-    trackers = environment.current().local(_Trackers)
-    locks = [_awaited_lock(work.task) for each in trackers for work in each.stuck().values() if work.task is not None]
-    waiting: set[asyncio.Task[Any]] = set()
-    while locks:
-        if (lock := locks.pop()) is None:
-            return False
-        users = {task for task in asyncio.all_tasks() - waiting if _refers_to(task, lock)}
-        waiting |= users
-        locks += map(_awaited_lock, users)
-    return bool(waiting)
-
-
-def _awaited_lock(task: "asyncio.Task[Any]") -> object | None:
-    frames = awaiting_coroutines(task).values()
-    return next((frame.f_locals["self"] for frame in frames if frame.f_code in _ACQUIRE_CODES), None)
-
-
-def _refers_to(task: "asyncio.Task[Any]", lock: object) -> bool:
-    referents = gc.get_referents(*awaiting_coroutines(task))
-    return any((each.__self__ if isinstance(each, MethodType) else each) is lock for each in referents)
+    """Return whether any stuck work of this process waits in a deadlock."""
+    tasks = (work.task for each in environment.current().local(_Trackers) for work in each.stuck().values())
+    return any(waits_in_deadlock(task) for task in tasks if task is not None)

@@ -36,7 +36,6 @@ class Blocking(kubus.Actor):
 
     async def start(self) -> None:
         self.queue, self.begun, self.is_released = kubus.WorkQueue(self.clock), [], asyncio.Event()
-        self.own_loop = asyncio.get_running_loop()
         self.namespaces = self.informer("namespaces", field_selector="metadata.name=default")
 
     async def begin_term(self, workers: int, **options) -> asyncio.Task:
@@ -120,7 +119,7 @@ def test_a_long_reconcile_is_named_after_its_limit_and_continues(blocking):
 
 def report_after_a_minute(cluster, actor, **options) -> dict:
     cluster.run(actor.add("other"))
-    actor.own_loop.create_task(actor.begin_term(2, **options))
+    cluster.run(actor.begin_term(2, **options))
     cluster.advance(60)
     request = cluster.bus.request(cluster.directory.control(actor.name), InspectRequest(), timeout_s=1)
     return cluster.run(request).state[WORK_REPORT_KEY]
@@ -145,8 +144,15 @@ class Locks:
             await asyncio.sleep(10)
             await (self.second if key == "other" else self.first).acquire()
 
-    async def never_released(self, key):
-        await self.first.acquire()
+    async def beside_slow_work(self, key):
+        await (asyncio.sleep(600) if key == "other" else self.twice(key))
+
+    async def released_by_a_timer(self, key):
+        lock = self.first
+        await lock.acquire()
+        asyncio.get_running_loop().call_later(600, lock.release)
+        async with lock:
+            pass
 
     async def slow(self, key):
         async with self.first:
@@ -166,11 +172,12 @@ class Locks:
             background.cancel()
 
 
-DEADLOCKS = ["twice", "crosswise", "never_released"]
+DEADLOCKS = ["twice", "crosswise", "beside_slow_work"]
+SLOW_WORK = ["slow", "slow_without_a_block", "behind_a_slow_task", "released_by_a_timer"]
 
 
 @pytest.mark.parametrize("kind", [asyncio.Lock, asyncio.Semaphore])
-@pytest.mark.parametrize("work", [*DEADLOCKS, "slow", "slow_without_a_block", "behind_a_slow_task"])
+@pytest.mark.parametrize("work", DEADLOCKS + SLOW_WORK)
 def test_a_deadlock_is_told_from_slow_work(blocking, work, kind):
     cluster, actor = blocking
     actor.work = getattr(Locks(kind), work)
