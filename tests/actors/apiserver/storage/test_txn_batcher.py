@@ -64,7 +64,7 @@ def test_a_lease_that_was_just_released_is_acquired_without_delay(monkeypatch):
     monkeypatch.setattr(txns_of_turn, "MAX_LINGER_S", 3600)
 
     async def test(carrier, turn):
-        await turn.add(put(b"a"), 1)
+        await turn.add(put(txns_of_turn.LEADER_KEYS[0]), 1)
         async with asyncio.timeout(10):
             await turn.add(put(txns_of_turn.LEADER_KEYS[0]), 1)
         assert len(carrier.messages) == 2
