@@ -131,7 +131,10 @@ def _without_chance(kind: str, obj: Object) -> Object:
             status["observedGeneration"] -= generation
     if status.get("conditions"):
         status["conditions"] = {condition["type"]: condition for condition in status["conditions"]}
-        status["orderOfConditions"] = " ".join(status["conditions"])
+        # A Deployment's conditions are in the order of their last changes, and the failure of one ReplicaSet races
+        # with the progress of another.
+        ordered = (name for name in status["conditions"] if (kind, name) != ("Deployment", "ReplicaFailure"))
+        status["orderOfConditions"] = " ".join(ordered)
     if kind == "Pod":
         is_pinned = any(owner["kind"] == "DaemonSet" for owner in metadata.get("ownerReferences") or ())
         if "apps.kubernetes.io/pod-index" in _labels(obj):  # the volumes of a StatefulSet's claims come from a map

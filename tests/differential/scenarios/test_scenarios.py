@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from tests.differential.scenarios import campaign, catalog, clusters, workloads
+from tests.differential.scenarios import campaign, catalog, clusters, snapshot, workloads
 from tests.differential.scenarios.runner import Runner
 from tests.differential.scenarios.steps import RESOURCES, kubelet, node
 
@@ -53,3 +53,13 @@ def test_planted_difference_is_found_and_shrunk_to_its_cause(reports):
 def test_a_seed_determines_its_scenario():
     for name in catalog.GENERATORS:
         assert catalog.scenario(f"{name}:1") == catalog.scenario(f"{name}:1") != catalog.scenario(f"{name}:2")
+
+
+def test_of_a_deployments_conditions_only_the_place_of_a_replica_failure_is_ignored():
+    def compared(types: str):
+        conditions = [{"type": name} for name in types.split()]
+        return snapshot._without_chance("Deployment", {"metadata": {}, "status": {"conditions": conditions}})
+
+    usual = compared("Available Progressing ReplicaFailure")
+    assert usual == compared("Available ReplicaFailure Progressing")
+    assert usual not in (compared("Progressing Available ReplicaFailure"), compared("Available Progressing"))
