@@ -13,6 +13,7 @@ import asyncio
 import contextlib
 import functools
 import json
+import math
 import os
 import re
 import signal
@@ -30,6 +31,7 @@ from kubus.actors.apiserver.storage.client import BusStateClient
 from kubus.actors.apiserver.storage.stored import encode_stored
 from kubus.actors.state.messages import DeleteRange, KeyValue, Operation, Put, Range, Txn
 from kubus.api.addons import addon_of
+from kubus.api.meta import parse_time
 from kubus.api.monitoring.targets import ACTOR_ANNOTATION, is_actor_pod
 from kubus.bus.address import Directory
 from kubus.bus.client import Client
@@ -38,6 +40,7 @@ from kubus.cluster.client.method_calls import MethodCaller
 from kubus.containerd.container_processes import container_pids
 from kubus.containerd.paths import containerd_paths
 from kubus.errors import KubusTimeoutError
+from kubus.runtime.cluster_time import read_offset_s
 from kubus.runtime.supervisor.datadir import ROOTLESS_DIR
 from kubus.runtime.system import deletion
 
@@ -117,10 +120,13 @@ class BaselineDiff:
             yield Txn([], writes[first : first + MAX_WRITES_PER_TXN])
 
 
-def diff_from_baseline(clean: Objects, now: Objects, *, resets_custom_objects: bool = False) -> BaselineDiff:
+def diff_from_baseline(
+    clean: Objects, now: Objects, *, resets_custom_objects: bool = False, cluster_time_s: float = math.inf
+) -> BaselineDiff:
     """Return the datastore changes that turn the current objects (`now`) back into the baseline objects (`clean`).
 
     With `resets_custom_objects`, a custom object also loses its new status and dependents, which its operator wrote.
+    A missing Job is not restored if it can have expired by `cluster_time_s`.
     """
     found = BaselineDiff()
     exact = {key for key in clean if CUSTOM_OBJECT_KEY.match(key)} if resets_custom_objects else set()
@@ -143,7 +149,9 @@ def diff_from_baseline(clean: Objects, now: Objects, *, resets_custom_objects: b
             key not in now or now[key].mod_revision != kv.mod_revision
         ):
             value = _value_to_restore_baseline(kv.value, now[key].value if key in now else None)
-            if value is not None and not _is_disappearing(kv.value, clean):
+            if value is None or _is_terminating(kv.value, clean):
+                continue
+            if key in now or not _can_have_expired(kv.value, cluster_time_s):
                 found.written[key] = value
     return found
 
@@ -179,17 +187,23 @@ def _is_derived(content: dict[str, Any]) -> bool:
     return not ENDPOINT_CONTROLLER_LABELS.isdisjoint((content["metadata"].get("labels") or {}).items())
 
 
-def _is_disappearing(value: bytes, objects: Objects) -> bool:
-    """Return whether an object or its namespace is being deleted, or it is a Job that expires."""
+def _can_have_expired(value: bytes, time_s: float) -> bool:
+    """Return whether an object is a Job whose TTL can have ended. An unfinished one can finish at any moment."""
     content = _decode_object(value)
-    metadata = content.get("metadata", {})
+    job = content["spec"] if content.get("apiVersion") == "batch/v1" else {}
+    if "ttlSecondsAfterFinished" not in job or job.get("suspend"):
+        return False
+    finished = content.get("status", {}).get("completionTime") or content["metadata"]["creationTimestamp"]
+    return bool(parse_time(finished) + job["ttlSecondsAfterFinished"] <= time_s)
+
+
+def _is_terminating(value: bytes, objects: Objects) -> bool:
+    """Return whether an object or its namespace is being deleted."""
+    metadata = _decode_object(value).get("metadata", {})
     if metadata.get("deletionTimestamp"):
         return True
-    job = content["spec"] if content.get("apiVersion") == "batch/v1" else {}
-    if "ttlSecondsAfterFinished" in job and not job.get("suspend"):
-        return True
     namespace = objects.get(NAMESPACES_PREFIX + metadata.get("namespace", "").encode())
-    return namespace is not None and _is_disappearing(namespace.value, {})
+    return namespace is not None and _is_terminating(namespace.value, {})
 
 
 def _desired_state(content: dict[str, Any]) -> dict[str, Any]:
@@ -273,7 +287,10 @@ class CleanState:
         while True:
             if (latest := (await self._state.revision()).revision) != revision:
                 revision, now = latest, await self.read_objects()
-                diff = diff_from_baseline(self._clean, now, resets_custom_objects=self._resets_custom_objects)
+                time_s = time.time() + read_offset_s(self._data_dir)
+                diff = diff_from_baseline(
+                    self._clean, now, resets_custom_objects=self._resets_custom_objects, cluster_time_s=time_s
+                )
             if not diff and was_settled:
                 return
             for txn in diff.txns():
@@ -343,6 +360,6 @@ def _is_controller_manager_idle(manager: dict[str, Any], now: Objects) -> bool:
 def _has_default_objects_in_namespaces(now: Objects) -> bool:
     """Return whether each active namespace has its default ServiceAccount and root CA ConfigMap."""
     namespaces = [kv for key, kv in now.items() if key.startswith(NAMESPACES_PREFIX)]
-    names = [kv.key.removeprefix(NAMESPACES_PREFIX) for kv in namespaces if not _is_disappearing(kv.value, now)]
+    names = [kv.key.removeprefix(NAMESPACES_PREFIX) for kv in namespaces if not _is_terminating(kv.value, now)]
     needed = (b"/registry/serviceaccounts/%s/default", b"/registry/configmaps/%s/kube-root-ca.crt")
     return bool(names) and all(each % name in now for name in names for each in needed)

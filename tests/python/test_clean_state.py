@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 
 from kubus.actors.state.messages import KeyValue
+from kubus.api.meta import parse_time
 from kubus.harness.clean_state import CleanState, diff_from_baseline
 
 PODS, SETS, MAPS = "/registry/pods/default/", "/registry/apps/replicasets/default/", "/registry/configmaps/default/"
@@ -97,7 +98,6 @@ def test_reset_waits_for_pods_to_stop_but_not_for_their_records(kubelet, settled
     [
         {"metadata": {"deletionTimestamp": "2026-01-01T00:00:00Z"}},
         {"metadata": {"namespace": "ending"}},
-        {"apiVersion": "batch/v1", "spec": {"ttlSecondsAfterFinished": 0}},
         {"metadata": {"labels": {"endpoints.kubernetes.io/managed-by": "endpoint-controller"}}},
     ],
 )
@@ -109,3 +109,22 @@ def test_an_object_that_a_controller_would_delete_or_create_is_not_restored(fiel
 def test_a_suspended_job_is_restored_although_it_has_a_ttl():
     job = stored(MAPS + "a", 3, apiVersion="batch/v1", spec={"ttlSecondsAfterFinished": 0, "suspend": True})
     assert list(diff_from_baseline(objects(job), {}).written) == [job.key]
+
+
+@pytest.mark.parametrize(
+    ("status", "is_present", "elapsed_s", "is_restored"),
+    [
+        ({}, False, 59, True),
+        ({}, False, 60, False),
+        ({}, True, 60, True),
+        ({"completionTime": "2026-01-01T00:00:30Z"}, False, 89, True),
+        ({"completionTime": "2026-01-01T00:00:30Z"}, False, 90, False),
+    ],
+)
+def test_a_job_is_restored_unless_it_can_have_expired(status, is_present, elapsed_s, is_restored):
+    created = "2026-01-01T00:00:00Z"
+    fields = {"apiVersion": "batch/v1", "metadata": {"creationTimestamp": created}, "status": status}
+    job = stored(MAPS + "a", 3, spec={"ttlSecondsAfterFinished": 60}, **fields)
+    changed = objects(stored(MAPS + "a", 4, spec={}, **fields)) if is_present else {}
+    found = diff_from_baseline(objects(job), changed, cluster_time_s=parse_time(created) + elapsed_s)
+    assert list(found.written) == [job.key] * is_restored
