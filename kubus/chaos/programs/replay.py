@@ -2,7 +2,7 @@
 
 import dataclasses
 import os
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -29,7 +29,7 @@ MAX_TIMELINE_BYTES = 2**30  # a history of about four million operations
 class Replay(NamedTuple):
     options: dict[str, Any]  # fields of `ChaosOptions`
     omitted_probe: str  # a recorded shell command that does not run, so the replay cannot pass
-    warning: str = ""
+    warnings: Sequence[str] = ()
 
 
 def read_timeline(path: Path) -> Timeline:
@@ -90,7 +90,12 @@ def plan_replay(
     elif record and workload:
         options["workload"] = dataclasses.replace(workload, members=workload.members or record.selector)
         options["namespace"] = record.namespace
-    return Replay(options, "" if probe else recorded_probe, RECORDING_WARNING if recorded.is_scripted else "")
+    warnings = [RECORDING_WARNING] if recorded.is_scripted else []
+    if recorded.traffic and traffic:
+        given = {name.lower() for name in traffic.headers}
+        if missing := [name for name in recorded.traffic.traffic.headers if name.lower() not in given]:
+            warnings.append(f"the replay's requests lack these headers of the recorded ones: {', '.join(missing)}")
+    return Replay(options, "" if probe else recorded_probe, warnings)
 
 
 def _replayed_traffic(recorded: Traffic, given: Traffic | None) -> Traffic:
@@ -128,8 +133,8 @@ def replay_options(
     )
     if replay.omitted_probe:
         raise InvalidProbeError(f"the recorded probe was the command {replay.omitted_probe!r}; pass it to the replay")
-    if replay.warning:
-        warn_unused(replay.warning)
+    for warning in replay.warnings:
+        warn_unused(warning)
     options = msgspec.structs.replace(given, **replay.options)
     if given.namespace not in ("default", options.namespace):
         warn_unused(f"namespace has no effect, because the recorded run used {options.namespace!r}")

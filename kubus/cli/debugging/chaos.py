@@ -347,8 +347,8 @@ def _plan_replay(values: dict[str, Any], given: dict[str, Any]) -> dict[str, Any
         traffic=given["traffic"],
         recovery_timeout_s=given["recovery_timeout_s"],
     )
-    if replay.warning:
-        echo(f"Warning: {replay.warning}.", err=True)
+    for warning in replay.warnings:
+        echo(f"Warning: {warning}.", err=True)
     if recorded_probe := recorded.probe or recorded.omitted_probe:
         fate = "not run" if replay.omitted_probe else "replaced by --probe" if probe else "used"
         # Control characters could hide a part of the command.

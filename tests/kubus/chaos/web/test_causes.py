@@ -296,6 +296,9 @@ def test_a_replay_has_the_recorded_traffic_unless_it_had_headers():
     run.traffic.traffic = Traffic("http://shop/", headers={"Authorization": ""})
     with pytest.raises(ValueError, match="headers"):
         plan_replay(run)
+    [warning] = plan_replay(run, traffic=Traffic("http://shop/")).warnings
+    assert warning.endswith("recorded ones: Authorization")
+    assert plan_replay(run, traffic=Traffic("http://shop/", headers={"authorization": "x"})).warnings == []
     run.traffic.traffic = redact(Traffic("http://shop/", method="POST", body="hunter2"))
     assert "hunter2" not in run.json()
     with pytest.raises(ValueError, match="body"):
