@@ -114,6 +114,12 @@ class ChaosOptions(RecordingSettings, frozen=True):
         return self.has_members and bool(self.pods) and not (has_chosen or self.disrupts_once)
 
     @property
+    def has_final_restarts(self) -> bool:
+        """They strike every Pod, so a test that is restricted to the leader has none."""
+        has_reads = self.workload is not None and self.workload.read is not None
+        return self.has_default_workload_faults and has_reads and set(self.targets) != {"leader"}
+
+    @property
     def expects_changes(self) -> bool:
         return bool(self.actions or self.traffic)  # traffic can move an autoscaler
 

@@ -272,7 +272,7 @@ class ChaosRunner:
             steps = add_quiet_power_losses(steps)
         if options.overlap:
             steps = add_overlaps(options.seed, steps)
-        if options.has_default_workload_faults and options.workload and options.workload.read is not None:
+        if options.has_final_restarts:
             steps = add_final_restarts(steps, PodSelection((options.namespace,), options.pods))
         return steps
 

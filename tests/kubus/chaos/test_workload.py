@@ -109,6 +109,12 @@ def test_a_replay_uses_or_refuses_each_argument():
         replay_options(timeline(), ChaosOptions(5, 30.0, None), None, None)
 
 
+@pytest.mark.parametrize(("targets", "has_restarts"), [((), True), (("leader", "one"), True), (("leader",), False)])
+def test_the_final_restarts_spare_the_pods_that_the_targets_exclude(targets, has_restarts):
+    options = ChaosOptions(0, 1, None, pods="app=db", workload=Workload(print, print), leader="a=b", targets=targets)
+    assert options.has_final_restarts == has_restarts
+
+
 def test_two_pods_have_no_minority():
     targets = FaultTargets((), pods=("db", "app=db"), aim=Aim(("minority",)), pod_count=2)
     with pytest.raises(ValueError, match="at least three Pods"):
