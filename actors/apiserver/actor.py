@@ -200,6 +200,7 @@ class ApiServerActor(Actor):
         self._https = HttpsServer(self._dispatcher, listener, tls)
         self._for_pods = address_for_pods(config, self.setup.node)
         self._advertised = advertised_address(config, self.setup.node, Address(*self._https.address))
+        self._server.advertised_address = str(self._advertised)
         self._https_for_pods = self._open_listener_for_pods(self._dispatcher, tls)
         self._register_metrics()
         await self._load_and_serve(config, nodes, pki)

@@ -95,8 +95,9 @@ async def _serve_discovery(server: Server, call: ApiCall, path: str) -> ApiRespo
             found = await run_in_slices(discovered.aggregated_document(parts[0] == "api"))
             return _response_with_etag(call, found.body, found.tag, AGGREGATED_DISCOVERY_TYPE)
         negotiate(call.accept, has_table=False)
-        is_core = parts[0] == "api"
-        return object_response(discovery.api_versions(call.header("host")) if is_core else discovered.api_group_list())
+        if parts[0] == "api":
+            return object_response(discovery.api_versions(server.advertised_address))
+        return object_response(discovered.api_group_list())
     document: dict[str, Any] | None = None
     if parts[0] == "api" and len(parts) == 2:
         document = discovery.api_resource_list("", parts[1], server.registry)

@@ -67,6 +67,7 @@ class Server(Dependencies):
     components: ComponentHealthChecker
     scrape_metrics: Callable[[], Awaitable[list[bytes]]]
     refresh_readiness: Callable[[], Awaitable[None]] | None = None
+    advertised_address: str = ""  # host and port
     data_dir: Path = Path()
     cache_dir: Path | None = None  # keeps the OpenAPI documents across restarts
     is_fallback: bool = False  # the user asked for real nodes, and got simulated ones
