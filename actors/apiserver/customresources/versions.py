@@ -6,8 +6,9 @@ changes, and the view is the stored bytes.
 
 Events are queued in order while a webhook converts objects, the schema is compiled, or a thread converts a large
 object. Lists wait for the queue and fail if the webhook fails, and the next read retries. A single object is then
-converted alone. Watchers receive no events until the conversion succeeds. If the webhook refuses only revisions that
-have been replaced or deleted since, the watches end, and the cache starts again from the current objects.
+converted alone. Watchers receive no events until the conversion succeeds. If the only revisions that fail have been
+replaced or deleted since, the watches end, and the cache starts again from the current objects. It makes no difference
+whether the webhook has refused them or is down.
 """
 
 import asyncio

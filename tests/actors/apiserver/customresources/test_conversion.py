@@ -164,6 +164,17 @@ async def test_conversion_recovers_after_webhook_failure(api: Api):
     await watch.close()
 
 
+@with_api()
+async def test_lists_work_without_the_webhook_once_the_object_that_needs_it_is_gone(api: Api):
+    client = await converting(api)
+    assert (await api.must("GET", SECOND))["items"] == []
+    client.down = True
+    await api.must("POST", FIRST, first("one"))
+    assert (await api.get(SECOND))[0] == 500
+    await api.must("DELETE", f"{FIRST}/one")
+    assert (await api.must("GET", SECOND))["items"] == []
+
+
 def refuse_missing_port(response: dict[str, Any]) -> None:
     if any(obj["spec"].get("port") == "" for obj in response["convertedObjects"]):
         response["result"] = {"status": "Failed", "message": "no port"}
