@@ -29,6 +29,7 @@ T = TypeVar("T")
 PLUGIN_NAME = "nfs"
 MOUNT_PROGRAM = "mount.nfs"
 KERNEL_FILE_SYSTEMS = Path("/proc/filesystems")
+KERNEL_MODULES = Path("/lib/modules")
 MOUNT_OPTIONS_ANNOTATION = "volume.beta.kubernetes.io/mount-options"  # replaces `mountOptions`, as in Kubernetes
 MOUNT_TIMEOUT_S = 60.0  # enough for a NAS to spin up its disks; the Pod then gets an Event, and the mount is retried
 RESPONSE_TIMEOUT_S = 10.0  # after this, a container's start is postponed with an Event
@@ -72,10 +73,17 @@ async def mount(share: Share, target: Path) -> None:
         # With -n, the program writes no record of the mount, which only `umount.nfs` would remove.
         await command.run(MOUNT_PROGRAM, str(share), str(target), "-n", "-o", options, deadline_s=MOUNT_TIMEOUT_S)
     except command.CommandError as error:
-        has_driver = "nfs" in KERNEL_FILE_SYSTEMS.read_text().split()  # the attempt has loaded the module, if any
-        remark = "" if has_driver else "; this machine's kernel has no NFS client, or its module `nfs` is not loaded"
+        remark = "" if has_kernel_client() else "; this machine's kernel has no NFS client, or cannot find its module"
         raise ConfigError(f"mount failed: {error}{remark}") from error
     _check_mounted(share, target)
+
+
+def has_kernel_client() -> bool:
+    """A module that can be loaded counts, because a mount can fail before it needs one, as for an unknown host."""
+    if "nfs" in KERNEL_FILE_SYSTEMS.read_text().split():
+        return True
+    index = KERNEL_MODULES / os.uname().release / "modules.dep"
+    return index.is_file() and "/nfs.ko" in index.read_text()
 
 
 async def check_usable(share: Share, target: Path) -> None:

@@ -1,0 +1,26 @@
+"""The diagnosis of a failed NFS mount. tests/e2e/test_machine_programs.py mounts shares."""
+
+import os
+
+import pytest
+
+from kubus.actors.kubelet.volumes import nfs
+
+
+@pytest.mark.parametrize(
+    ("file_systems", "modules", "has_client"),
+    [
+        ("nodev\tnfs\n", None, True),
+        ("\text4\n", "kernel/fs/nfs/nfs.ko.xz: kernel/fs/lockd/lockd.ko.xz\n", True),
+        ("nodev\tnfsd\n", "kernel/fs/nfsd/nfsd.ko:\n", False),
+        ("\text4\n", None, False),
+    ],
+)
+def test_a_client_is_loaded_or_can_be_loaded(tmp_path, monkeypatch, file_systems, modules, has_client):
+    (tmp_path / "filesystems").write_text(file_systems)
+    if modules:
+        (tmp_path / os.uname().release).mkdir()
+        (tmp_path / os.uname().release / "modules.dep").write_text(modules)
+    monkeypatch.setattr(nfs, "KERNEL_FILE_SYSTEMS", tmp_path / "filesystems")
+    monkeypatch.setattr(nfs, "KERNEL_MODULES", tmp_path)
+    assert nfs.has_kernel_client() == has_client
