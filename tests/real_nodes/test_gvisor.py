@@ -27,6 +27,10 @@ def programs(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return directory / "usr/bin"
 
 
+def processes_of(programs: Path) -> list[psutil.Process]:
+    return [each for each in psutil.process_iter(["exe"]) if str(programs) in (each.info["exe"] or "")]
+
+
 @pytest.mark.parametrize("is_private", [False, True], ids=["shared", "private"])
 def test_pod_runs_under_gvisor(programs: Path, monkeypatch: pytest.MonkeyPatch, is_private: bool):
     def status() -> dict:
@@ -39,7 +43,8 @@ def test_pod_runs_under_gvisor(programs: Path, monkeypatch: pytest.MonkeyPatch, 
         assert "gVisor" in in_pod(cluster, "web", "dmesg")
         assert in_pod(cluster, "web", "hostname") == "web"
         warned = ("get", "events", "--field-selector=reason=WeakIsolation", "-ojsonpath={..involvedObject.name}")
-        eventually(lambda: cluster.kubectl(*warned) == "web", "Debian's release causes a warning about its network")
+        expected = "web" if any("--network=host" in each.cmdline() for each in processes_of(programs)) else ""
+        eventually(lambda: cluster.kubectl(*warned) == expected, "only the kernel's network causes a warning")
         eventually(lambda: cluster.kubectl("logs", "web").strip() == "hello", "the log has the output")
         cluster.kubectl("label", "pod", "web", "sandboxed=true")
         cluster.kubectl("expose", "pod", "web", "--port=80")
@@ -50,4 +55,4 @@ def test_pod_runs_under_gvisor(programs: Path, monkeypatch: pytest.MonkeyPatch, 
         eventually(lambda: status()["restartCount"] == 1 and status()["ready"], "the container has restarted", 60)
         assert status()["lastState"]["terminated"]["exitCode"] == 7
         cluster.kubectl("delete", "service", "web")
-    assert [each for each in psutil.process_iter(["exe"]) if str(programs) in (each.info["exe"] or "")] == []
+    assert processes_of(programs) == []
