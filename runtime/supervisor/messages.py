@@ -14,6 +14,7 @@ from kubus.bus.relay import ForwardRequest as ForwardRequest
 
 SUPERVISOR_NAME = "supervisor"
 LIFECYCLE_TOPIC = "supervisor.lifecycle"
+ACTOR_STOP_PREFIX = "actor-stop/"  # with an actor's name, the ID of a hold of `kubus actor stop`
 OPERATOR_ROLES = frozenset({"cli", "chaos"})
 
 NO_SUCH_CHILD = "no_such_child"

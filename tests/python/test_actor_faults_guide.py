@@ -52,6 +52,14 @@ def test_time_advances_without_the_leading_controller_manager(cluster):
         assert ready_nodes(cluster) == ["w1"]
 
 
+def test_skipped_time_does_not_count_against_a_kubelet_that_a_command_has_stopped(cluster):
+    cluster.run("kubus", "actor", "stop", "kubelet@w2")
+    cluster.advance_time(3600)
+    nodes = ready_nodes(cluster)
+    cluster.run("kubus", "actor", "start", "kubelet@w2")
+    assert nodes == ["w1", "w2"]
+
+
 def test_a_paused_actor_receives_the_time_when_it_resumes(cluster):
     def renewed_s() -> float:
         return parse_time(cluster.get("leases.coordination.k8s.io", "w2", "kube-node-lease")["spec"]["renewTime"])

@@ -108,12 +108,12 @@ def isolate(names: tuple[str, ...], peers: tuple[str, ...], direction: "Directio
 def _run(data_dir: Path, names: Sequence[str], health: str, timeout_s: float) -> None:
     from kubus.cli.running_cluster import connect_to_machines, with_machines
     from kubus.cluster.client.actor_problems import ActorFailedError
-    from kubus.runtime.supervisor.messages import HoldRequest, ReleaseRequest
+    from kubus.runtime.supervisor.messages import ACTOR_STOP_PREFIX, HoldRequest, ReleaseRequest
 
     async def change(machines: "Machines") -> None:
         located = [each for name in names for each in await _locate(machines, name)]  # a wrong name changes nothing
         for machine, name in located:
-            hold = HoldRequest(f"actor-stop/{name}", (name,), reason=f"on request; run `kubus actor start {name}`")
+            hold = HoldRequest(ACTOR_STOP_PREFIX + name, (name,), reason=f"on request; run `kubus actor start {name}`")
             await machine.request(hold if health == "stopped" else ReleaseRequest(hold.id))
         for machine, name in located:
             await _wait_for_health(data_dir, machine, name, health, timeout_s)

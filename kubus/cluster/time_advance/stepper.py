@@ -5,7 +5,8 @@ receives a message from its own future. The next step begins when the cluster is
 
 Heartbeats stay on real time, so skipped time is no evidence against a Node. While a kubelet is cut off, some steps are
 therefore roll calls: all actors send the heartbeats that are due, and then learn that this has happened. The node
-controller finds out by itself whose heartbeat is missing.
+controller finds out by itself whose heartbeat is missing. `kubus actor stop` causes no roll calls, because programs use
+it to keep a kubelet away from its Pods while time passes.
 """
 
 import asyncio
@@ -28,7 +29,7 @@ from kubus.cluster.time_advance.reach import Reach
 from kubus.runtime import cluster_time
 from kubus.runtime.messages import Activity, ActivityRequest, NextTimer, SetTimeRequest
 from kubus.runtime.supervisor.child import SupervisedChild
-from kubus.runtime.supervisor.messages import SUPERVISOR_NAME, ActiveFault
+from kubus.runtime.supervisor.messages import ACTOR_STOP_PREFIX, SUPERVISOR_NAME, ActiveFault
 from kubus.runtime.supervisor.shell import Supervisor
 from kubus.runtime.system.files import atomic_write
 
@@ -46,6 +47,7 @@ class SteppedCluster(NamedTuple):
     list_actors: Callable[[], tuple[dict[str, int], dict[str, str]]]
     list_faults: Callable[[], Sequence[ActiveFault]] = tuple
     node_grace_s: float = math.inf
+    is_stopped_by_command: Callable[[str], bool] = lambda actor: False
 
     @classmethod
     def of_supervisor(cls, supervisor: Supervisor, node_grace_s: float = math.inf) -> "SteppedCluster":
@@ -57,7 +59,11 @@ class SteppedCluster(NamedTuple):
         def list_faults() -> list[ActiveFault]:
             return active_faults(supervisor.core.holds.active.values())
 
-        return cls(supervisor.cluster.data_dir, supervisor.cluster.run_dir, list_actors, list_faults, node_grace_s)
+        def is_stopped_by_command(actor: str) -> bool:
+            return any(hold.id == ACTOR_STOP_PREFIX + actor for hold in supervisor.core.holds.active.values())
+
+        directories = supervisor.cluster.data_dir, supervisor.cluster.run_dir
+        return cls(*directories, list_actors, list_faults, node_grace_s, is_stopped_by_command)
 
 
 class TimeStepper:
@@ -182,7 +188,9 @@ class TimeStepper:
         responses = await asyncio.gather(*(self._request(name, request_for(name)) for name in running))
         reports |= zip(running, responses, strict=True)
         self._leaders = [name for name, report in reports.items() if report.leader]
-        self._is_kubelet_cut_off = "kubelet" in map(role_of, reach.cut_off)
+        self._is_kubelet_cut_off = any(
+            role_of(name) == "kubelet" and not self._cluster.is_stopped_by_command(name) for name in reach.cut_off
+        )
         return reach.relevant(reports)
 
     async def _request(self, name: str, request: Request) -> Any:
