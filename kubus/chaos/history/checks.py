@@ -18,7 +18,7 @@ from msgspec.structs import replace
 from kubus.chaos.history.linearizability import SearchLimitError, find_counterexample
 from kubus.chaos.history.operations import History, Kind, Operation, Status, is_route, is_set_read
 from kubus.chaos.history.staleness import StaleRead, stale_register_reads, stale_set_reads
-from kubus.chaos.history.temporary_loss import temporary_losses
+from kubus.chaos.history.temporary_loss import cut_register_reads, temporary_losses
 from kubus.verdict import counted
 
 MIN_OPERATIONS = 10  # with fewer acknowledged writes, or reads for linearizability, a pass would say next to nothing
@@ -288,6 +288,8 @@ def judge(
     """
     if checks is not None:
         validate_checks(checks)
+    if cut := cut_register_reads(history):
+        history = replace(history, operations=[each for each in history.operations if each not in cut])
     strict = _judge(history, checks or (), min_operations, unread)
     if not (strict.anomalies and any(each.unclear for each in history.operations)):
         return strict

@@ -1,7 +1,7 @@
 """Decides which of the reads that go backwards prove that a set has lost values for a while.
 
 Such a read has two harmless explanations. Another member may still have the values, so that the read is only stale. Or
-a crash may have cut the answer short.
+a crash may have cut the answer short. The second also applies to a register that seems to be missing once.
 """
 
 import bisect
@@ -10,7 +10,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from operator import attrgetter
 from typing import NamedTuple
 
-from kubus.chaos.history.operations import Operation, Status, is_route
+from kubus.chaos.history.operations import History, Operation, Status, is_route
 from kubus.chaos.history.staleness import StaleRead
 
 NEAR_S = 3.0  # longer than a reader rests, and than it takes to notice a restart
@@ -45,6 +45,19 @@ def temporary_losses(
         )
         if (is_repeated or not members.may_have_crashed_near(read)) and (writes := members.kept_by_nobody(suspect)):
             yield TemporaryLoss(read, writes)
+
+
+def cut_register_reads(history: History) -> list[Operation]:
+    """Return the empty answers for a register that a crash explains. The client's next attempt has had a value."""
+    reads = history.reads()
+    if not (empty := [each for each in reads if each.key is not None and each.value is None and each.unclear]):
+        return []
+
+    def is_repeated(read: Operation) -> bool:
+        return sum(each.client == read.client and abs(each.start_s - read.start_s) <= NEAR_S for each in empty) > 1
+
+    members = _Members(reads, (), history.restarts)
+    return [read for read in empty if members.may_have_crashed_near(read) and not is_repeated(read)]
 
 
 class _Members:

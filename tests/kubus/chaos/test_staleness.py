@@ -85,6 +85,23 @@ def test_a_crash_excuses_only_one_short_answer_near_it(crash_s, reads, is_lost):
         assert bool(judge(crashed, ["lost"]).anomalies) == is_lost
 
 
+@pytest.mark.parametrize(
+    ("crash_s", "empty_s", "unclear", "outcome"),
+    [
+        (11, [10.5], "nothing", "passed"),
+        (11, [10.5, 11.5], "nothing", "inconclusive"),
+        (25, [10.5], "nothing", "inconclusive"),
+        (11, [10.5], "", "failed"),  # the second attempt was empty too
+    ],
+)
+def test_a_crash_excuses_only_one_empty_answer_for_a_register(crash_s, empty_s, unclear, outcome):
+    operations = [write(at_s, at_s, at_s + 0.1) for at_s in range(30)]
+    operations += [read(at_s, at_s + 0.2, at_s + 0.3) for at_s in range(30)]
+    operations += [read(None, at_s, at_s + 0.1, unclear=unclear) for at_s in empty_s]
+    found = judge(History(operations, restarts=(("a", crash_s),)), ["linearizable"])
+    assert ("failed" if found.anomalies else "inconclusive" if found.unproved else "passed") == outcome
+
+
 def test_only_a_restarted_member_may_be_empty_while_the_other_is_down():
     history = refusing_reads(history_of({"a": int, "b": having(0, range(50, 53))}), "a", 24, 28)
     assert judge(history, ["lost"]).anomalies
