@@ -43,7 +43,8 @@ def make_python_path_readable(
 
 def _find_imported_files(roots: Sequence[Path], first: set[str], hidden: Collection[Path]) -> dict[Path, list[Path]]:
     needed: dict[Path, list[Path]] = {root: [] for root in roots}
-    seen, pending = set(first), sorted(first)
+    # Kubus is loaded already. In a clone of its repository, parsing and copying it would delay each start by seconds.
+    seen, pending = first | {"kubus"}, sorted(first - {"kubus"})
     while pending:
         name = pending.pop()
         for root in needed:
@@ -87,8 +88,16 @@ def _find_imports(file: Path) -> set[str]:
         tree = ast.parse(file.read_bytes())
     except (SyntaxError, ValueError, RecursionError):
         return set()  # the actor reports the error when it imports the file
-    modules = [alias.name for node in ast.walk(tree) if isinstance(node, ast.Import) for alias in node.names]
-    modules += [node.module or "" for node in ast.walk(tree) if isinstance(node, ast.ImportFrom) and not node.level]
+    modules: list[str] = []
+    pending: list[ast.AST] = [tree]
+    while pending:
+        node = pending.pop()
+        if isinstance(node, ast.Import):
+            modules += [alias.name for alias in node.names]
+        elif isinstance(node, ast.ImportFrom) and not node.level:
+            modules.append(node.module or "")
+        elif not isinstance(node, ast.expr):  # most nodes are inside expressions, which cannot contain statements
+            pending += ast.iter_child_nodes(node)
     return {module.partition(".")[0] for module in modules}
 
 

@@ -52,6 +52,15 @@ def test_only_the_imported_code_of_a_private_project_is_copied(project, private)
     assert files_in(copy) == NEEDED
 
 
+def test_kubus_itself_is_not_copied_from_a_clone(project):
+    (project / "kubus").mkdir()
+    (project / "kubus/__init__.py").write_text("import unrelated")
+    (project / "rates.py").write_text("import kubus")
+    project.chmod(0o700)
+    (copy,) = path_of(project)
+    assert files_in(copy) == NEEDED
+
+
 def test_private_files_and_links_to_them_are_not_copied(project):
     secret = project.parent / "secret"
     secret.mkdir()
