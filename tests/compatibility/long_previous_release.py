@@ -23,6 +23,7 @@ WRONG_RESULTS: dict[str, str] = {}
 ENUMERATIONS = [
     "tests/e2e/test_admin_commands.py::test_every_command_takes_the_lock_or_has_a_reason_not_to",
     "tests/e2e/test_admin_commands.py::test_every_path_is_an_input_or_a_protected_output",
+    "tests/kubus/cluster/test_empty_values.py::test_only_the_listed_parameters_accept_an_empty_value",
     "tests/kubus/cluster/test_plan.py::test_a_packaged_config_goes_by_its_name_unless_there_is_a_file",
     "tests/python/test_documented_names.py::test_reference_lists_exactly_the_public_exceptions",
     "tests/python/test_malformed_arguments.py::test_every_public_method_is_classified",

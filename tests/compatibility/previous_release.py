@@ -19,6 +19,7 @@ CODE_DIRECTORIES = ("actors", "bus", "kubus", "runtime")
 WORKERS = int(os.environ.get("KUBUS_TEST_PROCESS_WORKERS", 4))  # clusters mostly wait, so two fit on a core
 OUTCOMES = ("passed", "skipped", "failed")  # from the best to the worst
 READS_MANUAL = r"tests\.support\.pages|tests\.e2e\.\w+_guide|\w\.md\""
+RUNS_COMMANDS = r"CliRunner|installed\.command\(|\bkubus\(f?\""
 
 # For each subject, the files below tests/ and a text that they must contain. A file belongs to its first subject.
 SUBJECTS = {
@@ -26,7 +27,8 @@ SUBJECTS = {
     "client": (["python/test_*.py"], ""),
     "manual-a": (["e2e/test_[a-j]*.py"], READS_MANUAL),  # in two parts, so that each fits into a unit
     "manual-b": (["e2e/test_*.py"], READS_MANUAL),
-    "commands": (["kubus/**/test_*.py", "e2e/test_*.py"], r"CliRunner|installed\.command\(|\bkubus\(f?\""),
+    "commands": (["kubus/**/test_*.py", "e2e/test_[a-h]*.py"], RUNS_COMMANDS),  # likewise
+    "more-commands": (["e2e/test_*.py"], RUNS_COMMANDS),
     "configs": (["kubus/**/test_*.py"], r"\b(load_cluster|translate|FeatureSet\.of)\("),
 }
 

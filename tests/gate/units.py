@@ -62,7 +62,7 @@ CLUSTERS = [
     ),
     *(
         on_current(f"previous-{subject}", 10, f"compatibility/long_previous_release.py::*[{subject}]")
-        for subject in ("faults", "client", "manual-a", "manual-b", "commands", "configs")
+        for subject in ("faults", "client", "manual-a", "manual-b", "commands", "more-commands", "configs")
     ),
     on_current("earlier-data", 3, "e2e/test_earlier_data.py", workers=4, splits_files=True),
     on_current("e2e", 9, "e2e", workers=4),
