@@ -63,6 +63,9 @@ def changed_internal(error: BaseException, raised_in: Path, package: Path) -> st
     """Return the message of an error that only a changed name or signature has caused, and otherwise ""."""
     if isinstance(error, InternalNameError) or (isinstance(error, TypeError) and OUTDATED_STUB.match(str(error))):
         return str(error)
+    is_fake = isinstance(error, AttributeError) and type(error.obj).__module__.startswith("tests.")
+    if is_fake and error.name.startswith("_"):  # it imitates the private attributes of the earlier release
+        return str(error)
     pattern = {ModuleNotFoundError: MISSING_NAME, AttributeError: MISSING_NAME, TypeError: OTHER_SIGNATURE}.get(
         type(error)
     )

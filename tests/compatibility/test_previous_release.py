@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.compatibility.previous_release import find_problems, read_results
+from tests.compatibility.previous_release import Results, find_problems, read_results
 from tests.compatibility.previous_release_plugin import InternalNameError, changed_internal, import_with_stand_ins
 
 PACKAGE = Path("/wheel/kubus")
@@ -58,6 +58,9 @@ def test_only_a_test_that_imports_from_kubus_gets_a_stand_in(importer, module):
         (AttributeError("module 'kubus.api.meta' has no attribute 'gone'"), "/wheel/kubus/a.py", False),
         (AttributeError("module 'kubus' has no attribute 'connect'"), "/old/test_a.py", False),
         (AttributeError("'NoneType' object has no attribute 'name'"), "/old/test_a.py", False),
+        (AttributeError("gone", name="_private", obj=Results()), "/wheel/kubus/a.py", True),
+        (AttributeError("gone", name="public", obj=Results()), "/wheel/kubus/a.py", False),
+        (AttributeError("gone", name="_private", obj=Path()), "/wheel/kubus/a.py", False),
         (TypeError("plan() got an unexpected keyword argument 'a'"), "/old/test_a.py", True),
         (TypeError("plan() got an unexpected keyword argument 'a'"), "/wheel/kubus/a.py", False),
         (TypeError("test_a.<locals>.stub() takes 2 positional arguments"), "/wheel/kubus/a.py", True),
