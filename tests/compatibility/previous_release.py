@@ -83,6 +83,7 @@ def run_tests(tree: Path, arguments: Iterable[str], workers: int = WORKERS, *, s
         "PATH": installed.search_path(wheel=True),
         plugin.RESULTS_VARIABLE: str(record),
         plugin.WHEEL_VARIABLE: str(installed.built_wheel()),
+        plugin.SOURCES_VARIABLE: str(installed.copy_sources()),
     }
     installed.run(programs / "python", "-m", "compileall", "-q", wheel_package())  # other users cannot write bytecode
     plugins = [f"-p{name}" for name in ("xdist", "timeout", "hypothesispytest", Path(plugin.__file__).stem)]

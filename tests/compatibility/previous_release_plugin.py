@@ -9,6 +9,7 @@ import builtins
 import json
 import os
 import re
+import shutil
 import subprocess
 import sys
 import types
@@ -18,6 +19,7 @@ from pathlib import Path
 import pytest
 
 RESULTS_VARIABLE, WHEEL_VARIABLE = "KUBUS_TEST_EARLIER_RESULTS", "KUBUS_TEST_EARLIER_WHEEL"
+SOURCES_VARIABLE = "KUBUS_TEST_EARLIER_SOURCES"
 MISSING_NAME = re.compile(r"No module named 'kubus\.|^<?module 'kubus\.[\w.]+'.* (has no|does not have the) attribute")
 OTHER_SIGNATURE = re.compile(r"\(\) (got an unexpected keyword argument|missing \d+ required|takes .* positional)")
 OUTDATED_STUB = re.compile(
@@ -91,6 +93,9 @@ def pytest_sessionstart() -> None:
 
     # The tests that install Kubus themselves would build it with the earlier metadata.
     installed.built_wheel = lambda: Path(os.environ[WHEEL_VARIABLE])
+    installed.copy_sources = lambda: shutil.copytree(
+        os.environ[SOURCES_VARIABLE], installed.temporary_directory(), symlinks=True, dirs_exist_ok=True
+    )
     # Containers mount the environments of the first two entries. In an editable checkout, the wheel's environment takes
     # its dependencies from another one, so that must come second.
     if not Path(pytest.__file__).is_relative_to(sys.prefix):
