@@ -61,13 +61,18 @@ def import_with_stand_ins(name, globals=None, locals=None, fromlist=(), level=0)
     return types.SimpleNamespace(**{each: getattr(module, each, StandIn(f"{name}.{each}")) for each in fromlist})
 
 
+def _is_fake(instance: object) -> bool:
+    """A subclass of a class of Kubus is no fake: users write those too."""
+    own, *inherited = (each.__module__.partition(".")[0] for each in type(instance).__mro__)
+    return own == "tests" and "kubus" not in inherited
+
+
 def changed_internal(error: BaseException, raised_in: Path, package: Path) -> str:
     """Return the message of an error that only a changed name or signature has caused, and otherwise ""."""
     if isinstance(error, InternalNameError) or (isinstance(error, TypeError) and OUTDATED_STUB.match(str(error))):
         return str(error)
-    is_fake = isinstance(error, AttributeError) and type(error.obj).__module__.startswith("tests.")
-    if is_fake and error.name.startswith("_"):  # it imitates the private attributes of the earlier release
-        return str(error)
+    if isinstance(error, AttributeError) and _is_fake(error.obj) and error.name.startswith("_"):
+        return str(error)  # it imitates the private attributes of the earlier release
     pattern = {ModuleNotFoundError: MISSING_NAME, AttributeError: MISSING_NAME, TypeError: OTHER_SIGNATURE}.get(
         type(error)
     )

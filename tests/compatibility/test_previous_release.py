@@ -4,6 +4,7 @@ from pathlib import Path
 
 import pytest
 
+from kubus import KubusError
 from tests.compatibility.previous_release import Results, find_problems, read_results
 from tests.compatibility.previous_release_plugin import InternalNameError, changed_internal, import_with_stand_ins
 
@@ -12,6 +13,10 @@ PASSED = {"test": "a.py::good", "outcome": "passed"}
 FAILED = {"test": "a.py::bad", "outcome": "failed"}
 IN_PROCESS, COMMAND = {"origin": "/wheel/kubus/__init__.py"}, {"command_origin": "/wheel/kubus"}
 GOOD_RUN = [PASSED, IN_PROCESS, COMMAND]
+
+
+class UsersError(KubusError):
+    pass
 
 
 @pytest.mark.parametrize(
@@ -59,6 +64,7 @@ def test_only_a_test_that_imports_from_kubus_gets_a_stand_in(importer, module):
         (AttributeError("module 'kubus' has no attribute 'connect'"), "/old/test_a.py", False),
         (AttributeError("'NoneType' object has no attribute 'name'"), "/old/test_a.py", False),
         (AttributeError("gone", name="_private", obj=Results()), "/wheel/kubus/a.py", True),
+        (AttributeError("gone", name="_private", obj=UsersError()), "/wheel/kubus/a.py", False),
         (AttributeError("gone", name="public", obj=Results()), "/wheel/kubus/a.py", False),
         (AttributeError("gone", name="_private", obj=Path()), "/wheel/kubus/a.py", False),
         (TypeError("plan() got an unexpected keyword argument 'a'"), "/old/test_a.py", True),
