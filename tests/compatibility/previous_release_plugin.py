@@ -20,6 +20,7 @@ import pytest
 
 RESULTS_VARIABLE, WHEEL_VARIABLE = "KUBUS_TEST_EARLIER_RESULTS", "KUBUS_TEST_EARLIER_WHEEL"
 SOURCES_VARIABLE = "KUBUS_TEST_EARLIER_SOURCES"
+PUBLIC_MODULES = ("kubus.bus", "kubus.runtime.actor", "kubus.api.")  # those with former names
 MISSING_NAME = re.compile(r"No module named 'kubus\.|^<?module 'kubus\.[\w.]+'.* (has no|does not have the) attribute")
 OTHER_SIGNATURE = re.compile(r"\(\) (got an unexpected keyword argument|missing \d+ required|takes .* positional)")
 OUTDATED_STUB = re.compile(
@@ -62,9 +63,11 @@ def import_with_stand_ins(name, globals=None, locals=None, fromlist=(), level=0)
 
 
 def _is_fake(instance: object) -> bool:
-    """A subclass of a class of Kubus is no fake: users write those too."""
-    own, *inherited = (each.__module__.partition(".")[0] for each in type(instance).__mro__)
-    return own == "tests" and "kubus" not in inherited
+    """A subclass of a public class is no fake, because users write those too."""
+    own, *bases = type(instance).__mro__
+    public_names = sys.modules["kubus"].__all__
+    has_public_base = any(each.__name__ in public_names or each.__module__.startswith(PUBLIC_MODULES) for each in bases)
+    return own.__module__.startswith("tests.") and not has_public_base
 
 
 def changed_internal(error: BaseException, raised_in: Path, package: Path) -> str:

@@ -5,6 +5,7 @@ from pathlib import Path
 import pytest
 
 from kubus import KubusError
+from kubus.chaos.history.temporary_loss import Interruption
 from tests.compatibility.previous_release import Results, find_problems, read_results
 from tests.compatibility.previous_release_plugin import InternalNameError, changed_internal, import_with_stand_ins
 
@@ -16,6 +17,10 @@ GOOD_RUN = [PASSED, IN_PROCESS, COMMAND]
 
 
 class UsersError(KubusError):
+    pass
+
+
+class FakeOfInternal(Interruption):
     pass
 
 
@@ -65,6 +70,7 @@ def test_only_a_test_that_imports_from_kubus_gets_a_stand_in(importer, module):
         (AttributeError("'NoneType' object has no attribute 'name'"), "/old/test_a.py", False),
         (AttributeError("gone", name="_private", obj=Results()), "/wheel/kubus/a.py", True),
         (AttributeError("gone", name="_private", obj=UsersError()), "/wheel/kubus/a.py", False),
+        (AttributeError("gone", name="_private", obj=FakeOfInternal("a", 0, 1)), "/wheel/kubus/a.py", True),
         (AttributeError("gone", name="public", obj=Results()), "/wheel/kubus/a.py", False),
         (AttributeError("gone", name="_private", obj=Path()), "/wheel/kubus/a.py", False),
         (TypeError("plan() got an unexpected keyword argument 'a'"), "/old/test_a.py", True),
