@@ -11,7 +11,7 @@ from collections.abc import Callable
 from kubus.actors.kubelet.pods import pod as pods
 from kubus.actors.kubelet.pods.admission import PodRejectedError
 from kubus.actors.kubelet.pods.kuberuntime.compute import PodActions, backoff_key, exit_time_s
-from kubus.actors.kubelet.pods.kuberuntime.observed import PodRuntime, has_exited
+from kubus.actors.kubelet.pods.kuberuntime.observed import PodRuntime, has_exited, is_alive
 from kubus.actors.kubelet.pods.kuberuntime.restart_rules import should_restart_after_exit
 from kubus.actors.kubelet.pods.kuberuntime.rootless_limits import RootlessLimitError
 from kubus.actors.kubelet.pods.kuberuntime.starter import RETRY_DELAY_S, StartError
@@ -98,12 +98,16 @@ class PodSync:
     def _report_intermediate_status(self, actions: PodActions) -> None:
         """Report the status, unless a container that is about to be replaced would appear to have exited for good.
 
-        A new image replaces a container regardless of the restart policy, and a final phase cannot be undone.
+        A container that is stopped for a new image or sandbox restarts whatever its exit code is. The API accepts no
+        other state after a final one, so the status would never show the new instance.
         """
         pod, runtime = self._state.pod, self._deps.pleg.pod(self._state.uid)
-        for name in {kill.name for kill in actions.kill} & {start.name for start in actions.start}:
+        for stopped in (start.replaces for start in actions.start if start.replaces and is_alive(start.replaces)):
+            name = stopped.container.name
             container, newest = pods.find_container(pod, name) or {}, runtime.newest_instance(name)
-            if newest and has_exited(newest) and not should_restart_after_exit(pod, container, newest.exit_code):
+            if newest is None or newest.container.id != stopped.container.id:
+                continue
+            if has_exited(newest) and not should_restart_after_exit(pod, container, newest.exit_code):
                 return
         self._report()
 

@@ -3,6 +3,7 @@
 import asyncio
 import json
 import random
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 from unittest import mock
@@ -10,7 +11,7 @@ from unittest import mock
 import pytest
 
 from kubus.actors.kubelet.environment.downward import ConfigError
-from kubus.actors.kubelet.runtime.runtime import ExecResult
+from kubus.actors.kubelet.runtime.runtime import EventKind, ExecResult
 from kubus.api import features
 from kubus.api.config import PriorityGrace
 from kubus.api.meta import get_condition
@@ -514,5 +515,31 @@ def test_slow_restart_with_a_new_image_does_not_finish_the_pod(tmp_path: Path, p
             world.api.edit("pods", "default/p", {"spec": {"containers": [spec | {"image": "web:2"}]}})
             await asyncio.sleep(10)
         assert (world.status()["phase"], world.only()["restartCount"], world.ready()) == ("Running", 1, True)
+
+    scenario(tmp_path, play)
+
+
+@pytest.mark.parametrize("policy", ["Always", "OnFailure"])
+def test_container_that_is_restarted_in_a_slow_new_sandbox_is_reported_as_running(tmp_path: Path, policy: str) -> None:
+    """The container exits with code 0 when it is stopped, and the API would never accept another state after that."""
+
+    async def play(world: World) -> None:
+        world.create(restartPolicy=policy)
+        await world.until(world.ready)
+        driver, run_sandbox = world.driver, type(world.driver).run_sandbox
+
+        async def run_slowly(*arguments):
+            await asyncio.sleep(5)
+            return await run_sandbox(*arguments)
+
+        async def stop_cleanly(_, container_id, *arguments):
+            driver.end_session(container_id, has_failed=False)
+
+        with mock.patch.multiple(type(driver), run_sandbox=run_slowly, stop_container=stop_cleanly):
+            ((sandbox_id, status),) = driver._sandboxes.items()
+            driver._sandboxes[sandbox_id] = replace(status, sandbox=replace(status.sandbox, ready=False))
+            driver._emit_event(EventKind.EXITED, sandbox_id)
+            await world.until(lambda: world.only()["restartCount"] == 1 and world.ready())
+        assert world.only()["lastState"]["terminated"]["exitCode"] == 0
 
     scenario(tmp_path, play)
