@@ -222,7 +222,7 @@ def find_former_package(name: str) -> ModuleSpec | None:
     Any directory on `sys.path` is a namespace package, so a directory `runtime/` with logs must not end an old program.
     Like another portion of that package, Kubus adds the promised names that it lacks.
     """
-    package, _, member = name.rpartition(".")
+    package = name.rpartition(".")[0]
     if not package:
         return ModuleSpec(name, _PackageAliasLoader(), is_package=True)
     parent = sys.modules.get(package)
@@ -230,10 +230,7 @@ def find_former_package(name: str) -> ModuleSpec | None:
     if not is_namespace or not f"{name}.".startswith(PROMISED_MODULES):
         return None
     _install_hooks()
-    if find_spec(_current_module_name(name)) is not None:
-        sys.meta_path.insert(0, finder := _RenamedModuleFinder(package))
-        return ModuleSpec(name, finder)
-    current = import_module(f"kubus.{package}")
-    if member in current.__all__:  # `from bus import Client` looks for a module, and then again for an attribute
-        setattr(parent, member, getattr(current, member))
-    return None
+    if find_spec(_current_module_name(name)) is None:
+        return None
+    sys.meta_path.insert(0, finder := _RenamedModuleFinder(package))
+    return ModuleSpec(name, finder)

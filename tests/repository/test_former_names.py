@@ -145,6 +145,33 @@ def test_directories_with_former_names_do_not_end_an_old_program(tmp_path):
     assert python(tmp_path, INSTALLED, "-c", PROGRAM + unpromised) == "Actor ApiClient ApiError\nNone\n"
 
 
+@pytest.mark.parametrize(
+    "program",
+    [
+        "import bus; found = bus.Client",
+        "import bus; found = bus.client.Client",
+        "from bus import *; found = Client",
+        "import bus, importlib; found = importlib.reload(bus).Client",
+    ],
+)
+def test_a_directory_named_bus_does_not_hide_the_attributes_of_the_former_package(tmp_path, program):
+    (tmp_path / "bus").mkdir()
+    assert python(tmp_path, INSTALLED, "-c", f"{program}; print(found.__module__)") == "kubus.bus.client\n"
+
+
+def test_a_directory_named_bus_stays_the_users_namespace_package(tmp_path):
+    (tmp_path / "bus").mkdir()
+    for name in ("Client.py", "errors.py", "stops.txt"):
+        (tmp_path / "bus" / name).write_text("OWN = True")
+    code = """
+import bus, importlib.resources, sys
+from bus import Client, errors
+print(Client.OWN, errors.OWN, "kubus" in sys.modules, bus.__file__, type(bus.__loader__).__name__)
+print((importlib.resources.files("bus") / "stops.txt").read_text(), hasattr(bus, "missing"))
+"""
+    assert python(tmp_path, INSTALLED, "-c", code) == "True True False None NamespaceLoader\nOWN = True False\n"
+
+
 def test_a_users_package_gains_no_module(tmp_path):
     (tmp_path / "actors").mkdir()
     (tmp_path / "actors/__init__.py").touch()
