@@ -342,8 +342,8 @@ def test_pods_converge_after_random_kills(
 
     def at_rest() -> bool:
         pods = space.list("pods")
-        restless = [each["metadata"]["name"] for each in pods if not (is_ready(each) or has_ended(each))]
-        assert restless == [], restless
+        restless = [each for each in pods if not (is_ready(each) or has_ended(each))]
+        assert not restless, [(each["spec"]["restartPolicy"], each["status"]) for each in restless]
         assert all(processes_of(container_id(each)) for each in pods if is_ready(each))
         ready = sum(is_ready(each) for each in pods)
         assert len(shims_of(own_real_cluster)) == ready, "a shim for each pod, and none twice"

@@ -9,7 +9,7 @@ The rules follow the Kubernetes Pod lifecycle documentation, KEP-753 (sidecars) 
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from typing import TYPE_CHECKING
 
 from msgspec import Struct, field
@@ -89,10 +89,18 @@ class PodActions(Struct, frozen=True):
 
 
 def compute_pod_actions(
-    pod: Pod, runtime: PodRuntime, healths: HealthByContainerId, backoff: Backoff, now_s: float
+    pod: Pod,
+    runtime: PodRuntime,
+    healths: HealthByContainerId,
+    backoff: Backoff,
+    now_s: float,
+    stopped_for_resize: Collection[str] = (),
 ) -> PodActions:
-    """Return the actions that move the Pod toward its spec. Does not modify `backoff`."""
-    planner = _ActionPlanner(pod, runtime, healths)
+    """Return the actions that move the Pod toward its spec. Does not modify `backoff`.
+
+    The containers with the IDs in `stopped_for_resize` restart whatever their exit codes are.
+    """
+    planner = _ActionPlanner(pod, runtime, healths, stopped_for_resize)
     if planner.needs_new_sandbox():
         actions = planner.plan_for_new_sandbox()
     else:
@@ -103,8 +111,11 @@ def compute_pod_actions(
 class _ActionPlanner:
     """The state of one `compute_pod_actions` call, which collects the containers to start and kill."""
 
-    def __init__(self, pod: Pod, runtime: PodRuntime, healths: HealthByContainerId):
+    def __init__(
+        self, pod: Pod, runtime: PodRuntime, healths: HealthByContainerId, stopped_for_resize: Collection[str]
+    ):
         self.pod, self.runtime, self.healths = pod, runtime, healths
+        self.stopped_for_resize = stopped_for_resize
         self.policy = pods.restart_policy(pod)
         self.all_restart_ns = last_restart_all_containers_time_ns(pod, runtime)
         self.recorded = pods.container_statuses_by_name(pod)
@@ -142,7 +153,7 @@ class _ActionPlanner:
         )
 
     def _has_exited_permanently(self, container: Container, status: ContainerStatus | None) -> bool:
-        if status is None or not has_exited(status):
+        if status is None or not has_exited(status) or status.container.id in self.stopped_for_resize:
             return False
         return not should_restart_after_exit(self.pod, container, status.exit_code)
 

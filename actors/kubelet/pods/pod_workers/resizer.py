@@ -30,17 +30,19 @@ STARTED, COMPLETED = "started", "completed"
 
 
 class PodResizer:
-    __slots__ = ("_deps", "_is_in_progress", "_last_pending", "_report", "_resizing", "_state")
+    __slots__ = ("_deps", "_is_in_progress", "_last_pending", "_report", "_resizing", "_state", "stopped_ids")
 
     def __init__(self, deps: WorkerDependencies, state: PodState, resizing: ResizeState, report: Callable[[], None]):
         """Set up in-place resizing for one Pod. `report` submits a Pod status update."""
         self._deps, self._state, self._resizing, self._report = deps, state, resizing, report
+        self.stopped_ids: list[str] = []  # the containers that the last `resize` has stopped for a restart
         self._is_in_progress = False
         self._last_pending: tuple[int, str] | None = None  # generation and reason of the last reported pending resize
 
     async def resize(self, runtime: PodRuntime) -> float | None:
         """Resize the Pod's running containers if the node has room. Return the wall-clock time of a retry, if any."""
         resizing, deps = self._resizing, self._deps
+        self.stopped_ids = []
         resizing.record_resources_of_new_containers(runtime)
         self._record_resize_events(resizing.allocate(self._state.pod, deps.check_resize))
         changes = resizing.pending_container_resizes(self._state.pod, runtime)
@@ -82,6 +84,7 @@ class PodResizer:
                     text = f"Container {change.container.container.name} resize requires restart"
                     ending = deps.terminator.stop_container(self._state.pod, change.container, grace, text)
                     await self._state.run_unless_terminating(ending)
+                    self.stopped_ids.append(change.container.container.id)
                 else:
                     await deps.driver.update_resources(change.container.container.id, change.resources)
                 self._resizing.mark_applied(change)

@@ -11,8 +11,11 @@ from collections.abc import Callable
 from kubus.actors.kubelet.pods import pod as pods
 from kubus.actors.kubelet.pods.admission import PodRejectedError
 from kubus.actors.kubelet.pods.kuberuntime.compute import PodActions, backoff_key, exit_time_s
-from kubus.actors.kubelet.pods.kuberuntime.observed import PodRuntime, has_exited, is_alive
-from kubus.actors.kubelet.pods.kuberuntime.restart_rules import should_restart_after_exit
+from kubus.actors.kubelet.pods.kuberuntime.observed import PodRuntime, has_exited
+from kubus.actors.kubelet.pods.kuberuntime.restart_rules import (
+    has_restart_all_containers_rule,
+    should_restart_after_exit,
+)
 from kubus.actors.kubelet.pods.kuberuntime.rootless_limits import RootlessLimitError
 from kubus.actors.kubelet.pods.kuberuntime.starter import RETRY_DELAY_S, StartError
 from kubus.actors.kubelet.pods.kuberuntime.terminator import GracePeriod
@@ -98,15 +101,17 @@ class PodSync:
     def _report_intermediate_status(self, actions: PodActions) -> None:
         """Report the status, unless a container that is about to be replaced would appear to have exited for good.
 
-        A container that is stopped for a new image or sandbox restarts whatever its exit code is. The API accepts no
-        other state after a final one, so the status would never show the new instance.
+        A container that is stopped for a new image, size or sandbox restarts whatever its exit code is. The API accepts
+        no other state after a final one, so the status would never show the new instance.
         """
         pod, runtime = self._state.pod, self._deps.pleg.pod(self._state.uid)
-        for stopped in (start.replaces for start in actions.start if start.replaces and is_alive(start.replaces)):
-            name = stopped.container.name
-            container, newest = pods.find_container(pod, name) or {}, runtime.newest_instance(name)
-            if newest is None or newest.container.id != stopped.container.id:
+        for start in actions.start:
+            container, newest = pods.find_container(pod, start.name) or {}, runtime.newest_instance(start.name)
+            if newest is None or start.replaces is None or newest.container.id != start.replaces.container.id:
                 continue
+            is_repeatable = container in pods.init_containers(pod) or has_restart_all_containers_rule(pod)
+            if is_repeatable and has_exited(start.replaces):
+                continue  # its next run does not depend on this exit
             if has_exited(newest) and not should_restart_after_exit(pod, container, newest.exit_code):
                 return
         self._report()

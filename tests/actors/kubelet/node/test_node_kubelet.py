@@ -3,6 +3,7 @@
 import asyncio
 import json
 import random
+from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -519,26 +520,42 @@ def test_slow_restart_with_a_new_image_does_not_finish_the_pod(tmp_path: Path, p
     scenario(tmp_path, play)
 
 
+def kill_sandbox(world: World) -> None:
+    ((sandbox_id, status),) = world.driver._sandboxes.items()
+    world.driver._sandboxes[sandbox_id] = replace(status, sandbox=replace(status.sandbox, ready=False))
+    world.driver._emit_event(EventKind.EXITED, sandbox_id)
+
+
+def resize_memory(world: World) -> None:
+    (spec,) = world.api.pod("p")["spec"]["containers"]
+    resources = {"requests": {"memory": "128Mi"}}
+    world.api.edit("pods", "default/p", {"spec": {"containers": [spec | {"resources": resources}]}}, "resize")
+
+
 @pytest.mark.parametrize("policy", ["Always", "OnFailure"])
-def test_container_that_is_restarted_in_a_slow_new_sandbox_is_reported_as_running(tmp_path: Path, policy: str) -> None:
-    """The container exits with code 0 when it is stopped, and the API would never accept another state after that."""
+@pytest.mark.parametrize("creation_s", [0, 5])
+@pytest.mark.parametrize("cause", [kill_sandbox, resize_memory])
+def test_container_that_is_stopped_for_a_restart_runs_again(
+    tmp_path: Path, policy: str, creation_s: int, cause: Callable[[World], None]
+) -> None:
+    """It exits with code 0, which does not mean that it has finished. The API would accept no state after that."""
 
     async def play(world: World) -> None:
-        world.create(restartPolicy=policy)
+        resize_policy = [{"resourceName": "memory", "restartPolicy": "RestartContainer"}]
+        spec = container(resources={"requests": {"memory": "64Mi"}}, resizePolicy=resize_policy)
+        world.create(spec, restartPolicy=policy)
         await world.until(world.ready)
-        driver, run_sandbox = world.driver, type(world.driver).run_sandbox
+        create = type(world.driver).create_container
 
-        async def run_slowly(*arguments):
-            await asyncio.sleep(5)
-            return await run_sandbox(*arguments)
+        async def create_slowly(*arguments):
+            await asyncio.sleep(creation_s)
+            return await create(*arguments)
 
-        async def stop_cleanly(_, container_id, *arguments):
+        async def stop_cleanly(driver, container_id, *arguments):
             driver.end_session(container_id, has_failed=False)
 
-        with mock.patch.multiple(type(driver), run_sandbox=run_slowly, stop_container=stop_cleanly):
-            ((sandbox_id, status),) = driver._sandboxes.items()
-            driver._sandboxes[sandbox_id] = replace(status, sandbox=replace(status.sandbox, ready=False))
-            driver._emit_event(EventKind.EXITED, sandbox_id)
+        with mock.patch.multiple(type(world.driver), create_container=create_slowly, stop_container=stop_cleanly):
+            cause(world)
             await world.until(lambda: world.only()["restartCount"] == 1 and world.ready())
         assert world.only()["lastState"]["terminated"]["exitCode"] == 0
 
