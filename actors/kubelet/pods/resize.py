@@ -115,6 +115,18 @@ def with_pod_limits(own: ResourceRequirements, pod_level: ResourceRequirements) 
     return {**own, "limits": limits} if limits else own
 
 
+def resized_containers(before: Pod, after: Pod) -> list[str]:
+    """Return the names of the containers whose CPU or memory differ, including the limits of the whole Pod."""
+
+    def sizes(pod: Pod) -> dict[str, ResourceRequirements]:
+        resources = desired_resources(pod)
+        pod_level = resources.pop(POD_LEVEL_KEY, {})
+        return {name: with_pod_limits(own, pod_level) for name, own in resources.items()}
+
+    old_sizes = sizes(before)
+    return [name for name, size in sizes(after).items() if resources_differ(old_sizes[name], size)]
+
+
 class ResizeState:
     """The allocated and actual resources of one Pod and its containers."""
 

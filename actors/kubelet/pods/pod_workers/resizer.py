@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 from kubus.actors.kubelet.pods import pod as pods
 from kubus.actors.kubelet.pods import qos
+from kubus.actors.kubelet.pods.kuberuntime.compute import backoff_key
 from kubus.actors.kubelet.pods.kuberuntime.observed import PodRuntime
 from kubus.actors.kubelet.pods.kuberuntime.terminator import GracePeriod
 from kubus.actors.kubelet.pods.pod_workers.dependencies import WorkerDependencies
@@ -19,6 +20,7 @@ from kubus.actors.kubelet.pods.resize import (
     ContainerResize,
     ResizeState,
     resizable_init_containers,
+    resized_containers,
 )
 from kubus.actors.kubelet.runtime.runtime import ContainerRuntimeError, RuntimeUnreachableError
 from kubus.api import features
@@ -35,16 +37,22 @@ class PodResizer:
     def __init__(self, deps: WorkerDependencies, state: PodState, resizing: ResizeState, report: Callable[[], None]):
         """Set up in-place resizing for one Pod. `report` submits a Pod status update."""
         self._deps, self._state, self._resizing, self._report = deps, state, resizing, report
-        self.stopped_ids: list[str] = []  # the containers that the last `resize` has stopped for a restart
+        self.stopped_ids: set[str] = set()  # the containers that were stopped for a restart, until they are removed
         self._is_in_progress = False
         self._last_pending: tuple[int, str] | None = None  # generation and reason of the last reported pending resize
 
     async def resize(self, runtime: PodRuntime) -> float | None:
         """Resize the Pod's running containers if the node has room. Return the wall-clock time of a retry, if any."""
         resizing, deps = self._resizing, self._deps
-        self.stopped_ids = []
+        self.stopped_ids &= runtime.ids()
         resizing.record_resources_of_new_containers(runtime)
-        self._record_resize_events(resizing.allocate(self._state.pod, deps.check_resize))
+        before = resizing.pod_with_allocated_resources(self._state.pod)
+        has_started = resizing.allocate(self._state.pod, deps.check_resize)
+        if has_started:
+            # As in Kubernetes, a container with a new size starts without delay.
+            for name in resized_containers(before, self._state.pod):
+                deps.backoff.forget(backoff_key(self._state.pod, name))
+        self._record_resize_events(has_started)
         changes = resizing.pending_container_resizes(self._state.pod, runtime)
         if changes or resizing.is_pod_level_resize_pending:
             self._report()
@@ -82,9 +90,9 @@ class PodResizer:
                 if change.restarts:
                     grace = GracePeriod(pods.grace_period_s(self._state.pod), deps.clock)
                     text = f"Container {change.container.container.name} resize requires restart"
+                    self.stopped_ids.add(change.container.container.id)  # a call that fails may have sent the signal
                     ending = deps.terminator.stop_container(self._state.pod, change.container, grace, text)
                     await self._state.run_unless_terminating(ending)
-                    self.stopped_ids.append(change.container.container.id)
                 else:
                     await deps.driver.update_resources(change.container.container.id, change.resources)
                 self._resizing.mark_applied(change)

@@ -526,10 +526,19 @@ def kill_sandbox(world: World) -> None:
     world.driver._emit_event(EventKind.EXITED, sandbox_id)
 
 
-def resize_memory(world: World) -> None:
-    (spec,) = world.api.pod("p")["spec"]["containers"]
-    resources = {"requests": {"memory": "128Mi"}}
-    world.api.edit("pods", "default/p", {"spec": {"containers": [spec | {"resources": resources}]}}, "resize")
+def resize_memory(world: World, memory: str = "128Mi") -> None:
+    first, *others = world.api.pod("p")["spec"]["containers"]
+    resized = first | {"resources": {"requests": {"memory": memory}}}
+    world.api.edit("pods", "default/p", {"spec": {"containers": [resized, *others]}}, "resize")
+
+
+def restarted_by_resize() -> dict[str, Any]:
+    resize_policy = [{"resourceName": "memory", "restartPolicy": "RestartContainer"}]
+    return container(resources={"requests": {"memory": "64Mi"}}, resizePolicy=resize_policy)
+
+
+async def stop_cleanly(driver, container_id, *arguments):
+    driver.end_session(container_id, has_failed=False)
 
 
 @pytest.mark.parametrize("policy", ["Always", "OnFailure"])
@@ -541,9 +550,7 @@ def test_container_that_is_stopped_for_a_restart_runs_again(
     """It exits with code 0, which does not mean that it has finished. The API would accept no state after that."""
 
     async def play(world: World) -> None:
-        resize_policy = [{"resourceName": "memory", "restartPolicy": "RestartContainer"}]
-        spec = container(resources={"requests": {"memory": "64Mi"}}, resizePolicy=resize_policy)
-        world.create(spec, restartPolicy=policy)
+        world.create(restarted_by_resize(), restartPolicy=policy)
         await world.until(world.ready)
         create = type(world.driver).create_container
 
@@ -551,12 +558,52 @@ def test_container_that_is_stopped_for_a_restart_runs_again(
             await asyncio.sleep(creation_s)
             return await create(*arguments)
 
-        async def stop_cleanly(driver, container_id, *arguments):
-            driver.end_session(container_id, has_failed=False)
-
         with mock.patch.multiple(type(world.driver), create_container=create_slowly, stop_container=stop_cleanly):
             cause(world)
             await world.until(lambda: world.only()["restartCount"] == 1 and world.ready())
         assert world.only()["lastState"]["terminated"]["exitCode"] == 0
+
+    scenario(tmp_path, play)
+
+
+@pytest.mark.parametrize("policy", ["Always", "OnFailure"])
+def test_each_resize_restarts_without_a_backoff(tmp_path: Path, policy: str) -> None:
+    async def play(world: World) -> None:
+        world.create(restarted_by_resize(), restartPolicy=policy)
+        await world.until(world.ready)
+        with mock.patch.object(type(world.driver), "stop_container", stop_cleanly):
+            for count, memory in enumerate(["128Mi", "64Mi", "128Mi"], start=1):
+                resize_memory(world, memory)
+                await world.until(lambda count=count: world.only()["restartCount"] == count and world.ready(), 5)
+                assert world.only()["resources"] == {"requests": {"memory": memory}}
+
+    scenario(tmp_path, play)
+
+
+def test_resize_ends_the_backoff_of_only_that_container(tmp_path: Path) -> None:
+    async def play(world: World) -> None:
+        def restart_counts() -> dict[str, int]:
+            return {item["name"]: item["restartCount"] for item in world.status().get("containerStatuses", ())}
+
+        resized = restarted_by_resize()
+        world.create(resized, container("other"), rules={"run-seconds": "1", "exit-code": "1"})
+        await world.until(lambda: set(restart_counts().values()) == {3})
+        await asyncio.sleep(5)  # both now wait for 40 s
+        resize_memory(world)
+        await world.until(lambda: restart_counts()[resized["name"]] > 3, 5)
+        assert restart_counts()["other"] == 3
+
+    scenario(tmp_path, play)
+
+
+def test_failed_start_after_a_resize_does_not_finish_the_pod(tmp_path: Path) -> None:
+    async def play(world: World) -> None:
+        world.create(restarted_by_resize(), restartPolicy="OnFailure")
+        await world.until(world.ready)
+        failing = mock.Mock(side_effect=ConfigError("missing value"))
+        with mock.patch.multiple(type(world.driver), create_container=failing, stop_container=stop_cleanly):
+            resize_memory(world)
+            await world.until(lambda: failing.call_count == 2)
+        await world.until(lambda: world.only()["restartCount"] == 1 and world.ready())
 
     scenario(tmp_path, play)
