@@ -27,7 +27,7 @@ from kubus.harness.guardian import PYTHON_MODULE, Guardian
 from kubus.runtime.system import deletion
 
 KUBUS = (*PYTHON_MODULE, "kubus.cli.main")
-# By its path, because the name would select a file or directory `stock` of the user's project.
+# By its path, because the name would select a file `stock` of the user's project.
 DEFAULT_CONFIG = Path(kubus.configs.__file__).with_name("stock.yaml")
 PREFERRED_PARENT = "/var/tmp"  # /tmp is often in memory, and too small for images
 REPORT_TIMEOUT_S = 120.0  # a suite may have broken the API server, and its cluster must still be removed

@@ -51,13 +51,13 @@ def node_type(config: pytest.Config) -> str:
 
 def cluster_config_path(config: pytest.Config) -> Path | None:
     """Return the path of the config file, or the name of a built-in config."""
-    from kubus.cluster.up.plan import resolve_config_path
+    from kubus.cluster.up.plan import is_config_file, resolve_config_path
 
     wanted = option(config, "kubus_config")
     if not (named := wanted or config.getini("kubus_config")):
         return None
     path: Path = (Path.cwd() if wanted else config.rootpath) / named
-    return Path(named) if named.isalpha() and not resolve_config_path(path).exists() else path
+    return Path(named) if named.isalpha() and not is_config_file(resolve_config_path(path)) else path
 
 
 def describe_nodes(nodes: str, provider: str | None, obstacle: str) -> str:

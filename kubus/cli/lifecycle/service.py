@@ -38,7 +38,7 @@ def install(config: Path | None, data_dir: Path, only: tuple[str, ...], start: b
     """
     from kubus.cluster.backup import schedule
     from kubus.cluster.machine import service
-    from kubus.cluster.up.plan import check_local_nodes, load_for_data_dir, resolve_config_path
+    from kubus.cluster.up.plan import check_local_nodes, is_config_file, load_for_data_dir, resolve_config_path
     from kubus.cluster.up.records import last_config_path
     from kubus.runtime.config import ConfigError
 
@@ -47,7 +47,7 @@ def install(config: Path | None, data_dir: Path, only: tuple[str, ...], start: b
         cluster = load_for_data_dir(config or last_config_path(data_dir), data_dir).value
         check_local_nodes(cluster, only)
     file = resolve_config_path(config) if config is not None else None
-    options = ["--config", str(file.absolute() if file.exists() else file)] if file is not None else []
+    options = ["--config", str(file.absolute() if is_config_file(file) else file)] if file is not None else []
     text = service.render_unit(data_dir, cluster, [*options, *(word for node in only for word in ("--only", node))])
     if not cluster.registry_proxy and any(os.environ.get(name) for name in PROXY_VARIABLES):
         echo(

@@ -85,10 +85,15 @@ def _resolve_config_relative_paths(config: ClusterConfig, base: Path) -> Cluster
 
 def resolve_config_path(path: Path) -> Path:
     """Return `path`, or `path` with the suffix .yaml if only that file exists."""
-    if path.exists():
+    if is_config_file(path) or not path.name:
         return path
     spelt_out = path.with_name(f"{path.name}.yaml")
-    return spelt_out if spelt_out.exists() else path
+    return spelt_out if is_config_file(spelt_out) else path
+
+
+def is_config_file(path: Path) -> bool:
+    """A pipe also counts. A directory must not hide a config, because a data directory can be named after it."""
+    return path.exists() and not path.is_dir()
 
 
 def _disable_own_network_if_multi_machine(config: ClusterConfig) -> ClusterConfig:
@@ -102,7 +107,7 @@ def _disable_own_network_if_multi_machine(config: ClusterConfig) -> ClusterConfi
 def _find_builtin_config(path: Path | None) -> Path | None:
     """Return the built-in config that `path` names, or None."""
     name = DEFAULT_CONFIG if path is None else f"{path}.yaml"
-    if path is not None and (path.exists() or len(path.parts) != 1):
+    if path is not None and (is_config_file(path) or len(path.parts) != 1):
         return None
     found = Path(kubus.configs.__file__).parent / name  # the importer of pytest 6 hides it from importlib.resources
     return found if found.is_file() else None

@@ -161,6 +161,16 @@ def test_a_packaged_config_goes_by_its_name_unless_there_is_a_file(tmp_path, mon
         load_cluster(Path("lofty"))
 
 
+def test_a_directory_hides_no_config(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "ha").mkdir()
+    assert load_cluster(Path("ha")).value == load_cluster(CONFIGS / "ha.yaml").value
+    (tmp_path / "ha.yaml").write_text("name: edited\nnodes: {m1: {roles: [state, apiserver]}}")
+    assert load_cluster(Path("ha")).value.name == "edited"
+    with pytest.raises(ConfigError, match="Is a directory"):
+        load_cluster(Path())
+
+
 def test_default_is_one_control_plane_node_and_one_real_worker(tmp_path):
     cluster = load_cluster(None).value
     assert has_real_nodes(cluster)
