@@ -57,6 +57,7 @@ class MembershipService:
             await self._commit_membership_change(lambda members: members.with_learner(request.name))
         if not request.as_learner:
             await self._committer.wait_until(lambda: not self._is_learner_catching_up(request.name), CATCH_UP_TIMEOUT_S)
+            await self._wait_for_committed_membership()
             if not self._is_caught_up(request.name):
                 raise errors.unhealthy_error(f"{request.name} was added as a learner and has not caught up yet")
             if request.name not in self._members.voters:
@@ -64,21 +65,22 @@ class MembershipService:
         return self._build_members_reply()
 
     async def promote(self, request: m.MemberPromoteRequest, context: Context) -> Record:
+        await self._wait_for_committed_membership()
         if not self._is_caught_up(request.name):
             raise errors.unhealthy_error("can only promote a learner member which is in sync with leader")
         await self._commit_membership_change(lambda members: members.with_voter(request.name))
         return self._build_members_reply()
 
     async def remove(self, request: m.MemberRemoveRequest, context: Context) -> Record:
-        members = self._members
-        if request.name not in members:
+        await self._wait_for_committed_membership()
+        if request.name not in self._members:
             raise errors.member_not_found(request.name)
         if request.name == self._node.name and (successors := self._node.leadership_candidates()):
             await self._transfer_leadership(successors[0])  # the caller retries the removal at the new leader
             self._committer.core.require_leader()
-        if not await self._committer.wait_until(
-            lambda: not self._is_needed_for_quorum(request.name), ACTIVE_QUORUM_TIMEOUT_S
-        ):
+        await self._committer.wait_until(lambda: not self._is_needed_for_quorum(request.name), ACTIVE_QUORUM_TIMEOUT_S)
+        await self._wait_for_committed_membership()  # another removal may have been proposed meanwhile
+        if self._is_needed_for_quorum(request.name):
             raise errors.unhealthy_error(
                 f"re-configuration failed: without {request.name}, the active members would not form a quorum"
             )
@@ -126,13 +128,22 @@ class MembershipService:
             progress.mode is ReplicationMode.REPLICATE and self._node.log.last_index - progress.match < MAX_LAG_ENTRIES
         )
 
-    async def _commit_membership_change(self, change: Callable[[Members], Members]) -> None:
-        """Wait for the previous membership change to commit, then propose this one and wait for it to commit."""
+    async def _wait_for_committed_membership(self) -> None:
+        """Wait for the previous membership change to commit.
+
+        Raft uses a change as soon as it is in the log, but another leader can still revert it. Until it is committed,
+        a repeated request must not be told that its work is done. Check the conditions of a change after this wait, and
+        propose it without a further one, so that no other change comes in between.
+        """
         self._committer.core.require_leader()
         while not self._node.may_change_members:
             if not await self._committer.wait_until(self._may_change_members_or_is_deposed, CHANGE_COMMIT_TIMEOUT_S):
                 raise errors.unhealthy_error("the previous membership change is not committed yet")
             self._committer.core.require_leader()
+
+    async def _commit_membership_change(self, change: Callable[[Members], Members]) -> None:
+        """Wait for the previous membership change to commit, then propose this one and wait for it to commit."""
+        await self._wait_for_committed_membership()
         try:
             entry = self._node.propose_members(change(self._node.members))
         except MembershipChangeError as error:

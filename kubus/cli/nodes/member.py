@@ -1,6 +1,7 @@
 """`kubus member`: manage the members of the datastore's Raft group."""
 
 import asyncio
+import functools
 from collections.abc import Mapping
 from contextlib import closing
 from pathlib import Path
@@ -42,8 +43,10 @@ command.add_command(member_reset.command)
 def list_(data_dir: Path, output: str) -> None:
     """List the members, as reported by the leader."""
     from kubus.actors.state.messages import MemberListRequest
+    from kubus.cluster.control_plane import members
 
-    _print_members(_call_datastore_leader(data_dir, MemberListRequest()), output)
+    list_members = functools.partial(members.call_leader, request=MemberListRequest(), within_s=LEADER_TIMEOUT_S)
+    _print_members(_run_with_bus_client(data_dir, list_members), output)
 
 
 @command.command("add")
@@ -65,7 +68,7 @@ def add(name: str, data_dir: Path, timeout: float) -> None:
     If a test keeps the actor down with `keep_down`, the command only adds the learner. A member that is replaced in
     this way votes again when that block ends.
     """
-    from kubus.actors.state.messages import MemberAddRequest, MemberListRequest
+    from kubus.actors.state.messages import MemberListRequest
     from kubus.cluster.client.machine import Machine
     from kubus.cluster.control_plane import members
 
@@ -80,8 +83,7 @@ def add(name: str, data_dir: Path, timeout: float) -> None:
         reply = await members.call_leader(client, endpoints, MemberListRequest(), within_s=LEADER_TIMEOUT_S)
         if any(member.name == name for member in reply.members):
             return reply
-        request = MemberAddRequest(name, as_learner=True)
-        return await members.call_leader(client, endpoints, request, within_s=timeout, response_timeout_s=timeout)
+        return await members.add_learner(client, endpoints, name, within_s=timeout)
 
     with admin_lock(data_dir, Scope.REPAIR):
         _print_members(_run_with_bus_client(data_dir, add_configured_member), "table")
@@ -96,26 +98,15 @@ def remove(name: str, data_dir: Path) -> None:
     The request is rejected if the remaining members would have no quorum. After you remove a member, you can remove its
     node from the config. To rejoin, the member must start with an empty data directory and be added again.
     """
-    from kubus.actors.state.messages import MemberRemoveRequest
+    from kubus.cluster.control_plane import members
 
-    name = _state_actor_name(name)
+    remove_member = functools.partial(members.remove_member, name=_state_actor_name(name), within_s=LEADER_TIMEOUT_S)
     with admin_lock(data_dir, Scope.REPAIR):
-        _print_members(
-            _call_datastore_leader(data_dir, MemberRemoveRequest(name), response_timeout_s=LEADER_TIMEOUT_S), "table"
-        )
+        _print_members(_run_with_bus_client(data_dir, remove_member), "table")
 
 
 def _state_actor_name(name: str) -> str:
     return name if "@" in name else f"state@{name}"
-
-
-def _call_datastore_leader(data_dir: Path, request: Any, **options: float) -> Any:
-    from kubus.cluster.control_plane import members
-
-    def send_to_leader(client: Any, endpoints: Mapping[str, str]) -> Any:
-        return members.call_leader(client, endpoints, request, within_s=LEADER_TIMEOUT_S, **options)
-
-    return _run_with_bus_client(data_dir, send_to_leader)
 
 
 def _run_with_bus_client(data_dir: Path, work: Any) -> Any:

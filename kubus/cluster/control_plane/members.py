@@ -5,9 +5,15 @@ Only the leader handles them. Every member redirects to the leader, so any runni
 
 import asyncio
 import time
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 
-from kubus.actors.state.messages import NOT_LEADER, MemberAddRequest, MembersReply
+from kubus.actors.state.messages import (
+    NOT_LEADER,
+    MemberAddRequest,
+    MemberListRequest,
+    MemberRemoveRequest,
+    MembersReply,
+)
 from kubus.bus.client import Client
 from kubus.bus.errors import DeadlineExceeded, RemoteError, Unavailable
 from kubus.bus.record import Request
@@ -29,11 +35,17 @@ async def call_leader(
     *,
     within_s: float,
     response_timeout_s: float = ATTEMPT_TIMEOUT_S,
+    is_done: Callable[[set[str]], bool] | None = None,
 ) -> MembersReply:
-    """Send a request to the datastore's leader. `members` maps names to endpoints. Raises NoLeaderError, BusError."""
+    """Send a request to the datastore's leader. `members` maps names to endpoints. Raises NoLeaderError, BusError.
+
+    An attempt that a change of leader interrupts can still take effect, and the next leader then rejects the retry.
+    A request that is not idempotent therefore needs `is_done`, which recognizes its effect in the members' names.
+    """
     deadline = time.monotonic() + within_s
     responses: dict[str, str] = {}
     waiting = list(members)
+    may_have_taken_effect = False
     while True:
         name = waiting.pop(0) if waiting else ""
         if not name:
@@ -44,10 +56,17 @@ async def call_leader(
             continue
         try:
             if not await client.reaches(members[name], CONNECT_TIMEOUT_S):
-                raise Unavailable("cannot be reached")
+                responses[name] = "cannot be reached"
+                continue
             reply: MembersReply = await client.request(members[name], request, timeout_s=response_timeout_s)
         except RemoteError as error:
             if error.kind != NOT_LEADER:
+                if may_have_taken_effect and is_done is not None:
+                    reply = await call_leader(
+                        client, members, MemberListRequest(), within_s=within_s, response_timeout_s=response_timeout_s
+                    )
+                    if is_done({member.name for member in reply.members}):
+                        return reply
                 raise
             leader = (error.detail or {}).get("leader", "")
             responses[name] = f"reports the leader as {leader or 'unknown'}"
@@ -56,8 +75,30 @@ async def call_leader(
                 waiting.insert(0, leader)
         except Unavailable as error:
             responses[name] = error.message
+            may_have_taken_effect = True
         else:
             return reply
+
+
+async def remove_member(client: Client, members: Mapping[str, str], name: str, *, within_s: float) -> MembersReply:
+    """Remove a member from the datastore. Raises NoLeaderError, or BusError, as for a name that is not a member."""
+    request = MemberRemoveRequest(name)
+    return await call_leader(
+        client,
+        members,
+        request,
+        within_s=within_s,
+        response_timeout_s=within_s,
+        is_done=lambda names: name not in names,
+    )
+
+
+async def add_learner(client: Client, members: Mapping[str, str], name: str, *, within_s: float) -> MembersReply:
+    """Add a state actor, which need not be running, as a member without a vote. Raises NoLeaderError, BusError."""
+    request = MemberAddRequest(name, as_learner=True)
+    return await call_leader(
+        client, members, request, within_s=within_s, response_timeout_s=within_s, is_done=lambda names: name in names
+    )
 
 
 async def add_member(client: Client, members: Mapping[str, str], name: str, *, within_s: float) -> MembersReply:

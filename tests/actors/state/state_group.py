@@ -1,10 +1,12 @@
 """A group of state actors, each a process of its own, in one directory."""
 
+import asyncio
 import contextlib
 import functools
 
 from kubus.actors.state import messages as m
-from kubus.bus import BlockingClient, BusError
+from kubus.bus import BlockingClient, BusError, Client
+from kubus.cluster.control_plane.members import remove_member
 from tests.actors.state.state_process import StateProcess
 from tests.support import polling
 
@@ -69,6 +71,15 @@ class StateGroup:
                 return leader and client.request(leader.endpoint, request, timeout_s=timeout_s)
 
         return eventually(attempt)
+
+    def remove(self, name):
+        """Remove a member as `kubus member remove` does. The request is not idempotent."""
+
+        async def remove():
+            with contextlib.closing(Client("cli@test")) as client:
+                return await remove_member(client, self.endpoints, name, within_s=WAIT_S)
+
+        return asyncio.run(remove())
 
     def agree(self):
         """Whether all members have applied the same."""

@@ -68,6 +68,11 @@ class SimulatedGroup:
         self.cluster.advance(0.01)
         return task
 
+    def call(self, function, name: str) -> asyncio.Task:
+        """Begin a function of `control_plane.members` for the member `name`."""
+        endpoints = {each: self.cluster.directory.work(each) for each in map(state, self.machines)}
+        return self.cluster.client_process.spawn(function(self._client, endpoints, name, within_s=REQUEST_TIMEOUT_S))
+
     def result(self, task: asyncio.Task, limit_s: float = REQUEST_TIMEOUT_S):
         self.cluster.world.run_until(task.done, limit_s)
         return task.result()

@@ -121,7 +121,7 @@ def test_members_are_added_and_removed(group):
     eventually(group.agree)
     assert read(group.members["state@m4"], b"k")[0].value == b"1"
     removed = follower_of(group, group.wait_for_leader()).name
-    reply = group.send_to_leader(m.MemberRemoveRequest(removed))
+    reply = group.remove(removed)
     assert removed not in {member.name for member in reply.members}
     group.members.pop(removed).kill()
     gone = group.wait_for_leader()
@@ -254,8 +254,8 @@ def test_a_member_that_lost_its_disk_does_not_vote_until_it_was_removed_and_adde
         leader.send_request(put(b"k", b"2"), timeout_s=1.0)
     assert group.status(lost.name).term == 0
     other.start()
-    leader = group.wait_for_leader()
-    group.send_to_leader(m.MemberRemoveRequest(lost.name))
+    group.wait_for_leader()
+    assert lost.name not in {member.name for member in group.remove(lost.name).members}
     group.send_to_leader(m.MemberAddRequest(lost.name))
     eventually(group.agree)
     eventually(lambda: group.status(lost.name).alarms == [])

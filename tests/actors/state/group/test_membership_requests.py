@@ -1,6 +1,7 @@
 """The requests that list, add, promote and remove members, and move the leadership."""
 
 import contextlib
+import itertools
 
 import pytest
 
@@ -9,6 +10,7 @@ from kubus.actors.state.group import membership
 from kubus.actors.state.raft.records import AppendEntries, Entry
 from kubus.bus import DeadlineExceeded, RemoteError, Unavailable
 from kubus.bus.address import node_of
+from kubus.cluster.control_plane.members import add_learner, remove_member
 from tests.actors.state.group.simulated_group import ELECTION_S, simulated_group, state
 
 M1, M2, M3, M4, M5 = (state(f"m{number}") for number in range(1, 6))
@@ -219,6 +221,70 @@ def test_change_during_a_transfer_is_sent_to_the_next_leader(group):
         group.request(m.MemberAddRequest(M4, as_learner=True))
 
 
+# Repeating a change
+
+
+@pytest.mark.parametrize("change", [m.MemberRemoveRequest(M4), m.MemberAddRequest(M4)])
+def test_repeated_request_is_not_answered_from_a_change_that_will_be_reverted(group, change):
+    group.request(m.MemberAddRequest(M4, as_learner=True))
+    group.cluster.advance(ELECTION_S)
+    for pair in itertools.product(["m1", "m4"], ["m2", "m3"]):
+        group.cluster.network.partition(*pair)
+    first, repeated = group.send(change), group.send(change)
+    with fails_with(m.NOT_LEADER):
+        group.result(repeated, ELECTION_S)
+    group.cluster.advance(ELECTION_S)
+    group.cluster.network.heal()
+    with pytest.raises(Unavailable, match="leadership was lost"):
+        group.result(first, ELECTION_S)
+    assert votes(listed(group))[M4] is False
+
+
+@pytest.mark.parametrize("promotion", [m.MemberPromoteRequest(M4), m.MemberAddRequest(M4)])
+def test_waiting_promotion_does_not_bring_back_a_removed_member(group, promotion):
+    group.request(m.MemberAddRequest(M4, as_learner=True))
+    group.cluster.advance(ELECTION_S)
+    group.slow_down_disks("m2", "m3", write_s=0.1)
+    group.send(m.MemberAddRequest(M5, as_learner=True))
+    removing, promoting = group.send(m.MemberRemoveRequest(M4)), group.send(promotion)
+    group.result(removing)
+    group.cluster.advance(ELECTION_S)
+    assert promoting.exception() is None or promoting.exception().kind == m.MEMBER_NOT_FOUND
+    assert M4 not in votes(listed(group))
+
+
+def kill_leader_during(group, function, name):
+    """Kill m1 before it can commit the change of a client call, and return the call's result."""
+    group.slow_down_disks(*group.machines, write_s=0.1)
+    calling = group.call(function, name)
+    group.cluster.advance(0.05)
+    assert not calling.done()
+    group.cluster.machines["m1"].power_off()
+    return group.result(calling)
+
+
+@pytest.mark.parametrize(
+    ("function", "name", "expected"), [(remove_member, M4, {M1, M2, M3}), (add_learner, M5, {M1, M2, M3, M4, M5})]
+)
+def test_client_succeeds_if_the_next_leader_commits_its_change(function, name, expected):
+    with simulated_group(4) as group:
+        assert set(votes(kill_leader_during(group, function, name))) == expected
+
+
+def test_client_fails_if_the_next_leader_rejects_a_change_that_was_not_made(group):
+    group.isolate("m1")
+    with fails_with(m.UNHEALTHY):
+        kill_leader_during(group, remove_member, M3)
+    assert M3 in votes(listed(group))
+
+
+def test_client_reports_an_unknown_name_although_a_member_is_down(group):
+    group.cluster.machines["m1"].power_off()
+    group.cluster.advance(ELECTION_S)
+    with fails_with(m.MEMBER_NOT_FOUND):
+        group.result(group.call(remove_member, M5))
+
+
 # Removing
 
 
@@ -243,6 +309,19 @@ def test_removal_must_leave_a_quorum_of_active_voters(monkeypatch, size, silent,
         with contextlib.nullcontext() if is_allowed else fails_with(m.UNHEALTHY, "would not form a quorum"):
             assert len(group.request(m.MemberRemoveRequest(removed)).members) == size - 1
         assert (removed in votes(listed(group))) is not is_allowed
+
+
+def test_two_waiting_removals_leave_a_quorum_of_active_voters():
+    with simulated_group(4) as group:
+        group.isolate("m4")
+        group.cluster.advance(ELECTION_S)
+        group.slow_down_disks("m2", "m3", write_s=0.1)
+        group.send(m.MemberAddRequest(M5, as_learner=True))
+        first, second = (group.send(m.MemberRemoveRequest(name)) for name in (M2, M3))
+        group.result(first)
+        with fails_with(m.UNHEALTHY, "would not form a quorum"):
+            group.result(second)
+        group.put()
 
 
 def test_removal_waits_for_a_member_that_returns(group):
