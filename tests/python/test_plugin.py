@@ -74,6 +74,14 @@ def test_header_names_the_type_of_nodes(
         result.stdout.no_fnmatch_line("kubus:*")
 
 
+def test_a_directory_hides_no_built_in_config(pytester: pytest.Pytester, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1")
+    pytester.makepyfile("def test_it(kubus_cluster): pass")
+    pytester.mkdir("simulated")
+    result = pytester.runpytest_inprocess("-p", "kubus.testing.plugin", "--collect-only", "--kubus-config=simulated")
+    result.stdout.fnmatch_lines(["kubus: simulated nodes*, because the cluster config has *"])
+
+
 FAILING_FIXTURES = """
 import pytest
 

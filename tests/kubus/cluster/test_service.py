@@ -100,6 +100,13 @@ def test_the_command_selects_nodes_and_starts_the_service_unless_it_only_prints(
     assert (unit.read_text(), recorded_calls(machine)[-1]) == (printed.stdout, f"start {unit.name}")
 
 
+def test_a_directory_does_not_replace_a_built_in_config_in_the_unit(machine, monkeypatch):
+    monkeypatch.chdir(machine)
+    (machine / "ha").mkdir()
+    printed = CliRunner().invoke(main.kubus, ["service", "install", "--data-dir=ha", "--config=ha", "--print"])
+    assert "--config ha\n" in printed.stdout
+
+
 def test_a_cluster_that_was_started_by_hand_is_not_started_twice(machine, tmp_path):
     held = DataDir(tmp_path / "data")
     try:
