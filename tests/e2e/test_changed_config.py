@@ -55,6 +55,19 @@ def test_the_guide_changes_a_setting_and_keeps_the_objects(simulated: Cluster, t
     assert simulated.kubectl("get", "configmap/kept", "-o", "name") == "configmap/kept\n"
 
 
+def test_a_start_names_only_the_workers_that_it_leaves_out(simulated: Cluster):
+    def warnings_of_restart(*flags: str) -> list[str]:
+        simulated.kubus("down")
+        done = simulated.kubus("up", "--config", str(simulated.config), "--detach", *flags)
+        return [line for line in (done.stdout + done.stderr).splitlines() if "leaves out workers" in line]
+
+    simulated.kubus("node", "add", "kept")
+    assert warnings_of_restart("--nodes=10") == []
+    (warning,) = warnings_of_restart()
+    assert "had: w1-3, w1-4, w1-5, w1-6, w1-7, and 2 more. " in warning
+    assert simulated.actor("kubelet@kept")["health"] == "serving"
+
+
 def test_renamed_control_plane_node_keeps_its_objects(simulated: Cluster, tmp_path):
     simulated.kubectl("create", "configmap", "kept")
     simulated.kubus("down")

@@ -261,6 +261,8 @@ def _prepare_data_dir(data_dir: Path, up_options: UpOptions, report: Callable[[s
     _thaw_pods(data_dir)
     if before is not None:
         _check_version_change(data_dir, version_of(before), config, report)
+        if warning := changes.dropped_workers_warning(before, config, here):
+            report(warning)
     if up_options.join:
         delete_members_waiting_to_bootstrap(config, data_dir, here)
     joining = tuple(members_without_data(config, data_dir, here)) if up_options.join else ()

@@ -18,6 +18,7 @@ from kubus.api.machine.network import NUMBERS, default_node_numbers, read_node_n
 from kubus.api.machine.state_inventory import nodes_with_runtime_state
 from kubus.cluster.control_plane.founders import members_with_data
 from kubus.cluster.placement import local_nodes
+from kubus.cluster.up.pool_nodes import node_names
 from kubus.runtime.system.files import make_directory, write_if_changed
 
 NEW_CLUSTER_ADVICE = "to start a new cluster instead, run `kubus down --purge` and `kubus up --config NEW`"
@@ -26,6 +27,7 @@ NO_MIGRATION_MESSAGE = (
     "Kubus cannot move objects between etcd and state actors. Keep state.backend as it was, or create a new cluster "
     "in another --data-dir and apply the objects there"
 )
+MAX_NAMED_WORKERS = 5  # in a warning; a simulated cluster can have thousands
 # The files in a node's directory that show which container runtime the node has used.
 RUNTIME_MARKERS = {"containerd": "containerd/config.toml", "docker": "docker/socket-path"}
 
@@ -70,6 +72,19 @@ def _why_containers_would_be_orphaned(config: ClusterConfig, name: str) -> str:
     if "kubelet" not in node.roles:
         return "has no kubelet in this config"
     return "would be simulated" if node.runtime == "simulated" else ""
+
+
+def dropped_workers_warning(before: ClusterConfig, config: ClusterConfig, here: Collection[str]) -> str:
+    """Return a warning that names the workers of the last start that `config` lacks, or else an empty string."""
+    kept = set(node_names(config))
+    if not (dropped := [name for name in node_names(before, here) if name not in kept]):
+        return ""
+    if len(dropped) > MAX_NAMED_WORKERS:
+        dropped[MAX_NAMED_WORKERS:] = [f"and {len(dropped) - MAX_NAMED_WORKERS} more"]
+    return (
+        f"Warning: this start leaves out workers that the cluster had: {', '.join(dropped)}. "
+        "To get them back, restart with the earlier config and --nodes."
+    )
 
 
 def check_config_change(
