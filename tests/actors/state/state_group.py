@@ -17,7 +17,11 @@ eventually = functools.partial(polling.eventually, limit_s=WAIT_S, interval_s=0.
 
 
 class StateGroup:
-    """A group of state actors. With `is_patient`, the leader keeps its leadership even on a busy machine."""
+    """A group of state actors.
+
+    With `is_patient`, the leader keeps its leadership even on a busy machine. Such members do not flush their writes
+    to the device, so a benchmark must not use them.
+    """
 
     def __init__(self, path, size=3, *, is_patient=False, **state):
         self.path = path

@@ -19,6 +19,7 @@ from kubus.cluster.compose import ACTOR_CLASS_BY_ROLE
 from kubus.runtime.actor import Setup, run
 from kubus.runtime.messages import FailpointRequest, HealthRequest, InspectRequest, StopRequest
 from kubus.runtime.process import python_gc
+from kubus.runtime.system import disk
 
 NAME = "state@m1"
 TARGET = ACTOR_CLASS_BY_ROLE["state"]
@@ -57,6 +58,7 @@ class StateProcess:
         python_gc.enable_adaptive_gc()
         if self.is_patient:
             be_patient()
+            skip_flushes()
         self.before()
         os._exit(run(TARGET, self.setup))
 
@@ -129,3 +131,13 @@ def be_patient():
         return node
 
     actor.StateActor._create_raft_node = made
+
+
+def skip_flushes():
+    """Keep this process from waiting for a device that other tests keep busy.
+
+    A leader gives up its leadership if one write takes a second. A killed process loses nothing from the page cache,
+    so only a test of power loss needs the flush, and those tests use a simulated disk.
+    """
+    disk.sync_data = lambda descriptor: None
+    disk.DirectoryDisk.sync_directory = lambda self: None
