@@ -17,7 +17,7 @@ from kubus.chaos.recording.observer import NotSteady
 from kubus.chaos.recording.timeline import Timeline
 from kubus.cluster import exits
 from kubus.runtime.supervisor.process import is_stopped
-from tests.support.cluster import Cluster
+from tests.support.cluster import WORKLOAD_RUN_LIMIT_S, Cluster
 from tests.support.pages import ROOT, examples
 
 pytestmark = [pytest.mark.processes, pytest.mark.chaos, pytest.mark.timeout(120)]
@@ -42,9 +42,11 @@ def together(*examples: str) -> str:
 
 
 def ran(cluster: Cluster, example: str, place: Path) -> str:
-    return cluster.kubus(*shlex.split(example.replace("chaos.", f"{place}/chaos."))[1:]).stdout
+    words = shlex.split(example.replace("chaos.", f"{place}/chaos."))[1:]
+    return cluster.kubus(*words, limit_s=WORKLOAD_RUN_LIMIT_S).stdout
 
 
+@pytest.mark.timeout(2 * WORKLOAD_RUN_LIMIT_S)
 def test_documented_commands_work(shared_cluster: Cluster, tmp_path):
     said = ran(
         shared_cluster,

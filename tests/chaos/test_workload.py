@@ -9,6 +9,7 @@ import kubus
 from kubus.runtime.process import forking
 from tests.support import installed
 from tests.support.advice import commands_in
+from tests.support.cluster import WORKLOAD_RUN_LIMIT_S
 from tests.support.ordinary_user import user_session
 
 pytestmark = [pytest.mark.real, pytest.mark.timeout(600)]
@@ -66,6 +67,7 @@ def test_a_command_without_a_read_calls_a_service_and_an_ingress(tmp_path):
         workload = ("--write=curl -s --noproxy '*' http://$HOST/", "--route=service/store", "--route=ingress/shop")
         workload += ("--setup=kubectl exec deployment/store -- touch /tmp/index.html", "--rate=3", "--gap=60")
         faults = ("--pods=app=store", "--faults=pause", "--fault-duration=1", "--duration=1")
-        cluster.run(*installed.command("chaos", *workload, *faults, f"--history={tmp_path}/{{key}}.jsonl"))
+        command = installed.command("chaos", *workload, *faults, f"--history={tmp_path}/{{key}}.jsonl")
+        cluster.run(*command, timeout_s=WORKLOAD_RUN_LIMIT_S)
     events = map(json.loads, (tmp_path / "set.jsonl").read_text().splitlines())
     assert {each["node"] for each in events if each["type"] == "ok"} == {"service/store", "ingress/shop"}

@@ -9,7 +9,8 @@ import pytest
 from tests.support import installed
 from tests.support.pages import ROOT, examples, words_of
 
-pytestmark = pytest.mark.processes
+# A simulation only computes, so it takes several times as long beside the clusters of other tests.
+pytestmark = [pytest.mark.processes, pytest.mark.timeout(300)]
 
 CONFIG = """
 nodes:

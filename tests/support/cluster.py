@@ -18,11 +18,15 @@ __all__ = [
     "REAL_CONFIG",
     "SIMULATED_CONFIG",
     "STARTUP_TIMEOUT_S",
+    "WORKLOAD_RUN_LIMIT_S",
     "Cluster",
     "CommandFailedError",
 ]
 
 NODE_ADDRESS = network.LOOPBACK_ADDRESS
+# Even the shortest chaos run with a workload watches it for over 30 s. It may then wait 90 s for the recovery, and 90 s
+# for the final read. The limit lets the command end by itself, and report why it had to wait.
+WORKLOAD_RUN_LIMIT_S = 300.0
 # kubectl spends a quarter of its short life collecting garbage. Only kubectl gets this setting, never containerd.
 LAZY_GO_COLLECTOR = ("env", "GOGC=off", "GOMEMLIMIT=512MiB")
 

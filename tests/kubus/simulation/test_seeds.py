@@ -19,6 +19,7 @@ def test_the_invariants_hold(seed):
 
 
 @pytest.mark.processes
+@pytest.mark.timeout(300)  # four simulations, beside the clusters of other tests
 def test_a_seed_gives_the_same_trace_in_two_processes():
     first, second = trace_hashes_of_two_processes([6, 7])
     assert first == second and len(set(first.values())) == 2
