@@ -24,8 +24,8 @@ __all__ = [
 ]
 
 NODE_ADDRESS = network.LOOPBACK_ADDRESS
-# Even the shortest chaos run with a workload watches it for over 30 s. It may then wait 90 s for the recovery, and 90 s
-# for the final read. The limit lets the command end by itself, and report why it had to wait.
+# A chaos run of one second watches the datastore's workload for over 30 s. Any workload may get 90 s to recover, and
+# 90 s for the final read. The limit lets the command end by itself, and report why it had to wait.
 WORKLOAD_RUN_LIMIT_S = 300.0
 # kubectl spends a quarter of its short life collecting garbage. Only kubectl gets this setting, never containerd.
 LAZY_GO_COLLECTOR = ("env", "GOGC=off", "GOMEMLIMIT=512MiB")
