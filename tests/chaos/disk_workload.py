@@ -1,10 +1,6 @@
 """Pods with virtual disks, and the kernel's view of their images."""
 
-import os
-import shutil
 import subprocess
-from collections.abc import Iterator
-from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
@@ -78,12 +74,3 @@ def report_error(image: Path) -> None:
     listing = subprocess.run(["losetup", "-nO", "NAME", "-j", image], capture_output=True, text=True, check=True)
     (device,) = listing.stdout.split()
     Path("/sys/fs/ext4", Path(device).name, "trigger_fs_error").write_text("a test")
-
-
-@contextmanager
-def full_disk(small_mount: Path, free_bytes: int = 0) -> Iterator[None]:
-    disk = shutil.disk_usage(small_mount)
-    assert os.path.ismount(small_mount) and disk.total < 2**30, "this is not a test's own file system"
-    with open(os.open(small_mount, os.O_TMPFILE | os.O_WRONLY), "wb") as ballast:
-        os.posix_fallocate(ballast.fileno(), 0, disk.free - free_bytes)
-        yield

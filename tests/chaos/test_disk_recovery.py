@@ -8,8 +8,9 @@ import pytest
 
 import kubus
 from kubus.node import disk_images
-from tests.chaos.disk_workload import WRITE_BOTH, DiskPods, full_disk, report_error
+from tests.chaos.disk_workload import WRITE_BOTH, DiskPods, report_error
 from tests.support.cluster import Cluster
+from tests.support.full_disk import full_disk
 from tests.support.polling import eventually
 from tests.support.real_tier import need_real
 

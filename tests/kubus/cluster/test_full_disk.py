@@ -1,6 +1,5 @@
 """Tests that commands name the full disk and suggest a fix, whatever they were writing."""
 
-import os
 import subprocess
 
 import pytest
@@ -8,6 +7,7 @@ import pytest
 from kubus.cluster import exits
 from tests.kubus.cluster.command_runner import Kubus, unmount
 from tests.support.cluster import Cluster
+from tests.support.full_disk import full_disk
 
 
 @pytest.fixture
@@ -24,19 +24,12 @@ def kubus(tmp_path):
         unmount(disk)
 
 
-def fill(disk, left=0):
-    """Fill the disk, leaving the given number of 4 KiB pages free."""
-    with open(disk / "filler", "wb", buffering=0) as filler:
-        while (free := os.statvfs(disk).f_bavail - left) > 0:
-            filler.write(b"x" * 4096 * free)
-
-
 @pytest.mark.real
-@pytest.mark.parametrize("left", [0, 3, 6])
+@pytest.mark.parametrize("free_pages", [0, 3, 6])
 @pytest.mark.parametrize("how", [[], ["--detach"]], ids=["here", "detached"])
-def test_up_names_the_full_disk(kubus, tmp_path, left, how):
-    fill(tmp_path / "disk", left)
-    failed = kubus.run("up", "--config", str(kubus.config), *how, check=1)
+def test_up_names_the_full_disk(kubus, tmp_path, free_pages, how):
+    with full_disk(tmp_path / "disk", free_bytes=free_pages * 4096):
+        failed = kubus.run("up", "--config", str(kubus.config), *how, check=1)
     assert f"no space is left on the disk of {tmp_path}/disk/data (0." in failed.stderr
     assert failed.stderr.strip().endswith("free up space or choose another --data-dir"), failed.stderr
     assert "Traceback" not in failed.stderr
@@ -44,8 +37,7 @@ def test_up_names_the_full_disk(kubus, tmp_path, left, how):
 
 @pytest.mark.real
 def test_full_disk_under_stdout_is_reported(kubus, tmp_path):
-    fill(tmp_path / "disk")
-    with open(tmp_path / "disk" / "out", "w") as out:
+    with full_disk(tmp_path / "disk"), open(tmp_path / "disk" / "out", "w") as out:
         failed = subprocess.run(
             kubus.command("version"), env=kubus.env, stdout=out, stderr=subprocess.PIPE, text=True, timeout=60
         )

@@ -34,6 +34,7 @@ from tests.actors.kubelet.containerd.images.token_service import token_service
 from tests.actors.kubelet.containerd.node import Node, running_node
 from tests.actors.kubelet.containerd.registry import blobs_of
 from tests.support.distant_registry import Network, distant_registry
+from tests.support.full_disk import full_disk
 
 pytestmark = pytest.mark.real
 program = private_registry.program
@@ -279,8 +280,7 @@ def test_the_cache_yields_its_space_to_the_node(registry: Registry, monkeypatch)
         pull(node, registry.image)
         cache = store.BlobStore(cache_location.cache_directory())
         assert cache.size_bytes() > 2 * FILE_BYTES
-        with (node.data_dir / "filler").open("wb") as file:
-            os.posix_fallocate(file.fileno(), 0, shutil.disk_usage(node.data_dir).free - 7 * FILE_BYTES // 2)
+        stack.enter_context(full_disk(node.data_dir, free_bytes=7 * FILE_BYTES // 2))
         pull(node, registry.image)
         assert cache.entries() == []
 
