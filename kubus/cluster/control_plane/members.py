@@ -4,6 +4,7 @@ Only the leader handles them. Every member redirects to the leader, so any runni
 """
 
 import asyncio
+import functools
 import time
 from collections.abc import Callable, Mapping
 
@@ -82,15 +83,9 @@ async def call_leader(
 
 async def remove_member(client: Client, members: Mapping[str, str], name: str, *, within_s: float) -> MembersReply:
     """Remove a member from the datastore. Raises NoLeaderError, or BusError, as for a name that is not a member."""
-    request = MemberRemoveRequest(name)
-    return await call_leader(
-        client,
-        members,
-        request,
-        within_s=within_s,
-        response_timeout_s=within_s,
-        is_done=lambda names: name not in names,
-    )
+    call = functools.partial(call_leader, client, members, within_s=within_s, response_timeout_s=within_s)
+    was_member = any(member.name == name for member in (await call(MemberListRequest())).members)
+    return await call(MemberRemoveRequest(name), is_done=lambda names: was_member and name not in names)
 
 
 async def add_learner(client: Client, members: Mapping[str, str], name: str, *, within_s: float) -> MembersReply:

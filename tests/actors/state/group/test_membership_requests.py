@@ -254,12 +254,13 @@ def test_waiting_promotion_does_not_bring_back_a_removed_member(group, promotion
 
 
 def kill_leader_during(group, function, name):
-    """Kill m1 before it can commit the change of a client call, and return the call's result."""
+    """Kill m1 before it can commit the change of a client call, heal the network, and return the call's result."""
     group.slow_down_disks(*group.machines, write_s=0.1)
     calling = group.call(function, name)
     group.cluster.advance(0.05)
     assert not calling.done()
     group.cluster.machines["m1"].power_off()
+    group.cluster.network.heal()
     return group.result(calling)
 
 
@@ -272,10 +273,19 @@ def test_client_succeeds_if_the_next_leader_commits_its_change(function, name, e
 
 
 def test_client_fails_if_the_next_leader_rejects_a_change_that_was_not_made(group):
-    group.isolate("m1")
+    group.isolate("m2")  # so that the removal waits for a quorum without m3
+    group.cluster.advance(ELECTION_S)
     with fails_with(m.UNHEALTHY):
         kill_leader_during(group, remove_member, M3)
     assert M3 in votes(listed(group))
+
+
+def test_client_reports_an_unknown_name_although_an_attempt_gets_no_answer(group):
+    group.slow_down_disks(*group.machines, write_s=0.1)
+    group.call(add_learner, M4)  # the removal waits for this change
+    group.cluster.advance(0.01)
+    with fails_with(m.MEMBER_NOT_FOUND):
+        kill_leader_during(group, remove_member, M5)
 
 
 def test_client_reports_an_unknown_name_although_a_member_is_down(group):
