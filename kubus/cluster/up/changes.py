@@ -82,8 +82,8 @@ def dropped_workers_warning(before: ClusterConfig, config: ClusterConfig, here: 
     if len(dropped) > MAX_NAMED_WORKERS:
         dropped[MAX_NAMED_WORKERS:] = [f"and {len(dropped) - MAX_NAMED_WORKERS} more"]
     return (
-        f"Warning: this start leaves out workers that the cluster had: {', '.join(dropped)}. "
-        "To get them back, restart with the earlier config and --nodes."
+        f"Warning: this start leaves out workers that the previous start had: {', '.join(dropped)}. If you no longer "
+        "need them, delete their Nodes with kubectl. Otherwise restart with the config and options that created them."
     )
 
 
