@@ -69,11 +69,10 @@ class PendingProposals:
             return
         result = applied.outcome.result
         if term != applied.term:
-            future.set_exception(
-                Unavailable("the write's log entry was replaced by another leader; its outcome is unknown")
-            )
+            replaced = Unavailable("the write's log entry was replaced by another leader; its outcome is unknown")
+            errors.fail_request(future, replaced)
         elif isinstance(result, RemoteError):
-            future.set_exception(result)
+            errors.fail_request(future, result)
         else:
             future.set_result(response(applied.outcome))
 
@@ -81,7 +80,7 @@ class PendingProposals:
         waiting, self._waiting = self._waiting, {}
         for _, future, _ in waiting.values():
             if not future.done():
-                future.set_exception(error())
+                errors.fail_request(future, error())
 
 
 LEADERSHIP_TRANSFER_TIMEOUT_S = 1.0  # timeout for the leadership transfer before shutdown

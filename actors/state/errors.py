@@ -3,10 +3,17 @@
 Each is a `RemoteError` whose kind is in `messages.ERRORS`. Internal errors are other exceptions and stop the process.
 """
 
+import asyncio
 from typing import Any
 
 from kubus.actors.state import messages as m
-from kubus.bus.errors import RemoteError
+from kubus.bus.errors import BusError, RemoteError
+
+
+def fail_request(future: "asyncio.Future[Any]", error: BusError) -> None:
+    """Pass an error to a request's handler. If the request has expired before it awaits the future, nobody needs it."""
+    future.set_exception(error)
+    future.exception()  # marks the exception as retrieved, so that asyncio does not log it as an internal error
 
 
 def _remote_error(kind: str, message: str, detail: Any = None) -> RemoteError:

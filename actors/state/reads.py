@@ -10,6 +10,7 @@ import itertools
 from dataclasses import dataclass
 
 from kubus.actors.state.core import MemberCore
+from kubus.actors.state.errors import fail_request
 from kubus.bus.errors import Unavailable
 from kubus.runtime.clock import Clock
 
@@ -108,4 +109,4 @@ class LinearizableReads:
 def _fail_with_no_leader(waiting: ReadFutures) -> None:
     for future in waiting:
         if not future.done():
-            future.set_exception(Unavailable("the datastore currently has no leader"))
+            fail_request(future, Unavailable("the datastore currently has no leader"))

@@ -120,3 +120,13 @@ async def test_a_read_fails_if_no_leader_answers_in_time(has_silent_leader):
     member.peers.take()
     await wait(2 * RETRY_S)
     assert (outcome_of(read), member.peers.take(ReadIndex)) == ("unavailable", [])
+
+
+@in_virtual_time
+async def test_the_failure_of_a_read_that_nobody_awaits_is_not_logged():
+    member, logged = Member("abc"), []
+    asyncio.get_running_loop().set_exception_handler(lambda loop, context: logged.append(context["message"]))
+    member.spawn(member.committer.run())
+    read = weakref.ref(member.committer.read_barrier())
+    await asyncio.sleep(2 * READ_TIMEOUT_S)
+    assert (read(), logged) == (None, [])
