@@ -1,10 +1,17 @@
 """A cluster grows from one control-plane node to three on one machine, and then loses one."""
 
 import json
+import re
 from collections.abc import Iterator
+from unittest.mock import AsyncMock
 
 import pytest
+from click.testing import CliRunner
 
+from kubus.bus import DeadlineExceeded
+from kubus.cli.nodes import member
+from kubus.cluster import exits
+from tests.support.advice import commands_in
 from tests.support.cluster import Cluster, simulated_ha_config
 from tests.support.polling import eventually
 
@@ -73,3 +80,24 @@ def test_a_member_is_removed_and_comes_back(cluster: Cluster):
     assert members(cluster)["state@m3"]
     for node in ("m1", "m2", "m3"):
         assert cluster.kubectl("--context", f"growing-{node}", "get", "configmap", "new", "-o", "name")
+
+
+def test_a_stopped_actor_is_added_after_it_is_started(cluster: Cluster):
+    cluster.kubus("member", "remove", "m3")
+    cluster.kubus("actor", "stop", "state@m3")
+    message = cluster.kubus("member", "add", "m3", "--timeout=5", status=exits.FAILURE).stderr
+    assert "state@m3 has not become a voter within 5 s" in message
+    (advice,) = commands_in(message)
+    status = cluster.kubus(*advice.split()[1:], status=exits.FAILURE).stdout
+    assert re.search(r"^state@m3 +- +stopped ", status, re.M)
+    cluster.kubus("actor", "start", "state@m3")
+    cluster.kubus("member", "add", "m3")
+    assert members(cluster)["state@m3"]
+
+
+def test_a_removal_that_times_out_has_an_unknown_outcome(cluster: Cluster, monkeypatch: pytest.MonkeyPatch):
+    timing_out = AsyncMock(side_effect=DeadlineExceeded("state.member_remove took too long"))
+    monkeypatch.setattr("kubus.cluster.control_plane.members.remove_member", timing_out)
+    result = CliRunner().invoke(member.remove, ["m3", "--data-dir", str(cluster.data_dir)])
+    assert result.exit_code == exits.FAILURE
+    assert "the removal of state@m3 was not confirmed within 10 s, and may still take effect" in result.output

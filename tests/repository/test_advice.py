@@ -215,6 +215,7 @@ FOLLOWED = {
         "cluster/machine/runtime_choice.py:KEEPS_SIMULATED_NODES_MESSAGE"
     ],
     "operators/long_first_run.py::test_the_advice_works_when_pasted": ["explore/advice.py:_format_block"],
+    "e2e/test_members.py::test_a_stopped_actor_is_added_after_it_is_started": ["cli/nodes/member.py:add"],
     "e2e/test_members.py::test_one_member_grows_to_three_in_the_same_cluster": [
         "cluster/control_plane/founders.py:with_initial_members"
     ],

@@ -1,14 +1,15 @@
 """Handlers that list, add, promote and remove members and transfer leadership. Only the leader serves them.
 
-A new member starts as a learner and is promoted after it has caught up. Changes are made one at a time. A removal is
-rejected if the remaining active members would not form a quorum.
+A new member starts as a learner and is promoted after it has caught up. Changes are made one at a time. A removal or
+promotion is rejected unless a quorum of the new voters responds after the request has arrived.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Set
 
 from kubus.actors.state import errors
 from kubus.actors.state import messages as m
 from kubus.actors.state.committer import Committer
+from kubus.actors.state.raft.leader import start_heartbeat_round
 from kubus.actors.state.raft.members import Members, MembershipChangeError
 from kubus.actors.state.raft.progress import ReplicationMode
 from kubus.actors.state.raft.ready import NotLeaderError
@@ -61,29 +62,27 @@ class MembershipService:
             if not self._is_caught_up(request.name):
                 raise errors.unhealthy_error(f"{request.name} was added as a learner and has not caught up yet")
             if request.name not in self._members.voters:
-                await self._commit_membership_change(lambda members: members.with_voter(request.name))
+                await self._wait_for_quorum_with(request.name)
+                if request.name not in self._members.voters:  # a simultaneous request may have promoted it
+                    await self._commit_membership_change(lambda members: members.with_voter(request.name))
         return self._build_members_reply()
 
     async def promote(self, request: m.MemberPromoteRequest, context: Context) -> Record:
         await self._wait_for_committed_membership()
         if not self._is_caught_up(request.name):
             raise errors.unhealthy_error("can only promote a learner member which is in sync with leader")
+        await self._wait_for_quorum_with(request.name)
         await self._commit_membership_change(lambda members: members.with_voter(request.name))
         return self._build_members_reply()
 
     async def remove(self, request: m.MemberRemoveRequest, context: Context) -> Record:
         await self._wait_for_committed_membership()
+        await self._wait_for_quorum(lambda voters: voters - {request.name}, f"without {request.name}")
         if request.name not in self._members:
             raise errors.member_not_found(request.name)
         if request.name == self._node.name and (successors := self._node.leadership_candidates()):
             await self._transfer_leadership(successors[0])  # the caller retries the removal at the new leader
             self._committer.core.require_leader()
-        await self._committer.wait_until(lambda: not self._is_needed_for_quorum(request.name), ACTIVE_QUORUM_TIMEOUT_S)
-        await self._wait_for_committed_membership()  # another removal may have been proposed meanwhile
-        if self._is_needed_for_quorum(request.name):
-            raise errors.unhealthy_error(
-                f"re-configuration failed: without {request.name}, the active members would not form a quorum"
-            )
         await self._commit_membership_change(lambda members: members.without_member(request.name))
         return self._build_members_reply()
 
@@ -105,18 +104,6 @@ class MembershipService:
         """Return whether a learner is still behind the leader. The I/O loop polls this method, so it must not raise."""
         return self._committer.core.is_leader and name in self._node.progress and not self._is_caught_up(name)
 
-    def _is_needed_for_quorum(self, name: str) -> bool:
-        """Return whether removing the member `name` would leave too few active voters for a quorum.
-
-        A new leader may not have seen its peers' responses yet. The I/O loop polls this method, so it must not raise.
-        """
-        node = self._node
-        if not self._committer.core.is_leader or name not in node.members.voters:
-            return False
-        rest = node.members.voters - {name}
-        active = [each for each in rest if each == node.name or node.progress[each].is_active]
-        return len(active) < len(rest) // 2 + 1
-
     def _is_caught_up(self, name: str) -> bool:
         self._committer.core.require_leader()
         progress = self._node.progress.get(name)
@@ -127,6 +114,36 @@ class MembershipService:
         return (
             progress.mode is ReplicationMode.REPLICATE and self._node.log.last_index - progress.match < MAX_LAG_ENTRIES
         )
+
+    async def _wait_for_quorum(self, new_voters: Callable[[Set[str]], Set[str]], change: str) -> None:
+        """Wait until a quorum of the new voters has responded, and the previous membership change is committed.
+
+        A change takes effect before it is committed, so one without a quorum stops all writes and cannot be taken back.
+        Only new responses count, because a member that has just failed still appears active.
+        """
+        node, core = self._node, self._committer.core
+        heartbeat_round = start_heartbeat_round(node)
+
+        def has_quorum() -> bool:
+            voters = new_voters(node.members.voters)
+            responding = {
+                name
+                for name, progress in node.progress.items()
+                if name == node.name or (progress.round >= heartbeat_round and progress.is_active)
+            }
+            return len(responding.intersection(voters)) > len(voters) // 2
+
+        await self._committer.wait_until(lambda: not core.is_leader or has_quorum(), ACTIVE_QUORUM_TIMEOUT_S)
+        await self._wait_for_committed_membership()  # another change may have been proposed meanwhile
+        if not has_quorum():
+            raise errors.unhealthy_error(
+                f"re-configuration failed: {change}, the active members would not form a quorum"
+            )
+
+    async def _wait_for_quorum_with(self, learner: str) -> None:
+        await self._wait_for_quorum(lambda voters: voters | {learner}, f"with {learner} as a voter")
+        if not self._is_caught_up(learner):
+            raise errors.unhealthy_error(f"{learner} has fallen behind the leader, and remains a learner")
 
     async def _wait_for_committed_membership(self) -> None:
         """Wait for the previous membership change to commit.

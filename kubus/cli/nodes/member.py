@@ -85,8 +85,12 @@ def add(name: str, data_dir: Path, timeout: float) -> None:
             return reply
         return await members.add_learner(client, endpoints, name, within_s=timeout)
 
+    timeout_message = (
+        f"{name} has not become a voter within {timeout:g} s, and may remain a learner. `kubus status` shows whether "
+        "it is stopped or has lost its data. When that is solved, run this command again"
+    )
     with admin_lock(data_dir, Scope.REPAIR):
-        _print_members(_run_with_bus_client(data_dir, add_configured_member), "table")
+        _print_members(_run_with_bus_client(data_dir, add_configured_member, timeout_message), "table")
 
 
 @command.command("remove")
@@ -96,23 +100,28 @@ def remove(name: str, data_dir: Path) -> None:
     """Remove the member NAME from the datastore.
 
     The request is rejected if the remaining members would have no quorum. After you remove a member, you can remove its
-    node from the config. To rejoin, the member must start with an empty data directory and be added again.
+    node from the config. `kubus member add` makes it a member again.
     """
     from kubus.cluster.control_plane import members
 
-    remove_member = functools.partial(members.remove_member, name=_state_actor_name(name), within_s=LEADER_TIMEOUT_S)
+    name = _state_actor_name(name)
+    remove_member = functools.partial(members.remove_member, name=name, within_s=LEADER_TIMEOUT_S)
+    timeout_message = (
+        f"the removal of {name} was not confirmed within {LEADER_TIMEOUT_S:g} s, and may still take effect. Start any "
+        "members that are down, and list the members"
+    )
     with admin_lock(data_dir, Scope.REPAIR):
-        _print_members(_run_with_bus_client(data_dir, remove_member), "table")
+        _print_members(_run_with_bus_client(data_dir, remove_member, timeout_message), "table")
 
 
 def _state_actor_name(name: str) -> str:
     return name if "@" in name else f"state@{name}"
 
 
-def _run_with_bus_client(data_dir: Path, work: Any) -> Any:
+def _run_with_bus_client(data_dir: Path, work: Any, timeout_message: str = "the datastore has not responded") -> Any:
     """Call `work` with a message bus client and the endpoints of the datastore members, and return its result."""
     run_dir, _ = require_running_cluster(data_dir)
-    from kubus.bus.errors import BusError
+    from kubus.bus.errors import BusError, DeadlineExceeded
     from kubus.cli.running_cluster import load_actor_directory
     from kubus.cluster.client.connection import create_async_client
     from kubus.cluster.control_plane.members import NoLeaderError
@@ -131,6 +140,8 @@ def _run_with_bus_client(data_dir: Path, work: Any) -> Any:
         return asyncio.run(call_with_client())
     except NoLeaderError as error:
         return fail(f"the datastore has no leader: {error}", exits.NOT_READY)
+    except DeadlineExceeded:
+        return fail(timeout_message)
     except BusError as error:
         return fail(error.message)
 

@@ -5,7 +5,6 @@ Only the leader handles them. Every member redirects to the leader, so any runni
 
 import asyncio
 import functools
-import time
 from collections.abc import Callable, Mapping
 
 from kubus.actors.state.messages import (
@@ -43,15 +42,17 @@ async def call_leader(
     An attempt that a change of leader interrupts can still take effect, and the next leader then rejects the retry.
     A request that is not idempotent therefore needs `is_done`, which recognizes its effect in the members' names.
     """
-    deadline = time.monotonic() + within_s
+    loop = asyncio.get_running_loop()
+    deadline = loop.time() + within_s
     responses: dict[str, str] = {}
     waiting = list(members)
     may_have_taken_effect = False
     while True:
         name = waiting.pop(0) if waiting else ""
         if not name:
-            if time.monotonic() > deadline:
-                raise NoLeaderError("; ".join(f"{each}: {what}" for each, what in responses.items()))
+            if loop.time() > deadline:
+                caveat = ". The change may still take effect" if may_have_taken_effect and is_done else ""
+                raise NoLeaderError("; ".join(f"{each}: {what}" for each, what in responses.items()) + caveat)
             await asyncio.sleep(RETRY_DELAY_S)
             waiting = list(members)
             continue
@@ -101,11 +102,12 @@ async def add_member(client: Client, members: Mapping[str, str], name: str, *, w
 
     The request is idempotent, so it is retried if its outcome is unknown.
     """
-    deadline = time.monotonic() + within_s
+    loop = asyncio.get_running_loop()
+    deadline = loop.time() + within_s
     # The member itself is contacted last. A new member cannot be the leader, but one that already votes can.
     contacts = {each: members[each] for each in sorted(members, key=lambda each: each == name)}
     while True:
-        left_s = deadline - time.monotonic()
+        left_s = deadline - loop.time()
         try:
             return await call_leader(
                 client,
@@ -115,6 +117,6 @@ async def add_member(client: Client, members: Mapping[str, str], name: str, *, w
                 response_timeout_s=max(left_s, ATTEMPT_TIMEOUT_S),
             )
         except (Unavailable, DeadlineExceeded):
-            if time.monotonic() > deadline:
+            if loop.time() > deadline:
                 raise
             await asyncio.sleep(RETRY_DELAY_S)

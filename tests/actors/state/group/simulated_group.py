@@ -62,9 +62,12 @@ class SimulatedGroup:
         (name,) = self.cluster.leaders("state")
         return node_of(name)
 
+    def start_request(self, request, machine: str = "m1", timeout_s: float = REQUEST_TIMEOUT_S) -> asyncio.Task:
+        return self.cluster.client_process.spawn(self._request(request, machine, timeout_s))
+
     def send(self, request, machine: str = "m1", timeout_s: float = REQUEST_TIMEOUT_S) -> asyncio.Task:
         """Send a request, and return once the member has begun to handle it."""
-        task = self.cluster.client_process.spawn(self._request(request, machine, timeout_s))
+        task = self.start_request(request, machine, timeout_s)
         self.cluster.advance(0.01)
         return task
 

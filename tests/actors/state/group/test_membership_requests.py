@@ -10,8 +10,8 @@ from kubus.actors.state.group import membership
 from kubus.actors.state.raft.records import AppendEntries, Entry
 from kubus.bus import DeadlineExceeded, RemoteError, Unavailable
 from kubus.bus.address import node_of
-from kubus.cluster.control_plane.members import add_learner, remove_member
-from tests.actors.state.group.simulated_group import ELECTION_S, simulated_group, state
+from kubus.cluster.control_plane.members import NoLeaderError, add_learner, remove_member
+from tests.actors.state.group.simulated_group import ELECTION_S, REQUEST_TIMEOUT_S, simulated_group, state
 
 M1, M2, M3, M4, M5 = (state(f"m{number}") for number in range(1, 6))
 SHORT_TIMEOUT_S = 0.5
@@ -145,6 +145,25 @@ def test_learner_is_promoted_only_if_it_lags_little(group, monkeypatch, lag, is_
     assert votes(listed(group))[M4] is is_promoted
 
 
+@pytest.mark.parametrize("promotion", [m.MemberPromoteRequest(M2), m.MemberAddRequest(M2)], ids=["promote", "add"])
+def test_promotion_of_a_failed_learner_must_not_cost_the_quorum(single, monkeypatch, promotion):
+    monkeypatch.setattr(membership, "ACTIVE_QUORUM_TIMEOUT_S", SHORT_TIMEOUT_S)
+    single.request(m.MemberAddRequest(M2, as_learner=True))
+    single.cluster.advance(ELECTION_S)
+    single.cluster.pause(M2)
+    with fails_with(m.UNHEALTHY, "would not form a quorum"):
+        single.request(promotion)
+    assert votes(listed(single)) == {M1: True, M2: False}
+    single.put()
+
+
+def test_simultaneous_additions_of_a_learner_both_succeed(single):
+    single.request(m.MemberAddRequest(M2, as_learner=True))
+    single.cluster.advance(ELECTION_S)
+    for adding in [single.start_request(m.MemberAddRequest(M2)) for _ in range(2)]:
+        assert votes(single.result(adding, ELECTION_S)) == {M1: True, M2: True}
+
+
 def test_addition_waits_for_the_member(single):
     single.isolate("m2")
     adding = single.send(m.MemberAddRequest(M2))
@@ -228,9 +247,12 @@ def test_change_during_a_transfer_is_sent_to_the_next_leader(group):
 def test_repeated_request_is_not_answered_from_a_change_that_will_be_reverted(group, change):
     group.request(m.MemberAddRequest(M4, as_learner=True))
     group.cluster.advance(ELECTION_S)
+    node = group.cluster.actors[M1].service.committer.core.node
+    first = group.start_request(change)
+    group.cluster.world.run_until(lambda: not node.may_change_members, ELECTION_S)  # it is proposed, but not yet sent
     for pair in itertools.product(["m1", "m4"], ["m2", "m3"]):
         group.cluster.network.partition(*pair)
-    first, repeated = group.send(change), group.send(change)
+    repeated = group.send(change)
     with fails_with(m.NOT_LEADER):
         group.result(repeated, ELECTION_S)
     group.cluster.advance(ELECTION_S)
@@ -288,6 +310,19 @@ def test_client_reports_an_unknown_name_although_an_attempt_gets_no_answer(group
         kill_leader_during(group, remove_member, M5)
 
 
+@pytest.mark.parametrize("is_sent", [False, True])
+def test_client_without_a_leader_says_whether_its_change_can_take_effect(group, is_sent):
+    group.slow_down_disks("m1", write_s=ELECTION_S)
+    group.cluster.machines["m2"].power_off()
+    removal = group.call(remove_member, M2)
+    if is_sent:
+        group.cluster.advance(SHORT_TIMEOUT_S)
+    group.cluster.machines["m1"].power_off()
+    with pytest.raises(NoLeaderError) as failure:
+        group.result(removal, 2 * REQUEST_TIMEOUT_S)
+    assert ("may still take effect" in str(failure.value)) is is_sent
+
+
 def test_client_reports_an_unknown_name_although_a_member_is_down(group):
     group.cluster.machines["m1"].power_off()
     group.cluster.advance(ELECTION_S)
@@ -305,20 +340,23 @@ def test_client_reports_an_unknown_name_although_a_member_is_down(group):
         (3, [], M2, True),
         (3, ["m3"], M3, True),
         (3, ["m3"], M2, False),
+        (3, ["m3"], M1, False),
         (4, ["m4"], M2, True),
         (5, ["m5"], M2, True),
         (5, ["m4", "m5"], M2, False),
         (5, ["m4", "m5"], M4, True),
     ],
 )
-def test_removal_must_leave_a_quorum_of_active_voters(monkeypatch, size, silent, removed, is_allowed):
+@pytest.mark.parametrize("silence_s", [0, ELECTION_S / 2])
+def test_removal_must_leave_a_quorum_of_active_voters(monkeypatch, size, silent, removed, is_allowed, silence_s):
     monkeypatch.setattr(membership, "ACTIVE_QUORUM_TIMEOUT_S", SHORT_TIMEOUT_S)
     with simulated_group(size) as group:
         group.isolate(*silent)
-        group.cluster.advance(ELECTION_S / 2)
+        group.cluster.advance(silence_s)
         with contextlib.nullcontext() if is_allowed else fails_with(m.UNHEALTHY, "would not form a quorum"):
             assert len(group.request(m.MemberRemoveRequest(removed)).members) == size - 1
         assert (removed in votes(listed(group))) is not is_allowed
+        group.put()  # m1 still leads
 
 
 def test_two_waiting_removals_leave_a_quorum_of_active_voters():
@@ -332,6 +370,13 @@ def test_two_waiting_removals_leave_a_quorum_of_active_voters():
         with fails_with(m.UNHEALTHY, "would not form a quorum"):
             group.result(second)
         group.put()
+
+
+def test_the_second_of_two_removals_of_a_member_does_not_find_it(group):
+    first, second = (group.start_request(m.MemberRemoveRequest(M3)) for _ in range(2))
+    with fails_with(m.MEMBER_NOT_FOUND):
+        group.result(second, ELECTION_S)
+    assert set(votes(group.result(first))) == {M1, M2}
 
 
 def test_removal_waits_for_a_member_that_returns(group):
