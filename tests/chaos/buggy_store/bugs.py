@@ -77,10 +77,12 @@ class RecoveryAbandonsLog(Store):
 
 @bug
 class ShutdownCutsLog(Store):
-    """A graceful shutdown drops the last record, which a crash keeps."""
+    """A graceful shutdown drops the last acknowledged record, which a crash keeps."""
 
     def stop(self):
-        self.log.truncate((len(self.records) - 1) * RECORD_BYTES)
+        acknowledged = set(self.witness.acknowledged())  # losing only a write that is still in flight would be correct
+        indexes = [index for index, record in enumerate(self.records) if record in acknowledged]
+        self.log.truncate(max(indexes, default=0) * RECORD_BYTES)
 
 
 @bug
