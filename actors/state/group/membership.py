@@ -77,10 +77,11 @@ class MembershipService:
 
     async def remove(self, request: m.MemberRemoveRequest, context: Context) -> Record:
         await self._wait_for_committed_membership()
-        await self._wait_for_quorum(lambda voters: voters - {request.name}, f"without {request.name}")
+        responding = await self._wait_for_quorum(lambda voters: voters - {request.name}, f"without {request.name}")
         if request.name not in self._members:
             raise errors.member_not_found(request.name)
-        if request.name == self._node.name and (successors := self._node.leadership_candidates()):
+        successors = [name for name in self._node.leadership_candidates() if name in responding]
+        if request.name == self._node.name and successors:
             await self._transfer_leadership(successors[0])  # the caller retries the removal at the new leader
             self._committer.core.require_leader()
         await self._commit_membership_change(lambda members: members.without_member(request.name))
@@ -115,30 +116,35 @@ class MembershipService:
             progress.mode is ReplicationMode.REPLICATE and self._node.log.last_index - progress.match < MAX_LAG_ENTRIES
         )
 
-    async def _wait_for_quorum(self, new_voters: Callable[[Set[str]], Set[str]], change: str) -> None:
+    async def _wait_for_quorum(self, new_voters: Callable[[Set[str]], Set[str]], change: str) -> set[str]:
         """Wait until a quorum of the new voters has responded, and the previous membership change is committed.
 
         A change takes effect before it is committed, so one without a quorum stops all writes and cannot be taken back.
-        Only new responses count, because a member that has just failed still appears active.
+        Only new responses count, because a member that has just failed still appears active. Return the new voters
+        that have responded.
         """
         node, core = self._node, self._committer.core
         heartbeat_round = start_heartbeat_round(node)
 
-        def has_quorum() -> bool:
-            voters = new_voters(node.members.voters)
-            responding = {
+        def responding() -> set[str]:
+            return {
                 name
                 for name, progress in node.progress.items()
                 if name == node.name or (progress.round >= heartbeat_round and progress.is_active)
-            }
-            return len(responding.intersection(voters)) > len(voters) // 2
+            }.intersection(new_voters(node.members.voters))
+
+        def has_quorum() -> bool:
+            return len(responding()) > len(new_voters(node.members.voters)) // 2
 
         await self._committer.wait_until(lambda: not core.is_leader or has_quorum(), ACTIVE_QUORUM_TIMEOUT_S)
         await self._wait_for_committed_membership()  # another change may have been proposed meanwhile
         if not has_quorum():
+            silent = ", ".join(sorted(new_voters(node.members.voters) - responding()))
+            advice = f". No response from {silent}; restore contact, and try again" if silent else ""
             raise errors.unhealthy_error(
-                f"re-configuration failed: {change}, the active members would not form a quorum"
+                f"re-configuration failed: {change}, the active members would not form a quorum{advice}"
             )
+        return responding()
 
     async def _wait_for_quorum_with(self, learner: str) -> None:
         await self._wait_for_quorum(lambda voters: voters | {learner}, f"with {learner} as a voter")

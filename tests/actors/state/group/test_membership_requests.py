@@ -359,6 +359,16 @@ def test_removal_must_leave_a_quorum_of_active_voters(monkeypatch, size, silent,
         group.put()  # m1 still leads
 
 
+def test_rejected_removal_names_the_voters_that_it_needs(monkeypatch):
+    monkeypatch.setattr(membership, "ACTIVE_QUORUM_TIMEOUT_S", SHORT_TIMEOUT_S)
+    with simulated_group(5) as group:
+        group.isolate("m4", "m5")
+        with fails_with(m.UNHEALTHY, f"No response from {M4}, {M5}; restore contact, and try again"):
+            group.request(m.MemberRemoveRequest(M2))
+        group.cluster.network.heal()
+        assert set(votes(group.request(m.MemberRemoveRequest(M2)))) == {M1, M3, M4, M5}
+
+
 def test_two_waiting_removals_leave_a_quorum_of_active_voters():
     with simulated_group(4) as group:
         group.isolate("m4")
@@ -411,6 +421,15 @@ def test_leader_hands_over_to_the_most_up_to_date_voter_before_it_is_removed(gro
         group.request(m.MemberRemoveRequest(M1))
     assert failure.value.detail == {"leader": M2}
     assert set(votes(group.request(m.MemberRemoveRequest(M1), "m2"))) == {M2, M3}
+
+
+@pytest.mark.parametrize("paused", [M2, M3, M4, M5])
+def test_leader_does_not_hand_over_to_a_voter_that_has_just_failed(paused):
+    with simulated_group(5) as group:
+        group.cluster.pause(paused)
+        with fails_with(m.NOT_LEADER) as failure:
+            group.request(m.MemberRemoveRequest(M1))
+        assert failure.value.detail["leader"] in {M2, M3, M4, M5} - {paused}
 
 
 def test_removal_of_the_only_other_member_outlasts_a_full_disk():
