@@ -60,7 +60,7 @@ settings.register_profile(
 )
 settings.load_profile("kubus")
 
-SLOW = ("chaos", "e2e", "large", "sim")  # directories of tests that take seconds each
+SLOW = ("e2e", "faults", "large")  # directories of tests that take seconds each
 
 # Tests that use these fixtures get extra time, because the first one starts the cluster and the last one stops it.
 REAL_CLUSTERS = {"own_real_cluster", "real_cluster"}

@@ -40,7 +40,7 @@ jobs:
         env:
           PATTERN: ${{ inputs.units }}
         run: |
-          names=$(python -m tests.gate --list ${PATTERN:+"$PATTERN"} | jq --raw-input --null-input --compact-output '[inputs]')
+          names=$(python -m tests.tools.gate --list ${PATTERN:+"$PATTERN"} | jq --raw-input --null-input --compact-output '[inputs]')
           echo "names=$names" >>"$GITHUB_OUTPUT"
 
   unit:

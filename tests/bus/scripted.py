@@ -14,7 +14,7 @@ import msgpack
 
 from kubus.bus import BusError, Client, EndpointTaken, frames
 from kubus.bus.record import encode
-from tests.sim.virtual_time import TIMER_TOLERANCE_S, DeadlockError
+from tests.simulated.faults.virtual_time import TIMER_TOLERANCE_S, DeadlockError
 
 REQUEST, REPLY, ERROR, ITEM, END, CREDIT, CANCEL, ALIVE, HINT, BOOKMARK = range(1, 11)  # as in docs/reference/wire.md
 ITEM_COST_BYTES = 64

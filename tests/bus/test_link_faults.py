@@ -12,7 +12,7 @@ from kubus.bus.link_faults import FaultyTransport, LinkFault
 from kubus.bus.transport import HEARTBEAT_TIMEOUT_MS
 from kubus.simulation.world.network import SimulatedNetwork
 from tests.bus.sum_server import Add, Follow, Sum
-from tests.sim.virtual_time import run
+from tests.simulated.faults.virtual_time import run
 
 CLIENT, SERVER = "reader@b", "sum@a"
 

@@ -7,7 +7,7 @@ import pytest
 from kubus.bus import Client, DeadlineExceeded, StreamLost, Unavailable
 from kubus.simulation.world.network import SimulatedNetwork
 from tests.bus.sum_server import Add, Follow, Sum
-from tests.sim.virtual_time import DeadlockError, run
+from tests.simulated.faults.virtual_time import DeadlockError, run
 
 
 def test_virtual_time_run_is_fast_and_deterministic():

@@ -8,8 +8,8 @@ import pytest
 
 from kubus.runtime.release import VERSION, is_older
 from tests import releases
-from tests.chaos.api_history import Clients, Door
 from tests.compatibility.upgrade import upgrade
+from tests.containers.faults.api_history import Clients, Door
 from tests.support.hosts import Host, Hosts, booted
 from tests.support.pages import examples
 from tests.support.polling import eventually

@@ -16,7 +16,7 @@ from kubus.runtime.linux.loop import Failure, ForeignFileSystemError, LoopFileSy
 from kubus.runtime.system import deletion
 from kubus.runtime.system.files import sync_directory
 from kubus.runtime.system.full_disk import DiskFullError
-from tests.chaos.disk_workload import loop_devices, report_error
+from tests.containers.faults.disk_workload import loop_devices, report_error
 from tests.support.full_disk import full_disk
 from tests.support.polling import eventually
 from tests.support.real_tier import need_real

@@ -19,7 +19,7 @@ from kubus.cluster.up.plan import validated_cluster
 from kubus.kind import schema, translation
 from kubus.runtime.config import LoadedConfig
 from kubus.runtime.system import deletion
-from tests.e2e.cluster_kinds import limits_of
+from tests.containers.e2e.cluster_kinds import limits_of
 from tests.kubus.provider_records import CLUSTER_ID, builtin, planned
 from tests.support.advice import commands_in
 

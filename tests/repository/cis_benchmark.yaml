@@ -133,11 +133,11 @@
 - numbers: 1.3.5
   recommendation: Pods receive the CA certificate
   status: met
-  notes: '`e2e/test_auth.py::test_service_account_tokens_authenticate`'
+  notes: '`containers/e2e/test_auth.py::test_service_account_tokens_authenticate`'
 - numbers: 1.3.6, 4.2.11
   recommendation: Kubelet serving certificates are rotated
   status: met
-  notes: '`kubus/cluster/test_renewal.py::test_certificates_of_a_running_cluster_never_expire`, `e2e/test_machines_page.py::test_control_plane_signs_certificates_for_a_worker`'
+  notes: '`kubus/cluster/test_renewal.py::test_certificates_of_a_running_cluster_never_expire`, `containers/e2e/test_machines_page.py::test_control_plane_signs_certificates_for_a_worker`'
 - numbers: 1.3.7, 1.4.2
   recommendation: The components listen only locally
   status: by configuration
@@ -147,7 +147,7 @@
 - numbers: 2.1-2.3
   recommendation: TLS and client certificates
   status: met
-  notes: 'The etcd API is served only if `state.etcd` is set: `e2e/test_etcdctl.py::test_client_without_a_certificate_is_rejected`'
+  notes: 'The etcd API is served only if `state.etcd` is set: `processes/e2e/test_etcdctl.py::test_client_without_a_certificate_is_rejected`'
 - numbers: 2.4-2.6
   recommendation: Mutual authentication between members
   status: met
@@ -155,7 +155,7 @@
 - numbers: '2.7'
   recommendation: A dedicated CA
   status: met
-  notes: '`DATA/pki/etcd/ca.crt`: `e2e/test_etcdctl.py::test_client_without_a_certificate_is_rejected`'
+  notes: '`DATA/pki/etcd/ca.crt`: `processes/e2e/test_etcdctl.py::test_client_without_a_certificate_is_rejected`'
 - numbers: 3.1.1-3.1.3
   recommendation: Users do not authenticate with certificates, ServiceAccount tokens or bootstrap tokens
   status: by configuration
@@ -163,7 +163,7 @@
 - numbers: 3.2.1-3.2.2
   recommendation: An audit policy covers security events
   status: by configuration
-  notes: '`apiserver.audit.policy`: `e2e/test_auth.py::test_audit_log_follows_the_policy`'
+  notes: '`apiserver.audit.policy`: `containers/e2e/test_auth.py::test_audit_log_follows_the_policy`'
 - numbers: 4.1.1-4.1.2
   recommendation: Permissions of the kubelet's service file
   status: not applicable
@@ -248,7 +248,7 @@
   recommendation: NetworkPolicies are enforced
   status: met
   notes: 'The proxy on each node enforces them: `actors/proxy/test_real_policies.py::test_default_deny_allows_only_node_traffic_and_replies`,
-    `e2e/test_network_policies.py::test_a_pod_is_isolated_before_its_first_packet`. The network plugin of an external
+    `containers/e2e/test_network_policies.py::test_a_pod_is_isolated_before_its_first_packet`. The network plugin of an external
     containerd (`containerd_socket`) may also enforce them.'
 - numbers: 5.3.2
   recommendation: Every namespace has NetworkPolicies

@@ -10,40 +10,43 @@ from tests.support.advice import advising_functions
 from tests.support.pages import ROOT
 
 # `tox run -e long` runs these two files.
-ONE_MACHINE = "e2e/long_following_advice.py"
-MACHINES = "e2e/long_following_advice_on_machines.py"
+ONE_MACHINE = "containers/e2e/long_following_advice.py"
+MACHINES = "containers/e2e/long_following_advice_on_machines.py"
 
 FOLLOWED = {
-    "chaos/test_web_service.py::test_dropped_requests_are_explained_and_the_advice_ends_them": [
+    "containers/faults/test_web_service.py::test_dropped_requests_are_explained_and_the_advice_ends_them": [
         *("chaos/web/advice.py:_add_budget", "chaos/web/advice.py:commands")
     ],
-    "real_nodes/test_node_lifecycle.py::test_the_upgrade_guide_keeps_the_volumes_in_both_directions": [
+    "containers/nodes/test_node_lifecycle.py::test_the_upgrade_guide_keeps_the_volumes_in_both_directions": [
         "cli/debugging/shell.py:_command_inside_node"
     ],
-    "python/test_client.py::test_a_cluster_without_its_recorded_config_starts_again_with_its_data": [
+    "processes/python/test_client.py::test_a_cluster_without_its_recorded_config_starts_again_with_its_data": [
         "cluster/up/records.py:running_config",
     ],
-    "e2e/test_certificates.py::test_a_stopped_cluster_with_an_expired_ca_issues_a_kubeconfig_after_a_renewal": [
+    "processes/e2e/test_certificates.py::"
+    "test_a_stopped_cluster_with_an_expired_ca_issues_a_kubeconfig_after_a_renewal": [
         "cluster/keys/pki.py:_issue_with_new_key",
         "cli/keys/certs.py:_renew_certificates",
     ],
-    "e2e/test_actor_commands.py::test_a_stopped_scheduler_binds_nothing_until_it_is_started": [
+    "processes/e2e/test_actor_commands.py::test_a_stopped_scheduler_binds_nothing_until_it_is_started": [
         "cli/lifecycle/actor.py:change"
     ],
-    "e2e/test_foreign_environment.py::test_the_advice_for_kubectl_libraries_and_a_replaced_package": [
+    "containers/e2e/test_foreign_environment.py::test_the_advice_for_kubectl_libraries_and_a_replaced_package": [
         "cli/program/kubectl.py:command",
         "cli/shared_options.py:_warn_if_package_was_replaced",
         "cluster/up/report.py:ready",
     ],
-    "e2e/test_stop_pods.py::test_with_containerd": [
+    "containers/e2e/test_stop_pods.py::test_with_containerd": [
         "cli/lifecycle/down.py:_stop_cluster_and_pods",
         "cli/lifecycle/down_pods.py:report_running",
         "kubelet/node/pod_stop.py:stop_pods",
     ],
-    "e2e/test_run.py::test_a_failure_is_explained_saved_and_kept": ["cli/lifecycle/run.py:_run_suite"],
-    "e2e/test_run.py::test_a_failed_removal_names_the_command_that_finishes_it": ["harness/suite.py:_purge"],
-    "e2e/test_run.py::test_no_client_reaches_the_user_s_own_cluster": ["testing/options.py:BROKEN_INSTALLATION"],
-    "e2e/test_tracing.py::test_the_guide": [
+    "containers/e2e/test_run.py::test_a_failure_is_explained_saved_and_kept": ["cli/lifecycle/run.py:_run_suite"],
+    "containers/e2e/test_run.py::test_a_failed_removal_names_the_command_that_finishes_it": ["harness/suite.py:_purge"],
+    "containers/e2e/test_run.py::test_no_client_reaches_the_user_s_own_cluster": [
+        "testing/options.py:BROKEN_INSTALLATION"
+    ],
+    "processes/e2e/test_tracing.py::test_the_guide": [
         "cli/debugging/trace.py:_switch",
         "tracing/collector.py:OFF_MESSAGE",
         "tracing/reader.py:find_trace",
@@ -57,49 +60,50 @@ FOLLOWED = {
     "kubus/cluster/test_purge_command.py::test_a_purge_that_is_killed_at_any_step_can_be_repeated": [
         "runtime/supervisor/datadir.py:check_not_being_purged"
     ],
-    "e2e/test_fork.py::test_a_simulated_copy_is_independent_of_the_original": [
+    "containers/e2e/test_fork.py::test_a_simulated_copy_is_independent_of_the_original": [
         "cluster/fork/forking.py:_check_name_is_free"
     ],
-    "e2e/test_fork.py::test_a_killed_fork_stops_its_copy_and_can_be_run_again": [
+    "containers/e2e/test_fork.py::test_a_killed_fork_stops_its_copy_and_can_be_run_again": [
         "cluster/fork/marker.py:abandoned_message"
     ],
-    "real_nodes/test_node_pressure.py::test_a_built_image_outlives_disk_pressure_until_the_user_removes_it": [
+    "containers/nodes/test_node_pressure.py::test_a_built_image_outlives_disk_pressure_until_the_user_removes_it": [
         "kubelet/eviction/garbage_collection.py:kept_images_message"
     ],
-    "e2e/test_image_cache.py::test_an_image_is_downloaded_once": [
+    "containers/e2e/test_image_cache.py::test_an_image_is_downloaded_once": [
         "cli/nodes/image_cache.py:_print_usage",
         "cli/nodes/image_cache.py:describe_kept_cache",
     ],
     "actors/kubelet/containerd/images/test_cache_store.py::test_commands_refuse_bad_input_and_delete_only_entries": [
         "containerd/image_cache/store.py:limit_bytes"
     ],
-    "e2e/test_image_prune.py::test_prune_frees_old_builds_and_keeps_what_is_needed": [
+    "containers/e2e/test_image_prune.py::test_prune_frees_old_builds_and_keeps_what_is_needed": [
         "cli/nodes/image_prune.py:_parse_repository"
     ],
     f"{ONE_MACHINE}::test_the_only_log_is_truncated": ["state/wal/damage.py:__init__", "state/actor.py:_open_data_dir"],
     f"{ONE_MACHINE}::test_a_stray_file_is_moved_away": ["state/snapshots/snapshot.py:list_snapshot_indexes"],
-    "e2e/long_docker.py::test_a_purge_needs_the_daemon_and_a_node_keeps_its_daemon": [
+    "containers/e2e/long_docker.py::test_a_purge_needs_the_daemon_and_a_node_keeps_its_daemon": [
         "kubelet/docker/daemon.py:prepare_node"
     ],
-    "e2e/long_docker.py::test_containerd_is_used_instead_of_an_unsupported_daemon": [
+    "containers/e2e/long_docker.py::test_containerd_is_used_instead_of_an_unsupported_daemon": [
         "kubelet/docker/daemon.py:CONTAINERD_ADVICE"
     ],
-    "e2e/long_provider.py::test_a_default_cluster_serves_the_host_and_survives_restarts": [
+    "containers/e2e/long_provider.py::test_a_default_cluster_serves_the_host_and_survives_restarts": [
         "cli/provider/invocation.py:__init__",
         "cluster/provider/resources.py:create_container",
     ],
-    "e2e/long_provider_config.py::test_an_earlier_cluster_gains_a_port_a_mount_and_a_version_despite_kills": [
+    "containers/e2e/long_provider_config.py::"
+    "test_an_earlier_cluster_gains_a_port_a_mount_and_a_version_despite_kills": [
         "cluster/provider/lifecycle.py:_begin_change",
         "cluster/provider/reconfiguration.py:_check_nodes",
         "cluster/provider/record.py:UNFINISHED_CHANGE",
     ],
-    "e2e/long_cluster_kinds.py::test_refusals_name_alternatives_that_work": [
+    "containers/e2e/long_cluster_kinds.py::test_refusals_name_alternatives_that_work": [
         "chaos/planning/plan.py:NO_ELIGIBLE_NODES_MESSAGE",
         "cli/lifecycle/service.py:install",
         "cli/nodes/node.py:_register_remote_node",
         "cli/provider/refusals.py:REFUSALS",
     ],
-    "e2e/long_provider.py::test_refusals_name_a_command_that_works": [
+    "containers/e2e/long_provider.py::test_refusals_name_a_command_that_works": [
         "chaos/observing/probe.py:create_probe",
         "cluster/provider/layout.py:unsupported_settings",
         "cluster/provider/lifecycle.py:_check_can_start",
@@ -107,24 +111,24 @@ FOLLOWED = {
         "cluster/provider/sockets.py:STOPPED",
         "cluster/provider/sockets.py:SILENT",
     ],
-    "e2e/long_provider.py::test_a_snapshot_restores_the_volumes_and_images_of_all_containers": [
+    "containers/e2e/long_provider.py::test_a_snapshot_restores_the_volumes_and_images_of_all_containers": [
         "cli/provider/snapshot.py:restore",
         "cluster/provider/restoration.py:check_is_unused",
     ],
-    "e2e/test_provider_files.py::test_a_path_without_a_mount_fails_a_copy_and_is_reached_as_advised": [
+    "containers/e2e/test_provider_files.py::test_a_path_without_a_mount_fails_a_copy_and_is_reached_as_advised": [
         "cluster/provider/shared_files.py:start"
     ],
-    "e2e/long_provider.py::test_a_cluster_survives_the_loss_of_its_image": [
+    "containers/e2e/long_provider.py::test_a_cluster_survives_the_loss_of_its_image": [
         "cluster/provider/lifecycle.py:LOST_IMAGE_ADVICE"
     ],
-    "e2e/long_provider.py::test_a_removed_node_keeps_its_data_for_a_new_node_with_its_name": [
+    "containers/e2e/long_provider.py::test_a_removed_node_keeps_its_data_for_a_new_node_with_its_name": [
         "cli/provider/routes.py:remove_node"
     ],
-    "e2e/long_provider.py::test_an_upgrade_keeps_all_files_although_it_is_killed_at_every_step": [
+    "containers/e2e/long_provider.py::test_an_upgrade_keeps_all_files_although_it_is_killed_at_every_step": [
         "cluster/provider/lifecycle.py:add_worker",
         "cluster/provider/record.py:describe_release_mismatch",
     ],
-    "e2e/long_provider.py::test_an_exported_image_starts_a_cluster_without_a_build": [
+    "containers/e2e/long_provider.py::test_an_exported_image_starts_a_cluster_without_a_build": [
         "cluster/provider/node_image.py:_check_prebuilt"
     ],
     f"{ONE_MACHINE}::test_a_damaged_data_directory_is_restored_from_a_copy": [
@@ -190,42 +194,42 @@ FOLLOWED = {
         "cli/nodes/node.py:_is_local_node",
     ],
     f"{MACHINES}::test_a_late_initial_member_joins_instead": ["state/group/bootstrap.py:_cluster_id_mismatch_message"],
-    "e2e/test_disaster_recovery.py::test_the_cluster_is_reset_to_the_survivor_and_grows_again": [
+    "containers/e2e/test_disaster_recovery.py::test_the_cluster_is_reset_to_the_survivor_and_grows_again": [
         "state/group/group.py:cluster_reset_message"
     ],
     "kubus/cluster/test_reset.py::test_a_reset_that_is_killed_at_any_file_operation_can_be_run_again": [
         "cluster/up/after_reset.py:handle_outdated_data"
     ],
-    "e2e/test_changed_config.py::test_renamed_control_plane_node_keeps_its_objects": [
+    "containers/e2e/test_changed_config.py::test_renamed_control_plane_node_keeps_its_objects": [
         "cluster/up/changes.py:_check_state_actors_kept"
     ],
-    "e2e/test_changed_config.py::test_containers_of_a_removed_node_are_stopped": [
+    "containers/e2e/test_changed_config.py::test_containers_of_a_removed_node_are_stopped": [
         "cluster/up/changes.py:_check_no_orphaned_nodes",
         "cli/lifecycle/down.py:_purge_node",
         "cli/lifecycle/down.py:command",
     ],
-    "e2e/long_rootless.py::test_containers_do_not_run_twice_after_rootlesskit_was_killed": [
+    "containers/e2e/long_rootless.py::test_containers_do_not_run_twice_after_rootlesskit_was_killed": [
         "cluster/up/supervise.py:_maintain_rootless_network"
     ],
-    "e2e/long_recovery_of_runtimes.py::test_processes": [
+    "containers/e2e/long_recovery_of_runtimes.py::test_processes": [
         "cli/lifecycle/status.py:_exit_if_rootlesskit_has_exited",
         "cluster/rootless/health.py:RESTART_ADVICE",
     ],
-    "e2e/long_rootless.py::test_a_simulated_cluster_is_replaced_by_a_rootless_one": [
+    "containers/e2e/long_rootless.py::test_a_simulated_cluster_is_replaced_by_a_rootless_one": [
         "cluster/machine/runtime_choice.py:KEEPS_SIMULATED_NODES_MESSAGE"
     ],
-    "operators/long_first_run.py::test_the_advice_works_when_pasted": ["explore/advice.py:_format_block"],
-    "e2e/test_members.py::test_a_stopped_actor_is_added_after_it_is_started": ["cli/nodes/member.py:add"],
-    "e2e/test_members.py::test_one_member_grows_to_three_in_the_same_cluster": [
+    "processes/operators/long_first_run.py::test_the_advice_works_when_pasted": ["explore/advice.py:_format_block"],
+    "processes/e2e/test_members.py::test_a_stopped_actor_is_added_after_it_is_started": ["cli/nodes/member.py:add"],
+    "processes/e2e/test_members.py::test_one_member_grows_to_three_in_the_same_cluster": [
         "cluster/control_plane/founders.py:with_initial_members"
     ],
-    "chaos/test_workload.py::test_commands_work_where_functions_are_refused": [
+    "containers/faults/test_workload.py::test_commands_work_where_functions_are_refused": [
         "chaos/programs/run.py:_check_reachable"
     ],
-    "e2e/test_storage_page.py::test_a_pod_without_its_data_waits_until_the_user_accepts_the_loss": [
+    "containers/e2e/test_storage_page.py::test_a_pod_without_its_data_waits_until_the_user_accepts_the_loss": [
         "api/objects/local_volumes.py:recovery_instructions"
     ],
-    "e2e/test_backup_page.py::test_backup_and_restore_on_one_machine": [
+    "containers/e2e/test_backup_page.py::test_backup_and_restore_on_one_machine": [
         "cli/snapshot_contents.py:print_contents",
         "cli/lifecycle/down.py:confirm_deletion",
     ],

@@ -2,9 +2,9 @@
 
 from dataclasses import replace
 
-from tests.gate.record import Result
-from tests.gate.units import COMPARISONS
 from tests.tools.agreement import PAGE, render
+from tests.tools.gate.record import Result
+from tests.tools.gate.units import COMPARISONS
 
 
 def test_the_page_tells_passes_from_other_results():

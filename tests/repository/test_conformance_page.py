@@ -21,7 +21,9 @@ class Row(msgspec.Struct, forbid_unknown_fields=True):
 
 @functools.cache
 def rows_by_area() -> dict[str, list[Row]]:
-    return msgspec.convert(yaml.safe_load((TESTS / "conformance/coverage.yaml").read_text()), dict[str, list[Row]])
+    return msgspec.convert(
+        yaml.safe_load((TESTS / "judges/conformance/coverage.yaml").read_text()), dict[str, list[Row]]
+    )
 
 
 @functools.cache

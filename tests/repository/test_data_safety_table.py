@@ -1,9 +1,9 @@
-"""A new command or kind of storage needs a row in `tests/e2e/data_safety.py`."""
+"""A new command or kind of storage needs a row in `tests/containers/e2e/data_safety.py`."""
 
 import re
 
 from kubus.api.machine.state_inventory import DATA_DIRECTORY
-from tests.e2e.data_safety import OTHER_COMMANDS, RECORDS_OF_THE_CLUSTER, SCENARIOS, STORAGE, steps_of
+from tests.containers.e2e.data_safety import OTHER_COMMANDS, RECORDS_OF_THE_CLUSTER, SCENARIOS, STORAGE, steps_of
 from tests.tools.command_coverage import commands
 
 

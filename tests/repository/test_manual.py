@@ -21,8 +21,10 @@ def test_each_limitation_names_its_tests_or_why_it_has_none():
     page = (DOCS / "getting-started/limitations.md").read_text()
     tables = re.findall(r"^\| Topic \|.*\n.*\n((?:\|.*\n)+)", page, re.M)
     topics = [re.sub(r"\]\(.*\)|[\[`]", "", row.split("|")[1]).strip() for row in "".join(tables).splitlines()]
-    coverage = yaml.safe_load((ROOT / "tests/limitations/coverage.yaml").read_text())
-    assert sorted(topics) == sorted([*coverage["tested"], *coverage["untested"]]), "see tests/limitations/coverage.yaml"
+    coverage = yaml.safe_load((ROOT / "tests/simulated/limitations/coverage.yaml").read_text())
+    assert sorted(topics) == sorted([*coverage["tested"], *coverage["untested"]]), (
+        "see tests/simulated/limitations/coverage.yaml"
+    )
     tests = [test.split("::") for tests in coverage["tested"].values() for test in tests]
     assert [name for path, name in tests if f"def {name}(" not in (ROOT / "tests" / path).read_text()] == []
 

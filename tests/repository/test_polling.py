@@ -5,7 +5,7 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from tests.sim import virtual_time
+from tests.simulated.faults import virtual_time
 from tests.support.polling import eventually, until
 
 

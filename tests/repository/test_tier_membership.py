@@ -8,11 +8,11 @@ import fnmatch
 import re
 from configparser import ConfigParser
 
-from tests.gate.execution import script_of
-from tests.gate.search import FUZZ
-from tests.gate.units import DECLARED
 from tests.support import tiers
 from tests.support.pages import ROOT
+from tests.tools.gate.execution import script_of
+from tests.tools.gate.search import FUZZ
+from tests.tools.gate.units import DECLARED
 
 DEFINES_TESTS = re.compile(r"^(def test|async def test|class Test)", re.M)
 

@@ -56,7 +56,10 @@ def source_files() -> dict[Path, Path]:
 
 @pytest.mark.long
 def test_a_zip_archive_builds_the_installed_wheel(package: Path):
-    """tox installs from the source distribution. tests/e2e/long_installers.py starts a cluster from every form."""
+    """tox installs from the source distribution.
+
+    tests/processes/e2e/long_installers.py starts a cluster from every form.
+    """
     with zipfile.ZipFile(installed.build_wheel(distributions.FORMS["zip"]())) as wheel:
         built = {package.parent / name: wheel.read(name) for name in wheel.namelist() if ".dist-info/" not in name}
     assert built.keys() == {package / name for name in source_files()} | {package.parent / name for name in HOOK_FILES}

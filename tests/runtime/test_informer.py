@@ -9,7 +9,7 @@ from kubus.bus import StreamLost
 from kubus.runtime.clock import SystemClock
 from kubus.runtime.informer import RELIST_BATCH_SIZE, Informer
 from kubus.runtime.lister_watcher import ListedPage, ListWatchError, VersionExpiredError
-from tests.sim import virtual_time
+from tests.simulated.faults import virtual_time
 
 
 def obj(name, version, **more):

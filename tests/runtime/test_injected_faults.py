@@ -10,7 +10,7 @@ from kubus.runtime import failpoint
 from kubus.runtime.clock import SystemClock
 from kubus.runtime.injected_faults import InjectedFaults
 from kubus.runtime.messages import ClockRequest, FailpointRequest
-from tests.sim.virtual_time import run
+from tests.simulated.faults.virtual_time import run
 
 
 def serve(clock=None):

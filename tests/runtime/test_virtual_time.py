@@ -2,7 +2,7 @@
 
 import asyncio
 
-from tests.sim.virtual_time import VirtualClock, run
+from tests.simulated.faults.virtual_time import VirtualClock, run
 
 
 def test_waiting_for_a_wall_time_terminates() -> None:

@@ -43,7 +43,7 @@ BASE_IMAGE = "tests.local/debian:trixie"
 USER = pwd.getpwnam("nobody")
 LIMIT_S = 900.0  # for one command, which may build the node image
 FORWARD_INTERVAL_S = 0.2
-IMITATED_MACOS = Path(__file__).parents[1] / "imitated_macos"
+IMITATED_MACOS = Path(__file__).parent / "imitated_macos"
 
 # Runs in the new system. It downloads what the Dockerfile installs, and makes those files the only sources of apt and
 # pip. A throwaway overlay has the programs that this needs, so the base image stays minimal.

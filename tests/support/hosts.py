@@ -19,7 +19,7 @@ from pathlib import Path
 
 import psutil
 
-from tests.chaos.machines import Machines
+from tests.containers.faults.machines import Machines
 from tests.releases import Installation
 from tests.support.polling import eventually
 

@@ -20,7 +20,7 @@ from kubus.runtime.messages import InspectRequest
 from kubus.simulation.cluster import PERIODIC_PREFIXES, InProcessCluster
 from kubus.simulation.setup import default_config
 from kubus.simulation.world.process import EPOCH_S
-from tests.conformance import definitions, pods
+from tests.judges.conformance import definitions, pods
 from tests.support import stock
 from tests.support.in_process_api import InProcessApi
 

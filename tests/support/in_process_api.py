@@ -13,7 +13,7 @@ from typing import Any
 
 from kubus.actors.apiserver.request.call import Identity
 from kubus.simulation.cluster import InProcessCluster
-from tests.conformance.access import TIMEOUT_S, Api
+from tests.judges.conformance.access import TIMEOUT_S, Api
 
 NODE, SERVER = "m1", "apiserver@m1"
 ADMINISTRATOR = Identity("kubernetes-admin", ("system:masters", "system:authenticated"))

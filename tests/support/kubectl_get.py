@@ -8,7 +8,7 @@ import functools
 from typing import Any, NamedTuple
 
 from kubus.harness.launched_cluster import LaunchedCluster
-from tests.conformance.access import Api
+from tests.judges.conformance.access import Api
 
 DISCOVERY = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList"
 SELECTORS = {"-l": "labelSelector", "--selector": "labelSelector", "--field-selector": "fieldSelector"}

@@ -11,7 +11,7 @@ from http.client import HTTPException
 
 from kubus.cluster.node_network.desired_state import namespace_path
 from kubus.runtime.supervisor.datadir import lock_holder_pid
-from tests.conformance.access import Api
+from tests.judges.conformance.access import Api
 from tests.support import traces
 from tests.support.cluster import Cluster
 from tests.support.polling import eventually

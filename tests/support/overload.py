@@ -10,7 +10,7 @@ from contextlib import asynccontextmanager, contextmanager
 
 import psutil
 
-from tests.bench.bench_api import Target
+from tests.tools.bench.bench_api import Target
 
 LIMIT_PERIOD_S = 0.05
 CONNECTS_AT_ONCE = 20

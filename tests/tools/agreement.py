@@ -6,11 +6,11 @@ Run it in the checkout after the gate. No test compares the page with the record
 import re
 from collections.abc import Mapping
 
-from tests.differential.api.comparison import EXPRESSIONS, MIN_LIBRARY_CASES, REQUESTS, SCHEMAS
-from tests.gate import record
-from tests.gate.unit import Unit
-from tests.gate.units import COMPARISONS
+from tests.judges.differential.api.comparison import EXPRESSIONS, MIN_LIBRARY_CASES, REQUESTS, SCHEMAS
 from tests.support.pages import ROOT
+from tests.tools.gate import record
+from tests.tools.gate.unit import Unit
+from tests.tools.gate.units import COMPARISONS
 
 PAGE = ROOT / "docs/reference/kubernetes-agreement.md"
 SECTION = re.compile(r"(?<=<!-- generated -->\n).*?(?=\n## )", re.S)

@@ -2,7 +2,7 @@
 
 The configuration page comes from the fields of `kubus.api.config` and their comments, the commands from click, and the
 bus methods from each role's messages. The upstream bugs come from
-`tests/differential/intended.yaml`. `test_reference` fails if a page is out of date.
+`tests/judges/differential/intended.yaml`. `test_reference` fails if a page is out of date.
 """
 
 import inspect
@@ -24,9 +24,9 @@ from kubus.cli.main import kubus
 from kubus.cluster import exits
 from kubus.cluster.client import method_calls, record_json
 from kubus.cluster.up.checks import ROLES
-from tests.differential import intended
+from tests.judges.differential import intended
+from tests.simulated.upstream_changes import ledger
 from tests.tools import feature_pages
-from tests.upstream_changes import ledger
 
 DOCS = Path(__file__).resolve().parents[2] / "docs" / "reference"
 

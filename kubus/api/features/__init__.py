@@ -22,7 +22,8 @@ from kubus.runtime import environment
 __all__ = ["DEFAULT_VERSION", "UNRECORDED_VERSION", "VERSIONS", "FeatureError", "FeatureSet", "activate", "current",
            "enabled", "parse_version", "using"]  # fmt: skip
 
-DEFAULT_VERSION = "1.37"  # of a new cluster: the newest whose release notes are all in tests/upstream_changes/ledger/
+# Of a new cluster: the newest whose release notes are all in tests/simulated/upstream_changes/ledger/.
+DEFAULT_VERSION = "1.37"
 UNRECORDED_VERSION = "1.36"  # of a cluster whose saved config names none; releases up to 0.5.0 had only this version
 
 

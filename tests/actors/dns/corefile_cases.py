@@ -1,4 +1,4 @@
-"""Corefiles with the responses that they cause. `tests/apps/long_coredns.py` checks the table against CoreDNS.
+"""Corefiles with the responses that they cause. `tests/judges/apps/long_coredns.py` checks the table against CoreDNS.
 
 FIRST and SECOND are upstream servers, which resolve every name to 198.51.100.1 and 198.51.100.2.
 """

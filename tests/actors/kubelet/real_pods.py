@@ -4,8 +4,8 @@ import functools
 from typing import Any
 
 import kubus
-from tests.conformance.access import Api
-from tests.conformance.pods import SLEEP, Space, condition_of, status_of
+from tests.judges.conformance.access import Api
+from tests.judges.conformance.pods import SLEEP, Space, condition_of, status_of
 from tests.support import traces
 from tests.support.cluster import Cluster
 from tests.support.polling import eventually

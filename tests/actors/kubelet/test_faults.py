@@ -1,4 +1,7 @@
-"""The decisions behind the faults of Pods. tests/chaos/test_pod_faults.py checks them against the kernel."""
+"""The decisions behind the faults of Pods.
+
+tests/containers/faults/test_pod_faults.py checks them against the kernel.
+"""
 
 import asyncio
 import contextlib

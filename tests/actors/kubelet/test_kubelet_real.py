@@ -23,7 +23,7 @@ from tests.actors.kubelet.real_pods import (
     script,
     status,
 )
-from tests.conformance.pods import stoppable
+from tests.judges.conformance.pods import stoppable
 from tests.support.cluster import Cluster
 from tests.support.polling import eventually
 

@@ -13,7 +13,7 @@ from kubus.actors.kubelet.server.port import open_port
 from kubus.runtime import environment
 from kubus.runtime.clock import ManualClock
 from kubus.runtime.problems import current_problems
-from tests.sim import virtual_time
+from tests.simulated.faults import virtual_time
 from tests.support.polling import until
 
 

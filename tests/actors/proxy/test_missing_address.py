@@ -7,7 +7,7 @@ import pytest
 
 from kubus.actors.proxy import load_balancer_ips, other_machines
 from kubus.actors.proxy.nftables.family import IPV4
-from tests.sim import virtual_time
+from tests.simulated.faults import virtual_time
 
 OWN, OTHER = "192.0.2.1", "192.0.2.2"
 

@@ -11,7 +11,7 @@ from kubus.actors.proxy.policies import index
 from kubus.runtime.system.command import CommandError
 from tests.actors.proxy.objects import service
 from tests.actors.proxy.policy_model import pod, policy
-from tests.large.fed_actors import LIMIT_S, living, until
+from tests.simulated.large.fed_actors import LIMIT_S, living, until
 
 POLICIES = "networkpolicies.networking.k8s.io"
 ISOLATION = "ingress-isolated { 10.244.0.5 : jump"

@@ -6,7 +6,7 @@ import pytest
 
 from kubus.actors.proxy import actor
 from kubus.runtime.system.command import CommandError
-from tests.sim import virtual_time
+from tests.simulated.faults import virtual_time
 
 
 @pytest.mark.parametrize(("failures", "warnings"), [(1, 0), (3, 1)])

@@ -1,7 +1,7 @@
 """Builds Pods and Nodes, and reads bindings and Events through the API of an in-process cluster."""
 
 from tests.actors.scheduler.objects import Object
-from tests.conformance.pods import Space
+from tests.judges.conformance.pods import Space
 
 
 def a_pod(name: str, cpu: str, **spec) -> Object:

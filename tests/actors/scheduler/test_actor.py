@@ -14,8 +14,8 @@ from kubus.runtime.lister_watcher import ListedPage, VersionExpiredError
 from kubus.simulation.cluster import InProcessCluster
 from tests.actors.scheduler.api_objects import a_pod, add_node, bound_to, events
 from tests.actors.scheduler.objects import node
-from tests.conformance.access import JSON_PATCH, Refused
-from tests.conformance.pods import Space
+from tests.judges.conformance.access import JSON_PATCH, Refused
+from tests.judges.conformance.pods import Space
 from tests.support.in_process import StartCluster, inspect_actor, spaces_of
 
 CLASSES, ATTACHMENTS = "scheduling.k8s.io/v1/priorityclasses", "storage.k8s.io/v1/volumeattachments"

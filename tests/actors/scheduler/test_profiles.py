@@ -1,4 +1,4 @@
-"""Tests for KubeSchedulerConfiguration. tests/differential/long_profiles.py compares it with kube-scheduler."""
+"""Tests for KubeSchedulerConfiguration. tests/judges/differential/long_profiles.py compares it with kube-scheduler."""
 
 import json
 from pathlib import Path

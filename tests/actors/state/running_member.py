@@ -22,7 +22,7 @@ from kubus.bus.errors import Unavailable
 from kubus.runtime import environment
 from tests.actors.state.follower_storage import SEGMENT_BYTES, put, recover
 from tests.actors.state.recording_disk import RecordingDisk
-from tests.sim import virtual_time
+from tests.simulated.faults import virtual_time
 
 
 async def settle():

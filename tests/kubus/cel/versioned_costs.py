@@ -6,7 +6,7 @@ from kubus.api.features.tables import state_in
 from kubus.api.meta import Object
 
 DEFINITIONS_PATH = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
-# The versions that changed each rule's estimate. tests/differential/api/long_cel_costs.py checks 1.32 to 1.34.
+# The versions that changed each rule's estimate. tests/judges/differential/api/long_cel_costs.py checks 1.32 to 1.34.
 COSTS = {
     "self.words.all(w, w.contains('a'))": "1.32:2203",
     "['ab', 'c'].all(w, self.text.contains(w))": "1.32:23",

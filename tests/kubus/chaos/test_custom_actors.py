@@ -17,7 +17,7 @@ from kubus.chaos.recording.timeline import Timeline, TimelineRecorder
 from kubus.runtime.messages import Inspection
 from kubus.runtime.own_methods import WORK_REPORT_KEY, WorkReport
 from kubus.runtime.supervisor.messages import ChildStatus
-from tests.sim import virtual_time
+from tests.simulated.faults import virtual_time
 
 NAME = "sites@w1"
 IDLE = CustomActorRecord(NAME, is_selected=True, has_served=True, output=f"log of {NAME}")

@@ -17,7 +17,7 @@ from kubus.chaos.workload.runner import SETTLE_TIME_S, WorkloadRunner
 from kubus.chaos.workload.session import TEST_VALUES
 from tests.kubus.chaos.histories import read, write
 from tests.kubus.chaos.timelines import timeline
-from tests.sim import virtual_time
+from tests.simulated.faults import virtual_time
 
 VALUES, TIMEOUT_S = [2 * VALUE_GAP + 1 + each for each in range(MIN_OPERATIONS)], 6 * SETTLE_TIME_S
 EARLIER, REFUSED = [7, VALUE_GAP + 7, -1, "unrelated"], CallError("connection refused")  # the data of an earlier run

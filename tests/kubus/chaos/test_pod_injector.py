@@ -15,7 +15,7 @@ from kubus.chaos.faults import ONLY_DELETED
 from kubus.chaos.faults.pod_injector import PodInjector
 from kubus.chaos.faults.pods import FaultProof
 from tests.kubus.chaos.timelines import timeline
-from tests.sim import virtual_time
+from tests.simulated.faults import virtual_time
 
 
 def crash(nodes: list[str], error: BusError) -> FaultProof:

@@ -22,7 +22,7 @@ from kubus.chaos.recording.timeline import Timeline, TimelineRecorder
 from kubus.runtime.clock import ManualClock
 from kubus.runtime.supervisor.process import start_time
 from tests.kubus.chaos.timelines import timeline
-from tests.sim import virtual_time
+from tests.simulated.faults import virtual_time
 from tests.support.polling import eventually
 
 LIMIT_S = 600

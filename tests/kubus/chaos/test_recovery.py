@@ -17,7 +17,7 @@ from kubus.chaos.observing import recovery
 from kubus.chaos.observing.recovery import RECOVERED_UPTIME_S, STEADY_TIMEOUT_S, RecoveryCheck
 from kubus.chaos.programs.options import ChaosOptions
 from kubus.chaos.recording.observer import NotSteady
-from tests.sim import virtual_time
+from tests.simulated.faults import virtual_time
 
 DB, WEB = PodSelection(("default",), "app=db"), PodSelection(("default",), "app=web")
 KILL, POD_KILL = PodFault(DB, KillContainers()), PodKillFault("default", "app=db")

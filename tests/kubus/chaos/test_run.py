@@ -24,7 +24,7 @@ from kubus.chaos.recording.session import Recording
 from kubus.chaos.recording.timeline import ProgressPrinter, Timeline, TimelineRecorder
 from kubus.runtime.clock import ManualClock
 from tests.kubus.chaos.timelines import timeline
-from tests.sim import virtual_time
+from tests.simulated.faults import virtual_time
 
 KILL, POD_KILL = KillFault("state@m1"), PodKillFault("default", "app=db")
 POD_FAULT = PodFault(PodSelection(("default",)), KillContainers(), for_s=2)

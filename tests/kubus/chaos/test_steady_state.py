@@ -12,7 +12,7 @@ from kubus.chaos.observing import steady_state
 from kubus.chaos.observing.steady_state import NAMESPACE, BackgroundWorkload, namespace_manifest
 from kubus.chaos.recording.observer import NotSteady
 from kubus.chaos.recording.timeline import Timeline, TimelineRecorder
-from tests.sim import virtual_time
+from tests.simulated.faults import virtual_time
 
 LOST, REFUSED = Unavailable("no reply"), ApiError(403, "Forbidden", "it is denied")
 GONE, EXISTS = ApiError(404, "NotFound", "not found"), ApiError(409, "AlreadyExists", "it exists")

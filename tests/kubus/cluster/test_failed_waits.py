@@ -18,7 +18,7 @@ from kubus.cluster.nodes import node_drain, removal
 from kubus.cluster.nodes.readiness import wait_until_node_ready
 from kubus.cluster.up.readiness import NotReadyError, ReadinessWaiter
 from kubus.runtime.supervisor.messages import ChildStatus
-from tests.sim import virtual_time
+from tests.simulated.faults import virtual_time
 
 pytestmark = pytest.mark.processes
 

@@ -1,4 +1,4 @@
-"""The repair of recreatable files, and the completeness of the table in `tests/e2e/recovery.py`."""
+"""The repair of recreatable files, and the completeness of the table in `tests/containers/e2e/recovery.py`."""
 
 import os
 import shutil
@@ -12,7 +12,7 @@ from kubus.cluster.compose import ACTOR_CLASS_BY_ROLE
 from kubus.cluster.up.file_repair import CLUSTER_PATHS, NODE_PATHS, ROOTLESS_PATHS
 from kubus.runtime.supervisor.datadir import DataDir, lock_holder_pid
 from kubus.runtime.system.file_copies import FileCopies
-from tests.e2e.recovery import NOT_TESTED, OF_OTHER_CLUSTERS, ON_DEMAND, PROCESSES, RECREATED
+from tests.containers.e2e.recovery import NOT_TESTED, OF_OTHER_CLUSTERS, ON_DEMAND, PROCESSES, RECREATED
 
 pytestmark = pytest.mark.processes
 

@@ -1,4 +1,7 @@
-"""Which Secrets and ConfigMaps a fork rewrites, and which it reports. tests/e2e/test_fork.py tries the credentials."""
+"""Which Secrets and ConfigMaps a fork rewrites, and which it reports.
+
+tests/containers/e2e/test_fork.py tries the credentials.
+"""
 
 import base64
 

@@ -11,7 +11,7 @@ from kubus.api.config import AccessConfig, ApiServerConfig, AuditConfig, Cluster
 from kubus.cluster.compose import compose
 from kubus.cluster.up import control_plane_user
 from kubus.runtime.forkserver.messages import PrivilegeDropSpec
-from tests.sim.virtual_time import run
+from tests.simulated.faults.virtual_time import run
 
 pytestmark = [
     pytest.mark.processes,

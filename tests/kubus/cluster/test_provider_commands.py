@@ -1,4 +1,4 @@
-"""The provider's commands with a fake `docker`. tests/e2e/long_provider.py has those that need a daemon."""
+"""The provider's commands with a fake `docker`. tests/containers/e2e/long_provider.py has those that need a daemon."""
 
 import errno
 import subprocess
@@ -57,7 +57,7 @@ def test_a_start_that_cannot_work_creates_nothing(kubus, tmp_path: Path):
 
 
 def test_macos_falls_back_without_a_daemon_and_an_existing_cluster_keeps_its_provider(kubus):
-    macos = {"PYTHONPATH": str(ROOT / "tests/imitated_macos")}
+    macos = {"PYTHONPATH": str(ROOT / "tests/support/imitated_macos")}
     try:
         output = kubus("up --detach --port 0", **macos)
         assert "the daemon is down" in output and "Starting with simulated nodes" in output

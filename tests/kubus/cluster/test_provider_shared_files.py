@@ -1,6 +1,7 @@
 """The container of a node of the Docker provider shares its files with that node.
 
-A mount namespace stands for one run of the container. tests/e2e/test_provider_files.py has the same with Docker.
+A mount namespace stands for one run of the container. tests/containers/e2e/test_provider_files.py has the same with
+Docker.
 """
 
 import contextlib

@@ -23,7 +23,7 @@ from kubus.cluster.keys.renewal import (
     renew_periodically,
 )
 from kubus.cluster.named_clusters import CLUSTERS_DIRECTORY
-from tests.sim.virtual_time import VirtualClock, run
+from tests.simulated.faults.virtual_time import VirtualClock, run
 
 pytestmark = pytest.mark.processes
 

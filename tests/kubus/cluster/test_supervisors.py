@@ -1,4 +1,4 @@
-"""How a client finds and addresses supervisors. tests/e2e/test_cluster_wide.py has real ones."""
+"""How a client finds and addresses supervisors. tests/containers/e2e/test_cluster_wide.py has real ones."""
 
 import asyncio
 import enum
@@ -18,7 +18,7 @@ from kubus.cluster.client.machine import Machine, MachineStatus, Tap
 from kubus.cluster.client.machines import Machines
 from kubus.cluster.client.method_calls import UnknownActorError
 from kubus.runtime.supervisor.messages import ChildStatus, KillRequest, Status, SupervisorStatus
-from tests.sim import virtual_time
+from tests.simulated.faults import virtual_time
 
 pytestmark = pytest.mark.processes
 

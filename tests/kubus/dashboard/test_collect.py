@@ -10,7 +10,7 @@ from kubus.bus import DeadlineExceeded
 from kubus.dashboard import collect
 from kubus.dashboard.datastore import poll_quorum
 from kubus.dashboard.state import DashboardState, EventLog
-from tests.python.workloads import CRASHES, apply, workload
+from tests.processes.python.workloads import CRASHES, apply, workload
 from tests.support.polling import until
 
 

@@ -22,7 +22,7 @@ from tests.kubus.dashboard.browser import (
     sequence_arrows,
     served,
 )
-from tests.python.workloads import workload
+from tests.processes.python.workloads import workload
 from tests.support.cluster import SIMULATED_CONFIG, Cluster
 
 ODD = "<img src=x onerror=alert(1)>"

@@ -1,6 +1,6 @@
 """Small objects to diagnose, each as its resource and its manifest."""
 
-from tests.python.workloads import KINDS, workload
+from tests.processes.python.workloads import KINDS, workload
 
 
 def named(resource, spec, **fields):

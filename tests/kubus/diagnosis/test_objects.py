@@ -20,7 +20,7 @@ from tests.kubus.diagnosis.objects import (
     service,
 )
 from tests.kubus.diagnosis.places import from_chaos, from_dashboard, from_trace, from_wait, wait
-from tests.python.workloads import CRASHES, apply, workload
+from tests.processes.python.workloads import CRASHES, apply, workload
 from tests.support.in_process import SEED
 
 BAD_IMAGE, PORT = {"image": "a.invalid/b:1"}, {"ports": [{"containerPort": 80}]}

@@ -6,7 +6,7 @@ from kubus.api.errors import ApiError
 from kubus.diagnosis.problems import DEFINITIONS, find_problems
 from tests.kubus.diagnosis.objects import app, claim, create, job, named, service
 from tests.kubus.diagnosis.places import from_trace
-from tests.python.workloads import CRASHES, apply, workload
+from tests.processes.python.workloads import CRASHES, apply, workload
 
 
 def problems_of(cluster, namespace=None):

@@ -5,7 +5,7 @@ import pytest
 from kubus.actors.controller_manager.messages import WAITS_PATH
 from tests.kubus.diagnosis.objects import app, claim, create, job, mounting, named
 from tests.kubus.diagnosis.places import from_trace
-from tests.python.workloads import CRASHES
+from tests.processes.python.workloads import CRASHES
 
 BROKEN_TEMPLATE = {"spec": {"template": {"spec": {"schedulerName": "absent"}}}}
 ON_DELETE = {"updateStrategy": {"type": "OnDelete"}}

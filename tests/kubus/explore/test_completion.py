@@ -1,4 +1,4 @@
-"""An operator that has not finished is no reference. tests/operators/long_first_run.py follows the advice."""
+"""An operator that has not finished is no reference. tests/processes/operators/long_first_run.py follows the advice."""
 
 import pytest
 import yaml

@@ -1,4 +1,7 @@
-"""The conduct report of hand-written recordings. tests/operators/test_least_rbac.py applies the generated RBAC."""
+"""The conduct report of hand-written recordings.
+
+tests/processes/operators/test_least_rbac.py applies the generated RBAC.
+"""
 
 import pytest
 import yaml

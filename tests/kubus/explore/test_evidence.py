@@ -1,4 +1,4 @@
-"""What keeps an exploration from passing although no fault changes the state. See also tests/verdicts/."""
+"""What keeps an exploration from passing although no fault changes the state. See also tests/simulated/verdicts/."""
 
 import itertools
 import threading

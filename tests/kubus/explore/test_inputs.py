@@ -29,7 +29,7 @@ from kubus.explore.testbed import split_definitions
 from kubus.explore.updates import DirectCreation, comparable_faults, find_refusal, is_unusable
 from tests.support.pages import ROOT, examples
 
-PROJECT = ROOT / "tests/operators/installed"
+PROJECT = ROOT / "tests/processes/operators/installed"
 TEXT = {"type": "string"}
 SERVER = """
 import socket, sys

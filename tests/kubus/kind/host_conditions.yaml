@@ -24,19 +24,19 @@ known issues:
   The root file system's device is missing: {absent: The kubelet measures a file system by its path.}
   firewalld drops the traffic between containers: {reported: *host}
   SELinux of Fedora 33 refuses privileged containers: {reported: *host}
-  The host has no route to containers: {handled: &default e2e/long_provider.py::test_a_default_cluster_serves_the_host_and_survives_restarts}
+  The host has no route to containers: {handled: &default containers/e2e/long_provider.py::test_a_default_cluster_serves_the_host_and_survives_restarts}
   The kernel has no cgroup namespaces: {reported: *daemon}
   WSL2's cgroups refuse a process: {reported: *daemon}
   Docker's subnet overlaps the cluster's: {reported: kubus/test_platforms.py::test_dockers_subnet_must_fit_the_cluster}
   Docker's subnet overlaps a VPN's:
-    reported: e2e/long_provider_platforms.py::test_up_and_doctor_warn_about_a_vpn_that_connects_later
+    reported: containers/e2e/long_provider_platforms.py::test_up_and_doctor_warn_about_a_vpn_that_connects_later
 
 provider:
-  The shell has a proxy: {handled: &company e2e/long_provider_platforms.py::test_the_build_and_the_nodes_use_the_proxy_the_ca_and_the_mtu}
+  The shell has a proxy: {handled: &company containers/e2e/long_provider_platforms.py::test_the_build_and_the_nodes_use_the_proxy_the_ca_and_the_mtu}
   Docker's client config has a proxy: {handled: *company}
   The daemon has a smaller MTU: {handled: *company}
   The daemon restarts: {handled: *default}
-  Podman answers for Docker: {reported: e2e/long_provider_platforms.py::test_podman_is_refused_before_anything_is_created}
+  Podman answers for Docker: {reported: containers/e2e/long_provider_platforms.py::test_podman_is_refused_before_anything_is_created}
   Docker is older than 20.10: {reported: *daemon}
   userns-remap: {reported: *daemon}
   Rootless Docker without delegated controllers: {reported: *daemon}
@@ -47,17 +47,17 @@ provider:
 
 entry point:
   A low limit on open files: {handled: runtime/test_open_files.py::test_a_command_does_not_inherit_the_shells_limit}
-  overlayfs cannot be mounted: {handled: e2e/test_image_platforms.py::test_build_pull_and_restore_on_overlayfs}
+  overlayfs cannot be mounted: {handled: containers/e2e/test_image_platforms.py::test_build_pull_and_restore_on_overlayfs}
   OOM scores cannot be lowered: {reported: *doctor}
   AUFS keeps `mount` busy: {absent: The entry point does not modify that program.}
   systemd needs a read-only /sys: {absent: A node has neither systemd nor udev.}
-  Mounts do not propagate: {handled: real_nodes/test_node_namespaces.py::test_a_mount_propagates_within_its_node_only}
+  Mounts do not propagate: {handled: containers/nodes/test_node_namespaces.py::test_a_mount_propagates_within_its_node_only}
   The root of cgroup v2 has processes:
     handled: kubus/cluster/test_provider_commands.py::test_a_containers_cgroup_gets_its_controllers_although_a_command_enters_it_meanwhile
   cgroup v1 without a namespace: {absent: "A container is created with --cgroupns=private."}
   cgroup v1 has the controller misc:
     handled: actors/kubelet/containerd/test_node.py::test_a_pods_cgroup_is_also_removed_from_a_hierarchy_that_only_the_oci_runtime_knows
-  Nodes share the image's machine ID: {handled: real_nodes/test_node_namespaces.py::test_a_node_has_its_own_identity_and_logs}
+  Nodes share the image's machine ID: {handled: containers/nodes/test_node_namespaces.py::test_a_node_has_its_own_identity_and_logs}
   Nodes share the product UUID: {handled: kubus/test_platforms.py::test_nodes_that_share_hardware_report_their_own_uuid}
   The product name suggests a cloud: {absent: Kubus has no code for cloud providers.}
   The host uses legacy iptables: {absent: "Kubus writes its own nftables tables, and does not rewrite Docker's rules."}

@@ -1,4 +1,4 @@
-"""The commands of `kubus kind` that need no running cluster. tests/e2e/test_kind.py covers the others."""
+"""The commands of `kubus kind` that need no running cluster. tests/containers/e2e/test_kind.py covers the others."""
 
 import os
 import signal

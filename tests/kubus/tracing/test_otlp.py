@@ -1,4 +1,7 @@
-"""Tests of the export of spans, against a small receiver. tests/apps/long_opentelemetry.py uses a real collector."""
+"""Tests of the export of spans, against a small receiver.
+
+tests/judges/apps/long_opentelemetry.py uses a real collector.
+"""
 
 import dataclasses
 import os

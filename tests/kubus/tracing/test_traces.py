@@ -21,9 +21,9 @@ from kubus.tracing.collector import Collector
 from kubus.tracing.model import NoTraceError
 from kubus.tracing.reader import find_trace
 from kubus.tracing.text import trace_lines
-from tests.conformance.pods import Space
+from tests.judges.conformance.pods import Space
 from tests.kubus.tracing.rollouts import check_rollout, revision
-from tests.python.workloads import apply, workload
+from tests.processes.python.workloads import apply, workload
 from tests.support.in_process_api import InProcessApi
 
 DEPLOYMENTS = "deployments.apps"

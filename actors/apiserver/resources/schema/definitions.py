@@ -1,4 +1,6 @@
-"""Read the API definitions of a Kubernetes version. `tests/apigen` generates the files, and `NOTICE` names the authors.
+"""Read the API definitions of a Kubernetes version.
+
+`tests/tools/apigen` generates the files, and `NOTICE` names the authors.
 
 `openapi.txt.gz` has the OpenAPI definitions, which are mostly descriptions. `compact.txt.gz` has only what decoding and
 patching need. Each line is `NAME VERSIONS JSON`, so versions share a definition that has not changed. Definitions stay

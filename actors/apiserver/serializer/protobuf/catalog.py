@@ -1,6 +1,6 @@
 """Protobuf message definitions, loaded from `protos/` on first use.
 
-`tests/apigen` generates the files, except `openapi_v2.proto`. They have the fields of all supported versions.
+`tests/tools/apigen` generates the files, except `openapi_v2.proto`. They have the fields of all supported versions.
 
 The files give each field's number, JSON name and type, like the `protobuf` tags of the Kubernetes Go types. `optional`
 marks a Go pointer, whose zero value is kept. Other zero values mean that the field is absent. `(inline)` marks a

@@ -379,7 +379,7 @@ def test_custom_objects_survive_a_restart():
 
 @with_api()
 async def test_openapi_v2_omits_what_would_make_kubectl_reject_a_valid_object(api: Api):
-    """tests/differential/api/long_openapi.py compares more schemas with Kubernetes."""
+    """tests/judges/differential/api/long_openapi.py compares more schemas with Kubernetes."""
     sized = {"type": "object", "properties": {"size": {"type": "integer"}}}
     preserve = {"x-kubernetes-preserve-unknown-fields": True}
     fields = {

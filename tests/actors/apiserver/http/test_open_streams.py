@@ -9,7 +9,7 @@ from kubus.actors.apiserver.messages import StreamPortsRequest
 from kubus.actors.balancer.streams import StreamPortsWatch
 from kubus.bus import Client, Server
 from kubus.simulation.world.network import SimulatedNetwork
-from tests.sim import virtual_time
+from tests.simulated.faults import virtual_time
 from tests.support.polling import until
 
 HOST, ENDPOINT = "10.0.0.4", "inproc://m1"

@@ -7,7 +7,7 @@ from kubus.actors.apiserver.resources.registry import REGISTRY
 from tests.actors.apiserver.api_harness import with_api
 from tests.actors.apiserver.resources.documents import DOCUMENTS, path_of
 
-# These need a key or a later Kubernetes version; test_api_certificates and tests/control_plane have them.
+# These need a key or a later Kubernetes version; test_api_certificates and tests/simulated/control_plane have them.
 ELSEWHERE = {
     "CertificateSigningRequest",
     "ClusterTrustBundle",

@@ -2,7 +2,7 @@
 
 from kubus.api.objects.device_taints import rule_selects
 from tests.actors.apiserver.api_harness import Api, pod
-from tests.upstream_changes.probes import changes_in, holds_in
+from tests.simulated.upstream_changes.probes import changes_in, holds_in
 
 PODS = "/api/v1/namespaces/default/pods"
 RULES = "/apis/resource.k8s.io/v1/devicetaintrules?dryRun=All"

@@ -19,7 +19,7 @@ from kubus.actors.apiserver.resources.schema.shapes import (
 from kubus.actors.apiserver.resources.validation import walk
 from kubus.api import features
 from kubus.api.meta import Object, deep_copy
-from tests.bench.operations import pod_spec
+from tests.tools.bench.operations import pod_spec
 
 SCALARS: dict[str, list[Any]] = {
     "string": ["a", "b", "c", "MountOption", "RuntimeDefault", 'say "ü"'],

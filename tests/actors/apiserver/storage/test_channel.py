@@ -18,7 +18,7 @@ from kubus.actors.apiserver.storage.cache.selection import MATCH_ALL
 from kubus.actors.apiserver.storage.cache.stored_cache import ServedVersionCache
 from kubus.actors.apiserver.storage.cache.watch_cache import WatchCache
 from kubus.actors.apiserver.storage.cache.watcher import READ_CHUNK_BYTES, Watcher
-from tests.sim import virtual_time
+from tests.simulated.faults import virtual_time
 
 PREFIX = b"/registry/configmaps/"
 

@@ -10,7 +10,7 @@ from kubus.actors.state import errors
 from kubus.actors.state import messages as m
 from kubus.bus import Client, Server, StreamLost
 from kubus.simulation.world.network import SimulatedNetwork
-from tests.sim import virtual_time
+from tests.simulated.faults import virtual_time
 from tests.support.polling import until
 
 NAMES = ("state@m1", "state@m2", "state@m3")

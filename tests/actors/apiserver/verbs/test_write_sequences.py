@@ -1,4 +1,4 @@
-"""Behaviour of Kubernetes that only real writes show. tests/differential/api/long_sequences.py compares it."""
+"""Behaviour of Kubernetes that only real writes show. tests/judges/differential/api/long_sequences.py compares it."""
 
 import re
 
@@ -39,7 +39,7 @@ async def test_a_mutating_webhook_runs_before_the_server_sets_its_fields(api):
 
 @with_api()
 async def test_a_mutating_webhook_without_a_patch_changes_no_kind(api):
-    seeds = yaml.load((ROOT / "tests/differential/api/seeds.yaml").read_text(), yaml.CSafeLoader)["seeds"]
+    seeds = yaml.load((ROOT / "tests/judges/differential/api/seeds.yaml").read_text(), yaml.CSafeLoader)["seeds"]
     generated = re.compile(rb'\w{8}(-\w{4}){3}-\w{12}|[\d-]+T[\d:.]+Z|kube-api-access-\w+|odePort":\d+|10\.[\d.]+')
 
     async def create_all():

@@ -10,8 +10,8 @@ from kubus.actors.kubelet.plugins.proto import pod_resources_pb2
 from tests.actors.kubelet.devices import device_plugin
 from tests.actors.kubelet.devices.device_plugin import RESOURCE, DevicePlugin
 from tests.actors.kubelet.devices.dra_driver import NAME, in_thread, running
-from tests.conformance.access import Api, Object
-from tests.conformance.pods import SLEEP, Space, container, pod, space_of, stoppable
+from tests.judges.conformance.access import Api, Object
+from tests.judges.conformance.pods import SLEEP, Space, container, pod, space_of, stoppable
 from tests.support.cluster import Cluster, undeclared_paths
 from tests.support.polling import eventually
 

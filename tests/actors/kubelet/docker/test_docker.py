@@ -1,4 +1,4 @@
-"""The parts of the Docker runtime that need no daemon. tests/e2e/test_docker.py runs it with a real one."""
+"""The parts of the Docker runtime that need no daemon. tests/containers/e2e/test_docker.py runs it with a real one."""
 
 import asyncio
 import base64

@@ -17,8 +17,8 @@ from kubus.api import features
 from kubus.api.meta import Object
 from kubus.runtime import environment
 from tests.actors.kubelet.sample_pods import pod
-from tests.conformance import pods
-from tests.conformance.access import Refused
+from tests.judges.conformance import pods
+from tests.judges.conformance.access import Refused
 from tests.support.in_process import StartCluster, spaces_of
 from tests.support.pod_signer import REFRESH_AFTER_S, SIGNER, certificate, issued_status, outcome, trust_bundle
 

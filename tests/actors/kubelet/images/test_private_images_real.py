@@ -28,8 +28,8 @@ from tests.actors.kubelet.containerd.images.private_registry import (
     push,
     registry,
 )
-from tests.conformance.access import Api, Object
-from tests.conformance.pods import SLEEP, Space, container, is_ready, pod, secret, space_of, status_of
+from tests.judges.conformance.access import Api, Object
+from tests.judges.conformance.pods import SLEEP, Space, container, is_ready, pod, secret, space_of, status_of
 from tests.support.cluster import Cluster
 from tests.support.polling import eventually
 

@@ -21,8 +21,8 @@ from kubus.api.client.list_watch import ListWatch
 from kubus.bus import DeadlineExceeded
 from tests.actors.kubelet.node.world import RULE, World
 from tests.actors.kubelet.sample_pods import pod
-from tests.large.bounds import KUBELET_HELD_S
-from tests.sim.virtual_time import run
+from tests.simulated.faults.virtual_time import run
+from tests.simulated.large.bounds import KUBELET_HELD_S
 from tests.support.speed import Trial, trials
 
 NODES, PODS = 10, 60

@@ -1,4 +1,4 @@
-"""Which nodes get namespaces, and what their file trees contain. tests/real_nodes/ runs such nodes."""
+"""Which nodes get namespaces, and what their file trees contain. tests/containers/nodes/ runs such nodes."""
 
 from pathlib import Path
 

@@ -10,7 +10,7 @@ import structlog
 from kubus.actors.kubelet.node.node_network import WAITING_FOR_POD_CIDR_MESSAGE, NodeNetwork
 from kubus.api.objects.nodes import pod_cidrs
 from kubus.node.errors import ContainerRuntimeError, RuntimeRejectedError, RuntimeUnreachableError
-from tests.sim.virtual_time import run
+from tests.simulated.faults.virtual_time import run
 
 NODE = {"spec": {"podCIDR": "10.0.0.0/24"}}
 

@@ -15,7 +15,7 @@ from kubus.api import features
 from kubus.api.config import KubeletConfig
 from kubus.runtime import environment
 from tests.actors.kubelet.api_server import RecordingApiServer
-from tests.sim.virtual_time import VirtualClock, run
+from tests.simulated.faults.virtual_time import VirtualClock, run
 from tests.support.polling import until
 
 MACHINE = Machine({"cpu": "4", "memory": "8Gi", "pods": "110"})

@@ -22,7 +22,7 @@ from kubus.runtime.informer import Informer
 from kubus.simulation.changes import Change
 from tests.actors.kubelet.api_server import RecordingApiServer
 from tests.actors.kubelet.sample_pods import pod
-from tests.sim.virtual_time import VirtualClock, run
+from tests.simulated.faults.virtual_time import VirtualClock, run
 from tests.support.polling import until
 
 RULE = "simulated.kubus.dev/"

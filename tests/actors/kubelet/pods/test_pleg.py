@@ -15,7 +15,7 @@ from kubus.actors.kubelet.runtime.runtime import (
     EventKind,
     RuntimeEvent,
 )
-from tests.sim.virtual_time import run
+from tests.simulated.faults.virtual_time import run
 
 RUNNING = ContainerStatus(
     Container("c1", "s1", "pod1", "p", "ns", "c", 0, ContainerState.RUNNING, "image", "image-id", 1)

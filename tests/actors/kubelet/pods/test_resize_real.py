@@ -8,7 +8,7 @@ import pytest
 
 from kubus.containerd.paths import containerd_paths
 from tests.actors.kubelet.real_pods import await_ready, container, pod, remove, run_pod, script, status
-from tests.conformance.pods import stoppable
+from tests.judges.conformance.pods import stoppable
 from tests.support.cluster import Cluster
 from tests.support.polling import eventually
 from tests.support.traces import CGROUPS

@@ -18,7 +18,7 @@ from kubus.actors.kubelet.runtime.runtime import ExecTimeoutError, RuntimeReject
 from kubus.actors.kubelet.stats.metrics import ProbeMetrics
 from kubus.api import features
 from tests.actors.kubelet.sample_pods import container, instance, pod, runtime, sandbox
-from tests.sim.virtual_time import VirtualClock, run
+from tests.simulated.faults.virtual_time import VirtualClock, run
 
 # The request of grpc.health.v1, as Google's own library writes it.
 _FILE = descriptor_pb2.FileDescriptorProto(name="health_of_tests.proto", package="health_of_tests", syntax="proto3")

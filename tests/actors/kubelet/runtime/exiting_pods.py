@@ -1,7 +1,7 @@
 """Runs Pods whose program exits at once, for the tests of each real runtime."""
 
-from tests.conformance.pods import Space, container, is_ready, pod
-from tests.conformance.watching import watching
+from tests.judges.conformance.pods import Space, container, is_ready, pod
+from tests.judges.conformance.watching import watching
 
 
 def check_early_exits_are_not_ready(space: Space) -> None:

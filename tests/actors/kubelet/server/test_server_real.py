@@ -4,8 +4,8 @@ import json
 
 import pytest
 
-from tests.conformance.access import Api
-from tests.conformance.pods import container, pod, space_of, stoppable
+from tests.judges.conformance.access import Api
+from tests.judges.conformance.pods import container, pod, space_of, stoppable
 from tests.support.cluster import Cluster
 from tests.support.polling import eventually
 

@@ -5,7 +5,7 @@ import json
 import pytest
 
 from tests.actors.kubelet.real_pods import await_ready, container, default, remove, run_pod, script
-from tests.conformance.pods import stoppable
+from tests.judges.conformance.pods import stoppable
 from tests.support.cluster import Cluster
 from tests.support.polling import eventually
 

@@ -1,4 +1,4 @@
-"""The diagnosis of a failed NFS mount. tests/e2e/test_machine_programs.py mounts shares."""
+"""The diagnosis of a failed NFS mount. tests/containers/e2e/test_machine_programs.py mounts shares."""
 
 import os
 

@@ -13,7 +13,7 @@ from kubus.actors.scheduler.claims.pod_devices import ClaimReservation
 from kubus.runtime.clock import ManualClock
 from tests.actors.scheduler.devices.offers import claim, request
 from tests.actors.scheduler.objects import Object, pod
-from tests.sim import device_world
+from tests.simulated.faults import device_world
 
 CONDITIONS = {"bindingConditions": ["attached"], "bindingFailureConditions": ["broken"]}
 RESULT = {"request": "gpu", "driver": "d", "pool": "n1", "device": "a"}

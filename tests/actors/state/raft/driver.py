@@ -15,7 +15,7 @@ from kubus.actors.state.raft.records import (
     Message,
     RequestVoteResponse,
 )
-from tests.sim.raft_world import Disk
+from tests.simulated.faults.raft_world import Disk
 
 TIMING = RaftTiming(election=16, heartbeat=4, succession=3, campaign=4)
 MAX_ROUNDS = 1000  # of output or delivery; a node that needs more is in a loop

@@ -9,7 +9,7 @@ from kubus.api.client import client_servers
 from kubus.api.client.client_servers import Servers, endpoints_for
 from kubus.bus import Client, Directory, Overloaded, Server, StreamLost, Unavailable
 from kubus.simulation.world.network import SimulatedNetwork
-from tests.sim import virtual_time
+from tests.simulated.faults import virtual_time
 
 
 class Imagined:

@@ -15,7 +15,7 @@ from kubus.api.client.events import (
     EventRecorder,
 )
 from kubus.bus import Unavailable
-from tests.sim.virtual_time import VirtualClock, run
+from tests.simulated.faults.virtual_time import VirtualClock, run
 
 Object = dict[str, Any]
 

@@ -19,8 +19,8 @@ from tests.actors.kubelet.real_pods import (
     script,
     status,
 )
-from tests.conformance.pods import SLEEP
 from tests.conftest import brought_up
+from tests.judges.conformance.pods import SLEEP
 from tests.support.cluster import REAL_CONFIG, Cluster
 from tests.support.polling import eventually
 from tests.support.real_tier import need_real

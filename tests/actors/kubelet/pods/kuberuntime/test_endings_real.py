@@ -13,8 +13,8 @@ import psutil
 import pytest
 
 from tests.actors.kubelet.runtime.exiting_pods import check_early_exits_are_not_ready
-from tests.conformance.access import Api, Object
-from tests.conformance.pods import (
+from tests.judges.conformance.access import Api, Object
+from tests.judges.conformance.pods import (
     SLEEP,
     Space,
     condition_of,
@@ -28,7 +28,7 @@ from tests.conformance.pods import (
     stoppable,
     with_volumes,
 )
-from tests.conformance.watching import watching
+from tests.judges.conformance.watching import watching
 from tests.support.cluster import Cluster
 from tests.support.polling import eventually
 

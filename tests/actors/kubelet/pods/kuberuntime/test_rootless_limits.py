@@ -1,4 +1,7 @@
-"""Pods that a rootless cluster cannot run. tests/e2e/test_rootless.py checks the Events of a real cluster."""
+"""Pods that a rootless cluster cannot run.
+
+tests/containers/e2e/test_rootless.py checks the Events of a real cluster.
+"""
 
 import pytest
 

@@ -1,0 +1,108 @@
+"""An ordinary user runs real containers with the installed wheel. `long_rootless.py` covers further commands."""
+
+import json
+import re
+
+import pytest
+
+from tests.containers.e2e.ci_guide import github_commands
+from tests.support import containerd_config
+from tests.support.cluster import undeclared_paths
+from tests.support.ordinary_user import UserSession, user_session
+from tests.support.polling import eventually
+from tests.support.tour import check_ingress, run_tour
+
+pytestmark = [pytest.mark.real, pytest.mark.timeout(400)]
+
+
+def container_ids(session: UserSession) -> list[str]:
+    return session.type("kubectl -n web get pods -o jsonpath='{..containerStatuses[*].containerID}'").split()
+
+
+def check_special_pods(session: UserSession) -> None:
+    """Check that runc works too, and that the Pods that cannot run get an Event with the reason."""
+    container = {
+        "name": "c",
+        "image": "kubus.local/toolbox",
+        "command": ["id"],
+        "resources": {"limits": {"cpu": "10m"}},
+    }
+    proc_reader = {"command": ["cat", "/host/1/stat"], "volumeMounts": [{"name": "proc", "mountPath": "/host"}]}
+    common = {"restartPolicy": "Never", "containers": [container]}
+    specs = {
+        "runc": {"runtimeClassName": "runc", "securityContext": {"runAsUser": 65536}},
+        "proc": {"volumes": [{"name": "proc", "hostPath": {"path": "/proc"}}], "containers": [container | proc_reader]},
+        "pid": {"hostPID": True},
+        "user": {"securityContext": {"runAsUser": 65537}},
+    }
+    objects = [
+        {"apiVersion": "node.k8s.io/v1", "kind": "RuntimeClass", "metadata": {"name": "runc"}, "handler": "runc"}
+    ]
+    for name, spec in specs.items():
+        objects.append({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": common | spec})
+    session.type(f"echo '{' '.join(map(json.dumps, objects))}' | kubectl create -f -")
+    session.type("kubectl wait --for=jsonpath='{.status.phase}'=Succeeded pod/runc pod/proc --timeout=50s")
+
+    def are_reported() -> bool:
+        events = session.type("kubectl get events --field-selector reason=UnsupportedWithoutRoot")
+        return "does not support hostPID" in events and "user ID 65537 is above 65536" in events
+
+    eventually(are_reported, "Events name the limits")
+
+
+def test_an_ordinary_user_runs_the_tour_and_the_purge_leaves_nothing():
+    up, *checks, purge = github_commands()
+    with user_session(wheel=True) as session:
+        assert "Running without root" in session.type(up)
+        for line in checks:
+            session.type(line)
+        run_tour(session)
+        check_ingress(session)
+        containerd_config.check_running_node(session.data_dir)
+        check_special_pods(session)
+        assert undeclared_paths(session.data_dir) == []
+        before = container_ids(session)
+        assert all(each.startswith("containerd://") for each in before)
+
+        session.type("kubus down")
+        assert session.type("ss --listening --tcp --no-header") == "", "a stopped cluster releases the host's ports"
+        assert any("httpd" in each for each in session.processes()), "containers keep running"
+        session.type("kubus up --detach")
+        eventually(
+            lambda: session.type("kubectl -n web exec deploy/web -- wget -qO- http://web.web/"), "a Pod responds"
+        )
+        assert container_ids(session) == before
+
+        session.type(purge)
+        assert session.processes() == []
+        assert not session.data_dir.exists()
+
+
+def test_a_user_without_subordinate_ids_gets_simulated_nodes_and_keeps_them():
+    with user_session() as session:
+        ranges = session.subordinate_ids_file.read_text()
+        session.subordinate_ids_file.write_text("other:100000:65536\n")
+        output = session.type("kubus up --detach")
+        assert "`usermod --add-subuids 165536-231071 nobody`" in output and "Starting with simulated nodes" in output
+        checks = json.loads(session.type("kubus doctor -o json || test $? = 1"))
+        missing = [check["name"] for check in checks if check["verdict"] == "missing"]
+        assert missing == ["subordinate user IDs", "subordinate group IDs"]
+        assert [check["verdict"] for check in checks if "nodes are simulated" in check["why"]] == ["degraded"]
+        kubectl = f"kubectl --kubeconfig {session.data_dir}/kubeconfig"
+        for resources in ("pods", "jobs", "all"):
+            assert session.type(f"{kubectl} get {resources} 2>&1 >/dev/null").count("are simulated") == 1
+        session.type(f"{kubectl} --warnings-as-errors get pods -o json")
+        session.type("kubus down")
+
+        session.subordinate_ids_file.write_text(ranges)
+        session.type("kubus doctor")
+        assert "created with simulated nodes and keeps them" in session.type("kubus up --detach --config single")
+        assert "containerd" not in session.type("kubus status")
+
+
+def test_commands_name_a_data_directory_that_the_user_cannot_reach():
+    with user_session() as session:
+        (session.home / "private").mkdir(mode=0o700)
+        for command in ("doctor", "status", "down", "up --detach --config simulated"):
+            output = session.type(f"kubus {command} --data-dir private/cluster 2>&1; test $? = 1")
+            assert re.fullmatch(r"kubus: .*private/cluster.*: Permission denied", output.strip()), command

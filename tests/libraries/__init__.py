@@ -1,5 +1,0 @@
-"""Compares Kubus with the Go libraries of each Kubernetes version from 1.35: `python -m tests.libraries --help`.
-
-`servers` starts both sides, and `campaign` sends them the cases. `rules`, `managed_fields` and `pod_security` generate
-those that `tests.differential.api` does not, from `material.yaml`.
-"""

@@ -1,0 +1,32 @@
+"""The quota admission plugin together with the quota and ReplicaSet controllers."""
+
+import asyncio
+
+from kubus.api.meta import get_condition
+from tests.judges.conformance.control_plane.workloads import DEPLOYMENTS, REPLICA_SETS, deployment
+from tests.judges.conformance.pods import Space, config_map
+
+
+def settled_usage(space: Space) -> dict[str, str]:
+    space.settle()
+    return space.get("resourcequotas", "q")["status"]["used"]
+
+
+def test_concurrent_creates_do_not_exceed_a_quota(space: Space):
+    """A ReplicaSet also reports the quota as the reason for its missing Pods."""
+    cluster, hard = space.api.cluster, {"pods": "3", "count/configmaps": "5"}
+    space.create("resourcequotas", {"kind": "ResourceQuota", "metadata": {"name": "q"}, "spec": {"hard": hard}})
+    assert settled_usage(space) == {"pods": "0", "count/configmaps": "1"}
+
+    async def create_config_maps() -> list:
+        requests = (cluster.api.create("configmaps", config_map(f"c{number}"), space.name) for number in range(8))
+        return await asyncio.gather(*requests, return_exceptions=True)
+
+    assert [result.code for result in cluster.run(create_config_maps()) if isinstance(result, Exception)] == [403] * 4
+    space.create(DEPLOYMENTS, deployment("web", 5))
+    assert settled_usage(space)["pods"] == "3"
+    (replica_set,) = space.list(REPLICA_SETS)
+    failure = get_condition(replica_set["status"]["conditions"], "ReplicaFailure")
+    assert failure["reason"] == "FailedCreate" and "exceeded quota: q" in failure["message"]
+    space.patch(DEPLOYMENTS, "web", {"spec": {"replicas": 1}})
+    assert settled_usage(space)["pods"] == "1"

@@ -1,0 +1,55 @@
+"""Tests of how a run of the benchmarks is recorded, resumed and rendered."""
+
+import pytest
+
+from tests.tools.bench import page, parts, results
+from tests.tools.bench.results import PartResult, Run
+from tests.tools.bench.run import open_run
+
+SETUP = {"commit": "abc"}
+
+
+def test_a_failed_part_keeps_its_values_and_is_repeated_alone(tmp_path):
+    def failing():
+        yield "idle", 8
+        raise TimeoutError
+
+    path, template = (
+        tmp_path / "results.json",
+        "{large.pods s}, {large-release.idle}, {large.pods / large-release.pods}",
+    )
+    open_run(path, SETUP, resume=False)
+    list(parts.recorded((("pods", value) for value in (9000, 1, 1234)), "large", path))
+    with pytest.raises(TimeoutError):
+        list(parts.recorded(failing(), "large-release", path))
+    assert page.fill(template, open_run(path, SETUP, resume=True)) == "1,230 s, 8, not measured"
+    list(parts.recorded(iter([("idle", 0), ("pods", 3000)]), "large-release", path))
+    assert page.fill(template, results.load(path)) == "1,230 s, 0, 0.41"
+    with pytest.raises(KeyError):
+        page.fill("{large.misspelled}", results.load(path))
+
+
+def test_a_run_is_not_resumed_at_another_commit(tmp_path):
+    open_run(tmp_path / "results.json", SETUP, resume=False)
+    with pytest.raises(SystemExit, match="commit abc, not def"):
+        open_run(tmp_path / "results.json", {"commit": "def"}, resume=True)
+
+
+def test_operations_are_summarized_by_their_ratios():
+    def part(kubus_ms):
+        latencies = {"Create": 4, "Delete": 8, "Get": 2}
+        samples = {f"kubernetes.{name}": [ms] for name, ms in latencies.items()}
+        return PartResult(samples | {f"kubus.{name}": [kubus_ms] for name in latencies}, is_complete=True)
+
+    rows = page.operation_rows(Run("", SETUP, {"operations": part(1), "distinct": part(2)})).splitlines()
+    assert rows[0] == "| Create | 1 | 4 | 4 | 2 |"
+    assert rows[3:] == ["| **Median of the writes** | | | 6 | 3 |", "| **Lowest of all** | | | 2 | 1 |"]
+
+
+def test_the_page_and_the_readme_show_the_recorded_run():
+    run = results.load(results.RESULTS)
+    for path, text in page.render(run).items():
+        assert path.read_text() == text, "edit tests/tools/bench/templates, and run `python -m tests.tools.bench.page`"
+    # An earlier release that fails at full size cannot be repaired.
+    unfinished = {name for name in parts.PAGE_PARTS if not run.parts[name].is_complete} - {"large-release"}
+    assert not unfinished, "run `tox -e bench -- --resume`"
