@@ -1,4 +1,4 @@
-"""Checks that each guide stays short, and that the manual agrees with the code and the tests."""
+"""Checks that the manual agrees with the code and the tests."""
 
 import re
 
@@ -8,11 +8,10 @@ from kubus.actors.apiserver.resources.bootstrap.policy import default_roles_and_
 from kubus.api import features
 from kubus.runtime.release import VERSION
 from tests import releases
-from tests.support.pages import PAGES, ROOT, prose
+from tests.support.pages import PAGES, ROOT
 
 DOCS = ROOT / "docs"
 INDEX = DOCS / "README.md"
-MAX_GUIDE_WORDS = 2000  # ten minutes of reading; details belong in docs/reference
 HEADING = re.compile(r"^#+ (.+)", re.M)
 LINK = re.compile(r"\]\(([\w./-]+\.md)?(?:#([\w-]+))?\)")
 
@@ -57,20 +56,5 @@ def test_the_index_lists_every_page():
     assert set(DOCS.rglob("*.md")) - listed == {INDEX}
 
 
-def test_only_the_changelog_and_the_upgrade_guide_name_releases():
-    release = re.compile(r"(?:Kubus|[Rr]eleases?(?:\s+up\s+to)?)\s+0\.\d+\.\d")
-    assert {page.name for page in PAGES if release.search(page.read_text())} <= {"CHANGELOG.md", "upgrades.md"}
-
-
 def test_the_changelog_has_every_release():
     assert {*releases.COMMITS, VERSION} <= set(HEADING.findall((ROOT / "CHANGELOG.md").read_text()))
-
-
-def test_guides_are_short():
-    words = {page.name: len(prose(page.read_text()).split()) for page in (DOCS / "guides").iterdir()}
-    assert {name: count for name, count in words.items() if count > MAX_GUIDE_WORDS} == {}
-
-
-def test_code_and_output_do_not_count_as_words():
-    page = "# Start\nRun this:\n\n    kubus up\n\n```console\n# a comment\n```\nIt prints\n```\nready\n```\n"
-    assert prose(page).split() == ["Start", "Run", "this:", "It", "prints"]

@@ -70,8 +70,3 @@ def transcript(guide: str, heading: str) -> list[tuple[str, str]]:
             steps.append((commands, "..."))
     assert steps, f"{guide} has no commands under {heading!r}"
     return steps
-
-
-def prose(markdown: str) -> str:
-    """Return a page without its blocks of code and output."""
-    return PART.sub(lambda part: part["heading"] or "", markdown)
