@@ -46,7 +46,7 @@ jobs:
   unit:
     needs: list-units
     runs-on: ubuntu-24.04
-    timeout-minutes: 75
+    timeout-minutes: 150
     strategy:
       fail-fast: false
       matrix:

@@ -36,7 +36,7 @@ def test_every_file_with_tests_is_collected(pytestconfig):
     assert [part for part in parts if any(fnmatch.fnmatch(part, pattern) for pattern in skipped_directories)] == []
 
 
-def test_a_file_that_the_gate_takes_for_a_unit_is_marked_long():
+def test_a_file_that_is_named_long_is_marked_long():
     assert [file for file in (ROOT / "tests").rglob("long_*.py") if tiers.possible_tiers(file) != {"long"}] == []
 
 

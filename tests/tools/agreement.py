@@ -1,6 +1,6 @@
 """Writes the gate's results into the page on agreement with Kubernetes: python -m tests.tools.agreement
 
-Run it in the checkout after the gate. No test compares the page with the record, which changes between releases.
+Run it in the checkout after the gate. No test compares the page with the record, which is not in Git.
 """
 
 import re
@@ -10,28 +10,25 @@ from tests.judges.differential.api.comparison import EXPRESSIONS, MIN_LIBRARY_CA
 from tests.support.pages import ROOT
 from tests.tools.gate import record
 from tests.tools.gate.unit import Unit
-from tests.tools.gate.units import COMPARISONS
+from tests.tools.gate.units import DECLARED
 
 PAGE = ROOT / "docs/reference/kubernetes-agreement.md"
 SECTION = re.compile(r"(?<=<!-- generated -->\n).*?(?=\n## )", re.S)
-# The input of each series of units that generate theirs. `{}` is the number of seeds.
+# The input of each unit that compares Kubus with Kubernetes. `{}` is a number of seeds.
 INPUTS = {
     "api": f"At least {REQUESTS:,} requests",
     "api-schemas": f"{SCHEMAS:,} schemas and {EXPRESSIONS:,} expressions",
-    "libraries": f"At least {MIN_LIBRARY_CASES:,} cases",
-    "scenarios": "{} scenarios",
-    "pods": "{} Pods",
+    "life-cycles": "{} scenarios and {} Pods",
+    "libraries": f"At least {MIN_LIBRARY_CASES:,} cases for 1.37",
+    "libraries-more": f"At least {MIN_LIBRARY_CASES:,} cases for each other version from 1.35",
+    "written-cases": "Fixed",
+    "streams": "Fixed",
 }
 
 
-def series_of(unit: Unit) -> str:
-    return re.sub(r"-[\d.]+$", "", unit.name)
-
-
 def row(unit: Unit, result: record.Result) -> str:
-    size = (
-        f"{INPUTS[series_of(unit)].format(unit.seeds.count)}, from seed {unit.seeds.first}" if unit.seeds else "Fixed"
-    )
+    size = INPUTS[unit.name].format(*(seeds.count for seeds in unit.seeds))
+    size += f", from seed {' and '.join(str(seeds.first) for seeds in unit.seeds)}" if unit.seeds else ""
     counts = "".join(f"; {kind}: {count:,}" for kind, count in result.excuses.items())
     counts += f"; earlier runs that failed: {len(result.earlier_failures)}" if result.earlier_failures else ""
     return f"| `{unit.name}` | {size} | {result.outcome.capitalize()}{counts} | {result.commit} |\n"
@@ -39,7 +36,7 @@ def row(unit: Unit, result: record.Result) -> str:
 
 def render(page: str, results: Mapping[str, record.Result]) -> str:
     """Return the page with the last result of each comparison."""
-    units = [unit for unit in COMPARISONS if unit.tests.startswith(("differential/", "libraries/"))]
+    units = [unit for unit in DECLARED if unit.name in INPUTS]
     recorded = [unit for unit in units if unit.name in results]
     text = "\n| Unit | Input | Result | Commit |\n|---|---|---|---|\n"
     text += "".join(row(unit, results[unit.name]) for unit in recorded)

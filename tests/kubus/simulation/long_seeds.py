@@ -46,7 +46,8 @@ def test_planted_bugs_are_found(capsys):
 
 
 def test_liveness_seeds_pass():
-    assert subprocess.run(installed.command("chaos", "--simulate", "--liveness", "--seeds=0:300")).returncode == 0
+    command = installed.command("chaos", "--simulate", "--liveness", f"--seeds={SEEDS.start}:{SEEDS.start + 300}")
+    assert subprocess.run(command).returncode == 0
 
 
 def test_seeds_pass():

@@ -1,6 +1,7 @@
 """Runs the required units of the release gate that have not passed at the current commit.
 
-Each result is saved in tests/tools/gate/record.json when its unit ends, so the same command resumes an interrupted run.
+Each result is saved when its unit ends, so the same command resumes an interrupted run. The results and logs are in
+.gate/, or in the directory that KUBUS_GATE_RESULTS names.
 """
 
 import argparse
@@ -25,7 +26,7 @@ from tests.tools.gate.units import FINDINGS, all_units
 
 INTERRUPTED_STATUS = 130
 INSTALLED_PATHS = ("actors", "bus", "configs", "examples", "kubus", "runtime")
-TESTED_PATHS = (".", f":!{record.RECORD}", f":!{FINDINGS}")  # everything but what the gate itself writes
+TESTED_PATHS = (".", f":!{FINDINGS}")  # everything but what the gate itself writes
 
 
 def git(*arguments: str) -> str:
@@ -37,7 +38,7 @@ def has_uncommitted_changes() -> bool:
 
 
 def source_commit(revision: str = "HEAD") -> str:
-    """Return the commit that a result names. Commits that only save results do not count."""
+    """Return the commit that a result names. Commits that only save findings do not count."""
     return git("log", "-1", "--abbrev=8", "--format=%h", revision, "--", *TESTED_PATHS)
 
 
@@ -63,7 +64,7 @@ def exclusive_run() -> Iterator[int]:
     if has_uncommitted_changes():
         sys.exit("The checkout has uncommitted changes. Commit them, because a result belongs to a commit.")
     check_installation()
-    record.LOGS.mkdir(exist_ok=True)
+    record.LOGS.mkdir(parents=True, exist_ok=True)
     with (record.LOGS / "lock").open("a") as lock:
         try:
             fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
@@ -128,7 +129,7 @@ def parse_arguments() -> tuple[argparse.Namespace, list[Unit]]:
     mode.add_argument("--show", action="store_true", help="print the units' commands, and run nothing")
     mode.add_argument("--search", action="store_true", help="try fresh seeds, fuzzers and mutants for --minutes")
     options = parser.parse_args()
-    if not Path(".git").exists() or not record.RECORD.parent.exists():
+    if not Path(".git").exists() or not FINDINGS.parent.exists():
         parser.error("run this command in the top directory of a Git checkout of Kubus")
     if (options.search or options.minutes is not None) and not (options.minutes or 0) > 0:
         parser.error("give a positive number of --minutes")

@@ -17,7 +17,7 @@ from pathlib import Path
 
 from tests.support import programs, report
 from tests.tools.gate.record import LOGS, Result
-from tests.tools.gate.unit import Unit, matches
+from tests.tools.gate.unit import TEST_LIMIT_MINUTES, Unit, matches
 
 CLEANUP_LIMIT_S = 180  # for interrupted tests to remove their clusters
 PROGRAMS_DIRECTORY = "/var/tmp/kubus-tests-programs"
@@ -37,22 +37,20 @@ PASSED_VARIABLES = {
 
 def script_of(unit: Unit, *, exit_first: bool = False) -> str:
     """Return the shell commands that run a unit."""
-    variables = {"CI": "true", **unit.variables} | ({unit.seeds.variable: str(unit.seeds)} if unit.seeds else {})
+    variables = {"CI": "true", **unit.variables} | {seeds.variable: str(seeds) for seeds in unit.seeds}
     lines = []
     if unit.has_current_programs:
         variables[programs.VARIABLE] = str(programs.current_directory() or PROGRAMS_DIRECTORY)
         lines.append(shlex.join([".ci/current-programs", variables[programs.VARIABLE]]))
-    summary = "-ra" if unit.repeats else "-raP"  # pytest's time for the output of passes is quadratic in their number
-    options = f"--verbose {summary} --timeout {60 * unit.limit_minutes:g}" + " --exitfirst" * exit_first
+    options = f"--verbose -raP --timeout {60 * TEST_LIMIT_MINUTES:g}" + " --exitfirst" * exit_first
     if unit.workers > 1:
         variables["KUBUS_TEST_PROCESS_WORKERS"] = str(unit.workers)
-        options += " --max-worker-restart 0"
-        options += f" --numprocesses {unit.workers} --dist {'worksteal' if unit.splits_files else 'loadfile'}"
+        distribution = "worksteal" if unit.splits_files else "loadfile --no-loadscope-reorder"
+        options += f" --max-worker-restart 0 --numprocesses {unit.workers} --dist {distribution}"
     lines.append(shlex.join(["export", *map("=".join, variables.items())]))
-    runner = f"tox run -e {unit.tox_environment} --" if unit.tox_environment else "pytest"
-    selection = unit.repeats or f"--tier long -p tests.tools.gate.plugin --unit {unit.name.partition('@')[0]}"
+    selection = f"--tier long -p tests.tools.gate.plugin --unit {unit.name.partition('@')[0]}"
     paths = shlex.join(f"tests/{path}" for path in unit.paths)
-    return "\n".join([*lines, unit.command or f"exec python -m {runner} {options} {selection} {paths}"])
+    return "\n".join([*lines, *(unit.commands or [f"exec python -m pytest {options} {selection} {paths}"])])
 
 
 def run(unit: Unit, lock: int, *, exit_first: bool = False) -> Result:
@@ -117,12 +115,12 @@ def _judge(unit: Unit, status: int | None, report_file: Path, seconds: float) ->
                 failures.append(f"unlisted skip: {entry['test']}")
     if status and not failures:
         failures.append(f"exit status {status}")
-    if status == 0 and not passed and not unit.command:
+    if status == 0 and not passed and not unit.commands:
         failures.append("no test passed")
     return Result(
         outcome="timed out" if status is None else "failed" if failures else "passed",
         seconds=round(seconds, 1),
-        passed_tests=None if unit.command else passed,
+        passed_tests=passed,
         failures=list(dict.fromkeys(failures)),  # each worker reports the faults of the collection
         skips=skips,
         excuses=dict(excuses),

@@ -7,7 +7,6 @@ import sys
 
 import pytest
 
-from tests import releases
 from tests.support.pages import ROOT
 from tests.tools.gate.record import LOGS, RECORD
 from tests.tools.gate.units import all_units
@@ -18,21 +17,21 @@ BUGS = [
     pytest.param(
         "actors/state/raft/leader.py",
         ("index = node.members.quorum_match_index(match)", "index = node.log.stable"),
-        "raft",
+        "components",
         "AssertionError: seed ",
         id="Raft commits without a quorum",
     ),
     pytest.param(
         "actors/kubelet/eviction/eviction.py",
         ("if limit and _is_disk_backed(volume)", "if limit and not _is_disk_backed(volume)"),
-        "node-pressure",
+        "nodes",
         "test_pods_that_exceed_their_local_storage_are_evicted FAILED",
         id="the kubelet ignores the limit of a volume",
     ),
     pytest.param(
         "actors/kubelet/pods/pod.py",
         (r"{container_name}\0{image}", r"{image}\0{container_name}"),
-        f"upgrade-{releases.LATEST}",
+        "upgrade",
         "] == [0, 0]\nE ",  # the restart counts
         id="an upgrade restarts containers",
     ),

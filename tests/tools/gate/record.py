@@ -1,6 +1,7 @@
 """The last result of each unit with its earlier failures, and the order in which units are due."""
 
 import json
+import os
 import sys
 from collections.abc import Iterable, Mapping
 from dataclasses import asdict, dataclass, field, replace
@@ -8,8 +9,8 @@ from pathlib import Path
 
 from tests.tools.gate.unit import Unit
 
-RECORD = Path("tests/tools/gate/record.json")
-LOGS = Path(".gate")
+LOGS = Path(os.environ.get("KUBUS_GATE_RESULTS") or ".gate")
+RECORD = LOGS / "record.json"
 MAX_NAMED_TESTS = 3  # for an earlier failure; a broken prerequisite fails hundreds
 
 
@@ -17,7 +18,7 @@ MAX_NAMED_TESTS = 3  # for an earlier failure; a broken prerequisite fails hundr
 class Result:
     outcome: str  # passed, failed or timed out
     seconds: float
-    passed_tests: int | None  # None for a command
+    passed_tests: int
     failures: list[str]
     skips: dict[str, str]  # the reason, by test
     excuses: dict[str, int]  # retries and other tolerated events, by kind
@@ -30,8 +31,10 @@ class Result:
 def load() -> dict[str, Result]:
     try:
         return {name: Result(**fields) for name, fields in json.loads(RECORD.read_text()).items()}
-    except (AttributeError, FileNotFoundError, TypeError, ValueError) as error:
-        sys.exit(f"{RECORD} is damaged: {error}. Restore it with `git checkout {RECORD}`.")
+    except FileNotFoundError:
+        return {}
+    except (AttributeError, TypeError, ValueError) as error:
+        sys.exit(f"{RECORD} is damaged: {error}. Delete it to begin a new record.")
 
 
 def save(name: str, result: Result) -> None:
@@ -52,9 +55,9 @@ def failed_runs(result: Result) -> list[str]:
 
 
 def write_atomically(file: Path, entries: Mapping[str, object]) -> None:
-    """Each entry gets one line, so that a diff shows which units ran."""
+    """Each entry gets one line."""
     lines = [f"  {json.dumps(name)}: {json.dumps(entries[name])}" for name in sorted(entries)]
-    temporary = LOGS / file.name
+    temporary = file.with_suffix(".new")
     temporary.write_text("{\n" + ",\n".join(lines) + "\n}\n")
     temporary.replace(file)
 

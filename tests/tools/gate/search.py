@@ -14,11 +14,11 @@ from tests.tools.gate.units import FINDINGS, load_findings
 from tests.tools.mutation.subjects import SUBJECTS
 
 # The fuzzer saves a failing input in tests/simulated/fuzz/findings/, where a test of CI replays it.
-FUZZ = Unit("fuzz", 9, command="python -m tox run -e fuzz -- --seconds 30")
+FUZZ = Unit("fuzz", 9, commands=["python -m tox run -e fuzz -- --seconds 30"])
 MUTANTS = Unit(
     "mutants",
     10,
-    command="\n".join(f"python -m tests.tools.mutation {name} --sample 50 --seed $RANDOM" for name in SUBJECTS),
+    commands=[f"python -m tests.tools.mutation {name} --sample 50 --seed $RANDOM" for name in SUBJECTS],
 )
 SURVIVOR = re.compile(r"^(?:survived|unreached) .*", re.M)
 FRESH_SEEDS = range(10**6, 10**9)

@@ -13,10 +13,10 @@ import pytest
 
 from tests.support.pages import ROOT
 from tests.support.polling import eventually
-from tests.tools.gate.record import RECORD
 
 pytestmark = pytest.mark.processes
 
+RECORD = Path(".gate/record.json")
 GATE = [sys.executable, "-m", "tests.tools.gate"]
 FILES = {
     ".gitignore": ".gate\n.pytest_cache\n__pycache__\n",
@@ -24,15 +24,15 @@ FILES = {
     "product.py": "",
     "tests/__init__.py": "",
     "tests/conftest.py": 'pytest_plugins = ["tests.support.report", "tests.support.tiers"]',
-    "tests/releases.py": "COMMITS = {}",
+    "tests/releases.py": "LATEST = '1.0.0'",
     "tests/tools/gate/findings.json": "{}",
-    str(RECORD): "{}",
 }
 
 
 @pytest.fixture(autouse=True)
 def repository(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
+    monkeypatch.delenv("KUBUS_GATE_RESULTS", raising=False)
     for name in ("tests/tools/gate", "tests/tools/mutation", "tests/support"):
         shutil.copytree(ROOT / name, name, ignore=shutil.ignore_patterns("test_*", "long_*", "__pycache__"))
     subprocess.run(["git", "init", "--quiet"], check=True)
@@ -49,9 +49,12 @@ def commit(files: dict[str, str]) -> None:
 
 
 def define(declared: str = "", **bodies: str) -> None:
-    """Commit the declared units, and a file with one long test for each keyword."""
+    """Commit the declared units, and a file with one long test for each keyword. By default, each file is a unit."""
+    declared = declared or ", ".join(f"Unit('{name}', 1, 'long_{name}.py')" for name in bodies)
     head = "import os, pytest, signal\nfrom tests.support.report import excuse\n@pytest.mark.long\ndef test_it():\n    "
-    units = (ROOT / "tests/tools/gate/units.py").read_text() + f"DECLARED = [{declared}]"
+    units = (
+        ROOT / "tests/tools/gate/units.py"
+    ).read_text() + f"rotating = partial(Unit, is_required=False)\nDECLARED = [{declared}]"
     commit(
         {"tests/tools/gate/units.py": units} | {f"tests/long_{name}.py": head + body for name, body in bodies.items()}
     )
@@ -68,7 +71,7 @@ def ran(output: str) -> list[str]:
 
 
 def recorded(field: str) -> dict:
-    return {name: result[field] for name, result in json.loads(RECORD.read_text()).items()}
+    return {name: result[field] for name, result in json.loads(RECORD.read_text() if RECORD.exists() else "{}").items()}
 
 
 @pytest.mark.parametrize("number", [signal.SIGKILL, signal.SIGTERM])
@@ -108,7 +111,9 @@ def test_it(request):
 
 
 def test_a_fix_keeps_the_passes_of_its_candidate():
-    define("Unit('a', 1, command='true'), Unit('b', 1, command='true'), Unit('c', 1, command='test -s product.py')")
+    define(
+        "Unit('a', 1, commands=['true']), Unit('b', 1, commands=['true']),Unit('c', 1, commands=['test -s product.py'])"
+    )
     gate("a")
     commit({"README.md": "the candidate"})
     candidate = subprocess.check_output(["git", "rev-parse", "--short=8", "HEAD"], text=True).strip()
@@ -116,13 +121,12 @@ def test_a_fix_keeps_the_passes_of_its_candidate():
     commit({"product.py": "the fix"})
     assert re.search(rf"^b +passed .* {candidate} ", gate("--status", "b"), re.M)
     assert ran(gate("--since", candidate)) == ["c", "a"]
-    commit({})  # only the record
     assert ran(gate()) == ["b"]
     assert gate("--list").split() == ["a", "b", "c"]
 
 
 def test_a_failure_stays_visible_after_reruns_pass():
-    define("Unit('race', 1, command='test -e .gate/won || { touch .gate/won; echo lost; exit 3; }')")
+    define("Unit('race', 1, commands=['test -e .gate/won || { touch .gate/won; echo lost; exit 3; }'])")
     gate(status=1)
     gate()
     gate("--again")
@@ -133,10 +137,24 @@ def test_a_failure_stays_visible_after_reruns_pass():
     assert "lost" in Path(".gate/race.failed.log").read_text()
 
 
+def test_the_results_can_outlive_the_checkout(monkeypatch, tmp_path_factory):
+    monkeypatch.setenv("KUBUS_GATE_RESULTS", str(elsewhere := tmp_path_factory.mktemp("results") / "new"))
+    define(a="pass")
+    assert (ran(gate()), ran(gate())) == (["a"], [])
+    assert (elsewhere / "a.log").exists() and not RECORD.parent.exists()
+
+
+def test_a_file_that_no_unit_names_is_not_left_out():
+    define("Unit('a', 1, 'long_a.py'), Unit('rest', 1, takes_the_rest=True)", a="pass", new="assert False")
+    gate(status=1)
+    assert recorded("failures") == {"a": [], "rest": ["tests/long_new.py::test_it"]}
+
+
 def test_skips_and_excuses_are_recorded_and_limited():
     skip = "pytest.skip('no disk')\n@pytest.mark.long\ndef test_other(): pass"
     define(
-        "Unit('listed', 1, 'long_listed.py', allowed_skips=['long_listed.py::test_it'])",
+        "Unit('listed', 1, 'long_listed.py', allowed_skips=['long_listed.py::test_it']),"
+        "Unit('unlisted', 1, 'long_unlisted.py'), Unit('excessive', 1, 'long_excessive.py')",
         listed="excuse('retries', 'ab', limit=2); " + skip,
         unlisted=skip,
         excessive="excuse('retries', 'abc', limit=2)",
@@ -160,8 +178,9 @@ def test_a_parallel_unit_names_each_failure_once():
 
 def test_a_budget_goes_to_the_failed_and_then_the_oldest_units_that_fit():
     define(
-        "Unit('passed', 1, command='true'), rotating('new', 2, command='true'), Unit('large', 11, command='true'),"
-        "Unit('failed', 3, command='false'), Unit('hung', 4, command='sleep 60', limit_minutes=0.005)"
+        "Unit('passed', 1, commands=['true']), rotating('new', 2, commands=['true']),"
+        "Unit('large', 11, commands=['true']), Unit('failed', 3, commands=['false']),"
+        "type('Impatient', (Unit,), {'limit_minutes': 0.005})('hung', 4, commands=['sleep 60'])"
     )
     gate("passed", "failed", "hung", status=1)
     assert recorded("outcome") == {"passed": "passed", "failed": "failed", "hung": "timed out"}
@@ -172,7 +191,7 @@ def test_a_budget_goes_to_the_failed_and_then_the_oldest_units_that_fit():
 
 def test_a_finding_of_the_search_becomes_a_required_unit(monkeypatch):
     monkeypatch.setenv("PYTEST_ADDOPTS", "--collect-only")  # must not reach the tests
-    define("rotating('a', 1, 'long_a.py', seeds=Seeds('SEEDS', 0, 5))", a="assert os.environ['SEEDS'] == '0:5'")
+    define("rotating('a', 1, 'long_a.py', seeds=[Seeds('SEEDS', 0, 5)])", a="assert os.environ['SEEDS'] == '0:5'")
     (finding,) = ran(gate("--search", "--minutes", "5", "a", status=1))
     assert recorded("outcome") == {}
     assert ran(gate(status=1)) == [finding]
@@ -190,7 +209,7 @@ def test_the_search_lists_the_mutants_that_survive():
 
 @pytest.mark.parametrize("file", ["bus/__init__.py", "examples/new.py"])
 def test_nothing_is_recorded_for_another_source_than_the_commit(file):
-    define("Unit('a', 1, command='echo >product.py')")
+    define("Unit('a', 1, commands=['echo >product.py'])")
     assert "changed while a ran" in gate(status=1)
     assert "uncommitted changes" in gate(status=1)
     commit({file: "other content"})
@@ -205,6 +224,7 @@ def test_bad_input_is_refused():
     assert "unknown unit 'b'" in gate("b", status=2)
     assert "positive number" in gate("--search", status=2)
     assert "not a commit of this branch" in gate("--since", "v9", status=2)
+    RECORD.parent.mkdir()
     RECORD.write_text('{"a": {"note": "passed"}}')
     assert "record.json is damaged" in gate(status=1)
 

@@ -1,4 +1,4 @@
-"""The units cover every long test and every tested platform, and fit into their limits."""
+"""The units cover every long test and every tested platform."""
 
 import re
 import subprocess
@@ -7,6 +7,7 @@ import sys
 import pytest
 
 from tests.support.pages import ROOT
+from tests.tools.gate.execution import script_of
 from tests.tools.gate.unit import matches, owners
 from tests.tools.gate.units import all_units
 
@@ -25,18 +26,15 @@ def test_every_long_test_belongs_to_a_unit_and_every_selector_has_a_test(units):
     tests = re.findall(r"^tests/\S+::.*", subprocess.check_output(command, text=True), re.M)
     owned = {test: owners(test, units.values()) for test in tests}
     assert [test for test, names in owned.items() if not names] == []
-    owning = {name: unit for name, unit in units.items() if unit.tests and not unit.repeats}
+    owning = {name: unit for name, unit in units.items() if unit.tests}
     assert set().union(*owned.values()) == set(owning)
-    selectors = {each for name, unit in owning.items() if name != "other" for each in unit.tests.split()}
+    selectors = {each for unit in owning.values() if not unit.takes_the_rest for each in unit.tests.split()}
     assert [selector for selector in selectors if not any(matches(selector, test) for test in tests)] == []
 
 
 def test_the_paths_of_the_units_exist(units):
-    assert [path for unit in units.values() for path in unit.paths if not (ROOT / "tests" / path).exists()] == []
-
-
-def test_the_estimates_fit_into_the_limits(units):
-    assert [name for name, unit in units.items() if unit.minutes > unit.limit_minutes] == []
+    paths = [path for unit in units.values() for path in re.findall(r"\btests/[\w/.]+", script_of(unit))]
+    assert len(paths) > len(units) and [path for path in paths if not (ROOT / path).exists()] == []
 
 
 def test_no_test_draws_a_fresh_seed():
