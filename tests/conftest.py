@@ -28,7 +28,7 @@ pytest_plugins = [
     "tests.support.in_process",
     "tests.support.report",
     "tests.support.tiers",
-    "tests.support.tier_scheduling",
+    "tests.support.admission",
 ]
 
 # Child processes must react to SIGINT, even if a shell started the tests in the background and so ignores that signal.
@@ -178,9 +178,12 @@ def pytest_collection(session: pytest.Session) -> None:
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Run cluster tests and simulations first, so that no worker ends with a long test alone."""
-    slow = {item.path for item in items if item.get_closest_marker("real") or item.path.parent.name in SLOW}
-    items.sort(key=lambda item: item.path not in slow)
+    """Run the files first that can take longest, so that no worker ends with a long test alone."""
+    ranks: dict[Path, tuple[float, bool]] = {}
+    for item in items:
+        rank = _limit_s(item), bool(item.get_closest_marker("real") or item.path.parent.name in SLOW)
+        ranks[item.path] = max(rank, ranks.get(item.path, rank))
+    items.sort(key=lambda item: ranks[item.path], reverse=True)
     for item in items:
         if CLUSTERS.intersection(getattr(item, "fixturenames", ())):
             item.add_marker(pytest.mark.timeout(_limit_s(item) + CLUSTER_S), append=False)

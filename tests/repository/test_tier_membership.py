@@ -53,5 +53,5 @@ def test_every_tox_environment_is_in_ci_or_the_gate():
     assert unlabelled - in_gate == {"docs", "full", "fast", "type", "bench", "pin", "py3{11,12,13,14,15}"}
     assert {"lowest", "py312", "py313", "py314", "newest"} <= in_gate
     commands = re.findall(r'"\$tox" (run.*) --skip-pkg-install', (ROOT / ".ci/run").read_text(), re.M)
-    assert commands == ["run-parallel --parallel all --parallel-live", "run -e full"]
-    assert '"$tox" run -e docs || status=$?' in (ROOT / ".ci/run").read_text()
+    assert commands == ["run -e docs", "run-parallel --parallel all --parallel-live", "run -e full"]
+    assert 'wait "$docs" || status=$?' in (ROOT / ".ci/run").read_text()

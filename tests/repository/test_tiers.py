@@ -62,6 +62,33 @@ def test_containers(): pass
 def test_long(): pass
 """
 
+IMITATED_LOAD = """
+from tests.support import admission
+
+def busy_percent():
+    with open("measurements", "a") as file:
+        file.write(".")
+    return {}
+
+admission.busy_percent, admission.WINDOW_S = busy_percent, 0.01
+"""
+# It waits until as many tests run as should, and then until the others have had chances to start.
+COUNTING_TEST = """
+import os, pathlib
+from tests.support.polling import eventually
+
+def count(pattern):
+    return len(list(pathlib.Path().glob(pattern)))
+
+def test_it():
+    pathlib.Path(f"{{__name__}}.began").touch()
+    measured = os.path.getsize("measurements")
+    eventually(lambda: count("*.began") >= {0})
+    eventually(lambda: count("*.began") == 3 or os.path.getsize("measurements") > measured + 3)
+    assert count("*.began") - count("*.ended") <= {0}
+    pathlib.Path(f"{{__name__}}.ended").touch()
+"""
+
 
 def run_pytest(directory: Path, *arguments: str) -> str:
     (directory / "pytest.ini").write_text(
@@ -114,13 +141,11 @@ def test_a_test_that_its_tier_would_not_collect_stops_the_run(tmp_path):
     assert "test_hidden.py::test_plain would never run" in run_pytest(tmp_path, "--tier=full")
 
 
-@pytest.mark.parametrize(("expression", "fast_count"), [("", 4), ("processes or real or long", 0)])
-def test_the_spare_worker_runs_only_fast_tests(tmp_path, expression, fast_count):
-    for number in range(4):
-        (tmp_path / f"test_{number}.py").write_text(MARKED_TESTS)
-    plugins = ("-p", "xdist.plugin", "-p", "tests.support.tier_scheduling")
-    output = run_pytest(tmp_path, *plugins, "--numprocesses=2", "--dist=loadfile", "-m", expression)
-    passed = re.findall(r"\[(gw\d)\].* PASSED \S+::test_(\w+)", output)
-    assert len(passed) == 12 + fast_count, output
-    assert len({worker for worker, name in passed if name != "plain"}) == 1
-    assert len({worker for worker, _ in passed}) == (2 if fast_count else 1)
+@pytest.mark.parametrize(("busy_percent", "most_at_once"), [(100, 1), (0, 3)])
+def test_workers_without_a_slot_run_only_while_cores_are_idle(tmp_path, busy_percent, most_at_once):
+    (tmp_path / "conftest.py").write_text(IMITATED_LOAD.format(busy_percent))
+    for number in range(3):
+        (tmp_path / f"test_{number}.py").write_text(COUNTING_TEST.format(most_at_once))
+    plugins = ("-p", "xdist.plugin", "-p", "tests.support.admission")
+    output = run_pytest(tmp_path, *plugins, "--numprocesses=3", "--dist=loadfile")
+    assert " 3 passed " in output, output

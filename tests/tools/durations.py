@@ -1,4 +1,4 @@
-"""Prints the files and the test functions that took longest in a report that KUBUS_TEST_REPORT has requested."""
+"""Prints the test functions and the files that took longest in a report that KUBUS_TEST_REPORT has requested."""
 
 import argparse
 import json
@@ -15,7 +15,7 @@ def main() -> None:
         parser.error(f"{options.report} does not exist; set KUBUS_TEST_REPORT to it, and run the tests")
     tests = [entry for entry in map(json.loads, options.report.read_text().splitlines()) if "test" in entry]
     print(f"{len(tests)} tests took {sum(test['seconds'] for test in tests):.0f} s, including their fixtures.")
-    for title, separator in (("FILE", "::"), ("FUNCTION", "[")):
+    for title, separator in (("FUNCTION", "["), ("FILE", "::")):
         groups = defaultdict(list)
         for test in tests:
             groups[test["test"].removeprefix("tests/").partition(separator)[0]].append(test["seconds"])
