@@ -23,6 +23,7 @@ import typing
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 from types import SimpleNamespace
+from unittest import mock
 
 import click
 import msgspec
@@ -175,15 +176,15 @@ def commands() -> Interface:
 
 
 def pytest_options() -> Interface:
-    """Return the flags, ini keys and fixture of the pytest plugin."""
+    """Return the flags, ini keys and fixtures of the pytest plugin. It adds some only while pytest starts."""
     plugin = importlib.import_module("kubus.testing.plugin")
-    names = [plugin.kubus_cluster.__name__]
-
-    def add(name: str, *_: object, **__: object) -> None:
-        names.append(name)
-
-    plugin.pytest_addoption(SimpleNamespace(addini=add, getgroup=lambda *_: SimpleNamespace(addoption=add)))
-    return {"pytest plugin": ["*", *(f"{name}=" for name in names)]}
+    with mock.patch.dict(os.environ, PYTEST_DISABLE_PLUGIN_AUTOLOAD="1", PYTEST_ADDOPTS=""):
+        arguments = ["--noconftest", "--capture=no", "--assert=plain", "-c", os.devnull]
+        config = importlib.import_module("_pytest.config")._prepareconfig(arguments, [plugin])
+    config._ensure_unconfigure()
+    flags = [name for option in config._parser.getgroup("kubus").options for name in option.names()]
+    names = [name for name in (*vars(plugin), *config._parser._inidict) if name.startswith("kubus")]
+    return {"pytest plugin": ["*", *(f"{name}=" for name in sorted([*flags, *names]))]}
 
 
 def api_routes(version: str, paths: Iterable[str]) -> Interface:
