@@ -24,6 +24,7 @@ COMMITS = {
     "0.7.0": "e21d5a05",
     "0.8.0": "bb335c36",
     "0.9.0": "b1873cd5",
+    "1.0.0": "554bf2a1",
 }
 LATEST = list(COMMITS)[-1]
 LIMIT_S = 300.0
