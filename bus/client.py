@@ -8,7 +8,6 @@ after `DeadlineExceeded`, and after `Unavailable` if the request was sent.
 import asyncio
 import functools
 from collections.abc import AsyncIterator, Callable, Sequence
-from contextlib import asynccontextmanager
 from contextvars import ContextVar
 from typing import Any
 
@@ -19,7 +18,7 @@ from kubus.bus.frames import MessageKind
 from kubus.bus.keys import BadKeys
 from kubus.bus.record import Record, Request, decode, encode
 from kubus.bus.streams.client_stream import ClientOutStream
-from kubus.bus.streams.stream_in import WINDOW_BYTES, InStream, Records
+from kubus.bus.streams.stream_in import WINDOW_BYTES, InStream, Records, stream_scope
 from kubus.bus.transport import ZMQ, Transport
 
 CONNECT_TIMEOUT_FRACTION = 0.5  # of the remaining time, to wait for a connection before trying the next endpoint
@@ -140,7 +139,7 @@ class Client:
             return error.message
         return ""
 
-    @asynccontextmanager
+    @stream_scope
     async def stream(
         self,
         endpoints: Endpoints,
@@ -157,7 +156,7 @@ class Client:
         finally:
             stream.close()
 
-    @asynccontextmanager
+    @stream_scope
     async def duplex(
         self,
         endpoints: Endpoints,

@@ -1,8 +1,12 @@
 """The receiving end of a stream. It yields items in order, grants credit as they are read and detects a lost peer."""
 
 import asyncio
+import functools
 from collections import deque
-from typing import Any, Protocol, Self
+from collections.abc import AsyncIterator, Callable
+from contextlib import AbstractAsyncContextManager, asynccontextmanager
+from types import AsyncGeneratorType, TracebackType
+from typing import Any, Generic, ParamSpec, Protocol, Self, TypeVar, cast
 
 from kubus.bus.errors import BusError, StreamLost
 from kubus.bus.record import decode
@@ -10,6 +14,9 @@ from kubus.bus.streams.stream_out import HEARTBEAT_INTERVAL_S, ITEM_COST_BYTES
 
 WINDOW_BYTES = 4 * 1024 * 1024  # maximum size of a stream's unread items
 IDLE_TIMEOUT_S = 3 * HEARTBEAT_INTERVAL_S  # a stream with no item or heartbeat for this long is lost
+
+Parameters = ParamSpec("Parameters")
+Value = TypeVar("Value")
 
 
 class StreamSender(Protocol):
@@ -132,3 +139,40 @@ class Records:
 
     async def __anext__(self) -> Any:
         return decode(await self._stream.__anext__(), self._kind)
+
+
+def stream_scope(
+    function: Callable[Parameters, AsyncIterator[Value]],
+) -> Callable[Parameters, AbstractAsyncContextManager[Value, None]]:
+    """Like `asynccontextmanager`, but the block can also be left after the event loop has closed its generator.
+
+    A loop that shuts down closes all generators in an arbitrary order. If that of a context manager precedes the one
+    that is suspended in its block, `asynccontextmanager` raises RuntimeError. The cleanup must not suspend, because
+    the loop does not wait for one generator before it closes the next. It cannot suppress an exception.
+    """
+
+    @functools.wraps(function)
+    def create(*arguments: Parameters.args, **options: Parameters.kwargs) -> _Scope[Value]:
+        return _Scope(function(*arguments, **options))
+
+    return create
+
+
+@asynccontextmanager
+def _manager_of(generator: AsyncIterator[Value]) -> AsyncIterator[Value]:
+    return generator
+
+
+class _Scope(Generic[Value]):
+    def __init__(self, generator: AsyncIterator[Value]) -> None:
+        self._generator = cast("AsyncGeneratorType[Value, None]", generator)
+        self._manager = _manager_of(generator)
+
+    async def __aenter__(self) -> Value:
+        return await self._manager.__aenter__()
+
+    async def __aexit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+    ) -> None:
+        if self._generator.ag_frame is not None:
+            await self._manager.__aexit__(kind, error, trace)

@@ -16,7 +16,6 @@ import asyncio
 import enum
 import zlib
 from collections.abc import AsyncIterator, Awaitable, Mapping, Sequence
-from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from http import HTTPStatus
 from typing import Any
@@ -35,7 +34,7 @@ from kubus.bus import (
 )
 from kubus.bus.address import node_of
 from kubus.bus.periodic import next_period
-from kubus.bus.streams.stream_in import Records
+from kubus.bus.streams.stream_in import Records, stream_scope
 from kubus.runtime.background import spawn
 
 CONNECT_S = 0.2  # connect timeout per server, so that a dead server does not use up the deadline
@@ -147,7 +146,7 @@ class Servers:
             await asyncio.sleep(pause_s)
             pause_s = min(2 * pause_s, MAX_PAUSE_S)
 
-    @asynccontextmanager
+    @stream_scope
     async def stream(self, request: Request, timeout_s: float) -> AsyncIterator[Records]:
         """Open a stream to the first reachable server."""
         loop = asyncio.get_running_loop()

@@ -187,6 +187,37 @@ next(events)"""
     assert (done.returncode, done.stderr) == (0, "")
 
 
+# An event loop that shuts down closes its generators in the order of a WeakSet, which depends on their addresses.
+INNERMOST_GENERATOR_FIRST = """import asyncio, types, kubus
+class Reversed(list):
+    def add(self, generator): self.insert(0, generator)
+    def discard(self, generator): pass
+asyncio.base_events.weakref = types.SimpleNamespace(WeakSet=Reversed)
+"""
+BLOCKS_WITH_OPEN_ITERATORS = """
+note = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "left-open"}}
+with kubus.connect() as cluster:
+    events, hints = cluster.watch("cm/left-open"), cluster.tap()
+    log = cluster.stream("supervisor", "supervisor.log", name="apiserver@m1", follow=True)
+    cluster.create(note)
+    next(events), next(log)
+
+async def main():
+    async with kubus.connect_async() as cluster:
+        events = cluster.watch("cm/left-open")
+        await anext(events)
+        await cluster.delete(note)
+        await anext(events)
+asyncio.run(main())
+"""
+
+
+def test_a_script_leaves_its_block_silently_with_open_iterators(temporary):
+    command = [PYTHON, "-I", "-c", INNERMOST_GENERATOR_FIRST + BLOCKS_WITH_OPEN_ITERATORS]
+    done = subprocess.run(command, env=temporary.environment(), capture_output=True, text=True)
+    assert (done.returncode, done.stderr) == (0, "")
+
+
 def test_a_warning_points_at_the_caller(cluster):
     with pytest.warns(kubus.ApiWarning, match='unknown field "dta"') as caught:
         cluster.create("cm", {"metadata": {"name": "misspelled"}, "dta": {}})

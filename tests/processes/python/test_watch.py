@@ -1,6 +1,8 @@
 """The watch of the Python client, in an in-process cluster."""
 
 import asyncio
+import gc
+import inspect
 
 import pytest
 
@@ -50,3 +52,27 @@ def test_a_watch_fails_if_no_api_server_comes_back(start_cluster):
     cluster.advance(40)
     with pytest.raises(BusError, match="cannot connect to the API server"):
         task.result()
+
+
+@pytest.mark.parametrize("first", ["client_servers.py", "bus/client.py"])
+def test_an_inner_generator_of_an_open_watch_can_be_closed_first(start_cluster, first):
+    """An event loop that shuts down closes all generators, in the order of a set."""
+    cluster = start_cluster(nodes=1)
+
+    def find_generators():
+        return {
+            each for each in gc.get_objects() if inspect.isasyncgen(each) and each.ag_code.co_filename.endswith(first)
+        }
+
+    async def close_watch():
+        others = find_generators()
+        watch = await Watch(cluster.api, "cm", "default", "", "", name="a")
+        await cluster.api.create("configmaps", {"metadata": {"name": "a"}}, "default")
+        await anext(watch)  # unlike an event of the initial list, this one needs a stream
+        (generator,) = find_generators() - others
+        await generator.aclose()
+        await watch.aclose()
+
+    cluster.settle()
+    cluster.run(close_watch())
+    assert not cluster.bus.read_items(), "the stream is closed"
