@@ -14,6 +14,7 @@ fork server dies, the supervisor starts a new one.
 import contextlib
 import gc
 import importlib
+import itertools
 import logging
 import os
 import selectors
@@ -21,7 +22,7 @@ import signal
 import socket
 import sys
 from collections import deque
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from pathlib import Path
 
 from kubus.runtime.forkserver import child, pid_namespace
@@ -174,12 +175,23 @@ def _reap_next_child(children: Mapping[int, StartActor | StartCommand]) -> tuple
     """
     if not hasattr(os, "waitid"):  # macOS before Python 3.13
         return os.waitpid(-1, os.WNOHANG)
-    ended = os.waitid(os.P_ALL, 0, os.WEXITED | os.WNOHANG | os.WNOWAIT)
-    if ended is None:
+    if not (pid := _find_exited_child(children)):
         return 0, 0
-    if isinstance(children.get(ended.si_pid), StartActor):
-        _kill_process_group(ended.si_pid)
-    return os.waitpid(ended.si_pid, 0)
+    if isinstance(children.get(pid), StartActor):
+        _kill_process_group(pid)
+    return os.waitpid(pid, 0)
+
+
+def _find_exited_child(pids: Iterable[int]) -> int:
+    """Return the PID of a child that has exited, or 0, and leave the child unreaped.
+
+    On macOS, waitid also reports a stopped child, and does so each time. Each child is then asked separately.
+    """
+    options, exits = os.WEXITED | os.WNOHANG | os.WNOWAIT, (os.CLD_EXITED, os.CLD_KILLED, os.CLD_DUMPED)
+    if (first := os.waitid(os.P_ALL, 0, options)) is None:
+        return 0
+    reports = itertools.chain([first], (os.waitid(os.P_PID, pid, options) for pid in pids))
+    return next((each.si_pid for each in reports if each and each.si_code in exits), 0)
 
 
 def _kill_process_group(pid: int) -> None:

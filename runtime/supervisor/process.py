@@ -132,9 +132,21 @@ def _start_time_linux(pid: int) -> int:
 def _start_time_psutil(pid: int) -> int:
     try:
         process = _psutil_process(pid)
-        return 0 if process.status() == "zombie" else int(process.create_time() * 1000)
+        return 0 if process.status() == "zombie" else int(_unadjusted_create_time_s(process) * 1000)
     except LookupError:
         return 0
+
+
+def _unadjusted_create_time_s(process: Any) -> float:
+    """Return the start time that the kernel has stored, which never changes.
+
+    Since psutil 7.1, `create_time` adds the steps of the clock since the import of psutil. The stored time is only
+    available as a part of the private identity by which psutil itself recognizes a reused PID.
+    """
+    match getattr(process, "_ident", None):
+        case (_, float(created_s)):
+            return created_s
+    return float(process.create_time())
 
 
 def _psutil_process(pid: int) -> Any:

@@ -6,13 +6,16 @@ import subprocess
 import sys
 import tempfile
 
+import psutil
 import pytest
 
+import kubus
 from tests.processes.e2e.password_operator import FIXED
 from tests.processes.envtest.control_plane import ControlPlane, create_assets, programs_in
 from tests.support import installed
 from tests.support.cluster import Cluster
 from tests.support.pages import ROOT, examples
+from tests.support.polling import eventually
 
 pytestmark = pytest.mark.processes
 
@@ -36,6 +39,18 @@ def spin():
 with pytest.raises(cpu_limit.CpuLimitExceededError):
     asyncio.run(cpu_limit.run_in_thread_with_cpu_limit(concurrent.futures.ThreadPoolExecutor(), 0.01, spin))
 """
+# On macOS as on Linux, psutil's `create_time` follows the time of the boot, which a step of the clock moves.
+CLOCK_STEP = """
+import signal, subprocess, psutil
+from kubus.runtime.supervisor import process
+
+with subprocess.Popen(["cat"], stdin=subprocess.PIPE) as child:
+    started, created_s = process.start_time(child.pid), psutil.Process(child.pid).create_time()
+    psutil._psplatform.boot_time = lambda booted_s=psutil.boot_time(): booted_s + 3600
+    is_affected = psutil.Process(child.pid).create_time() != created_s
+    assert is_affected or psutil.version_info < (7, 1), "the imitated step has no effect"
+    assert process.kill(child.pid, started, signal.SIGTERM) and child.wait() == -signal.SIGTERM
+"""
 
 
 @pytest.fixture(autouse=True)
@@ -51,6 +66,22 @@ def imitated_macos(monkeypatch, tmp_path):
 
 def test_rarely_used_calls_have_substitutes(tmp_path):
     subprocess.run([sys.executable, "-c", CALLS_AS_KUBUS], cwd=tmp_path, check=True, timeout=50)
+
+
+def test_a_process_keeps_its_identity_when_the_clock_steps(tmp_path):
+    subprocess.run([sys.executable, "-c", CLOCK_STEP], cwd=tmp_path, check=True, timeout=50)
+
+
+@pytest.mark.timeout(300)
+def test_a_paused_actor_keeps_its_process_and_hides_no_exit_of_another(monkeypatch):
+    monkeypatch.setenv("IMITATED_MACOS_HAS_WAITID", "1")
+    with kubus.temporary_cluster(nodes="simulated") as cluster:
+        before = cluster.status()
+        with cluster.pause("scheduler@m1"):
+            cluster.kill("kubelet@w1")  # it is the younger one, so waitid reports the scheduler first
+            eventually(lambda: cluster.status()["kubelet@w1"].restarts == 1, "the killed actor is restarted")
+            assert psutil.Process(before["scheduler@m1"].pid).status() == psutil.STATUS_STOPPED
+        assert cluster.status()["scheduler@m1"].pid == before["scheduler@m1"].pid
 
 
 @pytest.mark.timeout(300)

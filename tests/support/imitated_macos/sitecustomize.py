@@ -4,6 +4,8 @@ The standard library and the dependencies were built for Linux, so they still se
 
 macOS' limits apply too: a shell's 256 open files, a hard limit that is not granted, and socket paths of 103 bytes.
 A child that Kubus has forked aborts if it opens a socket or finishes its work without exec.
+
+Python 3.13 has `os.waitid` on macOS, where it also reports stopped children. $IMITATED_MACOS_HAS_WAITID selects that.
 """
 
 import errno
@@ -87,6 +89,10 @@ def abort_child(status=0, linux_exit=os._exit):
     linux_exit(status or 128 + signal.SIGABRT)
 
 
+def waitid(kind, number, options, linux_waitid=os.waitid):
+    return linux_waitid(kind, number, options | os.WSTOPPED)
+
+
 def getrlimit(kind, linux_getrlimit=resource.getrlimit):
     soft, hard = linux_getrlimit(kind)
     return soft, resource.RLIM_INFINITY if kind == resource.RLIMIT_NOFILE else hard
@@ -108,5 +114,7 @@ del sys.platform
 sys.__getattr__ = get_platform
 for linux_module, linux_names in LINUX_ONLY_NAMES.items():
     hide(linux_module, linux_names.split())
+if os.environ.get("IMITATED_MACOS_HAS_WAITID"):
+    os.waitid = waitid
 sys.addaudithook(refuse_linux_interfaces)
 sys.addaudithook(enforce_limits)
