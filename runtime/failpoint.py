@@ -18,6 +18,7 @@ class FailpointError(Exception):
 class _ArmedFailpoint:
     action: str
     skip: int
+    is_kept: bool = False
 
 
 class _ArmedFailpoints(dict[str, _ArmedFailpoint]):
@@ -39,12 +40,18 @@ def arm(name: str, action: str, skip: int = 0) -> None:
         armed[name] = _ArmedFailpoint(action, skip)
 
 
+def keep_armed() -> None:
+    """Exempt the armed failpoints from `disarm_all`."""
+    for point in environment.current().local(_ArmedFailpoints).values():
+        point.is_kept = True
+
+
 def disarm_all() -> bool:
-    """Return whether any failpoint was armed."""
+    """Return whether any failpoint was disarmed."""
     armed = environment.current().local(_ArmedFailpoints)
-    was_armed = bool(armed)
-    armed.clear()
-    return was_armed
+    for name in (names := [name for name, point in armed.items() if not point.is_kept]):
+        del armed[name]
+    return bool(names)
 
 
 def trigger_if_armed(name: str) -> None:

@@ -13,6 +13,7 @@ from kubus.runtime.messages import (
     FailpointRequest,
     Failpoints,
     FailpointsRequest,
+    KeepFaultsRequest,
     LinkFaults,
     LinkFaultsRequest,
     SetLinkFaultsRequest,
@@ -30,9 +31,21 @@ class _UndoFunctions(list[Callable[[], Awaitable[bool]]]):
     """One for each kind of fault that a process can apply."""
 
 
+class _KeepFunctions(list[Callable[[], None]]):
+    """One for each kind of fault that can last without a lease."""
+
+
 def on_undo(undo: Callable[[], Awaitable[bool]]) -> None:
     """Have `control.undo_faults` call a function, which ends all faults of its kind and returns whether it had any."""
     environment.current().local(_UndoFunctions).append(undo)
+
+
+def on_keep(keep: Callable[[], None]) -> None:
+    """Have `control.keep_faults` call a function, which exempts the present faults of its kind from being undone.
+
+    Undoing never injects a fault, so a kept fault that is found to have ended is no longer exempt.
+    """
+    environment.current().local(_KeepFunctions).append(keep)
 
 
 class LeasedValues(Generic[Value]):
@@ -42,10 +55,16 @@ class LeasedValues(Generic[Value]):
         self._on_change = on_change
         self._values: dict[str, Value] = {}
         self._timers: dict[str, asyncio.TimerHandle] = {}
+        self._kept: dict[str, Value] = {}
         on_undo(self._clear)
+        on_keep(self._keep)
+
+    def _keep(self) -> None:
+        self._kept = {holder: value for holder, value in self._values.items() if holder not in self._timers}
 
     async def _clear(self) -> bool:
-        for holder in (holders := list(self._values)):
+        self._kept = {holder: value for holder, value in self._kept.items() if self._values.get(holder) == value}
+        for holder in (holders := [holder for holder in self._values if holder not in self._kept]):
             self.set(holder, None)
         return bool(holders)
 
@@ -91,6 +110,7 @@ class InjectedFaults:
             LinkFaultsRequest, lambda *_: LinkFaults(self._transport.count_connections(), dict(self._transport.faults))
         )
         self._server.register(UndoFaultsRequest, self._handle_undo)
+        self._server.register(KeepFaultsRequest, self._handle_keep)
         self._server.register(ClockRequest, self._handle_clock)
         self._server.register(FailpointRequest, self._handle_failpoint)
         self._server.register(FailpointsRequest, lambda *_: Failpoints(sorted(self._list_failpoints())))
@@ -98,6 +118,12 @@ class InjectedFaults:
     async def _handle_undo(self, request: UndoFaultsRequest, context: Context) -> UndoneFaults:
         had_faults = [await undo() for undo in environment.current().local(_UndoFunctions)]
         return UndoneFaults(failpoint.disarm_all() or any(had_faults))
+
+    def _handle_keep(self, request: KeepFaultsRequest, context: Context) -> Empty:
+        failpoint.keep_armed()
+        for keep in environment.current().local(_KeepFunctions):
+            keep()
+        return Empty()
 
     def _handle_set_link_faults(self, request: SetLinkFaultsRequest, context: Context) -> Empty:
         self._transport.set_faults(request.faults)

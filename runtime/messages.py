@@ -123,6 +123,14 @@ class UndoneFaults(Record, frozen=True, array_like=True, gc=False):
     had_faults: bool
 
 
+class KeepFaultsRequest(Request, frozen=True, array_like=True, gc=False):
+    """A request to exempt the actor's present faults from `control.undo_faults`, except those that have a lease."""
+
+    method: ClassVar[str] = "control.keep_faults"
+    roles: ClassVar[frozenset[str]] = frozenset({"cli", "chaos"})
+    reply: ClassVar[type[Record]] = Empty
+
+
 class UndoFaultsRequest(Request, frozen=True, array_like=True, gc=False):
     """A request to end all faults that the actor itself applies, such as clock shifts, failpoints and those of Pods."""
 

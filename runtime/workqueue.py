@@ -82,6 +82,10 @@ class WorkQueue:
         """The number of keys that workers are currently processing."""
         return len(self._working)
 
+    @property
+    def is_paused(self) -> bool:
+        return self._is_paused
+
     def keys_in_progress(self) -> "dict[Any, asyncio.Task[Any] | None]":
         return {key: work.task for key, work in self._working.items()}
 

@@ -39,7 +39,7 @@ from kubus.bus.record import Empty
 from kubus.runtime import environment
 from kubus.runtime.actor import Actor, CannotServe, Setup
 from kubus.runtime.clock import ClusterClock
-from kubus.runtime.injected_faults import on_undo
+from kubus.runtime.injected_faults import on_keep, on_undo
 from kubus.runtime.problems import set_problem
 from kubus.runtime.process.python_gc import collect_frozen_garbage
 
@@ -60,6 +60,7 @@ class ControllerManagerActor(Actor):
         self._broadcaster = EventBroadcaster(self._api, self.clock)
         self._recorders: dict[str, EventRecorder] = {}
         self._paused: set[str] = set()  # names of controllers; unlike the runner, this outlasts a term
+        self._kept_pauses: set[str] = set()
         self._runner: ControllerRunner | None = None
         self._election: asyncio.Task[Any] | None = None
         self._endpoint_lag = EndpointLag()
@@ -85,6 +86,7 @@ class ControllerManagerActor(Actor):
         self.server.register(ResumeControllerRequest, self._pause_or_resume)
         self.server.register(WaitsRequest, self._report_waits)
         on_undo(self._undo_faults)
+        on_keep(self._keep_pauses)
         self._election = self.spawn(self.elector.run(self._run_as_leader), "election")
         self.spawn(serve_metrics(self, self._api, self._health_checks), "metrics")
 
@@ -127,10 +129,14 @@ class ControllerManagerActor(Actor):
         self._apply_pauses()
         return Empty()
 
+    def _keep_pauses(self) -> None:
+        self._kept_pauses = set(self._paused)
+
     async def _undo_faults(self) -> bool:
-        if had_faults := bool(self._paused or self._endpoint_lag):
+        self._kept_pauses &= self._paused
+        if had_faults := bool(self._paused - self._kept_pauses or self._endpoint_lag):
             self._endpoint_lag.clear()
-            self._paused.clear()
+            self._paused &= self._kept_pauses
             self._apply_pauses()
         return had_faults
 

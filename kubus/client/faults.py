@@ -274,6 +274,9 @@ class FaultMethods(AsyncConnection):
         survey = await self._machines.survey()
         return deferred.processes.ActorProcesses([each.machine for each in survey if each.status])
 
+    async def _keep_faults(self) -> None:
+        await deferred.actor_state.keep_faults(await self._machines.survey())
+
     async def _undo_all_faults(self) -> None:
         """Revert what a test has left: open blocks, the faults of any process, and pauses by a signal."""
         struck = await asyncio.to_thread(end_blocks, self.data_dir)

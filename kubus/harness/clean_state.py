@@ -354,7 +354,9 @@ def _is_controller_manager_idle(manager: dict[str, Any], now: Objects) -> bool:
             continue
         if caches.get(resource, 0) != bisect_left(keys, prefix + b"0") - bisect_left(keys, prefix + b"/"):
             return False
-    return not any(each.get("waiting") or each.get("working") for each in controllers.values())
+    return not any(
+        each.get("working") or (each.get("waiting") and not each.get("paused")) for each in controllers.values()
+    )
 
 
 def _has_default_objects_in_namespaces(now: Objects) -> bool:

@@ -60,7 +60,11 @@ class Cluster(TemporaryCluster):
         return failure_report.format_report(actors | objects | history | logs, redactor)
 
     def keep(self) -> None:
-        """Save the current objects as the baseline that the cluster is reset to before each test."""
+        """Save the current objects as the baseline that the cluster is reset to before each test.
+
+        The reset then also leaves the controllers that are paused now, and other faults of bus calls without a lease.
+        """
+        self._run(lambda cluster: cluster._keep_faults())
         self._writer.run(lambda client: self._get_clean_state(client).keep())
 
     @contextlib.contextmanager
@@ -71,7 +75,7 @@ class Cluster(TemporaryCluster):
         self._writer.run(lambda client: self._get_clean_state(client).keep_changes_since(before))
 
     def clean(self) -> None:
-        """Revert all faults, and reset the cluster to its baseline. Raises ResetTimeoutError or BusError."""
+        """Revert the faults, and reset the cluster to its baseline. Raises ResetTimeoutError or BusError."""
         self._run(lambda cluster: cluster._undo_all_faults())
         self._writer.run(lambda client: self._get_clean_state(client).restore())
         if self._pull_proxy:

@@ -12,7 +12,7 @@ from kubus.actors.apiserver.fault_injection.messages import (
 from kubus.actors.apiserver.request.handler import RequestHandler
 from kubus.actors.apiserver.request.server import Server
 from kubus.bus.record import Empty
-from kubus.runtime.injected_faults import on_undo
+from kubus.runtime.injected_faults import on_keep, on_undo
 
 if TYPE_CHECKING:
     from kubus.actors.apiserver.fault_injection.injector import FaultInjector
@@ -22,17 +22,23 @@ class FaultInjectionMethods:
     def __init__(self, server: Server, handler: RequestHandler) -> None:
         self._server = server
         self._handler = handler
+        self._is_kept = False  # until the next injection
 
     def register(self, bus_server: bus.Server) -> None:
         bus_server.register(RecordRequest, self._record)
         bus_server.register(InjectRequest, self._inject)
         bus_server.register(RecordingRequest, self._report)
         on_undo(self._undo_faults)
+        on_keep(self._keep_faults)
+
+    def _keep_faults(self) -> None:
+        self._is_kept = True
 
     async def _undo_faults(self) -> bool:
-        if self._handler.injector is not None:
-            self._handler.injector.inject(InjectRequest())
-        return self._handler.injector is not None
+        if self._handler.injector is None or self._is_kept:
+            return False
+        self._handler.injector.inject(InjectRequest())
+        return True
 
     def _record(self, request: RecordRequest, context: bus.Context) -> Empty:
         from kubus.actors.apiserver.fault_injection.injector import FaultInjector
@@ -47,6 +53,7 @@ class FaultInjectionMethods:
 
     def _inject(self, request: InjectRequest, context: bus.Context) -> Empty:
         self._injector().inject(request)
+        self._is_kept = False
         return Empty()
 
     async def _report(self, request: RecordingRequest, context: bus.Context) -> RecordingReply:

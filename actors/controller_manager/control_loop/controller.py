@@ -380,6 +380,7 @@ class Controller:
         return {
             "waiting": len(self.queue),
             "working": self.queue.working,
+            **({"paused": True} if self.queue.is_paused else {}),
             "awaited": len(self.expectations),
             "refused": len(self._failures),
         }

@@ -22,7 +22,7 @@ from kubus.chaos.faults.processes import HELD_STATES, ActorProcesses
 from kubus.cluster.client.active_faults import active_faults
 from kubus.cluster.client.machine import SERVING, Machine, MachineStatus
 from kubus.cluster.client.method_calls import NON_ACTOR_ROLE
-from kubus.runtime.messages import HealthRequest, InspectRequest, UndoFaultsRequest
+from kubus.runtime.messages import HealthRequest, InspectRequest, KeepFaultsRequest, UndoFaultsRequest
 from kubus.runtime.objects import Object
 from kubus.runtime.supervisor.messages import ChildStatus, ReleaseRequest
 
@@ -135,8 +135,22 @@ async def wait_until_serving(
     return set(states)
 
 
+async def keep_faults(survey: Sequence[MachineStatus]) -> None:
+    """Exempt from `undo_all_faults` the faults that actors now apply without a lease, such as paused controllers."""
+
+    async def keep_in(machine: Machine, name: str) -> None:
+        with suppress(Refused, Unavailable):  # it runs an earlier release, or has exited
+            await machine.client.request(
+                machine.endpoint_of(name, "control"), KeepFaultsRequest(), timeout_s=UNDO_TIMEOUT_S
+            )
+
+    actors = [(each.machine, actor) for each in survey if each.status for actor in each.status.actors]
+    responsive = [(at, each) for at, each in actors if each.health == SERVING and not each.is_paused]
+    await asyncio.gather(*(keep_in(at, each.name) for at, each in responsive if each.role != NON_ACTOR_ROLE))
+
+
 async def undo_all_faults(survey: Sequence[MachineStatus], struck: Collection[str]) -> None:
-    """End all faults, whoever has injected them, and wait until their actors and the `struck` ones serve.
+    """End all faults that are not kept, whoever has injected them. Wait until their actors and the `struck` ones serve.
 
     This precedes every test, so it takes the machines' current statuses instead of asking for them again.
     """

@@ -19,6 +19,7 @@ from kubus.runtime.messages import SetLinkFaultsRequest
 from kubus.runtime.supervisor.messages import HoldRequest
 from kubus.testing.cluster import Cluster
 from kubus.testing.resets import ClusterManager
+from tests.processes.python.workloads import workload
 from tests.support import installed
 from tests.support.polling import eventually
 
@@ -210,6 +211,59 @@ def test_the_reset_undoes_what_actors_apply_themselves(cluster):
     cluster.kubectl("create", "deployment", "web", "--image=nginx")
     cluster.wait("deployments.apps", "web")
     assert cluster.status()["kubelet@w1"].restarts == restarts
+
+
+def test_the_reset_leaves_what_was_paused_or_armed_before_keep(cluster):
+    def call_managers(method, controller):
+        for node in ("m1", "m2", "m3"):
+            cluster.call(f"controller-manager@{node}", method, controller=controller)
+
+    def created_pods():
+        """Tell by their effect which of the two controllers work."""
+        cluster.apply([workload("Deployment", "deployment"), workload("DaemonSet", "daemonset")])
+        cluster.settle()
+        return {pod["metadata"]["name"].partition("-")[0] for pod in cluster.objects("pods")}
+
+    def is_clock_shifted():
+        return parse_time(write(cluster.through("m1"))["metadata"]["creationTimestamp"]) < time.time() - 3600
+
+    cluster.clean()
+    call_managers("pause", "deployment")
+    cluster.call("apiserver@m1", "control.clock", wall_shift_s=-7200)
+    cluster.keep()
+    call_managers("pause", "daemonset")
+    assert not created_pods()
+    for _ in range(2):  # the paused controller has a queue that never empties
+        cluster.clean()
+        assert created_pods() == {"daemonset"} and is_clock_shifted()
+    call_managers("resume", "deployment")
+    cluster.call("apiserver@m1", "control.clock", wall_shift_s=0)
+    cluster.clean()
+    call_managers("pause", "deployment")  # this pause is not the one that was kept
+    cluster.clean()
+    assert created_pods() == {"deployment", "daemonset"} and not is_clock_shifted()
+    cluster.clean()
+
+
+def test_the_reset_leaves_a_kept_failpoint_and_a_kept_fault_of_a_user(cluster):
+    def is_blocked():
+        return cluster.call("apiserver@m1", "apiserver.recording")["blocked"]
+
+    cluster.call("apiserver@m1", "apiserver.record", user="someone")
+    cluster.call("apiserver@m1", "apiserver.inject", blocked=True)
+    cluster.call("kubelet", "control.failpoint", name="kubelet.sandbox-made", action="crash")
+    cluster.keep()
+    cluster.clean()
+    assert is_blocked()
+    cluster.call("apiserver@m1", "apiserver.inject", blocked=True)
+    cluster.clean()
+    assert not is_blocked()
+    cluster.call("apiserver@m1", "apiserver.record", user="")
+    restarts = cluster.status()["kubelet@w1"].restarts
+    cluster.apply(workload("DaemonSet"))
+    eventually(lambda: cluster.status()["kubelet@w1"].restarts > restarts, "the kubelet crashes at the failpoint")
+    cluster.wait("daemonset/web")
+    cluster.clean()
 
 
 def test_a_slow_disk_delays_each_write(cluster):
