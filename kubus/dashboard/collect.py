@@ -12,7 +12,6 @@ from pathlib import Path
 from typing import Any
 
 from kubus.api.client import ApiClient
-from kubus.api.errors import ApiError
 from kubus.api.meta import key_of
 from kubus.api.objects.pods import container_statuses, is_ready, phase
 from kubus.bus import BusError, Client, Subscriber, ipc_endpoint
@@ -27,7 +26,7 @@ from kubus.dashboard.rows import PodSummary
 from kubus.dashboard.state import DashboardState, EventLog
 from kubus.dashboard.traffic import TrafficMeter
 from kubus.diagnosis.facts import Facts
-from kubus.diagnosis.reader import Diagnostician
+from kubus.diagnosis.reader import Diagnostician, or_else
 from kubus.diagnosis.rules import diagnose
 from kubus.runtime.cluster_time import read_offset_s
 from kubus.runtime.informer import Informer
@@ -99,8 +98,9 @@ class DashboardCollector:
             await asyncio.sleep(DIAGNOSIS_INTERVAL_S)
             pods = [pod for key in itertools.islice(self._suspects, PODS_PER_DIAGNOSIS) if (pod := self._pods.get(key))]
             try:
-                healths = await Diagnostician(self._api).evaluate(_health_of, pods, explains=True)
-            except (ApiError, BusError):  # the cards of the actors show the outage
+                rule = or_else(_health_of, lambda *_: "")  # the list of problems shows the error
+                healths = await Diagnostician(self._api).evaluate(rule, pods, explains=True)
+            except BusError:  # the cards of the actors show the outage
                 continue
             for key, health in zip(map(key_of, pods), healths, strict=True):
                 if key in self._suspects:

@@ -6,12 +6,13 @@ from collections.abc import Sequence
 import msgspec
 
 from kubus.api.client import ApiClient
+from kubus.api.errors import ApiError
 from kubus.bus import BusError
 from kubus.cluster.client.actor_problems import BUILT_IN_ROLES, HEALTH_TIMEOUT_S, MAX_CRASHES
 from kubus.cluster.client.machine import SERVING, Machine, MachineStatus
 from kubus.diagnosis.model import Cause, Diagnosis, Health
 from kubus.diagnosis.problems import Problem
-from kubus.diagnosis.reader import read_redactor
+from kubus.diagnosis.reader import describe_unredacted, read_redactor
 from kubus.runtime.messages import InspectRequest
 from kubus.runtime.own_methods import WORK_REPORT_KEY, WorkReport
 from kubus.runtime.supervisor.messages import ChildStatus
@@ -24,7 +25,7 @@ RECOVERED_UPTIME_S = 10.0  # an actor in a crash loop serves briefly after each 
 async def find_failing_actors(
     api: ApiClient, survey: Sequence[MachineStatus], namespace: str | None = None
 ) -> list[Problem]:
-    """Return one problem for each actor. With a namespace, only its keys count. Raises ApiError or BusError."""
+    """Return one problem for each actor. With a namespace, only its keys count. Raises BusError."""
     checks = {
         actor.name: _find_failure(each.machine, actor, namespace)
         for each in survey
@@ -34,11 +35,14 @@ async def find_failing_actors(
     failures = dict(zip(checks, await asyncio.gather(*checks.values()), strict=True))
     if not any(failures.values()):
         return []
-    redactor = await read_redactor(api)
+    try:
+        redactor = await read_redactor(api)
+        texts = {name: redactor.redact(text) for name, text in failures.items() if text}
+    except ApiError as error:
+        texts = {name: describe_unredacted(error) for name, text in failures.items() if text}
     return [
-        Problem(RESOURCE, "", name, Diagnosis(Health.FAILED, (Cause(f"Actor {name}", redactor.redact(text)),)))
-        for name, text in failures.items()
-        if text
+        Problem(RESOURCE, "", name, Diagnosis(Health.FAILED, (Cause(f"Actor {name}", text),)))
+        for name, text in texts.items()
     ]
 
 

@@ -7,11 +7,13 @@ from http import HTTPStatus
 from kubus.api.client import ApiClient
 from kubus.api.errors import ApiError
 from kubus.api.meta import Object, controller_of, is_terminating
+from kubus.bus import BusError
 from kubus.diagnosis.drops import find_drops
 from kubus.diagnosis.facts import namespace_of
 from kubus.diagnosis.model import Cause, Diagnosis, Health, failed
 from kubus.diagnosis.ownership import POD_OWNERS, type_of
-from kubus.diagnosis.reader import Diagnostician, list_objects
+from kubus.diagnosis.reader import Diagnostician, list_objects, or_else, undiagnosed
+from kubus.diagnosis.resources import NETWORK_POLICIES
 from kubus.diagnosis.rules import diagnose
 from kubus.runtime.objects import ReadOnlyObject
 
@@ -36,7 +38,7 @@ class Problem:
 
     resource: str  # such as `deployments.apps`
     namespace: str  # empty for a cluster-scoped object
-    name: str
+    name: str  # empty if a whole resource cannot be checked
     diagnosis: Diagnosis
 
     def __str__(self) -> str:
@@ -45,10 +47,14 @@ class Problem:
 
 
 async def find_problems(api: ApiClient, namespace: str | None = None) -> list[Problem]:
-    """Return one problem for each top owner, the failed ones first. Raises ApiError or BusError."""
+    """Return one problem for each top owner, the failed ones first.
+
+    An object or a resource that cannot be read is a problem. Raises ApiError or BusError if the whole API fails.
+    """
     if namespace:
         await api.get("namespaces", namespace)  # a misspelled one would have no problems
-    known, unlisted = await _list_cluster(api)  # a cause can be in another namespace
+    known, unchecked = await _list_built_in(api)  # a cause can be in another namespace
+    unlisted = await _add_custom_objects(api, known)
     by_uid = {_uid(obj): obj for objects in known.values() for obj in objects}
     subjects = [
         obj
@@ -56,32 +62,55 @@ async def find_problems(api: ApiClient, namespace: str | None = None) -> list[Pr
         if (not namespace or namespace_of(obj) == namespace) and (is_terminating(obj) or not _has_judge(obj, by_uid))
     ]
     diagnostician = Diagnostician(api)
-    diagnoses = await diagnostician.evaluate(diagnose, subjects, explains=True, known=known)
+    diagnoses = await diagnostician.evaluate(or_else(diagnose, undiagnosed), subjects, explains=True, known=known)
     judged = list(zip(subjects, diagnoses, strict=True))
     findings = _one_for_each_owner([*unlisted, *judged], by_uid)
-    findings += _working_with_notes(await diagnostician.evaluate_once(find_drops, known), judged, findings, by_uid)
+    try:
+        findings += _working_with_notes(await diagnostician.evaluate_once(find_drops, known), judged, findings, by_uid)
+    except BusError:
+        raise
+    except Exception as error:  # noqa: BLE001 - it becomes a problem
+        # Only the API's message is known to quote no object, and so no Secret.
+        reason = error.message if isinstance(error, ApiError) else type(error).__name__
+        unchecked.append(_resource_problem(str(NETWORK_POLICIES), f"dropped packets cannot be checked: {reason}"))
     if not findings:
-        return []
-    completed = await diagnostician.complete(_with_first_logs([diagnosis for _, diagnosis in findings]), known["pods"])
+        return unchecked
+    completed = await diagnostician.complete(_with_first_logs([each for _, each in findings]), known.get("pods"))
     resources = {type_of(objects[0]): resource.partition("/")[0] for resource, objects in known.items() if objects}
-    return [
+    return unchecked + [
         Problem(resources[type_of(obj)], namespace_of(obj), obj["metadata"]["name"], diagnosis)
         for (obj, _), diagnosis in zip(findings, completed, strict=True)
     ]
 
 
-async def _list_cluster(api: ApiClient) -> tuple[dict[str, list[Object]], list[Finding]]:
-    """Return the objects by resource, and a finding for each CRD whose objects cannot be listed."""
-    known = {resource: await list_objects(api, resource) for resource in RESOURCES}
+async def _list_built_in(api: ApiClient) -> tuple[dict[str, list[Object]], list[Problem]]:
+    """Return the objects by resource, and a problem for each resource that cannot be listed."""
+    known, problems = {}, []
+    for resource in RESOURCES:
+        try:
+            known[resource] = await list_objects(api, resource)
+        except ApiError as error:
+            await api.get("namespaces", "default")  # raises if the error does not concern only this resource
+            problems.append(_resource_problem(resource, f"its objects cannot be listed: {error.message}"))
+    return known, problems
+
+
+def _resource_problem(resource: str, text: str) -> Problem:
+    resource = resource.partition("/")[0]
+    return Problem(resource, "", "", Diagnosis(Health.FAILED, (Cause(f"Resource {resource}", text),)))
+
+
+async def _add_custom_objects(api: ApiClient, known: dict[str, list[Object]]) -> list[Finding]:
+    """Add the objects of the known CRDs, and return a finding for each CRD whose objects cannot be listed."""
     unlisted = []
-    for crd in known[DEFINITIONS]:
+    for crd in known.get(DEFINITIONS, ()):
         if resource := stored_resource(crd):
             try:
                 known[resource] = await list_objects(api, resource)
             except ApiError as error:
                 is_served = error.code != HTTPStatus.NOT_FOUND
                 unlisted.append((crd, failed(crd, f"its objects cannot be listed: {error.message}", when=is_served)))
-    return known, unlisted
+    return unlisted
 
 
 def stored_resource(crd: Object) -> str:

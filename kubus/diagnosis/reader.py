@@ -7,6 +7,7 @@ import math
 import re
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from http import HTTPStatus
@@ -27,12 +28,13 @@ from kubus.diagnosis.facts import (
     MIN_UPTIME_S,
     Facts,
     Instance,
+    Item,
     MissingFactsError,
     Query,
     Result,
 )
 from kubus.diagnosis.listings import Listings
-from kubus.diagnosis.model import Cause, ContainerLog, Diagnosis, Health, amended, subject_of
+from kubus.diagnosis.model import Cause, ContainerLog, Diagnosis, Health, amended, failed, subject_of
 from kubus.diagnosis.notes import diagnose_with_notes
 from kubus.diagnosis.ownership import POD_OWNERS, top_owner, type_of
 from kubus.diagnosis.redaction import MAX_LINE_LENGTH, Redactor, names_of, plain_text
@@ -74,16 +76,34 @@ class Diagnostician:
     async def complete(self, diagnoses: Sequence[Diagnosis], pods: Sequence[Object] | None = None) -> list[Diagnosis]:
         """Add the logs to results of the rules, and redact the Secrets of the namespaces that each names.
 
-        `pods` are those of the whole cluster, if the caller has them.
+        `pods` are those of the whole cluster, if the caller has them. If that fails for a diagnosis, the error replaces
+        its causes, which may quote a Secret.
         """
         subjects = (cause.subject for each in diagnoses for cause in (*each.causes, *each.notes))
         keys = {subject.partition(" ")[2] for subject in subjects}
         self.names.update(keys, *map(split_key, keys))
         scopes = [_namespaces_in(diagnosis) for diagnosis in diagnoses]
-        redactors = {scope: await read_redactor(self._api, scope, pods) for scope in dict.fromkeys(scopes)}
-        for redactor in redactors.values():
-            redactor.names |= self.names
-        return await asyncio.gather(*map(self._complete, diagnoses, (redactors[scope] for scope in scopes)))
+        redactors: dict[tuple[str, ...], Redactor | ApiError] = {}
+        for scope in dict.fromkeys(scopes):
+            try:
+                redactor = redactors[scope] = await read_redactor(self._api, scope, pods)
+                redactor.names |= self.names
+            except ApiError as error:
+                redactors[scope] = error
+
+        async def complete_one(diagnosis: Diagnosis, redactor: Redactor | ApiError) -> Diagnosis:
+            if isinstance(redactor, ApiError):
+                text = describe_unredacted(redactor)
+            else:
+                try:
+                    return await self._complete(diagnosis, redactor)
+                except BusError:
+                    raise
+                except Exception as error:  # noqa: BLE001 - it becomes the result
+                    text = redactor.redact(f"its cause cannot be determined: {describe_error(error)}")
+            return Diagnosis(diagnosis.health, (Cause(diagnosis.causes[0].subject, text),))
+
+        return await asyncio.gather(*map(complete_one, diagnoses, (redactors[scope] for scope in scopes)))
 
     async def _complete(self, diagnosis: Diagnosis, redactor: Redactor) -> Diagnosis:
         diagnosis = await self._prefer_own_error(diagnosis)
@@ -144,14 +164,21 @@ class Diagnostician:
         return [found for found, each in zip(objects, diagnoses, strict=True) if not each.is_working]
 
     async def explain_problems(self, objects: Sequence[Object]) -> list[Diagnosis]:
-        """Return the diagnoses of the first objects that do not work. A workload speaks for its Pods."""
-        broken = await self.not_working(objects)
+        """Return the diagnoses of the first objects that do not work. A workload speaks for its Pods.
+
+        An object that cannot be diagnosed counts as one that has failed.
+        """
+        healths = await self.evaluate(or_else(diagnose, undiagnosed), objects)
+        broken = [found for found, each in zip(objects, healths, strict=True) if not each.is_working]
         uids = {each["metadata"]["uid"] for each in broken}
-        owners = [each["metadata"]["uid"] for each in await self.evaluate(top_owner, broken)]
+        tops = await self.evaluate(or_else(top_owner, lambda found, _: found), broken)
+        owners = [each["metadata"]["uid"] for each in tops]
         chosen = [
             each for each, uid in zip(broken, owners, strict=True) if uid not in uids or uid == each["metadata"]["uid"]
         ]
-        diagnoses = await self.evaluate(diagnose_with_notes, chosen[:MAX_EXPLAINED_OBJECTS], explains=True)
+        diagnoses = await self.evaluate(
+            or_else(diagnose_with_notes, undiagnosed), chosen[:MAX_EXPLAINED_OBJECTS], explains=True
+        )
         problems = await self.complete([each for each in diagnoses if not each.is_working])
         return sorted(problems, key=lambda each: each.health is not Health.FAILED)
 
@@ -166,7 +193,7 @@ class Diagnostician:
         """Apply a rule to each object, with the current facts. The results are not redacted.
 
         `known` has all objects of some resources, which are then not requested. With it, a resource for which the
-        rules have many queries is listed as a whole too.
+        rules have many queries is listed as a whole too. The ApiError of a query is raised in the rules that need it.
         """
         return await self._apply([partial(rule, each) for each in objects], objects, explains=explains, known=known)
 
@@ -181,9 +208,22 @@ class Diagnostician:
         listed = dict(known or {})
         listings = Listings(listed)
         answers: dict[Query, list[Object]] = {}
+        errors: dict[Query, ApiError] = {}
+
+        def look_up(query: Query) -> list[Object] | None:
+            if query in errors:
+                raise errors[query].with_traceback(None)
+            return listings.answer(query)
+
+        async def fetch(query: Query) -> None:
+            try:
+                answers[query] = await self._answer(query)
+            except ApiError as error:
+                errors[query] = error
+
         now_s = self._clock.monotonic()
         watched_s = {instance: now_s - since_s for instance, since_s in self._first_seen_s.items()}
-        facts = Facts(self._clock.wall(), answers, watched_s, self._min_uptime_s, explains, listings.answer)
+        facts = Facts(self._clock.wall(), answers, watched_s, self._min_uptime_s, explains, look_up)
         self._note_objects(objects, explains)
         results: dict[int, Result] = {}
 
@@ -199,11 +239,12 @@ class Diagnostician:
                 queries = error.queries
             for resource, count in Counter(query.resource for query in queries).items():
                 if known and count > MAX_SINGLE_QUERIES and resource not in KUBELET_PATHS + CONTROL_PLANE_PATHS:
-                    listed[resource] = await list_objects(self._api, resource)
+                    with suppress(ApiError):  # the single queries then show which rules the error concerns
+                        listed[resource] = await list_objects(self._api, resource)
             queries = [query for query in queries if query.resource not in listed]
-            for query, answer in zip(queries, await asyncio.gather(*map(self._answer, queries)), strict=True):
-                answers[query] = answer
-                self._note_objects(answer, explains)
+            await asyncio.gather(*map(fetch, queries))
+            for query in queries:
+                self._note_objects(answers.get(query, ()), explains)
 
     def _note_objects(self, objects: Sequence[Object], explains: bool) -> None:
         if explains:
@@ -225,10 +266,10 @@ class Diagnostician:
                 return await self._ask_kubelet(name, resource, fields)
             if resource in CONTROL_PLANE_PATHS:
                 return await self._ask_control_plane(resource)
+            if any("/" in part or "%" in part or part in (".", "..") for part in (namespace, name)):
+                return []  # not every reference to an object is validated
             if not name:
                 return _items(await self._api.list(resource, namespace or None, field_selector=fields, limit=limit))
-            if "/" in name or "%" in name or name in (".", ".."):  # not every reference to an object is validated
-                return []
             try:
                 return [await self._api.get(resource, name, namespace or None)]
             except ApiError as error:
@@ -265,6 +306,34 @@ class Diagnostician:
             return f"{UNREADABLE_LOG}{str(error) or 'the kubelet does not respond'})"
 
 
+def or_else(
+    rule: Callable[[Item, Facts], Result], substitute: Callable[[Item, Exception], Result]
+) -> Callable[[Item, Facts], Result]:
+    """Return a rule whose error affects only its own object, so that one object cannot hide the others of a list."""
+
+    def apply(item: Item, facts: Facts) -> Result:
+        try:
+            return rule(item, facts)
+        except MissingFactsError:
+            raise
+        except Exception as error:  # noqa: BLE001 - an object can have any content, and the error becomes the result
+            return substitute(item, error)
+
+    return apply
+
+
+def undiagnosed(found: Object, error: Exception) -> Diagnosis:
+    return failed(found, f"it cannot be diagnosed: {describe_error(error)}")
+
+
+def describe_error(error: Exception) -> str:
+    return error.message if isinstance(error, ApiError) else f"{type(error).__name__}: {error}"
+
+
+def describe_unredacted(error: ApiError) -> str:
+    return f"its cause is not shown, because the Secrets to redact cannot be read: {error.message}"
+
+
 def _silence_of(node: str, path: str) -> list[Object]:
     """Return the answer from which the rules learn that a kubelet has not responded."""
     if path == TRAFFIC_PATH:
@@ -279,9 +348,11 @@ def _namespaces_in(diagnosis: Diagnosis) -> tuple[str, ...]:
     """
     if "/" not in diagnosis.causes[0].subject:
         return ()
-    subjects = {split_key(each.subject.partition(" ")[2])[0] for each in (*diagnosis.causes, *diagnosis.notes)}
+    # A subject can be a reference, whose name may contain a slash and whose namespace may be invalid too.
+    keys = (each.subject.partition(" ")[2] for each in (*diagnosis.causes, *diagnosis.notes))
+    subjects = {match[1] for key in keys if (match := re.match(r"([a-z\d-]+)/", key))}
     quoted = {name for note in diagnosis.notes for name in re.findall(r"\bPod ([a-z\d-]+)/", note.text)}
-    return tuple(sorted((subjects | quoted) - {""}))
+    return tuple(sorted(subjects | quoted))
 
 
 async def read_redactor(

@@ -19,7 +19,9 @@ const idOf = ({ resource, key }) => `${resource}/${key}`;
 
 function drawCard(problem) {
   const { resource, key, health, subject, lines: [verdict, ...details] } = problem;
-  const card = cards.get(idOf(problem)) ?? box("div", "", button(subject, () => select(resource, key), { class: "link" }), make("p"));
+  // A whole resource that cannot be checked has no key, and no panel.
+  const title = () => (key ? button(subject, () => select(resource, key), { class: "link" }) : make("strong", subject));
+  const card = cards.get(idOf(problem)) ?? box("div", "", title(), make("p"));
   card.className = `finding ${HEALTH_TONES.get(health)}`;
   setText(card.lastChild, [verdict.slice(subject.length + 1), ...details].join("\n"));
   return card;

@@ -3,7 +3,9 @@
 import pytest
 
 from kubus.api.errors import ApiError
+from kubus.diagnosis.pods import diagnose_pod
 from kubus.diagnosis.problems import DEFINITIONS, find_problems
+from kubus.diagnosis.reader import Diagnostician, list_objects
 from tests.kubus.diagnosis.objects import app, claim, create, job, named, service
 from tests.kubus.diagnosis.places import from_trace
 from tests.processes.python.workloads import CRASHES, apply, workload
@@ -96,3 +98,93 @@ def test_whole_lists_give_the_same_problems_as_single_queries(start_cluster, mon
     expected = problems_of(cluster)
     monkeypatch.setattr("kubus.diagnosis.reader.MAX_SINGLE_QUERIES", 0)
     assert len(expected) == 2 and problems_of(cluster) == expected
+
+
+def create_pod_with_claim(cluster, name, claim_name, namespace="default"):
+    volumes = [{"name": "data", "persistentVolumeClaim": {"claimName": claim_name}}]
+    spec = {"containers": [{"name": "main", "image": "app"}], "volumes": volumes}
+    cluster.run(cluster.api.create("pods", {"metadata": {"name": name}, "spec": spec}, namespace))
+
+
+def explained_pods(cluster):
+    """Return what the report of a failed test and a timeout say, by subject."""
+    pods = cluster.run(list_objects(cluster.api, "pods"))
+    return {
+        each.causes[0].subject: str(each) for each in cluster.run(Diagnostician(cluster.api).explain_problems(pods))
+    }
+
+
+@pytest.mark.parametrize("reference", ["shared/data", "/data", "data/", "../..", "a%2Fb", "a b/c"])
+def test_a_reference_that_is_no_name_is_the_cause_of_its_own_pod(start_cluster, reference):
+    cluster = start_cluster(nodes=1)
+    create_pod_with_claim(cluster, "mistaken", reference)
+    create_pod_with_claim(cluster, "other", "absent")
+    cluster.advance(20)
+    problems = problems_of(cluster)
+    assert list(problems) == ["pods/mistaken", "pods/other"]
+    for text in (str(problems["pods/mistaken"]), explained_pods(cluster)["Pod default/mistaken"]):
+        assert reference in text and "it does not exist" in text
+
+
+@pytest.fixture
+def two_broken_pods(start_cluster):
+    cluster = start_cluster(nodes=1)
+    cluster.run(cluster.api.create("namespaces", {"metadata": {"name": "odd"}}))
+    create(cluster, "secrets", {"metadata": {"name": "login"}, "stringData": {"password": "hunter2"}})
+    cluster.advance(1)
+    create_pod_with_claim(cluster, "first", "quoted", "odd")
+    create_pod_with_claim(cluster, "second", "absent")
+    cluster.advance(20)
+    return cluster
+
+
+def fail_requests(monkeypatch, cluster, part_of_path, code=500):
+    call = cluster.api.call
+
+    async def call_or_fail(verb, path, *arguments, **options):
+        if part_of_path in path:
+            raise ApiError(code, "InternalError", "planted error")
+        return await call(verb, path, *arguments, **options)
+
+    monkeypatch.setattr(cluster.api, "call", call_or_fail)
+
+
+def test_an_object_whose_facts_cannot_be_read_is_one_finding(two_broken_pods, monkeypatch):
+    create(two_broken_pods, *claim(storageClassName="ssd"))
+    fail_requests(monkeypatch, two_broken_pods, "/storageclasses")
+    problems = problems_of(two_broken_pods)
+    assert "it cannot be diagnosed: planted error" in str(problems.pop("persistentvolumeclaims/web"))
+    assert len(problems) == 2 and all("it does not exist" in str(each) for each in problems.values())
+
+
+def test_unreadable_secrets_hide_only_the_causes_in_their_namespace(two_broken_pods, monkeypatch):
+    fail_requests(monkeypatch, two_broken_pods, "/namespaces/odd/secrets")
+    for second, first in (problems_of(two_broken_pods).values(), explained_pods(two_broken_pods).values()):
+        assert "Pod odd/first" in str(first) and "planted error" in str(first) and "quoted" not in str(first)
+        assert "PersistentVolumeClaim default/absent" in str(second)
+
+
+def test_an_object_for_which_a_rule_raises_is_one_finding(two_broken_pods, monkeypatch):
+    def diagnose_or_raise(pod, facts):
+        return int("hunter2") if pod["metadata"]["name"] == "second" else diagnose_pod(pod, facts)
+
+    monkeypatch.setattr("kubus.diagnosis.rules.diagnose_pod", diagnose_or_raise)
+    problems = problems_of(two_broken_pods)
+    explained = explained_pods(two_broken_pods)
+    for text in (str(problems["pods/second"]), explained["Pod default/second"]):
+        assert "it cannot be diagnosed: ValueError" in text and "hunter2" not in text
+    assert "odd/quoted" in str(problems["pods/first"]) and "odd/quoted" in explained["Pod odd/first"]
+
+
+@pytest.mark.parametrize("resource", ["ingresses", "networkpolicies", "customresourcedefinitions"])
+def test_a_resource_that_cannot_be_listed_is_one_finding(two_broken_pods, monkeypatch, resource):
+    fail_requests(monkeypatch, two_broken_pods, f"/v1/{resource}")
+    unlisted, *others = problems_of(two_broken_pods).values()
+    assert resource in str(unlisted) and "planted error" in str(unlisted)
+    assert {problem.name for problem in others} == {"first", "second"}
+
+
+def test_an_api_that_answers_no_request_is_an_error_and_no_finding(two_broken_pods, monkeypatch):
+    fail_requests(monkeypatch, two_broken_pods, "/", code=503)
+    with pytest.raises(ApiError, match="planted error"):
+        problems_of(two_broken_pods)
