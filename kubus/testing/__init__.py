@@ -2,6 +2,8 @@
 
 plugin            the entry point, with the options and fixtures
 options           reads the options
+optional_names    the options that give way to a suite's own
+conftest_scan     finds a suite's own options before it is imported
 redirected_suite  `--kubus`, which runs a whole suite on a temporary cluster
 resets            starts the fixtures' cluster, and decides when it is reset
 reporting         the header, notices and sections of failure reports

@@ -10,6 +10,8 @@ from typing import Any
 
 import pytest
 
+from kubus.testing.optional_names import PLUGIN_NAME, OptionalNames
+
 NODE_TYPES = ("auto", "real", "simulated", "docker")  # as in node_choice.py, which a project may never need
 BROKEN_INSTALLATION = (
     "Kubus cannot run in this environment: {}. `pip check` lists missing and conflicting packages. "
@@ -22,9 +24,20 @@ def option(config: pytest.Config, name: str) -> Any:
     return getattr(config.option, name, None) or getattr(config.known_args_namespace, name, None)
 
 
+def optional_names_of(config: pytest.Config) -> OptionalNames:
+    names = config.pluginmanager.get_plugin(PLUGIN_NAME)
+    assert isinstance(names, OptionalNames)
+    return names
+
+
+def optional(config: pytest.Config, name: str) -> Any:
+    """Return the value of a flag or key of optional_names.py, or None if the suite has its own of that name."""
+    return optional_names_of(config).value(name)
+
+
 def redirects_suite(config: pytest.Config) -> bool:
     try:
-        return bool(option(config, "kubus") or config.getini("kubus"))
+        return bool(optional(config, "--kubus") or optional(config, "kubus"))
     except (TypeError, ValueError) as error:
         raise pytest.UsageError(f"kubus: expected true or false: {error}") from error
 

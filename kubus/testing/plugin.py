@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from kubus.testing import options
+from kubus.testing import optional_names, options
 from kubus.testing.reporting import Reporter
 from kubus.testing.resets import ClusterManager, uses_cluster
 
@@ -24,19 +24,9 @@ SUITE_PLUGIN, CLUSTERS_PLUGIN = "kubus-suite", "kubus-clusters"
 _ClusterManager = ClusterManager  # the tests of 0.9.0 use this name
 
 
-def pytest_addoption(parser: pytest.Parser) -> None:
-    group = parser.getgroup("kubus", "Kubernetes clusters by Kubus")
-    group.addoption(
-        "--kubus",
-        action="store_true",
-        help="Start a temporary cluster before the suite is imported, and direct kubectl and all clients to it.",
-    )
-    group.addoption(
-        "--kubus-artifacts",
-        metavar="DIRECTORY",
-        help="With --kubus, save the cluster's logs and objects below this directory when a test fails.",
-    )
-    group.addoption("--kubus-keep", action="store_true", help="With --kubus, keep the cluster if a test has failed.")
+def pytest_addoption(parser: pytest.Parser, pluginmanager: pytest.PytestPluginManager) -> None:
+    """A new flag or key belongs in optional_names.py, because a suite may already have one of that name."""
+    group = parser.getgroup(optional_names.GROUP, "Kubernetes clusters by Kubus")
     group.addoption(
         "--kubus-nodes",
         choices=options.NODE_TYPES,
@@ -53,17 +43,30 @@ def pytest_addoption(parser: pytest.Parser) -> None:
         metavar="VERSIONS",
         help="Kubernetes versions, separated by commas, or all. Each test that uses a cluster runs on each version.",
     )
-    parser.addini("kubus", "Default for --kubus.", type="bool", default=False)
     parser.addini("kubus_kubernetes_version", "Default for --kubus-kubernetes-version.", type="string", default="")
     parser.addini("kubus_nodes", "Default for --kubus-nodes: auto, real, simulated or docker.", default="auto")
     parser.addini("kubus_config", "Default for --kubus-config.", type="string", default="")
+    config = pluginmanager.get_plugin("pytestconfig")
+    assert config is not None
+    pluginmanager.register(names := optional_names.OptionalNames(config, parser), optional_names.PLUGIN_NAME)
+    if any(str(name).endswith("conftest.py") for name, _ in pluginmanager.list_name_plugin()):
+        names.add(set())  # the next hook has passed
 
 
-def pytest_load_initial_conftests(early_config: pytest.Config) -> None:
+def pytest_load_initial_conftests(early_config: pytest.Config, args: list[str]) -> None:
+    options.optional_names_of(early_config).add_before_conftests(args)
     if options.redirects_suite(early_config):
         from kubus.testing.redirected_suite import RedirectedSuite
 
         early_config.pluginmanager.register(RedirectedSuite(early_config), SUITE_PLUGIN)
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_cmdline_main(config: pytest.Config) -> None:
+    """Undo the redirection if the suite has defined its option in a way that reading its files did not reveal."""
+    if (suite := config.pluginmanager.get_plugin(SUITE_PLUGIN)) and not options.redirects_suite(config):
+        config.pluginmanager.unregister(suite)
+        suite.close()
 
 
 def pytest_configure(config: pytest.Config) -> None:
@@ -71,7 +74,7 @@ def pytest_configure(config: pytest.Config) -> None:
     suite = config.pluginmanager.get_plugin(SUITE_PLUGIN)
     if suite is None and options.redirects_suite(config):
         raise pytest.UsageError("--kubus must act before conftest.py is imported; load the plugin with `-p kubus`")
-    if suite is None and (config.getoption("--kubus-keep") or config.getoption("--kubus-artifacts")):
+    if suite is None and (options.optional(config, "--kubus-keep") or options.optional(config, "--kubus-artifacts")):
         raise pytest.UsageError("--kubus-keep and --kubus-artifacts require --kubus")
     clusters = ClusterManager(config, suite)
     config.pluginmanager.register(clusters, CLUSTERS_PLUGIN)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import re
 import sys
+from contextlib import ExitStack
 from typing import TYPE_CHECKING
 
 import pytest
@@ -33,7 +34,9 @@ class RedirectedSuite:
         self.nodes = self.fallback_reason = ""
         self.notices: list[str] = []
         self.cluster = SuiteCluster()
-        config.add_cleanup(self._remove_cluster)
+        self._cleanup = ExitStack()
+        self._cleanup.callback(self._remove_cluster)
+        config.add_cleanup(self.close)
         if options.option(config, "help") or options.option(config, "version"):
             self.cluster.skip_start()
         elif problem := options.explain_broken_installation("kubus.harness.temporary"):
@@ -41,6 +44,10 @@ class RedirectedSuite:
         else:
             self._start_cluster()
         self._redirect_clients()
+
+    def close(self) -> None:
+        """Restore the environment, and remove the cluster."""
+        self._cleanup.close()
 
     def describe_lost_redirection(self) -> str:
         kubeconfig = os.environ.get("KUBECONFIG", "")
@@ -55,10 +62,10 @@ class RedirectedSuite:
             return [f"The cluster was examined only for the first {MAX_EXAMINED_FAILURES} failures."]
         report.sections.append(("kubus problems", self.cluster.describe_problems()))
         lines = []
-        if directory := options.option(self._config, "kubus_artifacts"):
+        if directory := options.optional(self._config, "--kubus-artifacts"):
             name = re.sub(r"[^\w.]+", "-", report.nodeid, flags=re.ASCII)[-MAX_DIRECTORY_NAME:].strip("-.")
             lines.append(self.cluster.save_artifacts(self._config.invocation_params.dir / directory / name))
-        if options.option(self._config, "kubus_keep"):
+        if options.optional(self._config, "--kubus-keep"):
             lines.append(self.cluster.keep())
         return lines
 
@@ -101,14 +108,14 @@ class RedirectedSuite:
 
     def _redirect_clients(self) -> None:
         environment, patch = self.cluster.prepare_environment(), pytest.MonkeyPatch()
-        self._config.add_cleanup(patch.undo)
+        self._cleanup.callback(patch.undo)
         for name in os.environ.keys() - environment.keys():
             patch.delenv(name)
         for name, value in environment.items() - os.environ.items():
             patch.setenv(name, value)
         python_clients.redirect_imported_clients(patch.setattr)
         sys.meta_path.insert(0, finder := python_clients.ClientFinder())
-        self._config.add_cleanup(lambda: sys.meta_path.remove(finder))
+        self._cleanup.callback(lambda: sys.meta_path.remove(finder))
 
     def _remove_cluster(self) -> None:
         if error := self.cluster.close():
