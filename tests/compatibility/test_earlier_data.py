@@ -12,6 +12,8 @@ From 0.8.0 on, the snapshot has format 4 with the nodes' files, and a Pod has a 
 the timelines of chaos runs against that cluster, and `COMMIT-docker.tar.xz` the files of a node in a container.
 From 0.9.0 on, the timelines include a recording, that node has mount slots and a mount of the host, and
 `COMMIT-image-cache.tar.xz` has an image cache.
+From 1.0.0 on, `COMMIT-stock.tar.xz` has a cluster of the config `stock`, whose volume has the type `local`, and the
+recording includes a fault of an actor.
 
 CI starts the first fixture of each format. The others have the marker `long`, and run in the gate.
 """
@@ -54,6 +56,7 @@ WITHOUT_CANARIES = {*WITHOUT_PRIVATE_FILES, COMMITS["0.6.0"]}
 WITHOUT_DISKS = {*WITHOUT_CANARIES, COMMITS["0.7.0"]}  # nor do their snapshots have the files of nodes
 WITH_DISKS = [commit for commit in COMMITS.values() if commit not in WITHOUT_DISKS]
 WITH_IMAGE_CACHE = [commit for commit in WITH_DISKS if commit != COMMITS["0.8.0"]]
+WITH_STOCK = [commit for commit in WITH_IMAGE_CACHE if commit != COMMITS["0.9.0"]]
 CANARY_DIRECTORIES = ("data/claimed", "var/lib/inline", "mnt/disks/local")  # on w2; a canary has its directory's name
 PRIVATE_FILES = "nodes/w1/rootfs"
 FIRST_OF_EACH_FORMAT = {
@@ -219,6 +222,25 @@ def test_a_pod_finds_its_volume_and_its_secret(real: Cluster, tmp_path: Path, co
         check = f"FROM kubus.local/toolbox\nCOPY --from={BUILT_IMAGE} /greeting /\nRUN grep -x hello /greeting\n"
         (tmp_path / "Dockerfile").write_text(check)
         real.kubus("image", "build", str(tmp_path), "check:1")
+
+
+@pytest.mark.real
+@pytest.mark.timeout(300)
+@pytest.mark.parametrize("source", ["data directory", pytest.param(FULL_SNAPSHOT, marks=pytest.mark.long)])
+@pytest.mark.parametrize("commit", [WITH_STOCK[0], *first_of_each_format(WITH_STOCK[1:])])
+def test_a_pod_finds_its_volume_of_the_config_stock(real: Cluster, tmp_path: Path, commit: str, source: str):
+    unpacked(real.data_dir, archive=ARCHIVE.with_name(f"{commit}-stock.tar.xz"))
+    if source == FULL_SNAPSHOT:
+        file = shutil.move(real.data_dir / source, tmp_path)
+        real.purge()
+        real.kubus("snapshot", "restore", file)
+
+    real.kubus("up", "--detach", limit_s=STARTUP_TIMEOUT_S)
+
+    read = ("exec", "db", "--", "cat", "/data/canary")
+    eventually(lambda: real.kubectl(*read) == "on a local volume\n", "the Pod has its data", 120)
+    (volume,) = real.get("persistentvolumes")["items"]
+    assert "local" in volume["spec"] and volume["status"]["phase"] == "Bound"
 
 
 @pytest.mark.parametrize("commit", first_of_each_format(["55727b9", *COMMITS.values()]))
