@@ -236,11 +236,11 @@ def bus_methods() -> Interface:
 
 
 def bus_structs() -> Iterator[tuple[str, object]]:
-    package = Path(importlib.import_module("actors").__file__ or "").resolve().parents[1]
+    package = Path(importlib.import_module("kubus").__file__ or "").parent
     request = importlib.import_module("bus").Request
-    patterns = ("actors/**/*messages.py", "actors/*/messages", "runtime/**/*messages.py", "kubus/api/*messages.py")
+    patterns = ("actors/**/*messages.py", "actors/*/messages", "runtime/**/*messages.py", "api/*messages.py")
     for path in sorted(path for pattern in patterns for path in package.glob(pattern)):
-        module = importlib.import_module(".".join(path.relative_to(package).with_suffix("").parts))
+        module = importlib.import_module(".".join(path.relative_to(package.parent).with_suffix("").parts))
         for kind in vars(module).values():
             if inspect.isclass(kind) and issubclass(kind, request) and kind is not request:
                 for part, record in (("request", kind), ("response", kind.reply)):
