@@ -22,15 +22,17 @@ class Example(NamedTuple):
 
 @functools.cache
 def all_examples() -> list[Example]:
-    """Return the examples of all pages. A fenced block without a language is a diagram or output, not an example."""
-    found = []
-    for page in PAGES:
-        heading = ""
-        for part in PART.finditer(page.read_text()):
-            heading = part["heading"] or heading
-            block = part["indented"] or (part["fenced"] if part["language"] else "") or ""
-            if text := textwrap.dedent(block).strip("\n"):
-                found.append(Example(page.name, heading, text))
+    return [example for page in PAGES for example in examples_in(page.name, page.read_text())]
+
+
+def examples_in(page: str, markdown: str) -> list[Example]:
+    """Return the examples in a page's text. A fenced block without a language is a diagram or output."""
+    found, heading = [], ""
+    for part in PART.finditer(markdown):
+        heading = part["heading"] or heading
+        block = part["indented"] or (part["fenced"] if part["language"] else "") or ""
+        if text := textwrap.dedent(block).strip("\n"):
+            found.append(Example(page, heading, text))
     return found
 
 

@@ -1,0 +1,152 @@
+# How the programs of earlier releases run. A selector is a regular expression that is searched in a program's place
+# (the path of a file, or PAGE#HEADING), followed by a line break and its text.
+
+# A scenario runs once for each distinct form that it has in the releases. The keys of a step:
+#   take      selects programs. A file is saved, and a block of commands is run and compared with the page.
+#   into      appends the programs to this file, instead of the one that they name
+#   run       a command for what the page says in prose, or for checking an effect
+#   prints    a regular expression for the output
+#   status    the exit status, if it is not 0
+# The summary of pytest must have no warning, because many projects treat warnings as errors.
+# The slowest scenarios come first, so that parallel workers end together.
+scenarios:
+  chaos-commands:
+    - &simulated {run: kubus up --config simulated --detach}
+    - {take: '\nkubus chaos --duration 60 --faults kill,stop', prints: "passed: "}
+    # A required step from 0.6.0: a timeline can come from anyone, so its commands run only on request.
+    - {take: '\nkubus chaos --replay chaos.json$', status: 7, prints: --run-recorded-probe}
+  chaos-test:
+    - {take: 'assert run\.held', into: test_chaos.py}
+    - &one-test {run: python -m pytest --kubus-nodes simulated, prints: " 1 passed in "}
+  chaos-script:
+    - *simulated
+    - {take: 'run = cluster\.chaos\(seed=7', into: script.py}
+    - {run: python script.py, prints: "^passed: "}
+  chaos-replay:
+    - *simulated
+    - {take: '^chaos.md#Probes\nkubus', prints: "passed: .*passed: "}
+  readme-kills:
+    - *simulated
+    - &web {take: ^examples/web.yaml}
+    - {run: kubectl apply -f examples/web.yaml && kubectl -n web rollout status deployment/web}
+    - {take: '^README.*kubus kill kubelet@w1', prints: "deployment.apps/web scaled"}
+  operator-exploration:
+    - {take: '^testing-operators.md[^\n]*\n# (passwords.py|crd.yaml|scenario.yaml)'}
+    - {take: '\nkubus explore scenario.yaml --fail-fast', status: 1, prints: "2 objects, expected 1"}
+    - {take: '\nkubus explore scenario.yaml --replay', status: 1, prints: "2 objects, expected 1"}
+  cronjob:
+    - {take: ^examples/cronjob/}
+    - {run: cd examples/cronjob && python run_chaos.py, prints: "^passed: "}
+  failover:
+    - *web
+    - take: ^examples/failover.py
+      run: python examples/failover.py
+      prints: ' 3 ready\nkilled state@m\d.*\npartitioned web/web-.*replicaset controller'
+  actor-faults:
+    - {take: '^actor-faults.md[^\n]*\n# three.yaml'}
+    - {take: '^actor-faults.md[^\n]*\n(import|def) ', into: test_faults.py}
+    - {run: python -m pytest -o kubus_config=three.yaml, prints: " 5 passed in "}
+  readme-tour:
+    - &real {run: kubus up --detach}
+    - *web
+    - {take: '^README.*kubectl apply -f examples/web.yaml', prints: "successfully rolled out.* 2/2 +Running"}
+  images:
+    - *real
+    - {take: '^images.md#Build an image\nFROM', into: site/Dockerfile, run: echo hello >site/index.html}
+    - {take: '^images.md#Build an image\nkubus', prints: '\n1\.0\n'}
+    - {take: '^images.md#(Rebuild and restart|Move an image|Times, digests)[^\n]*\nkub', prints: "site:3 +sha256"}
+  tutorial:
+    - {take: ^tutorial.md#}
+  python-guide:
+    - {take: '^python.md[^\n]*\n# (actors/greeter.py|app.yaml|pytest.ini|site/|tests/)'}
+    - {take: '^python.md[^\n]*\n# cluster.yaml.*Greeter"}}'}
+    - {run: python -m pytest, prints: " [46] passed in "}
+  sites:
+    - {take: ^examples/sites.py, into: actors/sites.py}
+    - {take: '\n# (actors/greeter.py|cluster.yaml.*actors.sites)', run: kubus up --config cluster.yaml --detach}
+    - {take: '\nkubectl create clusterrolebinding sites'}
+    - {run: kubectl create configmap blog && kubectl label configmap blog site=yes}
+    - {run: kubectl get deployment blog, prints: 1/1}
+  readme-actor:
+    - {run: echo import kubus >greeter.py}
+    - {take: '^README[^\n]*\nclass Greeter', into: greeter.py}
+    - {take: '^README[^\n]*\ndef test_app', into: test_app.py}
+    - {take: '^python.md[^\n]*\n# (app.yaml|cluster.yaml.*Greeter"}})', run: mkdir actors && mv greeter.py actors}
+    - {run: "kubus up --config cluster.yaml --detach && kubus call greeter greet '{\"name\": \"Ada\"}'", prints: hello Ada}
+    - *one-test
+  tour-actor:
+    - *web
+    - {take: '^tour.md#Custom actors and tests\n(# |kubus)', prints: hello Ada}
+    - *one-test
+  operator-tests:
+    - {take: '^testing-operators.md[^\n]*\n# (passwords|crd|conftest|test_passwords|test_history)'}
+    - {run: python -m pytest --kubus-nodes simulated, prints: " 3 passed in "}
+  time-tests:
+    - {take: '^time.md.*\ndef test_', into: test_time.py}
+    - {run: python -m pytest --kubus-nodes simulated, prints: " [12] passed in "}
+  replacements:
+    - {take: '\n# replacements.py'}
+    - {take: 'replacements:Binder', into: cluster.yaml, run: kubus up --config cluster.yaml --detach}
+    - {take: '\nkubectl create clusterrolebinding binder', run: kubectl run web --image nginx}
+    - {run: kubectl get pod web, prints: Running}
+  course-actor:
+    - {take: '^course.md[^\n]*\n# (quorum.yaml|last.py)', run: kubus up --config quorum.yaml --detach}
+    - {take: '^course.md.*>>quorum.yaml'}
+  scheduler-plugins:
+    - {take: '^extending.md[^\n]*\n# (policies.py|cluster.yaml)', run: kubus up --config cluster.yaml --detach}
+    - {run: kubectl create deployment web --image nginx --replicas 4}
+    - {run: kubectl get events, prints: '3 node\(s\) already ran this app'}
+  bus-script:
+    - *simulated
+    - {take: 'cluster\.kill\("kubelet@w1"\)', into: script.py, run: python script.py, prints: "kubelet@w1 serving$"}
+  readme-script:
+    - *simulated
+    - {take: '^README.md#Send commands', prints: 'revision \d+|state@m1 serving\nstill here'}
+  watch-script:
+    - take: '^bus-client.md#Work with objects\nimport'
+      into: script.py
+      run: python script.py
+      prints: "^ADDED {'color': 'red'}\nMODIFIED {'color': 'blue'}$"
+  asyncio-script:
+    - *simulated
+    - {take: '^bus-client.md#Use asyncio', into: script.py, run: python script.py, prints: ^state@m1 Active$}
+    - {take: '^bus-client.md#Send a command', prints: 'supervisor\.kill\(name.*"pid": \d+'}
+  history:
+    - *simulated
+    - {take: '^history.md[^\n]*\nkub', prints: '\+ +replicas: 2.*hidden value 1.*ZXhhbXBsZQ=='}
+    - {take: '^history.md[^\n]*\nimport', into: script.py, run: python script.py, prints: scaled from 1 to 2}
+  tracing:
+    - *simulated
+    - {take: '^tracing.md#(Tracing|Select a change|Turn tracing)', prints: deployment controller web}
+  access:
+    - *simulated
+    - {run: kubectl create namespace web}
+    - {take: '\nkubus kubeconfig --user jane --group dev'}
+    - {run: kubectl --kubeconfig jane.kubeconfig auth can-i create deployments -n web, prints: ^yes$}
+  snapshots:
+    - *simulated
+    - {run: kubectl create configmap note}
+    - {take: '^(backup.md#Back up and restore one|backup.md#Verify)', run: kubectl get configmap note}
+
+# Documented changes that a program of an earlier release meets. An entry fails if the program works without it.
+differences:
+  - take: ^tutorial.md#
+    was: v1.36.0+kubus
+    now: v1.37.0+kubus
+    reason: A new cluster has the default version of Kubernetes, which 0.6.0 raised.
+  - take: ^tutorial.md#
+    was: "kB.\n$ kubus down"
+    now: "kB.\nNot included: ...\n$ kubus down"
+    reason: Since 0.6.0, a snapshot names what it leaves out.
+
+# The programs that no test runs, with the reason.
+not_run:
+  '\btox\b': It runs the release's own tests.
+  '^keys.md[^\n]*\nInternal error': It is a message.
+  '\n# actors/sites.py': It is an excerpt from examples/sites.py, which runs.
+  '^storage.md#Backup and moving': It needs three machines, and has no command of Kubus.
+  '^ci.md#Dev containers': It downloads an image.
+  '#Use Tilt': It is for Tilt. The tests of today's page use the same flags of `kubus image`.
+  '\nkind: NetworkChaos': It is no object of the API. Today's tests pass it to `kubus chaos`.
+  '^gateway-api.md': It downloads Traefik and the definitions of Gateway API.
+  '^course.md[^\n]*\n# (binding|slice).yaml': It is valid only at its step of the course, which today's tests follow.
