@@ -49,7 +49,8 @@ def type_command(terminal: Terminal, command: str, pattern: str, status: int = 0
     def attempt() -> str:
         output = terminal.type(f"{{ {command}\n}} 2>&1; ended=$?; echo exit $ended; test $ended = {status}", LIMIT_S)
         text = WARNING.sub("", output.removesuffix(f"exit {status}\n")).strip()
-        assert re.search(pattern, text, re.S) and "Traceback" not in text, f"$ {command}\n{text}\nexpected {pattern}"
+        assert re.search(pattern, text, re.S), f"$ {command}\n{text}\nexpected {pattern}"
+        assert status or "Traceback" not in text, f"$ {command}\n{text}"
         return output
 
     output = eventually(attempt, command, 60) if command.startswith(OBSERVATIONS) else attempt()

@@ -7,7 +7,7 @@
 #   run       a command for what the page says in prose, or for checking an effect
 #   prints    a regular expression for the output
 #   status    the exit status, if it is not 0
-# The summary of pytest must have no warning, because many projects treat warnings as errors.
+# "passed in" excludes warnings, which many projects treat as errors. Only wait() on simulated nodes may warn.
 # The slowest scenarios come first, so that parallel workers end together.
 scenarios:
   chaos-commands:
@@ -17,7 +17,7 @@ scenarios:
     - {take: '\nkubus chaos --replay chaos.json$', status: 7, prints: --run-recorded-probe}
   chaos-test:
     - {take: 'assert run\.held', into: test_chaos.py}
-    - &one-test {run: python -m pytest --kubus-nodes simulated, prints: " 1 passed in "}
+    - {run: python -m pytest --kubus-nodes simulated, prints: " 1 passed in "}
   chaos-script:
     - *simulated
     - {take: 'run = cluster\.chaos\(seed=7', into: script.py}
@@ -31,9 +31,18 @@ scenarios:
     - {run: kubectl apply -f examples/web.yaml && kubectl -n web rollout status deployment/web}
     - {take: '^README.*kubus kill kubelet@w1', prints: "deployment.apps/web scaled"}
   operator-exploration:
-    - {take: '^testing-operators.md[^\n]*\n# (passwords.py|crd.yaml|scenario.yaml)'}
+    - &operator {take: '^testing-operators.md[^\n]*\n# (passwords|crd)\.'}
+    - {take: '\n# scenario.yaml\nignore'}
     - {take: '\nkubus explore scenario.yaml --fail-fast', status: 1, prints: "2 objects, expected 1"}
-    - {take: '\nkubus explore scenario.yaml --replay', status: 1, prints: "2 objects, expected 1"}
+    - &replay {take: '\nkubus explore scenario.yaml --replay', status: 1, prints: "2 objects, expected 1"}
+  operator-crash:
+    - *operator
+    - {take: '\n# scenario.yaml\nsetup'}
+    - *replay
+    # A required step from 0.5.0: a scenario that does not ignore the operator's crashes gets them as findings.
+    - run: kubus explore scenario.yaml --replay '500:1:create:secrets:default/db-password-*:1' -- python passwords.py
+      status: 1
+      prints: "operator: exited with status 1"
   cronjob:
     - {take: ^examples/cronjob/}
     - {run: cd examples/cronjob && python run_chaos.py, prints: "^passed: "}
@@ -45,7 +54,7 @@ scenarios:
   actor-faults:
     - {take: '^actor-faults.md[^\n]*\n# three.yaml'}
     - {take: '^actor-faults.md[^\n]*\n(import|def) ', into: test_faults.py}
-    - {run: python -m pytest -o kubus_config=three.yaml, prints: " 5 passed in "}
+    - {run: python -m pytest -o kubus_config=three.yaml, prints: " 5 passed"}
   readme-tour:
     - &real {run: kubus up --detach}
     - *web
@@ -58,9 +67,9 @@ scenarios:
   tutorial:
     - {take: ^tutorial.md#}
   python-guide:
-    - {take: '^python.md[^\n]*\n# (actors/greeter.py|app.yaml|pytest.ini|site/|tests/)'}
+    - {take: '^(python|pytest).md[^\n]*\n# (actors/greeter.py|app.yaml|pytest.ini|site/|tests/)'}
     - {take: '^python.md[^\n]*\n# cluster.yaml.*Greeter"}}'}
-    - {run: python -m pytest, prints: " [46] passed in "}
+    - {run: python -m pytest, prints: " [468] passed"}
   sites:
     - {take: ^examples/sites.py, into: actors/sites.py}
     - {take: '\n# (actors/greeter.py|cluster.yaml.*actors.sites)', run: kubus up --config cluster.yaml --detach}
@@ -73,7 +82,7 @@ scenarios:
     - {take: '^README[^\n]*\ndef test_app', into: test_app.py}
     - {take: '^python.md[^\n]*\n# (app.yaml|cluster.yaml.*Greeter"}})', run: mkdir actors && mv greeter.py actors}
     - {run: "kubus up --config cluster.yaml --detach && kubus call greeter greet '{\"name\": \"Ada\"}'", prints: hello Ada}
-    - *one-test
+    - &one-test {run: python -m pytest, prints: " 1 passed in "}
   tour-actor:
     - *web
     - {take: '^tour.md#Custom actors and tests\n(# |kubus)', prints: hello Ada}
