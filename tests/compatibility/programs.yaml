@@ -18,13 +18,15 @@ scenarios:
   chaos-test:
     - {take: 'assert run\.held', into: test_chaos.py}
     - {run: python -m pytest --kubus-nodes simulated, prints: " 1 passed in "}
-  chaos-script:
+  chaos-verdict:
     - *simulated
-    - {take: 'run = cluster\.chaos\(seed=7', into: script.py}
-    - {run: python script.py, prints: "^passed: "}
+    - {take: '^chaos.md.*print\(run.verdict\)', into: script.py, run: python script.py, prints: "^held: "}
+  chaos-result:
+    - *simulated
+    - {take: '^chaos.md.*print\(run.result\)', into: script.py, run: python script.py, prints: "^passed: "}
   chaos-replay:
     - *simulated
-    - {take: '^chaos.md#Probes\nkubus', prints: "passed: .*passed: "}
+    - {take: '--timeline chaos.json\nkubus chaos --replay', prints: "passed: .*passed: "}
   readme-kills:
     - *simulated
     - &web {take: ^examples/web.yaml}
@@ -57,7 +59,7 @@ scenarios:
     - {run: python -m pytest -o kubus_config=three.yaml, prints: " 5 passed"}
   readme-tour:
     - &real {run: kubus up --detach}
-    - *web
+    - {run: kubus examples}
     - {take: '^README.*kubectl apply -f examples/web.yaml', prints: "successfully rolled out.* 2/2 +Running"}
   images:
     - *real
