@@ -21,7 +21,6 @@ if TYPE_CHECKING:
     from kubus.testing.cluster import Cluster
 
 SUITE_PLUGIN, CLUSTERS_PLUGIN = "kubus-suite", "kubus-clusters"
-_ClusterManager = ClusterManager  # the tests of 0.9.0 use this name
 
 
 def pytest_addoption(parser: pytest.Parser, pluginmanager: pytest.PytestPluginManager) -> None:
