@@ -19,6 +19,7 @@ IMAGE = "kubus.local/toolbox:latest"
 FINALIZER = "example.test/compare"  # keeps a deleted Pod, so that its last status can be compared
 END_OF_REPORT = "end of report"
 # The upstream kubelet empties and rewrites the shared /etc/hosts when it starts a container, so the report retries.
+# For the same reason, it prints that file's type without `%F`, which tells whether the file is empty.
 # The lines of files are numbered, because the comparison ignores the order of the report's lines.
 REPORT = rf"""
 trap 'exit ${{ON_TERM:-0}}' TERM
@@ -30,7 +31,8 @@ grep -Hn . /etc/resolv.conf /etc/hostname /proc/sys/net/ipv4/ip_local_port_range
 grep -E '^(Cap|NoNewPrivs|Seccomp:|Umask)' /proc/self/status
 awk '{{print "mount", $2, $3, substr($4, 1, 2)}}' /proc/mounts
 cd /sys/fs/cgroup; grep -sH . memory/memory.limit_in_bytes cpu/cpu.shares cpu/cpu.cfs_quota_us memory.max cpu.max
-find /mnt /var/run/secrets /dev/termination-log /etc/hosts -exec stat -c 'file %N %F %a %u:%g' {{}} + 2>/dev/null
+find /mnt /var/run/secrets /dev/termination-log -exec stat -c 'file %N %F %a %u:%g' {{}} + 2>/dev/null
+stat -c 'file %N %A %u:%g' /etc/hosts
 find /mnt -type f -exec grep -sHn '' {{}} +
 echo {END_OF_REPORT}
 """
