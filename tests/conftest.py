@@ -65,6 +65,7 @@ SLOW = ("e2e", "faults", "large")  # directories of tests that take seconds each
 # Tests that use these fixtures get extra time, because the first one starts the cluster and the last one stops it.
 REAL_CLUSTERS = {"own_real_cluster", "real_cluster"}
 CLUSTERS = {*REAL_CLUSTERS, "shared_cluster", "simulated_cluster"}
+SHARED_CLUSTERS = {"real_cluster", "shared_cluster"}
 CLUSTER_S = 180.0
 
 FAILURE_LINES = 12  # of a failure's traceback, printed before the summary
@@ -178,10 +179,15 @@ def pytest_collection(session: pytest.Session) -> None:
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Run the files first that can take longest, so that no worker ends with a long test alone."""
-    ranks: dict[Path, tuple[float, bool]] = {}
+    """Run the files first that can take longest, so that no worker ends with a long test alone.
+
+    Those with a shared cluster come last. Each worker keeps that cluster until the end, and even an idle one uses CPU.
+    """
+    sharing = {item.path for item in items if SHARED_CLUSTERS.intersection(getattr(item, "fixturenames", ()))}
+    ranks: dict[Path, tuple[bool, float, bool]] = {}
     for item in items:
-        rank = _limit_s(item), bool(item.get_closest_marker("real") or item.path.parent.name in SLOW)
+        is_slow = bool(item.get_closest_marker("real")) or item.path.parent.name in SLOW
+        rank = item.path not in sharing, _limit_s(item), is_slow
         ranks[item.path] = max(rank, ranks.get(item.path, rank))
     items.sort(key=lambda item: ranks[item.path], reverse=True)
     for item in items:
