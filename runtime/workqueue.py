@@ -1,8 +1,9 @@
 """A deduplicating work queue for reconcilers, with delayed and rate-limited adds.
 
 It gives the same guarantees as client-go's. A key is never processed by two workers concurrently. A key that is added
-while it is being processed is queued again afterwards. Adding a waiting key has no effect unless it makes the key due
-earlier.
+while it is being processed is queued again afterwards. Adding a waiting key has no effect. Delays are independent of
+adds: a key keeps its earliest delay however often it is processed meanwhile. Otherwise each event would replace a
+pending retry with a later one.
 
 While tracing is on, the time from `get` to `done` is a step, with the causes of the steps that have added the key.
 """
@@ -63,7 +64,7 @@ class WorkQueue:
         self._dirty: dict[Any, float] = {}  # when each key was added, the oldest first
         self.tracker = WorkTracker(name, self._backlog)
         self._working = self.tracker.running
-        self._timers: dict[Any, tuple[float, cluster_time.Timer]] = {}
+        self._timers: dict[tuple[Any, Pace], tuple[float, cluster_time.Timer]] = {}  # an advance skips some paces
         self._waiters: deque[asyncio.Future[None]] = deque()
         self._closed = self._is_paused = False
         self._name, self._tracer = name, tracing.of_process()
@@ -99,7 +100,6 @@ class WorkQueue:
             self.keep_causes(key)
         if self._closed or key in self._dirty:
             return
-        self._cancel_timer(key)
         self._dirty[key] = self._clock.monotonic()
         self.adds += 1
         if key not in self._working:
@@ -114,20 +114,18 @@ class WorkQueue:
         if delay_s <= 0:
             self.add(key)
             return
-        if self._closed or key in self._dirty:
+        if self._closed:
             return
         if self._tracer.is_on:
             self._timer_causes.add(key, self._tracer.causes())
         due = self._clock.monotonic() + delay_s
-        waiting = self._timers.get(key)
+        waiting = self._timers.get((key, pace))
         if waiting is not None:
             if waiting[0] <= due:
-                if pace is Pace.DEADLINE:
-                    waiting[1].pace = pace  # an advance must not skip the timer that replaces this one
                 return
             waiting[1].cancel()
-        timer = cluster_time.call_later(delay_s, self._on_timer, key, pace=pace)
-        self._timers[key] = (due, timer)
+        timer = cluster_time.call_later(delay_s, self._on_timer, key, pace, pace=pace)
+        self._timers[key, pace] = (due, timer)
 
     def keep_causes(self, key: Any) -> None:
         """Pass the causes of the running step on to the next processing of a key, which must follow."""
@@ -136,8 +134,9 @@ class WorkQueue:
 
     def add_delayed_keys_now(self) -> None:
         """Add all keys that are waiting for a delay or a backoff."""
-        for key in list(self._timers):
-            self.add(key)
+        for (key, pace), (_, timer) in list(self._timers.items()):
+            timer.cancel()
+            self._on_timer(key, pace)
 
     def add_rate_limited(self, key: Any) -> None:
         """Add `key` after an exponential backoff, which doubles with each failure until `forget` resets it."""
@@ -206,17 +205,11 @@ class WorkQueue:
         now_s = self._clock.monotonic()
         return Backlog(len(self._dirty), now_s - next(iter(self._dirty.values()), now_s))
 
-    def _on_timer(self, key: Any) -> None:
-        self._timers.pop(key, None)
+    def _on_timer(self, key: Any, pace: Pace) -> None:
+        self._timers.pop((key, pace), None)
         if self._timer_causes:
             self._causes.add(key, self._timer_causes.pop(key, ()))
         self.add(key)
-
-    def _cancel_timer(self, key: Any) -> None:
-        waiting = self._timers.pop(key, None)
-        if waiting is not None:
-            waiting[1].cancel()
-            self._timer_causes.pop(key, None)
 
     def _wake_one_worker(self) -> None:
         while self._waiters:

@@ -1,11 +1,14 @@
 """The queue's promises: no key twice at once, nothing lost, the earliest time wins."""
 
 import asyncio
+import contextlib
 
 import pytest
 
 from kubus.runtime.clock import SystemClock
+from kubus.runtime.cluster_time import Pace
 from kubus.runtime.workqueue import QueueShutDownError, RetryLimiter, WorkQueue
+from tests.simulated.faults import virtual_time
 
 
 def run(scenario):
@@ -81,3 +84,35 @@ def test_backoff_doubles_up_to_a_limit_and_resets_after_success():
     assert [limiter.delay_s("a") for _ in range(100)][-1] == 1.0
     limiter.forget("a")
     assert limiter.delay_s("a") == 0.005
+
+
+def handed_out(prepare):
+    """Return the virtual times at which a worker gets the key within an hour."""
+
+    async def scenario():
+        queue, times = WorkQueue(virtual_time.VirtualClock(asyncio.get_running_loop()), RetryLimiter(base_s=10)), []
+        start = asyncio.get_running_loop().time()
+        prepare(queue)
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(3600):
+                while True:
+                    queue.done(await queue.get())
+                    times.append(round(asyncio.get_running_loop().time() - start))
+        return times
+
+    return virtual_time.run(scenario())
+
+
+@pytest.mark.parametrize(
+    ("prepare", "times"),
+    [
+        (lambda queue: (queue.add_after("a", 30), queue.add("a")), [0, 30]),
+        (lambda queue: (queue.add("a"), queue.add_after("a", 30)), [0, 30]),
+        (lambda queue: (queue.add_rate_limited("a"), queue.add("a"), queue.add_rate_limited("a")), [0, 10]),
+        (lambda queue: (queue.add_after("a", 30), queue.add_after("a", 10, Pace.POLL)), [10, 30]),
+        (lambda queue: (queue.add_after("a", 30), queue.add_delayed_keys_now()), [0]),
+    ],
+    ids=["delay-then-add", "add-then-delay", "retries", "two-paces", "clock-jump"],
+)
+def test_adding_a_key_leaves_its_delay_in_place(prepare, times):
+    assert handed_out(prepare) == times

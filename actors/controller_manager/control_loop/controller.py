@@ -39,6 +39,7 @@ from kubus.api.errors import DATA_ERRORS, ApiError
 from kubus.bus import BusError
 from kubus.runtime import environment, tracing
 from kubus.runtime.clock import Clock
+from kubus.runtime.cluster_time import Pace
 from kubus.runtime.informer import Handler, Informer
 from kubus.runtime.objects import ObjectT, ReadOnlyObject, ResourceName
 from kubus.runtime.process.cpu_limit import CpuLimit, CpuLimitExceededError, limit_cpu_per_step
@@ -296,7 +297,7 @@ class Controller:
         wait_s = self.expectations.remaining_wait_s(key, self.clock.monotonic())
         if wait_s > 0:
             self.queue.keep_causes(key)
-            self.queue.add_after(key, wait_s)
+            self.queue.add_after(key, wait_s, Pace.CLEANUP)  # almost always, the awaited event comes first
             return 0.0
         began, cpu_s, decided_s = self.clock.monotonic(), environment.cpu_time(), 0.0
         has_turn, is_deferred, trigger = self._turns.holds(key), False, self.triggers.take(key)
@@ -370,10 +371,10 @@ class Controller:
             self._failures.pop(key, None)
         if outcome.retry:
             self.queue.add_rate_limited(key)
-            return
-        if not is_deferred:
+        elif not is_deferred:
             self.queue.forget(key)
-        if outcome.requeue_after_s is not None:
+        # A deadline can precede the retry. One that has passed must not defeat the backoff.
+        if outcome.requeue_after_s is not None and (outcome.requeue_after_s > 0 or not outcome.retry):
             self.queue.add_after(key, outcome.requeue_after_s, outcome.requeue_pace)
 
     def inspect(self) -> dict[str, Any]:

@@ -101,14 +101,12 @@ class SimulatedQueue:
         return key in self.ready
 
     def add(self, key: str) -> None:
-        self.timers.pop(key, None)
         if key not in self.ready:
             self.ready.append(key)
 
     def add_after(self, key: str, delay_s: float, pace: object = None) -> None:
-        if key not in self.ready:
-            due = self.clock.monotonic() + delay_s
-            self.timers[key] = min(due, self.timers.get(key, due))
+        due = self.clock.monotonic() + delay_s
+        self.timers[key] = min(due, self.timers.get(key, due))
 
     def add_rate_limited(self, key: str) -> None:
         self.add_after(key, self.limiter.delay_s(key))
@@ -121,6 +119,7 @@ class SimulatedQueue:
 
     def fire(self) -> None:
         for key in [key for key, due in self.timers.items() if due <= self.clock.monotonic()]:
+            del self.timers[key]
             self.add(key)
 
     def __len__(self) -> int:
