@@ -68,7 +68,8 @@ class DelegatedAuth:
 
         `kind` is "resourceAttributes" or "nonResourceAttributes".
         """
-        key = (user, *attributes.items())
+        extra = frozenset((name, tuple(values)) for name, values in user.extra.items())  # a User's equality omits it
+        key = (user, extra, *attributes.items())
         if key not in self._decisions:
             spec = {"user": user.name, "uid": user.uid, "groups": list(user.groups), "extra": dict(user.extra)}
             review = {

@@ -97,3 +97,14 @@ def test_only_cached_results_apply_during_an_api_outage() -> None:
             await judge.authenticate(None, "Bearer t2")
 
     asyncio.run(play())
+
+
+def test_users_that_differ_only_in_their_extra_do_not_share_a_decision() -> None:
+    async def play() -> list[str]:
+        api = Api("metrics")
+        judge = access(api)
+        for scopes in (["all"], ["none"], ["all"]):
+            await judge.is_authorized(User("u", extra={"scopes": scopes}), "GET", "/metrics")
+        return api.requests
+
+    assert asyncio.run(play()) == ["get metrics", "get metrics"]
