@@ -68,8 +68,10 @@ def reconcile(
     The first status update waits until the first Pods are observed, unless their creation was rejected. `backoff`
     is what the controller remembers of the Job's Pods; it is updated here.
     """
-    if is_finished(job) or is_terminating(job):
+    if is_finished(job):
         return _remove_pod_finalizers(job, pods)
+    if is_terminating(job):
+        return [*_remove_pod_finalizers(job, pods), *update_status_if_changed(JOBS, job, _count_live_pods(job, pods))]
     backoff = backoff or JobBackoffTracker()
     backoff.record(job, pods)
     failures = compute_index_failures(job, pods)
@@ -149,17 +151,24 @@ def _next_status(
     return events, status
 
 
+def _count_live_pods(job: Job, pods: Sequence[Pod]) -> JobStatus:
+    """Return a copy of the Job's status with the numbers of its active, ready and terminating Pods."""
+    status: JobStatus = deep_copy(job.get("status") or {})
+    active = [pod for pod in pods if is_active(pod)]
+    set_or_remove_fields(status, {"active": len(active)})
+    status["ready"] = sum(map(is_ready, active))
+    status["terminating"] = sum(is_terminating(pod) and not is_terminal(pod) for pod in pods)
+    return status
+
+
 def _status_with_counters(
     job: Job, pods: Sequence[Pod], counted: FinishedPodCounts, failures: IndexFailures
 ) -> JobStatus:
-    status: JobStatus = deep_copy(job.get("status") or {})
-    active = [pod for pod in pods if is_active(pod)]
-    numbers: JobStatus = {"active": len(active), "succeeded": counted.succeeded, "failed": counted.failed}
+    status = _count_live_pods(job, pods)
+    numbers: JobStatus = {"succeeded": counted.succeeded, "failed": counted.failed}
     if is_indexed(job):
         numbers["completedIndexes"] = str(counted.indexes)
     set_or_remove_fields(status, numbers)
-    status["ready"] = sum(map(is_ready, active))
-    status["terminating"] = sum(is_terminating(pod) and not is_terminal(pod) for pod in pods)
     status["uncountedTerminatedPods"] = {}
     set_or_remove_fields(status["uncountedTerminatedPods"], counted.listed)
     if has_per_index_limit(job):

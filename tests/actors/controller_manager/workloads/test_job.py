@@ -220,6 +220,18 @@ def test_pods_of_deleted_job_lose_finalizer(seed):
     assert world.world.all("pods") == []
 
 
+def test_terminating_job_counts_its_remaining_pods():
+    world = World(0, job(4, 2), faults={}, fate=lambda pod: None)
+    world.run()
+    assert world.job["status"]["active"] == 2
+    world.world.edit(JOBS, "default/work", {"metadata": {"finalizers": ["example.com/hold"]}})
+    world.world.remove(JOBS, world.job)
+    world.run()
+    world.world.remove("pods", world.active[0])
+    world.run()
+    assert (world.job["status"]["active"], len(world.active)) == (1, 1)
+
+
 def test_completion_time_is_not_before_start_time():
     """A control-plane node with a slow clock may complete the Job, and the API server would reject such a status."""
     begun = job(0) | {"status": {"startTime": rfc3339(1000)}}
