@@ -15,6 +15,8 @@ import time
 from collections.abc import AsyncIterator, Callable, Iterator
 from dataclasses import dataclass, field
 from datetime import datetime
+from pathlib import Path
+from subprocess import PIPE, STDOUT
 from typing import Any, NamedTuple
 
 import aiohttp
@@ -24,6 +26,7 @@ from kubus.harness import network
 from tests.judges.conformance.access import MERGE, Api
 from tests.judges.differential.reference import Reference, entered, feature_flags, feature_set, with_features
 from tests.judges.differential.scenarios.steps import RESOURCES, Object, Resource
+from tests.support import installed
 from tests.support.cluster import Cluster
 from tests.support.polling import until
 
@@ -68,6 +71,7 @@ class Endpoint(NamedTuple):
     url: str
     tls: ssl.SSLContext | bool
     headers: dict[str, str]
+    kubeconfig: Path
 
 
 @contextlib.contextmanager
@@ -87,8 +91,10 @@ def started(switch: str = "") -> Iterator[tuple[Endpoint, Endpoint]]:
         cluster.up()
         api = Api(cluster)
         yield (
-            Endpoint("kubus", "https://{}:{}".format(*api.address), api.tls, {}),
-            Endpoint("reference", reference.url, False, {"Authorization": f"Bearer {reference.token}"}),
+            Endpoint("kubus", "https://{}:{}".format(*api.address), api.tls, {}, cluster.data_dir / "kubeconfig"),
+            Endpoint(
+                "reference", reference.url, False, {"Authorization": f"Bearer {reference.token}"}, reference.kubeconfig
+            ),
         )
         reference.check_running()
 
@@ -108,8 +114,8 @@ class View:
 class ControlPlane:
     """A client of one API server, with a `View` for each running scenario."""
 
-    def __init__(self, name: str, session: aiohttp.ClientSession) -> None:
-        self.name = name
+    def __init__(self, name: str, session: aiohttp.ClientSession, kubeconfig: Path) -> None:
+        self.name, self._kubeconfig = name, kubeconfig
         self.views: dict[str, View] = {}
         self.rounds = 0
         self.revisions = dict.fromkeys(RESOURCES, 0)  # the last resourceVersion that each watch has reported
@@ -130,6 +136,16 @@ class ControlPlane:
                 if not is_throttled and response.status not in (503, 504):
                     return response.status, orjson.loads(content) if is_status else {"message": content.decode()}
                 await asyncio.sleep(PROBE_PERIOD_S)
+
+    async def kubectl(self, *words: str) -> tuple[int, str]:
+        """Return the exit status and the output."""
+        options = f"--kubeconfig={self._kubeconfig}", "--cache-dir="
+        environment = {"PATH": installed.search_path()}
+        process = await asyncio.create_subprocess_exec(
+            "kubectl", *options, *words, stdout=PIPE, stderr=STDOUT, env=environment
+        )
+        output, _ = await process.communicate()
+        return await process.wait(), output.decode()
 
     async def require(self, method: str, path: str, body: Any = None, tolerated: tuple[int, ...] = ()) -> Object:
         code, response = await self.request(method, path, body)
@@ -240,10 +256,10 @@ async def connected(endpoints: tuple[Endpoint, Endpoint]) -> AsyncIterator[list[
     """Yield Kubus and the reference once all their controllers run. A failed watch cancels the caller."""
     async with contextlib.AsyncExitStack() as stack:
         planes = []
-        for name, url, tls, headers in endpoints:
+        for name, url, tls, headers, kubeconfig in endpoints:
             connector = aiohttp.TCPConnector(ssl=tls, limit=0)
             session = aiohttp.ClientSession(url, connector=connector, headers=headers, timeout=aiohttp.ClientTimeout())
-            planes.append(ControlPlane(name, await stack.enter_async_context(session)))
+            planes.append(ControlPlane(name, await stack.enter_async_context(session), kubeconfig))
         served = {
             kind: resource
             for kind, resource in (RESOURCES | {"Event": EVENTS}).items()

@@ -206,6 +206,8 @@ class Side:
         if step["do"] == "wait":
             await asyncio.sleep(step["seconds"])
             return []
+        if step["do"] == "roll-back":
+            return [await self._roll_back(step, target["metadata"]["name"]) for target in self._targets(step)]
         responses = []
         for method, path, body in self._requests(step):
             code, response = await self.plane.request(method, path, body)
@@ -215,6 +217,13 @@ class Side:
             responses.append((code, response.get("message", "") if code >= 300 else ""))
         self.plane.touch(self.view)
         return responses
+
+    async def _roll_back(self, step: Step, name: str) -> tuple[int, str]:
+        """kubectl compares a revision's bytes with the template, so its decision to skip is a part of the result."""
+        words = "rollout", "undo", f"{step['kind']}/{name}", f"--to-revision={step['revision']}", "-n", self.view.id
+        status, output = await self.plane.kubectl(*words)
+        self.plane.touch(self.view)
+        return (400 if status else 304 if "skipped rollback" in output else 200), output
 
     def _uid(self, match: re.Match[str]) -> str:
         known = self.view.seen.get((match[1], match[2]))

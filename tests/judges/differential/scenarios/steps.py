@@ -86,6 +86,11 @@ def evict(target: Target) -> Step:
     return {"do": "evict", "kind": "Pod", "target": target}
 
 
+def roll_back(kind: str, target: Target, revision: int = 0) -> Step:
+    """Run `kubectl rollout undo`, by default to the previous revision."""
+    return {"do": "roll-back", "kind": kind, "target": target, "revision": revision}
+
+
 def pick(labels: dict[str, str] | None = None, index: int | None = 0, where: Object | None = None) -> Target:
     """Select one of the objects with these labels, or all if `index` is None. The index wraps around.
 

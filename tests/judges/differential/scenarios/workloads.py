@@ -21,6 +21,7 @@ from tests.judges.differential.scenarios.steps import (
     node,
     patch,
     pick,
+    roll_back,
     uid_of,
     uncompared,
     wait,
@@ -82,6 +83,10 @@ def _image(rng: Random) -> str:
     return f"v{rng.randint(1, 4)}"
 
 
+def _rollback(rng: Random, kind: str) -> Step:
+    return roll_back(kind, "app", rng.choice([0, 0, 1, 2]))
+
+
 def _pod_changes(rng: Random, *, finishes: bool = True) -> list[tuple[float, Change]]:
     return [
         (5, lambda: kubelet("ready")),
@@ -134,6 +139,7 @@ def deployments(rng: Random) -> list[Step]:
     cause = {"metadata": {"annotations": {"kubernetes.io/change-cause": "edit"}}}
     changes: list[tuple[float, Change]] = [
         (5, roll_out),
+        (2, lambda: _rollback(rng, "Deployment")),
         (0.7, lambda: roll_out(nodeSelector={"absent": "label"})),
         (0.5, lambda: roll_out(priorityClassName="absent")),
         (3, lambda: patch("Deployment", "app", {"spec": {"replicas": rng.randint(0, 6)}}, rng.choice(["", "scale"]))),
@@ -209,6 +215,7 @@ def stateful_sets(rng: Random) -> list[Step]:
     )
     changes: list[tuple[float, Change]] = [
         (5, lambda: set_image("StatefulSet", _image(rng), priorityClassName=None)),
+        (2, lambda: _rollback(rng, "StatefulSet")),
         (0.5, lambda: set_image("StatefulSet", _image(rng), priorityClassName="absent")),
         (3, lambda: patch("StatefulSet", "app", {"spec": {"replicas": rng.randint(0, 4)}}, "scale")),
         (1.5, lambda: edit("StatefulSet", updateStrategy=strategy())),
@@ -270,6 +277,7 @@ def daemon_sets(rng: Random) -> list[Step]:
         (2, lambda: relabel("Node", some_node(), daemon=rng.choice(["yes", None]))),
         (0.5, lambda: relabel("Pod", _some_pod(rng), app="other") if not is_limited else []),
         (0 if is_limited else 4, taint),
+        (0 if is_limited else 3, lambda: _rollback(rng, "DaemonSet")),
         (0 if is_limited else 2, lambda: set_image("DaemonSet", "v1", tolerations=rng.choice([[toleration], None]))),
     ]
     start = [*(node(next(names), labels) for _ in range(rng.randint(2, 3))), creation, kubelet("ready")]
@@ -527,6 +535,11 @@ WRITTEN = {
         workload("DaemonSet"),
         kubelet("ready"),
         *(set_image("DaemonSet", f"broken{number}") for number in range(3)),
+    ],
+    "rollback-to-the-current-revision": [
+        node("n"),
+        workload("DaemonSet"),
+        roll_back("DaemonSet", "app", 1),
     ],
     "stateful-set-with-young-pods": [
         node("n"),
