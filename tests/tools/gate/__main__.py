@@ -120,7 +120,9 @@ def parse_arguments() -> tuple[argparse.Namespace, list[Unit]]:
     parser = argparse.ArgumentParser(prog="python -m tests.tools.gate", description=__doc__)
     parser.add_argument("units", nargs="*", metavar="UNIT", help="names or patterns; '*' selects all units")
     parser.add_argument("--minutes", type=float, help="run the failed and then the oldest of all units that fit")
-    parser.add_argument("--exitfirst", "-x", action="store_true", help="end each unit at its first failed test")
+    parser.add_argument(
+        "--exitfirst", "-x", action="store_true", help="end each unit at its first failed test, or failed command"
+    )
     mode = parser.add_mutually_exclusive_group()
     mode.add_argument("--again", action="store_true", help="also run the units that have passed")
     mode.add_argument("--since", metavar="COMMIT", help="also accept the passes from this release candidate on")
