@@ -72,14 +72,13 @@ class SpdyStream:
 
     async def end(self) -> None:
         """Half-close the stream. Does nothing if the stream or the session is already closed."""
-        try:
+        with suppress(SessionEnded, ConnectionError):  # a write can notice the end before the session does
             await self._session.send(self.id, b"", True)
-        except SessionEnded:
-            return
 
     async def reset(self) -> None:
         """Abort the stream in both directions. Safe to call repeatedly and after the session has closed."""
-        await self._session.reset(self)
+        with suppress(ConnectionError):
+            await self._session.reset(self)
 
     def put(self, data: bytes, ended: bool) -> None:
         if data:

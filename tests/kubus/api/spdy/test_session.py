@@ -159,3 +159,21 @@ def test_an_ended_stream_is_read_to_its_end_after_the_connection_is_gone():
             assert not stream.was_reset
 
     run(scenario())
+
+
+@pytest.mark.parametrize("close", ["end", "reset"])
+def test_a_stream_can_be_closed_before_the_session_has_noticed_a_broken_connection(close):
+    async def scenario():
+        attempts = []
+
+        async def refuse(data):
+            attempts.append(data)
+            raise ConnectionResetError
+
+        async with Ends(echo) as ends:
+            stream = await ends.client.open({})
+            ends.near.write = refuse
+            await getattr(stream, close)()
+        assert len(attempts) == 1
+
+    run(scenario())
