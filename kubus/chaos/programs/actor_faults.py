@@ -129,7 +129,7 @@ def delay_messages(
         timeout_s: The time limit for the fault to take effect, and that for the recovery, in seconds.
     """
     _check_direction(direction)
-    if not 0 < delay_ms / 1000 <= MAX_DELAY_S:
+    if not 0 < delay_ms <= 1000 * MAX_DELAY_S:
         raise ValueError(f"delay_ms must be greater than 0 and at most {1000 * MAX_DELAY_S:.0f}, not {delay_ms}")
     with fork_lock:
         from kubus.chaos.faults import MessageFault, as_actors
@@ -233,7 +233,7 @@ def delay_disk(
         from kubus.actors.state.messages import MAX_SYNC_DELAY_S
         from kubus.chaos.faults import SlowDiskFault, as_actors
 
-    if not 0 < delay_ms / 1000 <= MAX_SYNC_DELAY_S:
+    if not 0 < delay_ms <= 1000 * MAX_SYNC_DELAY_S:
         raise ValueError(f"delay_ms must be greater than 0 and at most {1000 * MAX_SYNC_DELAY_S:.0f}, not {delay_ms}")
     fault = SlowDiskFault(as_actors(target), float(delay_ms), 0.0)
     return _hold(cluster, fault, f"delay by {delay_ms:g} ms the disk of {_list(target)}", timeout_s)

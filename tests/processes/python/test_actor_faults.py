@@ -316,6 +316,8 @@ def test_only_an_administrator_can_set_a_fault(cluster):
         (lambda cluster: cluster.delay_messages("m1", delay_ms=0), "greater than 0"),
         (lambda cluster: cluster.lose_messages("m1", percent=100), "less than 100"),
         (lambda cluster: cluster.delay_disk("m1", delay_ms=6000), "at most 5000"),
+        (lambda cluster: cluster.delay_disk("m1", delay_ms=10**400), "at most 5000"),
+        (lambda cluster: cluster.delay_messages("m1", delay_ms=10**400), "at most"),
         (lambda cluster: cluster.delay_disk("w1", delay_ms=5), "only the disk of a state actor"),
         (lambda cluster: cluster.shift_clock("m1", float("nan")), "seconds must be"),
         (lambda cluster: cluster.disk_full("w1"), "only the disk of a state actor"),
