@@ -168,6 +168,9 @@ def _with_absolute_program(command: list[str]) -> list[str]:
 
 def _with_node_count(config: ClusterConfig, count: int) -> ClusterConfig:
     """Return the config with `count` workers, which are simulated if the config has simulated nodes."""
+    too_many = ConfigError(f"--nodes {count}: {too_few_subnets_message(config)}")
+    if count > pod_subnet_count(config):  # making a huge number of nodes would take long
+        raise too_many
     simulated = [name for name, node in config.nodes.items() if "kubelet" in node.roles and node.runtime == "simulated"]
     if simulated:
         first = msgspec.structs.replace(config.nodes[simulated[0]], count=count)
@@ -176,7 +179,7 @@ def _with_node_count(config: ClusterConfig, count: int) -> ClusterConfig:
     else:
         made = _with_workers(config, count)
     if len(node_names(made)) > pod_subnet_count(made):
-        raise ConfigError(f"--nodes {count}: {too_few_subnets_message(made)}")
+        raise too_many
     return made
 
 

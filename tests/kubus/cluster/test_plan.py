@@ -240,6 +240,8 @@ def test_the_command_line_changes_count_and_port():
     assert len(node_names(with_overrides(cluster, nodes=10_000))) == 10_000
     with pytest.raises(ConfigError, match="--nodes 300: 10.244.0.0/16 has 256 subnets"):
         with_overrides(with_simulated_nodes(load_cluster(None).value), nodes=300)
+    with pytest.raises(ConfigError, match="has 256 subnets"):  # before any of the nodes is made
+        with_overrides(load_cluster(None).value, nodes=10**20)
     with pytest.raises(ConfigError, match="at least one worker"):
         with_overrides(config("nodes: {MASTER}"), nodes=5)
 
