@@ -26,7 +26,9 @@ class BuildWithHook(build_py):
         # An editable wheel takes nothing from the build directory.
         top = Path(self.get_finalized_command("install").install_lib if self.editable_mode else self.build_lib)
         shutil.copyfile("kubus/former_names/startup.py", top / f"{HOOK}.py")
+        # Python 3.15 prefers the second file, and 3.18 will ignore the import in the first (PEP 829).
         (top / f"{HOOK}.pth").write_text(f"import {HOOK}; {HOOK}.install()\n")
+        (top / f"{HOOK}.start").write_text(f"{HOOK}:install\n")
 
 
 def description() -> str:

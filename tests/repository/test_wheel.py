@@ -21,7 +21,7 @@ from tests.tools import command_coverage
 
 pytestmark = [pytest.mark.processes, pytest.mark.timeout(installed.BUILD_LIMIT_S)]
 
-HOOK_FILES = {"_kubus_former_names.py", "_kubus_former_names.pth"}
+HOOK_FILES = {"_kubus_former_names.py", "_kubus_former_names.pth", "_kubus_former_names.start"}
 CONFIG = """
 apiserver: {port: 0}
 python_path: [%s]
