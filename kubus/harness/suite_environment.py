@@ -38,7 +38,7 @@ def redirected(environment: Mapping[str, str], kubeconfig: Path, read_context: C
     if any(value and name.lower() in PROXY_VARIABLES for name, value in environment.items()):
         for name in ("no_proxy", "NO_PROXY"):  # unlike Go, Python sends even requests for localhost to a proxy
             hosts = environment.get(name) or environment.get(name.swapcase())
-            result[name] = "*" if hosts == "*" else ",".join(filter(None, (hosts, API_HOST)))
+            result[name] = "*" if hosts == "*" else ",".join(filter(None, (hosts, API_HOST, "localhost")))
     return result | dict.fromkeys(KUBECONFIG_VARIABLES, str(kubeconfig))
 
 

@@ -18,7 +18,7 @@ UNRELATED = {"KUBERNETES_VERSION": "1.33", "USE_KUBECONFIG": "true", "DOCKER_CON
         ({"HELM_KUBECONTEXT": "own", "E2E_KUBECONFIG": __file__}, {"HELM_KUBECONTEXT": "new", "E2E_KUBECONFIG": "/k"}),
         (
             {"https_proxy": "p", "NO_PROXY": "a"},
-            {"https_proxy": "p", "NO_PROXY": "a,127.0.0.1", "no_proxy": "a,127.0.0.1"},
+            {"https_proxy": "p", "NO_PROXY": "a,127.0.0.1,localhost", "no_proxy": "a,127.0.0.1,localhost"},
         ),
         ({"HTTPS_PROXY": "p", "no_proxy": "*"}, {"HTTPS_PROXY": "p", "NO_PROXY": "*", "no_proxy": "*"}),
     ],
