@@ -113,6 +113,11 @@ class BaselineDiff:
     def __bool__(self) -> bool:
         return bool(self.gone or self.written)
 
+    def describe(self) -> str:
+        """Name a few of the objects, or return "" if there are none."""
+        keys = ", ".join(key.decode() for key in [*self.gone, *self.written][:5])
+        return keys and f"objects keep changing: {keys}"
+
     def txns(self) -> Iterator[Txn]:
         writes: list[Operation] = [DeleteRange(key) for key in self.gone]
         writes += [Put(key, value) for key, value in self.written.items()]
@@ -262,15 +267,14 @@ class CleanState:
         while True:
             await asyncio.sleep(QUIET_PERIOD_S)
             now = await self.read_objects()
-            if (
-                not diff_from_baseline(seen, now)
-                and _has_default_objects_in_namespaces(now)
-                and await self._is_cluster_idle(now)
-            ):
+            obstacle = diff_from_baseline(seen, now).describe() or await self._why_not_idle(now)
+            if not obstacle and not _has_default_objects_in_namespaces(now):
+                obstacle = "a namespace lacks its ServiceAccount `default` or its ConfigMap `kube-root-ca.crt`"
+            if not obstacle:
                 self._clean = now
                 return
             if time.monotonic() > deadline:
-                raise ResetTimeoutError(f"the cluster did not become idle within {RESET_TIMEOUT_S:.0f} s")
+                raise ResetTimeoutError(f"the cluster did not become idle within {RESET_TIMEOUT_S:.0f} s: {obstacle}")
             seen = now
 
     async def keep_changes_since(self, before: Objects) -> None:
@@ -300,12 +304,10 @@ class CleanState:
             }
             pods |= diff.pods
             kill_pod_processes(self._data_dir, pods)
-            was_settled = not diff and await self._is_cluster_idle(now)
-            if time.monotonic() > deadline:
-                left = ", ".join(key.decode() for key in [*diff.gone, *diff.written][:5])
-                raise ResetTimeoutError(
-                    f"cluster reset timed out after {RESET_TIMEOUT_S:.0f} s: {left or 'Pods are still terminating'}"
-                )
+            obstacle = diff.describe() or await self._why_not_idle(now)
+            was_settled = not obstacle
+            if obstacle and time.monotonic() > deadline:
+                raise ResetTimeoutError(f"cluster reset timed out after {RESET_TIMEOUT_S:.0f} s: {obstacle}")
             if not was_settled:
                 await asyncio.sleep(pause_s)
                 pause_s = min(2 * pause_s or POLL_INTERVAL_RANGE_S[0], POLL_INTERVAL_RANGE_S[1])
@@ -314,25 +316,25 @@ class CleanState:
         reply = await self._state.range(Range(*OBJECT_KEY_RANGE))
         return {kv.key: kv for kv in reply.result.kvs}
 
-    async def _is_cluster_idle(self, now: Objects) -> bool:
-        """Return whether the controllers are synced and idle, and the kubelets run only the Pods that exist.
+    async def _why_not_idle(self, now: Objects) -> str:
+        """Return "" if the controllers are synced and idle, and the kubelets run only the Pods that exist.
 
-        Kubelets may still have records of terminated Pods. The result is False while a killed actor is restarting.
+        Kubelets may still have records of terminated Pods.
         """
+        name = ""
         try:
-            return await self._are_actors_idle(now)
-        except BusError:
-            return False
-
-    async def _are_actors_idle(self, now: Objects) -> bool:
-        managers = [await self._inspect_actor(name) for name in self._directory.of_role("controller-manager")]
-        if managers and not any(
-            manager.get("leader") and _is_controller_manager_idle(manager, now) for manager in managers
-        ):
-            return False
+            managers, kubelets = [], []
+            for name in self._directory.of_role("controller-manager"):
+                managers.append(await self._inspect_actor(name))
+            if managers and not any(each.get("leader") and _is_controller_manager_idle(each, now) for each in managers):
+                return "the controller manager has no leader, or is still working"
+            for name in self._directory.of_role("kubelet"):
+                kubelets.append(await self._inspect_actor(name))
+        except BusError as error:
+            return f"{name} does not respond, and may be paused or restarting ({error.code})"
         bound = sum(1 for key, kv in now.items() if key.startswith(PODS_PREFIX) and _has_pod_worker(kv.value))
-        kubelets = [await self._inspect_actor(name) for name in self._directory.of_role("kubelet")]
-        return sum(kubelet.get("pods", 0) - kubelet.get("ended", 0) for kubelet in kubelets) == bound
+        running = sum(kubelet.get("pods", 0) - kubelet.get("ended", 0) for kubelet in kubelets)
+        return "" if running == bound else f"the kubelets run {running} Pods instead of {bound}"
 
     async def _inspect_actor(self, name: str) -> dict[str, Any]:
         response = await self._caller.call(name, "control.inspect", {}, timeout_s=INSPECT_TIMEOUT_S)

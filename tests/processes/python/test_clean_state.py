@@ -4,11 +4,14 @@ import asyncio
 import json
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
 
 from kubus.actors.state.messages import KeyValue
 from kubus.api.meta import parse_time
+from kubus.bus import DeadlineExceeded
+from kubus.harness import clean_state
 from kubus.harness.clean_state import CleanState, diff_from_baseline
 
 PODS, SETS, MAPS = "/registry/pods/default/", "/registry/apps/replicasets/default/", "/registry/configmaps/default/"
@@ -90,7 +93,16 @@ class Asking(CleanState):
 
 @pytest.mark.parametrize(("kubelet", "settled"), [({"pods": 2, "ended": 2}, True), ({"pods": 2, "ended": 1}, False)])
 def test_reset_waits_for_pods_to_stop_but_not_for_their_records(kubelet, settled):
-    assert asyncio.run(Asking(kubelet)._is_cluster_idle({})) == settled
+    assert asyncio.run(Asking(kubelet)._why_not_idle({})) == ("" if settled else "the kubelets run 1 Pods instead of 0")
+
+
+def test_keep_names_the_actor_that_it_has_waited_for(monkeypatch):
+    state = Asking({})
+    monkeypatch.setattr(clean_state, "RESET_TIMEOUT_S", 0)
+    monkeypatch.setattr(state, "read_objects", AsyncMock(return_value={}))
+    monkeypatch.setattr(state, "_inspect_actor", AsyncMock(side_effect=DeadlineExceeded("no response")))
+    with pytest.raises(clean_state.ResetTimeoutError, match="kubelet@w1 does not respond, and may be paused"):
+        asyncio.run(state.keep())
 
 
 @pytest.mark.parametrize(
