@@ -1,7 +1,7 @@
 """Runs the blocks of the README and tests/support/tour.md in one shell.
 
 A block that starts with a file name is saved. Every line of any other block runs as written and must succeed, except
-for the commands in NOT_RUN.
+for the commands in NOT_RUN. In the README, a line that ends in a backslash is first joined with the next one.
 """
 
 import re
@@ -14,7 +14,7 @@ from tests.support.terminal import Terminal
 # processes/python/test_control_plane_example.py runs the quoted test, and `.ci/machine` the start without root.
 # test_run.py runs the two lines for existing suites.
 RUN_ELSEWHERE = ("def test_", "python3 -m venv ~", "kubus run")
-README_BLOCKS = [block for block in examples("README.md") if not block.startswith(RUN_ELSEWHERE)]
+README_BLOCKS = [block.replace("\\\n", "") for block in examples("README.md") if not block.startswith(RUN_ELSEWHERE)]
 BLOCKS = [*README_BLOCKS, *examples("tour.md")]
 FILE_NAME = re.compile(r"# (\w+\.\w+)\n")
 
