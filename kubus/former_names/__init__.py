@@ -1,4 +1,4 @@
-"""Everything that exists only for programs that were written for an earlier release. Kubus itself uses none of it.
+"""The names and definitions of earlier releases, which keep the programs that were written for them working.
 
 attributes                   the former names of functions, classes and constants
 definitions                  released functions and constants that have no successor
@@ -7,6 +7,9 @@ startup                      the hook for the former top-level packages, which P
 
 This module has the former names of modules, and the import hooks. The first import of a former module installs them,
 so no other program pays for them.
+
+Kubus itself depends on one former name: `kubus.chaos.faults.nodes` runs `python -m kubus.chaos.nodes` in the container
+of a node, because that container may have an earlier release.
 
 Importing an old name returns the same module object as the current name, so that no class exists twice. Any other
 package or module with the name `actors`, `bus` or `runtime` takes precedence.
