@@ -97,7 +97,14 @@ def test_the_menu_follows_the_index_and_each_page_fits_a_phone(phone: Page, site
 
 @pytest.mark.real
 def test_a_search_finds_the_guide_among_the_first_three(phone: Page):
-    for query, guide in {"pytest": "pytest", "partition": "chaos", "private registry": "registries"}.items():
+    guides = {
+        "pytest": "pytest",
+        "partition": "chaos",
+        "private registry": "registries",
+        "port-forward": "networking",
+        "flaky": "troubleshooting",
+    }
+    for query, guide in guides.items():
         open_menu(phone)
         phone.get_by_placeholder("Search").fill(query)
         phone.keyboard.press("Enter")
