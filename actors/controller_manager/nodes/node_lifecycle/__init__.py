@@ -13,4 +13,5 @@
 7. If the Node object is deleted, `pod_gc` removes its Pods and `node_ipam` releases its subnet.
 
 When the Node sends heartbeats again, the taints are removed and the kubelet restores the Pods' status.
+`labels` reads a Node's zone, and maintains its deprecated platform labels.
 """

@@ -13,8 +13,7 @@ from typing import TYPE_CHECKING
 from kubus.actors.controller_manager.control_loop.actions import Action, Failure, RequeueAfter, merge_requeues
 from kubus.actors.controller_manager.control_loop.controller import Controller
 from kubus.actors.controller_manager.control_loop.relations import BY_NODE, index_by_node, namespace_of
-from kubus.actors.controller_manager.endpoints.addresses import ZONE_LABEL
-from kubus.actors.controller_manager.nodes.node_lifecycle import health, taints
+from kubus.actors.controller_manager.nodes.node_lifecycle import health, labels, taints
 from kubus.actors.controller_manager.nodes.node_lifecycle.health import HeartbeatTracker, ObservationClock
 from kubus.actors.controller_manager.nodes.node_lifecycle.taints import EvictionDecision
 from kubus.actors.controller_manager.nodes.node_lifecycle.zones import ZoneHealthTracker, ZoneState
@@ -33,7 +32,6 @@ if TYPE_CHECKING:
 LEASES = "leases.coordination.k8s.io"
 NODE_LEASE_NAMESPACE = "kube-node-lease"
 LEADER_LEASE_KEY = "kube-system/kube-controller-manager"
-REGION_LABEL = "topology.kubernetes.io/region"
 
 # Recheck delay after marking Pods as not ready, because some writes may have conflicted.
 POD_READINESS_RECHECK_S = 1.0
@@ -85,7 +83,7 @@ class NodeLifecycleController(Controller):
         actions += [RequeueAfter(wait_s)] if wait_s is not None else []
         marking = self._mark_pods_not_ready(key, node, now)
         actions += [RequeueAfter(POD_READINESS_RECHECK_S)] if marking else []
-        return merge_requeues([*marking, *tainting, *actions])
+        return merge_requeues([*marking, *(tainting or labels.reconcile(node)), *actions])
 
     def _queue_overdue_nodes(self) -> list[Action]:
         """Queue the ready Nodes whose grace period has expired, and return when the next one can expire."""
@@ -160,7 +158,8 @@ class NodeLifecycleController(Controller):
                 self._record_node_event(old, "RemovingNode", f"Removing Node {key} from Controller")
         else:
             self._heartbeats.observe_node_status(key, new, self._observed_time())
-            self._zones.update_node(key, _zone_of(new), has_true_condition(new, "Ready"))
+            is_ready, is_counted = has_true_condition(new, "Ready"), labels.counts_for_zone_health(new)
+            self._zones.update_node(key, labels.zone_of(new), is_ready, is_counted=is_counted)
             if old is None and self.nodes.has_synced:
                 self._record_node_event(new, "RegisteredNode", f"Registered Node {key} in Controller")
         return {key} | self._nodes_of_changed_zones()
@@ -181,8 +180,3 @@ class NodeLifecycleController(Controller):
 
 def _has_writes(actions: list[Action]) -> bool:
     return any(not isinstance(action, RequeueAfter) for action in actions)
-
-
-def _zone_of(node: Node) -> str:
-    labels = node["metadata"].get("labels") or {}
-    return f"{labels.get(REGION_LABEL, '')}:{labels.get(ZONE_LABEL, '')}"

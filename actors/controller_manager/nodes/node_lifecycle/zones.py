@@ -47,24 +47,25 @@ class ZoneHealthTracker:
     """The numbers of ready and not-ready Nodes per zone, updated incrementally."""
 
     def __init__(self) -> None:
-        self._nodes: dict[str, tuple[str, bool]] = {}
+        self._nodes: dict[str, tuple[str, bool, bool]] = {}
         self._zones: dict[str, _ZoneNodeCounts] = {}
 
-    def update_node(self, node: str, zone: str, ready: bool) -> None:
+    def update_node(self, node: str, zone: str, ready: bool, *, is_counted: bool = True) -> None:
+        """Record a Node. One that is not counted has no influence on its zone's state, but shares its rate limit."""
         self.remove(node)
-        self._nodes[node] = (zone, ready)
+        self._nodes[node] = (zone, ready, is_counted)
         counted = self._zones.setdefault(zone, _ZoneNodeCounts())
-        counted.ready += ready
-        counted.not_ready += not ready
+        counted.ready += is_counted and ready
+        counted.not_ready += is_counted and not ready
 
     def remove(self, node: str) -> None:
         before = self._nodes.pop(node, None)
         if before is None:
             return
-        zone, ready = before
+        zone, ready, is_counted = before
         counted = self._zones[zone]
-        counted.ready -= ready
-        counted.not_ready -= not ready
+        counted.ready -= is_counted and ready
+        counted.not_ready -= is_counted and not ready
 
     def states(self) -> dict[str, ZoneState]:
         return {name: zone.state for name, zone in self._zones.items() if zone.ready + zone.not_ready}
