@@ -51,7 +51,7 @@ from kubus.api.objects.volume_matching import (
     storage_class_name,
     waits_for_consumer,
 )
-from kubus.api.quantity import bytes_of
+from kubus.api.quantity import BadQuantity, bytes_of, parse_quantity
 
 if TYPE_CHECKING:
     from kubus.api_types.core_v1 import (
@@ -65,6 +65,7 @@ if TYPE_CHECKING:
     from kubus.api_types.storage_v1 import StorageClass
 
 PROVISIONER_ANNOTATIONS = ("volume.kubernetes.io/storage-provisioner", "volume.beta.kubernetes.io/storage-provisioner")
+PRE_RESIZE_CAPACITY = "volume.alpha.kubernetes.io/pre-resize-capacity"  # a resizer sets it on a volume
 # The CSI drivers that provision volumes for the StorageClasses of removed in-tree plugins.
 MIGRATED_PROVISIONERS = {
     "kubernetes.io/aws-ebs": "ebs.csi.aws.com",
@@ -271,13 +272,23 @@ def _bind_claim(claim: PersistentVolumeClaim, volume: PersistentVolume) -> list[
         return [conditional_patch(CLAIMS, claim, {"metadata": {"annotations": marks}, "spec": {"volumeName": name}})]
     status: Object = {"phase": BOUND, "accessModes": volume["spec"].get("accessModes")}
     if phase_of(claim) != BOUND:  # after binding, the resizer owns status.capacity
-        status["capacity"] = {"storage": volume["spec"]["capacity"]["storage"]}
+        status["capacity"] = {"storage": _usable_capacity(volume)}
     if phase_of(claim) == PENDING and (attributes := volume["spec"].get("volumeAttributesClassName")):
         status["currentVolumeAttributesClassName"] = attributes
     now = claim.get("status") or {}
     if all(now.get(field) == value for field, value in status.items()):
         return expand_volume(claim, volume)
     return [conditional_patch(CLAIMS, claim, {"status": status}, "status")]
+
+
+def _usable_capacity(volume: PersistentVolume) -> str:
+    """Return the size of a volume's file system, which is the former size if its expansion is still pending."""
+    former = annotations(volume).get(PRE_RESIZE_CAPACITY, "")
+    try:
+        parse_quantity(former)
+    except BadQuantity:
+        return volume["spec"]["capacity"]["storage"]
+    return former
 
 
 def _set_phase(claim: PersistentVolumeClaim, phase: str) -> list[Action]:

@@ -449,3 +449,11 @@ def test_a_reserved_volume_without_a_class_is_bound_instead_of_a_new_one():
     world.put("persistentvolumeclaims", plain(claim(storage_class="standard")))
     simulation.run()
     assert [found["spec"]["volumeName"] for found in world.all("persistentvolumeclaims")] == ["pv"]
+
+
+@pytest.mark.parametrize(("former", "capacity"), [("1Gi", "1Gi"), ("small", "5Gi"), ("", "5Gi")])
+def test_claim_gets_the_size_of_a_file_system_that_is_not_expanded_yet(former, capacity):
+    waiting = claim(spec={"volumeName": "pv"}, annotations={"pv.kubernetes.io/bind-completed": "yes"})
+    marks = {"volume.alpha.kubernetes.io/pre-resize-capacity": former}
+    (patch,) = reconcile_claim(waiting, context(volume(size="5Gi", phase="Bound", to=waiting, annotations=marks)))
+    assert patch.patch["status"]["capacity"] == {"storage": capacity}
