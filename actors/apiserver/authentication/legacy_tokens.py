@@ -1,7 +1,8 @@
 """Authenticates the non-expiring tokens in Secrets of type kubernetes.io/service-account-token.
 
 These tokens are discouraged, but many Helm charts still use them. A token is valid while its Secret contains exactly
-this token and its ServiceAccount exists with the same UID. Both are checked on every request.
+this token and its ServiceAccount exists with the same UID, unless a label of the Secret marks it as invalid. This is
+checked on every request.
 """
 
 import base64
@@ -18,6 +19,7 @@ from kubus.actors.apiserver.storage.cache.watch_cache import WatchCache
 
 ISSUER = "kubernetes/serviceaccount"
 CLAIM_PREFIX = "kubernetes.io/serviceaccount/"
+INVALID_SINCE_LABEL = "kubernetes.io/legacy-token-invalid-since"
 MAX_TOKEN_BYTES = 16 << 10
 _SECRETS, _ACCOUNTS = b"/registry/secrets/", b"/registry/serviceaccounts/"
 
@@ -38,15 +40,17 @@ class LegacyTokenAuthenticator:
             name, uid = claims[CLAIM_PREFIX + "service-account.name"], claims[CLAIM_PREFIX + "service-account.uid"]
         except (jwt.PyJWTError, KeyError):
             return None
-        if not self._secret_has_token(f"{namespace}/{secret}", token) or not self._account_exists(
+        if not self._secret_has_valid_token(f"{namespace}/{secret}", token) or not self._account_exists(
             f"{namespace}/{name}", uid
         ):
             return None
         groups = ("system:serviceaccounts", f"system:serviceaccounts:{namespace}")
         return authenticated_identity(f"system:serviceaccount:{namespace}:{name}", groups, uid)
 
-    def _secret_has_token(self, name: str, token: str) -> bool:
+    def _secret_has_valid_token(self, name: str, token: str) -> bool:
         stored = self._get_unless_terminating(_SECRETS, name)
+        if ((stored.get("metadata") or {}).get("labels") or {}).get(INVALID_SINCE_LABEL):
+            return False
         try:
             stored_token = base64.b64decode((stored.get("data") or {}).get("token") or "")
         except binascii.Error:

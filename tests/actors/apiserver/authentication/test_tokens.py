@@ -202,6 +202,11 @@ async def test_legacy_token_is_valid_while_its_secret_contains_it(api):
     assert api.server.bearer.authenticate(token).user == "system:serviceaccount:default:default"
     assert (await reviewed(api, token))["authenticated"]
     assert api.server.bearer.authenticate(token[:-2] + "xx") is None
+    assert "labels" not in (await api.must("GET", f"{secrets}/t"))["metadata"]  # the use is not recorded
+    for since, is_valid in (("2024-01-01", False), (None, True)):
+        await api.patch(f"{secrets}/t", {"metadata": {"labels": {"kubernetes.io/legacy-token-invalid-since": since}}})
+        await api.server.barrier.wait_until_fresh()
+        assert (await reviewed(api, token)).get("authenticated", False) == is_valid
     await api.must("DELETE", f"{secrets}/t")
     await api.server.barrier.wait_until_fresh()
     assert api.server.bearer.authenticate(token) is None
