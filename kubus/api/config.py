@@ -113,11 +113,15 @@ class ApiServerConfig(msgspec.Struct, forbid_unknown_fields=True, frozen=True):
     # Path of an EncryptionConfiguration to use instead of the generated one, absolute or relative to the data
     # directory.
     encryption_provider_config: str = ""
-    admission: AccessConfig | None = None  # An AdmissionConfiguration with cluster-wide Pod Security settings.
+    admission: AccessConfig | None = None  # An AdmissionConfiguration with the settings of admission plugins.
     # Optional admission plugins to enable.
     enable_admission_plugins: list[
-        Literal["AlwaysPullImages", "DenyServiceExternalIPs", "OwnerReferencesPermissionEnforcement"]
-    ] = []
+        Literal[
+            "AlwaysPullImages", "DenyServiceExternalIPs", "EventRateLimit", "ExtendedResourceToleration",
+            "LimitPodHardAntiAffinityTopology", "NamespaceAutoProvision", "NamespaceExists",
+            "OwnerReferencesPermissionEnforcement", "PodNodeSelector", "PodTolerationRestriction",
+        ]
+    ] = []  # fmt: skip
     # Extend the ServiceAccount tokens that Pods get by default to one year, for clients that never reload them.
     service_account_extend_token_expiration: bool = True
     audit: AuditConfig | None = None

@@ -4,7 +4,11 @@ from kubus.api.features import DEFAULT_VERSION, FeatureError, FeatureSet, parse_
 from kubus.envtest.flags import StartError, Values
 
 NODE_RESTRICTION = "NodeRestriction"  # optional in kube-apiserver, but a default plugin in Kubus
-OPTIONAL_PLUGINS = frozenset({"AlwaysPullImages", "DenyServiceExternalIPs", "OwnerReferencesPermissionEnforcement"})
+OPTIONAL_PLUGINS = frozenset({
+    "AlwaysPullImages", "DenyServiceExternalIPs", "EventRateLimit", "ExtendedResourceToleration",
+    "LimitPodHardAntiAffinityTopology", "NamespaceAutoProvision", "NamespaceExists",
+    "OwnerReferencesPermissionEnforcement", "PodNodeSelector", "PodTolerationRestriction",
+})  # fmt: skip
 DEFAULT_PLUGINS = frozenset({
     "DefaultIngressClass", "DefaultStorageClass", "DefaultTolerationSeconds", "LimitRanger", "MutatingAdmissionPolicy",
     "MutatingAdmissionWebhook", "NamespaceLifecycle", "PersistentVolumeClaimResize", "PodSecurity", "Priority",
@@ -13,8 +17,13 @@ DEFAULT_PLUGINS = frozenset({
     "NodeDeclaredFeatureValidator", "PodResizeValidator",
 })  # fmt: skip
 ALWAYS_ENABLED_PLUGINS = frozenset(
-    {"AlwaysAdmit", "CertificateApproval", "CertificateSigning", "CertificateSubjectRestriction", "PodTopologyLabels"}
+    {"CertificateApproval", "CertificateSigning", "CertificateSubjectRestriction", "PodTopologyLabels"}
 )
+ALWAYS_ADMIT = "AlwaysAdmit"  # has no effect in kube-apiserver either
+MISSING_PLUGINS = frozenset(
+    {"AlwaysDeny", "ImagePolicyWebhook", "JobValidation", "PodGroupProtection", "PodGroupWorkloadExists"}
+)
+INACTIVE_PLUGINS = OPTIONAL_PLUGINS | MISSING_PLUGINS | {ALWAYS_ADMIT}  # disabling one of them changes nothing
 
 
 def gate_settings(values: Values) -> dict[str, bool]:
@@ -38,10 +47,10 @@ def select_admission_plugins(values: Values) -> tuple[list[str], list[str]]:
     enabled, disabled = set(values.items("enable-admission-plugins")), set(values.items("disable-admission-plugins"))
     if both := enabled & disabled:
         raise StartError(f"--enable-admission-plugins and --disable-admission-plugins both name {_join(both)}")
-    switchable = OPTIONAL_PLUGINS | DEFAULT_PLUGINS | {NODE_RESTRICTION}
+    switchable = OPTIONAL_PLUGINS | DEFAULT_PLUGINS | {NODE_RESTRICTION, ALWAYS_ADMIT}
     if unknown := enabled - switchable - ALWAYS_ENABLED_PLUGINS:
         raise StartError(f"--enable-admission-plugins: Kubus does not have {_join(unknown)}")
-    if fixed := disabled - switchable:
+    if fixed := disabled - switchable - MISSING_PLUGINS:
         raise StartError(f"--disable-admission-plugins: Kubus cannot disable {_join(fixed)}")
     return sorted(enabled & OPTIONAL_PLUGINS), sorted(disabled | ({NODE_RESTRICTION} - enabled))
 

@@ -63,7 +63,7 @@ FLAGS: dict[str, dict[str, tuple[str, str]]] = {
         "authorization-config": (TEXT, "File with an AuthorizationConfiguration."),
         "enable-admission-plugins": (LIST, "Admission plugins to enable in addition to the default ones."),
         "disable-admission-plugins": (LIST, "Default admission plugins to disable."),
-        "admission-control-config-file": (TEXT, "File with an AdmissionConfiguration for PodSecurity."),
+        "admission-control-config-file": (TEXT, "File with an AdmissionConfiguration."),
         "allow-privileged": (BOOL, "Allow privileged containers. Only true is supported."),
         "service-cluster-ip-range": (TEXT, "IPv4 CIDR for Services, optionally followed by a comma and an IPv6 CIDR."),
         "service-node-port-range": (TEXT, "Port range for NodePort Services."),

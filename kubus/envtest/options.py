@@ -27,7 +27,6 @@ class Options(msgspec.Struct, frozen=True):
     """The settings of the API server that are not part of a cluster config."""
 
     components: list[str]
-    enabled_plugins: list[str]
     disabled_plugins: list[str]
     allows_anonymous: bool
     issuer: str
@@ -38,7 +37,7 @@ class Options(msgspec.Struct, frozen=True):
 
 def build_options(values: Values, selected: list[str]) -> Options:
     """Return the options that the flags set. Raises StartError if a flag is invalid or unsupported."""
-    enabled, disabled = features.select_admission_plugins(values)
+    _, disabled = features.select_admission_plugins(values)
     if not values.is_true("allow-privileged", default=True):
         raise StartError("--allow-privileged=false is not supported; enforce a Pod Security level instead")
     if values.is_true("profiling"):
@@ -48,7 +47,6 @@ def build_options(values: Values, selected: list[str]) -> Options:
         raise StartError("--service-account-issuer is required")
     return Options(
         components=selected,
-        enabled_plugins=enabled,
         disabled_plugins=disabled,
         allows_anonymous=values.is_true("anonymous-auth", default=True),
         issuer=issuers[0],
@@ -115,6 +113,7 @@ def _apiserver_config(values: Values, *, has_nodes: bool) -> dict[str, Any]:
         "authentication": _config_file(values, "authentication-config"),
         "authorization": _authorization_config(values, has_nodes=has_nodes),
         "admission": _config_file(values, "admission-control-config-file"),
+        "enable_admission_plugins": features.select_admission_plugins(values)[0],
         "encryption_provider_config": _path(values, "encryption-provider-config"),
         "service_account_extend_token_expiration": values.is_true(
             "service-account-extend-token-expiration", default=True

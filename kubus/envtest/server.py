@@ -103,7 +103,6 @@ class EnvtestApiServer(ApiServerActor):
         server.store.notifies_watchers_first = True
         server.admission = dataclasses.replace(
             server.admission,
-            plugins=frozenset(options.enabled_plugins),
             disabled=frozenset(options.disabled_plugins),
             has_quota_controller=self._runs("resourcequota"),
         )

@@ -110,7 +110,7 @@ def _disabled_controllers(value: Any) -> list[str]:
 
 
 def _no_default_plugins(value: Any) -> dict[str, Any]:
-    if fixed := sorted({*items(value)} - features.OPTIONAL_PLUGINS):
+    if fixed := sorted({*items(value)} - features.INACTIVE_PLUGINS):
         raise ValueError(f"Kubus cannot disable {', '.join(fixed)}; remove it from the list")
     return {}
 

@@ -50,8 +50,8 @@
     `actors/apiserver/resources/bootstrap/test_policy.py::test_roles_are_kubernetes_own`'
 - numbers: 1.2.9
   recommendation: EventRateLimit admission plugin
-  status: not met
-  notes: The plugin is not implemented. API Priority and Fairness limits all requests.
+  status: by configuration
+  notes: '`actors/apiserver/admission/plugins/test_cases.py::test_events_are_limited_until_their_buckets_refill`'
 - numbers: 1.2.10
   recommendation: No AlwaysAdmit admission plugin
   status: not applicable

@@ -52,5 +52,12 @@ class AdmissionAttributes:
         entry = namespaces.entries.get(NAMESPACES_PREFIX + self.namespace.encode())
         return entry.labels_and_fields(namespaces.fields)[0] if entry is not None else {}
 
+    def namespace_annotations(self) -> dict[str, str]:
+        """Return the annotations of the object's namespace. Raises ApiError if the namespace is not in the cache."""
+        namespace = self.deps.cache.get_content(NAMESPACES_PREFIX, self.namespace)
+        if not namespace:
+            raise errors.not_found("namespaces", self.namespace)
+        return namespace["metadata"].get("annotations") or {}
+
 
 NAMESPACES_PREFIX = b"/registry/namespaces/"

@@ -30,6 +30,8 @@ class Dependencies:
     authorizer: Authorizer
     log: Any
     admission: AdmissionSettings = AdmissionSettings()
+    # The buckets of EventRateLimit, by the index of the limit and the hash of the key: the tokens, and their time.
+    event_buckets: dict[int, dict[int, tuple[float, float]]] = field(default_factory=dict)
     random: Random = field(default_factory=environment.random)
     # The loopback port of a webhook under fault exploration, by NAMESPACE/SERVICE:PORT.
     local_service_ports: dict[str, int] = field(default_factory=dict)

@@ -268,7 +268,7 @@ def test_a_setting_without_effect_gets_a_warning(text: str):
 @pytest.mark.parametrize(
     "text",
     [
-        apiserver_flags("{anonymous-auth: true, disable-admission-plugins: AlwaysPullImages}"),
+        apiserver_flags("{anonymous-auth: true, disable-admission-plugins: 'AlwaysPullImages,AlwaysDeny'}"),
         kubelet("cpuManagerPolicy: none, resolvConf: /etc/resolv.conf, authentication: {webhook: {enabled: true}}"),
         containerd(f"[{CRI}]\nenable_cdi = true"),
         "featureGates: {AllAlpha: false}",
@@ -402,3 +402,9 @@ def test_kubeadm_can_leave_out_the_service_proxy(patch: str):
 def test_the_pod_network_and_the_service_proxy_can_be_left_out():
     config = translate("networking: {disableDefaultCNI: true, kubeProxyMode: none}").loaded.value
     assert (config.network.builtin_cni, config.proxy.services) == (False, False)
+
+
+def test_optional_admission_plugins_are_enabled():
+    plugins = ["ExtendedResourceToleration", "PodNodeSelector", "PodTolerationRestriction"]
+    translated = translate(apiserver_flags(f"{{enable-admission-plugins: 'NodeRestriction,{','.join(plugins)}'}}"))
+    assert translated.loaded.value.apiserver.enable_admission_plugins == plugins

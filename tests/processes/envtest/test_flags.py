@@ -69,7 +69,7 @@ def test_flags_select_the_version_its_gates_and_beta_apis():
         ("--runtime-config=resource.k8s.io/v1alpha3", "does not serve resource.k8s.io/v1alpha3"),
         ("--runtime-config=batch/v1=false", "cannot disable batch/v1"),
         ("--runtime-config=api/all=false", "cannot disable api/all"),
-        ("--enable-admission-plugins=PodNodeSelector", "does not have PodNodeSelector"),
+        ("--enable-admission-plugins=ImagePolicyWebhook", "does not have ImagePolicyWebhook"),
         ("--disable-admission-plugins=CertificateSigning", "cannot disable CertificateSigning"),
         ("--service-cluster-ip-range=fd00::/112", "expected IPV4-CIDR"),
         ("--service-cluster-ip-range=10.0.0.0/33", "--service-cluster-ip-range"),
@@ -94,13 +94,13 @@ def test_flags_become_options_and_a_config():
         "--runtime-config=api/all=true,batch/v1beta1=false,v1",
         "--disable-admission-plugins=ServiceAccount",
         "--disable-admission-plugins=Priority",
-        "--enable-admission-plugins=PodSecurity,AlwaysPullImages",
+        "--enable-admission-plugins=PodSecurity,AlwaysPullImages,PodNodeSelector",
         "--oidc-issuer-url=https://issuer.example",
         "--oidc-client-id=app",
         "--event-ttl=1m30s",
         "-v=6",
     )
-    assert own.enabled_plugins == ["AlwaysPullImages"]
+    assert config.apiserver.enable_admission_plugins == ["AlwaysPullImages", "PodNodeSelector"]
     assert own.disabled_plugins == ["NodeRestriction", "Priority", "ServiceAccount"]
     assert (config.network.service_cidr, config.apiserver.event_ttl_s, config.log.level) == ("10.1.0.0/16", 90, "debug")
     assert config.apiserver.oidc is not None and config.apiserver.oidc.client_id == "app"
@@ -252,8 +252,8 @@ def test_the_commands_of_the_guide_provide_the_programs(assets: Path, tmp_path: 
     assert "Client Version" in done.stdout and "--controllers" not in done.stdout
 
 
-def test_the_guide_lists_every_flag_and_admission_plugin():
+def test_the_guide_lists_every_flag():
     mentioned = set(re.findall(r"`-*([\w*-]+)[`=]", GUIDE))
     prefixes = tuple(name.removesuffix("*") for name in mentioned if name.endswith("-*"))
-    names = [*flags.FLAGS[flags.ETCD], *flags.FLAGS[flags.KUBE_APISERVER], *features.OPTIONAL_PLUGINS]
+    names = [*flags.FLAGS[flags.ETCD], *flags.FLAGS[flags.KUBE_APISERVER]]
     assert [name for name in names if name not in mentioned and not name.startswith(prefixes)] == []

@@ -44,13 +44,16 @@ tested:
   - simulated/control_plane/test_apiserver_identity.py::test_an_api_server_renews_its_lease_and_deletes_expired_ones
   OpenAPI:
   - simulated/limitations/test_api_limitations.py::test_openapi_has_no_zero_defaults
-  Audit stages:
+  Audit events:
   - actors/apiserver/monitoring/test_audit.py::test_internal_error_has_no_panic_stage
   Stale ServiceAccount tokens:
   - simulated/limitations/test_cluster_limitations.py::test_stale_token_is_not_counted
   Admission plugins:
   - simulated/limitations/test_component_limitations.py::test_setting_is_rejected
   - actors/apiserver/admission/plugins/test_settings.py::test_invalid_admission_configuration_names_the_field
+  - actors/apiserver/admission/test_table.py::test_missing_plugin_is_refused_and_listed
+  Tokens in Secrets:
+  - actors/apiserver/authentication/test_tokens.py::test_legacy_token_is_valid_while_its_secret_contains_it
   Custom resources:
   - actors/apiserver/customresources/test_agreement.py::test_values_and_their_ratcheting
   Admission policies:

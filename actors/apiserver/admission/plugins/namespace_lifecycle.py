@@ -1,6 +1,7 @@
-"""The NamespaceLifecycle plugin.
+"""The plugins that check an object's namespace.
 
-It rejects new objects in a missing or terminating namespace, and prevents deletion of the system namespaces.
+NamespaceLifecycle rejects new objects in a missing or terminating namespace, and prevents deletion of the system
+namespaces. The optional NamespaceExists rejects only writes in a missing namespace.
 """
 
 from functools import lru_cache
@@ -11,6 +12,7 @@ from kubus.actors.apiserver.admission.attributes import NAMESPACES_PREFIX as PRE
 from kubus.actors.apiserver.admission.attributes import AdmissionAttributes
 from kubus.actors.apiserver.request.dependencies import Dependencies
 from kubus.actors.apiserver.resources.resource import Resource
+from kubus.actors.apiserver.storage.cache.entry import Entry
 from kubus.api import errors
 from kubus.api.meta import Object
 
@@ -31,18 +33,10 @@ def _may_be_terminating(body: bytes) -> bool:
 
 
 async def admit_create(deps: Dependencies, resource: Resource, namespace: str, name: str) -> None:
-    """Raise ApiError if the namespace is missing or terminating.
-
-    A namespace that is not in the cache may have just been created, so check again after the cache has caught up.
-    """
+    """Raise ApiError if the namespace is missing or terminating."""
     if "NamespaceLifecycle" in deps.admission.disabled:
         return
-    entry = deps.cache.get(PREFIX, namespace)
-    if entry is None:
-        await deps.barrier.wait_until_fresh()
-        entry = deps.cache.get(PREFIX, namespace)
-        if entry is None:
-            raise errors.not_found("namespaces", namespace)
+    entry = await _get_namespace(deps, namespace)
     if not _may_be_terminating(entry.body):
         return
     if not orjson.loads(entry.body)["metadata"].get("deletionTimestamp"):
@@ -59,6 +53,20 @@ async def admit_create(deps: Dependencies, resource: Resource, namespace: str, n
     }
     error.details["causes"] = [cause]
     raise error
+
+
+async def check_exists(attrs: AdmissionAttributes, obj: Object | None, old: Object | None) -> None:
+    if attrs.resource.namespaced:
+        await _get_namespace(attrs.deps, attrs.namespace)
+
+
+async def _get_namespace(deps: Dependencies, name: str) -> Entry:
+    """Return a namespace, which may have been created so recently that the cache must catch up. Raises ApiError."""
+    if deps.cache.get(PREFIX, name) is None:
+        await deps.barrier.wait_until_fresh()
+    if (entry := deps.cache.get(PREFIX, name)) is None:
+        raise errors.not_found("namespaces", name)
+    return entry
 
 
 def admit_delete(attrs: AdmissionAttributes, _: None, namespace: Object) -> None:

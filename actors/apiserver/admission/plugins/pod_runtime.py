@@ -6,6 +6,7 @@ the Pod's kubelet would ignore, and PodResizeValidator one that it would report 
 """
 
 from kubus.actors.apiserver.admission.attributes import AdmissionAttributes
+from kubus.actors.apiserver.admission.plugins.tolerations import merge_tolerations
 from kubus.actors.apiserver.admission.pod_security.findings import iter_containers
 from kubus.api import features
 from kubus.api.errors import ApiError
@@ -85,7 +86,8 @@ def apply_runtime_class(attrs: AdmissionAttributes, pod: Object, _: None) -> Non
         raise attrs.forbidden(f'pod rejected: RuntimeClass "{name}" not found')
     found = entry.content()
     _set_overhead(attrs, spec, (found.get("overhead") or {}).get("podFixed") or {})
-    _apply_scheduling_constraints(attrs, spec, found.get("scheduling") or {})
+    if "scheduling" in found:
+        _apply_scheduling_constraints(attrs, spec, found["scheduling"])
 
 
 def _set_overhead(attrs: AdmissionAttributes, spec: Object, fixed: Object) -> None:
@@ -108,7 +110,5 @@ def _apply_scheduling_constraints(attrs: AdmissionAttributes, spec: Object, sche
                                   f"nodeSelector[{key}] = {present[key]}")  # fmt: skip
     if wanted:
         spec["nodeSelector"] = present | wanted
-    tolerations = spec.get("tolerations") or []
-    more = [one for one in scheduling.get("tolerations") or () if one not in tolerations]
-    if more:
-        spec["tolerations"] = tolerations + more
+    if tolerations := merge_tolerations(spec.get("tolerations") or (), scheduling.get("tolerations") or ()):
+        spec["tolerations"] = tolerations

@@ -1,13 +1,15 @@
 """Admission settings from the cluster config: the optional plugins to enable, and the AdmissionConfiguration.
 
-Only the PodSecurity section of an AdmissionConfiguration (defaults and exemptions) is supported. It is read at startup.
+The configuration is read at startup. As in Kubernetes, a section does not enable its plugin.
 """
 
-from collections.abc import Callable
-from dataclasses import dataclass
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
-from typing import Any
+from typing import Annotated, Any, Literal
+
+import msgspec
 
 from kubus.actors.apiserver.admission.pod_security.levels import (
     LABEL_PREFIX,
@@ -23,12 +25,18 @@ from kubus.actors.apiserver.authentication.config_files import (
     expect_list,
     load_configuration,
 )
-from kubus.api import names
+from kubus.actors.apiserver.resources.kinds.pods.placement import validate_tolerations
+from kubus.actors.apiserver.resources.validation.field import invalid
+from kubus.api import errors, names
 from kubus.api.config import AccessConfig, ApiServerConfig
+from kubus.api.meta import Object
+from kubus.thread_safety import prepared
 
 API_VERSIONS = ("apiserver.config.k8s.io/v1",)
-POD_SECURITY = "PodSecurity"
 POD_SECURITY_VERSIONS = ("pod-security.admission.config.k8s.io/v1",)
+TOLERATION_VERSIONS = ("podtolerationrestriction.admission.k8s.io/v1alpha1",)
+EVENT_LIMIT_VERSIONS = ("eventratelimit.admission.k8s.io/v1alpha1",)
+DEFAULT_EVENT_BUCKETS = 4096  # for each limit, as in Kubernetes; a bucket that was dropped starts full again
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,40 +49,129 @@ class PodSecurityConfig:
     runtime_classes: frozenset[str] = frozenset()
 
 
+class TolerationFields(msgspec.Struct, rename="camel", forbid_unknown_fields=True, omit_defaults=True):
+    """The types of a toleration that does not come from an API object, and so has passed no schema."""
+
+    key: str = ""
+    operator: str = ""
+    value: str = ""
+    effect: str = ""
+    toleration_seconds: int | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class TolerationConfig:
+    """The PodTolerationRestriction configuration, for namespaces that lack the corresponding annotation."""
+
+    default: tuple[Object, ...] = ()
+    whitelist: tuple[Object, ...] = ()  # empty allows all
+
+
+class EventLimit(msgspec.Struct, rename="camel", forbid_unknown_fields=True, frozen=True):
+    """One limit of the EventRateLimit configuration."""
+
+    type: Literal["Server", "Namespace", "User", "SourceAndObject"]
+    qps: Annotated[int, msgspec.Meta(gt=0)]
+    burst: Annotated[int, msgspec.Meta(gt=0)]
+    cache_size: Annotated[int, msgspec.Meta(ge=0)] = 0
+
+    @property
+    def max_buckets(self) -> int:
+        return self.cache_size or DEFAULT_EVENT_BUCKETS
+
+
 @dataclass(frozen=True, slots=True)
 class AdmissionSettings:
     plugins: frozenset[str] = frozenset()  # optional plugins that are enabled
     pod_security: PodSecurityConfig = PodSecurityConfig()
     disabled: frozenset[str] = frozenset()  # default plugins that are disabled, which only `kubus envtest` does
     has_quota_controller: bool = True  # if false, a ResourceQuota is enforced only as its status describes it
+    node_selectors: Mapping[str, dict[str, str]] = field(default_factory=dict)  # the PodNodeSelector configuration
+    tolerations: TolerationConfig = TolerationConfig()
+    event_limits: tuple[EventLimit, ...] = ()
 
 
 def load_admission_settings(config: ApiServerConfig, data_dir: Path) -> AdmissionSettings:
     """Return the admission settings of a cluster config. Raises InvalidConfigurationError if they are invalid."""
-    plugins = frozenset(config.enable_admission_plugins)
-    if config.admission is None:
-        return AdmissionSettings(plugins)
     parse = partial(parse_admission_config, data_dir=data_dir)
-    return AdmissionSettings(plugins, load_configuration(config.admission, data_dir, "admission", parse))
+    sections = load_configuration(config.admission, data_dir, "admission", parse) if config.admission else {}
+    settings = AdmissionSettings(frozenset(config.enable_admission_plugins), **sections)
+    if "EventRateLimit" in settings.plugins and not settings.event_limits:
+        raise InvalidConfigurationError("the admission plugin EventRateLimit needs limits in an AdmissionConfiguration")
+    return settings
 
 
-def parse_admission_config(source: Any, name: str, data_dir: Path) -> PodSecurityConfig:
-    """Parse an AdmissionConfiguration. Raises InvalidConfigurationError, with `name` as the source in its message."""
+def parse_admission_config(source: Any, name: str, data_dir: Path) -> dict[str, Any]:
+    """Return the fields of AdmissionSettings that an AdmissionConfiguration sets.
+
+    Raises InvalidConfigurationError, with `name` as the source in its message.
+    """
     found = check_kind(source, name, "AdmissionConfiguration", API_VERSIONS, ("plugins",))
-    pod_security = PodSecurityConfig()
+    sections = {}
     for i, one in enumerate(expect_list(found.get("plugins"), f"{name}: plugins")):
         at = f"{name}: plugins[{i}]"
         fields = expect_fields(one, at, ("name", "path", "configuration"))
-        if fields.get("name") != POD_SECURITY:
+        if (plugin := str(fields.get("name"))) not in SECTIONS:
             raise InvalidConfigurationError(
-                f"{at}.name: {fields.get('name')!r} cannot be configured; only {POD_SECURITY} can"
+                f"{at}.name: {plugin!r} cannot be configured; only {', '.join(SECTIONS)} can"
             )
+        setting, parse = SECTIONS[plugin]
         if path := fields.get("path"):
-            file = AccessConfig(config_file=str(path))
-            pod_security = load_configuration(file, data_dir, "admission", _parse_pod_security_config)
+            sections[setting] = load_configuration(AccessConfig(config_file=str(path)), data_dir, "admission", parse)
         else:
-            pod_security = _parse_pod_security_config(fields.get("configuration"), at)
-    return pod_security
+            sections[setting] = parse(fields.get("configuration"), at)
+    return sections
+
+
+def parse_node_selector(text: str) -> dict[str, str]:
+    """Parse a list such as `disk=ssd,zone=a`. Raises ValueError, with Kubernetes' message."""
+    selector = {}
+    for pair in text.split(",") if text else ():
+        parts = pair.split("=")
+        if len(parts) != 2:
+            raise ValueError(f"invalid selector: [{' '.join(parts)}]")
+        key, value = map(str.strip, parts)
+        if wrong := names.qualified_name(key):
+            raise ValueError(errors.format_causes([invalid("<nil>", key, "; ".join(wrong))]))
+        if wrong := names.label_value(value):
+            raise ValueError(errors.format_causes([invalid(f"[{key}]", value, "; ".join(wrong))]))
+        selector[key] = value
+    return selector
+
+
+def _convert(source: Any, target: Any, at: str) -> Any:
+    try:
+        return msgspec.convert(source, prepared(target))
+    except msgspec.ValidationError as error:
+        raise InvalidConfigurationError(f"{at}: {error}") from error
+
+
+def _parse_node_selector_config(source: Any, at: str) -> dict[str, dict[str, str]]:
+    name = "podNodeSelectorPluginConfig"
+    texts = expect_fields(source, at, ("apiVersion", "kind", name)).get(name)
+    selectors = {}
+    for key, text in _convert(texts or {}, dict[str, str | None], f"{at}: {name}").items():
+        try:
+            selectors[key] = parse_node_selector(text or "")
+        except ValueError as error:
+            raise InvalidConfigurationError(f"{at}: {name}.{key}: {error}") from error
+    return selectors
+
+
+def _parse_toleration_config(source: Any, at: str) -> TolerationConfig:
+    lists = ("default", "whitelist")
+    found, parsed = check_kind(source, at, "Configuration", TOLERATION_VERSIONS, lists), {}
+    for name in lists:
+        tolerations = msgspec.to_builtins(_convert(found.get(name) or [], list[TolerationFields], f"{at}: {name}"))
+        if causes := validate_tolerations(tolerations, name):
+            raise InvalidConfigurationError(f"{at}: {errors.format_causes(causes)}")
+        parsed[name] = tuple(tolerations)
+    return TolerationConfig(**parsed)
+
+
+def _parse_event_limits(source: Any, at: str) -> tuple[EventLimit, ...]:
+    limits = check_kind(source, at, "Configuration", EVENT_LIMIT_VERSIONS, ("limits",)).get("limits")
+    return _convert(limits or [], tuple[EventLimit, ...], f"{at}: limits")
 
 
 def _parse_pod_security_config(source: Any, at: str) -> PodSecurityConfig:
@@ -107,3 +204,12 @@ def _parse_name_list(source: Any, at: str, check: Callable[[str], list[str]]) ->
                 f"{at}[{i}]: {name!r} {problem[0] if isinstance(name, str) else 'must be a string'}"
             )
     return frozenset(found)
+
+
+# For each plugin that takes a configuration: its field of AdmissionSettings, and its parser.
+SECTIONS: dict[str, tuple[str, Callable[[Any, str], Any]]] = {
+    "EventRateLimit": ("event_limits", _parse_event_limits),
+    "PodNodeSelector": ("node_selectors", _parse_node_selector_config),
+    "PodSecurity": ("pod_security", _parse_pod_security_config),
+    "PodTolerationRestriction": ("tolerations", _parse_toleration_config),
+}

@@ -156,7 +156,10 @@ class ServiceAccountStrategy(Strategy):
 
     def warnings(self, obj: Object) -> list[str]:
         annotations = obj["metadata"].get("annotations") or {}
-        if annotations.get(_ENFORCE_MOUNTABLE_ANNOTATION) != "true":
+        if _ENFORCE_MOUNTABLE_ANNOTATION not in annotations:
             return []
         detail = "deprecated in v1.32+; prefer separate namespaces to isolate access to mounted secrets"
         return [f"metadata.annotations[{_ENFORCE_MOUNTABLE_ANNOTATION}]: {detail}"]
+
+    def update_warnings(self, obj: Object, old: Object) -> list[str]:
+        return [] if self.warnings(old) else self.warnings(obj)

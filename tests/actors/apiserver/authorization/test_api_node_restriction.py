@@ -7,6 +7,7 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
 
+from kubus.actors.apiserver.admission.plugins.settings import AdmissionSettings
 from kubus.actors.apiserver.request.call import AUTHENTICATED, Identity
 from tests.actors.apiserver.api_harness import pod, with_account, with_api
 
@@ -50,6 +51,7 @@ def mirror(name: str, node: dict, **spec) -> dict:
 
 @with_api()
 async def test_mirror_pod_cannot_reference_objects_or_grant_access(api):
+    api.server.admission = AdmissionSettings(disabled=frozenset({"ServiceAccount"}))  # it denies some of these first
     await with_account(api)
     node = await registered(api)
     await api.must("POST", SECRETS, {"kind": "Secret", "apiVersion": "v1", "metadata": {"name": "s"}})

@@ -297,8 +297,11 @@ class Campaign:
 
 
 @contextlib.contextmanager
-def started(switch: str = "") -> Iterator[Campaign]:
-    """Start both API servers, as root in a network namespace of their own, and yield a campaign against them."""
+def started(switch: str = "", *, flags: Sequence[str] = (), apiserver: Json = None) -> Iterator[Campaign]:
+    """Start both API servers, as root in a network namespace of their own, and yield a campaign against them.
+
+    `flags` are further flags of kube-apiserver, and `apiserver` has the equivalent keys of Kubus' config.
+    """
     with contextlib.ExitStack() as stack:
         if os.geteuid() == 0:
             namespace = network.plain(f"kubus-test-{os.getpid()}-differential")
@@ -306,8 +309,11 @@ def started(switch: str = "") -> Iterator[Campaign]:
             stack.enter_context(entered(namespace.name))
         settings = feature_set(switch)
         stack.enter_context(features.using(settings))  # for the Protobuf definitions
-        reference = stack.enter_context(Reference(flags={"kube-apiserver": feature_flags(settings, "kube-apiserver")}))
-        cluster = Cluster(real=False, config=with_features(CONFIG, settings))
+        flags = [*feature_flags(settings, "kube-apiserver"), *flags]
+        reference = stack.enter_context(Reference(flags={"kube-apiserver": flags}))
+        config = yaml.safe_load(CONFIG)
+        config["apiserver"] |= apiserver or {}
+        cluster = Cluster(real=False, config=with_features(json.dumps(config), settings))
         stack.callback(cluster.forget)
         stack.callback(cluster.purge)
         cluster.up()

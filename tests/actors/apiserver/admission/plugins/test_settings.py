@@ -1,5 +1,6 @@
 """Tests for admission settings: cluster-wide Pod Security, exemptions and optional plugins."""
 
+import re
 from pathlib import Path
 
 import msgspec
@@ -10,6 +11,7 @@ from kubus.actors.apiserver.authentication.config_files import InvalidConfigurat
 from kubus.actors.apiserver.request.call import AUTHENTICATED, SYSTEM_MASTERS_GROUP, Identity
 from kubus.api.config import AccessConfig, ApiServerConfig
 from tests.actors.apiserver.api_harness import pod, with_account, with_api
+from tests.support.pages import ROOT
 
 PODS = "/api/v1/namespaces/{}/pods"
 PRIVILEGED = [{"name": "c", "image": "i", "imagePullPolicy": "Never", "securityContext": {"privileged": True}}]
@@ -20,6 +22,11 @@ def configuration(**pod_security) -> dict:
     own = {"apiVersion": "pod-security.admission.config.k8s.io/v1", "kind": "PodSecurityConfiguration", **pod_security}
     plugins = [{"name": "PodSecurity", "configuration": own}]
     return {"apiVersion": "apiserver.config.k8s.io/v1", "kind": "AdmissionConfiguration", "plugins": plugins}
+
+
+def section(plugin: str, **fields) -> dict:
+    own = {"apiVersion": f"{plugin.lower()}.admission.k8s.io/v1alpha1", "kind": "Configuration", **fields}
+    return configuration() | {"plugins": [{"name": plugin, "configuration": own}]}
 
 
 def settings(source: dict | None = None, *plugins: str) -> AdmissionSettings:
@@ -39,11 +46,30 @@ def settings(source: dict | None = None, *plugins: str) -> AdmissionSettings:
         (configuration(exemptions={"usernames": "bob"}), "exemptions.usernames: expected a list"),
         (configuration() | {"plugins": [{"name": "Quota"}]}, r"plugins\[0\].name: 'Quota' cannot be configured"),
         (configuration() | {"kind": "Other"}, "expected apiserver.config.k8s.io/v1, kind AdmissionConfiguration"),
+        (section("PodNodeSelector", podNodeSelectorPluginConfig={"web": "a"}), r"Config.web: invalid selector: \[a\]"),
+        (section("PodNodeSelector", podNodeSelectorPluginConfig={"web": 1}), "Config: Expected `str"),
+        (section("PodNodeSelector", web="a=b"), "unknown field web"),
+        (section("PodTolerationRestriction", whitelist=[{"value": "a"}]), r"whitelist\[0\].operator: Invalid value"),
+        (section("PodTolerationRestriction", default=[{"name": "a"}]), "default: .* unknown field `name`"),
+        (section("EventRateLimit", limits=[{"type": "Server", "qps": 0, "burst": 1}]), r"limits: .* >= 1 .*\[0\].qps"),
     ],
 )
 def test_invalid_admission_configuration_names_the_field(source, wrong):
     with pytest.raises(InvalidConfigurationError, match=wrong):
         settings(source)
+
+
+@pytest.mark.parametrize("source", [None, section("EventRateLimit", limits=[])])
+def test_event_rate_limit_needs_limits(source):
+    with pytest.raises(InvalidConfigurationError, match="EventRateLimit needs limits"):
+        settings(source, "EventRateLimit")
+
+
+def test_the_documented_configuration_is_valid():
+    (text,) = re.findall(r"```yaml\n(.+?)```", (ROOT / "docs/reference/admission.md").read_text(), re.S)
+    found = load_admission_settings(msgspec.convert(msgspec.yaml.decode(text)["apiserver"], ApiServerConfig), ROOT)
+    assert found.node_selectors["web"] == {"kubernetes.io/os": "linux", "disk": "ssd"}
+    assert [limit.max_buckets for limit in found.event_limits] == [4096, 2000]
 
 
 def test_the_configuration_of_a_plugin_may_be_a_file(tmp_path):
