@@ -1,6 +1,6 @@
-"""The fields that have an effect in Kubernetes but not in Kubus, and the API warnings for objects that use them.
+"""The fields and annotations that have an effect in Kubernetes but not in Kubus, and the API warnings about them.
 
-The limitations page lists the same fields. For each resource, the table is compiled to a tree of field names, so that
+The limitations page has the same list. For each resource, the table is compiled to a tree of field names, so that
 only the few parts of an object that could contain such a field are visited.
 """
 
@@ -15,6 +15,7 @@ from kubus.api.objects.local_volumes import BUILTIN_PROVISIONERS
 _FieldTree = dict[str, "_FieldTree | UnsupportedField"]
 
 POD_SPEC = "*"  # stands for the Pod spec in any resource that has one
+POD = "**"  # stands for a Pod, and for the Pod template in any resource that has one
 
 _VOLUME_PLUGINS = (
     "awsElasticBlockStore", "azureDisk", "azureFile", "cephfs", "cinder", "fc", "flexVolume", "flocker",
@@ -36,12 +37,15 @@ _FILE_OWNER_PATHS = (
     "projected.defaultUser",
 )
 _ONLY_V1 = "the webhook receives v1 reviews; add v1 to this list"
+_NO_BANDWIDTH_LIMIT = "the built-in Pod network does not limit bandwidth"
+_NO_ZONE_HEURISTIC = "traffic is not allocated to zones; use spec.trafficDistribution"
 
 
 @dataclass(frozen=True, slots=True)
 class UnsupportedField:
     """A field that has no effect in Kubus. Its dotted path may pass through lists.
 
+    With `key`, the field is a map, and only that key has no effect.
     The function `applies` receives the field's value and the whole object, and returns whether to warn.
     """
 
@@ -49,6 +53,7 @@ class UnsupportedField:
     path: str
     effect: str
     applies: Callable[[Any, Object], bool] = lambda value, obj: True
+    key: str = ""
 
 
 def _lacks_review_version_v1(versions: list[str], obj: Object) -> bool:
@@ -59,8 +64,14 @@ def _uses_builtin_provisioner(value: Any, storage_class: Object) -> bool:
     return storage_class.get("provisioner") in BUILTIN_PROVISIONERS
 
 
-def _enforces_mountable_secrets(value: Any, account: Object) -> bool:
-    return (account["metadata"].get("annotations") or {}).get("kubernetes.io/enforce-mountable-secrets") == "true"
+def _is_auto(mode: str, service: Object) -> bool:
+    return mode in ("Auto", "auto")
+
+
+def _annotation(
+    resource: str, key: str, effect: str, applies: Callable[[Any, Object], bool] = lambda value, obj: True
+) -> UnsupportedField:
+    return UnsupportedField(resource, "metadata.annotations", effect, applies, key)
 
 
 UNSUPPORTED_FIELDS = (
@@ -99,7 +110,6 @@ UNSUPPORTED_FIELDS = (
         for name in ("mountOptions", "parameters")
     ),
     UnsupportedField("csidrivers.storage.k8s.io", "spec.seLinuxMount", _NO_SELINUX),
-    UnsupportedField("serviceaccounts", "secrets", "Pods can also mount other Secrets", _enforces_mountable_secrets),
     *(
         UnsupportedField(
             f"{kind}.admissionregistration.k8s.io",
@@ -115,14 +125,48 @@ UNSUPPORTED_FIELDS = (
         _ONLY_V1,
         _lacks_review_version_v1,
     ),
+    _annotation("services", "service.kubernetes.io/topology-mode", _NO_ZONE_HEURISTIC, _is_auto),
+    _annotation("services", "service.kubernetes.io/topology-aware-hints", _NO_ZONE_HEURISTIC, _is_auto),
+    _annotation(
+        "services",
+        "service.beta.kubernetes.io/load-balancer-source-ranges",
+        "the built-in load balancer admits all clients; use spec.loadBalancerSourceRanges",
+        lambda value, service: not service["spec"].get("loadBalancerSourceRanges"),
+    ),
+    _annotation(POD, "kubernetes.io/ingress-bandwidth", _NO_BANDWIDTH_LIMIT),
+    _annotation(POD, "kubernetes.io/egress-bandwidth", _NO_BANDWIDTH_LIMIT),
+    _annotation(
+        "deployments.apps",
+        "deprecated.deployment.rollback.to",
+        "the Deployment is not rolled back; use kubectl rollout undo",
+    ),
+    _annotation(
+        "persistentvolumes", "pv.beta.kubernetes.io/gid", "Pods do not join this group; use supplementalGroups"
+    ),
+    _annotation(
+        "persistentvolumes",
+        "volume.beta.kubernetes.io/mount-options",
+        "only NFS volumes are mounted with these options",
+        lambda value, volume: "nfs" not in volume["spec"],
+    ),
+    # Kubernetes only validates or removes the following annotations.
+    _annotation(POD, "scheduler.alpha.kubernetes.io/tolerations", "it is only stored; use tolerations"),
+    _annotation("nodes", "scheduler.alpha.kubernetes.io/taints", "it is only stored; use spec.taints"),
+    _annotation("nodes", "scheduler.alpha.kubernetes.io/preferAvoidPods", "it is only stored; use spec.taints"),
+    *(
+        _annotation(POD, f"pod.{stage}.kubernetes.io/{name}", "it is only stored; use initContainers")
+        for stage in ("alpha", "beta")
+        for name in ("init-containers", "init-container-statuses")
+    ),
 )
 
 
 def _index_unsupported_fields(fields: Iterable[UnsupportedField]) -> dict[str, _FieldTree]:
     trees: dict[str, _FieldTree] = {}
+    starts = {POD_SPEC: POD_SPEC_PATHS, POD: {resource: path[:-1] for resource, path in POD_SPEC_PATHS.items()}}
     for each in fields:
-        for resource, start in POD_SPEC_PATHS.items() if each.resource == POD_SPEC else [(each.resource, ())]:
-            *parents, name = (*start, *each.path.split("."))
+        for resource, start in starts.get(each.resource, {each.resource: ()}).items():
+            *parents, name = (*start, *each.path.split("."), *filter(None, [each.key]))
             tree: Any = trees.setdefault(resource, {})
             for parent in parents:
                 tree = tree.setdefault(parent, {})
@@ -152,11 +196,12 @@ def _find_unsupported_fields(tree: _FieldTree, value: Object, obj: Object) -> li
         branch = tree[name]
         if isinstance(branch, UnsupportedField):
             if branch.applies(part, obj):
-                found.append(f"{name}: not supported by Kubus: {branch.effect}")
+                place = f"[{name}]" if branch.key else name
+                found.append(f"{place}: not supported by Kubus: {branch.effect}")
         elif type(part) is list:
             for i, item in enumerate(part):
                 if inner := _find_unsupported_fields(branch, item, obj):
                     found += [f"{name}[{i}].{warning}" for warning in inner]
         elif inner := _find_unsupported_fields(branch, part, obj):
-            found += [f"{name}.{warning}" for warning in inner]
+            found += [f"{name}{'' if warning[0] == '[' else '.'}{warning}" for warning in inner]
     return found

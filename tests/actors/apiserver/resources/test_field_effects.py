@@ -98,7 +98,7 @@ def fields(covered: set[str]) -> Iterator[str]:
 def warned_fields() -> Iterator[str]:
     """Yield Type.field for each entry of the table. Raises KeyError for a path that is not in the schema."""
     types = kinds()
-    for each in UNSUPPORTED_FIELDS:
+    for each in (each for each in UNSUPPORTED_FIELDS if not each.key):
         *parents, name = each.path.split(".")
         struct = types[each.resource][0]
         for parent in parents:
@@ -164,8 +164,16 @@ def test_reviewed_lists_are_current():
 def test_limitations_page_lists_the_unsupported_fields():
     page = (ROOT / "docs/getting-started/limitations.md").read_text()
     rows = re.findall(r"^\|[^|]*\|([^|]*)\|", page.split("## Unsupported fields")[1].split("\n## ")[0], re.MULTILINE)
-    listed = {path.rpartition(".")[2] for path in re.findall(r"`([\w.]+)`", "".join(rows))}
-    assert listed == {each.path.rpartition(".")[2] for each in UNSUPPORTED_FIELDS}
+    listed, keys = (
+        set(re.findall(r"`([\w./-]+)`", "".join(rows))),
+        {each.key for each in UNSUPPORTED_FIELDS if each.key},
+    )
+    assert keys <= listed
+    names = {each.path.rpartition(".")[2] for each in UNSUPPORTED_FIELDS if not each.key}
+    assert {path.rpartition(".")[2] for path in listed - keys} == names
+
+
+BANDWIDTH, RANGES = "kubernetes.io/egress-bandwidth", "service.beta.kubernetes.io/load-balancer-source-ranges"
 
 
 @pytest.mark.parametrize(
@@ -187,11 +195,30 @@ def test_limitations_page_lists_the_unsupported_fields():
         ("storageclasses.storage.k8s.io", "{provisioner: example.com/a, parameters: {a: b}}", []),
         ("storageclasses.storage.k8s.io", f"{{provisioner: {PROVISIONER}, parameters: {{a: b}}}}", ["parameters"]),
         ("csidrivers.storage.k8s.io", "spec: {seLinuxMount: false}", []),
-        ("serviceaccounts", "{metadata: {}, secrets: [{name: a}]}", []),
+        ("services", "metadata: {annotations: {service.kubernetes.io/topology-mode: Disabled}}", []),
+        ("services", "metadata: {labels: {service.kubernetes.io/topology-mode: Auto}}", []),
         (
-            "serviceaccounts",
-            "{metadata: {annotations: {kubernetes.io/enforce-mountable-secrets: 'true'}}, secrets: [{name: a}]}",
-            ["secrets"],
+            "services",
+            "metadata: {annotations: {service.kubernetes.io/topology-mode: Auto, other: a}}",
+            ["metadata.annotations[service.kubernetes.io/topology-mode]"],
+        ),
+        ("services", f"{{metadata: {{annotations: {{{RANGES}: a}}}}, spec: {{loadBalancerSourceRanges: [a]}}}}", []),
+        (
+            "services",
+            f"{{metadata: {{annotations: {{{RANGES}: a}}}}, spec: {{}}}}",
+            [f"metadata.annotations[{RANGES}]"],
+        ),
+        ("pods", f"metadata: {{annotations: {{{BANDWIDTH}: 1M}}}}", [f"metadata.annotations[{BANDWIDTH}]"]),
+        ("deployments.apps", f"metadata: {{annotations: {{{BANDWIDTH}: 1M}}}}", []),
+        (
+            "deployments.apps",
+            f"spec: {{template: {{metadata: {{annotations: {{{BANDWIDTH}: 1M}}}}}}}}",
+            [f"spec.template.metadata.annotations[{BANDWIDTH}]"],
+        ),
+        (
+            "persistentvolumes",
+            "{metadata: {annotations: {volume.beta.kubernetes.io/mount-options: ro}}, spec: {nfs: {}}}",
+            [],
         ),
         (
             "validatingwebhookconfigurations.admissionregistration.k8s.io",
@@ -218,3 +245,16 @@ async def test_client_is_warned_when_it_first_sets_a_field(api):
         driver["metadata"]["labels"], driver["spec"]["seLinuxMount"] = {"update": label}, True
         response = await api.raw("PUT", f"{drivers}/a", driver)
         assert (response.status, len(response.warnings)) == (200, count)
+
+
+@with_api()
+async def test_client_is_warned_when_it_first_sets_an_annotation(api):
+    await with_account(api)
+    await api.must("POST", "/api/v1/namespaces/default/pods", pod("a"))
+    warning = (
+        f"metadata.annotations[{BANDWIDTH}]: not supported by Kubus: the built-in Pod network does not limit bandwidth"
+    )
+    for rate, warnings in (("1M", [warning]), ("2M", [])):
+        patch, media = {"metadata": {"annotations": {BANDWIDTH: rate}}}, "application/merge-patch+json"
+        response = await api.raw("PATCH", "/api/v1/namespaces/default/pods/a", patch, content_type=media)
+        assert (response.status, list(response.warnings)) == (200, warnings)
