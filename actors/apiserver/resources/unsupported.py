@@ -37,6 +37,9 @@ _FILE_OWNER_PATHS = (
     "projected.defaultUser",
 )
 _ONLY_V1 = "the webhook receives v1 reviews; add v1 to this list"
+_AUTOSCALER_ANNOTATIONS = (
+    "behavior", "conditions", "current-metrics", "metrics", "scale-down-tolerance", "scale-up-tolerance",
+)  # fmt: skip
 _NO_BANDWIDTH_LIMIT = "the built-in Pod network does not limit bandwidth"
 _NO_ZONE_HEURISTIC = "traffic is not allocated to zones; use spec.trafficDistribution"
 
@@ -157,6 +160,15 @@ UNSUPPORTED_FIELDS = (
         _annotation(POD, f"pod.{stage}.kubernetes.io/{name}", "it is only stored; use initContainers")
         for stage in ("alpha", "beta")
         for name in ("init-containers", "init-container-statuses")
+    ),
+    *(
+        _annotation(
+            "horizontalpodautoscalers.autoscaling",
+            f"autoscaling.alpha.kubernetes.io/{name}",
+            "it is only stored; use the fields of autoscaling/v2",
+            lambda value, autoscaler: autoscaler.get("apiVersion") == "autoscaling/v2",
+        )
+        for name in _AUTOSCALER_ANNOTATIONS
     ),
 )
 

@@ -258,3 +258,14 @@ async def test_client_is_warned_when_it_first_sets_an_annotation(api):
         patch, media = {"metadata": {"annotations": {BANDWIDTH: rate}}}, "application/merge-patch+json"
         response = await api.raw("PATCH", "/api/v1/namespaces/default/pods/a", patch, content_type=media)
         assert (response.status, list(response.warnings)) == (200, warnings)
+
+
+@with_api()
+async def test_annotation_that_carries_a_field_in_v1_draws_a_warning_only_in_v2(api):
+    annotations = {"autoscaling.alpha.kubernetes.io/behavior": '{"scaleUp": {"stabilizationWindowSeconds": 5}}'}
+    spec = {"maxReplicas": 2, "scaleTargetRef": {"apiVersion": "apps/v1", "kind": "Deployment", "name": "a"}}
+    for version, count in (("v1", 0), ("v2", 1)):
+        url = f"/apis/autoscaling/{version}/namespaces/default/horizontalpodautoscalers"
+        response = await api.raw("POST", url, {"metadata": {"name": version, "annotations": annotations}, "spec": spec})
+        assert (response.status, len(response.warnings)) == (201, count)
+        assert (await api.must("GET", f"{url}/{version}"))["metadata"]["annotations"].keys() >= annotations.keys()
