@@ -29,7 +29,7 @@ from kubus.actors.apiserver.storage.cache.entry import (
     with_resource_version,
 )
 from kubus.actors.apiserver.storage.cache.stored_cache import ServedVersionCache, StorageVersionCache
-from kubus.actors.apiserver.storage.stored import encode_stored
+from kubus.actors.apiserver.storage.stored import encode_unversioned
 from kubus.api.errors import ApiError
 from kubus.api.meta import Object, deep_copy
 from kubus.bus import BusError
@@ -208,16 +208,16 @@ class ServedVersion:
         """Prune a custom object, apply the defaults unless its version has `changed`, and return its cache entry."""
         schema = self.shape.schema
         if not schema.fits(obj):
-            before = encode_stored(obj)
+            before = encode_unversioned(obj)
             schema.prune(obj, "", [])
             if changed:
                 schema.prune_nulls(obj)
             else:
                 schema.default(obj)
-            changed = changed or encode_stored(obj) != before
+            changed = changed or encode_unversioned(obj) != before
         if not changed:
             return self._unchanged_view(entry)
-        body = encode_stored(obj)
+        body = encode_unversioned(obj)
         if entry.revision:  # the dry run of a create has none
             body = with_resource_version(body, entry.revision)
         return Entry(entry.key, body, entry.revision)

@@ -16,6 +16,7 @@ from kubus.actors.apiserver.resources.columns.table import to_table
 from kubus.actors.apiserver.resources.resource import Resource
 from kubus.actors.apiserver.resources.validation import field
 from kubus.actors.apiserver.serializer.negotiation import METADATA, METADATA_LIST, OBJECT, TABLE, NegotiatedFormat
+from kubus.actors.apiserver.serializer.raw_json import encode_object
 from kubus.actors.apiserver.storage.cache.entry import BOOKMARK, encode_event
 from kubus.api import errors
 from kubus.runtime.clock import Clock
@@ -80,26 +81,22 @@ class Representation:
             return body
         if self.wanted.form in (METADATA, METADATA_LIST) and self.resource.conversion is None:
             return _PARTIAL_METADATA % (self.meta_api_version.encode(), _RAW_METADATA_DECODER.decode(body).metadata)
-        return orjson.dumps(self._render_decoded_object(self._decode_and_convert(body)))
+        obj = self._decode_and_convert(body)
+        return encode_object(obj) if self.wanted.form == OBJECT else orjson.dumps(self._render_decoded_object(obj))
 
     def render_list(self, bodies: Sequence[bytes], metadata: dict[str, Any]) -> bytes:
         """Return the response body for a list. `metadata` is its ListMeta."""
         resource = self.resource
-        if self.is_plain:
+        if self.wanted.form == OBJECT:
+            bodies = bodies if self.is_plain else list(map(self.render_embedded_object, bodies))
             head = list_json_prefix(resource.list_kind or resource.kind + "List", resource.api_version, metadata)
             return _join_list_items(head, bodies, self._type_meta_prefix_length(bodies))
         objs = [self._decode_and_convert(body) for body in bodies]
         if self.wanted.form == TABLE:
             table = to_table(resource, objs, self.clock.wall(), self.include, metadata)
             return _encode_json(table | {"apiVersion": self.meta_api_version})
-        if self.wanted.form == OBJECT:
-            kind, version, items = resource.list_kind or resource.kind + "List", resource.api_version, objs
-            for obj in () if self._typed_items else objs:
-                del obj["kind"], obj["apiVersion"]
-        else:
-            kind, version = METADATA_LIST, self.meta_api_version
-            items = [self._to_partial_metadata(obj) for obj in objs]
-        return _encode_json({"kind": kind, "apiVersion": version, "metadata": metadata, "items": items})
+        version, items = self.meta_api_version, [self._to_partial_metadata(obj) for obj in objs]
+        return _encode_json({"kind": METADATA_LIST, "apiVersion": version, "metadata": metadata, "items": items})
 
     def list_response(self, bodies: list[bytes], metadata: dict[str, Any]) -> ApiResponse:
         """Return the response to a list request. Large plain lists are sent in chunks."""

@@ -34,7 +34,7 @@ from kubus.actors.apiserver.storage.allocation.allocator import allocation_keys_
 from kubus.actors.apiserver.storage.allocation.services import ServiceAllocator
 from kubus.actors.apiserver.storage.cache.entry import Entry
 from kubus.actors.apiserver.storage.extra_writes import AlreadyAllocatedError, QuotaCharge
-from kubus.actors.apiserver.storage.stored import EMPTY_RESOURCE_VERSION, encode_stored
+from kubus.actors.apiserver.storage.stored import EMPTY_RESOURCE_VERSION, encode_unversioned
 from kubus.actors.apiserver.verbs.write_requests import (
     admission_options,
     field_manager_for_request,
@@ -245,5 +245,5 @@ async def _dry_run_create(server: Server, attrs: AdmissionAttributes, obj: Objec
         await resource_quota.compute_quota_charges(server.quotas, attrs, obj, None)
     if resource.custom is not None:
         stored = await resource.custom.to_storage_version(obj, attrs.size_bytes)
-    entry = Entry(key, await offload_if_large(attrs.size_bytes, encode_stored, stored), 0)
+    entry = Entry(key, await offload_if_large(attrs.size_bytes, encode_unversioned, stored), 0)
     return entry if resource.custom is None else await resource.custom.convert_entry(entry)

@@ -12,6 +12,7 @@ import msgspec
 import orjson
 
 from kubus.actors.apiserver.resources.selectable import POD_FIELDS
+from kubus.actors.apiserver.storage.stored import served_form
 from kubus.api import errors
 from kubus.runtime import packing
 from kubus.thread_safety import prepared
@@ -71,7 +72,7 @@ class Entry(msgspec.Struct, gc=False, eq=False):
     def from_stored(cls, key: bytes, value: bytes, revision: int) -> "Entry":
         """Create a cache entry from a value in the datastore. Raises ApiError if the value is unreadable."""
         try:
-            return cls(key, with_resource_version(value, revision), revision)
+            return cls(key, with_resource_version(served_form(value), revision), revision)
         except ValueError:
             reason = "the stored value is not in the expected format"
             if value.startswith(UNREADABLE_PREFIX):
