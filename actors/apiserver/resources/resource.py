@@ -190,13 +190,9 @@ class Strategy:
     def add_deletion_finalizers(self, obj: dict, now: str) -> None:
         """Add finalizers to an object that is being deleted, for cleanup that must finish first."""
 
-    def default_grace_period_s(self, obj: dict) -> int | None:
-        """Return the default deletion grace period, or None if the kind does not support graceful deletion."""
+    def grace_period_s(self, obj: dict, requested_s: int | None) -> int | None:
+        """Return the grace period of a deletion, or None if the kind does not support graceful deletion."""
         return None
-
-    def is_deleted_immediately(self, obj: dict) -> bool:
-        """Return whether the object is deleted immediately, regardless of the requested grace period."""
-        return self.default_grace_period_s(obj) is None
 
     def warnings(self, obj: dict) -> list[str]:
         """Return the `Warning` header messages for a valid new object."""

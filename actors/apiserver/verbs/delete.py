@@ -33,6 +33,7 @@ from kubus.actors.apiserver.verbs.deletion import (
     UNSAFE_OPTION,
     DeleteOptions,
     check_preconditions,
+    is_deletion_pending,
     mark_for_deletion,
     parse_delete_options,
     propagation_warnings,
@@ -94,7 +95,7 @@ async def handle_delete_collection(server: Server, call: ApiCall, info: RequestI
 
     await asyncio.gather(*(delete_listed_objects() for _ in range(min(COLLECTION_WORKERS, len(page.entries)))))
     representation = Representation(resource, DEFAULT_FORMAT, info.query, server.clock, typed_items=call.over_bus)
-    body = representation.render_list([e.body for e in page.entries], {"resourceVersion": str(page.revision)})
+    body = representation.render_list([e.body for e in page.entries], page.list_metadata())
     return ApiResponse(200, body, warnings=propagation_warnings(resource, options))
 
 
@@ -125,7 +126,8 @@ async def delete_object(
         check_preconditions(resource, obj, options)
         attrs.warnings.clear()
         attrs.annotations.clear()
-        await admit_delete(server.hooks, attrs, await _to_request_version(resource, obj, entry))
+        if not is_deletion_pending(obj, options):  # as in Kubernetes
+            await admit_delete(server.hooks, attrs, await _to_request_version(resource, obj, entry))
         allocations, now = allocation_keys_of(resource, obj), server.clock.wall()
         if record_reason is not None:
             record_reason(obj, now)

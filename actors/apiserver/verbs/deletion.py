@@ -121,6 +121,18 @@ def propagation_warnings(resource: Resource, options: DeleteOptions) -> list[str
     return [ORPHANED_PODS_WARNING] if resource.group_resource == "jobs.batch" and not options.propagation else []
 
 
+def is_deletion_pending(obj: Object, options: DeleteOptions) -> bool:
+    """Return whether an object is in a grace period that this delete does not shorten, so that it has no effect."""
+    metadata = obj["metadata"]
+    before_s = metadata.get("deletionGracePeriodSeconds") if metadata.get("deletionTimestamp") else 0
+    return bool(before_s) and (options.grace_period_s is None or _requested_grace_period_s(options) >= before_s)
+
+
+def _requested_grace_period_s(options: DeleteOptions) -> int:
+    requested_s = options.grace_period_s or 0
+    return requested_s if requested_s >= 0 else 1
+
+
 def mark_for_deletion(resource: Resource, obj: Object, options: DeleteOptions, now_s: float) -> Object | None:
     """Return the object marked for deletion, or None if it is to be removed immediately. May modify `obj`."""
     metadata = obj["metadata"]
@@ -133,10 +145,12 @@ def mark_for_deletion(resource: Resource, obj: Object, options: DeleteOptions, n
     finalizers = _finalizers_for_policy(resource, metadata.get("finalizers") or [], policy)
     if resource.group_resource == "namespaces":
         return _terminate_namespace(obj, finalizers, now_s)
-    grace_s = _grace_period_s(resource, obj, options.grace_period_s)
+    grace_s = resource.strategy.grace_period_s(obj, options.grace_period_s)
     if metadata.get("deletionTimestamp"):
-        if metadata.get("deletionGracePeriodSeconds") and not _shorten_grace_period(metadata, options, now_s):
+        if is_deletion_pending(obj, options):
             return obj
+        if metadata.get("deletionGracePeriodSeconds"):
+            _shorten_grace_period(metadata, _requested_grace_period_s(options), now_s)
     elif grace_s is not None or finalizers:
         metadata["deletionTimestamp"] = rfc3339(min(now_s + (grace_s or 0), MAX_DELETION_TIMESTAMP_S))
         metadata["deletionGracePeriodSeconds"] = grace_s or 0
@@ -160,30 +174,14 @@ def _terminate_namespace(obj: Object, finalizers: list[str], now_s: float) -> Ob
     return obj
 
 
-def _grace_period_s(resource: Resource, obj: Object, wanted_s: int | None) -> int | None:
-    """Return the grace period, or None for a kind without graceful deletion."""
-    default_s = resource.strategy.default_grace_period_s(obj)
-    if default_s is None:
-        return None
-    if resource.strategy.is_deleted_immediately(obj):
-        return 0
-    if wanted_s is None:
-        return default_s
-    return wanted_s if wanted_s >= 0 else 1
-
-
-def _shorten_grace_period(metadata: Object, options: DeleteOptions, now_s: float) -> bool:
-    """Shorten a terminating object's grace period if another delete requests a shorter one. Return whether it did."""
-    before_s, grace_s = metadata["deletionGracePeriodSeconds"], options.grace_period_s
-    if grace_s is None or (grace_s := grace_s if grace_s >= 0 else 1) >= before_s:
-        return False
+def _shorten_grace_period(metadata: Object, grace_s: int, now_s: float) -> None:
+    before_s = metadata["deletionGracePeriodSeconds"]
     deadline_s = parse_time(metadata["deletionTimestamp"])
     end_s = (now_s if deadline_s == MAX_DELETION_TIMESTAMP_S else deadline_s - before_s) + grace_s
-    if end_s < int(now_s):  # the deadline never moves into the past
+    if end_s < now_s:  # the deadline never moves into the past
         end_s, grace_s = now_s, min(grace_s, 1)
     metadata["deletionTimestamp"] = rfc3339(min(end_s, MAX_DELETION_TIMESTAMP_S))
     metadata["deletionGracePeriodSeconds"] = grace_s
-    return True
 
 
 def _finalizers_for_policy(resource: Resource, present: list[str], propagation: str) -> list[str]:
@@ -196,7 +194,8 @@ def _finalizers_for_policy(resource: Resource, present: list[str], propagation: 
     else:
         wanted = ORPHAN if resource.group_resource in ORPHAN_BY_DEFAULT_RESOURCES else ""
     rest = [name for name in present if name not in (FOREGROUND, ORPHAN)]
-    return [*rest, wanted] if wanted else rest
+    result = [*rest, wanted] if wanted else rest
+    return list(present) if set(result) == set(present) else result
 
 
 def _set_finalizers(metadata: Object, finalizers: list[str]) -> None:

@@ -23,7 +23,7 @@ from dataclasses import dataclass
 import orjson
 
 from kubus.actors.apiserver.request.call import ApiCall, ApiResponse
-from kubus.actors.apiserver.request.integers import MAX_INT64, parse_int_param
+from kubus.actors.apiserver.request.integers import parse_int_param
 from kubus.actors.apiserver.request.request_info import RequestInfo
 from kubus.actors.apiserver.request.resource_version import parse_resource_version, wait_for_revision, wait_for_version
 from kubus.actors.apiserver.request.server import Server
@@ -43,6 +43,7 @@ from kubus.actors.apiserver.storage.cache.selection import (
 from kubus.actors.apiserver.verbs.write_requests import invalid_options_error
 from kubus.actors.state.messages import COMPACTED, FUTURE_REVISION, Range
 from kubus.api import errors
+from kubus.api.integers import MAX_INT64
 from kubus.bus import RemoteError
 
 EXACT = "Exact"
@@ -64,6 +65,14 @@ class ListPage:
     following: bytes = b""
     remaining: int | None = None
 
+    def list_metadata(self) -> dict[str, str | int]:
+        metadata: dict[str, str | int] = {"resourceVersion": str(self.revision)}
+        if self.following:
+            metadata["continue"] = _encode_continue_token(self.revision, self.following)
+            if self.remaining is not None:
+                metadata["remainingItemCount"] = self.remaining
+        return metadata
+
 
 async def handle_list(server: Server, call: ApiCall, info: RequestInfo, resource: Resource) -> ApiResponse:
     wanted = negotiate(call.accept)
@@ -72,13 +81,9 @@ async def handle_list(server: Server, call: ApiCall, info: RequestInfo, resource
     selection = parse_list_options(server, info, resource)
     page = await find_page(server, info, resource, selection)
     representation = Representation(resource, wanted, info.query, server.clock, typed_items=call.over_bus)
-    metadata: dict = {"resourceVersion": str(page.revision)}
-    if page.following:
-        metadata["continue"] = _encode_continue_token(page.revision, page.following)
-        if page.remaining is not None:
-            metadata["remainingItemCount"] = page.remaining
-    elif resource.custom is not None and representation.is_plain:
-        metadata["continue"] = ""
+    metadata = page.list_metadata()
+    if resource.custom is not None and representation.is_plain:
+        metadata.setdefault("continue", "")
     return await build_list_response(representation, [entry.body for entry in page.entries], metadata, call.encoding)
 
 

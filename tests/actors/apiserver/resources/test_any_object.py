@@ -121,7 +121,7 @@ def made_of(resource: Resource, obj: dict[str, Any]) -> dict[str, Any] | None:
     shown(resource, made)
     for read in resource.selectable_fields.values():
         assert isinstance(read(made), str)
-    strategy.is_deleted_immediately(made)
+    strategy.grace_period_s(made, None)
     return made
 
 

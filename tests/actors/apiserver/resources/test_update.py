@@ -139,12 +139,12 @@ class TestPod:
     def test_deletion_is_graceful_where_a_kubelet_runs_it(self):
         strategy = resource("Pod").strategy
         pod = self.old()
-        assert (strategy.default_grace_period_s(pod), strategy.is_deleted_immediately(pod)) == (0, True)
+        assert (strategy.grace_period_s(pod, None), strategy.grace_period_s(pod, 5)) == (0, 0)
         pod["spec"]["nodeName"] = "n"
-        assert (strategy.default_grace_period_s(pod), strategy.is_deleted_immediately(pod)) == (30, False)
+        assert (strategy.grace_period_s(pod, None), strategy.grace_period_s(pod, 5)) == (30, 5)
         pod["status"]["phase"] = "Failed"
-        assert strategy.is_deleted_immediately(pod)
-        assert resource("ConfigMap").strategy.default_grace_period_s(created("ConfigMap")) is None
+        assert strategy.grace_period_s(pod, 5) == 0
+        assert resource("ConfigMap").strategy.grace_period_s(created("ConfigMap"), 5) is None
 
 
 class TestImmutability:

@@ -110,16 +110,14 @@ class PodStrategy(StatusSubresourceStrategy):
         """Return no warnings, because Pod updates rarely come from users who could read them."""
         return []
 
-    def default_grace_period_s(self, obj: Object) -> int:
-        """Return the Pod's termination grace period, or 0 if the Pod is unscheduled or has finished."""
+    def grace_period_s(self, obj: Object, requested_s: int | None) -> int:
+        """Return the requested grace period or else the Pod's own, or 0 if the Pod is unscheduled or has finished."""
         spec, status = obj.get("spec") or {}, obj.get("status") or {}
         if not spec.get("nodeName") or status.get("phase") in TERMINAL_PHASES:
             return 0
-        period = spec.get("terminationGracePeriodSeconds", DEFAULT_GRACE_PERIOD_S)
+        own_s = spec.get("terminationGracePeriodSeconds", DEFAULT_GRACE_PERIOD_S)
+        period = own_s if requested_s is None else requested_s
         return period if period >= 0 else 1
-
-    def is_deleted_immediately(self, obj: Object) -> bool:
-        return self.default_grace_period_s(obj) == 0
 
     def validate_status_update(self, obj: Object, old: Object) -> list[Cause]:
         return _validate_annotations_update(obj, old) + validate_pod_status(obj, old)
