@@ -5,7 +5,7 @@ errors                             API errors and their `Status` objects
 quorum                             whether the datastore has a quorum, and which members it misses
 features/                          Kubernetes versions and feature gates
 meta, names, selectors, quantity   object metadata, name validation, label and field selectors, quantities
-durations                          Go durations, such as 1h30m
+durations, integers                Go durations, such as 1h30m, and integers in text
 monitoring/                        the metrics endpoints of components, and their addresses
 objects/                           the rules about Pods and other kinds, each defined once for all roles
 config, addresses, cluster_dns     the cluster config and the listen addresses of its servers

@@ -12,6 +12,7 @@ from typing import Any
 import msgspec
 
 from kubus.api import names
+from kubus.api.integers import parse_int64
 
 LONGEST = 65_536  # maximum length of a selector in a query, in characters
 
@@ -177,7 +178,7 @@ class _LabelSelectorParser:
 
     def _parse_integer(self) -> str:
         value = self._next_token()
-        if not re.fullmatch(r"-?\d{1,19}", value):
+        if parse_int64(value) is None:
             self._raise_if_invalid("values[0]", value, ["for 'Gt', 'Lt' operators, the value must be an integer"])
         return value
 
@@ -238,8 +239,7 @@ def fields_match(requirements: tuple[FieldRequirement, ...], read: Callable[[str
 
 
 def _compare_integers(value: str | None, operator: str, bound: str) -> bool:
-    try:
-        number, limit = int(value or ""), int(bound)
-    except ValueError:
+    number, limit = parse_int64(value or ""), parse_int64(bound)
+    if number is None or limit is None:
         return False
     return number > limit if operator == "gt" else number < limit

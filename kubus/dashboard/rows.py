@@ -5,6 +5,7 @@ from typing import Any, NamedTuple, TypedDict
 from kubus.api.meta import has_true_condition, parse_time
 from kubus.api.objects.nodes import internal_ips, is_simulated
 from kubus.api.objects.pods import container_statuses
+from kubus.api.quantity import to_integer
 from kubus.diagnosis.model import Diagnosis
 from kubus.runtime.objects import Object
 from kubus.runtime.supervisor.messages import ChildStatus
@@ -114,7 +115,7 @@ def node_row(node: Object) -> Row:
     return {
         "ready": has_true_condition(node, "Ready"),
         "schedulable": not node["spec"].get("unschedulable"),
-        "room": int((status.get("allocatable") or {}).get("pods", 0)),
+        "room": to_integer((status.get("allocatable") or {}).get("pods", 0)),
         "address": next(iter(internal_ips(node)), ""),
         "simulated": is_simulated(node),
     }

@@ -17,7 +17,7 @@ _STEP_PATTERN = re.compile(
       | \[\s*'(?P<single>(?:[^'\\]|\\.)*)'\s*\]
       | \[\s*"(?P<double>(?:[^"\\]|\\.)*)"\s*\]
       | \[\s*(?P<index>-?\d+)\s*\]
-      | \[\s*(?P<slice>-?\d*:-?\d*(?::-?\d*)?)\s*\]
+      | \[\s*(?P<slice>(?:-?\d+)?(?::(?:-?\d+)?){1,2})\s*\]
       | \[\s*(?P<all>\*)\s*\]
       | \[\s*\?\(\s*@(?P<path>[^=!<>\s]*)\s*
         (?:(?P<operator>==|!=|<=|>=|<|>)\s*(?P<value>"[^"]*"|'[^']*'|[^)\s]+))?\s*\)\s*\]
@@ -88,6 +88,8 @@ def _compile_step(found: re.Match[str]) -> PathStep:
         return lambda values: (one[index] for one in values if type(one) is list and -len(one) <= index < len(one))
     if found.group("slice") is not None:
         parts = [int(part) if part else None for part in found.group("slice").split(":")]
+        if parts[2:] == [0]:  # Kubernetes accepts a step of 0, and fails to evaluate it
+            return lambda values: ()
         return lambda values: (part for value in values if type(value) is list for part in value[slice(*parts)])
     if found.group("path") is not None:
         return _compile_filter(found)

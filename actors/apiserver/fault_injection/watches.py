@@ -14,13 +14,13 @@ import orjson
 
 from kubus.actors.apiserver.fault_injection.messages import ALL_RESOURCES, WatchFault
 from kubus.actors.apiserver.request.call import ApiCall, ApiResponse, StreamResponse, UpgradeResponse
-from kubus.actors.apiserver.request.integers import parse_int64
 from kubus.actors.apiserver.request.request_info import RequestInfo
 from kubus.actors.apiserver.storage.cache.entry import ADDED, encode_error_event, encode_event
 from kubus.actors.apiserver.storage.cache.watch_cache import WatchCache
 from kubus.actors.apiserver.verbs.watch import NO_STREAMING_LISTS
 from kubus.actors.apiserver.verbs.write_requests import invalid_options_error
 from kubus.api import errors
+from kubus.api.integers import parse_int64
 
 Dispatch = Callable[[ApiCall, RequestInfo], Awaitable[ApiResponse | StreamResponse]]
 

@@ -18,12 +18,12 @@ from kubus.actors.apiserver.flowcontrol.pacing import HEARTBEAT_LEVELS
 from kubus.actors.apiserver.flowcontrol.queues import QueuedRequest
 from kubus.actors.apiserver.flowcontrol.schemas import FlowSchema
 from kubus.actors.apiserver.request.call import ApiCall
-from kubus.actors.apiserver.request.integers import parse_int64
 from kubus.actors.apiserver.request.request_info import RequestInfo
 from kubus.actors.apiserver.resources.kinds.access.flow_control import GROUP
 from kubus.actors.apiserver.resources.resource import Registry
 from kubus.actors.apiserver.storage.cache.watch_cache import WatchCache
 from kubus.api import errors
+from kubus.api.integers import parse_int64
 from kubus.runtime.clock import Clock
 
 MAX_WAIT_S = 15.0  # a quarter of the request timeout, as in Kubernetes

@@ -1,29 +1,15 @@
-"""Parses integers in queries and headers as Go parses an int64.
-
-Python's `int` also accepts whitespace, underscores, non-ASCII digits and unbounded values, which Kubernetes rejects.
-"""
-
-import re
+"""Parses the integers in queries and paths, with the errors of Kubernetes."""
 
 from kubus.actors.apiserver.resources.validation.field import format_value
 from kubus.api import errors
+from kubus.api.integers import parse_digits, parse_int64
 
-_INT64 = re.compile(r"[+-]?[0-9]{1,19}", re.ASCII)
-MAX_INT64 = 2**63 - 1
 MAX_PORT = 65_535
-
-
-def parse_int64(text: str) -> int | None:
-    """Parse a signed 64-bit integer, or return None if the text is not one."""
-    if not _INT64.fullmatch(text):
-        return None
-    number = int(text)
-    return number if -MAX_INT64 - 1 <= number <= MAX_INT64 else None
 
 
 def parse_port(text: str) -> int | None:
     """Parse a port number, or return None if the text is not one."""
-    number = parse_int64(text) if text[:1].isdigit() else None
+    number = parse_digits(text)
     return number if number is not None and 0 < number <= MAX_PORT else None
 
 

@@ -6,12 +6,13 @@ revision.
 
 import asyncio
 
-from kubus.actors.apiserver.request.integers import integer_error_message, parse_int64
+from kubus.actors.apiserver.request.integers import integer_error_message
 from kubus.actors.apiserver.request.server import Server
 from kubus.actors.apiserver.resources.resource import Resource
 from kubus.actors.apiserver.resources.validation import field
 from kubus.actors.apiserver.storage.cache.entry import Entry
 from kubus.api import errors
+from kubus.api.integers import parse_digits
 
 REVISION_WAIT_TIMEOUT_S = 3.0  # wait for a revision that the cache has not reached, as in Kubernetes
 
@@ -55,8 +56,8 @@ async def wait_for_revision(server: Server, revision: int, resource: Resource | 
 
 
 def parse_resource_version(text: str) -> int:
-    revision = parse_int64(text)
-    if revision is None or revision < 0 or not text.isdigit():
+    revision = parse_digits(text)
+    if revision is None:
         cause = field.invalid("resourceVersion", text, integer_error_message("ParseUint", text))
         raise errors.bad_request(f"invalid resource version: {cause.field}: {cause.message}")
     return revision

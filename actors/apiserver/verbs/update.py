@@ -13,7 +13,7 @@ from kubus.actors.apiserver.admission.plugins import builtin_addons, resource_qu
 from kubus.actors.apiserver.authorization.rules import Attributes
 from kubus.actors.apiserver.flowcontrol.disconnects import hold_unless_client_leaves
 from kubus.actors.apiserver.request.call import ApiCall, ApiResponse
-from kubus.actors.apiserver.request.integers import integer_error_message, parse_int64
+from kubus.actors.apiserver.request.integers import integer_error_message
 from kubus.actors.apiserver.request.offload import offload_if_large, offload_if_large_or_slow
 from kubus.actors.apiserver.request.request_info import RequestInfo
 from kubus.actors.apiserver.request.server import Server
@@ -56,6 +56,7 @@ from kubus.actors.apiserver.verbs.write_requests import (
     write_response,
 )
 from kubus.api import errors
+from kubus.api.integers import parse_digits
 from kubus.api.meta import Object
 
 MAX_ATTEMPTS = 8  # switches between update and create; exhausted only if the object is constantly created and deleted
@@ -296,7 +297,7 @@ class ObjectUpdate:
 def check_version_syntax(metadata: Object) -> None:
     """Raise ApiError if an object has a resourceVersion that is not a number."""
     version = resource_version_of(metadata)
-    if version and (parse_int64(version) is None or not version.isdigit()):
+    if version and parse_digits(version) is None:
         raise errors.bad_request(integer_error_message("ParseUint", version))
 
 

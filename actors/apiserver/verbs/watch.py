@@ -71,7 +71,8 @@ async def handle_watch(server: Server, call: ApiCall, info: RequestInfo, resourc
     if sends_existing:
         start = _InitialAddedEvents(server, resource, channel, representation if initial and bookmarks else None)
     else:
-        start = _ReplayedEvents(server, resource, channel, int(version or server.cache.revision))
+        revision = parse_resource_version(version) if version else server.cache.revision
+        start = _ReplayedEvents(server, resource, channel, revision)
     watcher = Watcher(lambda closed: server.cache.for_resource(resource).unsubscribe(channel, closed))
     if bookmarks:
         watcher.bookmark_due = server.clock.monotonic() + BOOKMARK_PERIOD_S

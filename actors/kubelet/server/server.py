@@ -14,6 +14,7 @@ from kubus.actors.kubelet.server.access import AccessControl, authorization_verb
 from kubus.actors.kubelet.server.handlers import HttpHandlers, text_response
 from kubus.actors.kubelet.server.port import serving_cert_paths
 from kubus.api.client.delegated_auth import ReviewFailedError, User, user_from_certificate
+from kubus.api.integers import parse_digits
 from kubus.runtime.http_server import MalformedRequestError, Request, encode_chunk, encode_response_head
 from kubus.runtime.https_server import FIRST_REQUEST_TIMEOUT_S, BaseHttpsServer
 from kubus.runtime.stream_writes import send, write
@@ -115,12 +116,12 @@ class HttpsServer(BaseHttpsServer):
 
 async def _read_form(reader: asyncio.StreamReader, request: Request) -> bool:
     """Read the request body as a form. Return False if it is chunked, too large or has an invalid length."""
-    length = request.headers.get("content-length", "0")
-    if "transfer-encoding" in request.headers or not length.isdigit() or int(length) > MAX_FORM_BYTES:
+    length = parse_digits(request.headers.get("content-length", "0"))
+    if "transfer-encoding" in request.headers or length is None or length > MAX_FORM_BYTES:
         return False
-    if int(length):
+    if length:
         async with asyncio.timeout(FIRST_REQUEST_TIMEOUT_S):
-            request.add_form(await reader.readexactly(int(length)))
+            request.add_form(await reader.readexactly(length))
     return True
 
 

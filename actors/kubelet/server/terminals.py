@@ -136,7 +136,7 @@ def decode_input(message: bytes) -> ProcessInput | None:
         try:
             size = json.loads(data)
             return Resize(int(size["Width"]), int(size["Height"]))
-        except (ValueError, TypeError, KeyError):
+        except (ValueError, TypeError, KeyError, OverflowError):
             return None  # an invalid size is harmless
     return None
 

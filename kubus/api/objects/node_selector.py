@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING
 
+from kubus.api.integers import parse_int64
 from kubus.api.meta import Object
 
 if TYPE_CHECKING:
@@ -60,9 +61,8 @@ def _matches_requirement(requirement: NodeSelectorRequirement, labels: Mapping[s
 
 def matches_gt_or_lt(value: str | None, operator: str, bounds: Sequence[str]) -> bool:
     """Evaluate Gt or Lt on integers. A value that is not an integer never matches."""
-    try:
-        number, bound = int(value or ""), int(bounds[0])
-    except (ValueError, IndexError):
+    number, bound = parse_int64(value or ""), parse_int64(bounds[0] if bounds else "")
+    if number is None or bound is None:
         return False
     return number > bound if operator == "Gt" else number < bound
 

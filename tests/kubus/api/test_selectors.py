@@ -4,6 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from kubus.api.objects.node_selector import matches_gt_or_lt
 from kubus.api.selectors import (
     EVERYTHING,
     SelectorError,
@@ -104,3 +105,9 @@ def test_any_text_is_parsed_or_refused(text):
         parse_field_selector(text)
     except SelectorError:
         pass
+
+
+@pytest.mark.parametrize(("value", "is_greater"), [("10", True), ("010", True), ("1_0", False), ("9" * 20, False)])
+def test_only_64_bit_integers_are_greater_than_a_bound(value, is_greater):
+    assert parse_label_selector("a>5").matches({"a": value}) is is_greater
+    assert matches_gt_or_lt(value, "Gt", ["5"]) is is_greater

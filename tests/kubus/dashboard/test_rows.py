@@ -75,3 +75,8 @@ def test_node_and_link_outages_are_tracked_separately():
     assert outages.record_state("node w1", "not ready", 5.0) is None
     assert outages.record_state("link of w1", "connected", 6.0) == 5.0
     assert outages.record_state("node w1", "ready", 7.0) == 2.0
+
+
+def test_the_pod_capacity_of_a_node_is_a_quantity():
+    node = {"metadata": {"name": "n"}, "spec": {}, "status": {"allocatable": {"pods": "1k"}}}
+    assert rows.node_row(node)["room"] == 1000

@@ -17,6 +17,7 @@ from kubus.actors.apiserver.http.client.certificates import InvalidCaBundleError
 from kubus.actors.apiserver.http.client.client import Client, Reply, Request, RequestFailedError
 from kubus.actors.apiserver.http.client.error_messages import error_message
 from kubus.actors.apiserver.http.client.trust import TlsSettings
+from kubus.api.integers import parse_digits
 
 MAX_RESPONSE_BYTES = 3 << 20  # minimum limit on the response size; equal to the limit for API requests
 # the limit grows to this multiple of the request size, because a conversion returns every object
@@ -67,12 +68,12 @@ class WebhookClient:
         until = loop.time() + timeout_s
         for _ in range(MAX_RETRIES):
             reply = await self._client.send(request, until - loop.time())
-            pause = reply.header("retry-after")
-            if (reply.status != 429 and reply.status < 500) or not pause.isdecimal():
+            pause_s = parse_digits(reply.header("retry-after"))
+            if (reply.status != 429 and reply.status < 500) or pause_s is None:
                 return reply
-            if loop.time() + int(pause) >= until:
+            if loop.time() + pause_s >= until:
                 return reply
-            await asyncio.sleep(int(pause))
+            await asyncio.sleep(pause_s)
         return await self._client.send(request, until - loop.time())
 
     async def close(self) -> None:

@@ -10,6 +10,7 @@ from contextvars import ContextVar
 
 from kubus.api import features, names
 from kubus.api.durations import MAX_DURATION_NS, parse_duration_ns
+from kubus.api.integers import parse_digits
 
 MAX_CHECKED_LENGTH = 4096  # in characters; longer strings are invalid in every format except base64
 
@@ -96,7 +97,8 @@ def _is_ip_address(text: str) -> bool:
 
 def _is_cidr(text: str) -> bool:
     address, _, length = _without_leading_zeros(text).partition("/")
-    return _is_ip_address(address) and length.isdigit() and int(length) <= (128 if ":" in address else 32)
+    bits = parse_digits(length)
+    return _is_ip_address(address) and bits is not None and bits <= (128 if ":" in address else 32)
 
 
 def _is_mac(text: str) -> bool:
@@ -120,6 +122,8 @@ def _make_regex_check(pattern: str) -> Callable[[str], bool]:
 
 def _is_isbn(text: str) -> bool:
     digits = text.replace("-", "").replace(" ", "")
+    if not digits.isascii():
+        return False
     if len(digits) == 13 and digits.isdigit():
         return sum(int(d) * (3 if i % 2 else 1) for i, d in enumerate(digits)) % 10 == 0
     if len(digits) != 10 or not digits[:9].isdigit() or digits[9] not in "0123456789X":

@@ -7,6 +7,8 @@ from bisect import bisect_right
 from collections.abc import Iterable, Iterator
 from itertools import islice
 
+from kubus.api.integers import parse_int64
+
 
 class IndexSet:
     """An immutable set of integers, stored as sorted, non-adjacent intervals."""
@@ -28,10 +30,10 @@ class IndexSet:
         """Parse an interval string, ignoring malformed parts and indexes at or above `limit`."""
         runs = []
         for part in (text or "").split(","):
-            first, dash, last = part.partition("-")
-            if first.isdecimal() and (not dash or last.isdecimal()):
-                run = int(first), min(int(last or first), limit - 1)
-                runs += [run] if run[0] <= run[1] else []
+            start, dash, end = part.partition("-")
+            first, last = parse_int64(start), parse_int64(end if dash else start)
+            if first is not None and last is not None and first <= min(last, limit - 1):
+                runs.append((first, min(last, limit - 1)))
         return cls(runs)
 
     def __contains__(self, index: int) -> bool:

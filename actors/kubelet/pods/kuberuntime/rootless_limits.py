@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 from kubus.actors.kubelet.environment.downward import ConfigError
 from kubus.actors.kubelet.pods.kuberuntime.security import sandbox_security
 from kubus.actors.kubelet.runtime.runtime import ContainerSecurity
+from kubus.api.integers import parse_digits
 from kubus.api.objects.pods import init_and_regular_containers
 from kubus.runtime.system.user_namespace import is_rootless
 
@@ -47,8 +48,8 @@ class RootlessLimits:
     def check_ids(self, security: ContainerSecurity, image_user: str = "") -> None:
         """Raise RootlessLimitError if a process would have an ID that does not exist in the user namespace."""
         user = security.run_as_user
-        if user is None and image_user.isdecimal():
-            user = int(image_user)
+        if user is None:
+            user = parse_digits(image_user)
         group = max([security.run_as_group or 0, *security.supplemental_groups])
         for kind, requested, highest, file in (
             ("user", user or 0, self.max_user_id, "/etc/subuid"),

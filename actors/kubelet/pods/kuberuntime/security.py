@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, TypeVar
 
 from kubus.actors.kubelet.environment.downward import ConfigError
 from kubus.actors.kubelet.runtime.runtime import ContainerSecurity, Image, Seccomp
+from kubus.api.integers import parse_digits
 from kubus.api.objects.pods import all_containers
 
 if TYPE_CHECKING:
@@ -63,7 +64,8 @@ def with_image_user(security: ContainerSecurity, image: Image) -> ContainerSecur
     if security.run_as_group is None or security.run_as_user is not None:
         return security
     user = image.user.partition(":")[0] or "0"
-    return replace(security, run_as_user=int(user)) if user.isdecimal() else replace(security, run_as_username=user)
+    uid = parse_digits(user)
+    return replace(security, run_as_username=user) if uid is None else replace(security, run_as_user=uid)
 
 
 def sandbox_security(pod: Pod) -> ContainerSecurity:
@@ -92,9 +94,10 @@ def check_non_root(pod: Pod, container: Container, image: Image) -> None:
             raise ConfigError("container's runAsUser breaks non-root policy")
         return
     user = image.user.partition(":")[0]
-    if user in ("", "0", "root"):
+    uid = parse_digits(user)
+    if user in ("", "root") or uid == 0:
         raise ConfigError("container has runAsNonRoot and image will run as root")
-    if not user.isdigit():
+    if uid is None:
         raise ConfigError(
             f"container has runAsNonRoot and image has non-numeric user ({user}), cannot verify user is non-root"
         )

@@ -51,7 +51,7 @@ def container_behavior(
     return ContainerBehavior(
         start_latency_s=start_latency_s if latency_ms is None else latency_ms / 1000,
         run_s=run_s,
-        exit_code=int(exit_code or 0),
+        exit_code=int(exit_code) if exit_code and exit_code < 2**31 else 0,  # an int32 in the Pod's status
         stop_s=_parse_non_negative_number(annotation_value("stop-seconds")) or 0.0,
         start_error=annotation_value("start-error"),
         exits_at_once=exits_at_once,

@@ -340,11 +340,19 @@ def test_json_paths_find_values():
     ready = {"status": {"conditions": [{"type": "A", "status": "1"}, {"type": "Ready", "status": "True"}]}}
     assert compile_path('.status.conditions[?(@.type=="Ready")].status')(ready) == ["True"]
     assert compile_path(".status.conditions[*].type")(ready) == ["A", "Ready"]
+    assert compile_path(".status.conditions[1:].type")(ready) == ["Ready"]
+    assert compile_path(".status.conditions[::0].type")(ready) == []
     assert compile_path(".status.conditions[-1].type")(ready) == ["Ready"]
     assert compile_path(r".metadata.labels.a\.b")({"metadata": {"labels": {"a.b": 3}}}) == [3]
     assert parse_simple_path(".metadata.labels['a.b']") == ["metadata", "labels", "a.b"]
-    for bad in ("spec", ".a..b", ".a[", ".a[?(", ""):
+    for bad in ("spec", ".a..b", ".a[", ".a[?(", "", ".a[-:]"):
         with pytest.raises(JsonPathError):
             compile_path(bad)
     with pytest.raises(JsonPathError):
         parse_simple_path(".a[0]")
+
+
+@pytest.mark.parametrize(("name", "text"), [("cidr", "10.0.0.0/٨"), ("isbn13", "٩780306406157")])
+def test_formats_accept_only_ascii_digits(name, text):
+    assert not has_format(text, name)
+    assert has_format(text.replace("٨", "8").replace("٩", "9"), name)

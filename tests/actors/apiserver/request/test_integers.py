@@ -2,8 +2,9 @@
 
 import pytest
 
-from kubus.actors.apiserver.request.integers import MAX_INT64, parse_int64, parse_int_param, parse_port
+from kubus.actors.apiserver.request.integers import parse_int_param, parse_port
 from kubus.api.errors import ApiError
+from kubus.api.integers import MAX_INT64, parse_int64
 from tests.actors.apiserver.api_harness import config_map, pod, with_account, with_api
 
 CMS = "/api/v1/namespaces/default/configmaps"
@@ -48,3 +49,12 @@ async def test_huge_grace_period_is_capped_at_year_9999(api):
     assert going["metadata"]["deletionTimestamp"] == "9999-12-31T23:59:59Z"
     again = await api.must("DELETE", "/api/v1/namespaces/default/pods/p?gracePeriodSeconds=60")
     assert again["metadata"]["deletionGracePeriodSeconds"] == 60
+
+
+@with_api()
+async def test_a_watch_accepts_a_resource_version_with_many_leading_zeros(api):
+    version = (await api.must("POST", CMS, config_map("a")))["metadata"]["resourceVersion"]
+    watch = await api.watch(f"{CMS}?watch=1&resourceVersion={'0' * 5000}{version}")
+    await api.must("POST", CMS, config_map("b"))
+    assert await watch.names(1) == [("ADDED", "b")]
+    await watch.close()

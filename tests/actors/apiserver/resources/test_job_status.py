@@ -92,3 +92,14 @@ def test_non_terminal_job_status_can_be_reverted():
     assert status_errors({"succeeded": 2}, {"succeeded": 3}, **elastic) == [], "it was made smaller"
     stored = {"ready": 2, "active": 1}
     assert status_errors({**stored, "succeeded": 1}, stored) == [], "it was stored before there was a rule"
+
+
+@pytest.mark.parametrize("name", ["completedIndexes", "failedIndexes"])
+@pytest.mark.parametrize("index", ["9" * 30, "9" * 5000, "²"], ids=["30 digits", "5000 digits", "superscript"])
+def test_an_index_that_is_no_64_bit_integer_is_invalid(name, index):
+    (error,) = status_errors({**RUNS, name: index}, RUNS, **INDEXED)
+    assert error.startswith(f"status.{name}: Invalid value") and "cannot convert string to integer" in error
+
+
+def test_an_index_can_have_a_sign_and_any_number_of_leading_zeros():
+    assert status_errors({**RUNS, "completedIndexes": f"+0,{'0' * 5000}2"}, RUNS, **INDEXED) == []

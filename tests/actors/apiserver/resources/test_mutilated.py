@@ -4,8 +4,10 @@ Each round corrupts a valid object: a value is dropped, null, empty, of the wron
 as a dry-run create, update and apply.
 """
 
+import asyncio
 import copy
 import random
+import re
 from collections.abc import Iterator
 from typing import Any
 
@@ -65,8 +67,6 @@ async def attempt(api: Api, path: str, name: str, sent: dict[str, Any]) -> None:
 @pytest.mark.sweep
 @pytest.mark.parametrize("seed", range(3))
 def test_corrupted_object_never_causes_a_server_error(seed: int) -> None:
-    import asyncio
-
     async def main() -> None:
         async with serving() as api:
             choose = random.Random(seed)
@@ -78,5 +78,25 @@ def test_corrupted_object_never_causes_a_server_error(seed: int) -> None:
                     for _ in range(choose.choice((1, 1, 2, 4))):
                         mutilate(sent, choose)
                     await attempt(api, path, obj["metadata"]["name"], sent)
+
+    asyncio.run(main())
+
+
+@pytest.mark.sweep
+@pytest.mark.parametrize("digits", ["9" * 5000, "0" * 5000, "²"], ids=["many", "zeros", "superscript"])
+def test_digits_that_python_cannot_convert_never_cause_a_server_error(digits: str) -> None:
+    async def main() -> None:
+        async with serving() as api:
+            for obj in copy.deepcopy(DOCUMENTS):
+                path = path_of(api, obj)
+                await api.must("POST", path, obj)
+                for container, key in list(places(obj)):
+                    if type(value := container[key]) in (str, int) and container is not obj:
+                        container[key] = re.sub("[0-9]+|^[^0-9]*$", digits, str(value), count=1)
+                        check(*await api.post(f"{path}?dryRun=All", obj), obj)
+                        container[key] = value
+            body = f"metadata: {{name: c}}\ndata: {{a: {digits}}}".encode()
+            path = "/api/v1/namespaces/default/configmaps"
+            check(*await api.post(path, body, content_type="application/yaml"), {})
 
     asyncio.run(main())

@@ -68,6 +68,7 @@ def test_completed_indexes_are_written_as_ranges():
     assert [index in found for index in (0, 1, 8, 9, 20, 29, 30)] == [False, True, True, False, True, True, False]
     assert found.first_missing(4, 22) == [0, 9, 10, 11] and IndexSet([(0, 4)]).first_missing(3, 5) == []
     assert str(IndexSet.parse("x,,2-1,4", 9)) == "4" and str(IndexSet.parse("3,4", 9)) == "3,4"
+    assert str(IndexSet.parse(f"+1,{'0' * 5000}3,٥,7-{'9' * 5000}", 9)) == "1,3"
 
 
 @pytest.mark.parametrize("seed", tiered(range(20)))

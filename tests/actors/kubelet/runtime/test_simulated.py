@@ -8,6 +8,7 @@ import pytest
 
 from kubus.actors.kubelet.node import machine
 from kubus.actors.kubelet.runtime.simulated.driver import SimulatedDriver
+from kubus.actors.kubelet.runtime.simulated.rules import container_behavior
 from kubus.api.config import KubeletConfig
 from kubus.api.objects.pods import is_ready
 from kubus.node import mounting
@@ -141,3 +142,8 @@ def test_a_container_that_exits_at_once_is_never_ready(tmp_path: Path, rules: di
         assert any(is_ready(one.new) for one in changes if one.key.startswith("/registry/pods/")) is was_ready
 
     scenario(tmp_path, play)
+
+
+@pytest.mark.parametrize("text", ["inf", "9" * 400, str(2**31)], ids=["infinity", "400 digits", "32 bits"])
+def test_an_exit_code_that_a_status_cannot_hold_is_ignored(text: str) -> None:
+    assert container_behavior({"simulated.kubus.dev/exit-code": text}, "c", True, 0).exit_code == 0

@@ -197,8 +197,9 @@ def test_run_endpoint_executes_a_command(pki: Path) -> None:
         assert failed.startswith("500 ")
         assert "ls -l" in failed
         assert (await world.send_request("/run/a/b/c?cmd=date")).startswith("405 ")
-        long = await world.send_request("/run/a/b/c", "Content-Length: 999999", method="POST")
-        assert long.startswith("413 ")
+        for length in ("999999", "0" * 5000 + "999999"):
+            long = await world.send_request("/run/a/b/c", f"Content-Length: {length}", method="POST")
+            assert long.startswith("413 ")
 
     played(pki, play)
 

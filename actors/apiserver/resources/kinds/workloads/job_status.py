@@ -10,6 +10,7 @@ from typing import NamedTuple
 from kubus.actors.apiserver.resources.validation import field
 from kubus.api import features
 from kubus.api.errors import Cause
+from kubus.api.integers import parse_int64
 from kubus.api.meta import Object, parse_time
 
 COMPLETIONS_SOFT_LIMIT = 100_000  # above this, stricter limits keep the index lists in the status small
@@ -47,11 +48,12 @@ def _parse_interval(part: str, completions: int) -> tuple[int, int]:
 
 
 def _parse_index(text: str, completions: int) -> int:
-    if not (text.isascii() and text.isdecimal()):
+    index = parse_int64(text)
+    if index is None:
         raise InvalidIndexesError(f'cannot convert string to integer for index: "{text}"')
-    if int(text) >= completions:
+    if index >= completions:
         raise InvalidIndexesError(f'too large index: "{text}"')
-    return int(text)
+    return index
 
 
 def _check_indexes_increase(before: int, number: int) -> None:

@@ -163,6 +163,9 @@ def test_seccomp_profile_outside_the_profile_directory_is_rejected(tmp_path: Pat
     [
         ({"runAsNonRoot": True}, "", "image will run as root"),
         ({"runAsNonRoot": True}, "web", "non-numeric user"),
+        ({"runAsNonRoot": True}, "00", "image will run as root"),
+        ({"runAsNonRoot": True}, "²", "non-numeric user"),
+        pytest.param({"runAsGroup": 1}, "9" * 5000, "", id="a user of 5000 digits"),
         ({"runAsNonRoot": True, "runAsUser": 0}, "5", "breaks non-root policy"),
         ({"runAsNonRoot": True}, "5:5", ""),
         ({"runAsNonRoot": True, "runAsUser": 3}, "", ""),
