@@ -69,7 +69,7 @@ class ExtensionServer:
                 raise errors.timeout(f"{self.reference.host} did not respond in time") from None
             except (PipeError, NoEndpointError, InvalidCaBundleError, OSError) as error:
                 raise errors.unavailable(f"error trying to reach service: {error}") from error
-            return await proxied_response(exchange, pipe, stack.pop_all(), exchange.forwarded_headers())
+            return await proxied_response(exchange, pipe, stack.pop_all())
 
     async def get(self, deps: Dependencies, path: str, accept: str, identity: Identity) -> ApiResponse | StreamResponse:
         """Send a GET request and return the response once its headers arrive. Raises ApiError unless it succeeds."""

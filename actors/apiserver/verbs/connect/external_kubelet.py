@@ -96,7 +96,7 @@ class ExternalKubelet:
         headers = [(name.decode("latin-1"), value.decode("latin-1")) for name, value in call.others]
         headers += [pair for pair in (("accept", call.accept), ("content-type", call.content_type)) if pair[1]]
         exchange, pipe, stack = await self._send_request(call.method, path, headers, call.upgrade, call.body)
-        return await proxied_response(exchange, pipe, stack, exchange.forwarded_headers())
+        return await proxied_response(exchange, pipe, stack)
 
     async def run_command(
         self, call: ApiCall, path: str, command: Sequence[str], stdio: StdioOptions

@@ -17,9 +17,7 @@ def forwarded_request_headers(call: ApiCall) -> HeaderList:
     return headers + [(name, value) for name, value in parsed if value]
 
 
-async def proxied_response(
-    exchange: HttpExchange, pipe: Pipe, stack: AsyncExitStack, headers: HeaderList
-) -> ApiResponse | StreamResponse:
+async def proxied_response(exchange: HttpExchange, pipe: Pipe, stack: AsyncExitStack) -> ApiResponse | StreamResponse:
     """Convert a proxied server's response to an API response. When the response ends, `stack` is closed."""
     if exchange.is_upgraded:
         pairs = [(name, value) for name, value in exchange.headers if name != "content-length"]
@@ -28,7 +26,7 @@ async def proxied_response(
             lambda wire: copy_bidirectionally(wire, pipe, exchange.early),
             stack.aclose,
         )
-    passed = cast("dict[str, str]", HeaderPairs(headers))
+    passed = cast("dict[str, str]", HeaderPairs(exchange.forwarded_headers()))
     content_type = exchange.header("content-type") or "application/octet-stream"
     whole = exchange.complete_body()
     if whole is not None:

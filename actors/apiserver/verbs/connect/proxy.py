@@ -1,14 +1,17 @@
 """The handler for pods/proxy, services/proxy and nodes/proxy.
 
 The method, query, headers and body are forwarded unchanged, except for hop-by-hop headers and client credentials.
-Redirects to the same server are rewritten to go through the proxy. Protocol upgrades, such as WebSocket, are supported.
+Redirects and links in HTML that lead to the same server are rewritten to go through the proxy. Protocol upgrades, such
+as WebSocket, are supported.
 """
 
 import asyncio
+import zlib
+from collections.abc import AsyncGenerator
 from contextlib import AsyncExitStack
-from urllib.parse import urlsplit, urlunsplit
+from typing import cast
 
-from kubus.actors.apiserver.request.call import ApiCall, ApiResponse, StreamResponse
+from kubus.actors.apiserver.request.call import ApiCall, ApiResponse, StreamResponse, UpgradeResponse
 from kubus.actors.apiserver.request.request_info import RequestInfo
 from kubus.actors.apiserver.request.resource_version import wait_for_version
 from kubus.actors.apiserver.request.server import Server
@@ -16,10 +19,11 @@ from kubus.actors.apiserver.resources.resource import Resource
 from kubus.actors.apiserver.verbs.connect import command
 from kubus.actors.apiserver.verbs.connect import target as targets
 from kubus.actors.apiserver.verbs.connect.exchange import (
-    HeaderList,
+    HeaderPairs,
     HttpExchange,
     encode_request_head,
 )
+from kubus.actors.apiserver.verbs.connect.links import CONTENT_ENCODINGS, PageRewriter, ProxyLocation, clean_path
 from kubus.actors.apiserver.verbs.connect.pipe import Pipe, PipeError, TcpPipe, TlsPipe, TunnelPipe
 from kubus.actors.apiserver.verbs.connect.proxied_response import forwarded_request_headers, proxied_response
 from kubus.actors.apiserver.verbs.connect.target import ProxyTarget
@@ -27,9 +31,13 @@ from kubus.actors.apiserver.verbs.subresources.log import find_external_kubelet
 from kubus.actors.kubelet.messages import NodeRequest, TunnelRequest
 from kubus.api import errors
 from kubus.bus import BusError
+from kubus.runtime.time_slice import TimeSlice
 
 RESPONSE_TIMEOUT_S = 600.0  # timeout for the response headers; long polling can take minutes
 REDIRECT_STATUS = 301
+PARTIAL_CONTENT = 206  # a range of a page must keep its length
+# A proxied server must not decide which other sites may read responses of the API server.
+CORS_HEADERS = frozenset(f"access-control-allow-{name}" for name in ("credentials", "headers", "methods", "origin"))
 
 
 async def handle_proxy(
@@ -41,10 +49,6 @@ async def handle_proxy(
     wanted = targets.parse_target_name(info.name)
     if resource.plural == "nodes":
         target = targets.node_target(server, resource, wanted)
-        if not target.address:
-            if kubelet := find_external_kubelet(server, target.node):
-                return await kubelet.forward(call, f"{path or '/'}?{call.query}")
-            return await _proxy_to_kubelet(server, call, target, path)
     elif resource.plural == "pods":
         target = targets.pod_target(server, resource, info.namespace, wanted)
     else:
@@ -52,11 +56,20 @@ async def handle_proxy(
     if not path and call.method in ("GET", "HEAD") and not call.upgrade:
         query = f"?{call.query}" if call.query else ""
         return ApiResponse(REDIRECT_STATUS, b"", "text/plain", {"Location": f"{call.raw_path}/{query}"})
-    return await _forward_request(server, call, target, prefix, path or "/")
+    _add_forwarding_headers(call, prefix, path)
+    if target.address:
+        response = await _forward_request(server, call, target, path or "/")
+    elif kubelet := find_external_kubelet(server, target.node):
+        response = await kubelet.forward(call, f"{path or '/'}?{call.query}")
+    else:
+        response = await _proxy_to_kubelet(server, call, target, path)
+    if isinstance(response, UpgradeResponse):
+        return response
+    return await _rewrite_response(response, ProxyLocation(prefix, _server_host(target), call.header("host")))
 
 
 async def _forward_request(
-    server: Server, call: ApiCall, target: ProxyTarget, prefix: str, path: str
+    server: Server, call: ApiCall, target: ProxyTarget, path: str
 ) -> ApiResponse | StreamResponse:
     stack = AsyncExitStack()
     try:
@@ -73,9 +86,7 @@ async def _forward_request(
     except BaseException:
         await stack.aclose()
         raise
-    return await proxied_response(
-        exchange, pipe, stack, _response_headers(exchange.forwarded_headers(), target, prefix)
-    )
+    return await proxied_response(exchange, pipe, stack)
 
 
 async def _connect_to_target(server: Server, target: ProxyTarget, stack: AsyncExitStack) -> Pipe:
@@ -121,28 +132,71 @@ def _split_proxy_path(raw_path: str, info: RequestInfo) -> tuple[str, str]:
     return "/".join(parts[:own]), f"/{parts[own]}" if len(parts) > own else ""
 
 
+def _server_host(target: ProxyTarget) -> str:
+    return f"[{target.address}]:{target.port}" if ":" in target.address else f"{target.address}:{target.port}"
+
+
+def _add_forwarding_headers(call: ApiCall, prefix: str, path: str) -> None:
+    """Tell the server the client's address and, unless the request is an upgrade, the path that the client used."""
+    added = {}
+    if call.source:
+        added[b"x-forwarded-for"] = ", ".join(filter(None, (call.header("x-forwarded-for"), call.source)))
+    if not call.upgrade:
+        added[b"x-forwarded-uri"] = prefix + clean_path(path)
+    kept = [(name, value) for name, value in call.others if name not in added]
+    call.others = kept + [(name, value.encode("latin-1")) for name, value in added.items()]
+
+
 def _build_request_head(call: ApiCall, target: ProxyTarget, path: str) -> bytes:
-    host = f"[{target.address}]" if ":" in target.address else target.address
-    headers = forwarded_request_headers(call)
+    host, headers = call.header("host") or _server_host(target), forwarded_request_headers(call)
     request_target = f"{path}?{call.query}" if call.query else path
-    return encode_request_head(
-        call.method, request_target, f"{host}:{target.port}", headers, len(call.body), call.upgrade
-    )
+    return encode_request_head(call.method, request_target, host, headers, len(call.body), call.upgrade)
 
 
-def _response_headers(headers: HeaderList, target: ProxyTarget, prefix: str) -> HeaderList:
-    return [
-        (name, _rewrite_location(value, target, prefix) if name == "location" else value) for name, value in headers
+async def _rewrite_response(
+    response: ApiResponse | StreamResponse, location: ProxyLocation
+) -> ApiResponse | StreamResponse:
+    """Remove the CORS headers, and rewrite the Location or else the links of a page."""
+    headers = [
+        (name, location.rewrite(value) if name == "location" else value)
+        for name, value in response.headers.items()
+        if name not in CORS_HEADERS
     ]
+    response.headers = cast("dict[str, str]", HeaderPairs(headers))
+    by_name = dict(headers)
+    encoding = by_name.get("content-encoding", "")
+    is_page = response.content_type.partition(";")[0].strip() == "text/html" and response.status != PARTIAL_CONTENT
+    if not is_page or by_name.get("location") or encoding not in CONTENT_ENCODINGS:
+        return response
+    rewriter = PageRewriter(location, encoding)
+    if isinstance(response, StreamResponse):
+        response.chunks = _rewrite_page(response.chunks, rewriter)
+    elif encoding and response.body:  # its size after decompression is unknown
+        pieces = _rewrite_page(_as_stream(response.body), rewriter)
+        stream = StreamResponse(pieces, response.content_type, response.status, allows_pauses=True)
+        stream.headers = response.headers
+        return stream
+    else:
+        response.body = b"".join([piece async for piece in _rewrite_page(_as_stream(response.body), rewriter)])
+    return response
 
 
-def _rewrite_location(location: str, target: ProxyTarget, prefix: str) -> str:
-    """Rewrite a redirect to go through the proxy if it points to the same server."""
+async def _as_stream(body: bytes) -> AsyncGenerator[bytes, None]:
+    yield body
+
+
+async def _rewrite_page(chunks: AsyncGenerator[bytes, None], rewriter: PageRewriter) -> AsyncGenerator[bytes, None]:
+    time_slice = TimeSlice()
     try:
-        parts = urlsplit(location)
-        elsewhere = parts.netloc and (parts.hostname != target.address or parts.port not in (None, target.port))
-    except ValueError:
-        return location
-    if elsewhere or not parts.path.startswith("/"):
-        return location
-    return urlunsplit(("", "", prefix + parts.path, parts.query, parts.fragment))
+        async for chunk in chunks:
+            for piece in rewriter.feed(chunk):
+                if piece:
+                    yield piece
+                if time_slice.has_ended():
+                    await time_slice.wait_for_next()
+        if rest := rewriter.finish():
+            yield rest
+    except zlib.error as error:
+        raise errors.unavailable(f"cannot decompress the page of the proxied server: {error}") from error
+    finally:
+        await chunks.aclose()

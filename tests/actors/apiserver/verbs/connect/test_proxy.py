@@ -1,14 +1,17 @@
 """Tests for the proxy subresources against a scripted upstream server."""
 
 import asyncio
+import gzip
+import zlib
 
 import pytest
 
+from kubus.actors.apiserver.request.call import ApiCall, ApiResponse
 from kubus.actors.apiserver.verbs.connect.target import ProxyTargetName, parse_target_name
 from kubus.actors.kubelet.messages import UNREACHABLE, NodeReply, NodeRequest, TunnelData
 from kubus.api.errors import ApiError
 from kubus.bus import RemoteError
-from tests.actors.apiserver.api_harness import LIMIT_S, pod, serving, with_account
+from tests.actors.apiserver.api_harness import ADMIN, LIMIT_S, pod, serving, with_account
 from tests.actors.apiserver.verbs.connect.imagined import WEBSOCKET, Client, Kubelets
 
 WEB = "/api/v1/namespaces/default/pods/web:8080/proxy"
@@ -79,7 +82,7 @@ def test_request_and_response_are_forwarded():
         assert (status, answer["content-type"], answer["x-one"], body) == (200, "text/plain", "1", b"hello")
         first, got, sent = received_request(kubelets)
         assert (first, sent) == ("POST /a%2Fb//c?q=1&q=2 HTTP/1.1", b"body")
-        assert got["Host"] == "10.1.2.3:8080"
+        assert (got["Host"], got["x-forwarded-uri"]) == ("api", f"{WEB}/a%2Fb/c")
         assert (got["x-mine"], got["accept"], got["cookie"], got["Content-Length"]) == ("yes", "text/plain", "a=b", "4")
         assert {name.lower() for name in got} & {"authorization", "transfer-encoding"} == set()
         node, request, _ = kubelets.opened[0]
@@ -146,6 +149,10 @@ def test_truncated_response_is_truncated_for_the_client():
         ("http://10.1.2.3:8080/login", f"{WEB}/login"),
         ("http://example.com/login", "http://example.com/login"),
         ("sibling", "sibling"),
+        ("https://api/login/", f"https://api{WEB}/login/"),
+        ("//10.1.2.3:8080/a/../b#c", f"{WEB}/b#c"),
+        ("http://10.1.2.3/login", "http://10.1.2.3/login"),
+        (f"{WEB}/login", f"{WEB}/login"),
     ],
 )
 def test_redirects_lead_through_the_proxy_again(location, led):
@@ -158,12 +165,14 @@ def test_redirects_lead_through_the_proxy_again(location, led):
     with_server(b"HTTP/1.1 302 Found\r\nLocation: %s\r\nContent-Length: 0\r\n\r\n" % location.encode(), scenario)
 
 
-def test_a_proxy_without_a_path_redirects_to_one():
+@pytest.mark.parametrize("path", [WEB, "/api/v1/nodes/sim-0/proxy"])
+def test_a_proxy_without_a_path_redirects_to_one(path):
     async def scenario(api, kubelets):
+        await api.must("POST", "/api/v1/nodes", {"kind": "Node", "apiVersion": "v1", "metadata": {"name": "sim-0"}})
         client = Client(api)
-        client.send_request("GET", f"{WEB}?a=b", {})
+        client.send_request("GET", f"{path}?a=b", {})
         status, headers, _ = await client.head()
-        assert (status, headers["location"]) == (301, f"{WEB}/?a=b")
+        assert (status, headers["location"]) == (301, f"{path}/?a=b")
 
     with_server(OK, scenario)
 
@@ -284,5 +293,87 @@ def test_node_proxy_reaches_the_kubelet_over_the_bus():
         status, _, body = await client.head()
         assert (status, body) == (200, b"ok")
         assert kubelets.opened == [("sim-0", NodeRequest("sim-0", "/healthz", "verbose=1"), None)]
+
+    with_server(OK, scenario)
+
+
+HTML = "Content-Type: text/html"
+PAGE = b'<a href="/next">next</a>'
+REWRITTEN_PAGE = f'<a href="{WEB}/next">next</a>'.encode()
+
+
+async def whole_body(api, path: str) -> bytes:
+    response = await api.raw("GET", path)
+    if isinstance(response, ApiResponse):
+        return response.body
+    try:
+        return b"".join([chunk async for chunk in response.chunks])
+    finally:
+        await response.close()
+
+
+def raw_deflate(data: bytes) -> bytes:
+    return zlib.compress(data, wbits=-15)
+
+
+@pytest.mark.parametrize("is_complete", [True, False])
+@pytest.mark.parametrize(
+    ("head", "encode", "decode", "expected"),
+    [
+        ("200 OK\r\nContent-Type: text/html; charset=utf-8", bytes, bytes, REWRITTEN_PAGE),
+        (f"404 Not Found\r\n{HTML}\r\nContent-Encoding: gzip", gzip.compress, gzip.decompress, REWRITTEN_PAGE),
+        (f"200 OK\r\n{HTML}\r\nContent-Encoding: deflate", zlib.compress, zlib.decompress, REWRITTEN_PAGE),
+        (
+            f"200 OK\r\n{HTML}\r\nContent-Encoding: deflate",
+            raw_deflate,
+            lambda data: zlib.decompress(data, -15),
+            REWRITTEN_PAGE,
+        ),
+        (f"200 OK\r\n{HTML}\r\nContent-Encoding: br", bytes, bytes, PAGE),
+        ("200 OK\r\nContent-Type: text/plain", bytes, bytes, PAGE),
+        ("302 Found\r\nContent-Type: text/html\r\nLocation: /next", bytes, bytes, PAGE),
+        ("206 Partial Content\r\nContent-Type: text/html", bytes, bytes, PAGE),
+    ],
+)
+def test_links_in_html_lead_through_the_proxy(head, encode, decode, expected, is_complete):
+    async def scenario(api, kubelets):
+        assert decode(await whole_body(api, f"{WEB}/")) == expected
+        assert kubelets.opened[0][2].closed.is_set()
+
+    body = encode(PAGE)
+    start = f"HTTP/1.1 {head}\r\nContent-Length: {len(body)}\r\n\r\n".encode()
+    with_server(start + body if is_complete else [start, body[:11], body[11:]], scenario)
+
+
+@pytest.mark.parametrize("body", [b"no gzip", gzip.compress(PAGE)[:-9]], ids=["corrupt", "truncated"])
+def test_a_page_that_cannot_be_decompressed_is_truncated_for_the_client(body):
+    async def scenario(api, kubelets):
+        with pytest.raises(ApiError, match="cannot decompress"):
+            await whole_body(api, f"{WEB}/")
+
+    with_server(b"HTTP/1.0 200 OK\r\nContent-Type: text/html\r\nContent-Encoding: gzip\r\n\r\n" + body, scenario)
+
+
+def test_the_server_learns_the_client_and_cannot_allow_other_origins():
+    async def scenario(api, kubelets):
+        given = [(b"x-forwarded-for", b"192.0.2.1"), (b"x-forwarded-uri", b"/other")]
+        call = ApiCall(ADMIN, "GET", f"{WEB}/", others=given)
+        call.source = "192.0.2.2"
+        response = await api.handler.handle(call)
+        assert list(response.headers.items()) == [("x-one", "1")]
+        _, got, _ = received_request(kubelets)
+        assert (got["x-forwarded-for"], got["x-forwarded-uri"]) == ("192.0.2.1, 192.0.2.2", f"{WEB}/")
+        assert got["Host"] == "10.1.2.3:8080"  # a request over the bus names no host
+
+    with_server(OK.replace(b"X-One", b"Access-Control-Allow-Origin: *\r\nX-One"), scenario)
+
+
+def test_links_in_a_page_of_the_kubelet_lead_through_the_proxy():
+    async def scenario(api, kubelets):
+        kubelets.answer = NodeReply(200, "text/html", PAGE)
+        await api.must("POST", "/api/v1/nodes", {"kind": "Node", "apiVersion": "v1", "metadata": {"name": "sim-0"}})
+        assert (
+            await whole_body(api, "/api/v1/nodes/sim-0/proxy/") == b'<a href="/api/v1/nodes/sim-0/proxy/next">next</a>'
+        )
 
     with_server(OK, scenario)
