@@ -67,6 +67,7 @@ from kubus.actors.apiserver.monitoring.component_metrics import (
     CertificateExpiryCollector,
 )
 from kubus.actors.apiserver.monitoring.components import BusComponentHealthChecker
+from kubus.actors.apiserver.monitoring.health import StartupProgress
 from kubus.actors.apiserver.monitoring.metrics import RequestMetrics, ServerGaugeCollector
 from kubus.actors.apiserver.monitoring.scrape import MetricsScraper
 from kubus.actors.apiserver.request.access_wait import wait_for_access
@@ -127,6 +128,7 @@ from kubus.runtime.clock import ClusterClock
 from kubus.runtime.exposition import Collector
 from kubus.runtime.histograms import DurationHistograms
 from kubus.runtime.problems import add_permanent_problem
+from kubus.runtime.process import logging
 from kubus.runtime.system.files import write_if_changed
 from kubus.runtime.system.followed_file import POLL_INTERVAL_S, FollowedFile
 from kubus.runtime.time_slice import run_in_slices
@@ -142,6 +144,7 @@ BOOKMARK_TICK_S = 5.0  # granularity of the bookmark period
 class ApiServerActor(Actor):
     _history: HistoryRecorder | None = None
     _endpoints: EndpointReconciler | None = None  # None where Pods cannot reach this API server
+    _ip_repair: ServiceIPRepair | None = None
 
     async def start(self) -> None:
         try:
@@ -153,6 +156,7 @@ class ApiServerActor(Actor):
         config = cluster_config_from_settings(self.setup.settings)
         features.activate(config.feature_set)
         self._config = config.apiserver
+        self._keeps_system_objects = asyncio.Event()
         data_dir, pki = Path(self.setup.data_dir), Path(self.setup.data_dir) / "pki"
         self._first, *others = processes_of(config, "apiserver", self.setup.node)
         self._is_shared = bool(others)
@@ -293,8 +297,9 @@ class ApiServerActor(Actor):
         self.spawn(
             DefaultConfigReconciler(self.cache, self.clock, self._write_as_apiserver).run(), "flow control objects"
         )
-        addresses = ServiceIPRepair(self.cache, self.clock, self._write_as_apiserver, config.network.service_cidrs)
-        self.spawn(addresses.run(), "Service IP repair")
+        cidrs = config.network.service_cidrs
+        self._ip_repair = ServiceIPRepair(self.cache, self.clock, self._write_as_apiserver, cidrs)
+        self.spawn(self._ip_repair.run(), "Service IP repair")
         span = node_port_range(config.network.node_ports)
         ports = NodePortRepair(self._server.state, self.cache, self.clock, span, self._write_as_apiserver, self.log)
         self.spawn(ports.run(), "node port repair")
@@ -308,7 +313,8 @@ class ApiServerActor(Actor):
         own = self._advertised
         auth = [self._extensions.auth_config_map] if self._extensions.auth_config_map else []
         permanent = [*auth, *permanent_objects(config)]
-        self.spawn(recreate_deleted_objects(self._server, self._handler, own, permanent), "bootstrap objects")
+        upkeep = recreate_deleted_objects(self._server, self._handler, own, permanent, self._keeps_system_objects.set)
+        self.spawn(upkeep, "bootstrap objects")
         if is_reachable_from_pods(own.host):
             others = peer_api_servers(config, self.setup.node, own)
             on_other_ports = api_servers_on_other_ports(config, self.setup.node, own)
@@ -532,11 +538,18 @@ class ApiServerActor(Actor):
 
     def _readiness_checks(self) -> dict[str, str]:
         """Return the error message of each readiness check, or an empty string for a check that passes."""
+        startup = StartupProgress(
+            is_cache_loaded=self.cache.loaded,
+            keeps_system_objects=self._keeps_system_objects.is_set(),
+            has_checked_service_ips=self._ip_repair is not None and self._ip_repair.has_checked,
+            has_registered_api_services=self._extensions.availability.has_registered,
+        )
         return {
             "ping": "",
+            "log": "logging blocked" if logging.is_blocked() else "",
             "etcd": "" if self._reflector.connected else "the datastore watch is disconnected",
             DATASTORE_READINESS_CHECK: self._state_health.error,
-            "informer-sync": "" if self.cache.loaded else "not loaded",
+            **startup.checks(),
             **self._keyring.kms_plugin_errors(),
             "shutdown": "the API server is stopping" if self._handler.stopping else "",
         }

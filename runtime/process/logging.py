@@ -1,6 +1,7 @@
 """Structured logging. An actor writes one JSON line per event to stderr, which is redirected to its log file."""
 
 import logging
+import select
 import sys
 from collections.abc import MutableMapping
 from functools import partial
@@ -22,6 +23,18 @@ get_logger = structlog.get_logger  # for other modules, whose own import of stru
 LEVELS = {"debug": logging.DEBUG, "info": logging.INFO, "warning": logging.WARNING, "error": logging.ERROR}
 
 
+class _LoggerFactory(structlog.WriteLoggerFactory):
+    def __init__(self, out: TextIO) -> None:
+        super().__init__(cast(TextIO, FullDiskTolerantLog(out)))
+        self._out = out
+
+    def is_blocked(self) -> bool:
+        try:
+            return not select.select([], [self._out], [], 0)[1]
+        except ValueError:  # a stream in memory has no file descriptor
+            return False
+
+
 def configure_logging(
     level: str = "info", stream: TextIO | None = None, *, console: bool = False, data_dir: Path | None = None
 ) -> None:
@@ -41,7 +54,7 @@ def configure_logging(
             renderer,
         ],
         wrapper_class=structlog.make_filtering_bound_logger(LEVELS[level]),
-        logger_factory=structlog.WriteLoggerFactory(file=cast(TextIO, FullDiskTolerantLog(out))),
+        logger_factory=_LoggerFactory(out),
         cache_logger_on_first_use=False,
     )
     logging.basicConfig(stream=out, level=logging.WARNING, format="%(levelname)s %(name)s %(message)s", force=True)
@@ -52,6 +65,12 @@ def _address_commands(selection: str, logger: Any, method: str, event: MutableMa
         if isinstance(value, str) and "`kubus " in value:
             event[key] = address_commands(value, selection)
     return event
+
+
+def is_blocked() -> bool:
+    """Return whether the next log line would stop this process, because its pipe or terminal is not being read."""
+    out = structlog.get_config()["logger_factory"]
+    return isinstance(out, _LoggerFactory) and out.is_blocked()
 
 
 def actor_logger(actor: str) -> Any:

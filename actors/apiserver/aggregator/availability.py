@@ -42,6 +42,7 @@ from kubus.bus.periodic import next_period
 RECONCILE_INTERVAL_S = 1.0  # interval between checks for changed APIServices, local versions and endpoints
 CHECK_INTERVAL_S = 30.0  # interval between availability checks of a healthy server
 FIRST_RETRY_S = 0.25  # after a failed check; the delay doubles up to CHECK_INTERVAL_S
+CONCURRENT_CREATIONS = 32  # of APIServices; enough for all built-in group versions
 CHECK_TIMEOUT_S = 5.0  # the same as in Kubernetes
 
 ON_START, WHILE_SERVED = "onstart", "true"  # values of the automanaged label
@@ -54,7 +55,7 @@ class AvailabilityController:
         self._aggregator = aggregator
         self._resource = api_service_resource()
         self._seen: tuple[int, int] | None = None
-        self._is_start = True
+        self.has_registered = False  # whether the local APIServices have been synced once
         self._slices = 0
         self.outages: Counter[tuple[str, str]] = Counter()  # by APIService name and reason
 
@@ -110,21 +111,23 @@ class AvailabilityController:
         APIService that references a Service is never changed. An extension API that Kubus implements itself, such as
         metrics, gets no APIService, so that users can still install the real extension.
         """
-        there, is_start = self._aggregator.api_services(), self._is_start
+        there, is_start = self._aggregator.api_services(), not self.has_registered
         wanted: dict[str, Object] = {}
         for group, versions in self._served.groups().items():
             for version in sorted(versions) if group not in (API_REGISTRATION_GROUP, *REPLACEABLE_GROUPS) else ():
                 result = self._local_api_service(group, version)
                 wanted[result["metadata"]["name"]] = result
+        # Readiness waits for these, and concurrent writes share one sync of the disk.
+        missing = [result for name, result in wanted.items() if name not in there]
+        for first in range(0, len(missing), CONCURRENT_CREATIONS):
+            await asyncio.gather(*map(self._create_api_service, missing[first : first + CONCURRENT_CREATIONS]))
         for name, result in wanted.items():
-            if name not in there:
-                await self._create_api_service(result)
-            elif _is_automanaged(there[name], is_start) and there[name]["spec"] != result["spec"]:
+            if name in there and _is_automanaged(there[name], is_start) and there[name]["spec"] != result["spec"]:
                 await self._update_spec(name, result["spec"])
         for name, obj in there.items():
             if name not in wanted and _is_automanaged(obj, is_start):
                 await self._delete_api_service(name)
-        self._is_start = False
+        self.has_registered = True
 
     def _local_api_service(self, group: str, version: str) -> Object:
         label = ON_START if self._served.is_builtin(group) else WHILE_SERVED

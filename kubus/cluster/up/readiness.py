@@ -101,7 +101,8 @@ class ReadinessWaiter:
             else:
                 if reply.status == 200:
                     return
-                missing = f"the API server is not ready: {reply.body[:200].decode(errors='replace')}"
+                lines = [line for line in reply.body.decode(errors="replace").splitlines() if line[:3] != "[+]"]
+                missing = f"the API server is not ready: {'; '.join(lines)[:200]}"
             await asyncio.sleep(interval_s)
         raise NotReadyError(missing)
 

@@ -6,7 +6,7 @@ system:apiserver.
 """
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 
 import orjson
 
@@ -225,7 +225,11 @@ async def _ensure_rbac_policy(server: Server, handler: RequestHandler) -> None:
 
 
 async def recreate_deleted_objects(
-    server: Server, handler: RequestHandler, address: tuple[str, int], others: Sequence[Object] = ()
+    server: Server,
+    handler: RequestHandler,
+    address: tuple[str, int],
+    others: Sequence[Object] = (),
+    on_started: Callable[[], None] = lambda: None,
 ) -> None:
     """Recreate the system Namespaces, Services, ServiceCIDR and `others` whenever they are deleted, until cancelled.
 
@@ -233,14 +237,11 @@ async def recreate_deleted_objects(
     """
     dns_service = build_dns_service(server.config)
     has_dns = is_dns_enabled(server.config) and _find_stored_entry(server, dns_service) is not None
-    for obj in build_metrics_services(server.config):  # not earlier, because the cluster can start without them
-        try:
-            await _create_or_reconcile_object(server, handler, obj)
-        except BootstrapError as error:
-            server.log.warning("cannot create a Service for metrics", why=str(error))
+    await _create_metrics_services(server, handler)  # not earlier, because the other components need not wait for them
     wanted = [*_system_namespaces(), service_network.build_service_cidr(server.config), *others]
     wanted += kubernetes_service.build_service_and_endpoints(server.config, address)
     wanted += [dns_service] if has_dns else []
+    on_started()
     while True:
         await next_period(CHECK_INTERVAL_S)
         for obj in wanted:
@@ -251,6 +252,14 @@ async def recreate_deleted_objects(
                         await _add_ipv6_to_dns_service(server, handler, obj)
                 except BootstrapError as error:
                     server.log.warning("cannot recreate a deleted system object; retrying", why=str(error))
+
+
+async def _create_metrics_services(server: Server, handler: RequestHandler) -> None:
+    for obj in build_metrics_services(server.config):
+        try:
+            await _create_or_reconcile_object(server, handler, obj)
+        except BootstrapError as error:
+            server.log.warning("cannot create a Service for metrics", why=str(error))
 
 
 async def _mark_service_cidr_ready(server: Server, handler: RequestHandler) -> None:

@@ -179,6 +179,7 @@ class ServiceIPRepair:
         self._send = send
         self._events = ServiceEventRecorder(clock, send, "ipallocator-repair-controller")
         self._cidr_events = ServiceEventRecorder(clock, send, "kubernetes-service-cidr-controller")
+        self.has_checked = False  # whether the first full check has ended
 
     async def run(self) -> None:
         """Repair IPAddresses and ServiceCIDRs after each change and at regular intervals, until cancelled."""
@@ -190,6 +191,7 @@ class ServiceIPRepair:
             seen = newest
             if changes is None or now >= due:
                 due = now + (FULL_CHECK_INTERVAL_S if await self.reconcile() else DELETION_GRACE_S)
+                self.has_checked = True
             elif changes:
                 due = min(due, now + await self.reconcile_changes(changes))
             await next_period(POLL_INTERVAL_S)

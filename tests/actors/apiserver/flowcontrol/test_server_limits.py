@@ -106,7 +106,8 @@ CHECKS = {"ping": "", "informer-sync": "", "state": "down", "shutdown": ""}
             500,
             "[+]ping ok\n[+]informer-sync ok\n[-]state failed: reason withheld\n[+]shutdown ok\nhealthz check failed\n",
         ),
-        ("/readyz/state", "", 500, "[-]state failed: reason withheld\nreadyz check failed\n"),
+        ("/readyz/state", "", 500, "internal server error: down\n"),
+        ("/readyz/ping", "verbose", 200, "ok"),
     ],
 )
 def test_health_endpoints_report_each_check(path, query, status, expected):
