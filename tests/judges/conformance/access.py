@@ -27,9 +27,16 @@ CLONE_NEWNET = 0x40000000
 TIMEOUT_S = 30.0
 MERGE = "application/merge-patch+json"
 JSON_PATCH = "application/json-patch+json"
+PROTOBUF = "application/vnd.kubernetes.protobuf"
 STRATEGIC = "application/strategic-merge-patch+json"
 
 Object = dict[str, Any]
+
+
+def go_json(value: Any) -> bytes:
+    """Encode a value as Go encodes maps, for a comparison with a field that Go keeps as raw JSON."""
+    text = json.dumps(value, sort_keys=True, separators=(",", ":"), ensure_ascii=False)
+    return text.translate({ord(char): f"\\u{ord(char):04x}" for char in "<>&"}).encode()
 
 
 class Refused(AssertionError):

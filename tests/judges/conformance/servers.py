@@ -19,6 +19,9 @@ class Handler(http.server.BaseHTTPRequestHandler):
     def answer(self):
         said = socket.gethostname() if self.path == "/hostname" else self.command + " " + self.path
         self.send_response(200)
+        if self.path == "/page":
+            said = '<a href="/next">next</a>'
+            self.send_header("Content-Type", "text/html; charset=utf-8")
         self.send_header("Content-Length", str(len(said)))
         self.end_headers()
         if self.command != "HEAD":

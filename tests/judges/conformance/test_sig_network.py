@@ -215,6 +215,9 @@ def test_proxy_through_apiserver_to_a_service(space: Space, api: Api, proxied: s
     path = space.path("services", f"{proxied}:http", "proxy/hostname")
     answered = {api.request("GET", path).decode().strip() for _ in range(20)}
     assert answered == set(servers)
+    pods = [space.path("pods", name, "proxy") for name in ("server-0", f"server-0:{HTTP}", f"http:server-0:{HTTP}")]
+    for prefix in [*pods, space.path("services", f"http:{proxied}:http", "proxy")]:
+        assert api.request("GET", f"{prefix}/page").decode() == f'<a href="{prefix}/next">next</a>'
     with pytest.raises(Refused) as refused:
         api.request("GET", space.path("services", "nobody", "proxy/"))
     assert refused.value.code == 404

@@ -126,12 +126,13 @@ def test_pods_generation_500_updates(space: Space):
 
 def test_a_set_generation_is_ignored_and_a_graceful_deletion_counts(space: Space):
     """Pods Generation, graceful delete"""
-    made = sleeper("is-deleted", terminationGracePeriodSeconds=5)
+    made = sleeper("is-deleted", terminationGracePeriodSeconds=0)
     made["metadata"]["generation"] = 100
     name = space.start(made)
     assert space.ready(name)["metadata"]["generation"] == 1
     with watching(space.api, space.path("pods"), fieldSelector=f"metadata.name={name}") as watch:
-        space.delete("pods", name)
+        deleted = space.api.json("DELETE", space.path("pods", name), gracePeriodSeconds=60)["metadata"]
+        assert (deleted["deletionGracePeriodSeconds"], deleted["generation"]) == (60, 2)
         while (found := watch.until("MODIFIED", name))["status"].get("observedGeneration") != 2:
             pass  # until the kubelet has seen the deletion
         assert found["metadata"]["generation"] == 2

@@ -5,7 +5,7 @@ from typing import NamedTuple
 import pytest
 
 from kubus.actors.kubelet.runtime.cgroups import cpu_weight
-from tests.judges.conformance.access import STRATEGIC, Object
+from tests.judges.conformance.access import PROTOBUF, STRATEGIC, Object, go_json
 from tests.judges.conformance.pods import Space, container, is_ready, pod, restarts, status_of, stoppable
 from tests.support.polling import eventually
 
@@ -132,7 +132,14 @@ def test_in_place_pod_resize_read_and_replace_endpoints(space: Space):
     """In-place Pod Resize, read and replace endpoints"""
     name, larger = start(space, guaranteed((100, 100))), guaranteed((200, 200))
     resources = larger[0].resources()
+    assert space.get("pods", name)["metadata"]["generation"] == 1
     space.modify("pods", name, lambda found: found["spec"]["containers"][0].update(resources=resources), "resize")
+    updated = space.get("pods", name)
+    assert (updated["metadata"]["generation"], updated["spec"]["containers"][0]["resources"]) == (2, resources)
     wait_for_sizes(space, name, larger)
     eventually(lambda: space.get("pods", name) == space.get("pods", name, "resize"), "both endpoints agree")
+    # A typed Go client keeps the bytes of each field set from Protobuf. A dynamic one reads JSON, and sorts the keys.
+    entries = space.get("pods", name, "resize")["metadata"]["managedFields"]
+    typed = space.api.send_request("GET", space.path("pods", name), headers={"Accept": PROTOBUF}).body
+    assert len(entries) > 1 and all(go_json(entry["fieldsV1"]) in typed for entry in entries)
     space.remove(name)

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.judges.conformance.access import STRATEGIC, Object
+from tests.judges.conformance.access import PROTOBUF, STRATEGIC, Object, go_json
 from tests.judges.conformance.control_plane.workloads import has_pods, living, reference, template
 from tests.judges.conformance.pods import Space, is_ready
 from tests.judges.conformance.watching import watching
@@ -92,13 +92,30 @@ def test_daemon_set_node_selection(daemons: str, space: Space, whole: Space):
     runs_on(space, daemons, [])
 
 
+def assert_current_revision(space: Space, name: str, number: int, pods: dict[str, Object]) -> None:
+    """Assert that exactly one revision has the bytes of the DaemonSet's template, and that all Pods have its hash."""
+    patch = go_json({"spec": {"template": space.get(DAEMON_SETS, name)["spec"]["template"] | {"$patch": "replace"}}})
+
+    def matches(revision: Object) -> bool:
+        path = space.path(REVISIONS, revision["metadata"]["name"])
+        return patch in space.api.send_request("GET", path, headers={"Accept": PROTOBUF}).body
+
+    (current,) = filter(matches, space.list(REVISIONS, f"of={name}"))
+    assert current["revision"] == number
+    assert len({one["metadata"]["labels"]["controller-revision-hash"] for one in (current, *pods.values())}) == 1
+
+
 def test_daemon_set_rolling_update(daemons: str, space: Space, whole: Space):
     """DaemonSet-RollingUpdate"""
     nodes = names(whole.list("nodes"))
     before = runs_on(space, daemons, nodes)
+    assert_current_revision(space, daemons, 1, before)
+    version = space.get(DAEMON_SETS, daemons)["metadata"]["resourceVersion"]
     with watching(space.api, space.path("pods")) as watch:
-        space.patch(DAEMON_SETS, daemons, image("example.com/new:1"), kind=STRATEGIC)
+        patched = space.patch(DAEMON_SETS, daemons, image("example.com/new:1"), kind=STRATEGIC)
+        assert int(patched["metadata"]["resourceVersion"]) > int(version)
         after = runs_on(space, daemons, nodes)
+        assert_current_revision(space, daemons, 2, after)
         assert {pod["spec"]["containers"][0]["image"] for pod in after.values()} == {"example.com/new:1"}
         available = set(names(list(before.values())))
         while available != set(names(list(after.values()))):
