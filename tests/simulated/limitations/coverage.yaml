@@ -44,6 +44,11 @@ tested:
   - simulated/control_plane/test_apiserver_identity.py::test_an_api_server_renews_its_lease_and_deletes_expired_ones
   OpenAPI:
   - simulated/limitations/test_api_limitations.py::test_openapi_has_no_zero_defaults
+  Raw JSON:
+  - actors/apiserver/serializer/test_raw_json.py::test_the_spelling_of_numbers_and_the_order_of_ports_differ_from_kubernetes
+  Pages through the proxy:
+  - actors/apiserver/verbs/connect/test_links.py::test_only_absolute_links_change_wherever_the_page_is_split
+  - actors/apiserver/verbs/connect/test_links.py::test_an_endless_tag_is_not_kept_in_memory
   Audit stages:
   - actors/apiserver/monitoring/test_audit.py::test_internal_error_has_no_panic_stage
   Stale ServiceAccount tokens:

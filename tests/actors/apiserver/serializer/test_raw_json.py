@@ -133,3 +133,13 @@ def test_a_number_keeps_its_value_and_its_encoding_is_stable(number):
     body = encode_object(cron_tab() | {"spec": [number]})
     assert float(orjson.loads(body)["spec"][0]) == number
     assert encode_object(orjson.loads(body)) == body
+
+
+@with_api()
+async def test_the_spelling_of_numbers_and_the_order_of_ports_differ_from_kubernetes(api: Api):
+    await api.must("POST", REVISIONS, b'{"metadata":{"name":"r"},"revision":1,"data":{"a":[1.50,1.0]}}')
+    await assert_served(api, REVISIONS, "r", b'{"a":[1.5,1.0]}')
+    spec = {"ports": [{"name": "a", "port": 80}, {"name": "b", "port": 443}]}
+    made = await api.must("POST", "/api/v1/namespaces/default/services", {"metadata": {"name": "s"}, "spec": spec})
+    _, first, second = made["metadata"]["managedFields"][0]["fieldsV1"]["f:spec"]["f:ports"]
+    assert ":443," in first and ":80," in second
