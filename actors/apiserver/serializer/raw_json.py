@@ -4,8 +4,8 @@ Go programs compare such fields byte for byte, usually with the result of `json.
 and `&`, has its own format for floats, and sorts the keys of maps but not the fields of structs.
 
 Kubernetes encodes managedFields, custom resources and the values in a CRD's schema itself, so their keys are sorted. It
-keeps a RawExtension as the client sent it, so the keys of one stay in their order. Any field of a custom resource can be
-raw in its operator's types.
+keeps a RawExtension as the client sent it, so the keys of one stay in their order. Any field of a custom resource can
+be raw in its operator's types.
 """
 
 import re

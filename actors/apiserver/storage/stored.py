@@ -5,7 +5,8 @@ before the write, so it is stored empty and inserted when the object enters the 
 `"resourceVersion":""` is always the object's own, so one replacement is enough.
 
 A value that ends with a space can be served as it is. Any other, such as one from an earlier release, is encoded again
-when it is read, because of its raw fields (see `serializer.raw_json`). Earlier releases read the space as JSON whitespace.
+when it is read, because of its raw fields (see `serializer.raw_json`). Earlier releases read the space as JSON
+whitespace.
 """
 
 from typing import Any
@@ -15,7 +16,7 @@ import orjson
 from kubus.actors.apiserver.serializer.raw_json import encode_object
 
 EMPTY_RESOURCE_VERSION = b'"resourceVersion":""'
-MAX_ESCAPED_BYTES = 1 << 20  # larger values are stored without escapes, which could push them over the datastore's limit
+MAX_ESCAPED_BYTES = 1 << 20  # above this, escapes are not stored, because the datastore's limit could be exceeded
 _EMPTY_METADATA = {"resourceVersion": ""}  # first, so that the placeholder is in front
 _READY_SUFFIX = b" "
 

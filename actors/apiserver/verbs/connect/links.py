@@ -116,7 +116,8 @@ class HtmlRewriter:
 
     def _read_tag(self, page: bytes, tag: re.Match[bytes], parts: list[bytes]) -> int:
         name, copied, position = tag[1].lower(), tag.start(), tag.end()
-        links, own = _LINK_ATTRIBUTES.get(name, ()), []
+        links = _LINK_ATTRIBUTES.get(name, ())
+        own: list[bytes] = []
         while found := _match_in_tag(page, position):
             position = found.end()
             if found[1] is None:
