@@ -278,10 +278,13 @@ class NodeKubelet:
             rootless=None if self._is_simulated else detect_rootless_limits(self._paths.has_private_root),
             is_simulated=self._is_simulated,
         )
+        terminator = ContainerTerminator(
+            driver, self.pleg, self.record_pod_event, self._machine.addresses, shared.log, self._journal
+        )
         starter = ContainerStarter(
             driver, self.pleg, images, files, self._paths, node, self.record_pod_event,
             lambda: self._network.fault, shared.api.get, self._create_start_limiter(), counts, shared.clock,
-            shared.log, self._journal,
+            shared.log, self._journal, terminator,
         )  # fmt: skip
         return WorkerDependencies(
             driver=driver,
@@ -290,9 +293,7 @@ class NodeKubelet:
             images=images,
             files=files,
             starter=starter,
-            terminator=ContainerTerminator(
-                driver, self.pleg, self.record_pod_event, self._machine.addresses, shared.log, self._journal
-            ),
+            terminator=terminator,
             writer=self.writer,
             check_admission=self._admission.check,
             check_resize=self._admission.check_resize,

@@ -1,8 +1,9 @@
 """State and decisions for in-place Pod resize (KEP-1287).
 
 A resize is first allocated. If it does not fit, it is Infeasible, or Deferred until other Pods free resources. It is
-then applied to each container, in place or by a restart according to its resizePolicy. Both stages are reported in the
-Pod's conditions and container statuses, from which a restarted kubelet recovers them.
+then applied to the Pod's cgroup, even if no container runs, and to each running container, in place or by a restart
+according to its resizePolicy. Both stages are reported in the Pod's conditions and container statuses, from which a
+restarted kubelet recovers them.
 """
 
 from __future__ import annotations
@@ -132,13 +133,14 @@ class ResizeState:
 
     __slots__ = (
         *("_allocated", "_actual", "_pod_level", "_pod_level_by_container", "_pending", "_error", "_in_progress"),
-        "_allocated_spec",
+        *("_allocated_spec", "_cgroup_allocation"),
     )
 
     def __init__(self) -> None:
         self._allocated_spec: PodSpec | None = None  # the last spec that was found to match the allocation
         self._allocated: dict[str, ResourceRequirements] | None = None  # None until the Pod is admitted
         self._actual: dict[str, ResourceRequirements] = _NO_CONTAINERS  # container id -> resources
+        self._cgroup_allocation: Allocation | None = None  # applied to the Pod's cgroup; None if that is unknown
         self._pod_level = _NO_RESOURCES  # the Pod-level resources applied to the Pod's cgroup
         # Container ID -> Pod-level resources applied to it.
         self._pod_level_by_container: dict[str, ResourceRequirements] = _NO_CONTAINERS
@@ -151,6 +153,9 @@ class ResizeState:
         if self._allocated is None:
             self._allocated = share(recover_allocation(pod, status))
             self._pod_level = self._allocated.get(POD_LEVEL_KEY, _NO_RESOURCES)
+            # The status of a container that is not running does not show whether a resize has reached the cgroup.
+            may_be_resized = status.get("startTime") and pod["metadata"].get("generation", 1) > 1
+            self._cgroup_allocation = None if may_be_resized else self._allocated
 
     def record_resources_of_new_containers(self, runtime: PodRuntime) -> None:
         """Record that newly created containers already have the Pod's currently allocated resources."""
@@ -206,19 +211,20 @@ class ResizeState:
             if resources_differ(actual, wanted):
                 cgroup_resources = qos.container_resources(view, container, 1)
                 found.append(ContainerResize(status, cgroup_resources, needs_restart(container, actual, wanted)))
-        self._in_progress = bool(found) or self.is_pod_level_resize_pending
+        is_known = self._cgroup_allocation is not None or bool(self._error)
+        self._in_progress = bool(found) or (self.is_pod_cgroup_stale and is_known)
         if not self._in_progress:
             self._error = ""
         return found
 
     @property
-    def is_pod_level_resize_pending(self) -> bool:
-        """Whether the allocated Pod-level resources still have to be applied to the Pod's cgroup."""
-        return resources_differ(self._pod_level, self._allocated_pod_level)
+    def is_pod_cgroup_stale(self) -> bool:
+        """Whether the allocation still has to be applied to the Pod's cgroup."""
+        return self._cgroup_allocation is not self._allocated
 
     def mark_pod_cgroup_resized(self) -> None:
-        """Record that the Pod-level allocation was applied to the Pod's cgroup."""
-        self._pod_level = self._allocated_pod_level
+        """Record that the allocation was applied to the Pod's cgroup."""
+        self._cgroup_allocation, self._pod_level = self._allocated, self._allocated_pod_level
 
     def mark_applied(self, change: ContainerResize) -> None:
         """Record that a running container was resized to its allocated resources."""

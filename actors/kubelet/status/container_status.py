@@ -21,7 +21,7 @@ from kubus.actors.kubelet.pods.kuberuntime.restart_rules import (
 from kubus.actors.kubelet.runtime.runtime import ContainerState, ContainerStatus
 from kubus.api import features
 from kubus.api.meta import is_terminating, rfc3339
-from kubus.api.objects.pods import is_sidecar
+from kubus.api.objects.pods import TERMINAL_PHASES, is_sidecar
 
 if TYPE_CHECKING:
     from kubus.api_types import core_v1
@@ -100,6 +100,7 @@ class StatusInputs(Struct, frozen=True):
     pod_level_resources: PodStatus | None = None  # Pod-level resource status fields
     more_conditions: Mapping[str, tuple[str, str]] = field(default_factory=dict)  # type -> (reason, message)
     finished: bool = False  # no container will be started again
+    was_initialized: bool = True  # before the Pod began to terminate
     may_have_processes: bool = False  # the kernel has not confirmed the exits that the runtime reports
     stray_message: str = ""  # names the processes that have outlived their containers
     ending: TerminationReason | None = None
@@ -116,7 +117,7 @@ def container_statuses(
 ) -> list[core_v1.ContainerStatus]:
     """Return the statuses of the Pod's regular, init or ephemeral containers, in spec order."""
     before = {item["name"]: item for item in previous.get(list_name) or ()}
-    missed = _containers_due_to_start(pod, runtime) if inputs.finished else frozenset()
+    missed = _containers_due_to_start(pod, runtime, inputs.was_initialized) if inputs.finished else frozenset()
     restarted_ns = last_restart_all_containers_time_ns(pod, runtime) if containers else 0
     is_init = list_name == "initContainerStatuses"
     is_initialized = bool(is_init and containers) and _must_have_completed_init(pod, runtime, restarted_ns)
@@ -134,6 +135,7 @@ def container_statuses(
         if list_name == "ephemeralContainerStatuses":
             status = status.copy()
             status.pop("started", None)
+            status["ready"] = False
         statuses.append(status)
     return statuses
 
@@ -394,11 +396,23 @@ def _status_without_runtime_container(
     return status
 
 
-def _containers_due_to_start(pod: Pod, runtime: PodRuntime) -> frozenset[str]:
+def has_initialized(pod: Pod, status: PodStatus) -> bool:
+    """Return whether a status shows that the turn of the Pod's regular containers has come."""
+    inits, regular = pods.init_containers(pod), status.get("containerStatuses") or ()
+    if not inits or any(item.get("lastState") or "waiting" not in (item.get("state") or {}) for item in regular):
+        return True
+    if status.get("phase") in TERMINAL_PHASES:  # an init container may have exited with 0 because it was stopped
+        return False
+    last = next((item for item in status.get("initContainerStatuses") or () if item["name"] == inits[-1]["name"]), None)
+    return last is not None and bool(last.get("started") if is_sidecar(inits[-1]) else last.get("ready"))
+
+
+def _containers_due_to_start(pod: Pod, runtime: PodRuntime, was_initialized: bool) -> frozenset[str]:
     """Return the names of a Pod's regular containers if it is initialized, or else of its first init container."""
     inits = pods.init_containers(pod)
     instances = ((item, runtime.newest_instance(item["name"])) for item in inits)
-    if all(_has_run(newest) if is_sidecar(item) else has_succeeded(newest) for item, newest in instances):
+    have_run = all(_has_run(newest) if is_sidecar(item) else has_succeeded(newest) for item, newest in instances)
+    if not inits or (was_initialized and have_run):
         return frozenset(item["name"] for item in pods.containers(pod))
     return frozenset({inits[0]["name"]})
 

@@ -49,8 +49,8 @@ HealthByContainerId = Mapping[str, ProbeHealth]  # by container id
 class StartContainerAction(Struct, frozen=True):
     """An action that starts a container instance.
 
-    `replaces` is the previous instance, which determines the backoff. `adopts` is the ID of a created but apparently
-    unstarted instance, which is started instead of a new one.
+    `replaces` is the previous instance. `adopts` is the ID of a created but apparently unstarted instance, which is
+    started instead of a new one.
     """
 
     name: str
@@ -171,20 +171,26 @@ class _ActionPlanner:
             return PodActions(finished=True)
         if verdict == "incomplete":
             return PodActions(kill=tuple(self.kill), start=tuple(self.start))
-        kept = [self._plan_regular_container(container) for container in pods.containers(self.pod)]
-        if not any(kept):
+        kept = [container["name"] for container in pods.containers(self.pod) if self._plan_regular_container(container)]
+        if not kept:
             return PodActions(finished=True)
+        if self.kill and set(kept) <= {item.name for item in self.kill} - {item.name for item in self.start}:
+            # Kubernetes stops the whole Pod when no container will be left, so a probe's own grace period is ignored.
+            self.kill = [replace(item, grace_s=None) for item in self.kill]
         return PodActions(kill=tuple(self.kill), start=tuple(self.start))
 
     def _plan_kills_for_restart_all_containers(self) -> None:
-        """Plan to kill the containers that were created before a RestartAllContainers rule was triggered."""
+        """Plan to kill the containers that were created before a RestartAllContainers rule was triggered.
+
+        As in Kubernetes, they get no grace period, and so their preStop hooks do not run.
+        """
         if self.all_restart_ns:
             ephemeral = {item["name"] for item in pods.ephemeral_containers(self.pod)}
             for status in self.runtime.running_containers():
                 name, running = status.container.name, status.container
                 if running.created_ns <= self.all_restart_ns and name not in ephemeral:
                     reason = f"Container {name} will be restarted by a RestartAllContainers rule"
-                    self.kill.append(KillContainerAction(running.id, name, reason))
+                    self.kill.append(KillContainerAction(running.id, name, reason, grace_s=0.0))
 
     def _newest_instance(self, name: str) -> ContainerStatus | None:
         """Return a container's newest instance, or None if it predates the last RestartAllContainers restart."""
@@ -225,16 +231,21 @@ class _ActionPlanner:
     def _plan_init_containers(self) -> str:
         """Compute the actions for init containers. Return "complete", "incomplete" or "failed" (permanently)."""
         inits = pods.init_containers(self.pod)
-        initialized = self._was_initialized()
-        for container in inits:
+        reached = len(inits) if self._was_initialized() else self._last_created_init_container_index()
+        for index, container in enumerate(inits):
             if is_sidecar(container):
-                if not self._plan_sidecar(container) and not initialized:
+                if not self._plan_sidecar(container) and index >= reached:
                     return "incomplete"
-            elif not initialized:
+            elif index >= reached:
                 verdict = self._plan_init_container(container)
                 if verdict != "complete":
                     return verdict
         return "complete"
+
+    def _last_created_init_container_index(self) -> int:
+        """Return how far initialization has come. An earlier sidecar that fails no longer holds it up."""
+        inits = enumerate(pods.init_containers(self.pod))
+        return max((index for index, item in inits if self._container_status_in_current_sandbox(item)), default=0)
 
     def _was_initialized(self) -> bool:
         """Return whether the current sandbox has a regular container, which implies that initialization finished."""
@@ -268,12 +279,12 @@ class _ActionPlanner:
         if status is None or not is_alive(status):
             self._schedule_start(container)
             return False
+        health = self.healths.get(status.container.id) or ProbeHealth(started=not container.get("startupProbe"))
+        if is_running(status) and not health.started and not health.failed:
+            return False  # as in Kubernetes, even a new image waits for the result of the startup probe
         killed = len(self.kill)
         self._plan_kill_if_needed(container, status, restart=True)
-        if len(self.kill) > killed:
-            return False
-        health = self.healths.get(status.container.id)
-        return health.started if health is not None else not container.get("startupProbe")
+        return len(self.kill) == killed
 
     def _container_status_in_current_sandbox(self, container: Container) -> ContainerStatus | None:
         status, sandbox = self._newest_instance(container["name"]), self.runtime.sandbox
@@ -346,13 +357,16 @@ def _add_container_removals(runtime: PodRuntime, actions: PodActions) -> PodActi
 
 
 def _apply_backoff(pod: Pod, actions: PodActions, backoff: Backoff, now_s: float) -> PodActions:
-    """Postpone the planned starts of containers that are in CrashLoopBackOff."""
+    """Postpone the planned starts of containers that are in CrashLoopBackOff.
+
+    The backoff of a container that must be killed first is checked after the kill, during which it can end.
+    """
     delayed: dict[str, float] = {}
     named = {container["name"]: container for container in all_containers(pod["spec"])} if actions.start else {}
     for item in actions.start:
-        if item.replaces is None or item.replaces.container.state is ContainerState.CREATED:
+        if item.replaces is None or not has_exited(item.replaces):
             continue
-        failed_s = item.replaces.finished_ns / NS_PER_S if has_exited(item.replaces) else now_s
+        failed_s = item.replaces.finished_ns / NS_PER_S
         due_s = backoff.next_retry_time_s(_backoff_key(pod, named[item.name]), failed_s, now_s)
         if due_s > now_s:
             delayed[item.name] = due_s
@@ -364,6 +378,17 @@ def _apply_backoff(pod: Pod, actions: PodActions, backoff: Backoff, now_s: float
 def exit_time_s(status: ContainerStatus, now_s: float) -> float:
     """Return the time at which a container exited, or `now_s` if it has not exited."""
     return min(status.finished_ns / NS_PER_S, now_s) if has_exited(status) else now_s
+
+
+def backoff_start_s(runtime: PodRuntime, start: StartContainerAction, now_s: float) -> float | None:
+    """Return the time from which the backoff of a start counts, or None if no backoff applies.
+
+    That is the container's last exit in `runtime`, for which the start was planned. As in Kubernetes, a container that
+    the kubelet kills is therefore not delayed by that kill, but only by the exit of the instance before it.
+    """
+    if start.replaces is None or start.replaces.container.state is ContainerState.CREATED:
+        return None
+    return next((exit_time_s(item, now_s) for item in runtime.instances(start.name) if has_exited(item)), None)
 
 
 def backoff_key(pod: Pod, container_name: str) -> str:

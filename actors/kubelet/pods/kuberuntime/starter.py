@@ -28,6 +28,7 @@ from kubus.actors.kubelet.pods.kuberuntime.container_spec import (
     sandbox_spec,
 )
 from kubus.actors.kubelet.pods.kuberuntime.observed import has_exited, is_running
+from kubus.actors.kubelet.pods.kuberuntime.terminator import ContainerTerminator, GracePeriod
 from kubus.actors.kubelet.pods.pleg import Pleg
 from kubus.actors.kubelet.probes.checks import ProbeTarget
 from kubus.actors.kubelet.probes.hooks import HTTP_FALLBACK_EVENT_REASON, POST_START_TIMEOUT_S, HookError, run_hook
@@ -42,6 +43,7 @@ from kubus.actors.kubelet.runtime.runtime import (
     ContainerStatus,
     Image,
     RuntimeDriver,
+    RuntimeRejectedError,
     RuntimeUnreachableError,
     SandboxStatus,
 )
@@ -103,9 +105,10 @@ class ContainerStarter:
         clock: Clock,
         log: FilteringBoundLogger,
         journal: PodJournal,
+        terminator: ContainerTerminator,
     ):
         """Create the starter. `network_fault` returns the Pod network's error, and `get_object` reads API objects."""
-        self._get_object = get_object
+        self._get_object, self._terminator = get_object, terminator
         self._network_fault = network_fault
         self._driver, self._pleg, self._images, self._files = driver, pleg, images, files
         self._node, self._record_event, self._clock = node, record_event, clock
@@ -314,14 +317,16 @@ class ContainerStarter:
         return container_spec(pod, container, start.restart_count, image, env, mounts, self._node, devices, target)
 
     def _target_container_id(self, pod: Pod, container: Container) -> str:
-        """Return the ID of an ephemeral container's target. Raises `ConfigError` if the target is not running."""
+        """Return the ID of an ephemeral container's target. Raises an error if the target is not running."""
         targets = {item["name"]: item.get("targetContainerName") for item in pods.ephemeral_containers(pod)}
         name = targets.get(container["name"])
         if not name:
             return ""
         status = self._pleg.pod(pods.uid(pod)).newest_instance(name)
-        if status is None or not is_running(status):
+        if status is None:
             raise ConfigError(f"unable to find target container {name}")
+        if not is_running(status):
+            raise RuntimeRejectedError(f"invalid target container: {name} is not running")
         return status.container.id
 
     async def _mount_image_volumes(self, pod: Pod, container: Container) -> None:
@@ -356,9 +361,9 @@ class ContainerStarter:
             self._log.warning(
                 "a postStart hook failed", pod=pods.key(pod), container=container["name"], error=str(error)
             )
-            self._record_event(pod, "Normal", "Killing", "FailedPostStartHook", container["name"])
-            await self._driver.stop_container(runtime_id, pods.grace_period_s(pod))
-            await self._pleg.refresh_container(runtime_id)
+            if (status := await self._pleg.refresh_container(runtime_id)) is not None:
+                grace = GracePeriod(pods.grace_period_s(pod), self._clock)
+                await self._terminator.stop_container(pod, status, grace, "FailedPostStartHook")
             raise StartError("PostStartHookError", str(error), self._clock.wall()) from error
 
 

@@ -193,6 +193,9 @@ class PodWorker:
     def _mark_dirty(self) -> None:
         self._dirty = True
 
+    def _mark_files_stale(self) -> None:
+        self._pod_sync.files_are_stale = True
+
     def _note_causes(self) -> None:
         if self._deps.tracer.is_on:
             self._causes = tracing.merge(self._causes, self._deps.tracer.causes())
@@ -287,8 +290,9 @@ class PodWorker:
             return  # waiting for preempted Pods to terminate
         runtime = self._deps.pleg.pod(self.uid)
         self._deps.prober.sync_pod_probes(self.pod, runtime)
-        if self._resizer is None and not self._resizing.has_desired_resources(self.pod):
-            self._resizer = PodResizer(self._deps, self._state, self._resizing, self._report_status)
+        resizing = self._resizing
+        if self._resizer is None and (resizing.is_pod_cgroup_stale or not resizing.has_desired_resources(self.pod)):
+            self._resizer = PodResizer(self._deps, self._state, resizing, self._report_status, self._mark_files_stale)
         if self._resizer is not None:
             self._schedule_sync_at(await self._resizer.resize(runtime))
             runtime = self._deps.pleg.pod(self.uid)
@@ -382,6 +386,7 @@ class PodWorker:
             pod_level_resources=self._resizing.pod_level_status(),
             more_conditions=self._resizing.conditions,
             finished=self._state.is_terminated,
+            was_initialized=self._termination is None or self._termination.was_initialized,
             may_have_processes=not self._state.is_terminated,
             stray_message=self._state.stray_message,
             ending=self._state.ending,

@@ -32,30 +32,43 @@ STARTED, COMPLETED = "started", "completed"
 
 
 class PodResizer:
-    __slots__ = ("_deps", "_is_in_progress", "_last_pending", "_report", "_resizing", "_state", "stopped_ids")
+    __slots__ = (
+        *("_deps", "_is_in_progress", "_last_pending", "_on_allocated", "_report", "_resizing", "_state"),
+        "stopped_ids",
+    )
 
-    def __init__(self, deps: WorkerDependencies, state: PodState, resizing: ResizeState, report: Callable[[], None]):
+    def __init__(
+        self,
+        deps: WorkerDependencies,
+        state: PodState,
+        resizing: ResizeState,
+        report: Callable[[], None],
+        on_allocated: Callable[[], None],
+    ):
         """Set up in-place resizing for one Pod. `report` submits a Pod status update."""
+        self._on_allocated = on_allocated
         self._deps, self._state, self._resizing, self._report = deps, state, resizing, report
         self.stopped_ids: set[str] = set()  # the containers that were stopped for a restart, until they are removed
         self._is_in_progress = False
         self._last_pending: tuple[int, str] | None = None  # generation and reason of the last reported pending resize
 
     async def resize(self, runtime: PodRuntime) -> float | None:
-        """Resize the Pod's running containers if the node has room. Return the wall-clock time of a retry, if any."""
+        """Resize the Pod and its running containers if the node has room. Return the wall-clock time of a retry, if any."""
         resizing, deps = self._resizing, self._deps
         self.stopped_ids &= runtime.ids()
         resizing.record_resources_of_new_containers(runtime)
         before = resizing.pod_with_allocated_resources(self._state.pod)
         has_started = resizing.allocate(self._state.pod, deps.check_resize)
         if has_started:
+            self._on_allocated()
             # As in Kubernetes, a container with a new size starts without delay.
             for name in resized_containers(before, self._state.pod):
                 deps.backoff.forget(backoff_key(self._state.pod, name))
         self._record_resize_events(has_started)
         changes = resizing.pending_container_resizes(self._state.pod, runtime)
-        if changes or resizing.is_pod_level_resize_pending:
-            self._report()
+        if changes or resizing.is_pod_cgroup_stale:
+            if IN_PROGRESS in resizing.conditions:
+                self._report()
             await self._apply(changes, runtime)
             resizing.pending_container_resizes(self._state.pod, runtime)
         self._record_completion()
@@ -85,7 +98,8 @@ class PodResizer:
         try:
             if runtime.ready_sandbox is not None and features.enabled("RuntimeRefusesResize"):
                 await deps.driver.request_pod_resize(runtime.ready_sandbox.sandbox.id, pod_resources)
-            await deps.driver.resize_pod(self._state.uid, qos.without_limits(pod_resources))
+            if changes:
+                await deps.driver.resize_pod(self._state.uid, qos.without_limits(pod_resources))
             for change in changes:
                 if change.restarts:
                     grace = GracePeriod(pods.grace_period_s(self._state.pod), deps.clock)
@@ -96,7 +110,8 @@ class PodResizer:
                 else:
                     await deps.driver.update_resources(change.container.container.id, change.resources)
                 self._resizing.mark_applied(change)
-            await deps.driver.resize_pod(self._state.uid, pod_resources)
+            if runtime.sandboxes:  # otherwise the first sandbox creates the cgroup
+                await deps.driver.resize_pod(self._state.uid, pod_resources)
             self._resizing.mark_pod_cgroup_resized()
         except RuntimeUnreachableError:
             raise

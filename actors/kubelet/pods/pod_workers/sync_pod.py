@@ -5,12 +5,21 @@ a retry time (`retry_s`) and a reason for the status (`waiting`). The sync is in
 terminating.
 """
 
+from __future__ import annotations
+
 import asyncio
 from collections.abc import Callable
+from typing import TYPE_CHECKING
 
 from kubus.actors.kubelet.pods import pod as pods
 from kubus.actors.kubelet.pods.admission import PodRejectedError
-from kubus.actors.kubelet.pods.kuberuntime.compute import PodActions, backoff_key, exit_time_s
+from kubus.actors.kubelet.pods.kuberuntime.compute import (
+    PodActions,
+    StartContainerAction,
+    backoff_key,
+    backoff_start_s,
+    exit_time_s,
+)
 from kubus.actors.kubelet.pods.kuberuntime.observed import PodRuntime, has_exited
 from kubus.actors.kubelet.pods.kuberuntime.restart_rules import (
     has_restart_all_containers_rule,
@@ -33,6 +42,9 @@ from kubus.api.meta import go_duration
 from kubus.api.pod_reports import StepName
 from kubus.runtime import cluster_time
 from kubus.runtime.failpoint import trigger_if_armed
+
+if TYPE_CHECKING:
+    from kubus.api_types.core_v1 import Pod
 
 VOLUME_UPDATE_RETRY_DELAY_S = 60.0  # retry delay after a failed volume update, unless a watch event comes first
 STRAY_PROCESSES_REASON = "OldProcessesRunning"
@@ -65,6 +77,11 @@ class PodSync:
         self._isolated_sandbox_id = ""  # the ID of the sandbox whose NetworkPolicy rules are written
         self._gone_ids: tuple[str, ...] = ()  # the sandboxes and containers that the kernel has shown to be gone
 
+    @property
+    def _allocated_pod(self) -> Pod:
+        """The Pod without a resize that is still pending, which must affect no cgroup, variable or file."""
+        return self._resizing.pod_with_allocated_resources(self._state.pod)
+
     async def sync_pod(self, actions: PodActions) -> None:
         """Run the actions that bring a Pod to its desired state. Stop early if the Pod starts terminating."""
         wanted = {start.name for start in actions.start} | set(actions.back_off)
@@ -89,7 +106,7 @@ class PodSync:
             await self._remove_containers(actions, runtime)
             sandbox = await self._ensure_sandbox(actions) if ready else None
             if sandbox is not None and await self._apply_network_policies(actions, sandbox):
-                await self._start_containers(actions, sandbox)
+                await self._start_containers(actions, runtime, sandbox)
             self._report_crash_loop_back_off(actions)
         finally:
             status_timer.cancel()
@@ -134,7 +151,7 @@ class PodSync:
         try:
             self._deps.starter.check_supported(self._state.pod)
             with self._deps.journal.step(self._state.pod, StepName.VOLUMES):
-                outdated = await self._deps.files.prepare(self._state.pod)
+                outdated = await self._deps.files.prepare(self._allocated_pod)
             trigger_if_armed("kubelet.files-made")
             ready = True
             self.refresh_at_s = self._deps.clock.wall() + VOLUME_UPDATE_RETRY_DELAY_S if outdated else None
@@ -236,7 +253,7 @@ class PodSync:
             self._deps.record_event(self._state.pod, "Normal", "SandboxChanged", message)
         try:
             with self._deps.journal.step(self._state.pod, StepName.SANDBOX):
-                sandbox = await self._deps.starter.start_sandbox(self._state.pod, actions.sandbox_attempt)
+                sandbox = await self._deps.starter.start_sandbox(self._allocated_pod, actions.sandbox_attempt)
         except StartError as error:
             self.retry_s[SANDBOX_RETRY_KEY] = error.retry_s
             return None
@@ -255,19 +272,13 @@ class PodSync:
         self._isolated_sandbox_id = sandbox.sandbox.id
         return True
 
-    async def _start_containers(self, actions: PodActions, sandbox: SandboxStatus) -> None:
+    async def _start_containers(self, actions: PodActions, runtime: PodRuntime, sandbox: SandboxStatus) -> None:
         for start in actions.start:
-            now_s = self._deps.clock.wall()
-            if self.retry_s.get(start.name, 0.0) > now_s:
+            if self.retry_s.get(start.name, 0.0) > self._deps.clock.wall() or not self._pass_backoff(start, runtime):
                 continue
-            if start.replaces is not None and (start.replaces.started_ns or has_exited(start.replaces)):
-                key = backoff_key(self._state.pod, start.name)
-                self._deps.backoff.record_retry(key, exit_time_s(start.replaces, now_s), now_s)
             self.post_start_container = start.name if pods.post_start_hook(self._state.pod, start.name) else ""
             try:
-                starting = self._deps.starter.start_container(
-                    self._resizing.pod_with_allocated_resources(self._state.pod), sandbox, start
-                )
+                starting = self._deps.starter.start_container(self._allocated_pod, sandbox, start)
                 if not await self._state.run_unless_terminating(starting):
                     return
             except StartError as error:
@@ -280,6 +291,19 @@ class PodSync:
                 self.retry_s.pop(start.name, None)
             finally:
                 self.post_start_container = ""
+
+    def _pass_backoff(self, start: StartContainerAction, runtime: PodRuntime) -> bool:
+        """Return whether a container may start now. If so, lengthen its next backoff."""
+        now_s, backoff = self._deps.clock.wall(), self._deps.backoff
+        failed_s = backoff_start_s(runtime, start, now_s)
+        if failed_s is None:
+            return True
+        key = backoff_key(self._state.pod, start.name)
+        if not has_exited(start.replaces) and backoff.next_retry_time_s(key, failed_s, now_s) > now_s:
+            self._schedule_sync()  # which sees the exit of the killed instance, and counts from there
+            return False
+        backoff.record_retry(key, failed_s, now_s)
+        return True
 
     def _report_crash_loop_back_off(self, actions: PodActions) -> None:
         """Mark containers as CrashLoopBackOff, and record one Event per backoff."""

@@ -15,6 +15,7 @@ from kubus.actors.kubelet.pods.pleg import STATUS_POLL_DELAY_RANGE_S
 from kubus.actors.kubelet.pods.pod_workers.dependencies import INTERMEDIATE_STATUS_DELAY_S, WorkerDependencies
 from kubus.actors.kubelet.pods.pod_workers.pod_state import PodState
 from kubus.actors.kubelet.pods.pod_workers.stray_processes import kill_stray_processes
+from kubus.actors.kubelet.status.container_status import has_initialized
 from kubus.api.errors import ApiError
 from kubus.api.meta import is_terminating
 from kubus.api.pod_reports import StepName
@@ -27,7 +28,7 @@ MIN_GRACE_PERIOD_S = 1.0
 
 
 class PodTermination:
-    __slots__ = ("ended", "is_done", "_deps", "_state", "_report", "_grace", "volumes_removed")
+    __slots__ = ("ended", "is_done", "_deps", "_state", "_report", "_grace", "volumes_removed", "was_initialized")
 
     def __init__(self, deps: WorkerDependencies, state: PodState, report: Callable[[], None]):
         """Set up the termination of one Pod. `report` submits a Pod status update."""
@@ -36,6 +37,7 @@ class PodTermination:
         self._deps, self._state, self._report = deps, state, report
         self._grace: GracePeriod | None = None
         self.volumes_removed = False  # no volume is left
+        self.was_initialized = has_initialized(state.pod, deps.writer.last_status(state.pod))
 
     def shorten_grace_period(self) -> None:
         """Apply a shortened grace period to a termination in progress."""

@@ -53,6 +53,7 @@ def test_resize_is_allocated_applied_and_reported() -> None:
     assert fields["allocatedResources"]["cpu"] == "200m"
     assert fields["resources"]["requests"]["cpu"] == "100m", "what it has, not what it will have"
     state.mark_applied(change)
+    state.mark_pod_cgroup_resized()
     assert state.pending_container_resizes(wanted, RUNNING) == []
     assert state.conditions == {}
     assert state.container_resource_statuses(RUNNING)["web"]["resources"]["requests"]["cpu"] == "200m"

@@ -394,13 +394,33 @@ def retried(spec, *names: str) -> Backoff:
         (exited(WEB, ago_s=9), "start:side/1 hold:web@+1"),
         (exited(WEB, ago_s=10), "start:web/1 start:side/1"),
         (exited(WEB, ago_s=-500), "start:side/1 hold:web@+10"),  # the clock was set back
-        (instance(WEB, "unknown"), "kill:web-0 start:side/1 hold:web@+10"),
+        (instance(WEB, "unknown"), "kill:web-0 start:web/1 start:side/1"),  # checked after the kill
         (instance(WEB, "created"), "start:web/0=web-0 start:side/1"),
     ],
 )
 def test_the_backoff_counts_from_the_exit_and_delays_only_its_container(web, expected) -> None:
     spec = pod(WEB, SIDE)
     assert summary(decide(spec, runtime(web, exited(SIDE)), backoff=retried(spec, "web"))) == expected
+
+
+@pytest.mark.parametrize(
+    ("inits", "instances", "expected"),
+    [
+        ((PROXY, INIT1), (exited(INIT1),), "start:web/0 hold:proxy@+9"),
+        ((PROXY, INIT1, INIT2), (exited(INIT1),), "start:init2/0 hold:proxy@+9"),
+        ((PROXY, INIT1), (exited(INIT1, 1),), "start:init1/1 hold:proxy@+9"),
+        ((PROXY, INIT1), (), "hold:proxy@+9"),
+    ],
+)
+def test_a_sidecar_that_crashes_after_its_turn_does_not_hold_up_initialization(inits, instances, expected) -> None:
+    spec = pod(WEB, inits=inits)
+    assert summary(decide(spec, runtime(exited(PROXY, 1), *instances), backoff=retried(spec, "proxy"))) == expected
+
+
+@pytest.mark.parametrize(("started", "expected"), [(False, ""), (True, "kill:proxy-0 start:proxy/1")])
+def test_a_sidecar_gets_a_new_image_only_after_its_startup_probe(started, expected) -> None:
+    observed, healths = runtime(instance(PROBED_PROXY, hashed="old")), {"proxy-0": ProbeHealth(started=started)}
+    assert summary(decide(pod(WEB, inits=(PROBED_PROXY,)), observed, healths)) == expected
 
 
 def test_the_next_sync_is_due_when_the_first_backoff_ends() -> None:

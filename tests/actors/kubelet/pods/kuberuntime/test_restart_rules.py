@@ -166,7 +166,7 @@ def test_restart_all_kills_what_was_created_before_the_exit_except_ephemeral_con
     before, since = (created_at(each, ENDED.finished_ns + after_ns) for each, after_ns in ((SIDE, -1), (PROXY, 0)))
     state = runtime(ENDED, before, since, made(debugger, "running", 200))
     assert compute_pod_actions(whole, state, {}, Backoff(), NOW_S) == PodActions(
-        kill=(KillContainerAction("side-0", "side", reason),)
+        kill=(KillContainerAction("side-0", "side", reason, grace_s=0),)
     )
 
 

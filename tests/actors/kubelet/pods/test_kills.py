@@ -1,0 +1,144 @@
+"""Tests for the hooks, grace periods and restarts of containers that the kubelet kills while their Pod lives."""
+
+import asyncio
+
+import pytest
+
+from kubus.actors.kubelet.pods.kuberuntime.compute import ProbeHealth
+from kubus.actors.kubelet.runtime.runtime import ExecResult
+from kubus.actors.kubelet.runtime.simulated.driver import SimulatedProber
+from tests.actors.kubelet.node.world import World, scenario
+from tests.actors.kubelet.sample_pods import container
+
+PRE_STOP = {"preStop": {"exec": {"command": ["preStop"]}}}
+
+
+class Programs:
+    """Records hooks and stops. postStart hooks fail, and containers exit with 0 when they are stopped."""
+
+    def __init__(self, world: World, monkeypatch, stop_s: float = 0) -> None:
+        self.world, self.calls, self._healths, self._stop_s = world, [], {}, stop_s
+        monkeypatch.setattr(world.driver, "exec_sync", self._exec)
+        monkeypatch.setattr(world.driver, "stop_container", self._stop)
+        monkeypatch.setattr(SimulatedProber, "health_by_container", lambda *_: self._healths)
+
+    def exit(self, code: int, name: str = "web") -> None:
+        self.world.driver._mark_exited(self._id(name), code)
+
+    def fail_probe(self, kind: str = "Liveness", name: str = "web", grace_s: float | None = None) -> None:
+        self._healths = {self._id(name): ProbeHealth(kind != "Startup", False, kind, grace_s)}
+        self.world.node.pods.on_probe_result_changed(self.world.api.pod("p")["metadata"]["uid"])
+
+    async def until_run(self, restart_count: int, name: str = "web") -> float:
+        def is_running() -> bool:
+            return any((one.name, one.attempt) == (name, restart_count) for one in running())
+
+        running = self.world.driver.running_containers
+        return await self.world.until(is_running)
+
+    def _id(self, name: str) -> str:
+        return next(one.id for one in self.world.driver.running_containers() if one.name == name)
+
+    async def _exec(self, container_id, command, timeout_s):
+        self.calls.append(command[0])
+        return ExecResult(int(command[0] == "postStart"), b"", b"")
+
+    async def _stop(self, container_id, grace_s, signal=""):
+        self.calls.append(round(grace_s))
+        await asyncio.sleep(self._stop_s)
+        self.world.driver._mark_exited(container_id, 0)
+
+
+@pytest.mark.parametrize("probe", ["Liveness", "Startup"])
+@pytest.mark.parametrize(
+    ("name", "fields"),
+    [
+        ("web", {"restartPolicy": "OnFailure"}),
+        ("own", {"restartPolicy": "Never"}),
+        ("sidecar", {"inits": (container("sidecar", restartPolicy="Always"),)}),
+    ],
+)
+def test_container_that_fails_a_probe_long_after_a_crash_restarts_at_once(tmp_path, monkeypatch, probe, name, fields):
+    async def play(world: World) -> None:
+        programs = Programs(world, monkeypatch)
+        world.create(container("own", restartPolicy="OnFailure") if name == "own" else container(), **fields)
+        await world.until(world.ready)
+        programs.exit(1, name)
+        await programs.until_run(1, name)
+        await asyncio.sleep(11)
+        programs.fail_probe(probe, name)
+        assert await programs.until_run(2, name) < 1
+
+    scenario(tmp_path, play)
+
+
+@pytest.mark.parametrize(("stop_s", "delay_s"), [(0, 10), (4, 14), (12, 12)])
+def test_kill_soon_after_a_crash_is_followed_by_a_backoff_unless_it_outlasts_it(tmp_path, monkeypatch, stop_s, delay_s):
+    async def play(world: World) -> None:
+        programs = Programs(world, monkeypatch, stop_s)
+        world.create()
+        await world.until(world.ready)
+        programs.exit(1)
+        await programs.until_run(1)
+        programs.fail_probe()
+        assert round(await programs.until_run(2)) == delay_s
+
+    scenario(tmp_path, play)
+
+
+def test_first_kill_starts_no_backoff(tmp_path, monkeypatch):
+    async def play(world: World) -> None:
+        programs, delays_s = Programs(world, monkeypatch), []
+        world.create()
+        await world.until(world.ready)
+        for count in range(1, 5):
+            programs.fail_probe()
+            delays_s.append(round(await programs.until_run(count)))
+        assert delays_s == [0, 0, 10, 20]
+
+    scenario(tmp_path, play)
+
+
+@pytest.mark.parametrize(("grace_s", "calls"), [(7, ["postStart", "preStop", 7]), (0, ["postStart", 2])])
+def test_failed_post_start_hook_stops_the_container_gracefully(tmp_path, monkeypatch, grace_s, calls):
+    async def play(world: World) -> None:
+        programs = Programs(world, monkeypatch)
+        hooks = PRE_STOP | {"postStart": {"exec": {"command": ["postStart"]}}}
+        world.create(container(lifecycle=hooks), restartPolicy="Never", terminationGracePeriodSeconds=grace_s)
+        await world.until(lambda: world.status().get("phase") == "Succeeded")
+        assert programs.calls == calls
+        assert [event["message"] for event in world.api.events if event["reason"] == "Killing"] == [
+            "FailedPostStartHook"
+        ]
+
+    scenario(tmp_path, play)
+
+
+@pytest.mark.parametrize(
+    ("policy", "others", "grace_s"), [("Always", (), 5), ("Never", (container("other"),), 5), ("Never", (), 30)]
+)
+def test_grace_period_of_a_probe_applies_unless_the_whole_pod_ends(tmp_path, monkeypatch, policy, others, grace_s):
+    async def play(world: World) -> None:
+        programs = Programs(world, monkeypatch)
+        world.create(container(lifecycle=PRE_STOP), *others, restartPolicy=policy)
+        await world.until(world.ready)
+        programs.fail_probe(grace_s=5)
+        await world.until(lambda: len(programs.calls) == 2)
+        assert programs.calls == ["preStop", grace_s]
+
+    scenario(tmp_path, play)
+
+
+def test_restart_of_all_containers_skips_hooks_and_the_grace_period(tmp_path, monkeypatch):
+    async def play(world: World) -> None:
+        programs = Programs(world, monkeypatch)
+        rule = {"action": "RestartAllContainers", "exitCodes": {"operator": "In", "values": [3]}}
+        watcher = container("watcher", restartPolicy="Never", restartPolicyRules=[rule])
+        world.create(container(lifecycle=PRE_STOP), watcher)
+        await world.until(world.ready)
+        await asyncio.sleep(1)
+        programs.exit(3, "watcher")
+        await programs.until_run(1)
+        assert programs.calls == [2]
+
+    scenario(tmp_path, play)
