@@ -366,7 +366,8 @@ def _status_without_runtime_container(
     list_info: _ContainerListInfo,
 ) -> core_v1.ContainerStatus:
     """Return the status of a container that has no instance in the runtime, because it never ran or was lost."""
-    waiting = (None if inputs.finished else inputs.waiting.get(container["name"])) or _default_waiting(pod)
+    is_deleted = inputs.finished and is_terminating(pod)  # Kubernetes then forgets why the container did not start
+    waiting = (None if is_deleted else inputs.waiting.get(container["name"])) or _default_waiting(pod)
     status: core_v1.ContainerStatus = {
         "name": container["name"],
         "state": _waiting_state(waiting),

@@ -53,7 +53,7 @@ class PodResizer:
         self._last_pending: tuple[int, str] | None = None  # generation and reason of the last reported pending resize
 
     async def resize(self, runtime: PodRuntime) -> float | None:
-        """Resize the Pod and its running containers if the node has room. Return the wall-clock time of a retry, if any."""
+        """Resize the Pod and its containers if the node has room. Return the wall-clock time of a retry, if any."""
         resizing, deps = self._resizing, self._deps
         self.stopped_ids &= runtime.ids()
         resizing.record_resources_of_new_containers(runtime)

@@ -33,6 +33,15 @@ def test_ephemeral_container_needs_a_running_target_and_is_never_ready(tmp_path,
     scenario(tmp_path, play)
 
 
+def test_failed_pod_keeps_the_reason_why_a_container_did_not_start(tmp_path):
+    async def play(world: World) -> None:
+        world.create(inits=(container("init"), container("next", image="a.invalid/b")), activeDeadlineSeconds=5)
+        await world.until(lambda: world.status().get("phase") == "Failed")
+        assert world.status()["initContainerStatuses"][1]["state"]["waiting"]["reason"] == "ImagePullBackOff"
+
+    scenario(tmp_path, play)
+
+
 def test_init_container_that_exits_cleanly_when_it_is_stopped_does_not_initialize_the_pod(tmp_path, monkeypatch):
     async def play(world: World) -> None:
         Programs(world, monkeypatch)
