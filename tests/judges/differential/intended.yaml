@@ -222,14 +222,46 @@
   summary: The scheduler does not choose a volume that is reserved for a claim but lacks the claim's access modes, because such a volume can never be bound.
   evidence: "`FindMatchingVolume` in `k8s.io/component-helpers/storage/volume/pv_helpers.go` returns it unchecked"
 
-# Nodes. A difference is described as "STAGE: only in SIDE: FACT"; see node/campaign.py.
+# Nodes. A difference is described as "STAGE: only in SIDE: FACT", with " (history)" for a life cycle; see node/campaign.py.
 
-- id: last-state-of-deleted-pod
+- id: last-state-of-removed-container
   suite: node
   reason: upstream-bug
-  summary: The containers of a deleted Pod always keep their `lastState`.
-  evidence: For the same Pod, kubelet 1.34.3 keeps it in some runs and drops it in others (seed 76369796)
-  patterns: ['^deleted: only in kubus: status\.\w+\[\d+]\.lastState\.']
+  summary: A container that has restarted keeps its `lastState`.
+  evidence: For the same Pod, kubelet 1.34.3 keeps it in some runs and drops it in others, once it has removed the previous instance
+  patterns:
+    - '^(changed|deleted): only in kubus: status\.\w+\[\d+]\.lastState\.'
+    - 'only in kubus: status\.\w+\[\d+]\.lastState\..* [(]history[)]$'
+
+- id: restart-count-of-init-containers
+  suite: node
+  reason: upstream-bug
+  summary: Init containers and sidecars keep their restart counts when their Pod gets a new sandbox.
+  evidence: "`purgeInitContainers` in `pkg/kubelet/kuberuntime/kuberuntime_container.go` removes the containers that hold the counts"
+
+- id: shortened-grace-period
+  suite: node
+  reason: upstream-bug
+  summary: A second deletion with a shorter grace period shortens a termination that is in progress.
+  evidence: "`SyncTerminatingPod` in `pkg/kubelet/kubelet.go` ignores the cancellation of its context"
+
+- id: status-while-a-volume-is-missing
+  suite: node
+  reason: upstream-bug
+  summary: A Pod's status follows changes of its spec while one of its volumes is missing.
+  evidence: "`SyncPod` in `pkg/kubelet/kubelet.go` blocks in `WaitForAttachAndMount` for two minutes"
+
+- id: resize-of-a-waiting-container
+  suite: node
+  reason: upstream-bug
+  summary: A resize changes the Pod's cgroup even if the container is not running, so it helps one that ran out of memory.
+  evidence: "`computePodResizeAction` in `pkg/kubelet/kuberuntime/kuberuntime_manager.go` considers only running containers"
+
+- id: termination-message-of-deleted-pod
+  suite: node
+  reason: upstream-bug
+  summary: With `FallbackToLogsOnError`, the message of a deleted Pod's container comes from its log.
+  evidence: Kubelet 1.34.3 sometimes removes the log first, and reports "Error on reading termination message from logs"
 
 - id: conditions-of-deleted-pending-pod
   suite: node

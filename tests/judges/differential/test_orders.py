@@ -26,7 +26,7 @@ def test_keys_come_in_every_order():
 @pytest.mark.parametrize("field", ["containers", "initContainers", "ephemeralContainers"])
 def test_containers_of_generated_pods_are_not_always_sorted(field):
     cases = [pods.generate(seed) for seed in range(200)]
-    specs = [part.get("spec", {}) for case in cases for part in (case.pod, case.patch or {})]
+    specs = [part.get("spec", {}) for case in cases for part in (case.pod, *(s.get("patch", {}) for s in case.steps))]
     lists = [[container["name"] for container in spec.get(field, ())] for spec in specs]
     assert {names == sorted(names) for names in lists if len(names) > 1} == {True, False}
 

@@ -2,18 +2,18 @@
 
     python -m tests.judges.differential.node.campaign --seeds 0:100
 
-A Pod is compared when it has settled after its creation, after its change (if it has one), and after its deletion. The
-two sides agree if their descriptions stay equal for `AGREEMENT_S`. Messages of Events and of waiting containers are not
-compared.
+A Pod is compared when it has settled after its creation, and after each of its steps. The two sides agree if their
+descriptions stay equal for `AGREEMENT_S`. Messages of Events and of waiting containers are not compared.
 """
 
 import argparse
 import json
+import os
 import re
 import sys
 import time
 from collections.abc import Generator, Iterator, Mapping
-from pathlib import PurePosixPath
+from pathlib import Path, PurePosixPath
 from typing import Any
 
 from kubus.api.durations import parse_duration_s
@@ -21,20 +21,24 @@ from kubus.api.meta import parse_time
 from kubus.api.quantity import parse_quantity
 from tests.judges.conformance.access import MERGE, STRATEGIC
 from tests.judges.differential import intended
+from tests.judges.differential.node import histories
 from tests.judges.differential.node.kubelets import SIDES, Nodes, started
 from tests.judges.differential.node.pods import END_OF_REPORT, SHARED_OBJECTS, Case, Object, generated
 from tests.support.report import excuse
 
-CONCURRENCY = 15  # Pods on each node at a time
+CONCURRENCY = 20  # Pods on each node at a time, apart from those that wait for a restart of the kubelets
 MAX_RETRIED_SHARE = 0.05  # of the Pods, and one more; further retries point to a race in Kubus
 POLL_S = 1.0
 AGREEMENT_S = 4.0
 DISAGREEMENT_S = 60.0  # without any change on either side; a busy machine delays the reference by tens of seconds
 STAGE_TIMEOUT_S = 240.0
 DELETION_MARGIN_S = 10.0  # in which a busy kubelet must see a deletion, before it would restart a container
+INITIAL_BACKOFF_S = 10
 SPAM_FILTER_BURST = 25  # Events of one type that client-go sends about an object before it drops them
 STATUS_LISTS = ("initContainerStatuses", "containerStatuses", "ephemeralContainerStatuses")
 STARTING_REASONS = ("ContainerCreating", "PodInitializing")
+# Kubernetes reports these while its watch of a ConfigMap or Secret is starting, or has just been stopped.
+COLD_CACHE = re.compile(r"failed to sync \w+ cache|object \S+ not registered")
 RANDOM_TEXT = (
     (r"\.\.\d{4}(_\d\d){5}\.\w+", "..<time>"),
     (r"\d{4}-\d\d-\d\dT[\d:.]+Z", "<time>"),
@@ -44,13 +48,19 @@ RANDOM_TEXT = (
     (r"-(kubus|reference)\b", "-<side>"),
 )
 
+# A case yields None to wait for the next poll. After `KUBELETS_DOWN`, both kubelets are stopped until its next yield.
+KUBELETS_DOWN = "down"
+Run = Generator[str | None, None, list[str]]
+
 
 class Side:
     """The Pods of one kubelet, which are in a namespace of their own."""
 
     def __init__(self, nodes: Nodes, name: str) -> None:
         self.name, self.api, self.path = name, nodes.api, f"/api/v1/namespaces/pods-{name}"
+        self.nodes = nodes
         self.pods: dict[str, Object] = {}
+        self._config_maps: dict[str, set[str]] = {}  # those that exist, for each Pod that is a history
         self._events: list[Object] = []
         self._logs: dict[str, str] = {}  # complete reports, by container ID
         self._host_directory = nodes.directory / "host"
@@ -64,6 +74,14 @@ class Side:
             self._values[str(int(parse_quantity(allocatable[resource])))] = f"<allocatable {resource}>"
 
     def create(self, case: Case, name: str) -> None:
+        if case.config_maps is not None:
+            self._directory(name).mkdir()
+            (self._directory(name) / "program").write_text(histories.PROGRAM)
+            for container in set(re.findall(r'"NAME", "value": "(\w+)"', json.dumps(vars(case), sort_keys=True))):
+                os.mkfifo(self._directory(name) / f"{container}.commands")
+            self._config_maps[name] = set()
+            for config_map in case.config_maps:
+                self._write_config_map(name, config_map, "first")
         text = json.dumps(case.pod).replace("$POD", name).replace("$SIDE", self.name)
         pod, node = json.loads(text.replace("$HOST", str(self._host_directory))), f"node-{self.name}"
         pod["spec"] |= {} if case.is_bound_later else {"nodeName": node}
@@ -71,6 +89,37 @@ class Side:
         if case.is_bound_later:
             binding = {"metadata": {"name": name}, "target": {"kind": "Node", "name": node}}
             self.api.json("POST", f"{self.path}/pods/{name}/binding", binding)
+
+    def is_history(self, name: str) -> bool:
+        return name in self._config_maps
+
+    def take(self, name: str, step: Object) -> None:
+        path, directory = f"{self.path}/pods/{name}", self._directory(name)
+        match step["do"]:
+            case "patch":
+                self.api.json("PATCH", f"{path}/{step.get('subresource', '')}".rstrip("/"), step["patch"], STRATEGIC)
+            case "tell":
+                with (directory / f"{step['container']}.commands").open("r+b", buffering=0) as commands:
+                    commands.write(f"{step['command']}\n".encode())
+            case "fail":
+                (directory / f"{step['container']}.{step['probe']}").unlink(missing_ok=True)
+            case "write":
+                self._write_config_map(name, step["name"], step["value"])
+            case "sandbox":
+                self.nodes.kill_sandbox(self.name, self.pods[name]["metadata"]["uid"])
+            case "delete":
+                self.api.json("DELETE", path, **({"gracePeriodSeconds": step["grace_s"]} if "grace_s" in step else {}))
+
+    def _write_config_map(self, pod: str, name: str, value: str) -> None:
+        body = {"metadata": {"name": f"{pod}-{name}"}, "data": {"key": value}}
+        if name in self._config_maps[pod]:
+            self.api.json("PUT", f"{self.path}/configmaps/{pod}-{name}", body)
+        else:
+            self.api.json("POST", f"{self.path}/configmaps", body)
+        self._config_maps[pod].add(name)
+
+    def _directory(self, name: str) -> Path:
+        return self._host_directory / f"{name}-{self.name}"
 
     def refresh(self) -> None:
         self.pods = {pod["metadata"]["name"]: pod for pod in self.api.json("GET", f"{self.path}/pods")["items"]}
@@ -82,13 +131,15 @@ class Side:
         self.api.json("DELETE", f"{self.path}/events", fieldSelector=f"involvedObject.name={name}")
 
     def missing(self, name: str, lines: set[str]) -> list[str]:
-        """Return the other side's `lines`, except for Killing Events that this kubelet's spam filter has dropped.
+        """Return the other side's `lines`, except for Events that this kubelet's spam filter has dropped.
 
         A container that keeps restarting exhausts the filter, and the sides restart it at slightly different times.
         """
-        events = [e for e in self._events if e["involvedObject"]["name"] == name and e["type"] == "Normal"]
-        is_exhausted = sum(event.get("count", 1) for event in events) >= SPAM_FILTER_BURST
-        return sorted(line for line in lines if not (is_exhausted and line.startswith("event Normal Killing ")))
+        events, dropped = [event for event in self._events if event["involvedObject"]["name"] == name], ()
+        for kind in ("Normal", "Warning"):
+            if sum(event.get("count", 1) for event in events if event["type"] == kind) >= SPAM_FILTER_BURST:
+                dropped += (f"event {kind} " if self.is_history(name) else f"event {kind} Killing ",)
+        return sorted(line for line in lines if not line.startswith(dropped))
 
     def describe(self, name: str, *, is_deleted: bool) -> tuple[set[str], bool]:
         """Return the facts about a Pod as lines, and whether it has settled."""
@@ -96,12 +147,16 @@ class Side:
         status = pod["status"]
         lines = set(_flatten("status", _comparable(status)))
         events = [event for event in self._events if event["involvedObject"]["name"] == name]
-        if is_deleted or any(event["reason"] == "Killing" for event in events):
-            # A probe fails only if it happens to run while its container stops.
+        events = [event for event in events if not COLD_CACHE.search(event.get("message", ""))]
+        if is_deleted or self.is_history(name) or any(event["reason"] == "Killing" for event in events):
+            # A probe fails only if it happens to run while its container starts or stops.
             events = [event for event in events if event["reason"] != "Unhealthy"]
         lines |= {f"event {e['type']} {e['reason']} {e['involvedObject'].get('fieldPath', '')}" for e in events}
         has_reports = True
-        for container in () if is_deleted else _container_statuses(status):
+        if self.is_history(name):
+            for container, journal in histories.journals(self._directory(name)).items():
+                lines |= {f"journal {container} {number} {line}" for number, line in enumerate(journal)}
+        for container in () if is_deleted or self.is_history(name) else _container_statuses(status):
             log = self._log(name, container)
             has_reports &= END_OF_REPORT in log or "running" not in container["state"]
             racing = _directories_of_later_subpaths(pod, container["name"])
@@ -113,7 +168,19 @@ class Side:
             text = re.sub(pattern, replacement, text)
         # Kubernetes merges the resolver options in a map, so their order is random.
         text = re.sub(r"(?<=resolv\.conf:\d:options ).*", lambda options: " ".join(sorted(options[0].split())), text)
-        return set(text.split("\n")), has_reports and _has_settled(pod, {event["reason"] for event in events})
+        return set(text.split("\n")), has_reports and self._has_settled(name, {event["reason"] for event in events})
+
+    def _has_settled(self, name: str, event_reasons: set[str]) -> bool:
+        pod = self.pods[name]
+        if _has_ended(pod):
+            return True
+        if "deletionTimestamp" in pod["metadata"] or "activeDeadlineSeconds" in pod["spec"]:
+            return False
+        if pod["status"].get("observedGeneration") != pod["metadata"]["generation"]:
+            return False
+        if self._config_maps.get(name) == set(histories.CONFIG_MAPS):
+            return histories.is_at_rest(pod, self._directory(name))
+        return _has_started_or_is_blocked(pod["status"], event_reasons)
 
     def _log(self, pod: str, container: Object) -> str:
         identity = container.get("containerID")
@@ -146,20 +213,18 @@ def _directories_of_later_subpaths(pod: Object, name: str) -> tuple[str, ...]:
     return tuple(found)
 
 
-def _has_settled(pod: Object, event_reasons: set[str]) -> bool:
-    status = pod["status"]
-    if status["phase"] in ("Succeeded", "Failed"):
-        return True
-    if "deletionTimestamp" in pod["metadata"] or "activeDeadlineSeconds" in pod["spec"]:
-        return False
+def _has_ended(pod: Object) -> bool:
+    return pod["status"]["phase"] in ("Succeeded", "Failed")
+
+
+def _has_started_or_is_blocked(status: Object, event_reasons: set[str]) -> bool:
     waiting = [
         one["state"]["waiting"].get("reason") for one in _container_statuses(status) if "waiting" in one["state"]
     ]
     is_blocked = bool(event_reasons & {"FailedMount", "FailedCreatePodSandBox"}) or any(
         reason not in STARTING_REASONS for reason in waiting
     )
-    is_current = status.get("observedGeneration") == pod["metadata"]["generation"]
-    return is_current and (is_blocked or not waiting)
+    return is_blocked or not waiting
 
 
 def _comparable(status: Object) -> Object:
@@ -189,7 +254,7 @@ def _flatten(path: str, value: Any) -> Iterator[str]:
         yield f"{path} = {json.dumps(value)}"
 
 
-def _compare(sides: list[Side], name: str, stage: str) -> Generator[None, None, list[str]]:
+def _compare(sides: list[Side], name: str, stage: str) -> Run:
     """Yield until the sides agree or have stopped changing, and return the differences that are not intended."""
     started_s = changed_s = time.monotonic()
     previous = None
@@ -199,7 +264,8 @@ def _compare(sides: list[Side], name: str, stage: str) -> Generator[None, None, 
         (ours, is_ours_settled), (theirs, is_theirs_settled) = described
         found = [f"{stage}: only in kubus: {line}" for line in sides[1].missing(name, ours - theirs)]
         found += [f"{stage}: only in reference: {line}" for line in sides[0].missing(name, theirs - ours)]
-        found = [line for line in found if not intended.match("node", line)]
+        suffix = " (history)" * sides[0].is_history(name)
+        found = [line for line in found if not intended.match("node", line + suffix)]
         now_s = time.monotonic()
         if described != previous:
             previous, changed_s = described, now_s
@@ -232,50 +298,98 @@ def _await_long_backoff(sides: list[Side], name: str) -> Generator[None, None, N
         yield
 
 
-def _run_case(sides: list[Side], case: Case, name: str) -> Generator[None, None, list[str]]:
+def _await_end_of_backoff(sides: list[Side], name: str) -> Generator[None, None, None]:
+    """Yield until no earlier exit can delay the restart after a kill, so that the outcome does not depend on timing."""
+    ends_s = [
+        parse_time(one["lastState"]["terminated"]["finishedAt"]) + INITIAL_BACKOFF_S * 2 ** (one["restartCount"] - 1)
+        for side in sides
+        for one in _container_statuses(side.pods[name]["status"])
+        if "running" in one["state"] and one.get("lastState")
+    ]
+    while time.time() < max(ends_s, default=0):
+        yield
+
+
+def _applies(step: Object, pod: Object, *, is_history: bool) -> bool:
+    statuses = _container_statuses(pod["status"])
+    if not statuses:  # Kubernetes rewrites the status of a rejected Pod after any update, which Kubus does not do
+        return False
+    if "container" in step:
+        return any(one["name"] == step["container"] and "running" in one["state"] for one in statuses)
+    return step["do"] == "delete" or not (is_history and _has_ended(pod))
+
+
+def _take_step(sides: list[Side], name: str, step: Object) -> Run:
+    applies = _applies(step, sides[0].pods[name], is_history=sides[0].is_history(name))
+    if not applies and not step.get("is_while_down"):
+        return []
+    if step["do"] == "delete":
+        yield from _await_long_backoff(sides, name)
+    elif step["do"] in ("fail", "sandbox"):
+        yield from _await_end_of_backoff(sides, name)
+    if step.get("is_while_down"):
+        yield KUBELETS_DOWN
+    for side in sides if applies else ():
+        side.take(name, step)
+    if step.get("is_while_down"):
+        for side in sides:  # with a new generation, the status shows when the new kubelet has seen the Pod
+            tolerations = [*side.pods[name]["spec"].get("tolerations", ()), {"key": "restart", "operator": "Exists"}]
+            side.take(name, {"do": "patch", "patch": {"spec": {"tolerations": tolerations}}})
+        yield
+    stage = {"delete": "deleted", "patch": "changed"}.get(step["do"], f"after {step['do']}")
+    return (yield from _compare(sides, name, stage))
+
+
+def _run_case(sides: list[Side], case: Case, name: str) -> Run:
     """Run the stages of one Pod, and return the differences of the first stage that has any."""
     for side in sides:
         side.create(case, name)
     found = yield from _compare(sides, name, "created")
-    # Kubernetes rewrites the status of a rejected Pod after any update, which Kubus does not do.
-    is_rejected = not _container_statuses(sides[0].pods[name]["status"])
-    if case.patch and not found and not is_rejected:
-        for side in sides:
-            side.api.json("PATCH", f"{side.path}/pods/{name}/{case.subresource}".rstrip("/"), case.patch, STRATEGIC)
-        found = yield from _compare(sides, name, "changed")
-    if not found and not is_rejected:
-        yield from _await_long_backoff(sides, name)
-        for side in sides:
-            side.api.json("DELETE", f"{side.path}/pods/{name}")
-        found = yield from _compare(sides, name, "deleted")
+    for number, step in enumerate(case.steps):
+        if not found:
+            found = [f"step {number} {line}" for line in (yield from _take_step(sides, name, step))]
     for side in sides:
         side.remove(name)
     return found
 
 
-def _judge(sides: list[Side], case: Case, name: str, retried: dict[str, list[str]]) -> Generator[None, None, list[str]]:
+def _judge(sides: list[Side], case: Case, name: str, retried: dict[str, list[str]]) -> Run:
     """Run a case, and run it again if it differs, because containers race with probes and with each other."""
     first = yield from _run_case(sides, case, f"pod-{name}-0")
     second = (yield from _run_case(sides, case, f"pod-{name}-1")) if first else []
     if first and not second:
+        print("\n".join(f"{name} only at first: {line}" for line in first), flush=True)
         retried[name] = first
     return second
 
 
 def _run_cases(sides: list[Side], cases: Mapping[str, Case], concurrency: int) -> Iterator[tuple[str, list[str]]]:
     """Yield each name with its differences. Fail at the end if too many agreed only in their second run."""
-    waiting = list(cases)
+    # The kubelets restart only when no case is active, so the others begin after the restart that these cases share.
+    before_restart = {name for name, case in cases.items() if any(step.get("is_while_down") for step in case.steps)}
+    waiting = sorted(cases, key=lambda name: name not in before_restart)
     retried: dict[str, list[str]] = {}
-    running: dict[str, Generator[None, None, list[str]]] = {}
+    running: dict[str, Run] = {}
+    parked: set[str] = set()
     while waiting or running:
-        if waiting and len(running) < concurrency:
+        has_room = max(len(parked), len(running) - len(parked)) < concurrency
+        if waiting and has_room and (waiting[0] in before_restart or not before_restart):
             name = waiting.pop(0)
             running[name] = _judge(sides, cases[name], name, retried)
-        for name, case in list(running.items()):
+        elif parked and len(parked) == len(running):
+            sides[0].nodes.stop_kubelets()
+            for name in parked:
+                next(running[name])
+            sides[0].nodes.start_kubelets()
+            before_restart -= parked
+            parked.clear()
+        for name in [name for name in running if name not in parked]:
             try:
-                next(case)
+                if next(running[name]) == KUBELETS_DOWN:
+                    parked.add(name)
             except StopIteration as end:
                 del running[name]
+                before_restart.discard(name)
                 yield name, end.value
         time.sleep(POLL_S)
         for side in sides:

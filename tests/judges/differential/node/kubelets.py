@@ -54,6 +54,30 @@ class Nodes:
     api: Api
     directory: Path  # for files that Pods of both nodes can mount
 
+    def kill_sandbox(self, side: str, uid: str) -> None:
+        root, node = (self.cluster.data_dir, "node-kubus") if side == "kubus" else (self.directory, "r")
+        ctr = ["ctr", "--address", str(containerd_paths(root, node).socket), "--namespace", "k8s.io"]
+        labels = f'labels."io.kubernetes.pod.uid"=={uid},labels."io.cri-containerd.kind"==sandbox'
+        sandboxes = subprocess.check_output([*ctr, "containers", "list", "-q", labels], text=True).split()
+        tasks = subprocess.check_output([*ctr, "tasks", "list", "-q"], text=True).split()
+        for sandbox in set(sandboxes) & set(tasks):
+            subprocess.run([*ctr, "tasks", "kill", "--signal", "KILL", sandbox], check=True)
+
+    def stop_kubelets(self) -> None:
+        """Stop both kubelets. Their containers keep running."""
+        self._control_reference("stop")
+        self.cluster.run("kubus", "actor", "stop", "kubelet@node-kubus")
+        eventually((self.directory / "stopped").exists, "the reference kubelet has exited", STARTUP_TIMEOUT_S)
+
+    def start_kubelets(self) -> None:
+        self._control_reference("start")
+        self.cluster.run("kubus", "actor", "start", "kubelet@node-kubus")
+
+    def _control_reference(self, word: str) -> None:
+        descriptor = os.open(self.directory / "control", os.O_WRONLY | os.O_NONBLOCK)  # fails if the script has ended
+        with open(descriptor, "w") as control:
+            print(word, file=control)
+
 
 @contextlib.contextmanager
 def started() -> Iterator[Nodes]:
@@ -124,7 +148,10 @@ def _reference_kubelet(program: str, nodes: Nodes) -> Iterator[None]:
 
 
 def _script(program: str, paths: ContainerdPaths) -> str:
-    """Return the script that starts containerd and the kubelet. Its shell stays, because it must reap orphans."""
+    """Return the script that starts containerd and the kubelet. Its shell stays, because it must reap orphans.
+
+    Lines in the FIFO `control` stop and start the kubelet in turn. The script ends if the kubelet exits by itself.
+    """
     archives = [builtin.build_pause_archive(paths.images), builtin.build_toolbox_archive(paths.images)]
     lines = [f"mount -t tmpfs none {path}" for path in ("/run", "/var/lib", "/var/log")]
     for number, (name, value) in enumerate(KERNEL_PARAMETERS.items()):
@@ -134,9 +161,11 @@ def _script(program: str, paths: ContainerdPaths) -> str:
         f"containerd --config {paths.config} &",
         f"until [ -S {paths.socket} ]; do kill -0 $!; sleep 0.1; done",
         *(f"ctr --address {paths.socket} --namespace k8s.io images import {archive}" for archive in archives),
+        "mkfifo control; exec 3<>control; while :; do rm -f stopping stopped",
         f"{shlex.quote(program)} --config kubelet.yaml --kubeconfig kubeconfig --root-dir $PWD/kubelet "
-        f"--hostname-override {REFERENCE_NODE} --node-ip {NODE_ADDRESS} &",
-        "wait $!",
+        f"--hostname-override {REFERENCE_NODE} --node-ip {NODE_ADDRESS} & kubelet=$!",
+        "{ read -r _ <&3; touch stopping; kill $kubelet; } &",
+        "wait $kubelet || :; [ -e stopping ] || exit; touch stopped; read -r _ <&3; done",
     ]
     return "\n".join(lines)
 

@@ -1,5 +1,7 @@
 """Generates Pods from seeds. Each container prints a report of what it sees before it runs, exits or crashes.
 
+Odd seeds give the life cycles of `histories` instead, whose steps that module describes.
+
 In any string, `$POD` stands for the Pod's name, `$SIDE` for the side that runs it, and `$HOST` for a host directory.
 """
 
@@ -11,11 +13,11 @@ from typing import Any
 
 import yaml
 
+from tests.judges.differential.node.histories import IMAGE, HistoryGenerator
 from tests.judges.differential.orders import varied
 
 Object = dict[str, Any]
 
-IMAGE = "kubus.local/toolbox:latest"
 FINALIZER = "example.test/compare"  # keeps a deleted Pod, so that its last status can be compared
 END_OF_REPORT = "end of report"
 # The upstream kubelet empties and rewrites the shared /etc/hosts when it starts a container, so the report retries.
@@ -65,17 +67,22 @@ PASSING, FAILING = {"exec": {"command": ["true"]}}, {"exec": {"command": ["false
 
 @dataclass(frozen=True)
 class Case:
-    """A Pod, and optionally a strategic merge patch that is sent to a subresource once the Pod has settled."""
+    """A Pod, and the steps of its life. Each is taken once the Pod has settled."""
 
     pod: Object
-    patch: Object | None = None
-    subresource: str = ""
+    steps: list[Object]
+    config_maps: list[str] | None = None  # those of the Pod's own that exist at first; None unless it is a history
     is_bound_later: bool = False  # by a Binding, as the scheduler does it, instead of being created with a nodeName
 
 
 def generate(seed: int) -> Case:
     rng = random.Random(seed)
-    return Case(**varied(vars(_Generator(rng).case()), rng))
+    if seed % 2:
+        history = HistoryGenerator(rng)
+        case = Case(_pod(history.spec()), history.steps(), history.config_maps())
+    else:
+        case = _Generator(rng).case()
+    return Case(**varied(vars(case), rng))
 
 
 def generated(seeds: Iterable[int]) -> dict[str, Case]:
@@ -88,7 +95,12 @@ def written() -> dict[str, Case]:
     for spec in (part["spec"] for case in cases.values() for part in (case, case.get("patch")) if part):
         for field in spec.keys() & {"initContainers", "containers", "ephemeralContainers"}:
             spec[field] = [_reporting(container.pop("run", RUN)) | container for container in spec[field]]
-    return {name: Case(_pod(case.pop("spec")), **case) for name, case in cases.items()}
+    return {name: _case(**case) for name, case in cases.items()}
+
+
+def _case(spec: Object, patch: Object | None = None, subresource: str = "", *, is_bound_later: bool = False) -> Case:
+    change = [{"do": "patch", "patch": patch, "subresource": subresource}] if patch else []
+    return Case(_pod(spec), [*change, {"do": "delete"}], is_bound_later=is_bound_later)
 
 
 def _pod(spec: Object) -> Object:
@@ -123,7 +135,7 @@ class _Generator:
             "containers": [self.app_container(f"app{n}", volumes) for n in range(rng.choice([1, 1, 2, 2, 3]))],
             **self.pod_settings(),
         }
-        return Case(_pod(spec), *self.change(spec), is_bound_later=self.chance(0.5))
+        return _case(spec, *self.change(spec), is_bound_later=self.chance(0.5))
 
     def change(self, spec: Object) -> tuple[Object | None, str]:
         if "readinessGates" in spec:
