@@ -6,7 +6,7 @@ from tests.judges.differential.node import campaign, kubelets, pods
 
 pytestmark = pytest.mark.real
 
-SEEDS = (10, 13, 14, 15)  # no container keeps restarting, which takes long to settle
+SEEDS = (7, 10, 14, 15)  # with two life cycles; no container keeps restarting, which takes long to settle
 
 
 @pytest.mark.timeout(900)  # a Pod that differs is watched for a minute, and then repeated
