@@ -4,7 +4,6 @@ import asyncio
 import json
 import random
 from collections.abc import Callable
-from dataclasses import replace
 from pathlib import Path
 from typing import Any
 from unittest import mock
@@ -12,11 +11,11 @@ from unittest import mock
 import pytest
 
 from kubus.actors.kubelet.environment.downward import ConfigError
-from kubus.actors.kubelet.runtime.runtime import EventKind, ExecResult
+from kubus.actors.kubelet.runtime.runtime import ExecResult
 from kubus.api import features
 from kubus.api.config import PriorityGrace
 from kubus.api.meta import get_condition
-from tests.actors.kubelet.node.world import World, scenario
+from tests.actors.kubelet.node.world import World, kill_sandbox, scenario
 from tests.actors.kubelet.sample_pods import container
 from tests.support.seeds import tiered
 
@@ -518,12 +517,6 @@ def test_slow_restart_with_a_new_image_does_not_finish_the_pod(tmp_path: Path, p
         assert (world.status()["phase"], world.only()["restartCount"], world.ready()) == ("Running", 1, True)
 
     scenario(tmp_path, play)
-
-
-def kill_sandbox(world: World) -> None:
-    ((sandbox_id, status),) = world.driver._sandboxes.items()
-    world.driver._sandboxes[sandbox_id] = replace(status, sandbox=replace(status.sandbox, ready=False))
-    world.driver._emit_event(EventKind.EXITED, sandbox_id)
 
 
 def resize_memory(world: World, memory: str = "128Mi") -> None:

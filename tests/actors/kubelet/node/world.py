@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import functools
 from collections.abc import AsyncIterator, Callable, Coroutine
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -13,6 +14,7 @@ from kubus.actors.kubelet.node.machine import simulated_machine
 from kubus.actors.kubelet.node.node_kubelet import NodeKubelet
 from kubus.actors.kubelet.node.shared import BY_NODE_INDEX, SharedDependencies, node_name_index_keys
 from kubus.actors.kubelet.pods.pod_workers.sync_queue import SyncQueue
+from kubus.actors.kubelet.runtime.runtime import EventKind
 from kubus.actors.kubelet.runtime.simulated.driver import SimulatedDriver
 from kubus.actors.kubelet.status.write_slots import WriteSlots
 from kubus.api.client.events import EventBroadcaster
@@ -168,6 +170,12 @@ class World:
             change = await changes.get()
             if change.old is None:
                 self.api.edit("nodes", change.new["metadata"]["name"], {"spec": {"podCIDR": "10.0.0.0/24"}})
+
+
+def kill_sandbox(world: World) -> None:
+    ((sandbox_id, status),) = world.driver._sandboxes.items()
+    world.driver._sandboxes[sandbox_id] = replace(status, sandbox=replace(status.sandbox, ready=False))
+    world.driver._emit_event(EventKind.EXITED, sandbox_id)
 
 
 def scenario(

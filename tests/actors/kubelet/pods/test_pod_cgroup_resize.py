@@ -11,8 +11,7 @@ from kubus.actors.kubelet.pods.kuberuntime.container_spec import sandbox_spec
 from kubus.actors.kubelet.runtime.runtime import RuntimeRejectedError
 from kubus.api import features
 from kubus.api.meta import get_condition
-from tests.actors.kubelet.node.test_node_kubelet import kill_sandbox
-from tests.actors.kubelet.node.world import World, scenario
+from tests.actors.kubelet.node.world import World, kill_sandbox, scenario
 from tests.actors.kubelet.sample_pods import container
 
 MI = 2**20

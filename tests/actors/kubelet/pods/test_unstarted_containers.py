@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from tests.actors.kubelet.node.world import World, scenario
-from tests.actors.kubelet.pods.test_kills import Programs
+from tests.actors.kubelet.pods.programs import Programs
 from tests.actors.kubelet.sample_pods import container
 
 ENDLESS_INIT = {"container.init.run-seconds": "9999"}
