@@ -37,8 +37,9 @@ INITIAL_BACKOFF_S = 10
 SPAM_FILTER_BURST = 25  # Events of one type that client-go sends about an object before it drops them
 STATUS_LISTS = ("initContainerStatuses", "containerStatuses", "ephemeralContainerStatuses")
 STARTING_REASONS = ("ContainerCreating", "PodInitializing")
-# Kubernetes reports these while its watch of a ConfigMap or Secret is starting, or has just been stopped.
-COLD_CACHE = re.compile(r"failed to sync \w+ cache|object \S+ not registered")
+# Kubernetes reports the first two while its watch of a ConfigMap or Secret is starting, or has just been stopped. Kubus
+# reports the third if it needs a sandbox in the moment after its restart.
+COLD_CACHE = re.compile(r"failed to sync \w+ cache|object \S+ not registered|waiting for the node's podCIDR")
 RANDOM_TEXT = (
     (r"\.\.\d{4}(_\d\d){5}\.\w+", "..<time>"),
     (r"\d{4}-\d\d-\d\dT[\d:.]+Z", "<time>"),
