@@ -50,7 +50,7 @@ REQUIRED = [
     Unit("components", 5, "simulated actors/controller_manager", workers=3, splits_files=True),
     Unit(
         "simulation",
-        12,
+        9,
         each(SIMULATION + "::test_{}", "seeds_pass liveness_seeds_pass") + "kubus/simulation/test_liveness.py",
         seeds=[Seeds("KUBUS_SIM_SEEDS", 0, 50)],
     ),
@@ -58,7 +58,7 @@ REQUIRED = [
     on_current(
         "e2e", 15, f"{CONTROL_PLANE_EXAMPLE} {E2E}/long_data_safety.py::*[private-*", takes_the_rest=True, workers=5
     ),
-    Unit("nodes", 10, f"containers/nodes {FAULTS} {E2E}/long_virtual_disks.py", workers=5),
+    Unit("nodes", 11, f"containers/nodes {FAULTS} {E2E}/long_virtual_disks.py", workers=5),
     on_current(
         "endurance",
         5,
@@ -71,7 +71,7 @@ REQUIRED = [
     on_current("provider", 14, f"{PROVIDER} {E2E}/test_provider_files.py", workers=3, splits_files=True),
     # Earlier releases
     on_current("compatibility", 8, "compatibility", workers=4, splits_files=True),
-    Unit("upgrade", 2, each(UPGRADE + "::*[{}]", f"0.1.0 {releases.LATEST}"), workers=2, splits_files=True),
+    Unit("upgrade", 3, each(UPGRADE + "::*[{}]", f"0.1.0 {releases.LATEST}"), workers=2, splits_files=True),
     # The verdicts of the testing features, with planted bugs
     Unit(
         "buggy-store",
@@ -83,11 +83,11 @@ REQUIRED = [
     ),
     # The first seed with which all members of etcd lose power at once
     Unit("databases", 4, f"{FAULTS}/long_examples.py", seeds=[seed(3)], workers=4, splits_files=True),
-    Unit("operators", 8, f"{OPERATORS}/long_planted_bugs.py", is_timing_dependent=True, workers=4, splits_files=True),
+    Unit("operators", 15, f"{OPERATORS}/long_planted_bugs.py", is_timing_dependent=True, workers=4, splits_files=True),
     # Outside judges
     Unit("apps", 3, "judges/apps", workers=2),
-    Unit("api", 5, f"{DIFFERENTIAL}/api/long_api.py", seeds=[seed(877700)]),
-    Unit("libraries", 3, f"{LIBRARIES}::*[1.37]", seeds=[seed(479753)]),
+    Unit("api", 6, f"{DIFFERENTIAL}/api/long_api.py", seeds=[seed(877700)]),
+    Unit("libraries", 6, f"{LIBRARIES}::*[1.37]", seeds=[seed(479753)]),
     Unit(
         "life-cycles",
         3,
@@ -97,7 +97,7 @@ REQUIRED = [
     ),
     # Both ends of the supported Pythons and libraries
     Unit("python-oldest", 7, commands=with_readme("lowest")),
-    Unit("python-newest", 8, commands=with_readme("newest")),
+    Unit("python-newest", 10, commands=with_readme("newest")),
 ]
 
 ON_DOCKER = f"KUBUS_TEST_RUNTIME=docker {PYTEST}"
