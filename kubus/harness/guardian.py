@@ -5,6 +5,7 @@ reason, and the shell then runs its commands. It is no descendant of this proces
 whole process trees.
 """
 
+import os
 import shlex
 import subprocess
 import sys
@@ -12,15 +13,17 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 PYTHON_MODULE = (sys.executable, "-P", "-m")  # without -P, the files of the user's project could hide modules
+KILL = ("kill", "-s", "KILL", "--")
 
 
 class Guardian:
     """Runs commands if this process exits before it calls `close`."""
 
     def __init__(self, *commands: Sequence[str], environment: Mapping[str, str] | None = None) -> None:
-        cleanup = "".join(f"{shlex.join(command)} >/dev/null; " for command in commands)
+        cleanup = "".join(f'{shlex.join(command)} "$@" >/dev/null; ' for command in commands)
+        wait = 'while read -r line <&3; do [ -n "$line" ] || exit; set -- "$line"; done'  # an empty line dismisses it
         self._shell = subprocess.Popen(
-            ["sh", "-c", f"exec 3<&0; (read -r dismissal <&3 && exit; {cleanup}exit) &"],
+            ["sh", "-c", f"exec 3<&0; ({wait}; {cleanup}exit) &"],
             env=environment,
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,  # ends when the guardian exits
@@ -37,10 +40,15 @@ class Guardian:
         holder = ("sh", "-c", 'trap : INT; ("$@" </dev/null); exit', "sh")
         return subprocess.Popen([*holder, *command], stdin=self._shell.stdin, **options)
 
+    def set_argument(self, argument: str) -> None:
+        """Append an argument to the commands. A child can call this before it executes its program."""
+        assert self._shell.stdin and argument
+        os.write(self._shell.stdin.fileno(), f"{argument}\n".encode())
+
     def close(self) -> None:
         if self._shell.stdin and not self._shell.stdin.closed:
             self._shell.communicate(b"\n")
 
 
 def guard_process_group(leader: int) -> Guardian:
-    return Guardian(["kill", "-s", "KILL", "--", f"-{leader}"])
+    return Guardian([*KILL, f"-{leader}"])

@@ -15,7 +15,7 @@ import sys
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
-from kubus.harness.guardian import PYTHON_MODULE, Guardian, guard_process_group
+from kubus.harness.guardian import KILL, PYTHON_MODULE, Guardian
 
 KEYBOARD_SIGNALS = {signal.SIGINT, signal.SIGQUIT}
 FORWARDED_SIGNALS = {*KEYBOARD_SIGNALS, signal.SIGTERM, signal.SIGHUP, signal.SIGUSR1, signal.SIGUSR2}
@@ -36,15 +36,21 @@ def run_command(command: Sequence[str], environment: Mapping[str, str]) -> Comma
         cleanup.callback(signal.signal, signal.SIGCHLD, handler)
         mask = signal.pthread_sigmask(signal.SIG_BLOCK, AWAITED_SIGNALS)
         cleanup.callback(signal.pthread_sigmask, signal.SIG_SETMASK, mask)
+        guardian = Guardian([*PYTHON_MODULE, __name__] if has_terminal else KILL)
+        cleanup.callback(guardian.close)
+
+        def prepare_child() -> None:
+            """The child names itself, because this process can be killed as soon as the command runs."""
+            guardian.set_argument(str(os.getpid() if has_terminal else -os.getpid()))
+            signal.pthread_sigmask(signal.SIG_SETMASK, mask)
+
         process = subprocess.Popen(
             command,
             env=environment,
             close_fds=False,
             process_group=None if has_terminal else 0,
-            preexec_fn=lambda: signal.pthread_sigmask(signal.SIG_SETMASK, mask),
+            preexec_fn=prepare_child,
         )
-        kill_tree = [*PYTHON_MODULE, __name__, str(process.pid)]
-        cleanup.callback((Guardian(kill_tree) if has_terminal else guard_process_group(process.pid)).close)
         received: set[int] = set()
         while process.poll() is None or signal.sigpending() & FORWARDED_SIGNALS:
             number, is_from_keyboard = _wait_for_signal()

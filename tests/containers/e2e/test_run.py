@@ -178,6 +178,29 @@ def test_a_kill_ends_the_command_and_removes_the_cluster(project: Project, termi
     eventually(lambda: not project.leftovers(), "the cluster is removed", LIMIT_S)
 
 
+KILLED_AT_ONCE = """
+import os, signal, subprocess
+from kubus.harness.suite_command import run_command
+
+class KilledAtOnce(subprocess.Popen):
+    def __init__(self, command, **options):
+        super().__init__(command, **options)
+        if command[0] == "sleep":
+            os.kill(os.getpid(), signal.SIGKILL)
+
+signal.signal(signal.SIGHUP, signal.SIG_IGN)
+subprocess.Popen = KilledAtOnce
+run_command(["sleep", "60"], os.environ)
+"""
+
+
+def test_a_kill_in_the_first_moment_ends_the_command(project: Project, terminal):
+    project.write("killed.py", KILLED_AT_ONCE)
+    with project.start("python killed.py", **terminal[1]) as process:
+        process.communicate(timeout=30)  # `sleep` has the pipes too
+    assert process.returncode == -signal.SIGKILL
+
+
 def test_a_kill_of_the_whole_process_tree_removes_the_cluster(project: Project):
     with project.start(f"{RUN} sh -c 'record; echo; exec sleep 999'") as process:
         assert process.stdout.readline() == "\n"
