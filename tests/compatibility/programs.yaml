@@ -154,6 +154,7 @@ differences:
 not_run:
   '\btox\b': It runs the release's own tests.
   '^keys.md[^\n]*\nInternal error': It is a message.
+  '^monitoring.md#API server health checks': It is output. Today's has the same lines, among those of further checks.
   '\n# actors/sites.py': It is an excerpt from examples/sites.py, which runs.
   '^storage.md#Backup and moving': It needs three machines, and has no command of Kubus.
   '^ci.md#Dev containers': It downloads an image.
