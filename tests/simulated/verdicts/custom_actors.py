@@ -22,7 +22,7 @@ CLASSES = {
 # A part of the cause, and a part of the subject's last output.
 EXPLANATIONS = {
     "dead": ("be imported", "cannot serve"),
-    "denied": ("kubus:subject cannot patch configmaps", "request denied"),
+    "denied": ("kubus:subject cannot patch configmaps", "cannot patch"),
     "crashing": ("subject@w1", "a planted crash"),
     "idle": (" no ", "nothing to do"),
     "finished early": ("before the first fault", "serving"),
