@@ -116,6 +116,7 @@ class ControlPlane:
 
     def __init__(self, name: str, session: aiohttp.ClientSession, kubeconfig: Path) -> None:
         self.name, self._kubeconfig = name, kubeconfig
+        self._home = installed.temporary_directory()  # for kubectl's cache
         self.views: dict[str, View] = {}
         self.rounds = 0
         self.revisions = dict.fromkeys(RESOURCES, 0)  # the last resourceVersion that each watch has reported
@@ -139,11 +140,8 @@ class ControlPlane:
 
     async def kubectl(self, *words: str) -> tuple[int, str]:
         """Return the exit status and the output."""
-        options = f"--kubeconfig={self._kubeconfig}", "--cache-dir="
-        environment = {"PATH": installed.search_path()}
-        process = await asyncio.create_subprocess_exec(
-            "kubectl", *options, *words, stdout=PIPE, stderr=STDOUT, env=environment
-        )
+        environment = {"PATH": installed.search_path(), "KUBECONFIG": str(self._kubeconfig), "HOME": str(self._home)}
+        process = await asyncio.create_subprocess_exec("kubectl", *words, stdout=PIPE, stderr=STDOUT, env=environment)
         output, _ = await process.communicate()
         return await process.wait(), output.decode()
 
