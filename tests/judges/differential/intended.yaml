@@ -222,7 +222,8 @@
   summary: The scheduler does not choose a volume that is reserved for a claim but lacks the claim's access modes, because such a volume can never be bound.
   evidence: "`FindMatchingVolume` in `k8s.io/component-helpers/storage/volume/pv_helpers.go` returns it unchecked"
 
-# Nodes. A difference is described as "STAGE: only in SIDE: FACT", with " (history)" for a life cycle; see node/campaign.py.
+# Nodes. A difference is described as "STAGE: only in SIDE: FACT", with " (history)" for a life cycle, and before that
+# " (ended)" if its Pod has finished; see node/campaign.py.
 
 - id: last-state-of-removed-container
   suite: node
@@ -232,6 +233,13 @@
   patterns:
     - '^(changed|deleted): only in kubus: status\.\w+\[\d+]\.lastState\.'
     - 'only in kubus: status\.\w+\[\d+]\.lastState\..* [(]history[)]$'
+
+- id: address-of-finished-pod
+  suite: node
+  reason: upstream-bug
+  summary: A finished Pod keeps its `podIP` when its kubelet restarts.
+  evidence: "`getPodIPs` in `pkg/kubelet/pleg/generic.go` takes the address of a stopped sandbox from a cache in memory (seed 145686949)"
+  patterns: ['only in kubus: status\.podIP.* [(]ended[)] [(]history[)]$']
 
 - id: restart-count-of-init-containers
   suite: node

@@ -265,7 +265,7 @@ def _compare(sides: list[Side], name: str, stage: str) -> Run:
         (ours, is_ours_settled), (theirs, is_theirs_settled) = described
         found = [f"{stage}: only in kubus: {line}" for line in sides[1].missing(name, ours - theirs)]
         found += [f"{stage}: only in reference: {line}" for line in sides[0].missing(name, theirs - ours)]
-        suffix = " (history)" * sides[0].is_history(name)
+        suffix = (" (ended)" * _has_ended(sides[1].pods[name]) + " (history)") * sides[0].is_history(name)
         found = [line for line in found if not intended.match("node", line + suffix)]
         now_s = time.monotonic()
         if described != previous:
