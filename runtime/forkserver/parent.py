@@ -187,6 +187,7 @@ def _find_exited_child(pids: Iterable[int]) -> int:
 
     On macOS, waitid also reports a stopped child, and does so each time. Each child is then asked separately.
     """
+    assert hasattr(os, "waitid")
     options, exits = os.WEXITED | os.WNOHANG | os.WNOWAIT, (os.CLD_EXITED, os.CLD_KILLED, os.CLD_DUMPED)
     if (first := os.waitid(os.P_ALL, 0, options)) is None:
         return 0
