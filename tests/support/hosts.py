@@ -14,7 +14,7 @@ import shutil
 import subprocess
 import uuid
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
 import psutil
@@ -113,8 +113,9 @@ class Host:
         """Kill every process of the host, and wait until none is left. The disk remains."""
         if self._power is None:
             return
-        if self._power.poll() is None and self._init.is_running():
-            self.cut_power()
+        if self._power.poll() is None:
+            with suppress(psutil.NoSuchProcess):  # the power was already cut
+                self.cut_power()
         for path in self._cgroups:  # a frozen process of version 1 does not die
             for state in path.rglob("freezer.state"):
                 state.write_text("THAWED")
