@@ -136,8 +136,8 @@ DIFFERENCES = {  # the parts of the outcome that differ
     "create a misspelled field": {"result", "stored", "warnings", "error"},
     # kubectl asks for background deletion. The client keeps the API's default, and warns that the Pods stay.
     "delete a Job": {"stored", "warnings"},
-    # kubectl falls back to the namespace of its context. The client refuses, because its fallback is all namespaces.
-    "list an empty namespace": {"result", "error"},
+    # kubectl falls back to the namespace of its context. The client lists all namespaces.
+    "list an empty namespace": {"result"},
 }
 
 
