@@ -56,7 +56,7 @@ REQUIRED = [
     ),
     # Clusters
     on_current(
-        "e2e", 15, f"{CONTROL_PLANE_EXAMPLE} {E2E}/long_data_safety.py::*[private-*", takes_the_rest=True, workers=5
+        "e2e", 17, f"{CONTROL_PLANE_EXAMPLE} {E2E}/long_data_safety.py::*[private-*", takes_the_rest=True, workers=5
     ),
     Unit("nodes", 11, f"containers/nodes {FAULTS} {E2E}/long_virtual_disks.py", workers=5),
     on_current(
@@ -68,7 +68,7 @@ REQUIRED = [
         workers=3,
         splits_files=True,
     ),
-    on_current("provider", 14, f"{PROVIDER} {E2E}/test_provider_files.py", workers=3, splits_files=True),
+    on_current("provider", 15, f"{PROVIDER} {E2E}/test_provider_files.py", workers=3, splits_files=True),
     # Earlier releases
     on_current("compatibility", 8, "compatibility", workers=4, splits_files=True),
     Unit("upgrade", 3, each(UPGRADE + "::*[{}]", f"0.1.0 {releases.LATEST}"), workers=2, splits_files=True),
@@ -90,7 +90,7 @@ REQUIRED = [
     Unit("libraries", 6, f"{LIBRARIES}::*[1.37]", seeds=[seed(479753)]),
     Unit(
         "life-cycles",
-        3,
+        4,
         each(DIFFERENTIAL + "/{}", "scenarios/long_scenarios.py::test_generated* node/long_node.py::test_pods_agree"),
         seeds=[Seeds("KUBUS_SCENARIO_SEEDS", 8820000, 100), Seeds("KUBUS_NODE_SEEDS", 145686920, 30)],
         workers=2,
