@@ -96,7 +96,7 @@ REQUIRED = [
         workers=2,
     ),
     # Both ends of the supported Pythons and libraries
-    Unit("python-oldest", 7, commands=with_readme("lowest")),
+    Unit("python-oldest", 5, commands=with_readme("lowest")),
     Unit("python-newest", 10, commands=with_readme("newest")),
 ]
 
