@@ -25,7 +25,7 @@ BUGS = [
         "actors/kubelet/eviction/eviction.py",
         ("if limit and _is_disk_backed(volume)", "if limit and not _is_disk_backed(volume)"),
         "nodes",
-        "test_pods_that_exceed_their_local_storage_are_evicted FAILED",
+        "FAILED tests/containers/nodes/test_node_pressure.py::test_pods_that_exceed_their_local_storage_are_evicted",
         id="the kubelet ignores the limit of a volume",
     ),
     pytest.param(
