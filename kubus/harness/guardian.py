@@ -41,7 +41,7 @@ class Guardian:
         return subprocess.Popen([*holder, *command], stdin=self._shell.stdin, **options)
 
     def set_argument(self, argument: str) -> None:
-        """Append an argument to the commands. A child can call this before it executes its program."""
+        """Set the last argument of each command. A child can call this before it executes its program."""
         assert self._shell.stdin and argument
         os.write(self._shell.stdin.fileno(), f"{argument}\n".encode())
 

@@ -112,7 +112,9 @@ ROTATING = [
     Unit(
         "simulation-more", 36, f"{SIMULATION} kubus/simulation/long_actors.py", seeds=[Seeds("KUBUS_SIM_SEEDS", 0, 50)]
     ),
-    on_current("planted-checks", 7, "tools/gate/long_planted_bugs.py containers/soak/long_soak.py::test_each_measure*"),
+    on_current(
+        "planted-checks", 20, "tools/gate/long_planted_bugs.py containers/soak/long_soak.py::test_each_measure*"
+    ),
     # Clusters
     Unit(
         "stock-conformance",
