@@ -52,6 +52,9 @@ def ensure_node_networks(wanted: NodeNetworks) -> None:
             _run_ip_batch(f"address replace {wanted.gateway_ipv6} dev {wanted.bridge} nodad")
         for node in wanted.nodes:
             _connect_node_to_bridge(wanted, node, has_veth=node.host_veth in links, is_new_bridge=is_new_bridge)
+        # A packet to the machine can be translated to the node that sent it, by a node port or a port mapping. With
+        # br_netfilter, it is then bridged instead of routed, and must leave by the port on which it arrived.
+        _run_ip_batch(*(f"link set {node.host_veth} type bridge_slave hairpin on" for node in wanted.nodes))
     except NodeNetworkError:
         if is_new_bridge:  # otherwise the next check would consider the network complete
             _run_unchecked("ip", ["link", "delete", wanted.bridge])
@@ -70,15 +73,6 @@ def ensure_node_networks(wanted: NodeNetworks) -> None:
 def apply_rules(transaction: str) -> None:
     """Run an nftables transaction. Raises NodeNetworkError."""
     _run_command("nft", "-f", "-", text=transaction)
-
-
-def enable_hairpin(node: NodeNetwork) -> None:
-    """Let the bridge send a packet back to the node that it came from. Raises NodeNetworkError.
-
-    With br_netfilter, a packet whose destination was translated to that node is bridged instead of routed.
-    """
-    if node.host_veth in _link_names():  # the node may have been removed
-        _run_ip_batch(f"link set {node.host_veth} type bridge_slave hairpin on")
 
 
 def delete_veth_pair(node: NodeNetwork) -> None:

@@ -16,7 +16,7 @@ from kubus.api.addresses import is_loopback, is_unspecified
 from kubus.api.config import ClusterConfig, PortMappingConfig
 from kubus.api.machine import nftables
 from kubus.cluster.node_network.desired_state import NodeNetworks
-from kubus.cluster.node_network.kernel import NodeNetworkError, apply_rules, enable_hairpin
+from kubus.cluster.node_network.kernel import NodeNetworkError, apply_rules
 from kubus.runtime.system.user_namespace import is_rootless
 
 INTERFACE_SETTINGS = Path("/proc/sys/net/ipv4/conf")
@@ -97,9 +97,6 @@ class PortMappings:
         apply_rules(render_rules(self._networks, self.forwards))
         if self.forwards:
             self._route_localnet.write_text("1")
-        for network in self._networks.nodes:
-            if any(forward.node == network.node for forward in self.forwards):
-                enable_hairpin(network)
 
 
 def render_rules(networks: NodeNetworks, forwards: Sequence[Forward]) -> str:

@@ -1,5 +1,7 @@
 """Two dual-stack workers in separate network namespaces: Pods, Services, host ports, link loss and repair."""
 
+import functools
+import itertools
 from collections.abc import Iterator
 
 import pytest
@@ -203,3 +205,16 @@ def test_link_loss_isolates_a_node_and_deleted_links_are_restored(workers: Clust
     laid = f"ip link delete {veth}; {begun}; ip link delete {bridge}"
     eventually(lambda: workers.run("sh", "-ec", laid), "it is begun", 20)
     eventually(lambda: from_pod(workers, "w1", door) == "w2", "w1 reaches w2 once more", 20)
+
+
+def test_pod_reaches_its_own_node_through_a_worker_in_the_network_of_the_machine():
+    need_real()
+    manifest = POD.rpartition("apiVersion")[0]  # without the IPv6 Service
+    for cluster in brought_up(real=True):
+        cluster.kubus("node", "add", "w2")
+        cluster.apply("".join(manifest.replace("NODE", node) for node in ("w1", "w2")))
+        cluster.kubectl("wait", "pod", "--all", "--for=condition=Ready", "--timeout=55s")
+        for source, target in itertools.product(("w1", "w2"), repeat=2):
+            for door in doors_of(cluster, target):
+                reaches = functools.partial(from_pod, cluster, source, door)
+                eventually(lambda r=reaches, t=target: r() == t, f"{source} reaches {door}", 20)
