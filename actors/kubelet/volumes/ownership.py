@@ -70,7 +70,8 @@ def apply_fs_group_on_first_mount(
         users = paths.volume_in_use_marker_files(volume)
         if not any(user.is_relative_to(paths.root) for user in users):
             # The record of another node on this machine can outlive that node, so it must not block a new group.
-            set_volume_ownership(root, group, ON_ROOT_MISMATCH if users else policy, progress=progress)
+            # The path of a local PersistentVolume can be a symbolic link, which the mount follows too.
+            set_volume_ownership(root.resolve(), group, ON_ROOT_MISMATCH if users else policy, progress=progress)
             sync_directory(root)  # commits the journal, so that a power loss cannot undo what the record says
         elif (present := root.stat().st_gid) != group:
             warning = (

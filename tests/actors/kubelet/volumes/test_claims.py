@@ -20,7 +20,7 @@ from kubus.actors.kubelet.volumes.claims import (
     volume_location,
     with_mount_path,
 )
-from kubus.actors.kubelet.volumes.ownership import set_volume_ownership
+from kubus.actors.kubelet.volumes.ownership import apply_fs_group_on_first_mount, set_volume_ownership
 from tests.actors.kubelet.sample_pods import container, pod
 
 CLAIM = {"metadata": {"name": "data", "uid": "c1"}, "spec": {"volumeName": "pv"}, "status": {"phase": "Bound"}}
@@ -107,6 +107,15 @@ def test_fs_group_sets_group_ownership(tmp_path: Path) -> None:
     (tmp_path / "d" / "f").chmod(0o600)
     set_volume_ownership(tmp_path, group, "OnRootMismatch")
     assert stat.S_IMODE((tmp_path / "d" / "f").stat().st_mode) == 0o600, "the root is as it shall be: nothing is walked"
+
+
+def test_fs_group_follows_a_link_to_the_directory_of_a_local_volume(tmp_path: Path) -> None:
+    (tmp_path / "disk").mkdir(mode=0o700)
+    (tmp_path / "link").symlink_to("disk")
+    apply_fs_group_on_first_mount(
+        KubeletPaths(tmp_path / "kubelet"), "u", "pv", tmp_path / "link", os.getgid(), "Always"
+    )
+    assert stat.S_IMODE((tmp_path / "disk").stat().st_mode) == 0o2770
 
 
 def using(name: str, **status: Any) -> dict[str, Any]:
