@@ -82,7 +82,7 @@ class NodeAdmission:
     def check_resize(self, pod: Pod) -> TerminationReason | None:
         """Return the reason why a Pod's resize is deferred or infeasible, or None if it fits."""
         free = self._allocatable()
-        others = NodeInfo(allocatable=free, others=self._node_pods().admitted_pods())
+        others = NodeInfo(allocatable=free, others=self._node_pods().pods_that_reserve_resources())
         rejection = check_resources(pod, others)
         if rejection is None and features.enabled("OrderedDeferredResizes"):
             rejection = check_resources(pod, self._after_preceding_resizes(pod, others))
@@ -110,7 +110,7 @@ class NodeAdmission:
             self._base_info(),
             node=node,
             allocatable=self._allocatable(),
-            others=node_pods.admitted_pods(),
+            others=node_pods.pods_that_reserve_resources(),
             request_of=node_pods.resource_request,
         )
 

@@ -67,6 +67,13 @@ class NodePods:
             if worker.is_admitted and not worker.is_terminated
         ]
 
+    def pods_that_reserve_resources(self) -> list[Pod]:
+        """Return the admitted Pods that are still in the API.
+
+        The scheduler gives away the resources of a Pod that was deleted by force at once, while its containers stop.
+        """
+        return [pod for pod in self.admitted_pods() if not self._workers[pods.uid(pod)].is_gone]
+
     def deleted_pods_awaiting_cleanup(self) -> list[Pod]:
         """Return the deleted Pods that have released their processes and IPs but are not yet cleaned up."""
         return [worker.pod for worker in self._workers.values() if worker.is_gone and worker.is_terminated]

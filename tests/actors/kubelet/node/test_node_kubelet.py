@@ -381,6 +381,21 @@ def test_oversized_pod_is_rejected_and_admitted_pod_stays(tmp_path: Path) -> Non
     scenario(tmp_path, play)
 
 
+@pytest.mark.parametrize(
+    "scarce", [{"resources": {"requests": {"cpu": "20"}}}, {"ports": [{"containerPort": 80, "hostPort": 80}]}]
+)
+def test_pod_that_was_deleted_by_force_leaves_room_while_it_stops(tmp_path: Path, scarce: dict[str, Any]) -> None:
+    async def play(world: World) -> None:
+        world.create(container("c", **scarce), name="first", rules={"stop-seconds": "1000"})
+        await world.until(lambda: world.ready("first"))
+        world.api.drop("pods", "default/first")
+        world.create(container("c", **scarce), name="second")
+        await world.until(lambda: world.status("second").get("phase") in ("Running", "Failed"))
+        assert world.status("second")["phase"] == "Running"
+
+    scenario(tmp_path, play)
+
+
 def test_resize_progress_is_reported_in_events(tmp_path: Path) -> None:
     async def play(world: World) -> None:
         def resize_events() -> dict[str, str]:
