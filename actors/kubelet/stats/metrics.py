@@ -75,10 +75,11 @@ class NodeMetrics:
         yield CounterMetricFamily("kubelet_started_pods", "Pod sandbox start attempts.", counts.sandbox_starts)
         yield CounterMetricFamily("kubelet_started_pods_errors", "Failed Pod sandbox starts.", counts.sandbox_faults)
         calls = {name: sum(found.buckets) for (name, *_), found in operations.durations.by_labels.items()}
-        starts, faults = counts.container_starts, counts.container_faults
+        starts, faults, exits = counts.container_starts, counts.container_faults, counts.container_exits
         for name, text, labels, values in (
             ("started_containers", "Container start attempts.", ["container_type"], starts),
             ("started_containers_errors", "Containers that failed to start.", ["container_type", "code"], faults),
+            ("terminated_containers", "Containers that ended.", ["container_type", "exit_code", "reason"], exits),
             ("runtime_operations", "Container runtime operations.", BY_OPERATION, calls),
             ("runtime_operations_errors", "Failed container runtime operations.", BY_OPERATION, operations.errors),
         ):

@@ -395,6 +395,7 @@ class PodWorker:
         runtime = self._deps.pleg.pod(self.uid)
         last = self._deps.writer.last_status(self.pod)
         status = generate_pod_status(self.pod, runtime, last, inputs)
+        self._deps.counts.count_exits(last, status)
         self._deps.writer.submit(self.pod, status)
         self._record_start_latency(status["phase"])
 

@@ -83,3 +83,16 @@ def test_a_start_of_an_hour_and_more_is_counted() -> None:
         counts.pod_starts.observe(seconds)
     assert (counts.pod_starts.buckets[:2], counts.pod_starts.buckets[-1]) == ([1, 1], 1)
     assert counts.pod_starts.total == 4001.1
+
+
+def test_each_exit_is_counted_once_by_its_code_and_reason(tmp_path: Path) -> None:
+    async def play(world: World) -> None:
+        world.create(container("a"), container("b"), rules={"exit-code": "139"}, restartPolicy="Never")
+        world.create(name="init", initContainers=[container("first")])
+        await world.until(lambda: world.status().get("phase") == "Failed" and world.ready("init"))
+        world.api.request_deletion("p", 5)
+        await world.until(lambda: world.api.pod("p") is None)
+        exits = {key[1:]: n for key, n in scraped(world).items() if key[0] == "kubelet_terminated_containers_total"}
+        assert exits == {("container", "139", "Error"): 2, ("init_container", "0", "Completed"): 1}
+
+    scenario(tmp_path, play)
