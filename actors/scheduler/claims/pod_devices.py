@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
+from itertools import islice
 from random import Random
 from typing import TYPE_CHECKING, NamedTuple
 
@@ -84,13 +85,16 @@ class PodDevices:
         alternatives of prioritized requests. Raises AllocationError.
         """
         found: list[tuple[int, int, AllocationOutcome]] = []
-        best = self._attempt.best_preference if self._attempt else 0
+        best, ranked = self._attempt.best_preference if self._attempt else 0, iter(ranked)
         for row, rank, allocated in self._allocations_by_node(ranked, infos, random):
             found.append((row, rank, allocated))
             if allocated.preference == best or len(found) == MAX_COMPARED_NODES:
                 break
         if not found:
             return NO_FEASIBLE_NODE
+        if self._attempt is not None:  # as in Kubernetes, a selector that fails on a worse node also stops the Pod
+            for row, _ in islice(ranked, MAX_COMPARED_NODES - len(found)):
+                self._attempt.check_selectors_on_node(_minimal_node_object(infos[row]), random)
         most = max(allocated.preference for _, _, allocated in found) or 1
         row, _, self._allocated = max(found, key=lambda one: one[1] + weight * 100 * one[2].preference // most)
         if self._extended is not None:
@@ -135,22 +139,10 @@ class PodDevices:
     def _allocations_by_node(
         self, ranked: Iterable[tuple[int, int]], infos: NodeInfosByRow, random: Random
     ) -> Iterator[tuple[int, int, AllocationOutcome]]:
-        """Yield each node on which the Pod's devices can be allocated, with the allocation.
-
-        An error in a device selector is raised only if allocation succeeds on no node.
-        """
-        refused, is_any = None, False
+        """Yield each node on which the Pod's devices can be allocated, with the allocation. Raises AllocationError."""
         for row, rank in ranked if self.needs_devices else ():
-            try:
-                allocated = self._allocate_on_node(row, infos[row], random)
-            except AllocationError as error:
-                refused = refused or error
-                continue
-            if allocated is not None:
-                is_any = True
+            if (allocated := self._allocate_on_node(row, infos[row], random)) is not None:
                 yield row, rank, allocated
-        if refused is not None and not is_any:
-            raise refused
 
     def _allocate_on_node(self, row: int, info: NodeInfo, random: Random) -> AllocationOutcome | None:
         attempt = self._attempt

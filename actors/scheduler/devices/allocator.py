@@ -5,6 +5,7 @@ The result for each claim is its `status.allocation`: the devices, their configu
 
 from __future__ import annotations
 
+import itertools
 import uuid
 from collections.abc import Iterator, Sequence
 from random import Random
@@ -14,8 +15,9 @@ from kubus.actors.scheduler.devices import requests
 from kubus.actors.scheduler.devices.device_classes import DeviceClasses
 from kubus.actors.scheduler.devices.in_use import DevicesInUse
 from kubus.actors.scheduler.devices.pools import DevicePools
-from kubus.actors.scheduler.devices.requests import PendingClaim
+from kubus.actors.scheduler.devices.requests import AllocationError, PendingClaim
 from kubus.actors.scheduler.devices.search import DeviceSearch
+from kubus.actors.scheduler.devices.selectors import device_matches_selectors
 from kubus.actors.scheduler.devices.tentative import ChosenDevice, FreePoolCounters, TentativeAllocations
 from kubus.api import features
 from kubus.api.objects.node_selector import node_name_term
@@ -166,8 +168,18 @@ class AllocationAttempt:
         self._allocator = allocator
         self._claims = claims
         self._free = FreePoolCounters(allocator.in_use)
+        self._selectors = {one.selectors for claim in claims for request in claim.requests for one in request} - {()}
         self._hopeless: set[tuple[int, ...]] = set()
         self.best_preference = sum(map(max_preference_score, claims))
+
+    def check_selectors_on_node(self, node: Node, random: Random) -> None:
+        """Raise the AllocationError of a selector that `allocate_on_node` would raise, at a fraction of its cost."""
+        try:
+            for offer in self._allocator.pools.devices_accessible_from(node):
+                for selectors, device in itertools.product(self._selectors, offer.devices):
+                    device_matches_selectors(selectors, device)
+        except AllocationError:
+            self.allocate_on_node(node, random)  # the device may be in use, or not be needed
 
     def allocate_on_node(self, node: Node, random: Random) -> AllocationOutcome | None:
         """Allocate devices for all claims on a node, or return None if there are not enough. Raises AllocationError."""

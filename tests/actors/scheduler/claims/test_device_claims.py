@@ -207,3 +207,14 @@ def test_selector_error_is_reported(expression: str, expected: str) -> None:
     world.decide()
     assert world.last["p"].reason == "SchedulerError"
     assert world.last["p"].message.startswith(f'running "DynamicResources" filter plugin: {expected}')
+
+
+@pytest.mark.parametrize(("good", "bad"), [("n1", "n2"), ("n2", "n1")])
+def test_selector_that_fails_on_one_node_keeps_the_pod_off_all(good: str, bad: str) -> None:
+    world = World(a_slice(device("a", attributes={"ok": {"bool": True}}), pool=good), a_slice(device("b"), pool=bad))
+    world.claim(claim(request(selectors=selectors(f"device.attributes['{DRIVER}'].ok"))))
+    world.pod("p", "c")
+    assert world.decide() != {"p": good}
+    assert f"on device {DRIVER}/{bad}/b: CEL runtime error" in world.last["p"].message
+    world.pod("pinned", "c", nodeSelector={"kubernetes.io/hostname": good})
+    assert world.decide()["pinned"] == good, "only nodes that pass the other filters count"
