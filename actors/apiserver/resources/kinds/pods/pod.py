@@ -33,6 +33,7 @@ _FORBIDDEN_UPDATE_MESSAGE = (
     "`spec.activeDeadlineSeconds`,`spec.tolerations` (only additions to existing tolerations),"
     "`spec.terminationGracePeriodSeconds` (allow it to be set to 1 if it was previously negative)"
 )
+_ONLY_RESIZABLE_MESSAGE = "only cpu and memory resources are mutable"
 _POD_LEVEL_RESIZE = "InPlacePodLevelResourcesVerticalScaling"
 _RESIZABLE_LISTS = ("containers", "initContainers")
 _ANNOTATIONS_PATH = "metadata.annotations"
@@ -264,43 +265,75 @@ def validate_resize(spec: Object, before: Object) -> list[Cause]:
     if before.get("resources") and not features.enabled(_POD_LEVEL_RESIZE):
         return [field.forbidden("[]", "pods with pod-level resources cannot be resized")]
     causes: list[Cause] = []
-    for kind in _RESIZABLE_LISTS:
-        if len(spec.get(kind) or ()) != len(before.get(kind) or ()):
-            return [field.forbidden(f"spec.{kind}", f"{kind} may not be added or removed on resize")]
-        for i, (container, old) in enumerate(zip(spec.get(kind) or (), before.get(kind) or (), strict=True)):
-            if container.get("name") != old.get("name"):
-                return [field.forbidden(f"spec.{kind}[{i}].name", f"{kind} may not be renamed or reordered on resize")]
-            causes += _validate_container_resize(container, old, kind, f"spec.{kind}[{i}].resources")
-    after, was = spec.get("resources") or {}, before.get("resources") or {}
-    if after and not was:
-        causes.append(field.forbidden("spec.resources", "pod-level resources cannot be added to an existing pod"))
-    else:
-        causes += _validate_resized_resources(after, was, "spec.resources")
-    if not causes and qos_class(spec) != qos_class(before):
-        return [field.invalid("spec", qos_class(before), "Pod QOS Class may not change as a result of resizing")]
+    if qos_class(spec) != qos_class(before):
+        causes.append(field.invalid("spec", qos_class(before), "Pod QOS Class may not change as a result of resizing"))
+    causes += _validate_pod_level_resize(spec.get("resources") or {}, before.get("resources") or {})
+    if reordered := [cause for kind in _RESIZABLE_LISTS for cause in _validate_container_order(spec, before, kind)]:
+        return causes + reordered
+    pairs = [
+        (kind, f"spec.{kind}[{i}]", container, old)
+        for kind in _RESIZABLE_LISTS
+        for i, (container, old) in enumerate(zip(spec.get(kind) or (), before.get(kind) or (), strict=True))
+    ]
+    for _, path, container, old in pairs:
+        causes += _validate_nothing_removed(container.get("resources") or {}, old.get("resources") or {}, path)
+    for kind, path, container, old in pairs:
+        causes += _validate_container_resize(container, old, kind, path)
+    return causes
+
+
+def _validate_container_order(spec: Object, before: Object, kind: str) -> list[Cause]:
+    names, old_names = _container_names(spec, kind), _container_names(before, kind)
+    if len(names) != len(old_names):
+        return [field.forbidden(f"spec.{kind}", f"{kind} may not be added or removed on resize")]
+    return [
+        field.forbidden(f"spec.{kind}[{i}].name", f"{kind} may not be renamed or reordered on resize")
+        for i, name in enumerate(names)
+        if name != old_names[i]
+    ]
+
+
+def _validate_pod_level_resize(resources: Object, before: Object) -> list[Cause]:
+    if before and not resources:
+        return [field.forbidden("spec.resources", "pod-level resources cannot be removed")]
+    causes = _validate_nothing_removed(resources, before, "spec", "pod-level ")
+    if _changes_fixed_resources(resources, before):
+        causes.append(field.forbidden("spec", f"{_ONLY_RESIZABLE_MESSAGE} at pod-level"))
     return causes
 
 
 def _validate_container_resize(container: Object, old: Object, kind: str, path: str) -> list[Cause]:
-    after, was = container.get("resources") or {}, old.get("resources") or {}
-    causes = _validate_resized_resources(after, was, path)
-    if container.get("resizePolicy") != old.get("resizePolicy") or after.get("claims") != was.get("claims"):
-        causes.append(field.forbidden("spec", "only cpu and memory resources are mutable"))
-    is_fixed = kind == "initContainers" and not features.enabled("InPlacePodVerticalScalingInitContainers")
-    if is_fixed and not is_sidecar(container) and not semantically_equal(after, was):
-        causes.append(field.forbidden(path, "only sidecar init containers can be resized"))
+    resources, before = container.get("resources") or {}, old.get("resources") or {}
+    changes_more = container.get("resizePolicy") != old.get("resizePolicy") or _changes_fixed_resources(
+        resources, before
+    )
+    if kind == "containers":
+        return [field.forbidden("spec", _ONLY_RESIZABLE_MESSAGE)] if changes_more else []
+    causes = []
+    if not is_sidecar(container) and (changes_more or not semantically_equal(resources, before)):
+        if not features.enabled("InPlacePodVerticalScalingInitContainers"):
+            return [field.forbidden("spec", "resources for non-sidecar init containers are immutable")]
+        if any(policy.get("restartPolicy") == "RestartContainer" for policy in container.get("resizePolicy") or ()):
+            message = "non-sidecar init containers with a resize policy of RestartContainer cannot be resized"
+            causes.append(field.forbidden(path, message))
+    if changes_more:
+        causes.append(field.forbidden(path, "only cpu and memory resources for init or sidecar containers are mutable"))
     return causes
 
 
-def _validate_resized_resources(resources: Object, before: Object, path: str) -> list[Cause]:
-    causes = []
+def _validate_nothing_removed(resources: Object, before: Object, owner_path: str, level: str = "") -> list[Cause]:
+    return [
+        field.forbidden(f"{owner_path}.resources.{kind}", f"{level}resource {kind} cannot be removed")
+        for kind in ("requests", "limits")
+        if (before.get(kind) or {}).keys() - (resources.get(kind) or {}).keys()
+    ]
+
+
+def _changes_fixed_resources(resources: Object, before: Object) -> bool:
+    """Return whether anything other than CPU and memory differs."""
     for kind in ("requests", "limits"):
         after, was = resources.get(kind) or {}, before.get(kind) or {}
-        for name in sorted(after.keys() | was.keys()):
-            if name not in after:
-                causes.append(field.forbidden(f"{path}.{kind}", f"resource {kind} cannot be removed"))
-            elif name not in RESIZABLE_RESOURCES and not semantically_equal(
-                after[name], was.get(name), is_quantity=True
-            ):
-                causes.append(field.forbidden(f"{path}.{kind}[{name}]", "only cpu and memory resources are mutable"))
-    return causes
+        for name in (after.keys() | was.keys()) - RESIZABLE_RESOURCES:
+            if not semantically_equal(after.get(name), was.get(name), is_quantity=True):
+                return True
+    return resources.get("claims") != before.get("claims")
