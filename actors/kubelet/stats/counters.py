@@ -29,6 +29,8 @@ class NodeCounters:
     def __init__(self) -> None:
         self.sandbox_starts = 0
         self.sandbox_faults = 0
+        self.user_namespace_starts = 0  # sandbox starts of Pods with hostUsers: false
+        self.user_namespace_faults = 0  # those that failed, or in which one of the first containers failed to start
         self.container_starts: Counter[str] = Counter()  # by type
         self.container_faults: Counter[tuple[str, str]] = Counter()  # by type and reason
         self.container_exits: Counter[tuple[str, str, str]] = Counter()  # by type, exit code and reason

@@ -72,8 +72,13 @@ class NodeMetrics:
 
     def _counter_metrics(self) -> Iterator[Metric]:
         counts, operations = self.counts, self.driver.operations
-        yield CounterMetricFamily("kubelet_started_pods", "Pod sandbox start attempts.", counts.sandbox_starts)
-        yield CounterMetricFamily("kubelet_started_pods_errors", "Failed Pod sandbox starts.", counts.sandbox_faults)
+        for name, text, count in (
+            ("pods", "Pod sandbox start attempts.", counts.sandbox_starts),
+            ("pods_errors", "Failed Pod sandbox starts.", counts.sandbox_faults),
+            ("user_namespaced_pods", "Starts of Pods with a user namespace.", counts.user_namespace_starts),
+            ("user_namespaced_pods_errors", "Failed starts of such Pods.", counts.user_namespace_faults),
+        ):
+            yield CounterMetricFamily(f"kubelet_started_{name}", text, count)
         calls = {name: sum(found.buckets) for (name, *_), found in operations.durations.by_labels.items()}
         starts, faults, exits = counts.container_starts, counts.container_faults, counts.container_exits
         for name, text, labels, values in (

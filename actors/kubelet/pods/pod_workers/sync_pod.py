@@ -251,15 +251,20 @@ class PodSync:
         if actions.sandbox_attempt:
             message = "Pod sandbox changed, it will be killed and re-created."
             self._deps.record_event(self._state.pod, "Normal", "SandboxChanged", message)
+        self._deps.counts.user_namespace_starts += self._has_user_namespace()
         try:
             with self._deps.journal.step(self._state.pod, StepName.SANDBOX):
                 sandbox = await self._deps.starter.start_sandbox(self._allocated_pod, actions.sandbox_attempt)
         except StartError as error:
+            self._deps.counts.user_namespace_faults += self._has_user_namespace()
             self.retry_s[SANDBOX_RETRY_KEY] = error.retry_s
             return None
         # Container failures in the previous sandbox must not delay starts in the new one.
         self.retry_s = {name: due_s for name, due_s in self.retry_s.items() if name == FILES_RETRY_KEY}
         return sandbox
+
+    def _has_user_namespace(self) -> bool:
+        return self._state.pod["spec"].get("hostUsers") is False
 
     async def _apply_network_policies(self, actions: PodActions, sandbox: SandboxStatus) -> bool:
         """Apply NetworkPolicies before containers start. Return False if the Pod starts terminating meanwhile."""
@@ -273,6 +278,7 @@ class PodSync:
         return True
 
     async def _start_containers(self, actions: PodActions, runtime: PodRuntime, sandbox: SandboxStatus) -> None:
+        counts_fault = actions.create_sandbox and self._has_user_namespace()
         for start in actions.start:
             if self.retry_s.get(start.name, 0.0) > self._deps.clock.wall() or not self._pass_backoff(start, runtime):
                 continue
@@ -282,6 +288,8 @@ class PodSync:
                 if not await self._state.run_unless_terminating(starting):
                     return
             except StartError as error:
+                self._deps.counts.user_namespace_faults += counts_fault
+                counts_fault = False
                 self.waiting[start.name] = WaitingReason(error.reason, error.message)
                 self.retry_s[start.name] = error.retry_s
                 if error.retry_s <= self._deps.clock.wall():

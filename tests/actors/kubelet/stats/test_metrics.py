@@ -96,3 +96,17 @@ def test_each_exit_is_counted_once_by_its_code_and_reason(tmp_path: Path) -> Non
         assert exits == {("container", "139", "Error"): 2, ("init_container", "0", "Completed"): 1}
 
     scenario(tmp_path, play)
+
+
+def test_starts_of_pods_with_a_user_namespace_are_counted(tmp_path: Path) -> None:
+    async def play(world: World) -> None:
+        fails = {"rules": {"start-error": "no such file"}, "restartPolicy": "Never"}
+        world.create(name="works", hostUsers=False)
+        world.create(container("a"), container("b"), name="fails", hostUsers=False, **fails)
+        world.create(name="plain", **fails)
+        await world.until(lambda: all(world.status(name).get("phase") == "Failed" for name in ("fails", "plain")))
+        now = scraped(world)
+        assert now["kubelet_started_user_namespaced_pods_total",] == 2
+        assert now["kubelet_started_user_namespaced_pods_errors_total",] == 1
+
+    scenario(tmp_path, play)
