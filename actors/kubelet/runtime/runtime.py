@@ -88,6 +88,8 @@ RESTART_COUNT = "io.kubernetes.container.restartCount"
 TERMINATION_MESSAGE_PATH = "io.kubernetes.container.terminationMessagePath"
 TERMINATION_MESSAGE_POLICY = "io.kubernetes.container.terminationMessagePolicy"
 POD_TERMINATION_GRACE_PERIOD = "io.kubernetes.pod.terminationGracePeriod"
+# The last restart of all containers that the kubelet knew of when it decided to create this one, in nanoseconds.
+KNOWN_RESTART_OF_ALL = "kubus.dev/known-restart-of-all"
 OWNER_ANNOTATION = "kubus.dev/owner"  # identifies the creating kubelet, because an external containerd can be shared
 
 

@@ -50,13 +50,14 @@ class StartContainerAction(Struct, frozen=True):
     """An action that starts a container instance.
 
     `replaces` is the previous instance. `adopts` is the ID of a created but apparently unstarted instance, which is
-    started instead of a new one.
+    started instead of a new one. `all_restart_ns` is the last restart of all containers, as known for this decision.
     """
 
     name: str
     restart_count: int
     replaces: ContainerStatus | None = None
     adopts: str = ""
+    all_restart_ns: int = 0
 
 
 class KillContainerAction(Struct, frozen=True):
@@ -297,7 +298,8 @@ class _ActionPlanner:
     def _build_start_action(self, container: Container) -> StartContainerAction:
         name = container["name"]
         newest = self.runtime.newest_instance(name)
-        return StartContainerAction(name, next_restart_count(newest, self.recorded.get(name)), newest)
+        count = next_restart_count(newest, self.recorded.get(name))
+        return StartContainerAction(name, count, newest, all_restart_ns=self.all_restart_ns)
 
     def _schedule_start(self, container: Container) -> None:
         created = self._container_status_in_current_sandbox(container)

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 
 from kubus.actors.kubelet.pods import pod as pods
 from kubus.actors.kubelet.pods.kuberuntime.observed import PodRuntime, has_exited
+from kubus.actors.kubelet.runtime.runtime import KNOWN_RESTART_OF_ALL
 from kubus.api.objects.pods import init_and_regular_containers, is_sidecar
 
 if TYPE_CHECKING:
@@ -64,9 +65,10 @@ def matching_rule_action(container: Container, exit_code: int) -> str:
 
 
 def last_restart_all_containers_time_ns(pod: Pod, runtime: PodRuntime) -> int:
-    """Return the instant before the last exit in this sandbox that triggered RestartAllContainers, or 0.
+    """Return when RestartAllContainers was last triggered in this sandbox, or 0. Later containers are restarted ones.
 
-    Containers that were created later belong to the restart. In simulated time, they can have the time of the exit.
+    That is the instant before the triggering exit, whose time they can have in a simulation. If the kubelet created a
+    container after the exit, but before it had seen it, the restart begins after that creation.
     """
     sandbox = runtime.sandbox
     ruled = [item for item in init_and_regular_containers(pod["spec"]) if item.get("restartPolicyRules")]
@@ -79,7 +81,13 @@ def last_restart_all_containers_time_ns(pod: Pod, runtime: PodRuntime) -> int:
         and status.container.sandbox_id == sandbox.sandbox.id
         and matching_rule_action(container, status.exit_code) == RESTART_ALL
     )
-    return max(ends, default=0)
+    if not (triggered_ns := max(ends, default=0)):
+        return 0
+    ephemeral = {item["name"] for item in pods.ephemeral_containers(pod)}
+    made = (item.container for item in runtime.containers if item.container.name not in ephemeral)
+    # Containers of earlier releases have no such annotation.
+    unaware = (item for item in made if int(item.annotations.get(KNOWN_RESTART_OF_ALL, triggered_ns)) < triggered_ns)
+    return max([triggered_ns, *(item.created_ns for item in unaware)])
 
 
 def has_restart_all_containers_rule(pod: Pod) -> bool:

@@ -10,6 +10,7 @@ import asyncio
 import functools
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import AbstractAsyncContextManager, contextmanager, nullcontext
+from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from kubus.actors.kubelet.devices.pod_claims import DevicePreparationError
@@ -28,6 +29,7 @@ from kubus.actors.kubelet.pods.kuberuntime.container_spec import (
     sandbox_spec,
 )
 from kubus.actors.kubelet.pods.kuberuntime.observed import has_exited, is_running
+from kubus.actors.kubelet.pods.kuberuntime.restart_rules import has_restart_all_containers_rule
 from kubus.actors.kubelet.pods.kuberuntime.terminator import ContainerTerminator, GracePeriod
 from kubus.actors.kubelet.pods.pleg import Pleg
 from kubus.actors.kubelet.probes.checks import ProbeTarget
@@ -37,6 +39,7 @@ from kubus.actors.kubelet.reports.variables import remarks_on_variables
 from kubus.actors.kubelet.resources import RUNTIME_CLASSES
 from kubus.actors.kubelet.runtime.early_exits import MAX_WATCH_S
 from kubus.actors.kubelet.runtime.runtime import (
+    KNOWN_RESTART_OF_ALL,
     ContainerRuntimeError,
     ContainerSpec,
     ContainerState,
@@ -314,7 +317,10 @@ class ContainerStarter:
     ) -> ContainerSpec:
         mounts = self._files.mounts(pod, container, start.restart_count, ips, env)
         devices = self._files.devices(pod, container)
-        return container_spec(pod, container, start.restart_count, image, env, mounts, self._node, devices, target)
+        spec = container_spec(pod, container, start.restart_count, image, env, mounts, self._node, devices, target)
+        if has_restart_all_containers_rule(pod):
+            return replace(spec, annotations={**spec.annotations, KNOWN_RESTART_OF_ALL: str(start.all_restart_ns)})
+        return spec
 
     def _target_container_id(self, pod: Pod, container: Container) -> str:
         """Return the ID of an ephemeral container's target. Raises an error if the target is not running."""

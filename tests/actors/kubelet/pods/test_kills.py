@@ -104,3 +104,25 @@ def test_restart_of_all_containers_skips_hooks_and_the_grace_period(tmp_path, mo
         assert programs.calls == [2]
 
     scenario(tmp_path, play)
+
+
+def test_container_that_was_created_before_the_kubelet_saw_the_exit_restarts_with_all(tmp_path, monkeypatch):
+    async def play(world: World) -> None:
+        programs, create = Programs(world, monkeypatch), world.driver.create_container
+
+        async def create_after_the_exit(sandbox_id, spec):
+            if (spec.name, spec.attempt) == ("web", 0):
+                programs.exit(3, "watcher")
+                await asyncio.sleep(1)
+            return await create(sandbox_id, spec)
+
+        monkeypatch.setattr(world.driver, "create_container", create_after_the_exit)
+        rule = {"action": "RestartAllContainers", "exitCodes": {"operator": "In", "values": [3]}}
+        watcher = container("watcher", restartPolicy="Never", restartPolicyRules=[rule])
+        world.create(watcher, container(), inits=(container("first"),))
+        await world.until(world.ready)
+        await asyncio.sleep(60)
+        statuses = [*world.status()["initContainerStatuses"], *world.status()["containerStatuses"]]
+        assert {item["name"]: item["restartCount"] for item in statuses} == {"first": 1, "watcher": 1, "web": 1}
+
+    scenario(tmp_path, play)
