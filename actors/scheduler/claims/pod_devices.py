@@ -10,7 +10,6 @@ from typing import TYPE_CHECKING, NamedTuple
 from kubus.actors.scheduler.cache.node_info import NodeInfo
 from kubus.actors.scheduler.claims.extended_resources import ExtendedResources
 from kubus.actors.scheduler.devices.allocator import AllocationAttempt, AllocationOutcome
-from kubus.actors.scheduler.devices.requests import AllocationError
 from kubus.actors.scheduler.plans import NO_FEASIBLE_NODE
 from kubus.api.objects.node_selector import matches_selector
 from kubus.api.objects.resource_claims import allocation_of
