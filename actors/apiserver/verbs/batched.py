@@ -84,7 +84,7 @@ class PodWrites:
     async def _prepare(self, call: ApiCall, info: RequestInfo, attrs: AdmissionAttributes) -> Object:
         pod, _ = await read_object(call, info, self._pods)
         create.check_namespace(self._pods, info, pod["metadata"])
-        create.reject_resource_version(pod["metadata"])
+        create.reject_resource_version(create.resource_version_of(pod["metadata"]))
         remove_duplicate_owner_references(pod["metadata"])
         create.prepare_new_object(self._server, attrs, call, info, pod, is_tracked=False)
         return pod

@@ -57,8 +57,6 @@ async def handle_create(server: Server, call: ApiCall, info: RequestInfo, resour
     obj, warnings = await read_object(call, info, resource)
     metadata = obj.setdefault("metadata", {})
     check_namespace(resource, info, metadata)
-    if not dry_run:
-        reject_resource_version(metadata)
     entry = await create_object(server, call, info, resource, obj, dry_run, warnings)
     return write_response(server, call, info, resource, entry, 201, warnings)
 
@@ -88,12 +86,12 @@ def resource_version_of(metadata: Object) -> str:
     return "" if version == "0" else version
 
 
-def reject_resource_version(metadata: Object) -> None:
+def reject_resource_version(version: str) -> None:
     """Raise ApiError if the object of a POST has a resourceVersion. A creation by PUT or apply ignores it.
 
     As in Kubernetes, only a positive 64-bit number counts as one.
     """
-    digits = resource_version_of(metadata).lstrip("0")
+    digits = version.lstrip("0")
     if digits and re.fullmatch("[0-9]{1,20}", digits) and int(digits) < 2**64:
         raise errors.bad_request("resourceVersion should not be set on objects to be created")
 
@@ -146,6 +144,8 @@ async def create_object(
                     warnings += await offload_if_large_or_slow(size, set_derived_fields_and_validate, resource, obj)
                 else:
                     warnings += await offload_if_large(size, set_derived_fields_and_validate, resource, obj)
+            if call.method == "POST" and not dry_run:  # Kubernetes' storage checks this, and so after all admission
+                reject_resource_version(given_version)
             entry = await _store_object(server, call, attrs, obj)
             return _with_resource_version(entry, given_version) if dry_run else entry
         except errors.ApiError as error:

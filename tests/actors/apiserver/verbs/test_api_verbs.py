@@ -38,6 +38,8 @@ async def test_invalid_creates_are_rejected(api):
         (CMS, config_map("b", namespace="other"), 400, "does not match the namespace"),
         (CMS, config_map("b", resourceVersion="5"), 400, "should not be set"),
         (CMS, config_map("Not_A_Name"), 422, "is invalid"),
+        (CMS, config_map("Not_A_Name", resourceVersion="5"), 422, "is invalid"),
+        ("/api/v1/namespaces/none/configmaps", config_map("a", resourceVersion="5"), 404, "not found"),
         ("/api/v1/configmaps", config_map("b"), 405, "does not allow this method"),
         ("/api/v1/namespaces/default/nothings", config_map("b"), 404, "could not find the requested resource"),
     ):
