@@ -28,7 +28,9 @@ from kubus.runtime.system.files import make_directory, write_if_changed
 if TYPE_CHECKING:
     from structlog.typing import FilteringBoundLogger
 
-DRA_SERVICE_VERSION = "v1.DRAPlugin"  # the service version that drivers must advertise
+# A driver must advertise one of these services, and the first is preferred. Their messages are compatible.
+DRA_SERVICES = ("v1.DRAPlugin", "v1beta1.DRAPlugin")
+DRA_PACKAGE = "k8s.io.kubelet.pkg.apis.dra"
 DRA_CALL_TIMEOUT_S = 45.0  # the call timeout; the Kubernetes default
 SLICE_CLEANUP_DELAY_S = 30.0  # time for a driver to restart before its ResourceSlices are deleted, as in Kubernetes
 CHECK_INTERVAL_S = 5.0
@@ -44,10 +46,8 @@ class DraDrivers:
         self._on_register = on_register
 
     async def register(self, plugin: Plugin) -> None:
-        if DRA_SERVICE_VERSION not in plugin.versions:
-            raise PluginRejectedError(
-                f"DRA driver {plugin.name} does not support the required gRPC service {DRA_SERVICE_VERSION}"
-            )
+        if not any(service in plugin.versions for service in DRA_SERVICES):
+            raise PluginRejectedError(f"DRA driver {plugin.name} supports neither {' nor '.join(DRA_SERVICES)}")
         self._instances.append(plugin)
         self._on_register(plugin.name)
 
@@ -74,7 +74,9 @@ class DraDrivers:
         from kubus.actors.kubelet.plugins.connection import PluginConnection  # gRPC must not load before the fork
         from kubus.actors.kubelet.plugins.proto import dra_pb2
 
-        async with PluginConnection(self.check_registered(name).endpoint, dra_pb2) as driver:
+        plugin = self.check_registered(name)
+        service = next(service for service in DRA_SERVICES if service in plugin.versions)
+        async with PluginConnection(plugin.endpoint, dra_pb2, f"{DRA_PACKAGE}.{service}") as driver:
             return await driver.call(method, request, DRA_CALL_TIMEOUT_S)
 
 

@@ -3,7 +3,7 @@
 from pathlib import Path
 from typing import Any
 
-from kubus.actors.kubelet.devices.dra_drivers import DRA_SERVICE_VERSION, DraDrivers
+from kubus.actors.kubelet.devices.dra_drivers import DRA_SERVICES, DraDrivers
 from kubus.actors.kubelet.devices.pod_claims import PodClaims
 from kubus.actors.kubelet.plugins.plugin import DRA, Plugin
 from kubus.actors.kubelet.plugins.proto import dra_pb2
@@ -21,7 +21,7 @@ class Node:
         self.prepared: list[str] = []
         self.fault = self.share_id = ""
         self.stored: dict[str, Object] = {"gpu": claim("gpu", "a", "b")}
-        self.plugin = Plugin(DRA, NAME, folder / "dra.sock", (DRA_SERVICE_VERSION,))
+        self.plugin = Plugin(DRA, NAME, folder / "dra.sock", DRA_SERVICES[:1])
         self.restart()
 
     def restart(self) -> None:

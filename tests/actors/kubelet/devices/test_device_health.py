@@ -9,7 +9,7 @@ import grpc
 import pytest
 import structlog
 
-from kubus.actors.kubelet.devices.dra_drivers import DRA_SERVICE_VERSION, DraDrivers
+from kubus.actors.kubelet.devices.dra_drivers import DRA_SERVICES, DraDrivers
 from kubus.actors.kubelet.devices.dra_health import HEALTH_SERVICES, DraHealth, Health
 from kubus.actors.kubelet.devices.node_devices import NodeDevices
 from kubus.actors.kubelet.plugins.proto import dra_health_pb2 as messages
@@ -61,7 +61,7 @@ def test_container_status_follows_the_health_of_its_devices(tmp_path: Path, serv
             await stack.enter_async_context(running(node.places.device_plugins, plugin))
             methods, streams = {"NodePrepareResources": dra.prepare}, health_service(service, reports)
             await stack.enter_async_context(serving(dra.plugin.endpoint, dra_pb2, methods, streams))
-            await dra.drivers.register(dataclasses.replace(dra.plugin, versions=(DRA_SERVICE_VERSION, service)))
+            await dra.drivers.register(dataclasses.replace(dra.plugin, versions=(DRA_SERVICES[0], service)))
             await node.has(1, 1)
             await devices.prepare(pod)
             assert devices.health(pod) == expected("Healthy", health="Unknown")

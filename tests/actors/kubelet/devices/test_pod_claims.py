@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 import structlog
 
-from kubus.actors.kubelet.devices.dra_drivers import DRA_SERVICE_VERSION, ResourceSliceCleaner
+from kubus.actors.kubelet.devices.dra_drivers import DRA_SERVICES, ResourceSliceCleaner
 from kubus.actors.kubelet.devices.pod_claims import DevicePreparationError
 from kubus.actors.kubelet.plugins.plugin import DRA, Plugin, PluginCallError, PluginRejectedError
 from kubus.actors.kubelet.plugins.proto import dra_pb2
@@ -95,9 +95,9 @@ def test_pod_can_use_only_its_own_claims(tmp_path: Path, whose: str) -> None:
 def test_driver_with_unsupported_version_is_rejected(tmp_path: Path) -> None:
     async def scenario(node: Node) -> None:
         old = Plugin(DRA, NAME, tmp_path / "dra.sock", ("v1alpha4.Node",))
-        with pytest.raises(PluginRejectedError, match="does not support the required gRPC service"):
+        with pytest.raises(PluginRejectedError, match="supports neither"):
             await node.drivers.register(old)
-        newer = Plugin(DRA, NAME, tmp_path / "newer.sock", (DRA_SERVICE_VERSION,))
+        newer = Plugin(DRA, NAME, tmp_path / "newer.sock", DRA_SERVICES[:1])
         await node.drivers.register(node.plugin)
         await node.drivers.register(newer)
         await node.drivers.deregister(node.plugin)
