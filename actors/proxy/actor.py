@@ -522,7 +522,7 @@ class ProxyActor(Actor):
     async def _configure_conntrack(self) -> None:
         await self._first_sync_done.wait()
         try:
-            kernel.enable_liberal_tcp_tracking()
+            kernel.configure_tcp_tracking()
         except CommandError as error:
             self._problems.append(f"{error}; a delayed TCP segment can reset a connection to a Service")
             self.log.warning("degraded", problem=self._problems[-1])

@@ -23,6 +23,8 @@ BRIDGE_NETFILTER_SYSCTLS = {  # despite their names, these also apply to nftable
     IPV6: "net/bridge/bridge-nf-call-ip6tables",
 }
 TCP_BE_LIBERAL = "net/netfilter/nf_conntrack_tcp_be_liberal"
+TCP_CLOSE_WAIT_TIMEOUT = "net/netfilter/nf_conntrack_tcp_timeout_close_wait"
+CLOSE_WAIT_TIMEOUT_S = 3600  # as in kube-proxy
 IPV4_ROUTE_TABLE_PATH = Path("/proc/self/net/route")
 
 
@@ -58,14 +60,16 @@ async def enable_forwarding(families: Iterable[IpFamily] = (IPV4,)) -> list[str]
     return problems
 
 
-def enable_liberal_tcp_tracking() -> None:
-    """Make conntrack translate TCP segments that are outside the window. Raises CommandError.
+def configure_tcp_tracking() -> None:
+    """Keep conntrack translating late TCP segments. Raises CommandError.
 
-    Otherwise such a segment keeps its untranslated addresses, and its receiver responds with a reset that closes the
-    real connection. This is kube-proxy's `--conntrack-tcp-be-liberal`. A rule that drops invalid packets would instead
-    break asymmetric routes. The sysctl exists only after the first rules have loaded the conntrack module.
+    Otherwise a segment outside the window keeps its untranslated addresses, and its receiver responds with a reset that
+    closes the real connection. This is kube-proxy's `--conntrack-tcp-be-liberal`. A rule that drops invalid packets
+    would instead break asymmetric routes. The kernel would also forget a half-closed connection after a minute, while
+    its client still waits for the response. The sysctls exist only after the first rules have loaded their module.
     """
     write_sysctl(TCP_BE_LIBERAL, "1")
+    write_sysctl(TCP_CLOSE_WAIT_TIMEOUT, str(CLOSE_WAIT_TIMEOUT_S))
 
 
 async def ensure_address(address: str, instance: str) -> None:

@@ -17,7 +17,7 @@ from collections.abc import Iterator
 import pytest
 
 from kubus.actors.proxy.endpoints import ProxyLocality, udp_frontends
-from kubus.actors.proxy.kernel import enable_liberal_tcp_tracking
+from kubus.actors.proxy.kernel import configure_tcp_tracking
 from kubus.actors.proxy.nftables.model import Ruleset
 from kubus.actors.proxy.nftables.render import render_service
 from kubus.actors.proxy.nftables.transaction import render_full_sync
@@ -396,7 +396,7 @@ def out_of_window_segment(connection: socket.socket) -> bytes:
 @pytest.mark.parametrize("where", ["node", "a", "outside"])
 def test_out_of_window_segment_does_not_reset_a_service_connection(net, where):
     with net.entered("node"):
-        enable_liberal_tcp_tracking()
+        configure_tcp_tracking()
     with net.entered("b"):
         listener, raw = socket.create_server((B, 0)), socket.socket(type=socket.SOCK_RAW, proto=socket.IPPROTO_TCP)
     with listener, raw, net.open_socket(where) as client:

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from kubus.actors.proxy.kernel import TCP_BE_LIBERAL
+from kubus.actors.proxy.kernel import TCP_BE_LIBERAL, TCP_CLOSE_WAIT_TIMEOUT
 from tests.conftest import brought_up
 from tests.support.cluster import Cluster
 from tests.support.polling import eventually
@@ -83,6 +83,10 @@ def test_only_allowed_peers_and_probes_reach_an_isolated_pod(cluster):
 
 def test_proxy_makes_conntrack_accept_out_of_window_segments(cluster):
     eventually(lambda: cluster.run("cat", f"/proc/sys/{TCP_BE_LIBERAL}").stdout == "1\n", "the sysctl is set")
+
+
+def test_proxy_makes_conntrack_keep_half_closed_connections_for_an_hour(cluster):
+    eventually(lambda: cluster.run("cat", f"/proc/sys/{TCP_CLOSE_WAIT_TIMEOUT}").stdout == "3600\n", "it is set")
 
 
 def test_a_pod_is_isolated_before_its_first_packet(cluster):
