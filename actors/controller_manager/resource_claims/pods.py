@@ -61,10 +61,11 @@ def reconcile_pod(
     if is_terminating(pod) or is_terminal(pod):
         return []
     names = claim_names(pod)
+    names |= {name: "" for name, claim in resource_claim_names(pod).items() if claim == ""}  # recorded as not needed
     actions: list[Action] = []
     for pod_claim in pod["spec"].get("resourceClaims") or ():
         template, name = pod_claim.get("resourceClaimTemplateName"), pod_claim["name"]
-        if not template or _is_owned_by_pod(claims.get(names.get(name, "")), pod):
+        if not template or names.get(name) == "" or _is_owned_by_pod(claims.get(names.get(name, "")), pod):
             continue
         if (found := _find_generated_claim(pod, name, claims.values())) is not None:
             names[name] = found["metadata"]["name"]
@@ -73,7 +74,7 @@ def reconcile_pod(
         else:
             reason = f'PodResourceClaim {name}: resource claim template "{template}": not found'
             actions.append(EmitEvent(pod, "Warning", "FailedResourceClaimCreation", reason))
-    return [*actions, *_record_claim_names(pod, names), *_reserve_claims(pod, names.values(), claims)]
+    return [*actions, *_record_claim_names(pod, names), *_reserve_claims(pod, filter(None, names.values()), claims)]
 
 
 def _is_owned_by_pod(claim: ResourceClaim | None, pod: Pod) -> bool:
@@ -117,7 +118,11 @@ def _record_claim_names(pod: Pod, names: Mapping[str, str]) -> list[Action]:
     by_template = [
         one["name"] for one in pod["spec"].get("resourceClaims") or () if one.get("resourceClaimTemplateName")
     ]
-    statuses = [{"name": name, "resourceClaimName": names[name]} for name in by_template if name in names]
+    statuses = [
+        {"name": name, "resourceClaimName": names[name]} if names[name] else {"name": name}
+        for name in by_template
+        if name in names
+    ]
     if statuses == ((pod.get("status") or {}).get("resourceClaimStatuses") or []):
         return []
     return [uid_patch("pods", pod, {"status": {"resourceClaimStatuses": statuses}}, "status")]

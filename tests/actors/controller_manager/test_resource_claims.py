@@ -71,6 +71,17 @@ def test_template_claim_is_created_and_cleaned_up(seed):
     assert left["metadata"]["name"] == "shared" and not left.get("status")
 
 
+def test_claim_that_the_status_records_as_not_needed_is_not_created():
+    simulation = Simulation(1, [ResourceClaimController])
+    world, not_needed = simulation.world, [{"name": "gpu"}]
+    world.put("pods", pod())
+    world.edit("pods", "default/train", {"status": {"resourceClaimStatuses": not_needed}}, "status")
+    world.put(TEMPLATES, template())
+    simulation.run()
+    assert list(world.all(CLAIMS)) == []
+    assert world.objects["pods"]["default/train"]["status"]["resourceClaimStatuses"] == not_needed
+
+
 def test_a_claim_that_is_in_use_stays_until_its_pod_is_gone():
     simulation = started(1)
     world = simulation.world
