@@ -21,8 +21,9 @@ from kubus.actors.kubelet.status.container_status import TerminationReason, limi
 from kubus.api import features
 from kubus.api.client.shared_values import share
 from kubus.api.meta import get_condition, parse_time
-from kubus.api.objects.effective_resources import integer_amount
-from kubus.api.objects.pods import all_containers, container_statuses, sidecars
+from kubus.api.objects.effective_resources import effective_limits, effective_requests, integer_amount
+from kubus.api.objects.pods import all_containers, container_statuses, init_and_regular_containers, sidecars
+from kubus.api.objects.quota.amounts import amounts, to_resource_list
 
 if TYPE_CHECKING:
     from kubus.api_types import core_v1
@@ -31,6 +32,7 @@ if TYPE_CHECKING:
 PENDING, IN_PROGRESS = "PodResizePending", "PodResizeInProgress"
 DEFERRED, INFEASIBLE, ERROR = "Deferred", "Infeasible", "Error"
 RESIZE_RETRY_DELAY_S = 10.0  # retry delay for a deferred or failed resize
+POD_LEVEL_RESIZE = "InPlacePodLevelResourcesVerticalScaling"
 POD_LEVEL_KEY = ""  # the key for Pod-level resources, used in place of a container name
 # Shared by all Pods, and never modified.
 _NO_RESOURCES: ResourceRequirements = {}
@@ -76,6 +78,8 @@ def with_resources(pod: Pod, allocation: Allocation) -> Pod:
             spec[field] = [apply_allocation(item) for item in spec[field]]
     if POD_LEVEL_KEY in allocation:
         spec["resources"] = allocation[POD_LEVEL_KEY]
+    else:  # a resize may be adding them
+        spec.pop("resources", None)
     return {**pod, "spec": spec}
 
 
@@ -126,6 +130,19 @@ def resized_containers(before: Pod, after: Pod) -> list[str]:
 
     old_sizes = sizes(before)
     return [name for name, size in sizes(after).items() if resources_differ(old_sizes[name], size)]
+
+
+def _container_totals_status(spec: PodSpec) -> PodStatus:
+    """Return the Pod-level status fields of a Pod without Pod-level resources. A limit needs one in each container."""
+    own_limits = [(item.get("resources") or {}).get("limits") or {} for item in init_and_regular_containers(spec)]
+    limits = to_resource_list(effective_limits(spec, amounts))
+    limits = {name: limit for name, limit in limits.items() if all(name in each for each in own_limits)}
+    requests = to_resource_list(effective_requests(spec, amounts))
+    status: PodStatus = {
+        "allocatedResources": requests,
+        "resources": limits_and_requests({"requests": requests, "limits": limits}),
+    }
+    return share(status) if requests else {}
 
 
 class ResizeState:
@@ -236,11 +253,12 @@ class ResizeState:
     def _allocated_pod_level(self) -> ResourceRequirements:
         return (self._allocated or {}).get(POD_LEVEL_KEY, {})
 
-    def pod_level_status(self) -> PodStatus:
+    def pod_level_status(self, pod: Pod) -> PodStatus:
         """Return the Pod-level `allocatedResources` and `resources` status fields."""
         allocated = self._allocated_pod_level
         if not allocated:
-            return {}
+            has_any = any((self._allocated or {}).values()) and features.enabled(POD_LEVEL_RESIZE)
+            return _container_totals_status(self.pod_with_allocated_resources(pod)["spec"]) if has_any else {}
         requests = {**(allocated.get("limits") or {}), **(allocated.get("requests") or {})}
         return {"allocatedResources": requests, "resources": limits_and_requests(self._pod_level)}
 

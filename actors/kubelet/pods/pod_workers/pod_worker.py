@@ -383,7 +383,7 @@ class PodWorker:
             post_start_container=self._pod_sync.post_start_container,
             resources=self._resizing.container_resource_statuses(self._deps.pleg.pod(self.uid)),
             device_health=self._deps.files.device_health(self.pod),
-            pod_level_resources=self._resizing.pod_level_status(),
+            pod_level_resources=self._resizing.pod_level_status(self.pod),
             more_conditions=self._resizing.conditions,
             finished=self._state.is_terminated,
             was_initialized=self._termination is None or self._termination.was_initialized,

@@ -129,3 +129,25 @@ def test_infeasible_and_deferred_resizes_are_distinguished() -> None:
     assert deferred is not None
     assert deferred.reason == "Deferred"
     assert pending_resize_reason(pod(), None, None) is None
+
+
+def test_pod_without_pod_level_resources_reports_the_totals_of_its_containers() -> None:
+    limited = {"requests": {"cpu": "100m", "memory": "64Mi"}, "limits": {"cpu": "1", "memory": "64Mi"}}
+    other = {"requests": {"cpu": "900m", "memory": "64Mi"}, "limits": {"memory": "128Mi"}}
+    made, state = pod(container("a", resources=limited), container("b", resources=other)), ResizeState()
+    state.admit(made, {})
+    requests = {"cpu": "1", "memory": "128Mi"}
+    expected = {"allocatedResources": requests, "resources": {"requests": requests, "limits": {"memory": "192Mi"}}}
+    assert state.pod_level_status(made) == expected
+    with features.using(features.FeatureSet.of("1.35")):
+        assert state.pod_level_status(made) == {}
+
+
+def test_pod_level_resources_that_a_resize_adds_count_only_once_they_fit() -> None:
+    state, wanted = resizing(), pod_requesting("100m")
+    wanted["spec"]["resources"] = {"requests": {"cpu": "2"}}
+    state.allocate(wanted, lambda pod: NO_ROOM)
+    assert "resources" not in state.pod_with_allocated_resources(wanted)["spec"]
+    assert state.pod_level_status(wanted)["allocatedResources"]["cpu"] == "100m"
+    state.allocate(wanted, lambda pod: None)
+    assert state.pod_level_status(wanted)["allocatedResources"] == {"cpu": "2"}
