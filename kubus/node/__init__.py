@@ -7,6 +7,7 @@ machine          detection of CNI plugins, busybox and capabilities
 verified_runtimes  remembers the runtimes on which a test sandbox has started
 mounting         tmpfs, overlay and bind mounts
 disk_images      the sparse files that hold virtual disks
+block_devices    the file systems on the devices of local PersistentVolumes
 system_logs      the Pod logs in /var/log
 grpc_channel     gRPC channels to containerd and to kubelet plugins
 images/          image names, archives and pull credentials

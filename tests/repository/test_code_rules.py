@@ -266,6 +266,7 @@ UNSEEDED = re.compile(
 NEVER_SIMULATED = re.compile(
     r"kubelet/(containerd|docker|streaming|volumes/(atomic|nfs))|node/mounting|storage/encryption/|component_metrics"
     r"|snapshots/(archive|restoration)|runtime/(environment|tls)|faults/(stress|stall|queue)_worker|node/disk_images"
+    r"|node/block_devices"
 )
 
 

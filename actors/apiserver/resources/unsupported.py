@@ -67,6 +67,14 @@ def _uses_builtin_provisioner(value: Any, storage_class: Object) -> bool:
     return storage_class.get("provisioner") in BUILTIN_PROVISIONERS
 
 
+def _ignores_mount_options(options: Any, volume: Object) -> bool:
+    """Only a node can tell whether a local path is a block device, but an fsType or a path in /dev suggests it."""
+    spec = volume["spec"]
+    local = {} if spec.get("volumeMode") == "Block" else spec.get("local") or {}
+    is_device = local.get("fsType") or (local.get("path") or "").startswith("/dev/")
+    return not (is_device or "csi" in spec or "nfs" in spec)
+
+
 def _is_auto(mode: str, service: Object) -> bool:
     return mode in ("Auto", "auto")
 
@@ -92,13 +100,10 @@ UNSUPPORTED_FIELDS = (
     UnsupportedField("resourceslices.resource.k8s.io", "spec.skipNodeOperations", "the kubelet still calls the driver"),
     *(UnsupportedField("persistentvolumes", f"spec.{name}", _NO_VOLUME_PLUGIN) for name in _VOLUME_PLUGINS),
     UnsupportedField(
-        "persistentvolumes", "spec.local.fsType", "a device is not formatted; the path must be a directory"
-    ),
-    UnsupportedField(
         "persistentvolumes",
         "spec.mountOptions",
-        "only CSI and NFS volumes are mounted with options",
-        lambda value, volume: "csi" not in volume["spec"] and "nfs" not in volume["spec"],
+        "only CSI volumes, NFS volumes and block devices are mounted with options",
+        _ignores_mount_options,
     ),
     UnsupportedField(
         "persistentvolumes",

@@ -42,6 +42,7 @@ from kubus.api.cluster_dns import DNS_SERVICE_KEY as DNS_SERVICE
 from kubus.api.errors import ApiError
 from kubus.api.objects.pods import all_containers
 from kubus.bus import BusError
+from kubus.node import block_devices
 from kubus.node.images.pull_secrets import credentials_for_image
 from kubus.node.paths import interruption_marker
 from kubus.node.system_logs import SystemLogs, container_log_link_name
@@ -115,7 +116,9 @@ class PodFiles(PodFileManager):
                 raise
         await self._claims.resolve(pod)
         await self._mount_shares(pod)
+        await self._mount_block_devices(pod)
         outdated = await self._mount_csi_volumes(pod)
+        outdated += await self._expand_volumes(pod)
         if not pods.is_static(pod):  # static Pods must start without the API server
             await self._services.synced()
         outdated += await self._prepare_volumes_and_recover_disks(pod)
@@ -135,6 +138,15 @@ class PodFiles(PodFileManager):
                 except (ConfigError, OSError) as error:
                     raise VolumeError(location.name or location.path.name, str(error)) from error
 
+    async def _mount_block_devices(self, pod: Pod) -> None:
+        # Two volumes with one PVC share a mount, which must be writable if either of them is.
+        for location in sorted(self._claims.locations(pods.uid(pod)), key=lambda each: each.readonly):
+            if location.device is not None:
+                try:
+                    await nfs.run_in_own_thread(block_devices.mount, location.device, location.path, location.readonly)
+                except (OSError, ValueError) as error:
+                    raise VolumeError(location.name, str(error), "MountDevice") from error
+
     def has_shares(self, pod: Pod) -> bool:
         return any(location.share for location in self._claims.locations(pods.uid(pod)))
 
@@ -144,7 +156,7 @@ class PodFiles(PodFileManager):
                 await nfs.check_usable(location.share, location.path)
 
     async def _mount_csi_volumes(self, pod: Pod) -> list[VolumeError]:
-        """Mount and expand the Pod's CSI volumes. Return the errors for volumes that are already mounted."""
+        """Mount the Pod's CSI volumes. Return the errors for volumes that are already mounted."""
         uid, failures = pods.uid(pod), []
         for location in self._claims.locations(uid):
             if location.csi is not None:
@@ -157,21 +169,26 @@ class PodFiles(PodFileManager):
                     if not self._csi.is_published(uid, location.csi):
                         raise
                     failures.append(error)
-        return failures + await self._expand_csi_volumes(pod)
+        return failures
 
-    async def _expand_csi_volumes(self, pod: Pod) -> list[VolumeError]:
+    async def _expand_volumes(self, pod: Pod) -> list[VolumeError]:
         uid, failures = pods.uid(pod), []
         for volume, (name, _) in claim_volumes(pod).items():
             location, claim = (
                 self._claims.location(uid, volume),
                 self._objects.get(PERSISTENT_VOLUME_CLAIMS, pods.namespace(pod), name),
             )
-            if location is None or location.csi is None or claim is None or not is_resize_pending(claim):
+            if location is None or claim is None or not is_resize_pending(claim):
                 continue
             try:
-                await self._csi.expand(uid, location.csi, claim)
+                if location.csi is not None:
+                    await self._csi.expand(uid, location.csi, claim)
+                elif location.is_static_local and not location.readonly:
+                    await self._claims.expand(location, claim)
             except VolumeError as error:
                 failures.append(error)
+            except (ApiError, BusError, OSError) as error:
+                failures.append(VolumeError(location.name, str(error), "NodeExpandVolume"))
         return failures
 
     async def _prepare_volumes_and_recover_disks(self, pod: Pod) -> Sequence[VolumeError]:

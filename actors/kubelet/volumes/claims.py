@@ -31,6 +31,8 @@ from kubus.api.objects import local_volumes, static_volumes
 from kubus.api.objects.node_selector import matches_selector
 from kubus.api.objects.pods import container_statuses, volume_claim_name
 from kubus.api.objects.volume_matching import capacity_bytes
+from kubus.node import block_devices
+from kubus.node.block_devices import DeviceFileSystem
 from kubus.runtime import cluster_time
 from kubus.runtime.objects import ResourceName
 from kubus.runtime.offload import run_in_thread
@@ -39,6 +41,7 @@ if TYPE_CHECKING:
     from kubus.api_types.core_v1 import Node, PersistentVolume, PersistentVolumeClaim, Pod
 
 BLOCK_DEVICE = "BlockDevice"  # the hostPath type for block devices
+LOCAL_PLUGIN_NAME = "local-volume"
 READ_WRITE_ONCE_POD = "ReadWriteOncePod"
 # A Pod that bypasses the scheduler gets here while the controller manager is still placing its volume.
 VOLUME_CREATION_POLL_DELAYS_S = (0.05, 0.1, 0.25, 0.5, 1.0, 2.0)
@@ -72,6 +75,7 @@ class VolumeLocation:
     name      the PersistentVolume's name, if fsGroup applies or the volume is a share
     disk      the virtual disk to mount at the path
     share     the NFS share to mount at the path, which must not be accessed (see `nfs`)
+    device    the file system on a block device to mount at the path
     """
 
     path: Path
@@ -85,11 +89,17 @@ class VolumeLocation:
     name: str = ""
     disk: VirtualDisk | None = None
     share: nfs.Share | None = None
+    device: DeviceFileSystem | None = None
 
     @property
     def is_node_path(self) -> bool:
         """Whether the path is the one that a hostPath or local PersistentVolume names."""
-        return self.csi is None and self.share is None and not self.if_lost
+        return self.csi is None and self.share is None and self.device is None and not self.if_lost
+
+    @property
+    def is_static_local(self) -> bool:
+        """Whether this is the directory or the mounted device of a user's `local` PersistentVolume."""
+        return self.is_owned and not self.if_lost
 
 
 def claim_volumes(pod: Pod) -> dict[str, tuple[str, bool]]:
@@ -139,6 +149,15 @@ def volume_location(
     raise ClaimNotReadyError(
         f'no volume plugin matched for PersistentVolume "{name}": only hostPath, local, nfs and csi are supported'
     )
+
+
+def device_location(volume: PersistentVolume, device: Path, readonly: bool) -> VolumeLocation:
+    """Return the location of a local volume on a block device. Its mount path depends on the Pod and is added later."""
+    fs_type = volume["spec"]["local"].get("fsType") or block_devices.DEFAULT_FS_TYPE
+    options = ",".join(volume["spec"].get("mountOptions") or ()).split(",")
+    wanted = DeviceFileSystem(device, fs_type, tuple(filter(None, map(str.strip, options))))
+    readonly = readonly or "ro" in wanted.options
+    return VolumeLocation(Path(), readonly=readonly, is_owned=True, name=volume["metadata"]["name"], device=wanted)
 
 
 def location_in_volume_store(
@@ -215,8 +234,8 @@ def csi_location(volume: CsiVolume) -> VolumeLocation:
 
 
 def with_mount_path(location: VolumeLocation, paths: KubeletPaths, uid: str) -> VolumeLocation:
-    if location.disk is not None:
-        return replace(location, path=paths.volume(uid, "local-volume", location.name))
+    if location.disk or location.device:
+        return replace(location, path=paths.volume(uid, LOCAL_PLUGIN_NAME, location.name))
     if location.csi is None:
         return location
     return replace(location, path=records.published_volume_record(paths, uid, location.csi).path)
@@ -278,7 +297,7 @@ class PvcResolver:
         locations = dict(self._locations.get(pods.uid(pod), {}))  # resolved volumes are kept even if their PVC changes
         for volume, (name, readonly) in claim_volumes(pod).items():
             known = locations.get(volume)
-            if known and (not known.is_node_path or await run_in_thread(self._static_data.exists, known.path)):
+            if known and (not known.is_node_path or await run_in_thread(self._is_still_valid, known)):
                 continue
             claim = self._lookup(PERSISTENT_VOLUME_CLAIMS, pods.namespace(pod), name)
             bound = check_claim(pod, name, claim)
@@ -293,12 +312,21 @@ class PvcResolver:
         uid = pods.uid(pod)
         self._locations[uid] = {name: with_mount_path(found, self._paths, uid) for name, found in locations.items()}
 
+    def _is_still_valid(self, known: VolumeLocation) -> bool:
+        """A path that was missing can have appeared as a block device. Can block."""
+        is_device = known.is_static_local and self._static_data.block_device(known.path)
+        return not is_device and self._static_data.exists(known.path)
+
     async def _locate_volume(self, pod: Pod, claim: PersistentVolumeClaim, name: str, readonly: bool) -> VolumeLocation:
         volume = await self._fetch_persistent_volume(name)
         if not local_volumes.is_local(volume):
             location = volume_location(claim, volume, self._node(), readonly)
             if static_volumes.data_path(volume) and (loss := await run_in_thread(self._static_data.admit, pod, volume)):
                 raise ClaimNotReadyError(loss)
+            if location.is_static_local and (
+                device := await run_in_thread(self._static_data.block_device, location.path)
+            ):
+                return device_location(volume, device, readonly)
             return location
         for wait_s in VOLUME_CREATION_POLL_DELAYS_S:
             if not local_volumes.is_unused(volume):
@@ -310,6 +338,18 @@ class PvcResolver:
         return replace(
             await run_in_thread(location_in_volume_store, self._store, claim, volume, node, has_run), readonly=readonly
         )
+
+    async def expand(self, location: VolumeLocation, claim: PersistentVolumeClaim) -> None:
+        """Give a PVC the capacity of its enlarged local volume, after growing the file system if it is on a device.
+
+        Raises `ApiError`, `BusError` or `OSError`.
+        """
+        if size := csi_volume.pending_resize_capacity(claim, await self._api.get(PERSISTENT_VOLUMES, location.name)):
+            if location.device is not None:
+                await nfs.run_in_own_thread(block_devices.grow, location.device, location.path)
+            namespace, name = claim["metadata"]["namespace"], claim["metadata"]["name"]
+            patch = csi_volume.expansion_done_patch(claim, size)
+            await self._api.patch(PERSISTENT_VOLUME_CLAIMS, name, patch, namespace, subresource="status")
 
     def _check_not_used_by_other_pod(self, pod: Pod, volume: str, claim: str) -> None:
         """Raise `ClaimNotReadyError` if another Pod uses a ReadWriteOncePod PVC or has precedence for it."""

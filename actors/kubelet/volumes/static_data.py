@@ -31,6 +31,11 @@ class StaticVolumeData:
     def exists(self, path: Path) -> bool:
         return self._locate(path).exists()
 
+    def block_device(self, path: Path) -> Path | None:
+        """Return the block device that a path of the node leads to, if any."""
+        found = self._locate(path)
+        return found if found.is_block_device() else None
+
     def admit(self, pod: Pod, volume: PersistentVolume) -> str:
         """Return why a Pod must not start on a volume. Otherwise record that the volume is used, and return ""."""
         node, path = self._paths.root.name, Path(static_volumes.data_path(volume))
@@ -38,13 +43,14 @@ class StaticVolumeData:
         marker = self._locate(USED_VOLUMES_DIR / volume["metadata"]["uid"])
         lacks_marker = self._is_private and not marker.exists()
         was_written_here = node in static_volumes.written_on(volume) or static_volumes.has_written(pod, volume)
+        is_given_up = static_volumes.LOST_UNTIL in annotations(volume)
         if holders := [node] if was_written_here else static_volumes.pinned_nodes(volume):
             has_run = self._paths.containers(pod["metadata"]["uid"]).exists()  # earlier releases left no markers
             if not self.exists(path) or (lacks_marker and not has_run and _is_empty_directory(self._locate(path))):
                 remedy = "Put the files back" if was_written_here else "Run the Pod there"
                 reason = f"it was written on node {', '.join(holders)}, and {node} has nothing in {path}. {remedy}"
                 return static_volumes.missing_data_message(volume, reason)
-        elif static_volumes.LOST_UNTIL in annotations(volume) and _needs_existing_directory(volume):
+        elif is_given_up and _needs_existing_directory(volume) and not self.exists(path):
             make_directory(self._locate(path), 0o755)  # the user has asked for an empty volume
         if lacks_marker:
             make_directory(marker.parent)

@@ -24,7 +24,7 @@ from kubus.actors.kubelet.pods import pod as pods
 from kubus.actors.kubelet.pods import qos
 from kubus.actors.kubelet.runtime.runtime import Device, Mount, Propagation
 from kubus.actors.kubelet.volumes import atomic, container_files, content, image_volumes, nfs, ownership, private_root
-from kubus.actors.kubelet.volumes.claims import VolumeLocation
+from kubus.actors.kubelet.volumes.claims import LOCAL_PLUGIN_NAME, VolumeLocation
 from kubus.actors.kubelet.volumes.cluster_keys import ClusterKeyMasker
 from kubus.actors.kubelet.volumes.content import Tokens
 from kubus.actors.kubelet.volumes.node_filesystem import NodeFile, NodeFilesystem
@@ -32,6 +32,7 @@ from kubus.api import features
 from kubus.api.objects.pods import all_containers
 from kubus.api.quantity import bytes_of
 from kubus.node import mounting
+from kubus.node.block_devices import remove_mount_points
 from kubus.runtime.failpoint import trigger_if_armed
 from kubus.runtime.histograms import DurationHistograms
 from kubus.runtime.problems import add_permanent_problem
@@ -144,7 +145,7 @@ class Volumes:
         if _is_projected(volume):
             return (self.path(pod, volume) / atomic.DATA_LINK_NAME).is_dir()
         location = self._location_of(pods.uid(pod), volume["name"])
-        if location is not None and location.disk is not None and not os.path.ismount(location.path):
+        if location is not None and (location.disk or location.device) and not os.path.ismount(location.path):
             return False
         return volume["name"] in self._set_up_volumes.get(pods.uid(pod), ())
 
@@ -217,7 +218,7 @@ class Volumes:
     def exists(self, pod: Pod, volume: Volume) -> bool:
         """Return whether a volume's path exists on the node."""
         location = self._location_of(pods.uid(pod), volume["name"])
-        if "nfs" in volume or (location and location.share):  # a restarted kubelet has no locations yet
+        if "nfs" in volume or (location and (location.share or location.device)):  # a restart forgets the locations
             return deletion.is_mount_point(self.path(pod, volume))
         try:
             return self.path(pod, volume).exists()
@@ -271,7 +272,7 @@ class Volumes:
         is_readonly |= protects_kernel and private_root.is_kernel_path(host_path)
         recursive = _should_mount_recursive_readonly(wanted) and source.is_dir()
         if _has_restrictive_options(location) and mounting.supports_recursive_readonly():
-            # The runtime would drop the share's flags while making its mount read-only.
+            # The runtime would drop the volume's flags while making its mount read-only.
             recursive, is_readonly = is_readonly or bool(wanted.get("readOnly")), False
         is_missing = bool(subpath) and not os.path.lexists(host_path)
         if subpath or recursive:
@@ -340,6 +341,7 @@ class Volumes:
         deletion.unmount_tree(root, inside=self._paths.pods)
         trigger_if_armed("kubelet.unmounted")
         nfs.remove_mount_points(self._paths.volumes(root.name, nfs.PLUGIN_NAME))
+        remove_mount_points(self._paths.volumes(root.name, LOCAL_PLUGIN_NAME))
         deletion.remove_tree(root, inside=self._paths.pods)
 
     def _prepare(self, pod: Pod, volume: Volume, sources: PodEnvironment, tokens: Tokens) -> None:
@@ -353,7 +355,7 @@ class Volumes:
             return  # mounted when the first container that uses it starts
         group = (pod["spec"].get("securityContext") or {}).get("fsGroup")
         location = self._location_of(pods.uid(pod), volume["name"])
-        if location is not None and location.share is not None:
+        if location is not None and (location.share or location.device):
             return  # already mounted
         if location is not None:
             _check_volume_data_exists(location)
@@ -365,7 +367,7 @@ class Volumes:
                 self._share_with_container(pod, volume, location.kind)
             self._check_host_path(path, location.kind)
             if location.is_shown or (location.is_owned and location.is_node_path and self._paths.has_namespaces):
-                self._bind_local_volume(path, self._paths.volume(pods.uid(pod), "local-volume", location.name))
+                self._bind_local_volume(path, self._paths.volume(pods.uid(pod), LOCAL_PLUGIN_NAME, location.name))
             return
         if "emptyDir" in volume:
             self._prepare_empty_dir(path, volume["emptyDir"] or {}, group, pod, sources)
@@ -492,7 +494,8 @@ def huge_page_bytes(medium: str, pod: Pod) -> int:
 
 
 def _has_restrictive_options(location: VolumeLocation | None) -> bool:
-    return bool(location and location.share and nfs.RESTRICTIVE_OPTIONS.intersection(location.share.options))
+    mounted = (location.share or location.device) if location else None
+    return bool(mounted and nfs.RESTRICTIVE_OPTIONS.intersection(mounted.options))
 
 
 def _check_volume_data_exists(location: VolumeLocation) -> None:
@@ -501,6 +504,8 @@ def _check_volume_data_exists(location: VolumeLocation) -> None:
 
 
 def _check_disk_is_mounted(location: VolumeLocation) -> None:
+    if location.device is not None and not deletion.is_mount_point(location.path):
+        raise ConfigError(f'volume "{location.name}" is not mounted')
     if location.disk is not None:
         from kubus.actors.kubelet.volumes import virtual_disks
 

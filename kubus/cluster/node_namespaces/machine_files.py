@@ -34,6 +34,7 @@ PROGRAMS = (
     *verified_runtimes.PROGRAMS, "apparmor_parser", "cat", "conntrack", "ctr", "ip", "ip6tables", "iptables",
     "modprobe", "mount", "nsenter", "rm", "sed", "sh", "sleep", "tc", "unshare",
     "cp", "dd", "e2fsck", "env", "mke2fs", "resize2fs", "tune2fs", "mount.nfs", "stat", "grep", "mv",
+    "blkid", "fsck", "fsck.ext4", "mkfs.ext4", "mkfs.xfs", "xfs_growfs",
 )  # fmt: skip
 LIBRARY_DIRECTORIES = ("lib", "lib64")  # beside the directory of a program
 SYSTEM_DIRECTORIES = ("/bin", "/sbin", "/lib", "/lib32", "/lib64", "/nix/store")

@@ -146,7 +146,7 @@ def is_cluster_process(scope: PurgeScope, argv: Sequence[str]) -> bool:
     It matches paths instead of node names, which are unknown if the data directory was deleted.
     """
     program = os.path.basename(argv[0]) if argv else ""
-    if program == "mount.nfs":  # it could mount a share in a tree that is being deleted
+    if program in ("mount", "mount.nfs"):  # it could mount a device or a share in a tree that is being deleted
         return any(Path(target).is_relative_to(scope.containerd_directories[0]) for target in argv[2:3])
     option = "-address" if is_shim(program) else {"containerd": "--config"}.get(program, "")
     value = Path(argv[0] if argv and argv[0].endswith(f"/{INIT_PROGRAM}") else _command_option_value(argv, option))

@@ -48,6 +48,8 @@ def test_a_clean_machine_has_only_folders_to_remove():
         (("/usr/bin/containerd", "--config", CONFIG), True),
         ((*SHIM, "/run/containerd/containerd.sock"), False),
         ((*SHIM, "/var/lib/kubus2/nodes/m1/containerd/containerd.sock"), False),
+        (("/usr/bin/mount", "/dev/sdb", "/var/lib/kubus/nodes/w1/pods/a/volumes/b", "-n"), True),
+        (("/usr/bin/mount", "/dev/sdb", "/mnt"), False),
         (("/usr/bin/containerd",), False),
         (("/usr/bin/containerd", "--config"), False),
         (("vim", "--config", CONFIG), False),

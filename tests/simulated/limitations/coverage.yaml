@@ -140,6 +140,9 @@ tested:
   - simulated/limitations/test_cluster_limitations.py::test_shared_volume_is_a_directory_with_node_affinity
   PersistentVolumeClaim fields:
   - simulated/limitations/test_component_limitations.py::test_default_provisioner_rejects_the_claim
+  Block devices:
+  - actors/kubelet/volumes/test_block_devices.py::test_data_without_a_signature_is_left_alone
+  - actors/kubelet/volumes/test_block_devices.py::test_claim_keeps_its_capacity_if_the_file_system_does_not_grow
   Claim protection:
   - actors/controller_manager/volumes/test_claim_protection.py::test_foreground_deletion_of_a_pod_that_owns_its_claim_finishes
   Volume attachment:

@@ -151,12 +151,15 @@ RESIZE_CONDITIONS = frozenset({RESIZE_PENDING_CONDITION, "Resizing", "Controller
 
 
 def is_resize_pending(claim: PersistentVolumeClaim | None) -> bool:
-    """Return whether a PVC has the FileSystemResizePending condition.
+    """Return whether a PVC has the FileSystemResizePending condition, or the status NodeResizePending.
 
-    The external resizer sets it after growing the volume. The kubelet then has the driver expand the file system, and
-    updates the PVC's status.
+    The external resizer sets both after growing the volume. The kubelet then has the driver expand the file system,
+    and updates the PVC's status.
     """
-    return claim is not None and has_true_condition(claim, RESIZE_PENDING_CONDITION)
+    if claim is None:
+        return False
+    statuses = (claim.get("status") or {}).get("allocatedResourceStatuses") or {}
+    return statuses.get("storage") == "NodeResizePending" or has_true_condition(claim, RESIZE_PENDING_CONDITION)
 
 
 def pending_resize_capacity(claim: PersistentVolumeClaim, volume: PersistentVolume) -> str:

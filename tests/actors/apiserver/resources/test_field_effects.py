@@ -191,6 +191,8 @@ BANDWIDTH, RANGES = "kubernetes.io/egress-bandwidth", "service.beta.kubernetes.i
             [],
         ),
         ("persistentvolumes", "spec: {local: {path: /a}, mountOptions: [ro]}", ["spec.mountOptions"]),
+        ("persistentvolumes", "spec: {local: {path: /a, fsType: xfs}, mountOptions: [ro]}", []),
+        ("persistentvolumes", "spec: {local: {path: /dev/a}, mountOptions: [ro]}", []),
         ("persistentvolumes", "spec: {persistentVolumeReclaimPolicy: Recycle}", ["spec.persistentVolumeReclaimPolicy"]),
         ("storageclasses.storage.k8s.io", "{provisioner: example.com/a, parameters: {a: b}}", []),
         ("storageclasses.storage.k8s.io", f"{{provisioner: {PROVISIONER}, parameters: {{a: b}}}}", ["parameters"]),

@@ -1,0 +1,76 @@
+"""A local PersistentVolume on a loop device, from its first use to the purge of the cluster."""
+
+import json
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from tests.actors.kubelet.real_pods import await_ready, container, remove, run_in, run_pod
+from tests.support.polling import eventually
+
+pytestmark = [
+    pytest.mark.real,
+    pytest.mark.timeout(300),
+    pytest.mark.skipif(not Path("/dev/loop-control").exists(), reason="this machine has no loop devices"),
+]
+
+MOUNTS = [{"name": "data", "mountPath": "/data"}, {"name": "data", "mountPath": "/below", "subPath": "a"}]
+
+
+def run(*words):
+    return subprocess.run(words, capture_output=True, text=True, check=True).stdout.strip()
+
+
+@pytest.fixture
+def device(tmp_path):
+    (tmp_path / "image").write_bytes(bytes(16 << 20))
+    path = run("losetup", "--find", "--show", tmp_path / "image")
+    yield Path(path)
+    run("losetup", "--detach", path)
+
+
+def create_volume(node, path):
+    where = {"matchExpressions": [{"key": "kubernetes.io/hostname", "operator": "In", "values": ["w1"]}]}
+    common, size = {"accessModes": ["ReadWriteOnce"], "storageClassName": "manual"}, {"storage": "16Mi"}
+    volume = {"capacity": size, "local": {"path": str(path)}, "mountOptions": ["noatime"]}
+    volume["nodeAffinity"] = {"required": {"nodeSelectorTerms": [where]}}
+    for kind, spec in (("PersistentVolume", volume), ("PersistentVolumeClaim", {"resources": {"requests": size}})):
+        node.apply(json.dumps({"apiVersion": "v1", "kind": kind, "metadata": {"name": "disk"}, "spec": common | spec}))
+
+
+def start(node, name, **source):
+    volumes = [{"name": "data", "persistentVolumeClaim": {"claimName": "disk", **source}}]
+    user = {"runAsUser": 1000, "fsGroup": 2000}
+    run_pod(node, name, container(volumeMounts=MOUNTS), volumes=volumes, securityContext=user)
+
+
+def test_device_is_formatted_once_and_keeps_its_files(own_real_cluster, device, tmp_path):
+    node = own_real_cluster
+    (tmp_path / "link").symlink_to(device)
+    create_volume(node, tmp_path / "link")
+    start(node, "early", readOnly=True)
+    failures = lambda: [each["message"] for each in node.get("events")["items"] if each["reason"] == "FailedMount"]  # noqa: E731
+    eventually(lambda: any("the volume is read-only" in text for text in failures()), "a reader is refused", 30)
+    remove(node, "early")
+    assert device.read_bytes() == bytes(16 << 20)
+
+    start(node, "writer")
+    await_ready(node, "writer")
+    assert run_in(node, "writer", "echo kept > /below/file; stat -c %g /data/a/file") == "2000\n"
+    assert " ext4 rw,noatime" in run_in(node, "writer", "grep ' /data ' /proc/mounts")
+    node.kubus("kill", "kubelet@w1", "--signal", "KILL")
+    start(node, "reader", readOnly=True)
+    await_ready(node, "reader")
+    assert "Read-only" in run_in(node, "reader", "touch /data/x 2>&1 || true")
+    remove(node, "writer")
+    assert run_in(node, "reader", "cat /data/a/file") == "kept\n"
+    remove(node, "reader")
+    eventually(lambda: not list(node.data_dir.glob("nodes/w1/pods/*/volumes/*local-volume")), "it is unmounted", 30)
+
+    start(node, "last")
+    await_ready(node, "last")
+    run_in(node, "last", "echo more >> /below/file")
+    node.kubus("down", "--purge", "--yes")
+    assert not node.data_dir.exists()
+    assert run("debugfs", "-R", "cat /a/file", device) == "kept\nmore"
