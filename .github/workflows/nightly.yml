@@ -24,6 +24,42 @@ jobs:
       - run: pip install tox
       - run: sudo env "PATH=$PATH" CI=true tox run -e newest
 
+  conformance:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 300 # the tests run one at a time
+    steps:
+      - uses: actions/checkout@v4
+      - uses: actions/setup-go@v5
+        with:
+          go-version: "1.26"
+      - uses: actions/setup-python@v5
+        with:
+          python-version: "3.11"
+      - run: pip install --constraint constraints.txt .
+      - run: go install sigs.k8s.io/hydrophone@v0.7.0
+      - name: Start a cluster
+        run: |
+          sudo env "PATH=$PATH" kubus up --name conformance --config stock --kubernetes-version 1.36 --nodes 2 \
+            --real-nodes --install-missing --detach
+          sudo env "PATH=$PATH" kubus kubeconfig --name conformance -o conformance.kubeconfig
+      - name: Run the suite
+        # The cluster's version selects the image, registry.k8s.io/conformance:v1.36.0.
+        run: sudo env "PATH=$PATH" hydrophone --kubeconfig conformance.kubeconfig --output-dir results --conformance
+      - name: Collect the actors' logs
+        if: failure()
+        run: |
+          mkdir logs
+          for role in supervisor state apiserver scheduler controller-manager kubelet containerd proxy dns; do
+            sudo env "PATH=$PATH" kubus logs --name conformance "$role" | gzip >"logs/$role.jsonl.gz"
+          done
+      - uses: actions/upload-artifact@v4
+        if: always()
+        with:
+          name: hydrophone-results
+          path: |
+            results/
+            logs/
+
   list-units:
     runs-on: ubuntu-24.04
     timeout-minutes: 10
