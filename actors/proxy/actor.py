@@ -50,7 +50,7 @@ from kubus.api.machine import nftables
 from kubus.api.machine.conntrack import EndpointsByFrontend, delete_stale_flows
 from kubus.api.machine.network import bridge_name, instance_id, nodes_bridge, proxy_table, vxlan_name
 from kubus.api.meta import Object
-from kubus.api.monitoring.server import serve_metrics
+from kubus.api.monitoring.server import respond, serve_metrics
 from kubus.api.monitoring.targets import pod_facing_host
 from kubus.api.objects import ingress
 from kubus.api.objects.services import service_key_of_slice
@@ -171,7 +171,8 @@ class ProxyActor(Actor):
         if not own.address and (for_metrics := pod_facing_host(config)) not in ("", *self._apiservers):
             self._apiservers.append(for_metrics)
         self._dns = dns_addresses(config) if has_dns(config, setup.node) else []
-        self._checks = HealthChecks(config.proxy, self.clock, self.log)
+        metrics = None if config.component_metrics is False else partial(respond, self, self._health_checks)
+        self._checks = HealthChecks(config.proxy, self.clock, self.log, metrics)
         self._dirty: set[str] = set()
         self._tracer, self._causes = tracing.of_process(), tracing.PendingCauses()
         self._wake = asyncio.Event()
@@ -252,7 +253,10 @@ class ProxyActor(Actor):
             self.spawn(self._run_after_first_rule_sync(self._localhost.run), "localhost ports")
         self.spawn(self._run_sync_loop(), "sync")
         self.spawn(self._run_after_first_rule_sync(self._policy_sync.run), "policy sync")
-        self.spawn(serve_metrics(self, self.api, lambda: {"rule-sync": not self._error}), "metrics")
+        self.spawn(serve_metrics(self, self.api, self._health_checks), "metrics")
+
+    def _health_checks(self) -> dict[str, bool]:
+        return {"rule-sync": not self._error}
 
     async def stop(self) -> None:
         if not self.simulated:

@@ -8,15 +8,18 @@ from kubus.actors.proxy.healthcheck.health import ProxyHealth, health_check_port
 from kubus.actors.proxy.healthcheck.health_server import HealthServers
 from kubus.actors.proxy.nftables.family import IPV4, family_of
 from kubus.api.config import ProxyConfig
+from kubus.api.monitoring.targets import COMPONENT_BY_ROLE
 from kubus.runtime.clock import Clock
 from kubus.runtime.http_server import PathHandler, Response
 
 ALL_INTERFACES_ADDRESS = "0.0.0.0"  # like Kubernetes, serve Service health checks on all addresses
-PROXY_LISTENER_NAME = "the proxy"
+PROXY_LISTENER_NAME, STATUS_LISTENER_NAME = "the proxy", "the proxy's status"
+STATUS_ADDRESS = ("127.0.0.1", COMPONENT_BY_ROLE["proxy"].port)  # where scripts on a node expect kube-proxy
 
 
 class HealthChecks:
-    def __init__(self, config: ProxyConfig, clock: Clock, log: Any):
+    def __init__(self, config: ProxyConfig, clock: Clock, log: Any, metrics: PathHandler | None = None):
+        """`metrics` serves the paths of the proxy's metrics port, unless that is closed."""
         self._clock = clock
         self.health = ProxyHealth()
         self._servers = HealthServers(log)
@@ -25,6 +28,8 @@ class HealthChecks:
         if config.healthz_bind_address:
             host, _, port = config.healthz_bind_address.rpartition(":")
             self._listeners[PROXY_LISTENER_NAME] = (host.strip("[]"), int(port), self._proxy_response)
+        if metrics and config.healthz_bind_address == ProxyConfig().healthz_bind_address:  # not a further cluster's
+            self._listeners[STATUS_LISTENER_NAME] = (*STATUS_ADDRESS, _with_proxy_mode(metrics))
 
     @property
     def listener_errors(self) -> list[str]:
@@ -70,3 +75,7 @@ class HealthChecks:
             return service_health_response(key, self._local_endpoints[key], healthy)
 
         return handle_request
+
+
+def _with_proxy_mode(metrics: PathHandler) -> PathHandler:
+    return lambda path: Response(200, b"nftables") if path == "/proxyMode" else metrics(path)

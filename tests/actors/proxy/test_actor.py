@@ -157,6 +157,23 @@ def test_health_checks_report_node_and_local_endpoints(tmp_path, netns):
 
 
 @pytest.mark.real
+def test_mode_and_metrics_are_served_on_localhost(tmp_path, netns):
+    inside(netns, "ip", "link", "set", "lo", "up")
+
+    def get(path: str) -> str:
+        command = ("ip", "netns", "exec", netns, "curl", "-s", f"http://127.0.0.1:10249{path}")
+        return subprocess.run(command, capture_output=True, text=True, check=False).stdout
+
+    async def scenario():
+        async with control_plane(tmp_path, ["proxy"], runtime="containerd") as plane:
+            plane.start("proxy@m1", netns)
+            await until(lambda: has(lambda: get("/proxyMode"), "nftables"), "the mode was not served")
+            assert "kubeproxy_" in get("/metrics")
+
+    asyncio.run(scenario())
+
+
+@pytest.mark.real
 def test_missing_nft_is_reported_and_the_proxy_keeps_running(tmp_path, netns, monkeypatch):
     monkeypatch.setenv("PATH", str(tmp_path))
     monkeypatch.setattr(command, "SYSTEM_DIRS", ())
