@@ -362,7 +362,7 @@ class PvcResolver:
             if had or (shared and pvc_precedence_sort_key(other) < pvc_precedence_sort_key(pod)):
                 self._waiting.add(pods.uid(pod))
                 raise ClaimNotReadyError(
-                    f'volume "{volume}" uses the ReadWriteOncePod access mode and is already in use by another pod'
+                    f'"{volume}": volume uses the ReadWriteOncePod access mode and is already in use by another pod'
                 )
 
     def location(self, uid: str, volume: str) -> VolumeLocation | None:

@@ -146,7 +146,8 @@ def test_read_write_once_pod_pvc_stays_with_its_first_pod() -> None:
 
     async def scenario() -> None:
         with pytest.raises(
-            ClaimNotReadyError, match="ReadWriteOncePod access mode and is already in use by another pod"
+            ClaimNotReadyError,
+            match="volume uses the ReadWriteOncePod access mode and is already in use by another pod",
         ):
             await claims.resolve(early)
         await claims.resolve(late)
