@@ -23,7 +23,7 @@ from kubus.actors.state.group.membership import MembershipService
 from kubus.actors.state.group.peers import PeerTransport
 from kubus.actors.state.group.relay import LeaderRelay
 from kubus.actors.state.housekeeping import Housekeeping
-from kubus.actors.state.messages import RelayRequest
+from kubus.actors.state.messages import HistoryAgesRequest, RelayRequest
 from kubus.actors.state.raft.members import Members
 from kubus.actors.state.raft.node import Node, RaftTiming
 from kubus.actors.state.raft.recovery import LogLossRecovery
@@ -103,7 +103,8 @@ class StateActor(Actor):
         serve_slow_disk(self.server)
         peers.serve(self.server, committer)
         self.server.register(RelayRequest, LeaderRelay(committer.core, self.client, peers.endpoint_of).handle_request)
-        housekeeping = Housekeeping(service, self.clock, self.log)
+        housekeeping = Housekeeping(service, config.compact_every_s, self.clock, self.log)
+        self.server.register(HistoryAgesRequest, housekeeping.report_history_ages)
         committer.listeners += (service.on_applied, housekeeping.on_applied, self._on_applied)
         committer.leadership_listeners.append(service.on_leadership_changed)
         committer.snapshot_listeners.append(service.on_snapshot_installed)
@@ -122,7 +123,7 @@ class StateActor(Actor):
             self.spawn(self._finish_recovery(committer), "recovery")
         self.spawn(committer.poll_disk_space(), "room")
         self.spawn(housekeeping.revoke_expired_leases(), "leases")
-        self.spawn(housekeeping.compact_periodically(config.compact_every_s), "compaction")
+        self.spawn(housekeeping.compact_periodically(peers), "compaction")
         self.spawn(housekeeping.free_compacted_history(), "pruning")
         self.spawn(self._publish_commit_events(service), "hints")
         await self._start_etcd_api(service, membership, cluster)

@@ -6,14 +6,17 @@ own memory. All tasks yield to client requests.
 
 import asyncio
 import contextlib
+import itertools
 from collections import deque
 from typing import Any
 
 from kubus.actors.state.core import AppliedCommand
-from kubus.actors.state.messages import LEASE_NOT_FOUND
+from kubus.actors.state.group.peers import PeerTransport
+from kubus.actors.state.messages import LEASE_NOT_FOUND, HistoryAgesReply, HistoryAgesRequest
 from kubus.actors.state.mvcc.history import PRUNE_BATCH_SIZE
 from kubus.actors.state.service import DatastoreService
 from kubus.actors.state.state_machine.commands import CompactCommand, GrantCommand, RevokeCommand
+from kubus.bus import Context
 from kubus.bus.errors import BusError, RemoteError
 from kubus.bus.periodic import next_period
 from kubus.bus.record import Empty
@@ -58,16 +61,29 @@ class CompactionPolicy:
             wanted = self._seen.popleft()[1]
         return wanted if wanted > compact_revision else None
 
+    def ages(self, now_s: float) -> HistoryAgesReply:
+        return HistoryAgesReply(self._next_s - now_s, [(now_s - seen_s, revision) for seen_s, revision in self._seen])
+
+    def adopt(self, now_s: float, ages: HistoryAgesReply) -> None:
+        """Take over what a member that has run longer knows. The log has no times, so a restart forgets them."""
+        first_s = self._seen[0][0] if self._seen else now_s
+        earlier = [(now_s - age_s, revision) for age_s, revision in ages.revisions if now_s - age_s < first_s]
+        self._seen.extendleft(reversed(earlier))
+        self._next_s = min(self._next_s, now_s + ages.due_in_s)
+
 
 LEASE_TICK_S = 0.5  # maximum delay of a lease expiry, as in etcd
 MAX_CONCURRENT_REVOCATIONS = 500  # revocations proposed at a time, so that other writes are not starved
 COMPACTION_TICK_S = 1.0  # interval between checks for a due compaction
+AGES_REQUEST_TICK = 5  # by then, a restarted member is connected to its peers, and knows who they are
+AGES_TIMEOUT_S = 1.0
 
 
 class Housekeeping:
     """The background loops that expire leases and compact history on one datastore member."""
 
-    def __init__(self, service: DatastoreService, clock: Clock, log: Any):
+    def __init__(self, service: DatastoreService, compact_every_s: float, clock: Clock, log: Any):
+        self._compactor = CompactionPolicy(compact_every_s, clock.monotonic(), service.store.revision)
         self._service = service
         self._store = service.store
         self._committer = service.committer
@@ -113,23 +129,42 @@ class Housekeeping:
             else:  # disk full, overloaded or no longer the leader
                 self._service.lessor.retry_revocation(lease, self._service.lease_time_s())
 
-    async def compact_periodically(self, every_s: float) -> None:
+    async def compact_periodically(self, peers: PeerTransport) -> None:
         """Periodically compact the datastore's revision history when it is too old or too large."""
-        store = self._store
-        compactor = CompactionPolicy(every_s, self._clock.monotonic(), store.revision)
-        while True:
+        store, wanted = self._store, 0
+        for tick in itertools.count(1):
             await next_period(COMPACTION_TICK_S)
-            wanted = compactor.tick(
+            if tick == AGES_REQUEST_TICK:
+                await self._adopt_history_ages(peers)
+            due = self._compactor.tick(
                 self._clock.monotonic(), store.revision, store.compact_revision, store.history.superseded_bytes
             )
-            if wanted is None or not self._committer.core.is_leader:
-                continue  # every member keeps track, so that each can take over
+            wanted = min(due or wanted, store.revision)
+            if wanted <= store.compact_revision or not self._committer.core.is_leader:
+                continue  # every member keeps track, so that a new leader does what its predecessor has missed
             try:
                 await self._committer.propose(CompactCommand(wanted), lambda outcome: Empty())
             except BusError as error:
                 self._log.warning("history compaction failed", revision=wanted, reason=error.message)
             else:
                 self._log.info("history compacted", revision=wanted)
+            wanted = 0
+
+    async def report_history_ages(self, request: HistoryAgesRequest, context: Context) -> HistoryAgesReply:
+        return self._compactor.ages(self._clock.monotonic())
+
+    async def _adopt_history_ages(self, peers: PeerTransport) -> None:
+        """Without this, members that all restart more often than the interval would never compact by age."""
+        node = self._committer.core.node
+        for name in sorted(set(node.members.voters) - {node.name}):
+            try:
+                ages = await peers.client.request(
+                    peers.endpoint_of(name), HistoryAgesRequest(), timeout_s=AGES_TIMEOUT_S
+                )
+            except BusError as error:  # it is down, or runs an earlier release
+                self._log.debug("a member did not report the ages of its revisions", member=name, reason=error.message)
+            else:
+                self._compactor.adopt(self._clock.monotonic(), ages)
 
     async def free_compacted_history(self) -> None:
         """Free the compacted revisions and pack the old values, in small steps so that requests are not delayed."""

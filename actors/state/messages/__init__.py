@@ -35,6 +35,8 @@ from kubus.actors.state.messages.group import (
     DefragmentRequest,
     DelayedSyncs,
     DiskFullRequest,
+    HistoryAgesReply,
+    HistoryAgesRequest,
     Member,
     MemberAddRequest,
     MemberListRequest,

@@ -38,6 +38,19 @@ class StatusRequest(Request, frozen=True, array_like=True, gc=False):
     reply: ClassVar[type[Record]] = StatusReply
 
 
+class HistoryAgesReply(Record, frozen=True, array_like=True, gc=False):
+    due_in_s: float  # until the next compaction
+    revisions: list[tuple[float, int]]  # how many seconds ago the member had which revision, the oldest first
+
+
+class HistoryAgesRequest(Request, frozen=True, array_like=True, gc=False):
+    """A request of a restarted member for the ages of the revisions, from which it knows what to compact."""
+
+    method: ClassVar[str] = "state.history_ages"
+    roles: ClassVar[frozenset[str]] = frozenset({"state"})
+    reply: ClassVar[type[Record]] = HistoryAgesReply
+
+
 class DiskFullRequest(Request, frozen=True, array_like=True, gc=False):
     """A request to simulate a full disk on this member for `for_s` seconds. 0 ends the simulation."""
 
