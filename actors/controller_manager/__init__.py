@@ -16,6 +16,7 @@
     resource_claims/     ResourceClaims for Dynamic Resource Allocation (DRA)
     resource_quota/      ResourceQuota usage
     auth/                ServiceAccounts, tokens, certificates, ClusterRole aggregation
+    leader_election      coordinated leader election among LeaseCandidates
 
 Each controller has a pure `reconcile` function that returns actions, which `control_loop/` executes. `objects/` has
 shared helpers for Pods, owners and conditions.

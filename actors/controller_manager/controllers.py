@@ -59,6 +59,7 @@ from kubus.api.load_balancer import has_load_balancer
 from kubus.api.meta import key_of
 from kubus.api.objects import ingress
 from kubus.api.objects.device_taints import TAINT_RULES
+from kubus.api.objects.leases import CANDIDATES
 from kubus.api.objects.node_pools import MACHINE_FINALIZER
 from kubus.runtime.clock import wall_clock_jumps
 from kubus.runtime.workqueue import WorkQueue
@@ -183,6 +184,11 @@ ON_DEMAND_CONTROLLERS = (
     OnDemandController(
         "kubus.actors.controller_manager.storage_migration:StorageVersionMigrator",
         (ControllerStartTrigger("storageversionmigrations.storagemigration.k8s.io", gate="StorageVersionMigrator"),),
+    ),
+    OnDemandController(
+        "kubus.actors.controller_manager.leader_election:LeaderElectionController",
+        (ControllerStartTrigger(CANDIDATES, gate="CoordinatedLeaderElection"),),
+        is_supported=lambda config: features.current().serves("coordination.k8s.io/v1beta1", "leasecandidates"),
     ),
     OnDemandController(
         "kubus.actors.controller_manager.auth.controller_accounts:ControllerAccountController",

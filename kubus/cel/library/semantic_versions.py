@@ -33,6 +33,11 @@ def parse(text: str, normalize: bool = False) -> Any:
     return opaque.make("Semver", _canonicalize_semver(text, normalize))
 
 
+def precedence(text: str) -> tuple:
+    """Return the sort key of a version in text form. Raises ValueError."""
+    return _sort_key(parse(text))
+
+
 def _sort_key(value: Any) -> tuple:
     """Return a version's sort key. A pre-release sorts before its release, and build metadata is ignored."""
     numbers, _, before = opaque.text_of(value).partition("-")

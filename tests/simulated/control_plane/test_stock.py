@@ -42,7 +42,7 @@ def items(cluster: InProcessCluster, resource: str) -> list[dict]:
 
 def test_only_controllers_without_a_role_in_kubernetes_lack_an_account():
     assert set(controller_names()) ^ ACCOUNT_BY_CONTROLLER.keys() == {
-        *("addon-status", "cluster-dns", "ingress", "local-volume", "node-pools"),
+        *("addon-status", "cluster-dns", "ingress", "leader-election", "local-volume", "node-pools"),
         *("controller-accounts", "serviceaccount-token"),
     }
 

@@ -10,6 +10,7 @@ from kubus.actors.apiserver.resources.validation.metadata import validate_finali
 from kubus.api import names
 from kubus.api.errors import Cause
 from kubus.api.meta import Object
+from kubus.api.objects.leases import OLDEST_EMULATION_VERSION
 
 
 class RuntimeClassStrategy(Strategy):
@@ -184,4 +185,15 @@ class LeaseStrategy(Strategy):
                 field.invalid("spec.leaseDurationSeconds", spec["leaseDurationSeconds"], "must be greater than 0")
             )
         causes += field.non_negative("spec.leaseTransitions", spec.get("leaseTransitions"))
+        if "strategy" in spec:
+            causes += validate_election_strategy(spec["strategy"])
+        if spec.get("preferredHolder") and not spec.get("strategy"):
+            causes.append(field.forbidden("spec.preferredHolder", "may only be specified if `strategy` is defined"))
         return causes
+
+
+def validate_election_strategy(strategy: str) -> list[Cause]:
+    at = "spec.strategy.strategy"  # Kubernetes repeats the field's name
+    if "/" in strategy:
+        return field.to_causes(at, strategy, names.qualified_name(strategy))
+    return field.one_of(at, strategy, (OLDEST_EMULATION_VERSION,))

@@ -1,16 +1,17 @@
-"""LeaseCandidates (KEP-4355), which exist only as a beta API. They are stored, but no controller elects one."""
+"""LeaseCandidates (KEP-4355), which exist only as a beta API."""
 
 import re
 
 from kubus.actors.apiserver.resources.columns.cells import AGE_COLUMN, NAME_COLUMN, string_column
+from kubus.actors.apiserver.resources.kinds.cluster import validate_election_strategy
 from kubus.actors.apiserver.resources.resource import Strategy
 from kubus.actors.apiserver.resources.resource_builders import define_resource
 from kubus.actors.apiserver.resources.validation import field
 from kubus.api import names
 from kubus.api.errors import Cause
 from kubus.api.meta import Object
+from kubus.api.objects.leases import OLDEST_EMULATION_VERSION
 
-_BUILTIN_STRATEGY = "OldestEmulationVersion"
 _SEMANTIC_VERSION = re.compile(
     r"(0|[1-9][0-9]{0,18})\.(0|[1-9][0-9]{0,18})\.(0|[1-9][0-9]{0,18})(?:[-+][0-9A-Za-z.+-]+)?"
 )
@@ -26,7 +27,8 @@ class LeaseCandidateStrategy(Strategy):
     def validate(self, obj: Object) -> list[Cause]:
         spec = obj.get("spec") or {}
         strategy = spec.get("strategy", "")
-        required = ["leaseName", "binaryVersion", "strategy"] + ["emulationVersion"] * (strategy == _BUILTIN_STRATEGY)
+        required = ["leaseName", "binaryVersion", "strategy"]
+        required += ["emulationVersion"] * (strategy == OLDEST_EMULATION_VERSION)
         causes = [field.required(f"spec.{name}") for name in required if not spec.get(name)]
         versions = {}
         for name in filter(spec.get, ("emulationVersion", "binaryVersion")):
@@ -37,11 +39,7 @@ class LeaseCandidateStrategy(Strategy):
         if "binaryVersion" in versions and versions["binaryVersion"] < versions.get("emulationVersion", ()):
             detail = "must be greater than or equal to `emulationVersion`"
             causes.append(field.invalid("spec.binaryVersion", spec["binaryVersion"], detail))
-        if "/" in strategy:  # Kubernetes repeats the field's name in the path
-            causes += field.to_causes("spec.strategy.strategy", strategy, names.qualified_name(strategy))
-        elif strategy:
-            causes += field.one_of("spec.strategy.strategy", strategy, (_BUILTIN_STRATEGY,))
-        return causes
+        return causes + (validate_election_strategy(strategy) if strategy else [])
 
     def validate_update(self, obj: Object, old: Object) -> list[Cause]:
         name = (obj.get("spec") or {}).get("leaseName", "")

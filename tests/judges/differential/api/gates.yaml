@@ -23,6 +23,7 @@ collections:
   autoscalers:
     - /apis/autoscaling/v2/namespaces/differ/horizontalpodautoscalers
     - spec: {maxReplicas: 2, scaleTargetRef: {apiVersion: apps/v1, kind: Deployment, name: a}}
+  leases: [/apis/coordination.k8s.io/v1/namespaces/differ/leases, {}]
   drivers: [/apis/storage.k8s.io/v1/csidrivers, {}]
   deviceclasses: [/apis/resource.k8s.io/v1/deviceclasses, {}]
   deviceclaims:
@@ -59,6 +60,13 @@ requests:
     - [POST, pods, {spec: {containers: [{<<: *container, restartPolicy: Never, restartPolicyRules: [{action: Restart, exitCodes: {operator: In, values: [1]}}]}]}}]
   ContainerStopSignals:
     - [POST, pods, {spec: {os: {name: linux}, containers: [{<<: *container, lifecycle: {stopSignal: SIGINT}}]}}]
+  CoordinatedLeaderElection:
+    - [POST, leases, {spec: {strategy: OldestEmulationVersion, preferredHolder: a}}]
+    - [PATCH, leases/NAME, {spec: {strategy: a.example/b}}]
+    - [PATCH, leases/NAME, {spec: {strategy: Newest}}]
+    - [PATCH, leases/NAME, {spec: {strategy: a/b/c}}]
+    - [PATCH, leases/NAME, {spec: {strategy: ""}}]
+    - [PATCH, leases/NAME, {spec: {strategy: null}}]
   DeploymentReplicaSetTerminatingReplicas:
     - [POST, deployments, {}]
     - [PATCH, deployments/NAME/status, {status: {terminatingReplicas: 1}}]
