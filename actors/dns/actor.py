@@ -3,7 +3,7 @@
 It serves DNS over UDP and TCP, and /metrics over HTTP, at the cluster DNS address of each IP family. The proxy assigns
 that address to this machine and restricts it to local Pods. The proxy also redirects port 53 to the server's port. The
 actor watches Services, EndpointSlices, Namespaces and Nodes, and each change invalidates the affected cached responses.
-It also watches the ConfigMap kube-system/coredns.
+It also watches the ConfigMaps coredns and kube-dns in kube-system.
 
 It has no persistent state. Queries sent while it restarts are lost, and clients retry them.
 """
@@ -22,6 +22,7 @@ from prometheus_client.core import CounterMetricFamily, Metric
 
 from kubus.actors.dns import transforms, upstream
 from kubus.actors.dns.cluster_cache import ClusterCache
+from kubus.actors.dns.config_maps import ConfigMapFollower
 from kubus.actors.dns.forwarder import Forwarder, UpstreamServers
 from kubus.actors.dns.lookups import lookups_of
 from kubus.actors.dns.messages import LookupsRequest
@@ -38,19 +39,19 @@ from kubus.api.addresses import (
     nodes_on_same_machine,
 )
 from kubus.api.client import ApiClient
-from kubus.api.cluster_dns import COREDNS, SYSTEM_NAMESPACE, builtin_dns_settings, default_dns_settings
+from kubus.api.cluster_dns import COREDNS, KUBE_DNS, builtin_dns_settings, default_dns_settings
 from kubus.api.config import DnsConfig, cluster_config_from_settings, node_config_from_settings
 from kubus.api.machine.nftables import can_rewrite_packets
 from kubus.api.machine.resolver import NO_LOOKUPS, Dns, forwarding_dns
 from kubus.api.meta import Object
 from kubus.api.monitoring.server import READINESS_CHECK, serve_metrics
+from kubus.api.name_servers import read_name_servers
 from kubus.api.pod_reports import Traffic
 from kubus.bus import Context, Refused
 from kubus.bus.address import node_of
 from kubus.runtime.actor import Actor, Setup
 from kubus.runtime.http_server import PROMETHEUS_TEXT, Response, start_http_server
 from kubus.runtime.informer import Informer, Transform, TransformingListerWatcher
-from kubus.runtime.offload import run_in_thread
 from kubus.runtime.problems import set_problem
 
 if TYPE_CHECKING:
@@ -62,17 +63,23 @@ RESOLV_CONF_REFRESH_S = 1.0  # minimum interval between reads of resolv.conf
 class UpstreamServerProvider:
     """A callable that returns the current upstream DNS servers, from the config or else the node's resolv.conf.
 
-    The DNS server's `own` addresses are excluded to prevent a forwarding loop.
+    The ConfigMap kube-dns overrides both. The DNS server's `own` addresses are excluded to prevent a forwarding loop.
     """
 
     def __init__(self, config: DnsConfig, own: Collection[str], node_dns: Callable[[], Dns]) -> None:
-        self._node_dns, self._own = node_dns, own
-        self._configured = tuple(map(name_server, config.upstream_nameservers))
+        self._config, self._node_dns, self._own = config, node_dns, own
+        self._now = UpstreamServers()
+        self.override(None)
+
+    def override(self, servers: DnsConfig | None) -> None:
+        """Prefer these servers to those of the config, domain by domain. None returns to the config."""
+        config, servers = self._config, servers or DnsConfig()
+        self._configured = tuple(map(name_server, servers.upstream_nameservers or config.upstream_nameservers))
         self._stubs = {
-            _split_domain_labels(name): tuple(map(name_server, each)) for name, each in config.stub_domains.items()
+            _split_domain_labels(name): tuple(map(name_server, each))
+            for name, each in (*config.stub_domains.items(), *servers.stub_domains.items())
         }
         self._read_at = float("-inf")
-        self._now = UpstreamServers()
 
     def __call__(self) -> UpstreamServers:
         if time.monotonic() - self._read_at > RESOLV_CONF_REFRESH_S:
@@ -115,8 +122,9 @@ class DnsActor(Actor):
         networks = (*config.network.service_cidrs, *config.network.pod_cidrs)
         self._records = ClusterRecords(config.network.domain, self._addresses, networks)
         self._answers = ClusterCache(self._records)
-        servers = UpstreamServerProvider(config.dns, self._addresses, partial(forwarding_dns, own.kubelet.resolv_conf))
-        self._forwarder = Forwarder(servers, upstream.query_upstream)
+        node_dns = partial(forwarding_dns, own.kubelet.resolv_conf)
+        self._upstream = UpstreamServerProvider(config.dns, self._addresses, node_dns)
+        self._forwarder = Forwarder(self._upstream, upstream.query_upstream)
         self._questions = QueryHandler(self._answers, self._forwarder)
         self._udp: list[UdpServer] = []
         self._tcp: list[TcpServer] = []
@@ -134,17 +142,19 @@ class DnsActor(Actor):
         self._gateway = nodes_gateway(config) if own.own_network else ""
         self._nodes = self._create_informer(api, "nodes", transforms.trim_node)
         self._nodes.on_change(self._on_node)
-        named = api.source("configmaps", SYSTEM_NAMESPACE, field_selector=f"metadata.name={COREDNS}")
-        self._config_maps = Informer(named, name="configmaps", log=self.log)
-        self._has_corefile_changed, self._is_corefile_applied = asyncio.Event(), asyncio.Event()
-        self._config_maps.on_change(lambda key, old, new: self._has_corefile_changed.set())
+        self._config_maps: tuple[ConfigMapFollower[Any], ...] = (
+            ConfigMapFollower(api, COREDNS, self.log, self._build_router, self._questions.set_router, self._corefile),
+            ConfigMapFollower(api, KUBE_DNS, self.log, read_name_servers, self._set_name_servers),
+        )
         self.metrics.register(DnsCollector(self._metric_values))
 
     async def start(self) -> None:
         self.server.register(LookupsRequest, self._report_lookups)
-        for informer in (self._services, self._slices, self._namespaces, self._nodes, self._config_maps):
+        for informer in (self._services, self._slices, self._namespaces, self._nodes):
             self.spawn(informer.run(), f"informer {informer.name}")
-        self.spawn(self._follow_corefile(), "Corefile")
+        for follower in self._config_maps:
+            self.spawn(follower.informer.run(), f"informer {follower.informer.name}")
+            self.spawn(follower.run(), follower.informer.name)
         self.spawn(self._mark_synced(), "wait for informer sync")
         self.spawn(serve_metrics(self, self._api, self._health_checks), "metrics")
         for address in self._addresses:
@@ -206,29 +216,14 @@ class DnsActor(Actor):
             host = os.environ.get("KUBUS_HOST_ADDRESS") or self._gateway
             self._answers.invalidate(self._records.put_host(HOST_NAME, [host] if host else addresses))
 
-    async def _follow_corefile(self) -> None:
-        """Apply each version of the Corefile. As in CoreDNS, one that does not parse leaves the previous in force."""
-        await self._config_maps.synced()
-        applied: Mapping[str, str] = {}
-        while True:
-            self._has_corefile_changed.clear()
-            data = builtin_dns_settings(self._config_maps.get(f"{SYSTEM_NAMESPACE}/{COREDNS}"))
-            if data == default_dns_settings(self._records.domain):
-                data = {}  # has the same effect, without loading the parser
-            cause = ""
-            if data != applied:
-                try:
-                    router = await run_in_thread(self._build_router, data) if data else None
-                except ValueError as error:
-                    cause = str(error)
-                    self.log.warning("could not read the Corefile; keeping the previous rules", error=cause)
-                else:
-                    self._questions.set_router(router)
-                    applied = data
-                    self.log.info("applied the Corefile" if data else "removed the Corefile's rules")
-            set_problem(f"cannot read the ConfigMap {SYSTEM_NAMESPACE}/{COREDNS}", cause)
-            self._is_corefile_applied.set()
-            await self._has_corefile_changed.wait()
+    def _set_name_servers(self, servers: DnsConfig | None) -> None:
+        self._upstream.override(servers)
+        self._forwarder.clear()
+
+    def _corefile(self, config_map: Object) -> Mapping[str, str]:
+        """Return the data to apply. No data has the effect of the default Corefile, without loading the parser."""
+        data = builtin_dns_settings(config_map)
+        return {} if data == default_dns_settings(self._records.domain) else data
 
     def _build_router(self, data: Mapping[str, str]) -> "CorefileRouter":
         from kubus.actors.dns.corefile_routes import CorefileRouter  # most clusters keep the default Corefile
@@ -268,7 +263,8 @@ class DnsActor(Actor):
             async with asyncio.timeout(SYNC_TIMEOUT_S):
                 for informer in (self._services, self._slices, self._namespaces):
                     await informer.synced()
-                await self._is_corefile_applied.wait()
+                for follower in self._config_maps:
+                    await follower.is_applied.wait()
 
     async def _bind_with_retry(self, address: str, port: int, kind: socket.SocketKind) -> socket.socket:
         """Bind a socket, retrying until the port is available. Each listener retries independently."""

@@ -135,7 +135,8 @@ class Forwarder:
         if not servers:
             return upstream_response.REFUSED_REPLY if key.chosen else upstream_response.SERVFAIL_REPLY
         reply = await self._query_servers_in_order(servers, key)
-        if reply.lifetime_s:
+        # The servers may have been replaced meanwhile, and a response of the former ones must not outlast them.
+        if reply.lifetime_s and servers == self._servers().servers_for_name(name, key.chosen):
             while len(self._cache) >= MAX_CACHED_RESPONSES:
                 del self._cache[next(iter(self._cache))]
             self._cache[key] = self._now(), reply

@@ -10,6 +10,7 @@ monitoring/                        the metrics endpoints of components, and thei
 objects/                           the rules about Pods and other kinds, each defined once for all roles
 config, addresses, cluster_dns     the cluster config and the listen addresses of its servers
 addons, corefile/                  the objects that stand for built-in add-ons, and CoreDNS' config format
+name_servers                       the upstream servers in the ConfigMap kube-dns
 pod_reports                        what a node's components have observed about a Pod
 scheduler_profiles                 reading a KubeSchedulerConfiguration
 simulated_nodes                    the distribution of simulated nodes over kubelet processes

@@ -119,6 +119,16 @@ def name_server(text: str) -> Address:
     return parse_address(text) if has_port else Address(text.strip("[]"), NAME_SERVER_PORT)
 
 
+def is_name_server(text: str) -> bool:
+    """Return whether the text is an IP address with an optional port."""
+    try:
+        host, port = name_server(text)
+        ipaddress.ip_address(host)
+    except ValueError:
+        return False
+    return 0 < port < 65536
+
+
 def dns_address(config: ClusterConfig) -> str:
     """Return the cluster DNS address. It is the same on all machines, and each machine runs its own server on it."""
     return config.dns.address or str(ipaddress.IPv4Network(config.network.service_cidrs[0]).network_address + 10)

@@ -1,4 +1,4 @@
-"""Helpers for the Service kube-system/kube-dns and the ConfigMap kube-system/coredns.
+"""Helpers for the Service kube-system/kube-dns and the ConfigMaps of cluster DNS.
 
 The API server creates the Service without a selector, and the `dns` actor on each machine serves it. If the Service has
 a selector, it belongs to a custom DNS server such as CoreDNS, and traffic goes to its endpoints.
@@ -14,6 +14,7 @@ OWNER_LABEL, OWNER = "app.kubernetes.io/managed-by", "kubus"
 BUILTIN_LABEL = "kubus.io/built-in"
 SYSTEM_NAMESPACE = "kube-system"
 COREDNS = "coredns"  # the name of the ConfigMap, the Deployment, and the Helm release with its Service
+KUBE_DNS = "kube-dns"  # the name of the optional ConfigMap with upstream servers
 COREFILE_KEY = "Corefile"
 # On a Service that asked for the cluster IP of kube-dns, and got another one.
 REQUESTED_ADDRESS_ANNOTATION = "kubus.io/requested-cluster-ip"

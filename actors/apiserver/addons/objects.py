@@ -12,7 +12,7 @@ from kubus.actors.apiserver.resources.bootstrap.rules import policy_rule
 from kubus.api import features
 from kubus.api.addons import ADDONS, CLUSTER_DNS, KUBEADM_ADDONS, SIMULATED_DNS_IMAGE, Addon
 from kubus.api.addresses import DNS, Address, nodes_of_role
-from kubus.api.cluster_dns import COREDNS, OWNER, OWNER_LABEL, SYSTEM_NAMESPACE, default_dns_settings
+from kubus.api.cluster_dns import COREDNS, KUBE_DNS, OWNER, OWNER_LABEL, SYSTEM_NAMESPACE, default_dns_settings
 from kubus.api.config import ClusterConfig
 from kubus.api.meta import Object
 
@@ -53,7 +53,7 @@ def build_dns_config_map(config: ClusterConfig) -> Object:
 def build_dns_access() -> list[Object]:
     rbac = {"apiVersion": API_VERSION, "metadata": _metadata(DNS_ROLE)}
     return [
-        {**rbac, "kind": "Role", "rules": [policy_rule("list watch", "configmaps", "", COREDNS)]},
+        {**rbac, "kind": "Role", "rules": [policy_rule("list watch", "configmaps", "", f"{COREDNS} {KUBE_DNS}")]},
         {
             **rbac,
             "kind": "RoleBinding",

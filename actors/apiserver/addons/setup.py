@@ -9,6 +9,7 @@ from collections.abc import Awaitable, Callable, Collection, Iterable
 
 from kubus.actors.apiserver.addons import objects
 from kubus.actors.apiserver.request.dependencies import Dependencies
+from kubus.actors.apiserver.resources.bootstrap.rbac_reconciliation import reconcile_rbac_object
 from kubus.actors.apiserver.resources.bootstrap.system_objects import is_dns_enabled
 from kubus.actors.apiserver.resources.registry import REGISTRY
 from kubus.actors.apiserver.resources.resource import Resource
@@ -41,7 +42,10 @@ class AddonSetup:
     async def run_once(self) -> None:
         self._failures = []
         dns = permanent_objects(self._deps.config)
-        self.is_complete = all(await asyncio.gather(self._create_missing(dns), self._ensure_workloads()))
+        roles = [obj for obj in dns if obj["kind"] == "Role"]
+        self.is_complete = all(
+            await asyncio.gather(self._create_missing(dns), self._ensure_workloads(), *map(self._extend_role, roles))
+        )
 
     async def run_until_complete(self) -> None:
         while not self.is_complete:
@@ -98,6 +102,13 @@ class AddonSetup:
         if status not in accepted:
             self._failures.append(f"{obj['kind']} {obj['metadata']['name']}: {message}")
         return status in accepted
+
+    async def _extend_role(self, role: Object) -> bool:
+        """Add the permissions that a Role of an earlier release lacks."""
+        stored = self._stored(role)
+        if stored is None or (wanted := reconcile_rbac_object(stored, role)) is None:
+            return True
+        return await self._send("PUT", f"{_collection_path(role)}/{role['metadata']['name']}", wanted, (200, 409))
 
     async def _update_description(self, obj: Object) -> bool:
         """Rewrite a descriptive ConfigMap if the cluster has changed, as in a fork. Otherwise, users' edits stay."""

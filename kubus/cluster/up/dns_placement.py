@@ -11,7 +11,7 @@ from pathlib import Path
 import msgspec
 
 from kubus.api import names
-from kubus.api.addresses import DNS, dns_address, name_server, nodes_of_role
+from kubus.api.addresses import DNS, dns_address, is_name_server, nodes_of_role
 from kubus.api.config import ClusterConfig, NodeConfig
 from kubus.bus.keys import BadKeys, Keyring
 from kubus.cluster.keys import bus_keys
@@ -62,12 +62,7 @@ def check_dns(loaded: LoadedConfig[ClusterConfig]) -> None:
 
 def _check_name_servers(loaded: LoadedConfig[ClusterConfig], place: list[str], servers: list[str]) -> None:
     for index, server in enumerate(servers):
-        try:
-            host, port = name_server(server)
-            fine = is_ip_address(host) and 0 < port < 65536
-        except ValueError:
-            fine = False
-        if not fine:
+        if not is_name_server(server):
             problem = (
                 f"expected an IP address, with an optional port, such as 10.0.0.2 or 10.0.0.2:5353, got {server!r}"
             )

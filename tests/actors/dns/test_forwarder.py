@@ -161,6 +161,20 @@ async def test_forwarding_loop_is_stopped():
     assert (await world.get("a.example.org")).answer and world.names() == ["a.example.org"]
 
 
+@scenario
+async def test_response_of_a_server_that_was_replaced_meanwhile_is_not_cached():
+    world = World(a_test=made("a.test."))
+
+    async def replace_servers(*args):
+        world.servers = UpstreamServers((SECOND,))
+        return await world.query(*args)
+
+    world.forwarder._query_upstream = replace_servers
+    for _ in range(3):
+        await world.get("a.test")
+    assert world.queries == [("a.test", FIRST), ("a.test", SECOND)]
+
+
 def test_upstream_servers_come_from_config_or_resolv_conf():
     own = "10.96.0.10"
 

@@ -114,6 +114,31 @@ async def test_other_clusters_get_only_the_corefile_and_the_access_of_the_dns_se
         assert (await api.get(f"{CORE}/configmaps?{query}", identity=server))[0] == status
 
 
+@with_api
+async def test_role_of_an_earlier_release_gets_access_to_kube_dns(api: Api):
+    role, listing = f"{RBAC}/roles/kubus:dns", f"{CORE}/configmaps?fieldSelector=metadata.name=kube-dns"
+    server = Identity("system:kube-dns", ())
+    await start(api)
+    created = await api.must("GET", role)
+    assert await start(api) and await api.must("GET", role) == created
+    await warnings_of(api, "PATCH", role, {"rules": [created["rules"][0] | {"resourceNames": ["coredns"]}]})
+    assert (await api.get(listing, identity=server))[0] == 403
+    assert await start(api)
+    assert (await api.get(listing, identity=server))[0] == 200
+
+
+@with_api
+async def test_unusable_keys_of_kube_dns_get_a_warning(api: Api):
+    await start(api)
+    valid = {"metadata": {"name": "kube-dns"}, "data": {"stubDomains": '{"a.test": ["10.0.0.1"]}'}}
+    assert await warnings_of(api, "POST", f"{CORE}/configmaps", valid) == []
+    edit = {"data": {"upstreamNameservers": '["ns.test"]', "federations": "{}"}}
+    invalid, unknown = await warnings_of(api, "PATCH", f"{CORE}/configmaps/kube-dns", edit)
+    assert invalid.startswith("upstreamNameservers: expected an IP address") and "keeps its previous" in invalid
+    assert unknown.startswith("federations: the built-in DNS server ignores")
+    assert await warnings_of(api, "DELETE", f"{CORE}/configmaps/kube-dns") == []
+
+
 @pytest.mark.parametrize("method", ["POST", "PATCH"])
 def test_only_the_default_corefile_gives_way_to_a_creation_or_an_apply_without_force(method):
     async def write(api: Api, manager: str, identity: Identity | None = None) -> int:

@@ -10,6 +10,7 @@ from kubus.api.addons import addon_of
 from kubus.api.addresses import DNS, NAME_SERVER_PORT, dns_addresses, nodes_of_role
 from kubus.api.cluster_dns import COREDNS, DNS_SERVICE_KEY, REQUESTED_ADDRESS_ANNOTATION, SYSTEM_NAMESPACE
 from kubus.api.meta import Object, key_of
+from kubus.api.name_servers import name_server_warnings
 from kubus.runtime.offload import run_in_thread
 
 WORKLOADS = ("deployments.apps", "daemonsets.apps")
@@ -102,6 +103,8 @@ async def warn_about_config_map(attrs: AdmissionAttributes, config_map: Object |
             config = attrs.deps.config
             arguments = data, before, config.network.domain, dns_addresses(config)
             attrs.warnings += await run_in_thread(_corefile_warnings, *arguments)
+    elif attrs.name == cluster_dns.KUBE_DNS and config_map is not None and _serves_dns(attrs):
+        attrs.warnings += await run_in_thread(name_server_warnings, config_map.get("data") or {})
 
 
 def _corefile_warnings(data: Object, before: Object, domain: str, own_addresses: list[str]) -> list[str]:

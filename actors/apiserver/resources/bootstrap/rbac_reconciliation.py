@@ -50,8 +50,8 @@ def is_obsolete_binding(binding: Object) -> bool:
 
 
 def _merge_metadata(present: Object, wanted: Object) -> Object:
-    lacking = {name: wanted[name] | (present.get(name) or {}) for name in ("labels", "annotations")}
-    return present | lacking
+    names = (name for name in ("labels", "annotations") if name in wanted)
+    return present | {name: wanted[name] | (present.get(name) or {}) for name in names}
 
 
 def _append_missing_rules(existing: list[Object], wanted: list[Object]) -> list[Object]:

@@ -1,0 +1,62 @@
+"""Reads the ConfigMap kube-system/kube-dns. The DNS server applies it, and the API server checks it."""
+
+from collections.abc import Mapping
+from typing import TypeVar
+
+import msgspec
+
+from kubus.api import names
+from kubus.api.addresses import is_name_server
+from kubus.api.config import DnsConfig
+from kubus.thread_safety import prepared
+
+STUBS_KEY, UPSTREAM_KEY = "stubDomains", "upstreamNameservers"
+MAX_SERVERS = 15  # of one list, as for a Corefile's `forward`; each query iterates over its list
+MAX_QUOTED_CHARS = 100  # of a value in a message, because a warning is an HTTP header
+
+T = TypeVar("T")
+
+
+def read_name_servers(data: Mapping[str, str]) -> DnsConfig:
+    """Return the servers in the data of the ConfigMap. Raises ValueError if any of them is invalid."""
+    upstream = _decode(data, UPSTREAM_KEY, list[str])
+    stubs = _decode(data, STUBS_KEY, dict[str, list[str]])
+    _check_servers(UPSTREAM_KEY, upstream)
+    for domain, servers in stubs.items():
+        if names.dns_subdomain(domain.lower().removesuffix(".")):
+            raise ValueError(f"{STUBS_KEY}: expected a domain such as corp.example, got {domain[:MAX_QUOTED_CHARS]!r}")
+        if not servers:
+            raise ValueError(f"{STUBS_KEY}: {domain} has no server")
+        _check_servers(f"{STUBS_KEY}: {domain}", servers)
+    return DnsConfig(upstream_nameservers=upstream, stub_domains=stubs)
+
+
+def name_server_warnings(data: Mapping[str, str]) -> list[str]:
+    """Return the API warnings for a write to the ConfigMap."""
+    warnings = []
+    try:
+        read_name_servers(data)
+    except ValueError as error:
+        warnings.append(f"{error}; the built-in DNS server keeps its previous servers until it restarts")
+    if unknown := ", ".join(sorted(data.keys() - {STUBS_KEY, UPSTREAM_KEY})):
+        warnings.append(
+            f"{unknown[:MAX_QUOTED_CHARS]}: the built-in DNS server ignores all keys but {STUBS_KEY} and {UPSTREAM_KEY}"
+        )
+    return warnings
+
+
+def _decode(data: Mapping[str, str], key: str, shape: type[T]) -> T:
+    try:
+        return msgspec.json.decode(data[key], type=prepared(shape)) if key in data else shape()
+    except msgspec.DecodeError as error:
+        raise ValueError(f"{key}: {error}") from None
+
+
+def _check_servers(place: str, servers: list[str]) -> None:
+    if len(servers) > MAX_SERVERS:
+        raise ValueError(f"{place}: expected at most {MAX_SERVERS} servers, got {len(servers)}")
+    for server in servers:
+        if not is_name_server(server):
+            raise ValueError(
+                f"{place}: expected an IP address with an optional port, got {server[:MAX_QUOTED_CHARS]!r}"
+            )
