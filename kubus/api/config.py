@@ -15,6 +15,12 @@ import msgspec
 from kubus.api import features
 from kubus.thread_safety import prepared
 
+OptionalAdmissionPlugin = Literal[
+    "AlwaysPullImages", "DenyServiceExternalIPs", "EventRateLimit", "ExtendedResourceToleration",
+    "LimitPodHardAntiAffinityTopology", "NamespaceAutoProvision", "NamespaceExists",
+    "OwnerReferencesPermissionEnforcement", "PodNodeSelector", "PodTolerationRestriction",
+]  # fmt: skip
+
 
 class NetworkConfig(msgspec.Struct, forbid_unknown_fields=True, frozen=True):
     # CIDR for Pod IPs. For dual-stack, add an IPv6 CIDR after a comma, such as fd00:10:244::/56.
@@ -115,13 +121,7 @@ class ApiServerConfig(msgspec.Struct, forbid_unknown_fields=True, frozen=True):
     encryption_provider_config: str = ""
     admission: AccessConfig | None = None  # An AdmissionConfiguration with the settings of admission plugins.
     # Optional admission plugins to enable.
-    enable_admission_plugins: list[
-        Literal[
-            "AlwaysPullImages", "DenyServiceExternalIPs", "EventRateLimit", "ExtendedResourceToleration",
-            "LimitPodHardAntiAffinityTopology", "NamespaceAutoProvision", "NamespaceExists",
-            "OwnerReferencesPermissionEnforcement", "PodNodeSelector", "PodTolerationRestriction",
-        ]
-    ] = []  # fmt: skip
+    enable_admission_plugins: list[OptionalAdmissionPlugin] = []
     # Extend the ServiceAccount tokens that Pods get by default to one year, for clients that never reload them.
     service_account_extend_token_expiration: bool = True
     audit: AuditConfig | None = None

@@ -1,14 +1,13 @@
 """The version, feature gates and admission plugins that the flags of `kube-apiserver` select."""
 
+from typing import get_args
+
+from kubus.api.config import OptionalAdmissionPlugin
 from kubus.api.features import DEFAULT_VERSION, FeatureError, FeatureSet, parse_version
 from kubus.envtest.flags import StartError, Values
 
 NODE_RESTRICTION = "NodeRestriction"  # optional in kube-apiserver, but a default plugin in Kubus
-OPTIONAL_PLUGINS = frozenset({
-    "AlwaysPullImages", "DenyServiceExternalIPs", "EventRateLimit", "ExtendedResourceToleration",
-    "LimitPodHardAntiAffinityTopology", "NamespaceAutoProvision", "NamespaceExists",
-    "OwnerReferencesPermissionEnforcement", "PodNodeSelector", "PodTolerationRestriction",
-})  # fmt: skip
+OPTIONAL_PLUGINS = frozenset(get_args(OptionalAdmissionPlugin))
 DEFAULT_PLUGINS = frozenset({
     "DefaultIngressClass", "DefaultStorageClass", "DefaultTolerationSeconds", "LimitRanger", "MutatingAdmissionPolicy",
     "MutatingAdmissionWebhook", "NamespaceLifecycle", "PersistentVolumeClaimResize", "PodSecurity", "Priority",

@@ -1,11 +1,8 @@
 """The table of admission plugins agrees with the resources and the settings that it refers to."""
 
-from typing import get_args, get_type_hints
-
 import pytest
 
 from kubus.actors.apiserver.admission.table import PLUGINS, Phase, select_steps
-from kubus.api.config import ApiServerConfig
 from kubus.envtest.features import (
     ALWAYS_ADMIT,
     ALWAYS_ENABLED_PLUGINS,
@@ -56,9 +53,8 @@ def test_missing_plugin_is_refused_and_listed(name):
 
 
 def test_every_optional_plugin_can_be_enabled():
-    (names,) = get_args(get_type_hints(ApiServerConfig)["enable_admission_plugins"])
     in_table = {step.plugin for step in STEPS if step.is_optional}
-    assert in_table | {"NamespaceAutoProvision"} == set(get_args(names)) == OPTIONAL_PLUGINS
+    assert in_table | {"NamespaceAutoProvision"} == OPTIONAL_PLUGINS
     page = (ROOT / "docs/reference/admission.md").read_text()
     assert [name for name in sorted(OPTIONAL_PLUGINS) if f"\n| `{name}` |" not in page] == []
 
