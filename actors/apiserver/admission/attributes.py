@@ -34,7 +34,11 @@ class AdmissionAttributes:
     annotations: dict[str, str] = field(default_factory=dict)
     size_bytes: int = 0
     verb: str = ""  # the verb that was authorized, which tells a patch from an update
-    call: ApiCall | None = None  # receives the warnings of webhooks for an error response
+    call: ApiCall | None = None  # its response has the warnings even if the request fails
+
+    def __post_init__(self) -> None:
+        if self.call is not None:
+            self.call.add_error_warnings(self.warnings)
 
     def forbidden(self, reason: str) -> errors.ApiError:
         """Return a Forbidden error that denies the API request under admission."""

@@ -81,6 +81,7 @@ class ApiCall:
     """
 
     __slots__ = (
+        "_warning_lists",
         "accept",
         "annotations",
         "audit_id",
@@ -89,7 +90,6 @@ class ApiCall:
         "cause",
         "content_type",
         "encoding",
-        "error_warnings",
         "has_updated",
         "identity",
         "impersonation_constraint",
@@ -140,7 +140,7 @@ class ApiCall:
         self.others = others
         self.audit_id = ""  # identifies the request in the audit log and to the client
         self.annotations: dict[str, str] = {}  # audit annotations
-        self.error_warnings: list[str] | None = None  # sent if the request fails after they were recorded
+        self._warning_lists: list[Sequence[str]] | None = None
         self.response_headers = b""  # additional response header lines, already encoded
         self.impersonator: Identity | None = None  # the real user if `identity` is impersonated
         self.impersonation_constraint = ""  # the verb that allowed a constrained impersonation
@@ -155,9 +155,15 @@ class ApiCall:
         self.span: SpanRecord | None = None  # set by the first traced write
 
     def add_error_warnings(self, warnings: Sequence[str]) -> None:
-        """Record warnings for an error response, such as an unknown field that may explain a missing one."""
-        if warnings:
-            self.error_warnings = list(dict.fromkeys([*(self.error_warnings or ()), *warnings]))
+        """Send these warnings if the request fails. The list is read only then, so later steps can extend it."""
+        if self._warning_lists is None:
+            self._warning_lists = []
+        self._warning_lists.append(warnings)
+
+    @property
+    def error_warnings(self) -> list[str] | None:
+        """The warnings of the steps before a failure, such as an unknown field that may explain a missing one."""
+        return list(dict.fromkeys(text for texts in self._warning_lists or () for text in texts)) or None
 
     def header(self, name: str) -> str:
         """Return a request header from `others`, the headers without a dedicated attribute, or "" if it is absent."""

@@ -419,7 +419,8 @@ class RequestHandler:
         _check_accept_header(call, info, resource)
         if resource.custom is not None and not _is_schema_ready(resource, call):
             await resource.custom.shape.compile_in_thread(is_write=True)
-        call.add_error_warnings([resource.warning] if resource.warning else ())
+        if resource.warning:
+            call.add_error_warnings([resource.warning])
         response = await self._run_verb_handler(verb, call, info, resource)
         if resource.warning:
             self.metrics.deprecated.record_request(resource, info.subresource)

@@ -50,19 +50,20 @@ async def handle_delete(server: Server, call: ApiCall, info: RequestInfo, resour
     options = await offload_if_large(len(call.body), read_delete_options, call, info)
     if options.ignores_read_errors:
         return await delete_unreadable_object(server, call, info, resource, dry_run=options.dry_run)
+    call.add_error_warnings(warnings := propagation_warnings(resource, options))
     attrs = delete_admission_attributes(server, call, resource, info.namespace, info.name, options, info.verb)
     entry, stays = await delete_object(server, attrs, options, call=call)
-    attrs.warnings.extend(propagation_warnings(resource, options))
+    warnings += attrs.warnings
     if stays and resource.group_resource == "namespaces":
         # so that a create sent after this response sees the namespace as terminating
         await server.cache.wait_for(entry.revision)
     if stays or resource.returns_deleted_object:
         status = 202 if stays and options.deletes_dependents else 200
-        return write_response(server, call, info, resource, entry, status, attrs.warnings)
+        return write_response(server, call, info, resource, entry, status, warnings)
     details = {"name": info.name, "kind": resource.plural, "uid": entry.decode()["metadata"].get("uid", "")}
     if resource.group:
         details["group"] = resource.group
-    return success_response(details=details, warnings=attrs.warnings)
+    return success_response(details=details, warnings=warnings)
 
 
 async def handle_delete_collection(server: Server, call: ApiCall, info: RequestInfo, resource: Resource) -> ApiResponse:
@@ -70,6 +71,7 @@ async def handle_delete_collection(server: Server, call: ApiCall, info: RequestI
     if options.ignores_read_errors:
         detail = "is not allowed with DELETECOLLECTION, try again after removing the option"
         raise errors.invalid("DeleteOptions", "", [field.invalid(UNSAFE_OPTION, True, detail)], group="meta.k8s.io")
+    call.add_error_warnings(warnings := propagation_warnings(resource, options))
     selection = parse_list_options(server, info, resource)
     page = await find_page(server, info, resource, selection)
     left = iter(page.entries)
@@ -96,7 +98,7 @@ async def handle_delete_collection(server: Server, call: ApiCall, info: RequestI
     await asyncio.gather(*(delete_listed_objects() for _ in range(min(COLLECTION_WORKERS, len(page.entries)))))
     representation = Representation(resource, DEFAULT_FORMAT, info.query, server.clock, typed_items=call.over_bus)
     body = representation.render_list([e.body for e in page.entries], page.list_metadata())
-    return ApiResponse(200, body, warnings=propagation_warnings(resource, options))
+    return ApiResponse(200, body, warnings=warnings)
 
 
 def delete_admission_attributes(

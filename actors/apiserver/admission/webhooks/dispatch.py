@@ -203,10 +203,7 @@ class MatchedWebhook:
                 notes.record_mutation(False)
                 notes.record_failed_open()
             return None
-        warnings = [text for text in dict.fromkeys(response.warnings) if text and text not in attrs.warnings]
-        attrs.warnings += warnings
-        if attrs.call is not None:
-            attrs.call.add_error_warnings(warnings)
+        attrs.warnings += [text for text in dict.fromkeys(response.warnings) if text and text not in attrs.warnings]
         attrs.annotations.update({f"{hook.name}/{key}": text for key, text in response.annotations.items()})
         if not response.allowed:
             if notes is not None:

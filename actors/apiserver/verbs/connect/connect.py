@@ -186,7 +186,7 @@ async def _authorize_and_admit(
     entry = server.cache.require(pods, info.namespace, info.name)
     admission = AdmissionAttributes(
         server, call.identity, pods, info.namespace, info.name, info.subresource, operation=CONNECT, options=None,
-        annotations=call.annotations,
+        annotations=call.annotations, call=call,
     )  # fmt: skip
     await chain.admit_subresource_body(server.hooks, admission, options)
     document = entry.content()

@@ -46,7 +46,7 @@ async def read_binding(
     _validate_binding(binding, name, metadata)
     attrs = AdmissionAttributes(
         server, call.identity, pods, info.namespace, name, "binding", dry_run=is_dry_run(info),
-        options=admission_options("CreateOptions", info), annotations=call.annotations,
+        options=admission_options("CreateOptions", info), annotations=call.annotations, call=call,
     )  # fmt: skip
     return binding, attrs
 

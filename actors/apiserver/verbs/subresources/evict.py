@@ -51,7 +51,7 @@ async def handle_eviction(server: Server, call: ApiCall, info: RequestInfo, pods
     options = _eviction_delete_options(eviction, info)
     attrs = AdmissionAttributes(
         server, call.identity, pods, info.namespace, name, "eviction", dry_run=options.dry_run,
-        options=admission_options("CreateOptions", info), annotations=call.annotations,
+        options=admission_options("CreateOptions", info), annotations=call.annotations, call=call,
     )  # fmt: skip
     await admit_subresource_body(server.hooks, attrs, eviction)
     for attempts_left in reversed(range(MAX_ATTEMPTS)):

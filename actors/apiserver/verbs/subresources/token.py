@@ -42,7 +42,7 @@ async def create_token(server: Server, call: ApiCall, info: RequestInfo, account
     )
     attrs = AdmissionAttributes(
         server, call.identity, accounts, info.namespace, info.name, "token", dry_run=is_dry_run(info),
-        options=admission_options("CreateOptions", info), annotations=call.annotations,
+        options=admission_options("CreateOptions", info), annotations=call.annotations, call=call,
     )  # fmt: skip
     await admit_subresource_body(server.hooks, attrs, request)
     spec = request.get("spec") or {}

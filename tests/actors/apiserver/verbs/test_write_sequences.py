@@ -137,3 +137,55 @@ async def test_a_read_applies_the_defaults_of_the_stored_version(api):
     await api.patch(f"{CRDS}/gears.example.com", {"spec": {"versions": [version("v1", "a"), version("v2", "b")]}})
     gear = await api.must("GET", "/apis/example.com/v2/gears/one")
     assert (gear.get("a"), gear.get("b")) == ("v1", None)
+
+
+def warned_pod(name: str, **spec):
+    made = pod(name)
+    made["spec"] |= {"nodeSelector": {"beta.kubernetes.io/os": "linux"}, **spec}
+    return made
+
+
+async def outcome(api, *request):
+    """Return the status code, and the first word of each warning."""
+    response = await api.raw(*request)
+    return response.status, [warning.split()[0] for warning in response.warnings or ()]
+
+
+@with_api()
+async def test_a_failed_creation_returns_the_warnings_of_its_earlier_steps(api):
+    await with_account(api)
+    levels = {"pod-security.kubernetes.io/enforce": "baseline", "pod-security.kubernetes.io/warn": "restricted"}
+    await api.patch(DEFAULT, {"metadata": {"labels": levels}})
+    deprecated = "spec.nodeSelector[beta.kubernetes.io/os]:"
+    assert await outcome(api, "POST", PODS, warned_pod("a", restartPolicy="x")) == (422, [])
+    assert await outcome(api, "POST", PODS, warned_pod("a", hostPID=True)) == (403, [deprecated])
+    assert await outcome(api, "POST", PODS, warned_pod("a")) == (201, [deprecated, "would"])
+    assert await outcome(api, "POST", PODS, warned_pod("a")) == (409, [deprecated, "would"])
+
+
+@with_api()
+async def test_a_denied_change_of_a_job_returns_its_warnings(api):
+    jobs = "/apis/batch/v1/namespaces/default/jobs"
+    template = {"spec": warned_pod("", restartPolicy="Never")["spec"]}
+    job = await api.must("POST", jobs, {"metadata": {"name": "a"}, "spec": {"template": template}})
+    await install_webhook(api, "Validating", lambda request: {"allowed": False, "warnings": ["hook"]})
+    job["spec"]["parallelism"] = 2
+    deprecated = "spec.template.spec.nodeSelector[beta.kubernetes.io/os]:"
+    assert await outcome(api, "PUT", f"{jobs}/a", job) == (400, [deprecated, "hook"])
+    assert await outcome(api, "DELETE", f"{jobs}/a") == (400, ["child", "hook"])
+    assert await outcome(api, "DELETE", jobs) == (400, ["child", "hook"])
+    assert await outcome(api, "DELETE", f"{jobs}/absent") == (404, ["child"])
+
+
+@with_api()
+async def test_a_denied_subresource_returns_the_warnings(api):
+    await with_account(api)
+    await api.must("POST", PODS, pod("web"))
+    await install_webhook(api, "Validating", lambda request: {"allowed": False, "warnings": ["hook"]})
+    named = {"metadata": {"name": "web"}}
+    for path, body in (
+        (f"{PODS}/web/eviction", named | {"apiVersion": "policy/v1", "kind": "Eviction"}),
+        (f"{PODS}/web/binding", named | {"apiVersion": "v1", "kind": "Binding", "target": {"name": "n1"}}),
+        (f"{DEFAULT}/serviceaccounts/default/token", {"spec": {}}),
+    ):
+        assert await outcome(api, "POST", path, body) == (400, ["hook"])
