@@ -29,7 +29,7 @@ from kubus.explore.scenario import ExplorationError
 from kubus.explore.stand_in.installation import Installation
 from kubus.harness.clean_state import kill_pod_processes
 from kubus.harness.cluster import Cluster
-from kubus.harness.guardian import Guardian, guard_process_group
+from kubus.harness.guardian import Guardian, start_guarded
 from kubus.harness.launched_cluster import eventually
 from kubus.runtime.user_files.documents import LARGE_SETTINGS, read_settings
 from kubus.runtime.user_files.writing import dump_yaml
@@ -209,18 +209,11 @@ class Command(Operator):
         self._children = Descendants()
         try:
             with self._log.open("ab") as log:
-                self._process = subprocess.Popen(
-                    command,
-                    env=environment,
-                    stdin=subprocess.DEVNULL,
-                    stdout=log,
-                    stderr=log,
-                    start_new_session=True,
-                    pass_fds=descriptors,
+                self._process, self._guardian = start_guarded(
+                    command, env=environment, stdin=subprocess.DEVNULL, stdout=log, stderr=log, pass_fds=descriptors
                 )
         except OSError as error:
             raise ExplorationError(f"cannot start the operator {command[0]}: {error.strerror}") from error
-        self._guardian = guard_process_group(self._process.pid)
         self._exited_at, self._children_listed_at = None, time.monotonic() - CHILDREN_REFRESH_S / 2
 
     def kill(self) -> None:

@@ -24,7 +24,7 @@ from kubus.cluster.client.manifests import DISCOVERY_TIMEOUT_S, discover_resourc
 from kubus.errors import KubusError
 from kubus.explore.states import Difference
 from kubus.harness.cluster import Cluster
-from kubus.harness.guardian import guard_process_group
+from kubus.harness.guardian import start_guarded
 from kubus.runtime.user_files.documents import MANIFESTS, Document, KeyPath, Rules, parse_document
 from kubus.runtime.user_files.files import UserFileError, base_directory, decode_text, log_warning, read_bytes, shorten
 from kubus.thread_safety import prepared
@@ -339,18 +339,17 @@ def _delete(target: _Target, cluster: Cluster) -> None:
 
 
 def _run_command(command: _ShellCommand, cluster: Cluster, cancelled: threading.Event, timeout_s: float) -> None:
-    with subprocess.Popen(
+    process, guardian = start_guarded(
         [*cluster._async._enter_network, "sh", "-c", command.text],
         cwd=command.directory,
         env=cluster.environment(),
         stdin=subprocess.DEVNULL,
         stdout=subprocess.PIPE,
         stderr=subprocess.STDOUT,
-        start_new_session=True,
-    ) as process:
+    )
+    with process, contextlib.closing(guardian):
         try:
-            with contextlib.closing(guard_process_group(process.pid)):
-                output = _wait_for_output(process, cancelled, timeout_s)
+            output = _wait_for_output(process, cancelled, timeout_s)
         except (AssertionError, CancelledError):
             with contextlib.suppress(ProcessLookupError):  # the whole group has just exited
                 os.killpg(process.pid, signal.SIGKILL)

@@ -50,5 +50,18 @@ class Guardian:
             self._shell.communicate(b"\n")
 
 
-def guard_process_group(leader: int) -> Guardian:
-    return Guardian([*KILL, f"-{leader}"])
+def start_guarded(command: Sequence[str], **options: Any) -> "tuple[subprocess.Popen[bytes], Guardian]":
+    """Start a command in a new session. Return it, and the guardian that kills its process group. Raises OSError.
+
+    The child names itself to the guardian, because this process can be killed as soon as the command runs. That takes
+    no lock, so it is safe although this process has other threads.
+    """
+    guardian = Guardian(KILL)
+    try:
+        process = subprocess.Popen(
+            command, start_new_session=True, preexec_fn=lambda: guardian.set_argument(f"-{os.getpid()}"), **options
+        )
+    except OSError:
+        guardian.close()
+        raise
+    return process, guardian

@@ -24,7 +24,7 @@ from kubus.explore.operators import LOG_LINES
 from kubus.explore.scenario import ExplorationError, Server
 from kubus.explore.stand_in.pod_network import PodNetwork
 from kubus.explore.stand_in.sandbox import LISTEN_POLL_S, LOOPBACK
-from kubus.harness.guardian import guard_process_group
+from kubus.harness.guardian import start_guarded
 from kubus.runtime.system import deletion
 from kubus.verdict import last_lines
 
@@ -50,17 +50,15 @@ class _Process:
         variables = {"POD_NAME": metadata["name"], "POD_NAMESPACE": metadata["namespace"], "PORT": str(self._port)}
         variables |= {"POD_IP": pod["status"]["podIP"], "DATA_DIR": str(data_dir), "KUBECONFIG": kubeconfig}
         with self._log.open("ab") as log:
-            self._process = subprocess.Popen(
+            self._process, self._guardian = start_guarded(
                 ["sh", "-c", server.run],
                 cwd=server.directory,
                 env=os.environ | variables,
                 stdin=subprocess.DEVNULL,
                 stdout=log,
                 stderr=log,
-                start_new_session=True,
             )
         self.pid = self._process.pid
-        self._guardian = guard_process_group(self.pid)
 
     def connect(self) -> socket.socket:
         """Raises ConnectionRefusedError if the server has ended, or does not listen in time."""

@@ -13,21 +13,55 @@ from kubus.cli.debugging import explore
 from kubus.explore import operators
 from kubus.explore.operators import OperatorSpec
 from kubus.explore.report import Outcome, Report
-from kubus.harness.guardian import guard_process_group
+from kubus.harness.guardian import start_guarded
 from kubus.harness.launched_cluster import LaunchedCluster
 
 
 @pytest.mark.processes
 @pytest.mark.parametrize(("is_closed", "expected"), [(False, signal.SIGKILL), (True, signal.SIGTERM)])
 def test_a_guardian_acts_only_if_its_pipe_closes_first(is_closed, expected):
-    with subprocess.Popen(["sleep", "600"], start_new_session=True) as process:
-        guardian = guard_process_group(process.pid)
+    process, guardian = start_guarded(["sleep", "600"])
+    with process:
         if is_closed:
             guardian.close()
         else:
             guardian._shell.communicate()
         process.terminate()
     assert process.returncode == -expected
+
+
+KILLED_AT_ONCE = """
+import os, signal, subprocess, sys, threading
+from pathlib import Path
+from types import SimpleNamespace as Fake
+from kubus.explore import operators, scenario
+from kubus.explore.stand_in import pod_servers
+
+class KilledAtOnce(subprocess.Popen):
+    def __init__(self, command, **options):
+        is_sleep = command[-1] == SLEEP
+        super().__init__(command, **options | {"stdout": sys.stdout} if is_sleep else options)
+        if is_sleep:
+            os.kill(os.getpid(), signal.SIGKILL)
+
+subprocess.Popen, SLEEP, here = KilledAtOnce, "exec sleep 60", Path.cwd()
+(here / "admin").mkdir()
+cluster = Fake(data_dir=here, environment=lambda: None, _async=Fake(_enter_network=[]))
+pod = {"metadata": {"name": "a", "namespace": "b", "uid": "c"}, "status": {"podIP": "192.0.2.1"}}
+"""
+STARTS = {
+    "operator": "operators.OperatorSpec(command=['sh', '-c', SLEEP]).create(cluster).start()",
+    "step": "scenario._run_command(Fake(text=SLEEP, directory=here), cluster, threading.Event(), 60)",
+    "server": "pod_servers._Process(Fake(run=SLEEP, port=80, directory=here), pod, here, '')",
+}
+
+
+@pytest.mark.processes
+@pytest.mark.parametrize("kind", STARTS)
+def test_a_kill_in_the_first_moment_ends_a_started_process(tmp_path, kind):
+    command = [sys.executable, "-c", KILLED_AT_ONCE + STARTS[kind]]
+    killed = subprocess.run(command, cwd=tmp_path, stdout=subprocess.PIPE, timeout=30)  # `sleep` has the pipe too
+    assert killed.returncode == -signal.SIGKILL
 
 
 @pytest.mark.processes
