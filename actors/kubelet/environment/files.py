@@ -15,6 +15,7 @@ from kubus.actors.kubelet.volumes.volumes import VolumeError
 from kubus.runtime.histograms import DurationHistograms
 
 if TYPE_CHECKING:
+    from kubus.actors.kubelet.pods.resize import Allocation
     from kubus.actors.kubelet.volumes.claims import VolumeLocation
     from kubus.api_types.core_v1 import Container, Pod, ResourceStatus, Volume
 
@@ -76,6 +77,12 @@ class PodFileManager:
     def first_host_uid(self, pod: Pod) -> int:
         """Return the first host UID of the Pod's user namespace. Raises `NoFreeIdRangeError` or `OSError`."""
         return 0
+
+    def save_allocation(self, uid: str, allocation: Allocation) -> None:
+        """Record the CPU and memory that are allocated to a Pod, for the next kubelet."""
+
+    def saved_allocation(self, uid: str) -> Allocation:
+        return {}
 
     def dns(self, pod: Pod) -> Dns | None:
         return None

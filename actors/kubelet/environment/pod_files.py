@@ -9,6 +9,8 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+import orjson
+
 from kubus.actors.kubelet.devices.container_devices import ContainerDevices
 from kubus.actors.kubelet.devices.node_devices import NodeDevices
 from kubus.actors.kubelet.environment import environment
@@ -52,6 +54,7 @@ from kubus.runtime.offload import is_large_data, run_in_thread_if
 if TYPE_CHECKING:
     from structlog.typing import FilteringBoundLogger
 
+    from kubus.actors.kubelet.pods.resize import Allocation
     from kubus.actors.kubelet.volumes.csi.csi_volumes import CsiVolumes
     from kubus.actors.kubelet.volumes.disk_recovery import DiskRecovery
     from kubus.api_types.core_v1 import Container, Pod, ResourceStatus, Secret, Service, Volume
@@ -86,7 +89,7 @@ class PodFiles(PodFileManager):
         self._domain, self._host_ips, self._allocatable = domain, host_ips, allocatable
         self._name_servers, self._certificates = name_servers, certificates
         self._volumes = Volumes(paths, claims.location, log, keys, filesystem)
-        self._driver, self._record_event = driver, record_event
+        self._driver, self._record_event, self._log = driver, record_event, log
         self._disk_recovery: DiskRecovery | None = None  # created for the first virtual disk
         self._shares_host_paths = filesystem is None and not paths.has_private_root
         self._image_volumes = ImageVolumes(driver, paths)
@@ -319,6 +322,23 @@ class PodFiles(PodFileManager):
         self._logs.remove_link(
             container_log_link_name(container.pod_name, container.pod_namespace, container.name, container.id)
         )
+
+    def save_allocation(self, uid: str, allocation: Allocation) -> None:
+        if not any(allocation.values()):
+            return  # a BestEffort Pod cannot be resized
+        path = self._paths.allocation_file(uid)
+        try:
+            path.parent.mkdir(parents=True, exist_ok=True)
+            path.write_bytes(orjson.dumps(allocation))  # not synced, which would delay the start of every Pod
+        except OSError as error:  # a full disk must not prevent a resize
+            self._log.warning("failed to save the resources of a Pod", path=str(path), error=str(error))
+
+    def saved_allocation(self, uid: str) -> Allocation:
+        try:
+            saved: Allocation = orjson.loads(self._paths.allocation_file(uid).read_bytes())
+        except (OSError, orjson.JSONDecodeError):  # the Pod is new, or a crash interrupted the write
+            return {}
+        return saved
 
     def mark_interrupted(self, status: ContainerStatus) -> None:
         self._interruption_marker(status).touch()

@@ -122,6 +122,9 @@ class KubeletPaths:
     def user_namespace_file(self, uid: str) -> Path:
         return self.pod(uid) / "userns"
 
+    def allocation_file(self, uid: str) -> Path:
+        return self.pod(uid) / "allocation"
+
     def hosts_file(self, uid: str) -> Path:
         return self.pod(uid) / "etc-hosts"
 

@@ -3,7 +3,8 @@
 A resize is first allocated. If it does not fit, it is Infeasible, or Deferred until other Pods free resources. It is
 then applied to the Pod's cgroup, even if no container runs, and to each running container, in place or by a restart
 according to its resizePolicy. Both stages are reported in the Pod's conditions and container statuses, from which a
-restarted kubelet recovers them.
+restarted kubelet recovers them. The status of a container that was never created shows no resources, so a real node
+also keeps the allocation in a file.
 """
 
 from __future__ import annotations
@@ -79,11 +80,11 @@ def with_resources(pod: Pod, allocation: Allocation) -> Pod:
     return {**pod, "spec": spec}
 
 
-def recover_allocation(pod: Pod, status: PodStatus) -> dict[str, ResourceRequirements]:
-    """Recover the resource allocation from the Pod's status, using the spec for missing entries."""
-    found = desired_resources(pod)
+def recover_allocation(pod: Pod, status: PodStatus, saved: Allocation) -> dict[str, ResourceRequirements]:
+    """Recover each allocation from the Pod's status, or else from the `saved` ones, or else from the spec."""
+    found = {name: saved.get(name, desired) for name, desired in desired_resources(pod).items()}
     for item in container_statuses({"status": status}):
-        if item["name"] in found and item.get("resources"):
+        if item["name"] in found and "resources" in item:
             claims = found[item["name"]].get("claims")  # the status contains only quantities
             found[item["name"]] = {**item["resources"], "claims": claims} if claims else item["resources"]
     if POD_LEVEL_KEY in found and status.get("resources"):
@@ -148,10 +149,14 @@ class ResizeState:
         self._error = ""
         self._in_progress = False
 
-    def admit(self, pod: Pod, status: PodStatus) -> None:
-        """Initialize the Pod's allocated resources at admission. After a kubelet restart, they come from its status."""
+    @property
+    def allocation(self) -> Allocation:
+        return self._allocated or {}
+
+    def admit(self, pod: Pod, status: PodStatus, saved: Allocation) -> None:
+        """Initialize the Pod's allocated resources at admission, or recover them after a kubelet restart."""
         if self._allocated is None:
-            self._allocated = share(recover_allocation(pod, status))
+            self._allocated = share(recover_allocation(pod, status, saved))
             self._pod_level = self._allocated.get(POD_LEVEL_KEY, _NO_RESOURCES)
             # The status of a container that is not running does not show whether a resize has reached the cgroup.
             may_be_resized = status.get("startTime") and pod["metadata"].get("generation", 1) > 1
@@ -159,7 +164,7 @@ class ResizeState:
 
     def record_resources_of_new_containers(self, runtime: PodRuntime) -> None:
         """Record that newly created containers already have the Pod's currently allocated resources."""
-        allocated = self._allocated or {}
+        allocated = self.allocation
         self._actual = {
             item.container.id: self._actual.get(item.container.id, allocated.get(item.container.name, {}))
             for item in runtime.containers
@@ -196,7 +201,7 @@ class ResizeState:
 
     def pending_container_resizes(self, pod: Pod, runtime: PodRuntime) -> list[ContainerResize]:
         """Return the changes needed to bring running containers to their allocated resources."""
-        found, allocated = [], self._allocated or {}
+        found, allocated = [], self.allocation
         view, pod_level = self.pod_with_allocated_resources(pod), allocated.get(POD_LEVEL_KEY, {})
         named = {container["name"]: container for container in all_containers(view["spec"])}
         for name, resources in allocated.items():
@@ -229,12 +234,12 @@ class ResizeState:
     def mark_applied(self, change: ContainerResize) -> None:
         """Record that a running container was resized to its allocated resources."""
         name, identity = change.container.container.name, change.container.container.id
-        self._actual = self._actual | {identity: (self._allocated or {}).get(name, {})}
+        self._actual = self._actual | {identity: self.allocation.get(name, {})}
         self._pod_level_by_container = self._pod_level_by_container | {identity: self._allocated_pod_level}
 
     @property
     def _allocated_pod_level(self) -> ResourceRequirements:
-        return (self._allocated or {}).get(POD_LEVEL_KEY, {})
+        return self.allocation.get(POD_LEVEL_KEY, {})
 
     def pod_level_status(self) -> PodStatus:
         """Return the Pod-level `allocatedResources` and `resources` status fields."""
@@ -265,8 +270,8 @@ class ResizeState:
     def container_resource_statuses(self, runtime: PodRuntime) -> dict[str, core_v1.ContainerStatus]:
         """Return the `allocatedResources` and `resources` status fields, by container name."""
         found: dict[str, core_v1.ContainerStatus] = {}
-        for name, resources in (self._allocated or {}).items():
-            if not resources or name == POD_LEVEL_KEY:
+        for name, resources in self.allocation.items():
+            if name == POD_LEVEL_KEY:
                 continue
             fields: core_v1.ContainerStatus = {}
             requests = {**(resources.get("limits") or {}), **(resources.get("requests") or {})}

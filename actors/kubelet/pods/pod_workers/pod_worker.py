@@ -327,7 +327,9 @@ class PodWorker:
                     self.terminate(rejection)
                 return
         self.is_admitted = True
-        self._resizing.admit(self.pod, self._deps.writer.last_status(self.pod))
+        files = self._deps.files
+        self._resizing.admit(self.pod, self._deps.writer.last_status(self.pod), files.saved_allocation(self.uid))
+        files.save_allocation(self.uid, self._resizing.allocation)
 
     def _check_deadline(self, now_s: float) -> None:
         limit_s = self.pod["spec"].get("activeDeadlineSeconds")

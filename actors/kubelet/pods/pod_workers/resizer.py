@@ -60,6 +60,7 @@ class PodResizer:
         before = resizing.pod_with_allocated_resources(self._state.pod)
         has_started = resizing.allocate(self._state.pod, deps.check_resize)
         if has_started:
+            deps.files.save_allocation(self._state.uid, resizing.allocation)
             self._on_allocated()
             # As in Kubernetes, a container with a new size starts without delay.
             for name in resized_containers(before, self._state.pod):

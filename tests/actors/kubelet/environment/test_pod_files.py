@@ -58,6 +58,29 @@ def test_cancelled_prepare_waits_for_the_volume_setup_thread(tmp_path: Path) -> 
     assert steps == ["made", "ended"]
 
 
+def test_an_allocation_lasts_as_long_as_the_pods_volumes(tmp_path: Path) -> None:
+    async def main() -> None:
+        allocation, files = {"web": {"limits": {"memory": "30Mi"}}, "other": {}}, files_of(tmp_path)
+        files.save_allocation("uid", allocation)
+        assert files_of(tmp_path).saved_allocation("uid") == allocation
+        await files._volumes.remove("uid")
+        assert files.saved_allocation("uid") == {}
+
+    asyncio.run(main())
+
+
+def test_an_allocation_that_cannot_be_written_or_read_is_absent(tmp_path: Path) -> None:
+    async def main() -> None:
+        allocation, files = {"web": {"limits": {"memory": "30Mi"}}}, files_of(tmp_path)
+        files.save_allocation("torn", allocation)
+        KubeletPaths(tmp_path).allocation_file("torn").write_text("")
+        KubeletPaths(tmp_path).pod("blocked").touch()
+        files.save_allocation("blocked", allocation)
+        assert files.saved_allocation("torn") == files.saved_allocation("blocked") == {}
+
+    asyncio.run(main())
+
+
 def test_missing_pull_secrets_are_listed(tmp_path: Path) -> None:
     async def main() -> None:
         files = files_of(tmp_path)

@@ -118,3 +118,55 @@ def test_new_sandbox_and_files_get_only_allocated_resources(tmp_path, monkeypatc
     monkeypatch.setattr(PodFileManager, "prepare", prepare)
     with features.using(features.FeatureSet("1.35")):  # later versions deny an infeasible resize at admission
         scenario(tmp_path, play)
+
+
+@pytest.fixture
+def checkpoints(monkeypatch):
+    """Give the simulated node the checkpoints of a real one."""
+    saved = {}
+    monkeypatch.setattr(PodFileManager, "save_allocation", lambda _, *item: saved.update([item]))
+    monkeypatch.setattr(PodFileManager, "saved_allocation", lambda _, uid: saved.get(uid, {}))
+
+
+@pytest.mark.parametrize("is_kubelet_down", [False, True])
+@pytest.mark.parametrize("earlier", [None, "40Mi"])
+def test_resize_of_a_container_that_never_ran_stays_pending_in_a_restart(
+    tmp_path, checkpoints, earlier, is_kubelet_down
+):
+    async def play(world: World) -> None:
+        world.create(container(resources=SMALL, image="a.invalid/b"))
+        await asyncio.sleep(20)
+        if earlier:
+            resize(world, earlier)
+            await world.until(lambda: has_completed(world))
+        if not is_kubelet_down:
+            resize(world, "900Ti", "900Ti")
+            await world.until(lambda: condition(world, "PodResizePending"))
+        await world.kill()
+        if is_kubelet_down:
+            resize(world, "900Ti", "900Ti")
+        await world.start()
+        world.api.edit("pods", "default/p", {"spec": {"containers": [{"name": "web", "image": "b"}]}}, kind="strategic")
+        await world.until(world.ready)
+        assert world.only()["resources"]["limits"] == {"memory": earlier or "30Mi"}
+        assert condition(world, "PodResizePending")["reason"] == "Infeasible"
+
+    with features.using(features.FeatureSet("1.35")):
+        scenario(tmp_path, play)
+
+
+def test_first_resources_of_a_container_stay_pending_in_a_restart(tmp_path):
+    async def play(world: World) -> None:
+        world.create(container(), container("other", resources=SMALL))
+        await world.until(world.ready)
+        resize(world, "900Ti", "900Ti")
+        await world.until(lambda: condition(world, "PodResizePending"))
+        await world.kill()
+        await world.start()
+        await asyncio.sleep(20)
+        web = next(one for one in world.status()["containerStatuses"] if one["name"] == "web")
+        assert web["resources"] == {} and "allocatedResources" not in web
+        assert condition(world, "PodResizePending")["reason"] == "Infeasible"
+
+    with features.using(features.FeatureSet("1.35")):
+        scenario(tmp_path, play)

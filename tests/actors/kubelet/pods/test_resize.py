@@ -30,7 +30,7 @@ NO_ROOM = TerminationReason("Deferred", "Node didn't have enough resource: cpu")
 
 def resizing(status: dict[str, Any] | None = None) -> ResizeState:
     made = ResizeState()
-    made.admit(pod_requesting("100m"), status or {})
+    made.admit(pod_requesting("100m"), status or {}, {})
     made.record_resources_of_new_containers(RUNNING)
     return made
 
@@ -95,7 +95,8 @@ def test_resize_policy_can_require_a_restart() -> None:
 
 def test_allocation_is_recovered_from_the_status_after_a_restart() -> None:
     status = {"containerStatuses": [{"name": "web", "resources": of(pod_requesting("300m"))["resources"]}]}
-    assert recover_allocation(pod_requesting("100m"), status)["web"]["requests"]["cpu"] == "300m"
+    saved = {"web": of(pod_requesting("400m"))["resources"]}
+    assert recover_allocation(pod_requesting("100m"), status, saved)["web"]["requests"]["cpu"] == "300m"
     state = resizing(status)
     state.allocate(pod_requesting("100m"), lambda pod: None)
     assert len(state.pending_container_resizes(pod_requesting("100m"), RUNNING)) == 1
@@ -105,7 +106,9 @@ def test_resource_claims_are_preserved_after_a_restart() -> None:
     made = pod_requesting("100m")
     of(made)["resources"]["claims"] = [{"name": "gpu"}]
     state = ResizeState()
-    state.admit(made, {"containerStatuses": [{"name": "web", "resources": of(pod_requesting("100m"))["resources"]}]})
+    state.admit(
+        made, {"containerStatuses": [{"name": "web", "resources": of(pod_requesting("100m"))["resources"]}]}, {}
+    )
     state.allocate(made, lambda pod: NO_ROOM)
     assert state.conditions == {}  # nothing of it has changed
     assert of(state.pod_with_allocated_resources(made))["resources"]["claims"] == [{"name": "gpu"}]
