@@ -82,11 +82,13 @@ def replaces_only_failed_pods(job: Job) -> bool:
 def has_failed(job: Job, pod: Pod) -> bool:
     """Return whether the Pod counts as failed.
 
-    A terminating Pod may never reach phase Failed, so it counts as failed if the Job replaces it immediately.
+    A terminating Pod may never reach phase Failed, so it counts as failed if the Job replaces it immediately. A Job
+    that is being deleted replaces none.
     """
     if phase(pod) == "Failed":
         return True
-    return not replaces_only_failed_pods(job) and is_terminating(pod) and phase(pod) != "Succeeded"
+    is_replaced = not replaces_only_failed_pods(job) and not is_terminating(job)
+    return is_replaced and is_terminating(pod) and phase(pod) != "Succeeded"
 
 
 def finished_at(pod: Pod) -> float:

@@ -21,6 +21,7 @@ from kubus.actors.controller_manager.workloads.job.job_pod import (
     is_indexed,
 )
 from kubus.actors.controller_manager.workloads.job.policies import PodFailurePolicyAction, match_failure_policy
+from kubus.api.meta import is_terminating
 from kubus.api.objects.pods import phase
 
 if TYPE_CHECKING:
@@ -116,8 +117,8 @@ def _record_finished_pods(
         elif has_failed(job, pod) or has_succeeded is False:
             if uid not in known and _counts_as_failure(job, pod):
                 found.add_uncounted_pod(uid, "failed")
-        elif has_succeeded is None and uid not in known:  # a deleted Pod can succeed after it was listed as failed
-            continue
+        elif has_succeeded is None and uid not in known and not is_terminating(job):
+            continue  # not for a known Pod, which can succeed after it was deleted and listed as failed
         if len(found.release) < MAX_UNCOUNTED_PODS:
             found.release.append(pod)
     completions = job["spec"].get("completions") or 0

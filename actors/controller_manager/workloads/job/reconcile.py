@@ -66,21 +66,21 @@ def reconcile(
     """Return the actions that advance or finish the Job.
 
     The first status update waits until the first Pods are observed, unless their creation was rejected. `backoff`
-    is what the controller remembers of the Job's Pods; it is updated here.
+    is what the controller remembers of the Job's Pods; it is updated here. A Job that is being deleted can still
+    succeed or fail, but it releases all its Pods, and is neither scaled nor suspended.
     """
     if is_finished(job):
         return _remove_pod_finalizers(job, pods)
-    if is_terminating(job):
-        return [*_remove_pod_finalizers(job, pods), *update_status_if_changed(JOBS, job, _count_live_pods(job, pods))]
     backoff = backoff or JobBackoffTracker()
     backoff.record(job, pods)
     failures = compute_index_failures(job, pods)
-    counted = count_finished_pods(job, pods, failures.uids_keeping_finalizer)
+    counted = count_finished_pods(job, pods, () if is_terminating(job) else failures.uids_keeping_finalizer)
     outcome = determine_outcome(job, pods, counted, failures, now)
     if outcome is not None:  # a Job with a decided outcome replaces no Pods
         counted = count_finished_pods(job, pods, (), has_succeeded=outcome.condition != FAILURE_TARGET)
     actions, status = _next_status(job, pods, counted, failures, outcome, now)
-    scaled = [] if outcome is not None else scale_job_pods(job, pods, counted, failures, backoff, now)
+    is_scaled = outcome is None and not is_terminating(job)
+    scaled = scale_job_pods(job, pods, counted, failures, backoff, now) if is_scaled else []
     if scaled and not (pods or actions or was_rejected or job.get("status")):
         return scaled
     actions = [*update_status_if_changed(JOBS, job, status), *actions]
@@ -104,7 +104,7 @@ def _delete_released_pods(job: Job, pods: Sequence[Pod], counted: FinishedPodCou
 
 
 def _remove_pod_finalizers(job: Job, pods: Sequence[Pod]) -> list[Action]:
-    """Remove the finalizers from the Pods of a Job that is finished or terminating."""
+    """Remove the finalizers from the Pods of a finished Job."""
     tracked = [pod for pod in pods if has_tracking_finalizer(pod) and (is_terminating(job) or not is_active(pod))]
     releases = tuple(map(remove_tracking_finalizer, tracked[:MAX_POD_WRITES_PER_RECONCILE]))
     return [Batch(releases, tolerant=True)] if releases else []
@@ -132,7 +132,7 @@ def _next_status(
     events: list[Action] = []
     # A Job without completions that has a success is complete as soon as the suspension has deleted its Pods.
     is_completing = is_suspended(job) and job["spec"].get("completions") is None and counted.succeeded
-    if outcome is None and not is_completing:
+    if outcome is None and not is_completing and not is_terminating(job):
         events += _suspend_or_resume(job, status, now)
     if not status.get("startTime") and not is_suspended(job):
         status["startTime"] = rfc3339(now)
@@ -151,20 +151,14 @@ def _next_status(
     return events, status
 
 
-def _count_live_pods(job: Job, pods: Sequence[Pod]) -> JobStatus:
-    """Return a copy of the Job's status with the numbers of its active, ready and terminating Pods."""
+def _status_with_counters(
+    job: Job, pods: Sequence[Pod], counted: FinishedPodCounts, failures: IndexFailures
+) -> JobStatus:
     status: JobStatus = deep_copy(job.get("status") or {})
     active = [pod for pod in pods if is_active(pod)]
     set_or_remove_fields(status, {"active": len(active)})
     status["ready"] = sum(map(is_ready, active))
     status["terminating"] = sum(is_terminating(pod) and not is_terminal(pod) for pod in pods)
-    return status
-
-
-def _status_with_counters(
-    job: Job, pods: Sequence[Pod], counted: FinishedPodCounts, failures: IndexFailures
-) -> JobStatus:
-    status = _count_live_pods(job, pods)
     numbers: JobStatus = {"succeeded": counted.succeeded, "failed": counted.failed}
     if is_indexed(job):
         numbers["completedIndexes"] = str(counted.indexes)

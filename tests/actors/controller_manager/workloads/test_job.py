@@ -233,6 +233,40 @@ def test_terminating_job_counts_its_remaining_pods():
     assert (world.job["status"]["active"], len(world.active)) == (1, 1)
 
 
+def hold_in_deletion(world: World) -> None:
+    world.run()
+    world.world.edit(JOBS, "default/work", {"metadata": {"finalizers": ["example.com/hold"]}})
+    world.world.remove(JOBS, world.job)
+
+
+def test_terminating_job_without_completions_completes_with_its_last_active_pod():
+    world = World(0, job(None, 2), faults={}, fate=lambda pod: None)
+    world.run()
+    world.end(world.active[0], 0)
+    hold_in_deletion(world)
+    world.world.remove("pods", world.active[0])
+    world.run()
+    assert world.why("SuccessCriteriaMet") == world.why("Complete") == "CompletionsReached"
+    assert world.job["status"]["succeeded"] == 1 and "failed" not in world.job["status"]
+
+
+def test_terminating_job_counts_a_pod_that_has_just_failed_and_keeps_its_limit():
+    world = World(0, job(4, 2, backoffLimit=0), faults={}, fate=lambda pod: None)
+    hold_in_deletion(world)
+    world.end(world.active[0], 1)
+    world.run()
+    assert world.why("Failed") == "BackoffLimitExceeded" and world.active == []
+
+
+def test_terminating_job_is_not_suspended():
+    world = World(0, job(4, 2), faults={}, fate=lambda pod: None)
+    hold_in_deletion(world)
+    world.world.edit(JOBS, "default/work", {"spec": {"suspend": True}})
+    world.run()
+    assert world.why("Suspended") is None and len(world.active) == 2
+    assert not any(pod["metadata"].get("finalizers") for pod in world.active)
+
+
 def test_completion_time_is_not_before_start_time():
     """A control-plane node with a slow clock may complete the Job, and the API server would reject such a status."""
     begun = job(0) | {"status": {"startTime": rfc3339(1000)}}

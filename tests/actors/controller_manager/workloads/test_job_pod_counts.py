@@ -7,6 +7,6 @@ from kubus.actors.controller_manager.workloads.job.pod_counts import count_finis
 def test_a_deleted_pod_that_succeeds_after_it_was_listed_as_failed_is_released():
     metadata = {"uid": "a", "finalizers": [TRACKING_FINALIZER], "deletionTimestamp": "2026-01-01T00:00:00Z"}
     pod = {"metadata": metadata, "spec": {}, "status": {"phase": "Succeeded"}}
-    job = {"spec": {"completions": 2}, "status": {"uncountedTerminatedPods": {"failed": ["a"]}}}
+    job = {"metadata": {}, "spec": {"completions": 2}, "status": {"uncountedTerminatedPods": {"failed": ["a"]}}}
     counts = count_finished_pods(job, [pod], keep_finalizer=())
     assert (counts.release, counts.total_failed, counts.total_succeeded) == ([pod], 1, 0)
