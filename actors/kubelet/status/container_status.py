@@ -40,6 +40,7 @@ if TYPE_CHECKING:
 StatusListName = Literal["containerStatuses", "initContainerStatuses", "ephemeralContainerStatuses"]
 
 NS_PER_S = 1_000_000_000
+DEADLINE_EXCEEDED = "DeadlineExceeded"
 CONTAINER_STATUS_UNKNOWN_STATE: ContainerStateTerminated = {
     "exitCode": 137,  # reported as killed, because the exit was not observed
     "reason": "ContainerStatusUnknown",

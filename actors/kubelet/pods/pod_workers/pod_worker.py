@@ -24,7 +24,7 @@ from kubus.actors.kubelet.pods.pod_workers.sync_pod import PodSync
 from kubus.actors.kubelet.pods.pod_workers.terminate_pod import PodTermination
 from kubus.actors.kubelet.pods.resize import ResizeState
 from kubus.actors.kubelet.runtime.runtime import ContainerRuntimeError
-from kubus.actors.kubelet.status.container_status import StatusInputs, TerminationReason
+from kubus.actors.kubelet.status.container_status import DEADLINE_EXCEEDED, StatusInputs, TerminationReason
 from kubus.actors.kubelet.status.pod_status import KUBELET_OWNED_CONDITIONS, generate_pod_status
 from kubus.api.errors import DATA_ERRORS, ApiError
 from kubus.api.meta import is_terminating, parse_time
@@ -338,8 +338,8 @@ class PodWorker:
             return
         if now_s >= parse_time(begun) + limit_s:
             message = "Pod was active on the node longer than the specified deadline"
-            self._state.ending = TerminationReason("DeadlineExceeded", message)
-            self._deps.record_event(self.pod, "Normal", "DeadlineExceeded", message)
+            self._state.ending = TerminationReason(DEADLINE_EXCEEDED, message)
+            self._deps.record_event(self.pod, "Normal", DEADLINE_EXCEEDED, message)
 
     def _next_sync_time(self, actions: PodActions, now_s: float) -> float | None:
         """Return the wall-clock time of the next scheduled sync, if any.

@@ -15,15 +15,15 @@ from kubus.actors.kubelet.pods.pleg import STATUS_POLL_DELAY_RANGE_S
 from kubus.actors.kubelet.pods.pod_workers.dependencies import INTERMEDIATE_STATUS_DELAY_S, WorkerDependencies
 from kubus.actors.kubelet.pods.pod_workers.pod_state import PodState
 from kubus.actors.kubelet.pods.pod_workers.stray_processes import kill_stray_processes
-from kubus.actors.kubelet.status.container_status import has_initialized
+from kubus.actors.kubelet.status.container_status import DEADLINE_EXCEEDED, has_initialized
 from kubus.api.errors import ApiError
 from kubus.api.meta import is_terminating
 from kubus.api.pod_reports import StepName
 from kubus.runtime import cluster_time
 from kubus.runtime.failpoint import trigger_if_armed
 
-# The minimum grace period, so that preStop hooks can run. It also applies to Pods that no longer exist in the API,
-# because they were force-deleted or deleted while the kubelet was down.
+# The minimum grace period of a Pod that is stopped from outside, so that preStop hooks can run. It also applies to Pods
+# that no longer exist in the API, because they were force-deleted or deleted while the kubelet was down.
 MIN_GRACE_PERIOD_S = 1.0
 
 
@@ -86,8 +86,11 @@ class PodTermination:
     def _grace_period_s(self) -> float:
         if self._state.is_gone and not pods.is_static(self._state.pod):
             return MIN_GRACE_PERIOD_S
-        own_s = pods.grace_period_s(self._state.pod)
-        limit_s = self._state.ending.grace_s if self._state.ending is not None else None
+        pod, ending = self._state.pod, self._state.ending
+        own_s = pods.grace_period_s(pod)
+        if not (self._state.is_gone or is_terminating(pod)) and (ending is None or ending.reason == DEADLINE_EXCEEDED):
+            return own_s  # the Pod has reached its own end
+        limit_s = ending.grace_s if ending is not None else None
         return max(MIN_GRACE_PERIOD_S, own_s if limit_s is None else min(own_s, limit_s))
 
     async def _stop_containers(self) -> None:

@@ -91,6 +91,27 @@ def test_grace_period_of_a_probe_applies_unless_the_whole_pod_ends(tmp_path, mon
     scenario(tmp_path, play)
 
 
+@pytest.mark.parametrize(("cause", "calls"), [("exit", {2}), ("deadline", {2}), ("deletion", {"preStop", 2})])
+def test_only_a_stop_from_outside_runs_a_hook_without_a_grace_period(tmp_path, monkeypatch, cause, calls):
+    async def play(world: World) -> None:
+        programs, sidecar = (
+            Programs(world, monkeypatch),
+            container("sidecar", restartPolicy="Always", lifecycle=PRE_STOP),
+        )
+        world.create(inits=(sidecar,), restartPolicy="Never", terminationGracePeriodSeconds=0)
+        await world.until(world.ready)
+        if cause == "exit":
+            programs.exit(0)
+        elif cause == "deadline":
+            world.api.edit("pods", "default/p", {"spec": {"activeDeadlineSeconds": 1}})
+        else:
+            world.api.request_deletion("p", 0)
+        await asyncio.sleep(10)
+        assert set(programs.calls) == calls
+
+    scenario(tmp_path, play)
+
+
 def test_restart_of_all_containers_skips_hooks_and_the_grace_period(tmp_path, monkeypatch):
     async def play(world: World) -> None:
         programs = Programs(world, monkeypatch)
