@@ -16,6 +16,7 @@ from kubus.actors.controller_manager.control_loop.actions import (
     Action,
     Create,
     EmitEvent,
+    Patch,
     conditional_patch,
 )
 from kubus.actors.controller_manager.workloads.statefulset.identity import claim_name, pod_name
@@ -60,7 +61,7 @@ def find_stale_claim(stateful_set: StatefulSet, ordinal: int, claim_of: ClaimLoo
 
 def update_claim_owners(
     stateful_set: StatefulSet, ordinal: int, pod: Pod | None, is_scaled_down: bool, claim_of: ClaimLookup
-) -> list[Action]:
+) -> list[Patch]:
     """Return patches that set the owner references of an ordinal's PVCs according to the retention policy.
 
     `is_scaled_down` is true if a scale-down removes the Pod. The policy does not apply to a PVC that has another
@@ -71,7 +72,7 @@ def update_claim_owners(
     with_set = policy.get("whenDeleted") == DELETE_POLICY and not with_pod
     owners = [owner_reference(pod)] if with_pod and pod is not None else []
     owners += [owner_reference(stateful_set)] if with_set else []
-    patches: list[Action] = []
+    patches = []
     for claim in _existing_claims(stateful_set, ordinal, claim_of):
         present = claim["metadata"].get("ownerReferences") or []
         others = [

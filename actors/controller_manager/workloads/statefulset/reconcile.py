@@ -13,7 +13,7 @@ below the partition stay at the current revision.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import chain, groupby, islice
 from typing import TYPE_CHECKING, TypedDict
 
@@ -186,15 +186,17 @@ class _PodPlanner:
             if not is_terminating(pod):
                 yield self._delete_pod(pod)
             return
+        waits = self._in_order and not self._is_healthy(pod)
         if phase(pod) == "Pending":
             yield from claims.create_missing_claims(self._set, ordinal, self._claim_of)
-        waits = self._in_order and not self._is_healthy(pod)
-        if phase(pod) == "Pending" or not waits:
             yield from claims.update_claim_owners(self._set, ordinal, pod, False, self._claim_of)
+        elif not waits and (patches := claims.update_claim_owners(self._set, ordinal, pod, False, self._claim_of)):
+            yield from patches[:-1]
+            yield replace(patches[-1], **self._pod_events("update", pod["metadata"]["name"]))  # as in Kubernetes
         if not waits and (labels := missing_labels(pod, ordinal)):
             yield uid_patch("pods", pod, {"metadata": {"labels": labels}}, **self._pod_events("update"))
 
-    def _update_surplus_claims(self, ordinal: int) -> list[Action]:
+    def _update_surplus_claims(self, ordinal: int) -> list[Patch]:
         return claims.update_claim_owners(self._set, ordinal, self._leaving[ordinal], True, self._claim_of)
 
     def _remove_pod(self, ordinal: int) -> Iterator[Action]:
@@ -262,9 +264,9 @@ class _PodPlanner:
     def _delete_pod(self, pod: Pod) -> Delete:
         return Delete.of("pods", pod, **self._pod_events("delete"))
 
-    def _pod_events(self, verb: str) -> _WriteEvents:
+    def _pod_events(self, verb: str, name: str = NAME_PLACEHOLDER) -> _WriteEvents:
         """Return the Events to record when a write to a StatefulSet's Pod succeeds or fails."""
-        about = f"{verb} Pod {NAME_PLACEHOLDER} in StatefulSet {self._set['metadata']['name']}"
+        about = f"{verb} Pod {name} in StatefulSet {self._set['metadata']['name']}"
         failure = f"{about} failed error: {ERROR_PLACEHOLDER}"
         return {
             "done": EmitEvent(self._set, "Normal", f"Successful{verb.title()}", f"{about} successful"),

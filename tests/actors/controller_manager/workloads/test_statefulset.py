@@ -85,6 +85,14 @@ def test_claim_events_name_their_pod():
     ]
 
 
+def test_a_new_retention_policy_is_reported_as_an_update_of_each_pod():
+    world = World(0, stateful_set(2), faults={})
+    world.run()
+    world.change(persistentVolumeClaimRetentionPolicy={"whenDeleted": "Delete", "whenScaled": "Retain"})
+    updates = [message for _, reason, message in world.recorder.events if reason == "SuccessfulUpdate"]
+    assert sorted(updates) == [f"update Pod db-{ordinal} in StatefulSet db successful" for ordinal in (0, 1)]
+
+
 @pytest.mark.parametrize("seed", tiered(SEEDS))
 def test_scaling_down_takes_the_highest_ordinal_first_and_keeps_the_claims(seed):
     world = World(seed, stateful_set(4))
