@@ -1,7 +1,7 @@
 """Graceful container termination: preStop hook, stop signal, grace period, then SIGKILL.
 
 All preStop hooks of a Pod run concurrently, including those of sidecars. Sidecars receive their stop signal after the
-other containers have exited, and get at least `MIN_GRACE_S`. A shortened grace period (a second `kubectl delete` with
+regular containers have exited, and get at least `MIN_GRACE_S`. A shortened grace period (a second `kubectl delete` with
 `--grace-period=1`) takes effect immediately.
 
 Runtime failures raise `ContainerRuntimeError`. All operations are idempotent, so the Pod worker retries.
@@ -83,8 +83,9 @@ class ContainerTerminator:
         """Stop all containers and then all sandboxes of a Pod, without removing them or their files."""
         sidecar_names = dict.fromkeys(item["name"] for item in sidecars(pod["spec"]))
         ordinary = [item for item in runtime.running_containers() if item.container.name not in sidecar_names]
-        preceding = [asyncio.ensure_future(self.stop_container(pod, item, grace, "")) for item in ordinary]
-        stops = list(preceding)
+        stops = [asyncio.ensure_future(self.stop_container(pod, item, grace, "")) for item in ordinary]
+        regular = {item["name"] for item in pods.containers(pod)}
+        preceding = [stop for stop, item in zip(stops, ordinary, strict=True) if item.container.name in regular]
         for name in reversed(sidecar_names):
             alive = [item for item in runtime.instances(name) if is_alive(item)]
             if alive:  # the tasks in `preceding` already wait for all earlier containers

@@ -105,7 +105,7 @@ def test_only_a_stop_from_outside_runs_a_hook_without_a_grace_period(tmp_path, m
         elif cause == "deadline":
             world.api.edit("pods", "default/p", {"spec": {"activeDeadlineSeconds": 1}})
         else:
-            world.api.request_deletion("p", 0)
+            world.api.drop("pods", "default/p")
         await asyncio.sleep(10)
         assert set(programs.calls) == calls
 
@@ -123,5 +123,29 @@ def test_restart_of_all_containers_skips_hooks_and_the_grace_period(tmp_path, mo
         programs.exit(3, "watcher")
         await programs.until_run(1)
         assert programs.calls == [2]
+
+    scenario(tmp_path, play)
+
+
+@pytest.mark.parametrize(("other", "delay_s"), [("web", 8), ("init", 0), ("debug", 0)])
+def test_sidecar_waits_only_for_regular_containers(tmp_path, monkeypatch, other, delay_s):
+    async def play(world: World) -> None:
+        def running() -> dict[str, str]:
+            return {one.id: one.name for one in world.driver.running_containers()}
+
+        async def stop(container_id, grace_s, signal=""):
+            await asyncio.sleep(8 * (running().get(container_id) == other))
+            world.driver._mark_exited(container_id, 0)
+
+        monkeypatch.setattr(world.driver, "stop_container", stop)
+        inits = [container("sidecar", restartPolicy="Always"), *[container("init")] * (other == "init")]
+        world.create(inits=inits, rules={"container.init.run-seconds": "9999"})
+        if other == "debug":
+            await world.until(world.ready)
+            patch = {"spec": {"ephemeralContainers": [container("debug")]}}
+            world.api.edit("pods", "default/p", patch, "ephemeralcontainers")
+        await world.until(lambda: other in running().values())
+        world.api.request_deletion("p", 30)
+        assert round(await world.until(lambda: "sidecar" not in running().values())) == delay_s
 
     scenario(tmp_path, play)
