@@ -133,9 +133,7 @@ def _select_surplus_pods(job: Job, active: Sequence[Pod], count: int, counted: F
 def _pods_with_redundant_indexes(job: Job, active: Sequence[Pod], counted: FinishedPodCounts) -> list[Pod]:
     taken: set[int] = set()
     redundant = []
-    for pod in sorted(
-        active, key=lambda pod: (not has_tracking_finalizer(pod), not is_ready(pod), pod["metadata"]["name"])
-    ):
+    for pod in reversed(_in_deletion_order(active)):
         index = completion_index(pod)
         if index in taken or index in counted.indexes or not 0 <= index < (job["spec"].get("completions") or 0):
             redundant.append(pod)
@@ -155,7 +153,7 @@ def _in_deletion_order(pods: Sequence[Pod]) -> list[Pod]:
             -ready_since(pod),
             -max_container_restarts(pod),
             -to_epoch_seconds(pod["metadata"].get("creationTimestamp")),
-            -completion_index(pod),
+            completion_index(pod),
             pod["metadata"]["name"],
         ),
     )

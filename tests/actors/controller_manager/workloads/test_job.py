@@ -233,6 +233,23 @@ def test_terminating_job_counts_its_remaining_pods():
     assert (world.job["status"]["active"], len(world.active)) == (1, 1)
 
 
+def test_of_equal_pods_the_lowest_index_is_deleted_first():
+    world = World(0, job(3, 3, completionMode="Indexed"), faults={}, fate=lambda pod: None)
+    world.run()
+    world.world.edit(JOBS, "default/work", {"spec": {"parallelism": 1}})
+    world.run()
+    assert [completion_index(pod) for pod in world.active] == [2]
+
+
+def test_of_two_pods_with_one_index_the_newer_is_deleted():
+    world = World(0, job(1, 1, completionMode="Indexed"), faults={}, fate=lambda pod: None)
+    world.run()
+    (old,) = world.active
+    later = rfc3339(world.clock.wall() + 60)
+    new = old | {"metadata": old["metadata"] | {"name": "a", "uid": "new", "creationTimestamp": later}}
+    assert [write.name for write in reconcile(world.job, [old, new], world.clock.wall())[-1].writes] == ["a"]
+
+
 def hold_in_deletion(world: World) -> None:
     world.run()
     world.world.edit(JOBS, "default/work", {"metadata": {"finalizers": ["example.com/hold"]}})
