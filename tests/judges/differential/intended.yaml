@@ -222,30 +222,34 @@
   summary: The scheduler does not choose a volume that is reserved for a claim but lacks the claim's access modes, because such a volume can never be bound.
   evidence: "`FindMatchingVolume` in `k8s.io/component-helpers/storage/volume/pv_helpers.go` returns it unchecked"
 
-# Nodes. A difference is described as "STAGE: only in SIDE: FACT", with " (history)" for a life cycle, and before that
-# " (ended)" if its Pod has finished; see node/campaign.py.
+# Nodes. A difference is described as "STAGE: only in SIDE: FACT", followed by the situation of the container or Pod
+# in parentheses; see `is_intended` in node/campaign.py.
 
 - id: last-state-of-removed-container
   suite: node
   reason: upstream-bug
   summary: A container that has restarted keeps its `lastState`.
-  evidence: For the same Pod, kubelet 1.34.3 keeps it in some runs and drops it in others, once it has removed the previous instance
-  patterns:
-    - '^(changed|deleted): only in kubus: status\.\w+\[\d+]\.lastState\.'
-    - 'only in kubus: status\.\w+\[\d+]\.lastState\..* [(]history[)]$'
+  evidence: "`convertToAPIContainerStatuses` in `pkg/kubelet/kubelet_pods.go` needs the previous instance, which is removed when the next one exits, and sometimes while that one starts"
+  patterns: ['only in kubus: status\.\w+\[\d+]\.lastState\..* [(]exited after a restart[)]']
 
 - id: address-of-finished-pod
   suite: node
   reason: upstream-bug
-  summary: A finished Pod keeps its `podIP` when its kubelet restarts.
-  evidence: "`getPodIPs` in `pkg/kubelet/pleg/generic.go` takes the address of a stopped sandbox from a cache in memory (seed 145686949)"
-  patterns: ['only in kubus: status\.podIP.* [(]ended[)] [(]history[)]$']
+  summary: A finished Pod keeps its `podIP`, even when its kubelet restarts.
+  evidence: "`getPodIPs` in `pkg/kubelet/pleg/generic.go` takes the address of a stopped sandbox from a cache in memory, which also loses it if the sandbox is read while it stops"
+  patterns: ['only in kubus: status\.podIP.* [(]ended without a sandbox for the new kubelet[)]$']
 
 - id: restart-count-of-init-containers
   suite: node
   reason: upstream-bug
-  summary: Init containers and sidecars keep their restart counts when their Pod gets a new sandbox.
+  summary: Init containers and sidecars keep their restart counts and `lastState` when their Pod gets a new sandbox.
   evidence: "`purgeInitContainers` in `pkg/kubelet/kuberuntime/kuberuntime_container.go` removes the containers that hold the counts"
+
+- id: waiting-sidecar-after-success
+  suite: node
+  reason: upstream-bug
+  summary: A sidecar that has exited with 0 and cannot restart yet is `waiting` with the reason, such as `CrashLoopBackOff` or a missing image.
+  evidence: "`convertToAPIContainerStatuses` in `pkg/kubelet/kubelet_pods.go` assumes that no init container restarts after a success, so the sidecar stays `Completed`"
 
 - id: shortened-grace-period
   suite: node

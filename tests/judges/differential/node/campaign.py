@@ -61,6 +61,7 @@ class Side:
         self.name, self.api, self.path = name, nodes.api, f"/api/v1/namespaces/pods-{name}"
         self.nodes = nodes
         self.pods: dict[str, Object] = {}
+        self.without_sandbox_at_restart: set[str] = set()  # the Pods whose sandbox a new kubelet has found stopped
         self._config_maps: dict[str, set[str]] = {}  # those that exist, for each Pod that is a history
         self._events: list[Object] = []
         self._logs: dict[str, str] = {}  # complete reports, by container ID
@@ -255,6 +256,15 @@ def _flatten(path: str, value: Any) -> Iterator[str]:
         yield f"{path} = {json.dumps(value)}"
 
 
+def is_intended(line: str, pod: Object, *, had_no_sandbox: bool) -> bool:
+    """Return whether a difference is listed for the situation of `pod`, which is the reference's copy."""
+    if place := re.search(r"status\.(\w+Statuses)\[(\d+)]", line):
+        for container in pod["status"].get(place[1], [])[int(place[2]) :][:1]:
+            line += " (exited after a restart)" * (container["restartCount"] > 0 and "terminated" in container["state"])
+    line += " (ended without a sandbox for the new kubelet)" * (had_no_sandbox and _has_ended(pod))
+    return intended.match("node", line) is not None
+
+
 def _compare(sides: list[Side], name: str, stage: str) -> Run:
     """Yield until the sides agree or have stopped changing, and return the differences that are not intended."""
     started_s = changed_s = time.monotonic()
@@ -265,8 +275,8 @@ def _compare(sides: list[Side], name: str, stage: str) -> Run:
         (ours, is_ours_settled), (theirs, is_theirs_settled) = described
         found = [f"{stage}: only in kubus: {line}" for line in sides[1].missing(name, ours - theirs)]
         found += [f"{stage}: only in reference: {line}" for line in sides[0].missing(name, theirs - ours)]
-        suffix = (" (ended)" * _has_ended(sides[1].pods[name]) + " (history)") * sides[0].is_history(name)
-        found = [line for line in found if not intended.match("node", line + suffix)]
+        pod, had_no_sandbox = sides[1].pods[name], name in sides[1].without_sandbox_at_restart
+        found = [line for line in found if not is_intended(line, pod, had_no_sandbox=had_no_sandbox)]
         now_s = time.monotonic()
         if described != previous:
             previous, changed_s = described, now_s
@@ -330,6 +340,8 @@ def _take_step(sides: list[Side], name: str, step: Object) -> Run:
         yield from _await_end_of_backoff(sides, name)
     if step.get("is_while_down"):
         yield KUBELETS_DOWN
+        if _has_ended(sides[1].pods[name]) or step["do"] == "sandbox":
+            sides[1].without_sandbox_at_restart.add(name)
     for side in sides if applies else ():
         side.take(name, step)
     if step.get("is_while_down"):
