@@ -30,3 +30,18 @@ def test_concurrent_creates_do_not_exceed_a_quota(space: Space):
     assert failure["reason"] == "FailedCreate" and "exceeded quota: q" in failure["message"]
     space.patch(DEPLOYMENTS, "web", {"spec": {"replicas": 1}})
     assert settled_usage(space)["pods"] == "1"
+
+
+def test_a_daemon_set_keeps_its_history_while_its_pods_are_rejected(space: Space):
+    sets, revisions = "apps/v1/daemonsets", "apps/v1/controllerrevisions"
+    space.create("resourcequotas", {"metadata": {"name": "q"}, "spec": {"hard": {"pods": "0"}}})
+    assert settled_usage(space) == {"pods": "0"}
+    spec = {key: deployment("web")["spec"][key] for key in ("selector", "template")} | {"revisionHistoryLimit": 0}
+    space.create(sets, {"metadata": {"name": "web"}, "spec": spec})
+    space.settle()
+    space.patch(sets, "web", {"spec": {"template": {"metadata": {"annotations": {"version": "2"}}}}})
+    space.settle()
+    assert len(space.list(revisions)) == 2
+    space.patch("resourcequotas", "q", {"spec": {"hard": {"pods": "9"}}})
+    space.api.cluster.advance(60)
+    assert len(space.list(revisions)) == 1

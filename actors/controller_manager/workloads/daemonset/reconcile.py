@@ -76,11 +76,13 @@ def reconcile(daemon_set: DaemonSet, observed: ObservedState, now: float) -> lis
     if observed.next.collides:
         return [increment_collision_count(DAEMON_SETS, daemon_set)]
     planner = _PodPlanner(daemon_set, observed, now)
-    actions = [*observed.next.actions, *planner.actions()]
+    steps = planner.actions()
+    actions = [*observed.next.actions, *steps]
     status = observed_status(daemon_set, planner.wanted, planner.by_node, planner.is_new, now)
     actions += update_status_if_changed(DAEMON_SETS, daemon_set, status)
-    live = planner.live_revisions()
-    actions += prune_revisions(daemon_set, observed.revisions, live, counted=len(live) - 1)
+    if not any(isinstance(step, Batch) for step in steps):  # as in Kubernetes, a rejected Pod keeps the history
+        live = planner.live_revisions()
+        actions += prune_revisions(daemon_set, observed.revisions, live, counted=len(live) - 1)
     waits = [*planner.waits, seconds_until_next_available(daemon_set, observed.pods, now)]
     delays = [wait_s for wait_s in waits if wait_s is not None]
     return [*actions, RequeueAfter(min(delays))] if delays else actions
