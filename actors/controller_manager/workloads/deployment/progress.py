@@ -21,6 +21,7 @@ if TYPE_CHECKING:
 
 PROGRESSING = "Progressing"
 NEW_REPLICA_SET_AVAILABLE = "NewReplicaSetAvailable"
+FOUND = "FoundNewReplicaSet"
 TIMED_OUT = "ProgressDeadlineExceeded"
 PAUSED = "DeploymentPaused"
 
@@ -47,7 +48,12 @@ def record_replica_set_found(deployment: Deployment, status: DeploymentStatus, n
     """Start the progress deadline now if the new ReplicaSet exists but the Progressing condition does not."""
     if progress_deadline_s(deployment) is not None and get_condition(status.get("conditions"), PROGRESSING) is None:
         message = f'Found new replica set "{name}"'
-        set_condition(status, PROGRESSING, "True", "FoundNewReplicaSet", message, now)
+        set_condition(status, PROGRESSING, "True", FOUND, message, now)
+
+
+def has_just_found_replica_set(deployment: Deployment, status: DeploymentStatus) -> bool:
+    current = get_condition(status.get("conditions"), PROGRESSING)
+    return condition_of(deployment, PROGRESSING) is None and current is not None and current.get("reason") == FOUND
 
 
 def record_replica_set_created(deployment: Deployment, status: DeploymentStatus, name: str, now: float) -> None:

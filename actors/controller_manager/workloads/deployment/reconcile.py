@@ -60,6 +60,8 @@ def reconcile(deployment: Deployment, observed: ObservedState, now: float) -> li
         _sync_new_replica_set(rollout, status, now)
     if deployment["spec"].get("paused") or scaling.is_scaling_event(rollout):
         scaling.scale(rollout)
+        if progress.has_just_found_replica_set(deployment, status):  # Kubernetes first counts its Pods after scaling
+            progress.update_progressing_condition(rollout, status, now)
         pruned = _prune_history(rollout) if deployment["spec"].get("paused") else []
         is_held = deployment["spec"].get("paused") and not is_deployment_complete(deployment, status)
         waits = [Wait.of(deployment, "spec.paused is set")] if is_held else []

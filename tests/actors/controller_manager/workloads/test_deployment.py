@@ -72,6 +72,14 @@ def test_a_new_deployment_gets_a_replica_set():
     assert "pod-template-hash" not in found["spec"]["template"]["metadata"]["labels"]
 
 
+def test_adopted_pods_count_as_progress_although_their_replica_set_is_scaled():
+    found = deployment(replicas=4)
+    adopted = rs_of(deployment(replicas=2), "web-1", 2)
+    actions = decide(found, adopted)
+    assert sizes(actions) == {"web-1": 4}
+    assert condition_of({"status": status_of(actions)}, "Progressing")["reason"] == "ReplicaSetUpdated"
+
+
 def test_non_numeric_annotation_counts_as_missing():
     for text in ("", "-1", "x", "²", "1" * 5000):
         found = replica_set("web-1", 1)
