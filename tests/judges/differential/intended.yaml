@@ -242,8 +242,8 @@
 - id: restart-count-of-init-containers
   suite: node
   reason: upstream-bug
-  summary: Init containers and sidecars keep their restart counts and `lastState` when their Pod gets a new sandbox.
-  evidence: "`purgeInitContainers` in `pkg/kubelet/kuberuntime/kuberuntime_container.go` removes the containers that hold the counts"
+  summary: Init containers and sidecars keep their restart counts and `lastState` when their Pod gets a new sandbox, and the Pod does not succeed before all of them have run there.
+  evidence: "`purgeInitContainers` in `pkg/kubelet/kuberuntime/kuberuntime_container.go` removes the containers that hold the counts, and the phase then follows their old statuses"
 
 - id: waiting-sidecar-after-success
   suite: node
@@ -268,6 +268,18 @@
   reason: upstream-bug
   summary: A resize changes the Pod's cgroup even if the container is not running, so it helps one that ran out of memory.
   evidence: "`computePodResizeAction` in `pkg/kubelet/kuberuntime/kuberuntime_manager.go` considers only running containers"
+
+- id: smaller-memory-limit-after-a-restart
+  suite: node
+  reason: upstream-bug
+  summary: The memory limit of a container that has restarted can be lowered in place.
+  evidence: '`validateMemoryResizeAction` in `pkg/kubelet/kuberuntime/kuberuntime_manager.go` also wants the usage of the exited instance, and reports "missing container memory usage"'
+
+- id: lost-sandbox-with-container-restart-policy
+  suite: node
+  reason: upstream-bug
+  summary: "A Pod with `restartPolicy: Never` ends when it loses its sandbox, even if a container has a restart policy of its own."
+  evidence: "`computePodActions` in `pkg/kubelet/kuberuntime/kuberuntime_manager.go` creates no new sandbox, but the Pod stays `Running` for that container"
 
 - id: termination-message-of-deleted-pod
   suite: node

@@ -109,6 +109,11 @@ tested:
   - simulated/limitations/test_cluster_limitations.py::test_nodes_have_no_ttl_annotation
   Rejected Pods:
   - simulated/limitations/test_cluster_limitations.py::test_rejected_pod_gets_no_container_statuses_after_a_change
+  Steps of a rollout:
+  - actors/controller_manager/workloads/test_deployment.py::test_unavailable_and_available_pods_are_removed_in_one_write
+  - actors/controller_manager/workloads/test_deployment.py::test_a_surge_waits_until_an_old_replica_set_has_shrunk
+  Resizes on simulated nodes:
+  - actors/kubelet/pods/test_pod_cgroup_resize.py::test_simulated_node_forgets_the_allocation_of_a_container_that_never_ran
   Default topology spread:
   - simulated/limitations/test_component_limitations.py::test_scheduler_does_not_read_services
   - actors/scheduler/test_pods_near_pods.py::test_default_spread_is_a_preference_and_leaves_bare_pods_alone

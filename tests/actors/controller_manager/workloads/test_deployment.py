@@ -80,6 +80,21 @@ def test_adopted_pods_count_as_progress_although_their_replica_set_is_scaled():
     assert condition_of({"status": status_of(actions)}, "Progressing")["reason"] == "ReplicaSetUpdated"
 
 
+def test_unavailable_and_available_pods_are_removed_in_one_write():
+    found = deployment(replicas=4, surge=0, unavailable=2)
+    old, new = rs_of(found, "old", 4, image="web:0"), rs_of(found, "new", 0, revision=2)
+    old["status"]["availableReplicas"] = 3
+    (patch,) = [patch for patch in of_type(decide(found, old, new), Patch) if patch.name == "old"]
+    assert patch.done.message == "Scaled down replica set old from 4 to 2"
+
+
+def test_a_surge_waits_until_an_old_replica_set_has_shrunk():
+    found = deployment(replicas=4, surge=2, unavailable=0)
+    for reported, size in ((5, 1), (4, 2)):
+        (create,) = of_type(decide(found, rs_of(found, "old", 4, image="web:0", status=reported)), Create)
+        assert create.obj["spec"]["replicas"] == size
+
+
 def test_non_numeric_annotation_counts_as_missing():
     for text in ("", "-1", "x", "²", "1" * 5000):
         found = replica_set("web-1", 1)

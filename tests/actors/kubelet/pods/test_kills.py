@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from tests.actors.kubelet.node.world import World, scenario
+from tests.actors.kubelet.node.world import World, kill_sandbox, scenario
 from tests.actors.kubelet.pods.programs import Programs
 from tests.actors.kubelet.sample_pods import container
 
@@ -147,5 +147,16 @@ def test_sidecar_waits_only_for_regular_containers(tmp_path, monkeypatch, other,
         await world.until(lambda: other in running().values())
         world.api.request_deletion("p", 30)
         assert round(await world.until(lambda: "sidecar" not in running().values())) == delay_s
+
+    scenario(tmp_path, play)
+
+
+def test_pod_that_gets_no_new_sandbox_ends_although_its_container_would_restart(tmp_path, monkeypatch):
+    async def play(world: World) -> None:
+        Programs(world, monkeypatch)
+        world.create(container(restartPolicy="Always"), restartPolicy="Never")
+        await world.until(world.ready)
+        kill_sandbox(world)
+        await world.until(lambda: world.status()["phase"] == "Succeeded")
 
     scenario(tmp_path, play)

@@ -155,6 +155,20 @@ def test_resize_of_a_container_that_never_ran_stays_pending_in_a_restart(
         scenario(tmp_path, play)
 
 
+def test_simulated_node_forgets_the_allocation_of_a_container_that_never_ran(tmp_path):
+    async def play(world: World) -> None:
+        world.create(container(resources=SMALL, image="a.invalid/b"))
+        await asyncio.sleep(20)
+        resize(world, "900Ti", "900Ti")
+        await world.until(lambda: condition(world, "PodResizePending"))
+        await world.kill()
+        await world.start()
+        await world.until(lambda: not condition(world, "PodResizePending"))
+
+    with features.using(features.FeatureSet("1.35")):
+        scenario(tmp_path, play)
+
+
 def test_first_resources_of_a_container_stay_pending_in_a_restart(tmp_path):
     async def play(world: World) -> None:
         world.create(container(), container("other", resources=SMALL))
