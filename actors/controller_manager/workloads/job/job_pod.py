@@ -83,8 +83,10 @@ def has_failed(job: Job, pod: Pod) -> bool:
     """Return whether the Pod counts as failed.
 
     A terminating Pod may never reach phase Failed, so it counts as failed if the Job replaces it immediately. A Job
-    that is being deleted replaces none.
+    that is being deleted replaces none. A surplus Pod, which the controller releases and then deletes, is no failure.
     """
+    if is_terminating(pod) and not has_tracking_finalizer(pod):
+        return False
     if phase(pod) == "Failed":
         return True
     is_replaced = not replaces_only_failed_pods(job) and not is_terminating(job)

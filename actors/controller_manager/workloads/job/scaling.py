@@ -198,7 +198,4 @@ def remaining_failure_backoff_s(failures: int, last_at: float, now: float) -> fl
 
 
 def _has_succeeded_or_failed(job: Job, pod: Pod) -> bool:
-    """Return whether the Pod succeeded or failed. A surplus Pod that the controller deleted is not a failure."""
-    return phase(pod) == "Succeeded" or (
-        has_failed(job, pod) and (has_tracking_finalizer(pod) or not is_terminating(pod))
-    )
+    return phase(pod) == "Succeeded" or has_failed(job, pod)

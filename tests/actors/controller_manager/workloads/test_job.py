@@ -180,6 +180,17 @@ def test_failure_policy_ignores_or_fails_by_exit_code():
     assert "failed with exit code 42 matching FailJob rule at index 0" in condition_of(ended.job, "Failed")["message"]
 
 
+def test_failure_policy_does_not_judge_a_pod_that_the_job_has_deleted():
+    world = World(0, job(1, 1, podFailurePolicy=rules("FailJob", 143)), {}, fate=lambda pod: None)
+    world.run()
+    world.world.edit(JOBS, "default/work", {"spec": {"suspend": True}})
+    (pod,) = world.active
+    metadata = pod["metadata"] | {"finalizers": [], "deletionTimestamp": rfc3339(world.clock.wall())}
+    status = {"phase": "Failed", "containerStatuses": [{"name": "web", "state": {"terminated": {"exitCode": 143}}}]}
+    update = reconcile(world.job, [pod | {"metadata": metadata, "status": status}], world.clock.wall())[0]
+    assert [condition["type"] for condition in update.obj["status"]["conditions"]] == ["Suspended"]
+
+
 def test_failure_policy_names_a_regular_container_before_a_sidecar():
     killed = {"state": {"terminated": {"exitCode": 137}}}
     status = {"initContainerStatuses": [{"name": "agent", **killed}], "containerStatuses": [{"name": "main", **killed}]}
