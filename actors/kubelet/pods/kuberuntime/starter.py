@@ -52,6 +52,7 @@ from kubus.actors.kubelet.stats.counters import NodeCounters, container_type
 from kubus.actors.kubelet.volumes import image_volumes, nfs
 from kubus.api import features
 from kubus.api.errors import ApiError
+from kubus.api.objects.pods import sidecars
 from kubus.api.pod_reports import StepName
 from kubus.node.images.image_names import with_default_tag
 from kubus.runtime.clock import Clock
@@ -224,9 +225,11 @@ class ContainerStarter:
         return nullcontext() if self._files.has_shares(pod) else self._slots.hold_slot(priority)
 
     async def wait_for_early_exits(self, pod: Pod, starts: Sequence[StartContainerAction]) -> None:
-        """Keep containers that exit at once from being reported as Ready. `runtime.early_exits` has the reasons."""
+        """Keep containers that exit at once from counting as started or Ready. `runtime.early_exits` says why."""
         runtime = self._pleg.pod(pods.uid(pod))
         names = {container["name"] for container in pods.containers(pod) if _is_watched_after_start(container)}
+        # The next container waits for a sidecar's start, on which a readiness probe has no influence.
+        names |= {container["name"] for container in sidecars(pod["spec"]) if not container.get("startupProbe")}
         watched = [start for start in starts if start.name in names]
         instances = (runtime.newest_instance(start.name) for start in watched)
         if running := [status.container.id for status in instances if status and is_running(status)]:

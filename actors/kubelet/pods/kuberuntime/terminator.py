@@ -10,9 +10,8 @@ Runtime failures raise `ContainerRuntimeError`. All operations are idempotent, s
 from __future__ import annotations
 
 import asyncio
-import contextlib
 from collections.abc import Awaitable, Collection, Iterable, Sequence
-from typing import TYPE_CHECKING, Protocol
+from typing import TYPE_CHECKING, Any, Protocol
 
 from kubus.actors.kubelet.pods import pod as pods
 from kubus.actors.kubelet.pods.events import RecordEvent
@@ -116,7 +115,7 @@ class ContainerTerminator:
         if container is not None and hook and is_running(status) and grace.remaining_s > 0:
             with self._journal.step(pod, StepName.PRE_STOP, name):
                 await self._run_pre_stop_hook(pod, status, container, hook, grace)
-        await _wait_for_preceding_stops(preceding, grace)
+        await _wait_within_grace_period(preceding, grace)
         if self.listener is not None:
             self.listener.on_signal(pod, name, signal, max(grace.remaining_s, MIN_GRACE_S))
         async with self._pleg.stopping(container_id):
@@ -153,6 +152,8 @@ class ContainerTerminator:
         shortened = asyncio.ensure_future(grace.wait_shortened())
         try:
             await asyncio.wait((running, shortened), return_when=asyncio.FIRST_COMPLETED)
+            if not running.done():  # the hook's own timeout is now too long
+                await _wait_within_grace_period((running,), grace)
             if running.done() and (warning := running.result()):
                 self._record_event(pod, "Warning", HTTP_FALLBACK_EVENT_REASON, warning)
         except HookError as error:
@@ -167,15 +168,16 @@ class ContainerTerminator:
         return pods.pod_ips_or_host_ips(pod, sandbox.ips if sandbox is not None else (), self._host_ips)
 
 
-async def _wait_for_preceding_stops(preceding: Collection[asyncio.Task[None]], grace: GracePeriod) -> None:
-    """Wait until the `preceding` tasks have stopped their containers, or the grace period ends."""
-    left = set(preceding)
+async def _wait_within_grace_period(tasks: Collection[asyncio.Task[Any]], grace: GracePeriod) -> None:
+    """Wait until the tasks have finished, or the grace period ends. Raises their exceptions."""
+    left = set(tasks)
     while left and grace.remaining_s > 0:
         shortened = asyncio.ensure_future(grace.wait_shortened())
         try:
-            with contextlib.suppress(TimeoutError):
-                async with cluster_time.timeout(grace.remaining_s):
-                    await asyncio.wait({*left, shortened}, return_when=asyncio.FIRST_COMPLETED)
+            async with cluster_time.timeout(grace.remaining_s):
+                await asyncio.wait({*left, shortened}, return_when=asyncio.FIRST_COMPLETED)
+        except TimeoutError:
+            return  # rounding can leave a remainder that is too small for the clock
         finally:
             shortened.cancel()
         for end in [item for item in left if item.done()]:

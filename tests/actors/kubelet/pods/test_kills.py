@@ -4,6 +4,7 @@ import asyncio
 
 import pytest
 
+from kubus.actors.kubelet.runtime.runtime import ExecResult
 from tests.actors.kubelet.node.world import World, kill_sandbox, scenario
 from tests.actors.kubelet.pods.programs import Programs
 from tests.actors.kubelet.sample_pods import container
@@ -158,5 +159,36 @@ def test_pod_that_gets_no_new_sandbox_ends_although_its_container_would_restart(
         await world.until(world.ready)
         kill_sandbox(world)
         await world.until(lambda: world.status()["phase"] == "Succeeded")
+
+    scenario(tmp_path, play)
+
+
+@pytest.mark.parametrize(("shorter_s", "stop_s"), [(20, 8), (3, 4)])
+def test_hook_goes_on_within_a_shortened_grace_period(tmp_path, monkeypatch, shorter_s, stop_s):
+    async def play(world: World) -> None:
+        async def slow_hook(*_):
+            await asyncio.sleep(8)
+            return ExecResult(0, b"", b"")
+
+        programs = Programs(world, monkeypatch)
+        monkeypatch.setattr(world.driver, "exec_sync", slow_hook)
+        world.create(container(lifecycle=PRE_STOP))
+        await world.until(world.ready)
+        world.api.request_deletion("p", 30)
+        await asyncio.sleep(1)
+        world.api.request_deletion("p", shorter_s)
+        assert 1 + round(await world.until(lambda: programs.calls)) == stop_s
+
+    scenario(tmp_path, play)
+
+
+@pytest.mark.parametrize("probes", [{}, {"readinessProbe": {"exec": {"command": ["true"]}}}])
+def test_sidecar_that_exits_at_once_does_not_let_the_next_container_start(tmp_path, probes):
+    async def play(world: World) -> None:
+        rules = {"container.sidecar.run-seconds": "0", "container.sidecar.exit-code": "1"}
+        world.create(inits=(container("sidecar", restartPolicy="Always", **probes),), rules=rules)
+        await asyncio.sleep(60)
+        assert world.status()["initContainerStatuses"][0]["restartCount"] >= 2
+        assert world.only()["state"]["waiting"]["reason"] == "PodInitializing"
 
     scenario(tmp_path, play)
