@@ -308,8 +308,7 @@ def _current_and_last_state(
         state = _waiting_state(waiting)
         if has_exited(newest):
             return state, {"terminated": _terminated_state(newest, inputs.runtime_name)}
-    elif waiting is not None and inputs.ending is not None and has_exited(newest):
-        # The kubelet failed the Pod while this container waited for a restart.
+    elif waiting is not None and has_exited(newest) and _has_missed_restart(pod, container, newest, before, inputs):
         last = _terminated_state(newest, inputs.runtime_name)
         return {"terminated": CONTAINER_STATUS_UNKNOWN_STATE}, {"terminated": last}
     elif newest.container.state is ContainerState.CREATED:
@@ -317,6 +316,21 @@ def _current_and_last_state(
     else:
         state = {"terminated": _terminated_state(newest, inputs.runtime_name)}
     return state, _last_state(runtime, newest, before, inputs)
+
+
+def _has_missed_restart(
+    pod: Pod,
+    container: Container,
+    newest: ContainerStatus,
+    before: core_v1.ContainerStatus | None,
+    inputs: StatusInputs,
+) -> bool:
+    """Return whether Kubernetes still expected a waiting container to restart when its Pod ended."""
+    if not is_sidecar(container) or container not in pods.init_containers(pod):
+        return inputs.ending is not None
+    ended = ((before or {}).get("state") or {}).get("terminated") or {}
+    was_reported = ended.get("reason") == CONTAINER_STATUS_UNKNOWN_STATE["reason"]
+    return newest.exit_code != 0 and (was_reported or not is_terminating(pod))
 
 
 def _last_state(

@@ -192,3 +192,32 @@ def test_sidecar_that_exits_at_once_does_not_let_the_next_container_start(tmp_pa
         assert world.only()["state"]["waiting"]["reason"] == "PodInitializing"
 
     scenario(tmp_path, play)
+
+
+@pytest.mark.parametrize(
+    ("code", "is_deleted", "reason"),
+    [(1, False, "ContainerStatusUnknown"), (0, False, "Completed"), (1, True, "Error")],
+)
+def test_final_state_of_a_sidecar_that_waits_for_a_restart(tmp_path, monkeypatch, code, is_deleted, reason):
+    async def play(world: World) -> None:
+        def sidecar():
+            return world.status()["initContainerStatuses"][0]
+
+        programs = Programs(world, monkeypatch)
+        world.create(inits=(container("sidecar", restartPolicy="Always"),), restartPolicy="Never")
+        world.api.edit("pods", "default/p", {"metadata": {"finalizers": ["example.com/keep"]}})
+        await world.until(world.ready)
+        programs.exit(code, "sidecar")
+        await programs.until_run(1, "sidecar")
+        programs.exit(code, "sidecar")
+        await world.until(lambda: "waiting" in sidecar()["state"])
+        if not is_deleted:
+            programs.exit(0)
+            await world.until(lambda: world.status()["phase"] == "Succeeded")
+        world.api.delete("pods", "default/p")
+        await asyncio.sleep(5)
+        assert (world.status()["phase"], sidecar()["state"]["terminated"]["reason"]) == ("Succeeded", reason)
+        exit_field = "lastState" if reason == "ContainerStatusUnknown" else "state"
+        assert sidecar()[exit_field]["terminated"]["exitCode"] == code
+
+    scenario(tmp_path, play)
