@@ -97,8 +97,9 @@ QUOTAS = "resourcequotas"
 CRD_RESOURCE = "customresourcedefinitions.apiextensions.k8s.io"
 BY_COUNTED_RESOURCE = "by counted resource"
 RESYNC_S = 300.0  # full recount interval, as in Kubernetes; catches changes that produced no watch event
-# Delay that merges a burst of deletions into one recount.
-RECOUNT_DEBOUNCE_S = 0.2
+# The least time between recounts, which merges a burst of deletions. The first is not delayed, because a controller
+# replaces a Pod at once, and backs off for long if the quota rejects that.
+RECOUNT_INTERVAL_S = 0.2
 CRD_RECOUNT_DELAY_S = 1.0  # time for a CRD change to take effect in the API server
 # Resources whose updates can also release quota. Other controllers already cache them in full.
 _FULLY_CACHED_RESOURCES = ("pods", "services", "persistentvolumeclaims")
@@ -110,6 +111,7 @@ class ResourceQuotaController(Controller):
 
     def register_watches(self) -> None:
         self._followed: dict[str, Informer] = {}
+        self._next_recount_s: dict[str, float] = {}  # by quota
         self.quotas = self.watch(ResourceName["ResourceQuota"](QUOTAS), self._keys_affected_by_quota)
         self.caches.index(self.quotas, BY_COUNTED_RESOURCE, counted_resources)
         self.caches.informer(CRD_RESOURCE, metadata_only=True).on_change(self._on_crd_changed)
@@ -121,6 +123,7 @@ class ResourceQuotaController(Controller):
         if cached is None:
             return []
         metadata = cached["metadata"]
+        self._next_recount_s[key] = self.clock.monotonic() + RECOUNT_INTERVAL_S
         quota = await none_if_not_found(
             self.context.api.get(ResourceName["ResourceQuota"](QUOTAS), metadata["name"], metadata["namespace"])
         )
@@ -178,13 +181,15 @@ class ResourceQuotaController(Controller):
     def _schedule_recount(self, namespace: str) -> None:
         for quota in self.quotas.list():
             if quota["metadata"]["namespace"] == namespace:
-                self.queue.add_after(key_of(quota), RECOUNT_DEBOUNCE_S)
+                key, now_s = key_of(quota), self.clock.monotonic()
+                self.queue.add_after(key, self._next_recount_s.get(key, now_s) - now_s)
 
     def _keys_affected_by_quota(
         self, key: str, old: ResourceQuota | None, new: ResourceQuota | None
     ) -> tuple[str, ...]:
         """Return a quota's key if the quota is new, its spec has changed or its status is incomplete."""
         if new is None:
+            self._next_recount_s.pop(key, None)
             return ()
         spec, status = new.get("spec") or {}, new.get("status") or {}
         is_counted = status.get("hard") == spec.get("hard") and status.get("used") is not None
