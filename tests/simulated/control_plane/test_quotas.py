@@ -45,3 +45,32 @@ def test_a_daemon_set_keeps_its_history_while_its_pods_are_rejected(space: Space
     space.patch("resourcequotas", "q", {"spec": {"hard": {"pods": "9"}}})
     space.api.cluster.advance(60)
     assert len(space.list(revisions)) == 1
+
+
+def test_a_stateful_set_counts_no_replacement_while_a_pod_is_rejected(space: Space):
+    sets = "apps/v1/statefulsets"
+    space.create("resourcequotas", {"metadata": {"name": "q"}, "spec": {"hard": {"pods": "2"}}})
+    assert settled_usage(space) == {"pods": "0"}
+    spec = {key: deployment("web")["spec"][key] for key in ("replicas", "selector", "template")}
+    space.create(sets, {"metadata": {"name": "web"}, "spec": spec | {"podManagementPolicy": "Parallel"}})
+    space.settle()
+    space.patch("resourcequotas", "q", {"spec": {"hard": {"pods": "1"}}})
+    space.settle()
+    space.delete("pods", "web-0")
+    space.api.cluster.advance(60)
+    strategy = {"rollingUpdate": {"maxUnavailable": 2}}
+    space.patch(sets, "web", {"spec": {"template": {"metadata": {"labels": {"v": "2"}}}, "updateStrategy": strategy}})
+    space.api.cluster.advance(60)
+    assert [pod["metadata"]["name"] for pod in space.list("pods")] == ["web-1"]
+    assert space.get(sets, "web")["status"]["currentReplicas"] == 1
+
+
+def test_a_single_release_is_counted_at_once(space: Space):
+    """A controller that retries right after a Pod has ended would otherwise be rejected, and back off for minutes."""
+    space.create("resourcequotas", {"metadata": {"name": "q"}, "spec": {"hard": {"count/configmaps": "5"}}})
+    space.create("configmaps", config_map("c"))
+    space.api.cluster.advance(1)
+    assert settled_usage(space) == {"count/configmaps": "2"}
+    space.delete("configmaps", "c")
+    space.api.cluster.advance(0.05)
+    assert space.get("resourcequotas", "q")["status"]["used"] == {"count/configmaps": "1"}

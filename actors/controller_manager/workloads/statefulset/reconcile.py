@@ -132,8 +132,9 @@ class _PodPlanner:
     def plan(self) -> tuple[list[Action], list[Delete]]:
         """Return two lists: the actions that scale the StatefulSet, and the deletions for its rolling update.
 
-        The update waits until a burst reaches the last ordinal. A Pod beyond the burst may still own its PVCs from an
-        earlier scale-down, and deleting it would delete them.
+        The update waits until nothing else is left to write. The status counts its deletions in advance, so a rejected
+        write must not keep them from happening. A Pod beyond the burst may also still own its PVCs from an earlier
+        scale-down, and deleting it would delete them.
         """
         return self._plan_in_order() if self._in_order else self._plan_in_parallel()
 
@@ -144,7 +145,9 @@ class _PodPlanner:
             if not self._is_healthy(self._staying.get(ordinal)) or len(steps) >= BURST_WRITES:
                 self._note_wait_in_order(self._staying.get(ordinal))
                 return steps, []
-        return (steps + self._scale_down_in_order(), []) if self._leaving else (steps, self._delete_outdated_pods())
+        if self._leaving:
+            return steps + self._scale_down_in_order(), []
+        return steps, [] if steps else self._delete_outdated_pods()
 
     def _note_wait_in_order(self, pod: Pod | None) -> None:
         if pod is None or not is_active(pod) or self._is_healthy(pod):
@@ -167,7 +170,7 @@ class _PodPlanner:
         for _, group in groupby(burst, key=lambda ordinal: (ordinal - self._ordinals.start + 1).bit_length()):
             steps += _group_into_batches(burst[ordinal] for ordinal in group)
         steps += _group_into_batches(_take_burst(self._leaving, self._remove_pod).values())
-        return steps, self._delete_outdated_pods() if sum(map(len, burst.values())) < BURST_WRITES else []
+        return steps, [] if steps else self._delete_outdated_pods()
 
     def _is_healthy(self, pod: Pod | None) -> bool:
         return pod is not None and not is_terminal(pod) and is_running_and_available(self._set, pod, self._now)
