@@ -196,8 +196,8 @@ def _build_container_status(
     count = restart_count_of(newest)
     status: core_v1.ContainerStatus = {
         "name": name,
-        "state": state,
-        "lastState": last,
+        "state": _with_reported_message(state, before),
+        "lastState": _with_reported_message(last, before),
         "ready": ready,
         "started": started,
         "restartCount": max(count, int(before.get("restartCount", 0))) if before else count,
@@ -347,6 +347,20 @@ def _last_state(
         if ended and ended.get("containerID") != container_id(inputs.runtime_name, newest.container.id):
             return {"terminated": ended}
     return {}
+
+
+def _with_reported_message(
+    state: core_v1.ContainerState, before: core_v1.ContainerStatus | None
+) -> core_v1.ContainerState:
+    """Restore a termination message that a restarted kubelet cannot read, because a finished Pod has no files."""
+    ended = state.get("terminated")
+    if before is None or not ended or ended.get("message") or not ended.get("containerID"):
+        return state
+    for earlier in (before.get("state") or {}, before.get("lastState") or {}):
+        reported = earlier.get("terminated")
+        if reported and reported.get("message") and reported.get("containerID") == ended["containerID"]:
+            return {"terminated": {**ended, "message": reported["message"]}}
+    return state
 
 
 def _terminated_state(status: ContainerStatus, runtime_name: str) -> ContainerStateTerminated:

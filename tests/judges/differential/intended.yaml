@@ -239,6 +239,12 @@
   evidence: "`getPodIPs` in `pkg/kubelet/pleg/generic.go` takes the address of a stopped sandbox from a cache in memory, which also loses it if the sandbox is read while it stops"
   patterns: ['only in kubus: status\.podIP.* [(]ended without a sandbox for the new kubelet[)]$']
 
+- id: state-of-unstarted-container-after-a-restart
+  suite: node
+  reason: upstream-bug
+  summary: In a Pod that ended during its last init container, the other containers stay `waiting` when the kubelet restarts.
+  evidence: "`TerminatePod` in `pkg/kubelet/status/status_manager.go` runs again, takes an exit with 0 after the stop signal for a complete initialization, and changes them to `ContainerStatusUnknown`"
+
 - id: restart-count-of-init-containers
   suite: node
   reason: upstream-bug

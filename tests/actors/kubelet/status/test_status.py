@@ -187,6 +187,16 @@ def test_final_instance_in_backoff_is_not_also_the_last_state() -> None:
     assert (only["state"]["terminated"]["exitCode"], only["lastState"]) == (1, {})
 
 
+def test_termination_messages_outlast_their_files() -> None:
+    instances = [exited(WEB, 1, attempt=1), exited(WEB, 1)]
+    with_files = [dataclasses.replace(one, message=f"run {one.container.attempt}") for one in instances]
+    before = status(pod(WEB, restartPolicy="Never"), runtime(*with_files), finished=True)
+    after = status(pod(WEB, restartPolicy="Never"), runtime(*instances), before, finished=True)["containerStatuses"][0]
+    assert [after[field]["terminated"].get("message") for field in ("state", "lastState")] == ["run 1", "run 0"]
+    later = status(pod(WEB), runtime(exited(WEB, 1, attempt=2)), before)["containerStatuses"][0]
+    assert "message" not in later["state"]["terminated"]
+
+
 def test_lost_container_is_reported_as_unknown() -> None:
     before = {"name": "web", "state": {"running": {}}, "restartCount": 1, "containerID": "containerd://x"}
     previous = {"phase": "Running", "containerStatuses": [before]}
