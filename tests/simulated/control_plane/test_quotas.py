@@ -6,6 +6,9 @@ from kubus.api.meta import get_condition
 from tests.judges.conformance.control_plane.workloads import DEPLOYMENTS, REPLICA_SETS, deployment
 from tests.judges.conformance.pods import Space, config_map
 
+DAEMON_SETS = "apps/v1/daemonsets"
+NEW_TEMPLATE = {"spec": {"template": {"metadata": {"annotations": {"version": "2"}}}}}
+
 
 def settled_usage(space: Space) -> dict[str, str]:
     space.settle()
@@ -33,13 +36,13 @@ def test_concurrent_creates_do_not_exceed_a_quota(space: Space):
 
 
 def test_a_daemon_set_keeps_its_history_while_its_pods_are_rejected(space: Space):
-    sets, revisions = "apps/v1/daemonsets", "apps/v1/controllerrevisions"
+    revisions = "apps/v1/controllerrevisions"
     space.create("resourcequotas", {"metadata": {"name": "q"}, "spec": {"hard": {"pods": "0"}}})
     assert settled_usage(space) == {"pods": "0"}
     spec = {key: deployment("web")["spec"][key] for key in ("selector", "template")} | {"revisionHistoryLimit": 0}
-    space.create(sets, {"metadata": {"name": "web"}, "spec": spec})
+    space.create(DAEMON_SETS, {"metadata": {"name": "web"}, "spec": spec})
     space.settle()
-    space.patch(sets, "web", {"spec": {"template": {"metadata": {"annotations": {"version": "2"}}}}})
+    space.patch(DAEMON_SETS, "web", NEW_TEMPLATE)
     space.settle()
     assert len(space.list(revisions)) == 2
     space.patch("resourcequotas", "q", {"spec": {"hard": {"pods": "9"}}})
@@ -74,3 +77,41 @@ def test_a_single_release_is_counted_at_once(space: Space):
     space.delete("configmaps", "c")
     space.api.cluster.advance(0.05)
     assert space.get("resourcequotas", "q")["status"]["used"] == {"count/configmaps": "1"}
+
+
+def daemon_set_at_its_quota(space: Space, pods: int, **limits: int) -> None:
+    """Run a DaemonSet on the three Nodes, and then set a quota."""
+    spec = {key: deployment("web")["spec"][key] for key in ("selector", "template")}
+    spec["updateStrategy"] = {"rollingUpdate": limits}
+    space.create(DAEMON_SETS, {"metadata": {"name": "web"}, "spec": spec | {"minReadySeconds": 10}})
+    space.api.cluster.advance(30)
+    space.create("resourcequotas", {"metadata": {"name": "q"}, "spec": {"hard": {"pods": str(pods)}}})
+    assert settled_usage(space) == {"pods": "3"}
+
+
+def test_a_daemon_set_deletes_no_pod_for_an_update_while_a_missing_one_is_rejected(space: Space):
+    daemon_set_at_its_quota(space, 1, maxUnavailable=3)
+    space.delete("pods", space.list("pods")[0]["metadata"]["name"])
+    space.api.cluster.advance(60)
+    space.patch(DAEMON_SETS, "web", NEW_TEMPLATE)
+    space.api.cluster.advance(60)
+    assert [pod["metadata"]["labels"]["pod-template-generation"] for pod in space.list("pods")] == ["1", "1"]
+
+
+def test_a_daemon_set_replaces_a_failed_surge_pod_without_its_earlier_backoff(space: Space):
+    def new_pods() -> list[str]:
+        return [pod["metadata"]["name"] for pod in space.list("pods") if "annotations" in pod["metadata"]]
+
+    daemon_set_at_its_quota(space, 4, maxSurge=2, maxUnavailable=0)
+    space.patch(DAEMON_SETS, "web", {"spec": NEW_TEMPLATE["spec"] | {"minReadySeconds": 3600}})
+    space.api.cluster.advance(100)
+    (failed,) = new_pods()
+    space.patch("resourcequotas", "q", {"spec": {"hard": {"pods": "3"}}})  # as if the recount came too late
+    space.settle()
+    space.api.cluster.run(
+        space.api.cluster.api.patch("pods", failed, {"status": {"phase": "Failed"}}, space.name, subresource="status")
+    )
+    space.api.cluster.advance(0.5)
+    space.patch("resourcequotas", "q", {"spec": {"hard": {"pods": "4"}}})
+    space.api.cluster.advance(5)
+    assert len(new_pods()) == 1 and new_pods() != [failed]

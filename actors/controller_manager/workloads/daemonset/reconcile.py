@@ -2,6 +2,7 @@
 
 Each eligible Node gets one Pod, and Pods on ineligible Nodes are deleted. Finished Pods are replaced, failed ones with
 exponential backoff. If a Node has several Pods, the oldest is kept. During a surge, one old and one new Pod are kept.
+As in Kubernetes, a rolling update takes its next step only when none of these changes is left.
 """
 
 from __future__ import annotations
@@ -130,8 +131,10 @@ class _PodPlanner:
                 for node in sorted(self.wanted | self.by_node.keys())
             }
             more = plan_rolling_update(self._set, remaining, self.wanted, self.is_new, self._now)
-            changes.delete += more.delete
-            changes.create_on += more.create_on
+            if not changes.delete and not changes.create_on:
+                changes = more
+            elif surges:  # the Pods that a surge has replaced may hold the quota that the other changes need
+                changes.delete += more.delete
         elif not all(self.is_new.values()):
             events.append(Wait.of(self._set, ON_DELETE_WAIT))
         return events + self._pod_writes(changes)
