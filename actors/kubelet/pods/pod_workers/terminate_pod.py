@@ -18,6 +18,7 @@ from kubus.actors.kubelet.pods.pod_workers.stray_processes import kill_stray_pro
 from kubus.actors.kubelet.status.container_status import DEADLINE_EXCEEDED, has_initialized
 from kubus.api.errors import ApiError
 from kubus.api.meta import is_terminating
+from kubus.api.objects.pods import is_terminal
 from kubus.api.pod_reports import StepName
 from kubus.runtime import cluster_time
 from kubus.runtime.failpoint import trigger_if_armed
@@ -59,7 +60,7 @@ class PodTermination:
     async def _stop_processes(self) -> None:
         deps = self._deps
         deps.prober.stop_liveness_and_startup(self._state.uid, deps.pleg.pod(self._state.uid))
-        status_timer = cluster_time.call_later(INTERMEDIATE_STATUS_DELAY_S, self._report)
+        status_timer = cluster_time.call_later(INTERMEDIATE_STATUS_DELAY_S, self._report_progress)
         try:
             await self._stop_containers()
             while not await kill_stray_processes(deps, self._state, self._report):
@@ -75,6 +76,11 @@ class PodTermination:
             await deps.writer.wait_until_written(self._state.pod["metadata"]["uid"])
         deps.prober.forget(self._state.uid)
         trigger_if_armed("kubelet.pod-ended")
+
+    def _report_progress(self) -> None:
+        """Report a slow termination, unless a previous kubelet has already written the Pod's final status."""
+        if not is_terminal(self._state.pod):
+            self._report()
 
     async def _remove_volumes(self) -> None:
         """Remove the Pod's volumes. Exited containers and logs stay until the Pod is deleted."""

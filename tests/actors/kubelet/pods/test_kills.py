@@ -1,6 +1,7 @@
 """Tests for the hooks, grace periods and restarts of containers that the kubelet kills while their Pod lives."""
 
 import asyncio
+from dataclasses import replace
 
 import pytest
 
@@ -219,5 +220,25 @@ def test_final_state_of_a_sidecar_that_waits_for_a_restart(tmp_path, monkeypatch
         assert (world.status()["phase"], sidecar()["state"]["terminated"]["reason"]) == ("Succeeded", reason)
         exit_field = "lastState" if reason == "ContainerStatusUnknown" else "state"
         assert sidecar()[exit_field]["terminated"]["exitCode"] == code
+
+    scenario(tmp_path, play)
+
+
+def test_slow_restart_leaves_the_status_of_a_finished_pod_unchanged(tmp_path, monkeypatch):
+    async def play(world: World) -> None:
+        async def slow_stop(sandbox_id):
+            await asyncio.sleep(3)
+
+        world.create(restartPolicy="Never", rules={"run-seconds": "1"})
+        await world.until(lambda: world.status().get("phase") == "Succeeded")
+        await asyncio.sleep(5)
+        final = world.status()
+        await world.kill()
+        for key, status in world.driver._sandboxes.items():  # as containerd reports a stopped sandbox
+            world.driver._sandboxes[key] = replace(status, ips=())
+        monkeypatch.setattr(world.driver, "stop_sandbox", slow_stop)
+        await world.start()
+        await asyncio.sleep(10)
+        assert world.status() == final and final["podIP"]
 
     scenario(tmp_path, play)
