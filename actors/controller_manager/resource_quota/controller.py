@@ -1,7 +1,8 @@
 """The ResourceQuota control loop, which reads a quota, lists the objects it counts, and updates its status.
 
 This order ensures that the lists include everything that was charged when the quota was read. A later charge changes
-the quota's resourceVersion, so the update conflicts and is retried. A recount therefore never undoes a charge.
+the quota's resourceVersion, so the update conflicts and is retried. A recount therefore never undoes a charge. If
+there is nothing to update, the quota is read again instead, because such a charge may have hidden a release.
 """
 
 from __future__ import annotations
@@ -124,9 +125,7 @@ class ResourceQuotaController(Controller):
             return []
         metadata = cached["metadata"]
         self._next_recount_s[key] = self.clock.monotonic() + RECOUNT_INTERVAL_S
-        quota = await none_if_not_found(
-            self.context.api.get(ResourceName["ResourceQuota"](QUOTAS), metadata["name"], metadata["namespace"])
-        )
+        quota = await self._read(cached)
         if quota is None:
             return []
         wanted = counted_resources(quota)
@@ -148,7 +147,13 @@ class ResourceQuotaController(Controller):
         content = {name: objs for name, objs in zip(served, lists, strict=True) if objs is not None}
         classes = await self._list_objects(DEVICE_CLASSES, None) if content.get(RESOURCE_CLAIMS) else None
         actions = await self.decide(key, reconcile, quota, content, self.clock.wall(), classes or (), counted)
+        if not actions and await self._read(quota) != quota:
+            return [RequeueAfter(RECOUNT_INTERVAL_S)]
         return [*actions, RequeueAfter(RESYNC_S, Pace.POLL)]
+
+    async def _read(self, quota: ResourceQuota) -> ResourceQuota | None:
+        name, namespace = quota["metadata"]["name"], namespace_of(quota)
+        return await none_if_not_found(self.context.api.get(ResourceName["ResourceQuota"](QUOTAS), name, namespace))
 
     async def _count_pods(self, quota: ResourceQuota) -> Amounts:
         """Return the usage of a namespace's Pods. They are counted page by page, because there can be very many."""

@@ -123,3 +123,23 @@ def test_pods_are_counted_page_by_page():
         return update.obj["status"]["used"]
 
     assert asyncio.run(run()) == {"requests.cpu": "2", "count/pods": "4"}
+
+
+def test_a_charge_during_a_recount_that_finds_no_change_causes_another():
+    """One Pod has ended and its replacement is charged, so the count equals the usage that was read before."""
+
+    async def run() -> float:
+        async def list_pods(resource: str, namespace: str, **options) -> dict:
+            simulation.world.edit("resourcequotas", "default/q", {"status": {"used": {"pods": "2"}}}, "status")
+            return {"items": [pod("Failed"), pod()], "metadata": {}}
+
+        simulation = Simulation(1, [ResourceQuotaController])
+        simulation.world.put("resourcequotas", quota({"pods": "5"}))
+        status = {"hard": {"pods": "5"}, "used": {"pods": "1"}}
+        simulation.world.edit("resourcequotas", "default/q", {"status": status}, "status")
+        simulation.world.client.list = list_pods
+        await simulation.begin()
+        (requeue,) = await simulation.controllers[0].compute_actions("default/q", None)
+        return requeue.delay_s
+
+    assert asyncio.run(run()) < 1
