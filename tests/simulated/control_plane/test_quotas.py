@@ -115,3 +115,22 @@ def test_a_daemon_set_replaces_a_failed_surge_pod_without_its_earlier_backoff(sp
     space.patch("resourcequotas", "q", {"spec": {"hard": {"pods": "4"}}})
     space.api.cluster.advance(5)
     assert len(new_pods()) == 1 and new_pods() != [failed]
+
+
+def test_a_job_tries_again_a_second_after_a_pod_has_ended(space: Space):
+    cluster, template = space.api.cluster, deployment("web")["spec"]["template"]
+    space.create("resourcequotas", {"metadata": {"name": "q"}, "spec": {"hard": {"pods": "1"}}})
+    assert settled_usage(space) == {"pods": "0"}
+    template["spec"]["restartPolicy"] = "Never"
+    template["metadata"]["annotations"] = {"simulated.kubus.dev/run-seconds": "9999"}
+    spec = {"template": template, "parallelism": 2, "completions": 3}
+    space.create("batch/v1/jobs", {"metadata": {"name": "work"}, "spec": spec})
+    cluster.advance(75)
+    space.patch("resourcequotas", "q", {"spec": {"hard": {"pods": "0"}}})  # as if the recount came too late
+    cluster.advance(0.5)
+    name, status = space.list("pods")[0]["metadata"]["name"], {"status": {"phase": "Succeeded"}}
+    cluster.run(cluster.api.patch("pods", name, status, space.name, subresource="status"))
+    cluster.advance(0.5)
+    space.patch("resourcequotas", "q", {"spec": {"hard": {"pods": "1"}}})
+    cluster.advance(1)
+    assert len(space.list("pods")) == 2

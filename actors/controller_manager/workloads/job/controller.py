@@ -34,7 +34,7 @@ if TYPE_CHECKING:
     from kubus.api_types.batch_v1 import Job
     from kubus.api_types.core_v1 import Pod
 
-READY_LAG_S = 1.0  # delay that batches Pod readiness changes into one status update, as in Kubernetes
+POD_LAG_S = 1.0  # delay that batches changes of Pods into one reconcile, as in Kubernetes
 
 
 class JobController(Controller):
@@ -69,12 +69,15 @@ class JobController(Controller):
     def _keys_affected_by_pod(self, key: str, old: Pod | None, new: Pod | None) -> Iterable[str]:
         if not self._owner_resolver.may_affect_owners(old, new):
             return ()
-        if old is None or new is None or _relevant_fields(old) != _relevant_fields(new):
-            return self._owner_resolver.affected_owner_keys(old, new)
-        if is_ready(old) != is_ready(new):
-            for owner in sorted(self._owner_resolver.affected_owner_keys(old, new)):
-                self.queue.add_after(owner, READY_LAG_S)
-        return ()
+        is_urgent = old is None or new is None or _relevant_fields(old) != _relevant_fields(new)
+        # The quota of a Pod that has ended is released a moment later, so its replacement may need a second attempt.
+        is_due_later = old is not None and (
+            new is None or (is_ready(old), is_terminal(old)) != (is_ready(new), is_terminal(new))
+        )
+        owners = self._owner_resolver.affected_owner_keys(old, new) if is_urgent or is_due_later else ()
+        for owner in sorted(owners) if is_due_later else ():
+            self.queue.add_after(owner, POD_LAG_S)
+        return owners if is_urgent else ()
 
 
 class JobOrphanController(Controller):
