@@ -74,10 +74,14 @@ class JobController(Controller):
         is_due_later = old is not None and (
             new is None or (is_ready(old), is_terminal(old)) != (is_ready(new), is_terminal(new))
         )
-        owners = self._owner_resolver.affected_owner_keys(old, new) if is_urgent or is_due_later else ()
-        for owner in sorted(owners) if is_due_later else ():
+        owners = self._owner_resolver.affected_owner_keys(old, new) if is_urgent or is_due_later else set()
+        # The garbage collector gets the time to finish a deletion, so that the loss of its Pods does not end a Job.
+        urgent = {
+            owner for owner in owners if is_urgent and not ((job := self.jobs.get(owner)) and is_terminating(job))
+        }
+        for owner in sorted(owners if is_due_later else owners - urgent):
             self.queue.add_after(owner, POD_LAG_S)
-        return owners if is_urgent else ()
+        return urgent
 
 
 class JobOrphanController(Controller):
