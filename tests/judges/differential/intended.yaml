@@ -266,8 +266,8 @@
 - id: status-while-a-volume-is-missing
   suite: node
   reason: upstream-bug
-  summary: A Pod's status follows changes of its spec while one of its volumes is missing.
-  evidence: "`SyncPod` in `pkg/kubelet/kubelet.go` blocks in `WaitForAttachAndMount` for two minutes"
+  summary: A Pod's status follows changes of its spec while one of its volumes is missing, and the Pod starts as soon as the ConfigMap or Secret exists.
+  evidence: "`SyncPod` in `pkg/kubelet/kubelet.go` blocks in `WaitForAttachAndMount` for two minutes, and the mount's backoff grows as long"
 
 - id: resize-of-a-waiting-container
   suite: node
