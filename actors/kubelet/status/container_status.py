@@ -40,6 +40,7 @@ if TYPE_CHECKING:
 StatusListName = Literal["containerStatuses", "initContainerStatuses", "ephemeralContainerStatuses"]
 
 NS_PER_S = 1_000_000_000
+DEADLINE_EXCEEDED = "DeadlineExceeded"
 CONTAINER_STATUS_UNKNOWN_STATE: ContainerStateTerminated = {
     "exitCode": 137,  # reported as killed, because the exit was not observed
     "reason": "ContainerStatusUnknown",
@@ -195,8 +196,8 @@ def _build_container_status(
     count = restart_count_of(newest)
     status: core_v1.ContainerStatus = {
         "name": name,
-        "state": state,
-        "lastState": last,
+        "state": _with_reported_message(state, before),
+        "lastState": _with_reported_message(last, before),
         "ready": ready,
         "started": started,
         "restartCount": max(count, int(before.get("restartCount", 0))) if before else count,
@@ -307,8 +308,7 @@ def _current_and_last_state(
         state = _waiting_state(waiting)
         if has_exited(newest):
             return state, {"terminated": _terminated_state(newest, inputs.runtime_name)}
-    elif waiting is not None and inputs.ending is not None and has_exited(newest):
-        # The kubelet failed the Pod while this container waited for a restart.
+    elif waiting is not None and has_exited(newest) and _has_missed_restart(pod, container, newest, before, inputs):
         last = _terminated_state(newest, inputs.runtime_name)
         return {"terminated": CONTAINER_STATUS_UNKNOWN_STATE}, {"terminated": last}
     elif newest.container.state is ContainerState.CREATED:
@@ -316,6 +316,21 @@ def _current_and_last_state(
     else:
         state = {"terminated": _terminated_state(newest, inputs.runtime_name)}
     return state, _last_state(runtime, newest, before, inputs)
+
+
+def _has_missed_restart(
+    pod: Pod,
+    container: Container,
+    newest: ContainerStatus,
+    before: core_v1.ContainerStatus | None,
+    inputs: StatusInputs,
+) -> bool:
+    """Return whether Kubernetes still expected a waiting container to restart when its Pod ended."""
+    if not is_sidecar(container) or container not in pods.init_containers(pod):
+        return inputs.ending is not None
+    ended = ((before or {}).get("state") or {}).get("terminated") or {}
+    was_reported = ended.get("reason") == CONTAINER_STATUS_UNKNOWN_STATE["reason"]
+    return newest.exit_code != 0 and (was_reported or not is_terminating(pod))
 
 
 def _last_state(
@@ -332,6 +347,20 @@ def _last_state(
         if ended and ended.get("containerID") != container_id(inputs.runtime_name, newest.container.id):
             return {"terminated": ended}
     return {}
+
+
+def _with_reported_message(
+    state: core_v1.ContainerState, before: core_v1.ContainerStatus | None
+) -> core_v1.ContainerState:
+    """Restore a termination message that a restarted kubelet cannot read, because a finished Pod has no files."""
+    ended = state.get("terminated")
+    if before is None or not ended or ended.get("message") or not ended.get("containerID"):
+        return state
+    for earlier in (before.get("state") or {}, before.get("lastState") or {}):
+        reported = earlier.get("terminated")
+        if reported and reported.get("message") and reported.get("containerID") == ended["containerID"]:
+            return {"terminated": {**ended, "message": reported["message"]}}
+    return state
 
 
 def _terminated_state(status: ContainerStatus, runtime_name: str) -> ContainerStateTerminated:

@@ -222,30 +222,40 @@
   summary: The scheduler does not choose a volume that is reserved for a claim but lacks the claim's access modes, because such a volume can never be bound.
   evidence: "`FindMatchingVolume` in `k8s.io/component-helpers/storage/volume/pv_helpers.go` returns it unchecked"
 
-# Nodes. A difference is described as "STAGE: only in SIDE: FACT", with " (history)" for a life cycle, and before that
-# " (ended)" if its Pod has finished; see node/campaign.py.
+# Nodes. A difference is described as "STAGE: only in SIDE: FACT", followed by the situation of the container or Pod
+# in parentheses; see `is_intended` in node/campaign.py.
 
 - id: last-state-of-removed-container
   suite: node
   reason: upstream-bug
   summary: A container that has restarted keeps its `lastState`.
-  evidence: For the same Pod, kubelet 1.34.3 keeps it in some runs and drops it in others, once it has removed the previous instance
-  patterns:
-    - '^(changed|deleted): only in kubus: status\.\w+\[\d+]\.lastState\.'
-    - 'only in kubus: status\.\w+\[\d+]\.lastState\..* [(]history[)]$'
+  evidence: "`convertToAPIContainerStatuses` in `pkg/kubelet/kubelet_pods.go` needs the previous instance, which is removed when the next one exits, and sometimes while that one starts"
+  patterns: ['only in kubus: status\.\w+\[\d+]\.lastState\..* [(]exited after a restart[)]']
 
 - id: address-of-finished-pod
   suite: node
   reason: upstream-bug
-  summary: A finished Pod keeps its `podIP` when its kubelet restarts.
-  evidence: "`getPodIPs` in `pkg/kubelet/pleg/generic.go` takes the address of a stopped sandbox from a cache in memory (seed 145686949)"
-  patterns: ['only in kubus: status\.podIP.* [(]ended[)] [(]history[)]$']
+  summary: A finished Pod keeps its `podIP`, even when its kubelet restarts.
+  evidence: "`getPodIPs` in `pkg/kubelet/pleg/generic.go` takes the address of a stopped sandbox from a cache in memory, which also loses it if the sandbox is read while it stops"
+  patterns: ['only in kubus: status\.podIP.* [(]ended without a sandbox for the new kubelet[)]$']
+
+- id: state-of-unstarted-container-after-a-restart
+  suite: node
+  reason: upstream-bug
+  summary: In a Pod that ended during its last init container, the other containers stay `waiting` when the kubelet restarts.
+  evidence: "`TerminatePod` in `pkg/kubelet/status/status_manager.go` runs again, takes an exit with 0 after the stop signal for a complete initialization, and changes them to `ContainerStatusUnknown`"
 
 - id: restart-count-of-init-containers
   suite: node
   reason: upstream-bug
-  summary: Init containers and sidecars keep their restart counts when their Pod gets a new sandbox.
-  evidence: "`purgeInitContainers` in `pkg/kubelet/kuberuntime/kuberuntime_container.go` removes the containers that hold the counts"
+  summary: Init containers and sidecars keep their restart counts and `lastState` when their Pod gets a new sandbox, and the Pod does not succeed before all of them have run there.
+  evidence: "`purgeInitContainers` in `pkg/kubelet/kuberuntime/kuberuntime_container.go` removes the containers that hold the counts, and the phase then follows their old statuses"
+
+- id: waiting-sidecar-after-success
+  suite: node
+  reason: upstream-bug
+  summary: A sidecar that has exited with 0 and cannot restart yet is `waiting` with the reason, such as `CrashLoopBackOff` or a missing image.
+  evidence: "`convertToAPIContainerStatuses` in `pkg/kubelet/kubelet_pods.go` assumes that no init container restarts after a success, so the sidecar stays `Completed`"
 
 - id: shortened-grace-period
   suite: node
@@ -256,14 +266,26 @@
 - id: status-while-a-volume-is-missing
   suite: node
   reason: upstream-bug
-  summary: A Pod's status follows changes of its spec while one of its volumes is missing.
-  evidence: "`SyncPod` in `pkg/kubelet/kubelet.go` blocks in `WaitForAttachAndMount` for two minutes"
+  summary: A Pod's status follows changes of its spec while one of its volumes is missing, and the Pod starts as soon as the ConfigMap or Secret exists.
+  evidence: "`SyncPod` in `pkg/kubelet/kubelet.go` blocks in `WaitForAttachAndMount` for two minutes, and the mount's backoff grows as long"
 
 - id: resize-of-a-waiting-container
   suite: node
   reason: upstream-bug
   summary: A resize changes the Pod's cgroup even if the container is not running, so it helps one that ran out of memory.
   evidence: "`computePodResizeAction` in `pkg/kubelet/kuberuntime/kuberuntime_manager.go` considers only running containers"
+
+- id: smaller-memory-limit-after-a-restart
+  suite: node
+  reason: upstream-bug
+  summary: The memory limit of a container that has restarted can be lowered in place.
+  evidence: '`validateMemoryResizeAction` in `pkg/kubelet/kuberuntime/kuberuntime_manager.go` also wants the usage of the exited instance, and reports "missing container memory usage"'
+
+- id: lost-sandbox-with-container-restart-policy
+  suite: node
+  reason: upstream-bug
+  summary: "A Pod with `restartPolicy: Never` ends when it loses its sandbox, even if a container has a restart policy of its own."
+  evidence: "`computePodActions` in `pkg/kubelet/kuberuntime/kuberuntime_manager.go` creates no new sandbox, but the Pod stays `Running` for that container"
 
 - id: termination-message-of-deleted-pod
   suite: node

@@ -2,6 +2,7 @@
 
 Each eligible Node gets one Pod, and Pods on ineligible Nodes are deleted. Finished Pods are replaced, failed ones with
 exponential backoff. If a Node has several Pods, the oldest is kept. During a surge, one old and one new Pod are kept.
+As in Kubernetes, a rolling update takes its next step only when none of these changes is left.
 """
 
 from __future__ import annotations
@@ -76,11 +77,13 @@ def reconcile(daemon_set: DaemonSet, observed: ObservedState, now: float) -> lis
     if observed.next.collides:
         return [increment_collision_count(DAEMON_SETS, daemon_set)]
     planner = _PodPlanner(daemon_set, observed, now)
-    actions = [*observed.next.actions, *planner.actions()]
+    steps = planner.actions()
+    actions = [*observed.next.actions, *steps]
     status = observed_status(daemon_set, planner.wanted, planner.by_node, planner.is_new, now)
     actions += update_status_if_changed(DAEMON_SETS, daemon_set, status)
-    live = planner.live_revisions()
-    actions += prune_revisions(daemon_set, observed.revisions, live, counted=len(live) - 1)
+    if not any(isinstance(step, Batch) for step in steps):  # as in Kubernetes, a rejected Pod keeps the history
+        live = planner.live_revisions()
+        actions += prune_revisions(daemon_set, observed.revisions, live, counted=len(live) - 1)
     waits = [*planner.waits, seconds_until_next_available(daemon_set, observed.pods, now)]
     delays = [wait_s for wait_s in waits if wait_s is not None]
     return [*actions, RequeueAfter(min(delays))] if delays else actions
@@ -128,8 +131,10 @@ class _PodPlanner:
                 for node in sorted(self.wanted | self.by_node.keys())
             }
             more = plan_rolling_update(self._set, remaining, self.wanted, self.is_new, self._now)
-            changes.delete += more.delete
-            changes.create_on += more.create_on
+            if not changes.delete and not changes.create_on:
+                changes = more
+            elif surges:  # the Pods that a surge has replaced may hold the quota that the other changes need
+                changes.delete += more.delete
         elif not all(self.is_new.values()):
             events.append(Wait.of(self._set, ON_DELETE_WAIT))
         return events + self._pod_writes(changes)

@@ -13,7 +13,7 @@ below the partition stay at the current revision.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import chain, groupby, islice
 from typing import TYPE_CHECKING, TypedDict
 
@@ -132,8 +132,9 @@ class _PodPlanner:
     def plan(self) -> tuple[list[Action], list[Delete]]:
         """Return two lists: the actions that scale the StatefulSet, and the deletions for its rolling update.
 
-        The update waits until a burst reaches the last ordinal. A Pod beyond the burst may still own its PVCs from an
-        earlier scale-down, and deleting it would delete them.
+        The update waits until nothing else is left to write. The status counts its deletions in advance, so a rejected
+        write must not keep them from happening. A Pod beyond the burst may also still own its PVCs from an earlier
+        scale-down, and deleting it would delete them.
         """
         return self._plan_in_order() if self._in_order else self._plan_in_parallel()
 
@@ -144,7 +145,9 @@ class _PodPlanner:
             if not self._is_healthy(self._staying.get(ordinal)) or len(steps) >= BURST_WRITES:
                 self._note_wait_in_order(self._staying.get(ordinal))
                 return steps, []
-        return (steps + self._scale_down_in_order(), []) if self._leaving else (steps, self._delete_outdated_pods())
+        if self._leaving:
+            return steps + self._scale_down_in_order(), []
+        return steps, [] if steps else self._delete_outdated_pods()
 
     def _note_wait_in_order(self, pod: Pod | None) -> None:
         if pod is None or not is_active(pod) or self._is_healthy(pod):
@@ -167,7 +170,7 @@ class _PodPlanner:
         for _, group in groupby(burst, key=lambda ordinal: (ordinal - self._ordinals.start + 1).bit_length()):
             steps += _group_into_batches(burst[ordinal] for ordinal in group)
         steps += _group_into_batches(_take_burst(self._leaving, self._remove_pod).values())
-        return steps, self._delete_outdated_pods() if sum(map(len, burst.values())) < BURST_WRITES else []
+        return steps, [] if steps else self._delete_outdated_pods()
 
     def _is_healthy(self, pod: Pod | None) -> bool:
         return pod is not None and not is_terminal(pod) and is_running_and_available(self._set, pod, self._now)
@@ -186,15 +189,17 @@ class _PodPlanner:
             if not is_terminating(pod):
                 yield self._delete_pod(pod)
             return
+        waits = self._in_order and not self._is_healthy(pod)
         if phase(pod) == "Pending":
             yield from claims.create_missing_claims(self._set, ordinal, self._claim_of)
-        waits = self._in_order and not self._is_healthy(pod)
-        if phase(pod) == "Pending" or not waits:
             yield from claims.update_claim_owners(self._set, ordinal, pod, False, self._claim_of)
+        elif not waits and (patches := claims.update_claim_owners(self._set, ordinal, pod, False, self._claim_of)):
+            yield from patches[:-1]
+            yield replace(patches[-1], **self._pod_events("update", pod["metadata"]["name"]))  # as in Kubernetes
         if not waits and (labels := missing_labels(pod, ordinal)):
             yield uid_patch("pods", pod, {"metadata": {"labels": labels}}, **self._pod_events("update"))
 
-    def _update_surplus_claims(self, ordinal: int) -> list[Action]:
+    def _update_surplus_claims(self, ordinal: int) -> list[Patch]:
         return claims.update_claim_owners(self._set, ordinal, self._leaving[ordinal], True, self._claim_of)
 
     def _remove_pod(self, ordinal: int) -> Iterator[Action]:
@@ -262,9 +267,9 @@ class _PodPlanner:
     def _delete_pod(self, pod: Pod) -> Delete:
         return Delete.of("pods", pod, **self._pod_events("delete"))
 
-    def _pod_events(self, verb: str) -> _WriteEvents:
+    def _pod_events(self, verb: str, name: str = NAME_PLACEHOLDER) -> _WriteEvents:
         """Return the Events to record when a write to a StatefulSet's Pod succeeds or fails."""
-        about = f"{verb} Pod {NAME_PLACEHOLDER} in StatefulSet {self._set['metadata']['name']}"
+        about = f"{verb} Pod {name} in StatefulSet {self._set['metadata']['name']}"
         failure = f"{about} failed error: {ERROR_PLACEHOLDER}"
         return {
             "done": EmitEvent(self._set, "Normal", f"Successful{verb.title()}", f"{about} successful"),

@@ -1,7 +1,7 @@
 """Graceful container termination: preStop hook, stop signal, grace period, then SIGKILL.
 
 All preStop hooks of a Pod run concurrently, including those of sidecars. Sidecars receive their stop signal after the
-other containers have exited, and get at least `MIN_GRACE_S`. A shortened grace period (a second `kubectl delete` with
+regular containers have exited, and get at least `MIN_GRACE_S`. A shortened grace period (a second `kubectl delete` with
 `--grace-period=1`) takes effect immediately.
 
 Runtime failures raise `ContainerRuntimeError`. All operations are idempotent, so the Pod worker retries.
@@ -10,9 +10,8 @@ Runtime failures raise `ContainerRuntimeError`. All operations are idempotent, s
 from __future__ import annotations
 
 import asyncio
-import contextlib
 from collections.abc import Awaitable, Collection, Iterable, Sequence
-from typing import TYPE_CHECKING, Protocol
+from typing import TYPE_CHECKING, Any, Protocol
 
 from kubus.actors.kubelet.pods import pod as pods
 from kubus.actors.kubelet.pods.events import RecordEvent
@@ -83,8 +82,9 @@ class ContainerTerminator:
         """Stop all containers and then all sandboxes of a Pod, without removing them or their files."""
         sidecar_names = dict.fromkeys(item["name"] for item in sidecars(pod["spec"]))
         ordinary = [item for item in runtime.running_containers() if item.container.name not in sidecar_names]
-        preceding = [asyncio.ensure_future(self.stop_container(pod, item, grace, "")) for item in ordinary]
-        stops = list(preceding)
+        stops = [asyncio.ensure_future(self.stop_container(pod, item, grace, "")) for item in ordinary]
+        regular = {item["name"] for item in pods.containers(pod)}
+        preceding = [stop for stop, item in zip(stops, ordinary, strict=True) if item.container.name in regular]
         for name in reversed(sidecar_names):
             alive = [item for item in runtime.instances(name) if is_alive(item)]
             if alive:  # the tasks in `preceding` already wait for all earlier containers
@@ -115,7 +115,7 @@ class ContainerTerminator:
         if container is not None and hook and is_running(status) and grace.remaining_s > 0:
             with self._journal.step(pod, StepName.PRE_STOP, name):
                 await self._run_pre_stop_hook(pod, status, container, hook, grace)
-        await _wait_for_preceding_stops(preceding, grace)
+        await _wait_within_grace_period(preceding, grace)
         if self.listener is not None:
             self.listener.on_signal(pod, name, signal, max(grace.remaining_s, MIN_GRACE_S))
         async with self._pleg.stopping(container_id):
@@ -152,6 +152,8 @@ class ContainerTerminator:
         shortened = asyncio.ensure_future(grace.wait_shortened())
         try:
             await asyncio.wait((running, shortened), return_when=asyncio.FIRST_COMPLETED)
+            if not running.done():  # the hook's own timeout is now too long
+                await _wait_within_grace_period((running,), grace)
             if running.done() and (warning := running.result()):
                 self._record_event(pod, "Warning", HTTP_FALLBACK_EVENT_REASON, warning)
         except HookError as error:
@@ -166,15 +168,16 @@ class ContainerTerminator:
         return pods.pod_ips_or_host_ips(pod, sandbox.ips if sandbox is not None else (), self._host_ips)
 
 
-async def _wait_for_preceding_stops(preceding: Collection[asyncio.Task[None]], grace: GracePeriod) -> None:
-    """Wait until the `preceding` tasks have stopped their containers, or the grace period ends."""
-    left = set(preceding)
+async def _wait_within_grace_period(tasks: Collection[asyncio.Task[Any]], grace: GracePeriod) -> None:
+    """Wait until the tasks have finished, or the grace period ends. Raises their exceptions."""
+    left = set(tasks)
     while left and grace.remaining_s > 0:
         shortened = asyncio.ensure_future(grace.wait_shortened())
         try:
-            with contextlib.suppress(TimeoutError):
-                async with cluster_time.timeout(grace.remaining_s):
-                    await asyncio.wait({*left, shortened}, return_when=asyncio.FIRST_COMPLETED)
+            async with cluster_time.timeout(grace.remaining_s):
+                await asyncio.wait({*left, shortened}, return_when=asyncio.FIRST_COMPLETED)
+        except TimeoutError:
+            return  # rounding can leave a remainder that is too small for the clock
         finally:
             shortened.cancel()
         for end in [item for item in left if item.done()]:

@@ -180,6 +180,17 @@ def test_failure_policy_ignores_or_fails_by_exit_code():
     assert "failed with exit code 42 matching FailJob rule at index 0" in condition_of(ended.job, "Failed")["message"]
 
 
+def test_failure_policy_does_not_judge_a_pod_that_the_job_has_deleted():
+    world = World(0, job(1, 1, podFailurePolicy=rules("FailJob", 143)), {}, fate=lambda pod: None)
+    world.run()
+    world.world.edit(JOBS, "default/work", {"spec": {"suspend": True}})
+    (pod,) = world.active
+    metadata = pod["metadata"] | {"finalizers": [], "deletionTimestamp": rfc3339(world.clock.wall())}
+    status = {"phase": "Failed", "containerStatuses": [{"name": "web", "state": {"terminated": {"exitCode": 143}}}]}
+    update = reconcile(world.job, [pod | {"metadata": metadata, "status": status}], world.clock.wall())[0]
+    assert [condition["type"] for condition in update.obj["status"]["conditions"]] == ["Suspended"]
+
+
 def test_failure_policy_names_a_regular_container_before_a_sidecar():
     killed = {"state": {"terminated": {"exitCode": 137}}}
     status = {"initContainerStatuses": [{"name": "agent", **killed}], "containerStatuses": [{"name": "main", **killed}]}
@@ -231,6 +242,57 @@ def test_terminating_job_counts_its_remaining_pods():
     world.world.remove("pods", world.active[0])
     world.run()
     assert (world.job["status"]["active"], len(world.active)) == (1, 1)
+
+
+def test_of_equal_pods_the_lowest_index_is_deleted_first():
+    world = World(0, job(3, 3, completionMode="Indexed"), faults={}, fate=lambda pod: None)
+    world.run()
+    world.world.edit(JOBS, "default/work", {"spec": {"parallelism": 1}})
+    world.run()
+    assert [completion_index(pod) for pod in world.active] == [2]
+
+
+def test_of_two_pods_with_one_index_the_newer_is_deleted():
+    world = World(0, job(1, 1, completionMode="Indexed"), faults={}, fate=lambda pod: None)
+    world.run()
+    (old,) = world.active
+    later = rfc3339(world.clock.wall() + 60)
+    new = old | {"metadata": old["metadata"] | {"name": "a", "uid": "new", "creationTimestamp": later}}
+    assert [write.name for write in reconcile(world.job, [old, new], world.clock.wall())[-1].writes] == ["a"]
+
+
+def hold_in_deletion(world: World) -> None:
+    world.run()
+    world.world.edit(JOBS, "default/work", {"metadata": {"finalizers": ["example.com/hold"]}})
+    world.world.remove(JOBS, world.job)
+
+
+def test_terminating_job_without_completions_completes_with_its_last_active_pod():
+    world = World(0, job(None, 2), faults={}, fate=lambda pod: None)
+    world.run()
+    world.end(world.active[0], 0)
+    hold_in_deletion(world)
+    world.world.remove("pods", world.active[0])
+    world.run()
+    assert world.why("SuccessCriteriaMet") == world.why("Complete") == "CompletionsReached"
+    assert world.job["status"]["succeeded"] == 1 and "failed" not in world.job["status"]
+
+
+def test_terminating_job_counts_a_pod_that_has_just_failed_and_keeps_its_limit():
+    world = World(0, job(4, 2, backoffLimit=0), faults={}, fate=lambda pod: None)
+    hold_in_deletion(world)
+    world.end(world.active[0], 1)
+    world.run()
+    assert world.why("Failed") == "BackoffLimitExceeded" and world.active == []
+
+
+def test_terminating_job_is_not_suspended():
+    world = World(0, job(4, 2), faults={}, fate=lambda pod: None)
+    hold_in_deletion(world)
+    world.world.edit(JOBS, "default/work", {"spec": {"suspend": True}})
+    world.run()
+    assert world.why("Suspended") is None and len(world.active) == 2
+    assert not any(pod["metadata"].get("finalizers") for pod in world.active)
 
 
 def test_completion_time_is_not_before_start_time():
