@@ -437,7 +437,9 @@ class NodeKubelet:
         shared, report = self._shared, lambda: self.registration.schedule_status_update()
         drivers = CsiDrivers(self._paths, CsiNode(shared.api, self.name), self._on_csi_driver_registered)
         inputs = CsiApiObjectReader(shared.api, tokens)
-        return CsiVolumes(self._paths, drivers, self._attachments, inputs, shared.api, report, shared.clock, shared.log)
+        return CsiVolumes(
+            self._paths, drivers, self._attachments, inputs, shared.api, report, shared.spawn, shared.clock, shared.log
+        )
 
     def _on_dra_driver_registered(self, name: str) -> None:
         if self._slices is not None:

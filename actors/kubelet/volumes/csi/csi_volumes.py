@@ -4,8 +4,8 @@ Operations on one volume are serialized. A record is written before each driver 
 undo it. Drivers may therefore receive the same call twice. A Pod's volumes are unpublished before its directory is
 removed.
 
-A failed mount raises `VolumeError` and is retried with backoff. A failed unmount raises `PluginCallError`, and the Pod
-remains until a retry succeeds.
+A failed mount raises `VolumeError` and is retried with backoff. A failure to unpublish raises `PluginCallError`, and
+the Pod remains until a retry succeeds. A failure to unstage is retried in the background. The volume stays attached.
 """
 
 from __future__ import annotations
@@ -109,6 +109,7 @@ class _VolumeState:
     lock: asyncio.Lock = field(default_factory=asyncio.Lock)
     staged: MountRecord | None = None
     is_staged: bool = False  # NodeStageVolume has succeeded in this kubelet process
+    is_retrying_unstage: bool = False
     is_attachable: bool = False
     expanded_size: str = ""  # the size of the last successful NodeExpandVolume
 
@@ -153,6 +154,7 @@ class CsiVolumes:
         inputs: CsiApiObjectReader,
         api: ApiClient,
         report: Callable[[], None],
+        spawn: Callable[[Coroutine[Any, Any, None], str], object],
         clock: Clock,
         log: FilteringBoundLogger,
     ):
@@ -160,6 +162,7 @@ class CsiVolumes:
         self.drivers = drivers
         self._paths, self._attachments, self._inputs = paths, attachments, inputs
         self._api, self._report, self._clock, self._log = api, report, clock, log
+        self._spawn = spawn
         self._limiter = RetryLimiter(*RETRY_DELAY_RANGE_S)
         self._published: dict[tuple[str, str], float] = {}  # (Pod UID, volume) -> wall-clock time of the next republish
         self._volumes: dict[str, _VolumeState] = {}
@@ -244,11 +247,7 @@ class CsiVolumes:
                 failures[record.unique_name] = error
         for name, state in list(self._volumes.items()):
             if uid in state.users and name not in failures:
-                try:
-                    async with state.lock:
-                        await self._unstage_if_unused(name, state, uid)
-                except (PluginCallError, OSError) as error:
-                    failures[name] = error
+                await self._release(name, state, uid)
         if failures:
             raise next(iter(failures.values()))
         for key in [key for key in self._published if key[0] == uid]:
@@ -258,13 +257,8 @@ class CsiVolumes:
     async def unstage_unused(self, driver: str) -> None:
         """Unstage a newly registered driver's unused volumes, which a kubelet crash can leave behind."""
         for name, state in list(self._volumes.items()):
-            if state.staged is None or state.staged.driver != driver or state.users:
-                continue
-            async with state.lock:
-                try:
-                    await self._unstage_if_unused(name, state, "")
-                except (PluginCallError, OSError) as error:
-                    self._log.warning("could not unstage a volume", volume=name, error=str(error))
+            if state.staged is not None and state.staged.driver == driver and not state.users:
+                await self._release(name, state)
 
     # -- steps
 
@@ -399,21 +393,42 @@ class CsiVolumes:
         records.remove(record)
         trigger_if_armed("kubelet.volume-unpublished")
 
-    async def _unstage_if_unused(self, name: str, state: _VolumeState, uid: str) -> None:
+    async def _release(self, name: str, state: _VolumeState, uid: str = "") -> None:
         """Remove a Pod from a volume's users, and unstage the volume if no users remain."""
-        if state.users <= {uid} and state.staged is not None:
-            driver = self.drivers.find(state.staged.driver)
-            if driver.has_capability(Capability.STAGE_UNSTAGE_VOLUME):
-                path = driver.to_driver_path(state.staged.path)
-                request = csi.NodeUnstageVolumeRequest(volume_id=state.staged.handle, staging_target_path=path)
-                await driver.call("NodeUnstageVolume", request)
-            records.remove(state.staged)
-            state.staged, state.is_staged = None, False
-            trigger_if_armed("kubelet.volume-unstaged")
-        state.users.discard(uid)
-        if not state.users:
-            self._volumes.pop(name, None)
-            self._report()
+        async with state.lock:
+            try:
+                if state.users <= {uid}:
+                    await self._unstage_volume(state)
+            except (PluginCallError, OSError) as error:
+                self._log.warning("could not unstage a volume", volume=name, error=str(error))
+                if not state.is_retrying_unstage:
+                    state.is_retrying_unstage = True
+                    self._spawn(self._retry_unstage(name, state), f"unstage {name}")
+            state.users.discard(uid)
+            if not state.users and state.staged is None and self._volumes.get(name) is state:
+                del self._volumes[name]
+                self._report()
+
+    async def _retry_unstage(self, name: str, state: _VolumeState) -> None:
+        """Try to unstage a volume until that succeeds or a Pod uses the volume again."""
+        while state.staged is not None and not state.users:
+            await asyncio.sleep(self._limiter.delay_s(("", name)))
+            await self._release(name, state)
+        self._limiter.forget(("", name))
+        state.is_retrying_unstage = False
+
+    async def _unstage_volume(self, state: _VolumeState) -> None:
+        if state.staged is None:
+            return
+        driver = self.drivers.find(state.staged.driver)
+        state.is_staged = False  # a call that fails can have undone part of the staging
+        if driver.has_capability(Capability.STAGE_UNSTAGE_VOLUME):
+            path = driver.to_driver_path(state.staged.path)
+            request = csi.NodeUnstageVolumeRequest(volume_id=state.staged.handle, staging_target_path=path)
+            await driver.call("NodeUnstageVolume", request)
+        records.remove(state.staged)
+        state.staged = None
+        trigger_if_armed("kubelet.volume-unstaged")
 
 
 def _try_remove_mount_record(record: MountRecord) -> bool:

@@ -1,6 +1,7 @@
 """Tests for the CSI volume lifecycle in the kubelet, with a fake driver and the real API server."""
 
 import asyncio
+import contextlib
 import json
 import os
 from pathlib import Path
@@ -118,8 +119,8 @@ def test_restarted_kubelet_cleans_up_leftover_volumes(tmp_path: Path) -> None:
                 await world.volumes.unmount("uid-a")
             await world.drivers.register(world.plugin)
             driver.refuses["NodeUnstageVolume"] = grpc.StatusCode.INTERNAL
-            with pytest.raises(PluginCallError, match="rpc error: code = Internal desc = no such luck"):
-                await world.volumes.unmount("uid-a")
+            await world.volumes.unmount("uid-a")
+            world.tasks[0].cancel()  # the kubelet dies before its retry
             driver.refuses.clear()
             world.restart()
             await world.drivers.register(world.plugin)
@@ -140,13 +141,30 @@ def test_a_volume_that_cannot_be_released_does_not_hold_up_the_others(tmp_path: 
             for name in ("gone", "other"):
                 await world.volumes.mount(named("a"), CsiVolume(name, NAME, name))
             world.driver.refuses[method], world.driver.refused_volume = grpc.StatusCode.NOT_FOUND, "gone"
-            with pytest.raises(PluginCallError, match="code = NotFound"):
+            keeps_the_pod = method == "NodeUnpublishVolume"
+            with pytest.raises(PluginCallError, match="code = NotFound") if keeps_the_pod else contextlib.nullcontext():
                 await world.volumes.unmount("uid-a")
             left = [json.loads(path.read_text())["volumeHandle"] for path in tmp_path.rglob("vol_data.json")]
             assert left == ["gone"] * (2 if method == "NodeUnpublishVolume" else 1), "a published volume stays staged"
             world.driver.refuses.clear()
-            await world.volumes.unmount("uid-a")
+            await (world.volumes.unmount("uid-a") if keeps_the_pod else asyncio.gather(*world.tasks))
             assert [path.name for path in tmp_path.rglob("*") if path.is_file()] == []
+
+    asyncio.run(scenario())
+
+
+def test_volume_that_could_not_be_unstaged_is_staged_again_for_the_next_pod(tmp_path: Path) -> None:
+    async def scenario() -> None:
+        world = World(tmp_path)
+        async with world.driver.running():
+            await world.drivers.register(world.plugin)
+            await world.volumes.mount(named("a"), VOLUME)
+            world.driver.refuses["NodeUnstageVolume"] = grpc.StatusCode.DEADLINE_EXCEEDED
+            await world.volumes.unmount("uid-a")
+            await world.volumes.mount(named("b"), VOLUME)
+            world.driver.refuses.clear()
+            await asyncio.gather(*world.tasks)
+            assert world.driver.called_methods()[-3:] == ["NodeUnstageVolume", "NodeStageVolume", "NodePublishVolume"]
 
     asyncio.run(scenario())
 

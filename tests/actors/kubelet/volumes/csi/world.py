@@ -1,5 +1,6 @@
 """The CSI parts of one kubelet, with a fake driver and the real API server."""
 
+import asyncio
 import base64
 from pathlib import Path
 from typing import Any
@@ -37,6 +38,7 @@ class World:
 
     def restart(self) -> None:
         """Simulate a kubelet restart, which keeps the on-disk records but no registered drivers."""
+        self.tasks: list[asyncio.Future] = []
         log, api = structlog.get_logger(), self.api.client
         self.drivers = CsiDrivers(self.places, CsiNode(api, "w1"), self.came.append)
         self.attachments = VolumeAttachmentWaiter(api, "w1", self.node)
@@ -47,6 +49,7 @@ class World:
             CsiApiObjectReader(api, TokenCache(api, self.clock, log)),
             api,
             self.report,
+            lambda work, name: self.tasks.append(asyncio.ensure_future(work)),
             self.clock,
             log,
         )
