@@ -37,7 +37,7 @@ class AttachDetachController(Controller):
         self.claims: Informer[PersistentVolumeClaim] = self.cache(CLAIMS)
         self.pods = self.watch(ResourceName["Pod"]("pods"), self._keys_affected_by_pod)
         self.attachments = self.watch(ResourceName["VolumeAttachment"](ATTACHMENTS), self._keys_affected_by_attachment)
-        self.drivers: Informer[CSIDriver] = self.cache(CSI_DRIVERS)
+        self.drivers = self.watch(ResourceName["CSIDriver"](CSI_DRIVERS), self._keys_affected_by_driver)
         self.nodes = self.watch(ResourceName["Node"]("nodes"), self._keys_affected_by_node)
         index_pods_by_claim(self, self.pods)
         self.caches.index(self.attachments, BY_VOLUME, _attachment_volume_names)
@@ -86,6 +86,13 @@ class AttachDetachController(Controller):
         return (
             (*_attachment_volume_names(found), NODE_KEY_PREFIX + found["spec"]["nodeName"]) if found is not None else ()
         )
+
+    def _keys_affected_by_driver(self, key: str, old: CSIDriver | None, new: CSIDriver | None) -> Iterable[str]:
+        """Return the volumes that a new CSIDriver's `attachRequired` can concern. That field is immutable."""
+        if new is None or (old is not None and old["metadata"]["uid"] == new["metadata"]["uid"]):
+            return ()
+        volumes = (volume for volume in self.volumes.list() if (volume["spec"].get("csi") or {}).get("driver") == key)
+        return [volume["metadata"]["name"] for volume in volumes]
 
     def _keys_affected_by_node(self, key: str, old: Node | None, new: Node | None) -> Iterable[str]:
         """Return the keys of a Node and its attached volumes if the Node changed in a way that affects detaching."""

@@ -48,13 +48,16 @@ def reconcile(
     for pod in users:
         by_node.setdefault(pod["spec"]["nodeName"], []).append(pod)
     actions: list[Action] = []
+    is_required = driver is None or driver["spec"].get("attachRequired") is not False
     for found in own:
         node = found["spec"]["nodeName"]
-        if node in by_node:
+        if not (is_required or is_terminating(found) or (found.get("status") or {}).get("attached")):
+            actions.append(Delete.of(ATTACHMENTS, found))  # it predates the CSIDriver, and no attacher will serve it
+        elif node in by_node:
             actions += _attach_error_events(found, by_node[node])
         elif not is_terminating(found):
             actions += _detach_actions(found, volume, node_of(node), now)
-    if driver is not None and driver["spec"].get("attachRequired") is False:
+    if not is_required:
         return actions
     attached = {found["spec"]["nodeName"] for found in own}
     for node in sorted(by_node.keys() - attached):

@@ -85,6 +85,18 @@ def test_attachment_is_deleted_after_its_driver_has_stopped_requiring_it():
     assert attached(simulation) == []
 
 
+@pytest.mark.parametrize("is_attached", [False, True])
+def test_pending_attachment_is_deleted_when_the_driver_says_that_it_needs_none(is_attached):
+    simulation = started(1)
+    world = simulation.world
+    simulation.run()
+    world.edit(ATTACHMENTS, attachment_name(SOURCE, "w0"), {"status": {"attached": is_attached}}, "status")
+    simulation.run()
+    world.put("csidrivers.storage.k8s.io", {"metadata": {"name": SOURCE["driver"]}, "spec": {"attachRequired": False}})
+    simulation.run()
+    assert attached(simulation) == ["w0"] * is_attached
+
+
 def test_no_attachment_if_attach_is_not_required():
     simulation = started(2)
     driver = {"metadata": {"name": SOURCE["driver"]}, "spec": {"attachRequired": False}}
