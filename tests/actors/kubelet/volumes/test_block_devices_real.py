@@ -5,8 +5,10 @@ import subprocess
 from pathlib import Path
 
 import pytest
+import yaml
 
 from tests.actors.kubelet.real_pods import await_ready, container, remove, run_in, run_pod
+from tests.support.pages import examples
 from tests.support.polling import eventually
 
 pytestmark = [
@@ -31,12 +33,14 @@ def device(tmp_path):
 
 
 def create_volume(node, path):
-    where = {"matchExpressions": [{"key": "kubernetes.io/hostname", "operator": "In", "values": ["w1"]}]}
-    common, size = {"accessModes": ["ReadWriteOnce"], "storageClassName": "manual"}, {"storage": "16Mi"}
-    volume = {"capacity": size, "local": {"path": str(path)}, "mountOptions": ["noatime"]}
-    volume["nodeAffinity"] = {"required": {"nodeSelectorTerms": [where]}}
-    for kind, spec in (("PersistentVolume", volume), ("PersistentVolumeClaim", {"resources": {"requests": size}})):
-        node.apply(json.dumps({"apiVersion": "v1", "kind": kind, "metadata": {"name": "disk"}, "spec": common | spec}))
+    (volume,) = map(yaml.safe_load, examples("storage.md", "Block devices"))
+    volume["spec"]["local"]["path"] = str(path)
+    spec = {name: volume["spec"][name] for name in ("accessModes", "storageClassName")}
+    spec["resources"] = {"requests": {"storage": "16Mi"}}
+    node.apply(json.dumps(volume))
+    node.apply(
+        json.dumps({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "disk"}, "spec": spec})
+    )
 
 
 def start(node, name, **source):
