@@ -138,7 +138,7 @@ def test_pod_without_pod_level_resources_reports_the_totals_of_its_containers() 
     limited = {"requests": {"cpu": "100m", "memory": "64Mi"}, "limits": {"cpu": "1", "memory": "64Mi"}}
     other = {"requests": {"cpu": "900m", "memory": "64Mi"}, "limits": {"memory": "128Mi"}}
     made, state = pod(container("a", resources=limited), container("b", resources=other)), ResizeState()
-    state.admit(made, {})
+    state.admit(made, {}, {})
     requests = {"cpu": "1", "memory": "128Mi"}
     expected = {"allocatedResources": requests, "resources": {"requests": requests, "limits": {"memory": "192Mi"}}}
     assert state.pod_level_status(made) == expected
