@@ -138,6 +138,12 @@
   summary: A paused Deployment does not delete an old ReplicaSet that it has just scaled up from zero.
   evidence: "`sync` in `pkg/controller/deployment/sync.go` prunes the history with the replica counts from before the scaling"
 
+- id: outdated-desired-replicas
+  suite: scenarios
+  reason: upstream-bug
+  summary: A rollout proceeds if its only active ReplicaSet has the right size, but an outdated annotation `desired-replicas`.
+  evidence: "`scale` in `pkg/controller/deployment/sync.go` returns without updating the annotation, so every later sync is taken for a scaling"
+
 - id: revision-without-partition
   suite: scenarios
   reason: upstream-bug

@@ -95,6 +95,11 @@ def test_a_surge_waits_until_an_old_replica_set_has_shrunk():
         assert create.obj["spec"]["replicas"] == size
 
 
+def test_an_outdated_replica_count_is_corrected_although_the_size_is_right():
+    (patch,) = of_type(decide(deployment(replicas=3), rs_of(deployment(replicas=9), "old", 3, image="web:0")), Patch)
+    assert patch.patch["metadata"]["annotations"][revisions.DESIRED_REPLICAS] == "3" and "spec" not in patch.patch
+
+
 def test_non_numeric_annotation_counts_as_missing():
     for text in ("", "-1", "x", "²", "1" * 5000):
         found = replica_set("web-1", 1)
