@@ -4,6 +4,7 @@ from typing import Any
 
 from kubus.actors.apiserver.resources.kinds.pods.pod import validate_resize
 from kubus.api import features
+from tests.actors.apiserver.api_harness import pod, with_account, with_api
 
 
 def spec(requests: dict[str, str], **more: Any) -> dict[str, Any]:
@@ -63,3 +64,17 @@ def test_all_faults_of_a_resize_are_reported_together() -> None:
         "Pod QOS Class may not change as a result of resizing",
         "resource requests cannot be removed",
     ]
+
+
+@with_api()
+async def test_pod_level_limits_that_a_resize_adds_are_defaulted_as_in_a_new_pod(api):
+    pods, requests = "/api/v1/namespaces/default/pods", {"cpu": "50m", "memory": "20Mi"}
+    await with_account(api)
+    await api.must(
+        "POST", pods, pod("p", containers=[{"name": "c", "image": "c", "resources": {"requests": requests}}])
+    )
+    status, answer = await api.patch(f"{pods}/p/resize", {"spec": {"resources": {"limits": {"memory": "10Mi"}}}})
+    assert status == 422, answer
+    limits = {"cpu": "500m", "memory": "100Mi"}
+    status, answer = await api.patch(f"{pods}/p/resize", {"spec": {"resources": {"limits": limits}}})
+    assert (status, answer["spec"]["resources"]) == (200, {"limits": limits, "requests": requests})

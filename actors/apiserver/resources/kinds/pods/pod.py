@@ -139,6 +139,9 @@ class PodStrategy(StatusSubresourceStrategy):
                     copy_field_from_old(container, wanted, "resizePolicy")
             if features.enabled(_POD_LEVEL_RESIZE) and (spec.get("resources") or given.get("resources")):
                 spec["resources"] = given.get("resources") or {}
+                is_changed = spec["resources"] != old["spec"].get("resources")
+                if is_changed and features.enabled("PodLevelResourcesFixDefaulting"):
+                    complete_pod_level_resources(spec)
         if not features.enabled("PodSubresourcesManageFields"):
             copy_field_from_old(obj["metadata"], old["metadata"], "managedFields")
         obj["spec"], obj["status"] = spec, old.get("status") or {}
