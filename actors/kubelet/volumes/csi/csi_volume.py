@@ -10,6 +10,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
+from kubus.actors.kubelet.plugins.plugin import PluginCallError
 from kubus.actors.kubelet.pods import pod as pods
 from kubus.api.meta import has_true_condition
 from kubus.api.objects import attachments
@@ -148,18 +149,25 @@ def pod_attributes(pod: Pod, volume: CsiVolume, driver: CSIDriver | None) -> dic
 RESIZE_PENDING_CONDITION = "FileSystemResizePending"
 # PVC conditions.
 RESIZE_CONDITIONS = frozenset({RESIZE_PENDING_CONDITION, "Resizing", "ControllerResizeError", "NodeResizeError"})
+# Values of a PVC's `allocatedResourceStatuses`.
+RESIZE_PENDING, RESIZE_IN_PROGRESS = "NodeResizePending", "NodeResizeInProgress"
+RESIZE_INFEASIBLE = "NodeResizeInfeasible"
+INFEASIBLE_CODES = ("INVALID_ARGUMENT", "OUT_OF_RANGE", "NOT_FOUND")  # no retry with the same size can succeed
+
+
+def node_resize_status(claim: PersistentVolumeClaim) -> str:
+    return ((claim.get("status") or {}).get("allocatedResourceStatuses") or {}).get("storage") or ""
 
 
 def is_resize_pending(claim: PersistentVolumeClaim | None) -> bool:
-    """Return whether a PVC has the FileSystemResizePending condition, or the status NodeResizePending.
+    """Return whether a PVC waits for its node, by its resize status or else the FileSystemResizePending condition.
 
     The external resizer sets both after growing the volume. The kubelet then has the driver expand the file system,
-    and updates the PVC's status.
+    and updates the PVC's status. After an infeasible attempt, it waits until the resizer asks again.
     """
-    if claim is None:
+    if claim is None or (status := node_resize_status(claim)) == RESIZE_INFEASIBLE:
         return False
-    statuses = (claim.get("status") or {}).get("allocatedResourceStatuses") or {}
-    return statuses.get("storage") == "NodeResizePending" or has_true_condition(claim, RESIZE_PENDING_CONDITION)
+    return status in (RESIZE_PENDING, RESIZE_IN_PROGRESS) or has_true_condition(claim, RESIZE_PENDING_CONDITION)
 
 
 def pending_resize_capacity(claim: PersistentVolumeClaim, volume: PersistentVolume) -> str:
@@ -174,3 +182,29 @@ def expansion_done_patch(claim: PersistentVolumeClaim, size: str) -> Object:
     kept = [item for item in claim["status"].get("conditions") or () if item["type"] not in RESIZE_CONDITIONS]
     status = {"capacity": {"storage": size}, "conditions": kept or None, "allocatedResourceStatuses": {"storage": None}}
     return {"metadata": {"uid": claim["metadata"]["uid"]}, "status": status}
+
+
+def expansion_started_patch(claim: PersistentVolumeClaim) -> Object | None:
+    if node_resize_status(claim) != RESIZE_PENDING:
+        return None
+    status = {"allocatedResourceStatuses": {"storage": RESIZE_IN_PROGRESS}}
+    return {"metadata": {"uid": claim["metadata"]["uid"]}, "status": status}
+
+
+def expansion_failed_patch(claim: PersistentVolumeClaim, size: str, error: PluginCallError, now: str) -> Object | None:
+    """Return the PVC status patch that reports a failed expansion, or None if there is nothing new to report.
+
+    If the user has since asked for another size, the failure counts as infeasible, so that the resizer can recover.
+    """
+    if not error.is_final or not node_resize_status(claim):
+        return None
+    conditions = claim["status"].get("conditions") or []
+    message = f"failed to expand pvc with {error}"
+    is_withdrawn = parse_quantity(claim["spec"]["resources"]["requests"]["storage"]) != parse_quantity(size)
+    status: Object = {}
+    if error.code in INFEASIBLE_CODES or is_withdrawn:
+        status["allocatedResourceStatuses"] = {"storage": RESIZE_INFEASIBLE}
+    if not any(item["type"] == "NodeResizeError" and item.get("message") == message for item in conditions):
+        failure = {"type": "NodeResizeError", "status": "True", "lastTransitionTime": now, "message": message}
+        status["conditions"] = [*(item for item in conditions if item["type"] != "NodeResizeError"), failure]
+    return {"metadata": {"uid": claim["metadata"]["uid"]}, "status": status} if status else None

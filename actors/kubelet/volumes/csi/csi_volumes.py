@@ -34,6 +34,7 @@ from kubus.actors.kubelet.volumes.volumes import AttachLimitError, VolumeError
 from kubus.api import features
 from kubus.api.client import ApiClient
 from kubus.api.errors import ApiError
+from kubus.api.meta import Object, rfc3339
 from kubus.api.quantity import bytes_of
 from kubus.bus import BusError
 from kubus.runtime.clock import Clock
@@ -216,11 +217,16 @@ class CsiVolumes:
                 found = await self._api.get(PERSISTENT_VOLUMES, volume.name)
                 size = csi_volume.pending_resize_capacity(claim, found)
                 if size and size != state.expanded_size:  # Pods that share the volume all see the pending claim
-                    await self._expand_file_system(state, uid, volume, bytes_of(size))
+                    await self._patch_status(claim, csi_volume.expansion_started_patch(claim))
+                    try:
+                        await self._expand_file_system(state, uid, volume, bytes_of(size))
+                    except PluginCallError as error:
+                        now = rfc3339(self._clock.wall())
+                        await self._patch_status(claim, csi_volume.expansion_failed_patch(claim, size, error, now))
+                        raise
                     state.expanded_size = size
-                patch = csi_volume.expansion_done_patch(claim, found["spec"]["capacity"]["storage"])
-                namespace, name = claim["metadata"]["namespace"], claim["metadata"]["name"]
-                await self._api.patch(PERSISTENT_VOLUME_CLAIMS, name, patch, namespace, subresource="status")
+                capacity = found["spec"]["capacity"]["storage"]
+                await self._patch_status(claim, csi_volume.expansion_done_patch(claim, capacity))
         except (PluginCallError, InvalidVolumeError, ApiError, BusError) as error:
             raise VolumeError(volume.name, str(error), "NodeExpandVolume") from error
 
@@ -285,6 +291,11 @@ class CsiVolumes:
             except (PluginCallError, PluginRejectedError, ApiError, BusError) as error:
                 self._log.warning("could not update the volume limit of a CSI driver", driver=name, error=str(error))
             await asyncio.sleep(delay_s)
+
+    async def _patch_status(self, claim: PersistentVolumeClaim, patch: Object | None) -> None:
+        if patch is not None:
+            namespace, name = claim["metadata"]["namespace"], claim["metadata"]["name"]
+            await self._api.patch(PERSISTENT_VOLUME_CLAIMS, name, patch, namespace, subresource="status")
 
     async def _expand_file_system(self, state: _VolumeState, uid: str, volume: CsiVolume, size_bytes: int) -> None:
         driver = self.drivers.find(volume.driver)

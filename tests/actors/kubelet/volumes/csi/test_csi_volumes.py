@@ -13,7 +13,7 @@ import structlog
 
 from kubus.actors.kubelet.plugins.plugin import CSI, Plugin, PluginCallError
 from kubus.actors.kubelet.resources import CSI_DRIVERS, CSI_NODES
-from kubus.actors.kubelet.volumes.csi.csi_volume import CsiVolume, from_inline_volume
+from kubus.actors.kubelet.volumes.csi.csi_volume import CsiVolume, from_inline_volume, is_resize_pending
 from kubus.actors.kubelet.volumes.volumes import VolumeError
 from kubus.api.meta import rfc3339
 from kubus.api.objects.attachments import ATTACHMENTS, attachment_name
@@ -292,6 +292,38 @@ def test_file_system_is_expanded_after_a_volume_resize(tmp_path: Path) -> None:
         claim_status = world.api.objects["persistentvolumeclaims"]["default/c"]["status"]
         assert claim_status["capacity"] == {"storage": "2Gi"}
         assert [item["type"] for item in claim_status["conditions"]] == ["Other"]
+
+    asyncio.run(scenario())
+
+
+@pytest.mark.parametrize(
+    ("code", "requested", "outcome", "conditions"),
+    [
+        ("UNAVAILABLE", "2Gi", "NodeResizeInProgress", []),
+        ("INTERNAL", "2Gi", "NodeResizeInProgress", ["NodeResizeError"]),
+        ("INTERNAL", "1500Mi", "NodeResizeInfeasible", ["NodeResizeError"]),
+        ("OUT_OF_RANGE", "2Gi", "NodeResizeInfeasible", ["NodeResizeError"]),
+    ],
+)
+def test_failed_expansion_is_reported_in_the_claim(tmp_path: Path, code, requested, outcome, conditions) -> None:
+    async def scenario() -> None:
+        world, modes = World(tmp_path), {"accessModes": ["ReadWriteOnce"]}
+        spec = {"capacity": {"storage": "2Gi"}, "csi": {"driver": NAME, "volumeHandle": "vol-1"}, **modes}
+        world.api.put("persistentvolumes", {"metadata": {"name": "pv"}, "spec": spec})
+        spec = {"resources": {"requests": {"storage": requested}}, **modes}
+        status = {"capacity": {"storage": "1Gi"}, "allocatedResourceStatuses": {"storage": "NodeResizePending"}}
+        metadata = {"name": "c", "namespace": "default"}
+        claim = world.api.put("persistentvolumeclaims", {"metadata": metadata, "spec": spec, "status": status})
+        async with world.driver.running():
+            await world.drivers.register(world.plugin)
+            await world.volumes.mount(named("a"), VOLUME)
+            world.driver.refuses["NodeExpandVolume"] = grpc.StatusCode[code]
+            with pytest.raises(VolumeError, match="NodeExpandVolume failed"):
+                await world.volumes.expand("uid-a", VOLUME, claim)
+        claim = world.api.objects["persistentvolumeclaims"]["default/c"]
+        assert claim["status"]["allocatedResourceStatuses"] == {"storage": outcome}
+        assert [item["type"] for item in claim["status"].get("conditions") or ()] == conditions
+        assert is_resize_pending(claim) == (outcome == "NodeResizeInProgress")
 
     asyncio.run(scenario())
 
