@@ -291,7 +291,7 @@
   suite: node
   reason: upstream-bug
   summary: "A Pod with `restartPolicy: Never` ends when it loses its sandbox, even if a container has a restart policy of its own."
-  evidence: "`computePodActions` in `pkg/kubelet/kuberuntime/kuberuntime_manager.go` creates no new sandbox, but the Pod stays `Running` for that container"
+  evidence: "`computePodActions` in `pkg/kubelet/kuberuntime/kuberuntime_manager.go` creates no new sandbox, but the phase waits forever for that container"
 
 - id: termination-message-of-deleted-pod
   suite: node
