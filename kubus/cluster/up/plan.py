@@ -13,6 +13,7 @@ from kubus.api.addresses import Address, apiserver_bind, balancer_bind, nodes_of
 from kubus.api.config import ClusterConfig
 from kubus.api.features.feature_set import find_gates_without_effect
 from kubus.cluster.placement import is_multi_machine
+from kubus.cluster.up.admission_checks import check_admission
 from kubus.cluster.up.checks import check
 from kubus.cluster.up.default_nodes import ExistingConfig, existing_config, with_default_nodes
 from kubus.cluster.up.dns_placement import with_dns_role
@@ -68,6 +69,7 @@ def _describe_foreign_config(content: object) -> str:
 def validated_cluster(loaded: LoadedConfig[ClusterConfig], base: Path) -> LoadedConfig[ClusterConfig]:
     """Validate a config, resolve its paths against `base`, and add the settings it implies. Raises ConfigError."""
     check(loaded)
+    check_admission(loaded)
     for gate in find_gates_without_effect(loaded.value.feature_gates or {}):
         log_warning(str(loaded.error(["feature_gates", gate], "has no effect, because Kubus lacks the feature")))
     loaded = replace(loaded, value=_resolve_config_relative_paths(with_checked_scheduler(loaded, base), base))

@@ -93,17 +93,31 @@ class AdmissionSettings:
 
 def load_admission_settings(config: ApiServerConfig, data_dir: Path) -> AdmissionSettings:
     """Return the admission settings of a cluster config. Raises InvalidConfigurationError if they are invalid."""
+    return AdmissionSettings(frozenset(config.enable_admission_plugins), **_load_sections(config, data_dir))
+
+
+def check_inline_settings(config: ApiServerConfig) -> None:
+    """Check a config that has no `admission.config_file`. Raises InvalidConfigurationError.
+
+    Sections with a `path` are skipped, because their files need to exist only on the machines of the API servers.
+    """
+    _load_sections(config, None)
+
+
+def _load_sections(config: ApiServerConfig, data_dir: Path | None) -> dict[str, Any]:
     parse = partial(parse_admission_config, data_dir=data_dir)
-    sections = load_configuration(config.admission, data_dir, "admission", parse) if config.admission else {}
-    settings = AdmissionSettings(frozenset(config.enable_admission_plugins), **sections)
-    if "EventRateLimit" in settings.plugins and not settings.event_limits:
-        raise InvalidConfigurationError("the admission plugin EventRateLimit needs limits in an AdmissionConfiguration")
-    return settings
+    sections = load_configuration(config.admission, data_dir or Path(), "admission", parse) if config.admission else {}
+    if "EventRateLimit" in config.enable_admission_plugins and sections.get("event_limits", ()) == ():
+        raise InvalidConfigurationError(
+            "apiserver.enable_admission_plugins: EventRateLimit needs limits in an AdmissionConfiguration"
+        )
+    return sections
 
 
-def parse_admission_config(source: Any, name: str, data_dir: Path) -> dict[str, Any]:
+def parse_admission_config(source: Any, name: str, data_dir: Path | None) -> dict[str, Any]:
     """Return the fields of AdmissionSettings that an AdmissionConfiguration sets.
 
+    Without `data_dir`, the field of a section with a `path` is None.
     Raises InvalidConfigurationError, with `name` as the source in its message.
     """
     found = check_kind(source, name, "AdmissionConfiguration", API_VERSIONS, ("plugins",))
@@ -117,7 +131,8 @@ def parse_admission_config(source: Any, name: str, data_dir: Path) -> dict[str, 
             )
         setting, parse = SECTIONS[plugin]
         if path := fields.get("path"):
-            sections[setting] = load_configuration(AccessConfig(config_file=str(path)), data_dir, "admission", parse)
+            file = AccessConfig(config_file=str(path))
+            sections[setting] = load_configuration(file, data_dir, "admission", parse) if data_dir else None
         else:
             sections[setting] = parse(fields.get("configuration"), at)
     return sections
