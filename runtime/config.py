@@ -197,11 +197,23 @@ def _convert_struct(value: Any, kind: Any, place: KeyPath, document: Document) -
         if info.required and name not in value:
             example = f"; expected {_example_for_type(info.type)}" if place else ""
             raise _build_config_error(document, place, f"key {name} is missing{example}")
+    _check_refused_items(value, kind, place, document)
     converted = {
         fields[key].name: _convert_to_type(item, fields[key].type, (*place, key), document)
         for key, item in value.items()
     }
     return kind(**converted)
+
+
+def _check_refused_items(value: dict[str, Any], kind: Any, place: KeyPath, document: Document) -> None:
+    """Reject list items for which a spelling hint would mislead.
+
+    A struct's `_refused_items` has the reasons, by key and item.
+    """
+    for key, reasons in getattr(kind, "_refused_items", {}).items():
+        for index, item in enumerate(value[key] if isinstance(value.get(key), list) else ()):
+            if isinstance(item, str) and item in reasons:
+                raise _build_config_error(document, (*place, key, index), f"{reasons[item]}; remove it from the list")
 
 
 def _raise_type_error(value: Any, kind: Any, place: KeyPath, document: Document) -> NoReturn:

@@ -8,11 +8,12 @@ A release rejects keys that it does not know. A new key therefore defaults to UN
 in the rollback table of docs/guides/upgrades.md.
 """
 
-from typing import Any, Literal
+from typing import Any, ClassVar, Literal
 
 import msgspec
 
 from kubus.api import features
+from kubus.api.admission_plugins import REASON_BY_REFUSED_PLUGIN
 from kubus.thread_safety import prepared
 
 OptionalAdmissionPlugin = Literal[
@@ -144,6 +145,8 @@ class ApiServerConfig(msgspec.Struct, forbid_unknown_fields=True, frozen=True):
     service_account_issuer: str | msgspec.UnsetType = msgspec.UNSET
     # Audiences that the API server accepts, and that tokens get by default. If not set, tokens get the issuer.
     api_audiences: list[str] | msgspec.UnsetType = msgspec.UNSET
+
+    _refused_items: ClassVar[dict[str, dict[str, str]]] = {"enable_admission_plugins": REASON_BY_REFUSED_PLUGIN}
 
 
 class BalancerConfig(msgspec.Struct, forbid_unknown_fields=True, frozen=True):

@@ -2,26 +2,18 @@
 
 from typing import get_args
 
+from kubus.api.admission_plugins import (
+    ALWAYS_ADMIT,
+    ALWAYS_ENABLED_PLUGINS,
+    DEFAULT_PLUGINS,
+    MISSING_PLUGINS,
+    NODE_RESTRICTION,
+)
 from kubus.api.config import OptionalAdmissionPlugin
 from kubus.api.features import DEFAULT_VERSION, FeatureError, FeatureSet, parse_version
 from kubus.envtest.flags import StartError, Values
 
-NODE_RESTRICTION = "NodeRestriction"  # optional in kube-apiserver, but a default plugin in Kubus
 OPTIONAL_PLUGINS = frozenset(get_args(OptionalAdmissionPlugin))
-DEFAULT_PLUGINS = frozenset({
-    "DefaultIngressClass", "DefaultStorageClass", "DefaultTolerationSeconds", "LimitRanger", "MutatingAdmissionPolicy",
-    "MutatingAdmissionWebhook", "NamespaceLifecycle", "PersistentVolumeClaimResize", "PodSecurity", "Priority",
-    "ResourceQuota", "RuntimeClass", "ServiceAccount", "StorageObjectInUseProtection", "TaintNodesByCondition",
-    "ValidatingAdmissionPolicy", "ValidatingAdmissionWebhook", "ClusterTrustBundleAttest",
-    "NodeDeclaredFeatureValidator", "PodResizeValidator",
-})  # fmt: skip
-ALWAYS_ENABLED_PLUGINS = frozenset(
-    {"CertificateApproval", "CertificateSigning", "CertificateSubjectRestriction", "PodTopologyLabels"}
-)
-ALWAYS_ADMIT = "AlwaysAdmit"  # has no effect in kube-apiserver either
-MISSING_PLUGINS = frozenset(
-    {"AlwaysDeny", "ImagePolicyWebhook", "JobValidation", "PodGroupProtection", "PodGroupWorkloadExists"}
-)
 INACTIVE_PLUGINS = OPTIONAL_PLUGINS | MISSING_PLUGINS | {ALWAYS_ADMIT}  # disabling one of them changes nothing
 
 
