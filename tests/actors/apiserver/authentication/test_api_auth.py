@@ -140,7 +140,7 @@ async def test_aggregated_role_includes_selected_roles(api):
 async def test_anonymous_sees_health_and_version_only(api):
     for path in ("/healthz", "/livez", "/readyz", "/version"):
         assert (await api.get(path, identity=ANONYMOUS))[0] == 200
-    for path in ("/api", "/metrics", CMS, "/openapi/v3"):
+    for path in ("/api", "/metrics", CMS, "/openapi/v3", "/livez/ping"):
         assert (await api.get(path, identity=ANONYMOUS))[0] == 401, path
     assert (await api.get("/metrics", identity=JANE))[0] == 403
     assert (await api.get("/apis", identity=JANE))[0] == 200

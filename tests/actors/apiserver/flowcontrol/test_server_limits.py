@@ -108,6 +108,7 @@ CHECKS = {"ping": "", "informer-sync": "", "state": "down", "shutdown": ""}
         ),
         ("/readyz/state", "", 500, "internal server error: down\n"),
         ("/readyz/ping", "verbose", 200, "ok"),
+        ("/healthz/shutdown", "", 200, "ok"),
     ],
 )
 def test_health_endpoints_report_each_check(path, query, status, expected):
