@@ -13,6 +13,11 @@ from kubus.thread_safety import prepared
 STUBS_KEY, UPSTREAM_KEY = "stubDomains", "upstreamNameservers"
 MAX_SERVERS = 15  # of one list, as for a Corefile's `forward`; each query iterates over its list
 MAX_QUOTED_CHARS = 100  # of a value in a message, because a warning is an HTTP header
+_EXPECTED_BY_KEY = {
+    STUBS_KEY: 'a JSON object with a list of servers for each domain, such as {"corp.example": ["10.0.0.4"]}',
+    UPSTREAM_KEY: 'a JSON list of servers, such as ["10.0.0.2"]',
+}
+SHADOWED_STUB_PROBLEM = "has no effect, because the built-in DNS server answers all names in the cluster domain itself"
 
 T = TypeVar("T")
 
@@ -31,11 +36,17 @@ def read_name_servers(data: Mapping[str, str]) -> DnsConfig:
     return DnsConfig(upstream_nameservers=upstream, stub_domains=stubs)
 
 
-def name_server_warnings(data: Mapping[str, str]) -> list[str]:
+def shadowed_stub_domains(servers: DnsConfig, cluster_domain: str) -> list[str]:
+    """Return the stub domains at or under the cluster domain, whose queries are never forwarded."""
+    return [name for name in servers.stub_domains if f".{name.lower().rstrip('.')}".endswith(f".{cluster_domain}")]
+
+
+def name_server_warnings(data: Mapping[str, str], cluster_domain: str) -> list[str]:
     """Return the API warnings for a write to the ConfigMap."""
     warnings = []
     try:
-        read_name_servers(data)
+        if shadowed := ", ".join(shadowed_stub_domains(read_name_servers(data), cluster_domain)):
+            warnings.append(f"{STUBS_KEY}: {shadowed[:MAX_QUOTED_CHARS]}: {SHADOWED_STUB_PROBLEM}")
     except ValueError as error:
         warnings.append(f"{error}; the built-in DNS server keeps its previous servers until it restarts")
     if unknown := ", ".join(sorted(data.keys() - {STUBS_KEY, UPSTREAM_KEY})):
@@ -48,8 +59,8 @@ def name_server_warnings(data: Mapping[str, str]) -> list[str]:
 def _decode(data: Mapping[str, str], key: str, shape: type[T]) -> T:
     try:
         return msgspec.json.decode(data[key], type=prepared(shape)) if key in data else shape()
-    except msgspec.DecodeError as error:
-        raise ValueError(f"{key}: {error}") from None
+    except msgspec.DecodeError:
+        raise ValueError(f"{key}: expected {_EXPECTED_BY_KEY[key]}") from None
 
 
 def _check_servers(place: str, servers: list[str]) -> None:

@@ -12,6 +12,7 @@ import kubus.configs
 from kubus.api.addresses import Address, apiserver_bind, balancer_bind, nodes_of_role
 from kubus.api.config import ClusterConfig
 from kubus.api.features.feature_set import find_gates_without_effect
+from kubus.api.name_servers import SHADOWED_STUB_PROBLEM, shadowed_stub_domains
 from kubus.cluster.placement import is_multi_machine
 from kubus.cluster.up.admission_checks import check_admission
 from kubus.cluster.up.checks import check
@@ -72,6 +73,8 @@ def validated_cluster(loaded: LoadedConfig[ClusterConfig], base: Path) -> Loaded
     check_admission(loaded)
     for gate in find_gates_without_effect(loaded.value.feature_gates or {}):
         log_warning(str(loaded.error(["feature_gates", gate], "has no effect, because Kubus lacks the feature")))
+    for domain in shadowed_stub_domains(loaded.value.dns, loaded.value.network.domain):
+        log_warning(str(loaded.error(["dns", "stubDomains", domain], SHADOWED_STUB_PROBLEM)))
     loaded = replace(loaded, value=_resolve_config_relative_paths(with_checked_scheduler(loaded, base), base))
     return replace(
         loaded, value=with_dns_role(with_pool_network_settings(_disable_own_network_if_multi_machine(loaded.value)))

@@ -109,7 +109,10 @@ def test_example_of_the_manual_is_valid():
 @pytest.mark.parametrize(
     ("key", "value", "message"),
     [
-        ("stubDomains", "[]", "Expected `object`"),
+        ("stubDomains", "[]", "expected a JSON object"),
+        ("stubDomains", "", r'expected a JSON object .* such as {"corp.example": \["10.0.0.4"\]}'),
+        ("stubDomains", '{"a.test": "10.0.0.1"}', "with a list of servers for each domain"),
+        ("upstreamNameservers", "", r'expected a JSON list .* such as \["10.0.0.2"\]'),
         ("stubDomains", '{"a b": ["10.0.0.1"]}', "expected a domain"),
         ("stubDomains", '{"a.test": []}', "has no server"),
         ("stubDomains", '{"a.test": ["ns.test"]}', "a.test: expected an IP address"),

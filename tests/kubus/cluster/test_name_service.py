@@ -7,6 +7,7 @@ from kubus.api.config import ClusterConfig
 from kubus.cluster.keys import bus_keys
 from kubus.cluster.up.checks import check
 from kubus.cluster.up.dns_placement import nodes_without_dns_key, with_dns_role, without_dns_role
+from kubus.cluster.up.plan import load_cluster
 from kubus.runtime.config import ConfigError, parse
 
 pytestmark = pytest.mark.processes
@@ -85,3 +86,12 @@ def test_machine_with_an_older_bundle_runs_without_dns(tmp_path):
     assert nodes_without_dns_key(cluster, tmp_path, ["w2", "w3"]) == ["w2"]
     assert nodes_without_dns_key(cluster, tmp_path, ["m1"]) == []
     assert nodes_of_role(without_dns_role(cluster, ["w2"]), "dns") == ["w3"]
+
+
+def test_stub_domain_in_the_cluster_domain_gets_a_warning(tmp_path, monkeypatch):
+    warnings, path = [], tmp_path / "c.yaml"
+    monkeypatch.setattr("kubus.cluster.up.plan.log_warning", warnings.append)
+    path.write_text("network: {domain: k.test}\ndns: {stubDomains: {a.k.test: [10.0.0.2], ak.test: [10.0.0.2]}}")
+    assert len(load_cluster(path).value.dns.stub_domains) == 2
+    (warning,) = warnings
+    assert "c.yaml:2: dns.stubDomains.a.k.test: has no effect" in warning

@@ -139,6 +139,15 @@ async def test_unusable_keys_of_kube_dns_get_a_warning(api: Api):
     assert await warnings_of(api, "DELETE", f"{CORE}/configmaps/kube-dns") == []
 
 
+@with_api
+async def test_stub_domain_in_the_cluster_domain_gets_a_warning(api: Api):
+    await start(api)
+    stubs = '{"Cluster.Local.": ["::1"], "a.cluster.local": ["::1"], "mycluster.local": ["::1"], "local": ["::1"]}'
+    body = {"metadata": {"name": "kube-dns"}, "data": {"stubDomains": stubs}}
+    (warning,) = await warnings_of(api, "POST", f"{CORE}/configmaps", body)
+    assert warning.startswith("stubDomains: Cluster.Local., a.cluster.local: has no effect")
+
+
 @pytest.mark.parametrize("method", ["POST", "PATCH"])
 def test_only_the_default_corefile_gives_way_to_a_creation_or_an_apply_without_force(method):
     async def write(api: Api, manager: str, identity: Identity | None = None) -> int:

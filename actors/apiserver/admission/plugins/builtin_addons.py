@@ -104,7 +104,8 @@ async def warn_about_config_map(attrs: AdmissionAttributes, config_map: Object |
             arguments = data, before, config.network.domain, dns_addresses(config)
             attrs.warnings += await run_in_thread(_corefile_warnings, *arguments)
     elif attrs.name == cluster_dns.KUBE_DNS and config_map is not None and _serves_dns(attrs):
-        attrs.warnings += await run_in_thread(name_server_warnings, config_map.get("data") or {})
+        domain = attrs.deps.config.network.domain
+        attrs.warnings += await run_in_thread(name_server_warnings, config_map.get("data") or {}, domain)
 
 
 def _corefile_warnings(data: Object, before: Object, domain: str, own_addresses: list[str]) -> list[str]:
