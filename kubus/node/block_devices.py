@@ -58,10 +58,11 @@ def mount(wanted: DeviceFileSystem, target: Path, readonly: bool) -> None:
         result = _run(*words, "-r" if readonly else "-w")  # without -w, the program falls back to read-only
         if result.returncode and readonly and is_in_use:
             # The kernel refuses a read-only mount of a file system that another Pod has mounted for writing.
-            _check_success(_run(*words, "-w"))
-            mounting.make_tree_readonly(target)
-        else:
-            _check_success(result)
+            result = _run(*words, "-w")
+            if not result.returncode:
+                mounting.make_tree_readonly(target)
+        if result.returncode:
+            raise OSError(f"mount failed with fsType {wanted.fs_type} and options {options}: {_output(result)}")
     if not deletion.is_mount_point(target):  # some options make the program succeed without a mount
         raise OSError(f"{wanted.device} is not mounted")
 

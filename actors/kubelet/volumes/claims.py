@@ -36,6 +36,7 @@ from kubus.node.block_devices import DeviceFileSystem
 from kubus.runtime import cluster_time
 from kubus.runtime.objects import ResourceName
 from kubus.runtime.offload import run_in_thread
+from kubus.runtime.system import deletion
 
 if TYPE_CHECKING:
     from kubus.api_types.core_v1 import Node, PersistentVolume, PersistentVolumeClaim, Pod
@@ -297,13 +298,13 @@ class PvcResolver:
         locations = dict(self._locations.get(pods.uid(pod), {}))  # resolved volumes are kept even if their PVC changes
         for volume, (name, readonly) in claim_volumes(pod).items():
             known = locations.get(volume)
-            if known and (not known.is_node_path or await run_in_thread(self._is_still_valid, known)):
+            if known and await self._is_still_valid(known):
                 continue
             claim = self._lookup(PERSISTENT_VOLUME_CLAIMS, pods.namespace(pod), name)
             bound = check_claim(pod, name, claim)
             assert claim is not None, "the PVC is missing, although check_claim accepted it"
             _check_ephemeral_pvc_owner(pod, volume, claim)
-            if is_read_write_once_pod(claim):
+            if is_read_write_once_pod(claim) and not known:  # other Pods already wait for this one
                 self._check_not_used_by_other_pod(pod, volume, name)
             locations[volume] = await self._locate_volume(pod, claim, bound, readonly)
         for source in (item for item in pod["spec"].get("volumes") or () if "csi" in item):
@@ -312,7 +313,12 @@ class PvcResolver:
         uid = pods.uid(pod)
         self._locations[uid] = {name: with_mount_path(found, self._paths, uid) for name, found in locations.items()}
 
-    def _is_still_valid(self, known: VolumeLocation) -> bool:
+    async def _is_still_valid(self, known: VolumeLocation) -> bool:
+        if known.device is not None:  # until it is mounted, the user can correct the PersistentVolume
+            return await run_in_thread(deletion.is_mount_point, known.path)
+        return not known.is_node_path or await run_in_thread(self._is_path_unchanged, known)
+
+    def _is_path_unchanged(self, known: VolumeLocation) -> bool:
         """A path that was missing can have appeared as a block device. Can block."""
         is_device = known.is_static_local and self._static_data.block_device(known.path)
         return not is_device and self._static_data.exists(known.path)

@@ -12,10 +12,11 @@ import structlog
 from kubus.actors.kubelet.node.paths import KubeletPaths
 from kubus.actors.kubelet.volumes.claims import PvcResolver
 from kubus.actors.kubelet.volumes.csi.csi_volume import is_resize_pending
-from kubus.actors.kubelet.volumes.volumes import Volumes
+from kubus.actors.kubelet.volumes.volumes import VolumeError, Volumes
 from kubus.node import block_devices
 from kubus.node.block_devices import DeviceFileSystem
 from kubus.runtime.system import deletion
+from tests.actors.kubelet.environment.test_pod_files import files_of
 from tests.actors.kubelet.volumes import static_objects
 
 SIZE_BYTES = 4 << 20
@@ -215,3 +216,60 @@ def test_claim_keeps_its_capacity_if_the_file_system_does_not_grow(tmp_path, mon
     with pytest.raises(OSError, match="cannot expand a file system of type btrfs"):
         asyncio.run(api.resolver.expand(api.locate(), api.claim))
     assert api.patches == []
+
+
+class Kubelet:
+    """Mounts the volume of `Api`, which is on the device of `Machine`, and records the Events."""
+
+    def __init__(self, directory, machine):
+        self.api, self.files, self.events = Api(directory), files_of(directory), []
+        self.api.path.symlink_to(machine.device)
+        self.volume = self.api.volume
+        self.volume["spec"]["mountOptions"] = []
+        self.files._claims = self.api.resolver
+        self.files._record_event = lambda pod, *event: self.events.append(event)
+
+    def mount(self, pod=None):
+        async def attempt(pod):
+            await self.api.resolver.resolve(pod)
+            await self.files._mount_block_devices(pod)
+
+        asyncio.run(attempt(pod or static_objects.pod()))
+
+
+@pytest.fixture
+def kubelet(tmp_path, machine, monkeypatch):
+    monkeypatch.setattr(Path, "is_block_device", Path.is_file)
+    return Kubelet(tmp_path, machine)
+
+
+def test_failed_mount_names_its_options(kubelet, machine):
+    kubelet.volume["spec"]["mountOptions"] = ["nodev", "noatme"]
+    machine.results["mount"] = [(32, "", "bad option")]
+    with pytest.raises(VolumeError, match="mount failed with fsType ext4 and options nodev,noatme: bad option"):
+        kubelet.mount()
+
+
+def test_volume_is_read_again_until_its_device_is_mounted(kubelet, machine):
+    spec = kubelet.volume["spec"]
+    machine.results = {"blkid": [EXT4, EXT4], "mount": [(32, "", "bad option")]}
+    spec["mountOptions"] = ["noatme"]
+    with pytest.raises(VolumeError, match="bad option"):
+        kubelet.mount()
+    spec["mountOptions"], spec["local"]["fsType"] = ["noatime"], "xfs"
+    with pytest.raises(VolumeError, match="the volume's fsType is xfs"):
+        kubelet.mount()
+    spec["local"]["fsType"] = "ext4"
+    kubelet.mount()
+    assert machine.calls[-1] == "mount -n -t ext4 -o noatime -w"
+    spec["mountOptions"] = ["ro"]
+    assert not kubelet.api.locate().readonly
+
+
+def test_pod_keeps_a_read_write_once_pod_claim_between_attempts(kubelet):
+    kubelet.api.claim["spec"]["accessModes"] = ["ReadWriteOncePod"]
+    first = kubelet.api.locate()
+    older = static_objects.pod()
+    older["metadata"]["uid"] = "p0"
+    kubelet.api.resolver._others = lambda: [older]
+    assert kubelet.api.locate() == first
