@@ -12,7 +12,7 @@ import os
 import re
 import subprocess
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
 from typing import BinaryIO
@@ -34,10 +34,14 @@ class DeviceFileSystem:
     device: Path
     fs_type: str = DEFAULT_FS_TYPE
     options: tuple[str, ...] = ()
+    if_blank: str = ""  # for a device that should have data, the error that replaces formatting
 
 
-def mount(wanted: DeviceFileSystem, target: Path, readonly: bool) -> None:
-    """Mount a device unless it is mounted. For a writer, first format it if it is blank, or else check it."""
+def mount(wanted: DeviceFileSystem, target: Path, readonly: bool, on_format: Callable[[], object]) -> None:
+    """Mount a device unless it is mounted. For a writer, first format it if it is blank, or else check it.
+
+    `on_format` is called once the device has been formatted, because the mount can still fail after that.
+    """
     if deletion.is_mount_point(target):
         return
     if not re.fullmatch(r"[a-z][a-z0-9_]*", wanted.fs_type):  # it becomes part of a program's name
@@ -49,7 +53,10 @@ def mount(wanted: DeviceFileSystem, target: Path, readonly: bool) -> None:
             return
         is_in_use = _is_in_use(device)
         if not _has_file_system(device, wanted.fs_type):
+            if wanted.if_blank and _is_blank(device):
+                raise OSError(wanted.if_blank)
             _format(device, wanted.fs_type, readonly, is_in_use)
+            on_format()
         elif not readonly and not is_in_use:
             _repair(device)
         target.mkdir(mode=0o750, parents=True, exist_ok=True)

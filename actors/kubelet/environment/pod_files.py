@@ -142,13 +142,20 @@ class PodFiles(PodFileManager):
                     raise VolumeError(location.name or location.path.name, str(error)) from error
 
     async def _mount_block_devices(self, pod: Pod) -> None:
+        loop = asyncio.get_running_loop()
         # Two volumes with one PVC share a mount, which must be writable if either of them is.
         for location in sorted(self._claims.locations(pods.uid(pod)), key=lambda each: each.readonly):
-            if location.device is not None:
+            if (wanted := location.device) is not None:
+                report = functools.partial(loop.call_soon_threadsafe, self._report_format, pod, location.name, wanted)
                 try:
-                    await nfs.run_in_own_thread(block_devices.mount, location.device, location.path, location.readonly)
+                    await nfs.run_in_own_thread(block_devices.mount, wanted, location.path, location.readonly, report)
                 except (OSError, ValueError) as error:
                     raise VolumeError(location.name, str(error), "MountDevice") from error
+
+    def _report_format(self, pod: Pod, volume: str, created: block_devices.DeviceFileSystem) -> None:
+        if self._record_event is not None:
+            message = f'Formatted the blank device {created.device} of volume "{volume}" as {created.fs_type}'
+            self._record_event(pod, "Normal", "VolumeFormatted", message)
 
     def has_shares(self, pod: Pod) -> bool:
         return any(location.share for location in self._claims.locations(pods.uid(pod)))

@@ -152,11 +152,11 @@ def volume_location(
     )
 
 
-def device_location(volume: PersistentVolume, device: Path, readonly: bool) -> VolumeLocation:
+def device_location(volume: PersistentVolume, device: Path, readonly: bool, if_blank: str) -> VolumeLocation:
     """Return the location of a local volume on a block device. Its mount path depends on the Pod and is added later."""
     fs_type = volume["spec"]["local"].get("fsType") or block_devices.DEFAULT_FS_TYPE
     options = ",".join(volume["spec"].get("mountOptions") or ()).split(",")
-    wanted = DeviceFileSystem(device, fs_type, tuple(filter(None, map(str.strip, options))))
+    wanted = DeviceFileSystem(device, fs_type, tuple(filter(None, map(str.strip, options))), if_blank)
     readonly = readonly or "ro" in wanted.options
     return VolumeLocation(Path(), readonly=readonly, is_owned=True, name=volume["metadata"]["name"], device=wanted)
 
@@ -332,7 +332,7 @@ class PvcResolver:
             if location.is_static_local and (
                 device := await run_in_thread(self._static_data.block_device, location.path)
             ):
-                return device_location(volume, device, readonly)
+                return device_location(volume, device, readonly, self._static_data.blank_device_message(pod, volume))
             return location
         for wait_s in VOLUME_CREATION_POLL_DELAYS_S:
             if not local_volumes.is_unused(volume):

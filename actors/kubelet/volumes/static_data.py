@@ -51,12 +51,21 @@ class StaticVolumeData:
                 reason = f"it was written on node {', '.join(holders)}, and {node} has nothing in {path}. {remedy}"
                 return static_volumes.missing_data_message(volume, reason)
         elif is_given_up and _needs_existing_directory(volume) and not self.exists(path):
-            make_directory(self._locate(path), 0o755)  # the user has asked for an empty volume
+            missing = self._locate(path)
+            if not os.path.realpath(missing).startswith("/dev/"):  # a link can lead to a device that is not attached
+                make_directory(missing, 0o755)  # the user has asked for an empty volume
         if lacks_marker:
             make_directory(marker.parent)
             marker.touch()
             sync_directory(marker.parent)
         return ""
+
+    def blank_device_message(self, pod: Pod, volume: PersistentVolume) -> str:
+        """Return why a Pod must wait if the device of a local volume is blank, or "" if it may be formatted."""
+        node, path = self._paths.root.name, static_volumes.recorded_path(volume)
+        holders = static_volumes.written_on(volume) or ([node] if static_volumes.has_written(pod, volume) else [])
+        reason = f"it was written on node {', '.join(holders)}, and {path} on {node} is blank. Attach the original disk"
+        return static_volumes.missing_data_message(volume, reason) if holders else ""
 
     def _locate(self, path: Path) -> Path:
         return path if self._filesystem is None else self._filesystem.resolve(str(path)).path

@@ -38,6 +38,17 @@ def data_path(volume: PersistentVolume | Object) -> str:
     return "" if any(map(PurePosixPath(source["path"]).is_relative_to, _VOLATILE_PATHS)) else source["path"]
 
 
+def recorded_path(volume: PersistentVolume | Object) -> str:
+    """Return the path of a volume whose writers are recorded, or "".
+
+    Unlike `data_path`, this includes every path of a `local` volume, because it can lead to a block device.
+    """
+    spec = volume["spec"]
+    if spec.get("local") and spec.get("volumeMode") != "Block" and not local_volumes.is_local(volume):
+        return str(spec["local"]["path"])
+    return data_path(volume)
+
+
 def written_on(volume: PersistentVolume | Object) -> list[str]:
     return [name for name in annotations(volume).get(WRITTEN_ON, "").split(",") if name]
 

@@ -25,7 +25,7 @@ from kubus.api.errors import ApiError
 from kubus.api.meta import has_true_condition, key_of
 from kubus.api.objects import local_volumes as local
 from kubus.api.objects.pods import container_statuses, phase
-from kubus.api.objects.static_volumes import data_path
+from kubus.api.objects.static_volumes import recorded_path
 from kubus.api.objects.volume_matching import (
     CLAIMS,
     CLASSES,
@@ -65,7 +65,7 @@ class LocalVolumeController(Controller):
         volume = self.volumes.get(key)
         if volume is None:
             return self._recreate_lost_volume_as_empty(key)
-        if data_path(volume):
+        if recorded_path(volume):
             return static.record_written_nodes(self._build_volume_state(volume), self.context.config)
         if not local.is_local(volume):
             return []

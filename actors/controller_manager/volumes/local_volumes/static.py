@@ -19,13 +19,15 @@ def record_written_nodes(state: VolumeState, config: ClusterConfig) -> list[Acti
         starts = (start for pod in state.pods for start in static.writer_starts(pod, volume))
         last_start = max(starts, default=static.UNKNOWN_START)
         forgotten = {static.WRITTEN_ON: "", static.PINNED: "", static.LOST_UNTIL: last_start}
-        message = f'The next Pod of volume "{state.name}" gets whatever its node has in {static.data_path(volume)}.'
+        path = static.recorded_path(volume)
+        message = f'The next Pod of volume "{state.name}" gets whatever its node has in {path}.'
         done = [state.annotate_claim({ACCEPT_DATA_LOSS: None}), state.event("Warning", "DataLossAccepted", message)]
         return state.annotate(forgotten) or done
     writers = {pod["spec"].get("nodeName", "") for pod in state.pods if static.has_written(pod, volume)}
     nodes = {name for name in writers if name not in state.nodes or has_real_kubelet(state.nodes[name])}
     wanted = {static.WRITTEN_ON: ",".join(sorted(nodes.union(static.written_on(volume))))}
     has_one_copy = MULTI_NODE_ACCESS_MODES.isdisjoint(volume["spec"].get("accessModes") or ())
-    if wanted[static.WRITTEN_ON] and has_one_copy and is_private_path(static.data_path(volume), config):
+    path = static.data_path(volume)
+    if wanted[static.WRITTEN_ON] and has_one_copy and path and is_private_path(path, config):
         wanted[static.PINNED] = "true"  # it stays if the config changes, because the data does not move
     return state.annotate(wanted)

@@ -1,7 +1,11 @@
 """The record of the nodes on which a hostPath or local PersistentVolume was written."""
 
+import asyncio
+from types import SimpleNamespace
+
 import pytest
 
+from kubus.actors.controller_manager.volumes.local_volumes.controller import LocalVolumeController
 from kubus.actors.controller_manager.volumes.local_volumes.state import VolumeState
 from kubus.actors.controller_manager.volumes.local_volumes.static import record_written_nodes
 from kubus.api.config import ClusterConfig, MountConfig, NodeConfig
@@ -50,3 +54,22 @@ def test_an_accepted_loss_stays_on_the_claim_until_the_record_is_cleared():
 def test_a_pinned_volume_leaves_with_its_node():
     nodes, pinned = [{"metadata": {"name": name}} for name in ("w1", "w2")], volume("/data", ON_W1)
     assert [volumes_only_on(node, nodes, [pinned]) for node in nodes] == [[pinned], []]
+
+
+@pytest.mark.parametrize(
+    ("source", "mode", "user", "changes"),
+    [
+        ("local", "Filesystem", WRITER, {WRITTEN_ON: "w1"}),
+        ("local", "Filesystem", pod(), {}),  # its device may not have been formatted yet
+        ("local", "Block", WRITER, {}),
+        ("hostPath", "Filesystem", WRITER, {}),
+    ],
+)
+def test_in_dev_only_the_file_system_of_a_local_volume_is_recorded(source, mode, user, changes):
+    stored = volume("/dev/disk/by-id/ssd", {})
+    stored["spec"][source], stored["spec"]["volumeMode"] = stored["spec"].pop("hostPath"), mode
+    state = state_of(stored, [user])
+    controller = SimpleNamespace(
+        volumes={"ledger": stored}, context=SimpleNamespace(config=PRIVATE), _build_volume_state=lambda _: state
+    )
+    assert asyncio.run(LocalVolumeController.compute_actions(controller, "ledger", None)) == state.annotate(changes)

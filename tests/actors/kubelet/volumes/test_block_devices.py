@@ -13,6 +13,7 @@ from kubus.actors.kubelet.node.paths import KubeletPaths
 from kubus.actors.kubelet.volumes.claims import PvcResolver
 from kubus.actors.kubelet.volumes.csi.csi_volume import is_resize_pending
 from kubus.actors.kubelet.volumes.volumes import VolumeError, Volumes
+from kubus.api.objects.static_volumes import LOST_UNTIL, WRITTEN_ON
 from kubus.node import block_devices
 from kubus.node.block_devices import DeviceFileSystem
 from kubus.runtime.system import deletion
@@ -44,7 +45,7 @@ class Machine:
         return subprocess.CompletedProcess(argv, status, output, errors)
 
     def mount(self, readonly=False, **fields):
-        block_devices.mount(DeviceFileSystem(self.device, **fields), self.target, readonly)
+        block_devices.mount(DeviceFileSystem(self.device, **fields), self.target, readonly, lambda: None)
         return self.calls[1:]
 
     def refusal(self, **arguments):
@@ -273,3 +274,39 @@ def test_pod_keeps_a_read_write_once_pod_claim_between_attempts(kubelet):
     older["metadata"]["uid"] = "p0"
     kubelet.api.resolver._others = lambda: [older]
     assert kubelet.api.locate() == first
+
+
+@pytest.mark.parametrize("is_in_dev", [False, True])
+@pytest.mark.parametrize(("written_on", "container_id"), [("w1", ""), ("", "containerd://1")])
+def test_blank_device_of_a_written_volume_waits_until_the_loss_is_accepted(
+    kubelet, machine, monkeypatch, is_in_dev, written_on, container_id
+):
+    if is_in_dev:
+        kubelet.volume["spec"]["local"]["path"] = "/dev/disk/by-id/replaced"
+        monkeypatch.setattr(kubelet.api.resolver._static_data, "block_device", lambda path: machine.device)
+    pod = static_objects.pod(container_id)
+    machine.results["blkid"] *= 2
+    kubelet.volume["metadata"]["annotations"] = {WRITTEN_ON: written_on}
+    with pytest.raises(VolumeError, match=r"is missing: it was written on node .* is blank.*accept-data-loss=true"):
+        kubelet.mount(pod)
+    assert (machine.calls, kubelet.events) == (["blkid -p -o export"], [])
+    kubelet.volume["metadata"]["annotations"] = {LOST_UNTIL: static_objects.START}
+    kubelet.mount(pod)
+    assert machine.calls[-2:] == ["mkfs.ext4 -m0", "mount -n -t ext4 -o defaults -w"]
+
+
+def test_written_volume_is_mounted_if_it_has_its_file_system(kubelet, machine):
+    kubelet.volume["metadata"]["annotations"], machine.results["blkid"] = {WRITTEN_ON: "w1"}, [EXT4]
+    kubelet.mount()
+    assert (len(machine.mounted), kubelet.events) == (1, [])
+
+
+def test_formatting_is_retried_after_a_failure_and_is_an_event_even_if_the_mount_fails(kubelet, machine):
+    machine.results = {"blkid": [(2, "", "")] * 2, "mkfs.ext4": [(1, "", "")], "mount": [(32, "", "")]}
+    with pytest.raises(VolumeError, match=r"mkfs\.ext4 failed"):
+        kubelet.mount()
+    assert kubelet.events == []
+    with pytest.raises(VolumeError, match="mount failed"):
+        kubelet.mount()
+    message = f'Formatted the blank device {kubelet.api.path} of volume "pv" as ext4'
+    assert kubelet.events == [("Normal", "VolumeFormatted", message)]

@@ -1,5 +1,6 @@
 """A local PersistentVolume on a loop device, from its first use to the purge of the cluster."""
 
+import fcntl
 import json
 import subprocess
 from pathlib import Path
@@ -22,6 +23,12 @@ MOUNTS = [{"name": "data", "mountPath": "/data"}, {"name": "data", "mountPath": 
 
 def run(*words):
     return subprocess.run(words, capture_output=True, text=True, check=True).stdout.strip()
+
+
+def write(device, content):
+    with device.open("r+b") as file:
+        fcntl.flock(file, fcntl.LOCK_EX)  # the kubelet must not see half of the content
+        file.write(content)
 
 
 @pytest.fixture
@@ -72,7 +79,13 @@ def test_device_is_formatted_once_and_keeps_its_files(own_real_cluster, device, 
     remove(node, "reader")
     eventually(lambda: not list(node.data_dir.glob("nodes/w1/pods/*/volumes/*local-volume")), "it is unmounted", 30)
 
+    saved = device.read_bytes()
+    write(device, bytes(len(saved)))
     start(node, "last")
+    eventually(lambda: any("accept-data-loss" in text for text in failures()), "a blank device is refused", 30)
+    assert device.read_bytes() == bytes(len(saved))
+    assert [each["count"] for each in node.get("events")["items"] if each["reason"] == "VolumeFormatted"] == [1]
+    write(device, saved)
     await_ready(node, "last")
     run_in(node, "last", "echo more >> /below/file")
     node.kubus("down", "--purge", "--yes")

@@ -3,6 +3,7 @@
 import pytest
 
 from kubus.actors.kubelet.node.paths import KubeletPaths
+from kubus.actors.kubelet.volumes import static_data
 from kubus.actors.kubelet.volumes.node_filesystem import NodeFilesystem
 from kubus.actors.kubelet.volumes.static_data import StaticVolumeData
 from kubus.api.objects.static_volumes import LOST_UNTIL, PINNED, WRITTEN_ON
@@ -43,3 +44,12 @@ def test_files_that_are_put_back_and_a_volume_that_was_left_empty_are_accepted(n
     assert not node.admit(pod(), used)
     rows.unlink()
     assert not node.admit(pod(), used)
+
+
+def test_an_accepted_loss_creates_no_directory_in_place_of_a_missing_device(tmp_path, monkeypatch):
+    created, given_up = [], volume(str(tmp_path / "link"), {LOST_UNTIL: START})
+    given_up["spec"]["local"] = given_up["spec"].pop("hostPath")
+    (tmp_path / "link").symlink_to("/dev/disk/by-id/absent")
+    monkeypatch.setattr(static_data, "make_directory", lambda path, *_: created.append(path))
+    assert not StaticVolumeData(KubeletPaths(tmp_path / "w1"), None).admit(pod(), given_up)
+    assert created == []
