@@ -68,6 +68,8 @@ def mount(wanted: DeviceFileSystem, target: Path, readonly: bool, on_format: Cal
             result = _run(*words, "-w")
             if not result.returncode:
                 mounting.make_tree_readonly(target)
+        if result.returncode and not readonly and _is_mounted_readonly(device):
+            raise OSError(f"another Pod or program has the file system on {device.name} mounted read-only")
         if result.returncode:
             raise OSError(f"mount failed with fsType {wanted.fs_type} and options {options}: {_output(result)}")
     if not deletion.is_mount_point(target):  # some options make the program succeed without a mount
@@ -124,6 +126,14 @@ def _is_in_use(device: BinaryIO) -> bool:
             raise
         return True
     return False
+
+
+def _is_mounted_readonly(device: BinaryIO) -> bool:
+    """Return whether the file system itself is read-only. A read-only mount of a writable one does not count."""
+    number = os.fstat(device.fileno()).st_rdev
+    wanted = f"{os.major(number)}:{os.minor(number)}"
+    rows = (line.split(" ") for line in deletion.MOUNT_TABLE.read_text("utf-8", "replace").split("\n") if line)
+    return any(row[2] == wanted and row[-1].partition(",")[0] == "ro" for row in rows)
 
 
 def _has_file_system(device: BinaryIO, fs_type: str) -> bool:

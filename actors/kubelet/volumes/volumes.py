@@ -365,6 +365,9 @@ class Volumes:
                 virtual_disks.ensure_mounted(location.disk, path, self._paths.pod(pods.uid(pod)), self._log)
             if location.is_node_path:
                 self._share_with_container(pod, volume, location.kind)
+            if location.is_static_local and not path.is_dir():
+                problem = "is neither a directory nor a block device" if path.exists() else "does not exist"
+                raise ConfigError(f"the local volume's path {location.path} {problem}")
             self._check_host_path(path, location.kind)
             if location.is_shown or (location.is_owned and location.is_node_path and self._paths.has_namespaces):
                 self._bind_local_volume(path, self._paths.volume(pods.uid(pod), LOCAL_PLUGIN_NAME, location.name))
@@ -396,7 +399,7 @@ class Volumes:
         """Take the volume's files from the node's Docker container, or else create them and mount them there."""
         if container_files.has_container(self._paths) and not self._was_set_up(pod, volume):
             container_files.share(self._paths, path := self.path(pod, volume))
-            if not path.exists():
+            if not path.exists() and kind != "Directory":  # that type is never created, and the caller reports it
                 self._check_host_path(path, kind or "DirectoryOrCreate")
                 container_files.share(self._paths, path)
 

@@ -310,3 +310,16 @@ def test_formatting_is_retried_after_a_failure_and_is_an_event_even_if_the_mount
         kubelet.mount()
     message = f'Formatted the blank device {kubelet.api.path} of volume "pv" as ext4'
     assert kubelet.events == [("Normal", "VolumeFormatted", message)]
+
+
+@pytest.mark.parametrize(
+    ("flags", "message"),
+    [("ro", "another Pod or program has the file system on .* mounted read-only"), ("rw", "mount failed .*: refused")],
+)
+def test_writer_is_told_if_the_file_system_is_mounted_read_only(machine, tmp_path, monkeypatch, flags, message):
+    table = f"8 1 7:1 / /other ro - ext4 /dev/b ro\n9 1 0:0 / /reader ro - ext4 /dev/a {flags},errors=remount-ro\n"
+    (tmp_path / "mountinfo").write_text(table)
+    monkeypatch.setattr(deletion, "MOUNT_TABLE", tmp_path / "mountinfo")
+    machine.results, machine.is_in_use = {"blkid": [EXT4], "mount": [(32, "", "refused")]}, True
+    with pytest.raises(OSError, match=message):
+        machine.mount()

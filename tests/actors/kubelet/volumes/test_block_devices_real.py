@@ -79,6 +79,14 @@ def test_device_is_formatted_once_and_keeps_its_files(own_real_cluster, device, 
     remove(node, "reader")
     eventually(lambda: not list(node.data_dir.glob("nodes/w1/pods/*/volumes/*local-volume")), "it is unmounted", 30)
 
+    start(node, "first", readOnly=True)
+    await_ready(node, "first")
+    start(node, "second")
+    eventually(lambda: any("mounted read-only" in text for text in failures()), "a writer is refused", 30)
+    remove(node, "second")
+    remove(node, "first")
+    eventually(lambda: not list(node.data_dir.glob("nodes/w1/pods/*/volumes/*local-volume")), "it is unmounted", 30)
+
     saved = device.read_bytes()
     write(device, bytes(len(saved)))
     start(node, "last")

@@ -74,12 +74,18 @@ def test_volumes_are_created_and_owned_on_the_node(node: NodeFilesystem, tmp_pat
     outside = tmp_path / "outside"
     outside.mkdir(mode=0o700)
     inside, local = Path(f"{node.root}{outside}"), VolumeLocation(outside, "Directory", is_owned=True, name="pv")
-    with pytest.raises(VolumeError, match="doesn't exist"):
+    with pytest.raises(VolumeError, match=f"the local volume's path {outside} does not exist"):
         mounts_of(node, local)
     for source in (str(outside), VolumeLocation(outside), local):
         assert mounts_of(node, source, "DirectoryOrCreate") == [Mount(str(inside), "/v")]
     assert (inside.stat().st_mode & 0o070, outside.stat().st_mode & 0o070) == (0o070, 0)
     assert mounts_of(node, VolumeLocation(outside, if_lost="of the class standard")) == [Mount(str(outside), "/v")]
+
+
+def test_a_local_volume_cannot_be_a_regular_file(node: NodeFilesystem):
+    node.resolve("/opt/file").path.touch()
+    with pytest.raises(VolumeError, match="local volume's path /opt/file is neither a directory nor a block device"):
+        mounts_of(node, VolumeLocation(Path("/opt/file"), "Directory", is_owned=True, name="pv"))
 
 
 def test_a_read_only_mount_stays_unchanged(node: NodeFilesystem, tmp_path: Path):
