@@ -5,10 +5,12 @@ import errno
 import fcntl
 import subprocess
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 import structlog
 
+from kubus.actors.kubelet.environment.pod_files import PodFiles
 from kubus.actors.kubelet.node.paths import KubeletPaths
 from kubus.actors.kubelet.volumes.claims import PvcResolver
 from kubus.actors.kubelet.volumes.csi.csi_volume import is_resize_pending
@@ -17,7 +19,6 @@ from kubus.api.objects.static_volumes import LOST_UNTIL, WRITTEN_ON
 from kubus.node import block_devices
 from kubus.node.block_devices import DeviceFileSystem
 from kubus.runtime.system import deletion
-from tests.actors.kubelet.environment.test_pod_files import files_of
 from tests.actors.kubelet.volumes import static_objects
 
 SIZE_BYTES = 4 << 20
@@ -223,12 +224,20 @@ class Kubelet:
     """Mounts the volume of `Api`, which is on the device of `Machine`, and records the Events."""
 
     def __init__(self, directory, machine):
-        self.api, self.files, self.events = Api(directory), files_of(directory), []
+        self.api, self.events = Api(directory), []
         self.api.path.symlink_to(machine.device)
         self.volume = self.api.volume
         self.volume["spec"]["mountOptions"] = []
-        self.files._claims = self.api.resolver
-        self.files._record_event = lambda pod, *event: self.events.append(event)
+        unused = dict.fromkeys(("objects", "tokens", "domain", "host_ips", "allocatable", "driver", "csi"))
+        self.files = PodFiles(
+            KubeletPaths(directory),
+            claims=self.api.resolver,
+            services=SimpleNamespace(add_index=lambda *_: None),
+            node_devices=None,
+            log=structlog.get_logger(),
+            record_event=lambda pod, *event: self.events.append(event),
+            **unused,
+        )
 
     def mount(self, pod=None):
         async def attempt(pod):
