@@ -152,6 +152,7 @@ tested:
   - actors/controller_manager/volumes/test_claim_protection.py::test_foreground_deletion_of_a_pod_that_owns_its_claim_finishes
   Volume attachment:
   - actors/controller_manager/volumes/test_attach_detach.py::test_a_shared_volume_is_attached_to_each_node
+  - actors/controller_manager/volumes/test_attach_detach.py::test_pending_attachment_is_deleted_when_the_driver_says_that_it_needs_none
   CSI drivers:
   - simulated/limitations/test_component_limitations.py::test_kubelet_cannot_request_volume_statistics_from_a_driver
   Snapshots:
@@ -186,6 +187,7 @@ untested:
   Versions: It describes how Kubus is tested.
   Beta APIs: No request is known whose result shows the difference.
   User certificates: There is no interface for revocation that a test could call.
+  Node processes: Kubernetes' own test of mount propagation shows it.
   crun 1.8: It is a property of that program.
   Very large NetworkPolicies: It depends on the machine's speed.
   Upgrades: It limits a promise. The release gate tests what is promised.
