@@ -6,23 +6,24 @@ They are plain numbers, converted to Prometheus metrics only during a scrape.
 from __future__ import annotations
 
 from collections import Counter
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
 from kubus.actors.kubelet.pods import pod as pods
 from kubus.runtime.histograms import DurationHistograms, Histogram
 
 if TYPE_CHECKING:
+    from kubus.actors.kubelet.status.container_status import StatusListName
     from kubus.api_types.core_v1 import Pod, PodStatus
 
 # These bucket bounds match the upstream kubelet, because existing queries refer to them.
 POD_START_BUCKETS_S = (
     0.5, 1, 2, 3, 4, 5, 6, 8, 10, 20, 30, 45, 60, 120, 180, 240, 300, 360, 480, 600, 900, 1200, 1800, 2700, 3600,
 )  # fmt: skip
-_STATUS_FIELDS: Final = (
-    ("container", "containerStatuses"),
-    ("init_container", "initContainerStatuses"),
-    ("ephemeral_container", "ephemeralContainerStatuses"),
-)
+_CONTAINER_TYPE_BY_STATUS_LIST: dict[StatusListName, str] = {
+    "containerStatuses": "container",
+    "initContainerStatuses": "init_container",
+    "ephemeralContainerStatuses": "ephemeral_container",
+}
 
 
 class NodeCounters:
@@ -40,7 +41,7 @@ class NodeCounters:
 
     def count_exits(self, last: PodStatus, status: PodStatus) -> None:
         """Count the containers that are terminated in a Pod's new status, and were not in its last one."""
-        for kind, field in _STATUS_FIELDS:
+        for field, kind in _CONTAINER_TYPE_BY_STATUS_LIST.items():
             for container in status.get(field) or ():
                 if (ended := container["state"].get("terminated")) and not any(
                     one["name"] == container["name"] and "terminated" in one.get("state", {})
