@@ -83,6 +83,8 @@ def _update_top_level_symlinks(root: Path, payload: VolumePayload) -> None:
     for name in wanted:
         link = root / name
         if not link.is_symlink():
+            if link.exists():  # a subPath or a nested mount made it while the key was missing, and still uses it
+                continue
             link.symlink_to(Path(DATA_LINK_NAME) / name)
         owner = payload[name].owner if name in payload else None
         if owner is not None and features.enabled("TokenLinkHasOwner"):

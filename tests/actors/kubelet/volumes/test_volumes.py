@@ -100,6 +100,14 @@ def test_a_file_has_its_owner_and_its_group(tmp_path: Path) -> None:
     assert atomic.write(tmp_path, {"token": VolumeFile(b"x", 0o600, 1001)}, 5), "another owner is a change"
 
 
+def test_key_that_arrives_after_a_subpath_has_taken_its_name_does_not_stop_the_update(tmp_path: Path) -> None:
+    atomic.write(tmp_path, {})
+    (tmp_path / "late").mkdir()
+    assert atomic.write(tmp_path, {"late": VolumeFile(b"1", 0o644), "other": VolumeFile(b"2", 0o644)})
+    assert (tmp_path / "late").is_dir() and (tmp_path / "other").read_bytes() == b"2"
+    assert len(list(tmp_path.glob("..2*"))) == 1
+
+
 def test_referenced_secrets_and_config_maps_are_listed() -> None:
     volumes = [
         {"name": "a", "secret": {"secretName": "s"}},
