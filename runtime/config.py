@@ -208,12 +208,12 @@ def _convert_struct(value: Any, kind: Any, place: KeyPath, document: Document) -
 def _check_refused_items(value: dict[str, Any], kind: Any, place: KeyPath, document: Document) -> None:
     """Reject list items for which a spelling hint would mislead.
 
-    A struct's `_refused_items` has the reasons, by key and item.
+    A struct's `_refused_items(key)` returns the reasons, by item.
     """
-    for key, reasons in getattr(kind, "_refused_items", {}).items():
-        for index, item in enumerate(value[key] if isinstance(value.get(key), list) else ()):
-            if isinstance(item, str) and item in reasons:
-                raise _build_config_error(document, (*place, key, index), f"{reasons[item]}; remove it from the list")
+    for key, items in value.items() if hasattr(kind, "_refused_items") else ():
+        for index, item in enumerate(items if isinstance(items, list) else ()):
+            if isinstance(item, str) and (reason := kind._refused_items(key).get(item)):
+                raise _build_config_error(document, (*place, key, index), f"{reason}; remove it from the list")
 
 
 def _raise_type_error(value: Any, kind: Any, place: KeyPath, document: Document) -> NoReturn:

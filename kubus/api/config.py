@@ -8,12 +8,11 @@ A release rejects keys that it does not know. A new key therefore defaults to UN
 in the rollback table of docs/guides/upgrades.md.
 """
 
-from typing import Any, ClassVar, Literal
+from typing import Any, Literal
 
 import msgspec
 
 from kubus.api import features
-from kubus.api.admission_plugins import REASON_BY_REFUSED_PLUGIN
 from kubus.thread_safety import prepared
 
 OptionalAdmissionPlugin = Literal[
@@ -146,7 +145,13 @@ class ApiServerConfig(msgspec.Struct, forbid_unknown_fields=True, frozen=True):
     # Audiences that the API server accepts, and that tokens get by default. If not set, tokens get the issuer.
     api_audiences: list[str] | msgspec.UnsetType = msgspec.UNSET
 
-    _refused_items: ClassVar[dict[str, dict[str, str]]] = {"enable_admission_plugins": REASON_BY_REFUSED_PLUGIN}
+    @staticmethod
+    def _refused_items(key: str) -> dict[str, str]:
+        if key != "enable_admission_plugins":
+            return {}
+        from kubus.api.admission_plugins import REASON_BY_REFUSED_PLUGIN  # short programs load this module
+
+        return REASON_BY_REFUSED_PLUGIN
 
 
 class BalancerConfig(msgspec.Struct, forbid_unknown_fields=True, frozen=True):
