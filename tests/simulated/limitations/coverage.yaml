@@ -188,6 +188,7 @@ untested:
   Beta APIs: No request is known whose result shows the difference.
   User certificates: There is no interface for revocation that a test could call.
   Node processes: Kubernetes' own test of mount propagation shows it.
+  Events that depend on timing: They differ between two runs of Kubernetes too.
   crun 1.8: It is a property of that program.
   Very large NetworkPolicies: It depends on the machine's speed.
   Upgrades: It limits a promise. The release gate tests what is promised.
