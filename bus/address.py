@@ -8,8 +8,9 @@ loopback.
 import ipaddress
 import os
 import sys
+import weakref
 import zlib
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from pathlib import Path
 
 from kubus.bus.errors import BusError
@@ -84,13 +85,53 @@ def check_plaintext_allowed(endpoint: str) -> None:
         raise BadAddress(f"{endpoint}: an address other than loopback requires CURVE keys")
 
 
+class LiveEndpoints(list[str]):
+    """A selection of endpoints that its directory keeps current. The `listeners` are called after each change."""
+
+    def __init__(self, directory: "Directory", select: Callable[[], list[str]]) -> None:
+        super().__init__(select())
+        self.directory, self.select = directory, select
+        self.listeners: list[Callable[[], None]] = []
+
+
 class Directory:
-    """The endpoints of a cluster's actors by name. `remote` holds the `tcp://HOST:PORT` endpoints of remote actors."""
+    """The endpoints of a cluster's actors by name. `remote` holds the `tcp://HOST:PORT` endpoints of remote actors.
+
+    Control-plane nodes can join and leave a running cluster. An actor's directory is then updated by its supervisor.
+    Other programs set `source`, which returns a newer directory or None, and is asked by `refresh`.
+    """
 
     def __init__(self, run_dir: Path, names: Iterable[str], remote: Mapping[str, Mapping[str, str]] | None = None):
         self.run_dir = Path(run_dir)
         self.names = tuple(names)
         self.remote = {name: dict(sockets) for name, sockets in (remote or {}).items()}
+        self.listeners: list[Callable[[], None]] = []  # called after each update
+        self.source: Callable[[], Directory | None] | None = None
+        self._selections: weakref.WeakValueDictionary[int, LiveEndpoints] = weakref.WeakValueDictionary()
+
+    def update(self, names: Iterable[str], remote: Mapping[str, Mapping[str, str]]) -> None:
+        """Replace the actors and their endpoints, also in the lists from `follow` and `work_of_role`."""
+        self.names, self.remote = tuple(names), {name: dict(sockets) for name, sockets in remote.items()}
+        listeners = list(self.listeners)
+        for endpoints in list(self._selections.values()):
+            if (selected := endpoints.select()) != endpoints:
+                endpoints[:] = selected
+                listeners += endpoints.listeners
+        for listener in listeners:
+            listener()
+
+    def refresh(self) -> bool:
+        """Update the directory from its `source`, and return whether that had a newer one."""
+        if self.source is None or (newer := self.source()) is None:
+            return False
+        self.update(newer.names, newer.remote)
+        return True
+
+    def follow(self, select: Callable[[], list[str]]) -> list[str]:
+        """Return the result of `select` as a list that is selected again after each update."""
+        endpoints = LiveEndpoints(self, select)
+        self._selections[id(endpoints)] = endpoints
+        return endpoints
 
     def endpoint(self, name: str, socket: str) -> str:
         """Return the endpoint of an actor's work, control or events socket."""
@@ -113,4 +154,4 @@ class Directory:
 
     def work_of_role(self, role: str) -> list[str]:
         """Return the endpoints at which the actors of a role accept requests, in the order of the cluster config."""
-        return [self.work(name) for name in self.of_role(role)]
+        return self.follow(lambda: [self.work(name) for name in self.of_role(role)])

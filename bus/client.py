@@ -188,6 +188,11 @@ class Client:
         """Return how many items have been read from each open stream, by message ID."""
         return {key: count for each in self._connections.values() for key, count in each.read_items().items()}
 
+    def disconnect(self, endpoint: str) -> None:
+        """Fail the requests and streams at an endpoint, and stop reconnecting until it is used again."""
+        if (connection := self._connections.pop(endpoint, None)) is not None:
+            connection.close()
+
     def close(self) -> None:
         for connection in self._connections.values():
             connection.close()

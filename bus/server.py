@@ -192,7 +192,7 @@ class Server:
         self.also = list(also)
         self.violations = 0
         self._on_failure = on_failure
-        self._only_role = ""
+        self._only_roles: tuple[str, ...] = ()
         self._servers_beside: list[Server] = []
         self._methods: dict[str, tuple[type[Request], Handler]] = {}
         self._reply_cache = ReplyCache()
@@ -225,14 +225,14 @@ class Server:
         self._port = ports = MultiEndpointPort(self._transport, (self.endpoint, *self.also), self._on_frames)
         self.endpoint, *self.also = ports.endpoints
 
-    def beside(self, endpoint: str, transport: Transport, *, only_role: str = "") -> "Server":
+    def beside(self, endpoint: str, transport: Transport, *, only_role: str | tuple[str, ...] = "") -> "Server":
         """Return a server for the same methods on another endpoint. The caller must start and close it.
 
-        With `only_role`, it rejects senders of other roles. This is for an endpoint that only that role can reach.
+        With `only_role`, it rejects senders of other roles. This is for an endpoint that only those roles may use.
         """
         other = Server(self.name, endpoint, on_failure=self._on_failure, transport=transport)
         other._methods, other._traffic = self._methods, self._traffic
-        other._only_role = only_role
+        other._only_roles = tuple(filter(None, [only_role])) if isinstance(only_role, str) else only_role
         self._servers_beside.append(other)
         return other
 
@@ -332,9 +332,9 @@ class Server:
         if not (isinstance(method, str) and isinstance(sender, str) and isinstance(cause, str)):
             raise ProtocolViolation("the request header's method, sender and cause must be strings")
         is_forged = name == UNTRUSTED_SENDER or (name and sender != name)
-        if is_forged or (self._only_role and role_of(sender) != self._only_role):
+        if is_forged or (self._only_roles and role_of(sender) not in self._only_roles):
             self.violations += 1
-            refusal = Refused(f"{name or self._only_role} may not send requests as {sender}", {"known_as": name})
+            refusal = Refused(f"{name or self._only_roles[0]} may not send requests as {sender}", {"known_as": name})
             self._send_error(peer, message_id, refusal)
             return
         time_left_s = min(frames.parse_non_negative_int((time_left_ms,)), MAX_TIME_LEFT_MS) / 1000

@@ -21,7 +21,7 @@ import uvloop
 from prometheus_client import CollectorRegistry
 
 from kubus.bus import Client, Context, Directory, Empty, Keyring, Publisher, RemoteError, Server, keys
-from kubus.bus.address import ipc_endpoint
+from kubus.bus.address import ipc_endpoint, node_of
 from kubus.bus.link_faults import FaultyTransport, LinkFault
 from kubus.bus.zeromq.socket import destroy_context
 from kubus.runtime import background, cluster_time, environment, tracing
@@ -42,6 +42,7 @@ from kubus.runtime.messages import (
     MetricsText,
     Progress,
     ProgressRequest,
+    SetPeersRequest,
     SetTimeRequest,
     SpansRequest,
     StopRequest,
@@ -78,7 +79,7 @@ class CannotServe(Exception):
     """An error that `Actor.start` raises when an operator must fix a problem, because a restart would not help."""
 
 
-class Setup(msgspec.Struct, frozen=True):
+class Setup(msgspec.Struct, frozen=True, dict=True):
     """The startup parameters of an actor process. They are plain data so that they can be sent to the fork server."""
 
     name: str
@@ -87,7 +88,7 @@ class Setup(msgspec.Struct, frozen=True):
     settings: dict[str, Any]
     data_dir: Path
     run_dir: Path
-    actors: list[str]  # names of all actors in the cluster
+    actors: list[str]  # names of all actors in the cluster at the start; `directory` has the current ones
     remote: dict[str, dict[str, str]] = {}  # endpoints of actors on other machines
     log_level: str = "info"
     listen: dict[str, str] = {}  # network endpoints by socket, such as "work": "tcp://10.0.0.1:7001"
@@ -110,7 +111,7 @@ class Setup(msgspec.Struct, frozen=True):
             keys_dir = gateway.sandbox_keys_dir(self.run_dir, self.custom_users[self.role])
         return Keyring(keys_dir, self.name)
 
-    @property
+    @functools.cached_property
     def directory(self) -> Directory:
         """Return the message bus endpoints of all actors. A sandboxed actor gets separate, restricted sockets."""
         run_dir = (
@@ -182,6 +183,7 @@ class Actor:
         self.__tasks: set[asyncio.Task[Any]] = set()
         self.__stopping = asyncio.Event()
         self.__activity_reporter: ActivityReporter | None = None
+        self.__peers_generation = 0
         if setup.settings.get("cluster", {}).get("tracing") or (self.dir / TRACING_MARKER).exists():
             tracing.of_process().switch(self.name, True)
 
@@ -281,6 +283,7 @@ class Actor:
         self.__control.register(InspectRequest, lambda request, context: Inspection(self._collect_diagnostics()))
         self.__control.register(StopRequest, self.__handle_stop_request)
         self.__control.register(ListenRequest, self.__handle_listen)
+        self.__control.register(SetPeersRequest, self.__handle_set_peers)
         InjectedFaults(self.__control, self.__transport, lambda: self.clock, self.failpoints, self.log).register()
         self.__control.register(SetTimeRequest, self.__handle_set_time)
         self.__control.register(ActivityRequest, self.__handle_activity)
@@ -385,12 +388,29 @@ class Actor:
         self.__network_server = later
         return Empty()
 
+    def __handle_set_peers(self, request: SetPeersRequest, context: Context) -> Empty:
+        if request.generation > self.__peers_generation:
+            self.__peers_generation = request.generation
+            settings, directory = self.__setup.settings, self.__setup.directory
+            gone = {
+                name: directory.work(name)
+                for name, sockets in directory.remote.items()
+                if request.remote.get(name) != sockets
+            }
+            settings["cluster"] = request.applied_to(settings["cluster"])
+            directory.update(request.actors, request.remote)
+            for name, endpoint in gone.items():
+                self.__client.disconnect(endpoint)
+                self.__server.hang_up(name)
+        return Empty()
+
     async def __handle_trust_keys(self, request: TrustKeysRequest, context: Context) -> Empty:
         """Trust or revoke the public keys of actors on other machines. Keys of this machine's actors are rejected."""
         directory = self.__setup.keys_dir
         assert directory is not None, "this handler is registered only if keys_dir is set"
-        given = [*request.keys, *request.void]
-        if own := [name for name in given if name in self.__setup.actors and name not in self.__setup.remote]:
+        given, peers = [*request.keys, *request.void], self.__setup.directory
+        elsewhere = set(map(node_of, peers.remote))  # not all actors of those nodes have an endpoint
+        if own := [name for name in given if name in peers.names and node_of(name) not in elsewhere]:
             raise RemoteError(
                 f"{', '.join(own)} cannot be changed remotely: these actors run on this machine", kind="invalid"
             )

@@ -47,6 +47,27 @@ class ListenRequest(Request, frozen=True, array_like=True, gc=False):
     keys_dir: str
 
 
+class SetPeersRequest(Request, frozen=True, array_like=True, gc=False):
+    """A request to replace the actor's directory, after nodes on other machines have joined or left the cluster.
+
+    `nodes` has the config of each node that has changed since the supervisor started, or None if it was removed.
+    """
+
+    method: ClassVar[str] = "control.set_peers"
+    roles: ClassVar[frozenset[str]] = frozenset({"supervisor"})
+    reply: ClassVar[type[Record]] = Empty
+
+    generation: int  # a request that arrives after a later one is ignored
+    actors: list[str]
+    remote: dict[str, dict[str, str]]
+    nodes: dict[str, dict[str, Any] | None]
+
+    def applied_to(self, cluster: dict[str, Any]) -> dict[str, Any]:
+        """Return a cluster config, as plain data, with the changed nodes."""
+        nodes = cluster["nodes"] | self.nodes
+        return cluster | {"nodes": {name: node for name, node in nodes.items() if node is not None}}
+
+
 class StopRequest(Request, frozen=True, array_like=True, gc=False):
     """A request to shut down gracefully. The reply is sent before the shutdown."""
 

@@ -78,12 +78,7 @@ from kubus.actors.apiserver.request.kubelets import BusKubeletClient
 from kubus.actors.apiserver.request.server import Server
 from kubus.actors.apiserver.resources.bootstrap import cluster_info
 from kubus.actors.apiserver.resources.bootstrap.downgrade import prune_statuses
-from kubus.actors.apiserver.resources.bootstrap.endpoint_reconciler import (
-    EndpointReconciler,
-    PeerHealthCheck,
-    api_servers_on_other_ports,
-    peer_api_servers,
-)
+from kubus.actors.apiserver.resources.bootstrap.endpoint_reconciler import EndpointReconciler, Peers
 from kubus.actors.apiserver.resources.bootstrap.identity_lease import IdentityLease
 from kubus.actors.apiserver.resources.bootstrap.kubernetes_service import is_reachable_from_pods
 from kubus.actors.apiserver.resources.bootstrap.system_objects import (
@@ -113,10 +108,10 @@ from kubus.api.addresses import (
     address_for_pods,
     advertised_address,
     apiserver_bind,
-    nodes_of_role,
     processes_of,
 )
-from kubus.api.config import ApiServerConfig, AuditConfig, ClusterConfig, cluster_config_from_settings
+from kubus.api.config import ApiServerConfig, AuditConfig, ClusterConfig
+from kubus.api.live_config import live_config
 from kubus.api.machine.added_nodes import AddedNodes
 from kubus.api.machine.free_port import free_port
 from kubus.api.machine.state_inventory import ENCRYPTION_IN_USE, REQUESTED_CONFIG
@@ -153,7 +148,7 @@ class ApiServerActor(Actor):
             raise CannotServe(f"{error}. Restore or correct the file, or change the config") from error
 
     async def _start(self) -> None:
-        config = cluster_config_from_settings(self.setup.settings)
+        config = live_config(self.setup)
         features.activate(config.feature_set)
         self._config = config.apiserver
         self._keeps_system_objects = asyncio.Event()
@@ -271,8 +266,7 @@ class ApiServerActor(Actor):
         """Start accepting requests, publish the URL of this server, and start the background controllers."""
         identities = BusIdentities(config)
         contact = ContactMonitor(self._state, self._backend.activity, self.cache, self._reflector)
-        if len(nodes_of_role(config, "apiserver")) > 1:  # otherwise its clients have nowhere else to go
-            self.spawn(contact.run(self._release_clients), "datastore contact")
+        self.spawn(contact.run(self._release_clients, self.setup.directory), "datastore contact")
         bus_handler = BusRequestHandler(self._handler, identities, lambda: contact.silence_s)
         self.server.register(ContactRequest, bus_handler.handle_contact)
         self.server.register(ApiRequest, bus_handler.handle_request)
@@ -316,12 +310,8 @@ class ApiServerActor(Actor):
         upkeep = recreate_deleted_objects(self._server, self._handler, own, permanent, self._keeps_system_objects.set)
         self.spawn(upkeep, "bootstrap objects")
         if is_reachable_from_pods(own.host):
-            others = peer_api_servers(config, self.setup.node, own)
-            on_other_ports = api_servers_on_other_ports(config, self.setup.node, own)
-            is_working = PeerHealthCheck(self.client, self.setup.directory, config, self.setup.node).is_working
-            self._endpoints = EndpointReconciler(
-                own, others, self._server.registry, self.cache, self._write_as_apiserver, is_working, on_other_ports
-            )
+            peers = Peers(self.client, self.setup.directory, config, self.setup.node, own)
+            self._endpoints = EndpointReconciler(peers, self._server.registry, self.cache, self._write_as_apiserver)
             self.spawn(self._endpoints.run(), "endpoints of the API servers")
         self.log.info("listening", address=host, port=port)
 
@@ -363,9 +353,8 @@ class ApiServerActor(Actor):
         keys = KeyRotationHandler(pki, self._keyring, self._state, self.cache, self._server.tokens)
         keys.register(self.server)
         self.spawn(keys.watch_token_key_files(), "token key reload")
-        remote = {name: directory.work(name) for name in directory.of_role("apiserver") if name in directory.remote}
-        if remote:
-            peers = PeerKeyFetcher(keys, self.client, remote, self.log)
+        if self.setup.keys_dir is not None:  # other machines have API servers, or can get them
+            peers = PeerKeyFetcher(keys, self.client, directory, self.log)
             await peers.fetch_from_all_peers()
             self.spawn(peers.run(lambda: bool(self.cache.unreadable)), "peer key fetch")
 

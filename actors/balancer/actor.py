@@ -25,7 +25,7 @@ from kubus.actors.balancer.relay import RelayConnection
 from kubus.actors.balancer.shared_listener import SharedListener
 from kubus.actors.balancer.streams import StreamPortsWatch
 from kubus.api.addresses import Address, apiserver_address, balancer_bind, nodes_of_role, parse_address
-from kubus.api.config import cluster_config_from_settings
+from kubus.api.live_config import live_config
 from kubus.api.machine.free_port import free_port
 from kubus.bus import BusError, DeadlineExceeded
 from kubus.bus.address import node_of
@@ -50,11 +50,12 @@ CONNECT_TIMEOUT_S = 0.25  # connect timeout before the next API server is tried
 class BalancerActor(Actor):
     def __init__(self, setup: Setup) -> None:
         super().__init__(setup)
-        self._config = cluster_config_from_settings(setup.settings)
-        self._nodes = {f"apiserver@{node}": node for node in nodes_of_role(self._config, "apiserver")}
-        self.backends = Backends(self._nodes, self.clock.monotonic())
+        self._config = live_config(setup)
+        self._servers: dict[str, Address] = {}  # the configured address of each API server
+        self.backends = Backends((), self.clock.monotonic())
         self._relays: dict[RelayConnection, str] = {}  # API server name by client connection
         self._stream_watches: dict[tuple[str, str], list[StreamPortsWatch]] = {}  # by API server and source host
+        self._watch_tasks: dict[str, list[asyncio.Task[None]]] = {}  # by API server
         self._inactive: FairShareLimit[RelayConnection] = FairShareLimit(MAX_INACTIVE_CONNECTIONS)
         self._opening: set[asyncio.Task[None]] = set()
         self._client_arrived = asyncio.Event()
@@ -67,6 +68,8 @@ class BalancerActor(Actor):
         self._stands_by = self.name in self._local_balancers[1:]
         self._listener_tasks: list[asyncio.Task[None]] = []
         self._register_metrics()
+        self._update_servers()
+        setup.directory.listeners.append(self._update_servers)
 
     async def start(self) -> None:
         wanted = balancer_bind(self._config, self.setup.node)
@@ -83,7 +86,7 @@ class BalancerActor(Actor):
                 self._create_client_protocol, sock=shared.listener.dup(), backlog=LISTEN_BACKLOG
             )
         write_if_changed(self.dir / "endpoint", f"{self._address}\n")
-        self.log.info("listening", address=str(self._address), servers=list(self._nodes))
+        self.log.info("listening", address=str(self._address), servers=list(self._servers))
 
     async def stop(self) -> None:
         if self._server is not None:
@@ -100,6 +103,33 @@ class BalancerActor(Actor):
             "connections": {each.name: each.connections for each in self.backends},
         }
 
+    # The set of API servers
+
+    def _update_servers(self) -> None:
+        nodes = nodes_of_role(self._config, "apiserver")
+        wanted = {f"apiserver@{node}": apiserver_address(self._config, node) for node in nodes}
+        for name in [name for name, address in self._servers.items() if wanted.get(name) != address]:
+            self._remove_server(name)
+        for name in [name for name in wanted if name not in self._servers]:
+            self._servers[name], backend = wanted[name], self.backends.add(name, self.clock.monotonic())
+            self._health_gauge.labels(name).set_function(partial(_is_backend_up, backend))
+            self._connections_gauge.labels(name).set_function(partial(_connection_count, backend))
+        self._client_arrived.set()  # ends a rest, so that a new server is probed
+
+    def _remove_server(self, name: str) -> None:
+        clients = [client for client, where in self._relays.items() if where == name]
+        self.log.info("an API server has left the cluster", server=name, connections=len(clients))
+        for client in clients:
+            del self._relays[client]
+            client.abort()
+        for task in self._watch_tasks.pop(name, ()):
+            task.cancel()
+        self._stream_watches = {key: watches for key, watches in self._stream_watches.items() if key[0] != name}
+        del self._servers[name]
+        self.backends.remove(name)
+        self._health_gauge.remove(name)
+        self._connections_gauge.remove(name)
+
     # Health
 
     async def _poll_health(self) -> None:
@@ -107,7 +137,7 @@ class BalancerActor(Actor):
         while True:
             probed_at = self.clock.monotonic()
             due = probed_at + PROBE_PERIOD_S
-            probes = [self.spawn(self._probe_backend(name), f"probe of {name}") for name in self._nodes]
+            probes = [self.spawn(self._probe_backend(name), f"probe of {name}") for name in self._servers]
             await asyncio.wait(probes, timeout=PROBE_PERIOD_S)
             if not self._is_health_current.is_set():
                 self.backends.suspect_silent_servers(probed_at, self.clock.monotonic())
@@ -127,12 +157,12 @@ class BalancerActor(Actor):
             async with asyncio.timeout(until_next_period_s(began, period_s)):
                 await self._client_arrived.wait()
         now = self.clock.monotonic()
-        for name in self._nodes:
+        for name in self._servers:
             self.backends.record_own_stall(name, now - began, now)
 
     def _abort_failed_servers(self, stalled_s: float) -> None:
         now = self.clock.monotonic()
-        for name in self._nodes:
+        for name in self._servers:
             self.backends.record_own_stall(name, stalled_s, now)
             if self.backends.mark_down_if_unresponsive(name, now):
                 self._abort_connections(name, "the API server is not responding")
@@ -151,6 +181,8 @@ class BalancerActor(Actor):
             return  # `_poll_health` detects missing responses
         except BusError as error:
             self.log.debug("API server health check failed", server=name, error=str(error))
+            return
+        if name not in self._servers:
             return
         now, before = self.clock.monotonic(), self.backends[name].health
         self.backends[name].record_latency(sent_at, now)
@@ -181,10 +213,9 @@ class BalancerActor(Actor):
         watches = self._stream_watches[name, host] = [
             StreamPortsWatch(self.client, directory.work(process), host, self.log)
             for process in directory.of_role("apiserver")
-            if node_of(process) == self._nodes[name]
+            if node_of(process) == node_of(name)
         ]
-        for watch in watches:
-            self.spawn(watch.run(), f"streams of {name}")
+        self._watch_tasks.setdefault(name, []).extend(self.spawn(each.run(), f"streams of {name}") for each in watches)
 
     # Connections
 
@@ -235,6 +266,9 @@ class BalancerActor(Actor):
             if client.transport is None:
                 server.close()
                 return
+            if name not in self._servers:
+                server.close()
+                continue
             host, _ = server.local_address
             if (name, host) not in self._stream_watches:
                 self._watch_streams(name, host)
@@ -246,7 +280,7 @@ class BalancerActor(Actor):
         client.abort()
 
     async def _connect(self, name: str, client: RelayConnection, timeout_s: float) -> RelayConnection | None:
-        address = self._address_of(name)
+        address = self._address_of(name) if name in self._servers else None
         if address is None or not await self._is_backend_trusted(name):
             return None
         server = RelayConnection(lambda: self._on_server_closed(client) if client.other is server else None)
@@ -258,7 +292,8 @@ class BalancerActor(Actor):
         except (OSError, TimeoutError) as error:
             self.log.info("not connected", server=name, error=str(error))
             is_refused = isinstance(error, ConnectionRefusedError)
-            self.backends.record_connection_failure(name, self.clock.monotonic(), is_refused=is_refused)
+            if name in self._servers:
+                self.backends.record_connection_failure(name, self.clock.monotonic(), is_refused=is_refused)
             return None
         return server
 
@@ -267,7 +302,7 @@ class BalancerActor(Actor):
 
         TLS is not enough, because a machine that was replaced, or excluded by a reset, still has a valid certificate.
         """
-        if name not in self.setup.remote or self.backends[name].health is not BackendHealth.DOWN:
+        if name not in self.setup.directory.remote or self.backends[name].health is not BackendHealth.DOWN:
             return True
         return await self.client.reaches(self.setup.directory.work(name), CONNECT_TIMEOUT_S)
 
@@ -279,7 +314,7 @@ class BalancerActor(Actor):
 
     def _address_of(self, name: str) -> Address | None:
         """Return an API server's address, or None if it has not yet recorded its dynamically chosen port."""
-        address = apiserver_address(self._config, self._nodes[name])
+        address = self._servers[name]
         if address.port:
             return address
         file = Path(self.setup.data_dir) / "actors" / name / "endpoint"
@@ -298,14 +333,13 @@ class BalancerActor(Actor):
         return _bind_listener(wanted._replace(port=wanted.port or free_port(wanted.host)))
 
     def _register_metrics(self) -> None:
-        health = Gauge("balancer_server_up", "Whether the API server is ready.", ["server"], registry=self.metrics)
-        connections = Gauge("balancer_connections", "Open connections.", ["server"], registry=self.metrics)
+        self._health_gauge = Gauge(
+            "balancer_server_up", "Whether the API server is ready.", ["server"], registry=self.metrics
+        )
+        self._connections_gauge = Gauge("balancer_connections", "Open connections.", ["server"], registry=self.metrics)
         self._aborted_connections = Counter(
             "balancer_cut_connections", "Connections aborted because their API server failed.", registry=self.metrics
         )
-        for each in self.backends:
-            health.labels(each.name).set_function(partial(_is_backend_up, each))
-            connections.labels(each.name).set_function(partial(_connection_count, each))
 
 
 def _is_backend_up(backend: Backend) -> float:

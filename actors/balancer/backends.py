@@ -95,6 +95,13 @@ class Backends:
     def __init__(self, names: Iterable[str], now: float):
         self._backends = {name: Backend(name, now - DOWN_AFTER_S) for name in names}
 
+    def add(self, name: str, now: float) -> Backend:
+        backend = self._backends[name] = Backend(name, now - DOWN_AFTER_S)
+        return backend
+
+    def remove(self, name: str) -> None:
+        del self._backends[name]
+
     def __getitem__(self, name: str) -> Backend:
         return self._backends[name]
 

@@ -30,7 +30,7 @@ from kubus.api import features
 from kubus.api.client import ApiClient
 from kubus.api.client.election import LeaderElector, rest_period_s
 from kubus.api.client.events import EventBroadcaster, EventRecorder
-from kubus.api.config import cluster_config_from_settings
+from kubus.api.live_config import live_config
 from kubus.api.monitoring.collectors import WorkQueueMetrics
 from kubus.api.monitoring.server import serve_metrics
 from kubus.api.selectors import SelectorError
@@ -52,7 +52,7 @@ class ControllerManagerActor(Actor):
 
     def __init__(self, setup: Setup):
         super().__init__(setup)
-        self._config = cluster_config_from_settings(setup.settings)
+        self._config = live_config(setup)
         features.activate(self._config.feature_set)
         self._api = ApiClient.of_node(self.client, setup.directory, setup.node)
         self._controller_metrics = ControllerMetrics(self.metrics)

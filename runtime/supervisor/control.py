@@ -28,6 +28,7 @@ from kubus.runtime.supervisor.events import (
 from kubus.runtime.supervisor.messages import (
     HELD,
     LIFECYCLE_TOPIC,
+    MASTERS_ROLE,
     NO_SUCH_CHILD,
     NO_SUCH_HOLD,
     NOT_RUNNING,
@@ -103,9 +104,9 @@ class SupervisorControlServer:
     def listen(self, endpoint: str, keyring: Keyring) -> Server:
         """Also serve other machines, until the caller closes the result. Raises BusError.
 
-        Every node's key passes the handshake, but only control-plane machines have a key of the role `cli`.
+        Every node's key passes the handshake, but only control-plane machines have keys of these roles.
         """
-        server = self._server.beside(endpoint, ZmqTransport(keyring), only_role="cli")
+        server = self._server.beside(endpoint, ZmqTransport(keyring), only_role=("cli", MASTERS_ROLE))
         server.start()
         return server
 

@@ -16,6 +16,7 @@ SUPERVISOR_NAME = "supervisor"
 LIFECYCLE_TOPIC = "supervisor.lifecycle"
 ACTOR_STOP_PREFIX = "actor-stop/"  # with an actor's name, the ID of a hold of `kubus actor stop`
 OPERATOR_ROLES = frozenset({"cli", "chaos"})
+MASTERS_ROLE = "kubus-masters"  # of the key that all control-plane machines share, with which they announce themselves
 
 NO_SUCH_CHILD = "no_such_child"
 NOT_RUNNING = "not_running"

@@ -35,6 +35,7 @@ from kubus.runtime.supervisor.journal import SupervisorLog
 from kubus.runtime.supervisor.link_faults import LinkFaultSender
 from kubus.runtime.supervisor.logs import OpenLogs, cause_of_crash, one_line
 from kubus.runtime.supervisor.messages import SUPERVISOR_NAME
+from kubus.runtime.supervisor.peers import PeerSender
 from kubus.runtime.supervisor.prober import Prober
 from kubus.runtime.supervisor.records import ChildRecorder
 from kubus.runtime.supervisor.runs import RunHistory
@@ -90,6 +91,7 @@ class Supervisor:
         clock: Clock | None = None,
     ):
         self.cluster = cluster
+        self.directory = cluster.directory  # follows the actors of other machines
         self.core = SupervisorStateMachine(specs, policy)
         self.clock = clock or SystemClock()
         self.stopped = asyncio.Event()
@@ -111,6 +113,7 @@ class Supervisor:
         self._link_faults = LinkFaultSender(
             self.core, cluster.directory, lambda: Client(SUPERVISOR_NAME), self._start_background_task
         )
+        self._peers = PeerSender(self.core, self.directory, self._start_background_task)
         self._hangs: dict[str, str] = {}  # why each child that is being killed counts as hung
 
     async def run(self, link: ForkServerClient | None = None) -> None:
@@ -169,7 +172,21 @@ class Supervisor:
         self.cluster = msgspec.structs.replace(
             self.cluster, actors=[*self.cluster.actors, *actors], listen={**self.cluster.listen, **(listen or {})}
         )
+        self._peers.on_nodes_added({spec.node for spec in specs})
         self.handle_event(events.AddChildren(tuple(specs)))
+
+    async def set_remote_actors(
+        self, remote: dict[str, dict[str, str]], names: Sequence[str], nodes: Mapping[str, dict[str, Any] | None]
+    ) -> None:
+        """Replace the actors of other machines, without a restart. `nodes` has the changed entries of the config.
+
+        `names` has the actors of the config in their order, and `remote` the endpoints of those that have any.
+        """
+        local = [name for name in self.cluster.actors if name in self.core.children]
+        self.cluster = msgspec.structs.replace(self.cluster, actors=[*dict.fromkeys([*names, *local])], remote=remote)
+        self._copy_keys(self.cluster.keys_dir)
+        self.directory.update(self.cluster.actors, remote)
+        await self._peers.send(nodes)
 
     async def enable_network_listeners(self, listen: Mapping[str, dict[str, str]], keys_dir: Path) -> None:
         """Make running actors also listen on encrypted network endpoints. Raises BusError."""
@@ -420,7 +437,7 @@ class Supervisor:
             "name": spec.name,
             "role": spec.role,
             "node": spec.node,
-            "settings": launch.settings,
+            "settings": self._peers.with_current_nodes(launch.settings),
             "data_dir": str(cluster.data_dir),
             "run_dir": str(cluster.run_dir),
             "actors": cluster.actors,

@@ -34,7 +34,7 @@ class JoinedNodes:
         hang_up: Callable[[str], None] = lambda name: None,
     ) -> None:
         """Track the joined nodes. The callback `hang_up` closes the streams of a component whose key is revoked."""
-        self._masters = {name for name, node in config.nodes.items() if not MASTER_ROLES.isdisjoint(node.roles)}
+        self._config = config
         self._keys_dir = keys_dir
         self._log = log
         self._hang_up = hang_up
@@ -48,7 +48,7 @@ class JoinedNodes:
     def kubelet_endpoint(self, node: str) -> str:
         """Return the message bus address of the kubelet on a node that joined the cluster, or "" for any other node."""
         known = self._known.get(node)
-        if known is None or known.config is None:
+        if known is None or known.config is None or self._is_master(node):
             return ""
         name = f"kubelet@{node}"
         places = bus_endpoints(ClusterConfig(nodes={node: known.config}))
@@ -85,6 +85,9 @@ class JoinedNodes:
         self._due = {node: known for node, known in self._due.items() if due.get(node) is not known}
         return True
 
+    def _is_master(self, node: str) -> bool:
+        return node in self._config.nodes and not MASTER_ROLES.isdisjoint(self._config.nodes[node].roles)
+
     def _on_cache_reloaded(self, entries: list[Entry]) -> None:
         self._known = {}
         for entry in entries:
@@ -105,7 +108,7 @@ class JoinedNodes:
             return
         node = entry.key.removeprefix(_NODE_RECORDS_PREFIX).decode()
         known = node_from_secret(entry.content())
-        if known is None or node in self._masters:
+        if known is None or self._is_master(node):
             return
         if is_gone:  # the record was deleted manually, so revoke its keys
             known = JoinedNode(void_keys=[*known.void_keys, *known.keys.values()], void_before=known.void_before)

@@ -49,7 +49,7 @@ from kubus.api.shared_keys import (
     merge_encryption,
     merge_token_keys,
 )
-from kubus.bus import BusError, Client, Context, RemoteError
+from kubus.bus import BusError, Client, Context, Directory, RemoteError
 from kubus.bus.periodic import next_period
 from kubus.bus.record import Empty
 from kubus.bus.server import Server
@@ -227,13 +227,18 @@ RETRY_INTERVAL_S = 2.0
 
 
 class PeerKeyFetcher:
-    def __init__(self, keys: KeyRotationHandler, client: Client, peers: Mapping[str, str], log: Any) -> None:
-        """Create the key fetcher. `peers` maps each API server on another machine to its message bus address."""
+    """Fetches keys from the API servers on other machines."""
+
+    def __init__(self, keys: KeyRotationHandler, client: Client, directory: Directory, log: Any) -> None:
         self._keys = keys
         self._client = client
-        self._peers = peers
+        self._directory = directory
         self._log = log
-        self._unreached_peers = set(peers)
+        self._reached_peers: set[str] = set()
+
+    @property
+    def _peers(self) -> list[str]:
+        return [name for name in self._directory.of_role("apiserver") if name in self._directory.remote]
 
     async def fetch_from_all_peers(self) -> None:
         """Fetch the key files of every other API server that responds, and add the keys that are missing here."""
@@ -243,12 +248,11 @@ class PeerKeyFetcher:
         """Fetch the keys of each other API server once, and again for as long as some objects cannot be decrypted."""
         while True:
             await asyncio.sleep(RETRY_INTERVAL_S)
-            await asyncio.gather(
-                *map(self._fetch_from_peer, list(self._peers if has_unreadable() else self._unreached_peers))
-            )
+            due = (name for name in self._peers if has_unreadable() or name not in self._reached_peers)
+            await asyncio.gather(*map(self._fetch_from_peer, due))
 
     async def _fetch_from_peer(self, name: str) -> None:
-        endpoint = self._peers[name]
+        endpoint = self._directory.work(name)
         try:
             if not await self._client.reaches(endpoint, CONNECT_TIMEOUT_S):
                 return
@@ -256,7 +260,7 @@ class PeerKeyFetcher:
         except BusError as error:  # the peer is starting, or runs release 0.1.0, which serves only the CLI
             self._log.debug("failed to fetch keys from a peer API server", peer=name, error=error.message)
             return
-        self._unreached_peers.discard(name)
+        self._reached_peers.add(name)
         try:
             if await self._keys.merge_peer_keys(reply.files):
                 self._log.info("fetched missing keys from a peer API server", peer=name)

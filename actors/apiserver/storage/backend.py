@@ -105,8 +105,13 @@ def open_backend(actor: Actor, config: ClusterConfig) -> Backend:
 def _open_state_actor_backend(actor: Actor) -> Backend:
     directory = actor.setup.directory
     own = f"state@{actor.setup.node}"  # tried first, and serves the watch
-    members = sorted(directory.of_role("state"), key=lambda name: name != own)
-    return Backend(BusStateClient(actor.client, {name: directory.work(name) for name in members}))
+
+    def members() -> dict[str, str]:
+        return {name: directory.work(name) for name in sorted(directory.of_role("state"), key=lambda name: name != own)}
+
+    state = BusStateClient(actor.client, members())
+    directory.listeners.append(lambda: state.set_members(members()))
+    return Backend(state)
 
 
 def _open_etcd_backend(actor: Actor, config: ClusterConfig) -> Backend:

@@ -109,7 +109,7 @@ class BusStateClient:
     def __init__(self, client: Client, members: Mapping[str, str]) -> None:
         self._new_message_id = environment.current().message_id_source()
         self._client = client
-        self._endpoints = dict(members)
+        self._endpoints = dict(members)  # keeps former members, whose requests may still be in progress
         self._names = list(members)
         self._target = self._names[0]  # the presumed leader, which gets the next request
         self._revision = 0  # the latest revision seen in any response
@@ -117,11 +117,20 @@ class BusStateClient:
         self._batcher = TxnBatcher(self._send_batch, self._retry_txn, self._send_batch_now)
         self._slow_attempts: dict[str, dict[asyncio.Timeout, None]] = {}  # by member, while a task polls for them
         self._stalled_at: dict[str, float] = {}  # when the watch at each member last fell behind
-        self._routes = MemberRoutes(client, self._endpoints, self._abort_slow_attempts)
+        self._routes = MemberRoutes(client, self._names, self._endpoints, self._abort_slow_attempts)
         self.activity = RequestActivity()
         self._failed_at: dict[str, float] = {}  # when each member last failed to respond
         self._no_quorum_since_s: float | None = None  # cleared by any successful response
         self._quorum_query: asyncio.Task[dict[str, StatusReply]] | None = None
+        self._members_changed = asyncio.Event()
+
+    def set_members(self, members: Mapping[str, str]) -> None:
+        """Use these members from now on."""
+        self._endpoints.update(members)
+        self._names[:] = members
+        if self._target not in members:
+            self._target = self._names[0]
+        self._members_changed.set()
 
     async def range(self, range_: Range) -> RangeReply:
         return await self._request_with_retries(RangeRequest(range_), READ_TIMEOUT_S)
@@ -149,7 +158,8 @@ class BusStateClient:
     async def describe_lost_quorum(self) -> str:
         """Name the members that are missing for a quorum, or return "". Concurrent callers share one query."""
         if self._quorum_query is None or self._quorum_query.done():
-            query = fetch_member_statuses(self._client, self._endpoints, QUORUM_QUERY_TIMEOUT_S)
+            members = {name: self._endpoints[name] for name in self._names}
+            query = fetch_member_statuses(self._client, members, QUORUM_QUERY_TIMEOUT_S)
             self._quorum_query = asyncio.create_task(query)
         return describe_lost_quorum(self._names, await asyncio.shield(self._quorum_query))
 
@@ -158,9 +168,6 @@ class BusStateClient:
         name = await self._choose_watch_member()
         async with self._client.stream(self._endpoints[name], request, timeout_s=WATCH_TIMEOUT_S) as batches:
             progress = WatchProgress(batches, request.start_revision - 1)
-            if len(self._names) == 1:
-                yield progress.batches()
-                return
             stall_check = spawn(self._close_watch_if_stalled(name, progress), f"stall check for the watch on {name}")
             try:
                 yield progress.batches()
@@ -180,6 +187,10 @@ class BusStateClient:
         """Close a watch that lags behind the latest revision because its datastore member is hung or partitioned."""
         loop = asyncio.get_running_loop()
         while True:
+            while self._names == [name]:
+                self._members_changed.clear()
+                await self._members_changed.wait()
+                progress.progressed_at = loop.time()
             await asyncio.sleep(WATCH_STALL_TIMEOUT_S / 5)
             if progress.revision >= self._revision:
                 self._revision_rose.clear()
@@ -338,7 +349,7 @@ class BusStateClient:
                 known = max(known, (response.term, response.leader))
             elif not isinstance(response, BusError):
                 raise response
-        return known[1] if known[1] in self._endpoints else ""
+        return known[1] if known[1] in self._names else ""
 
     def _switch_member(self, failed: str) -> None:
         """Switch to the next datastore member after a failure, unless another request has already switched."""
@@ -350,14 +361,14 @@ class BusStateClient:
     def _follow_leader_hint(self, tried: str, error: RemoteError) -> None:
         """Switch to the leader that a NOT_LEADER error names. If it names none or a failed one, try the next member."""
         leader = (error.detail or {}).get("leader", "")
-        if leader in self._endpoints and leader != tried and not self._has_failed_recently(leader):
+        if leader in self._names and leader != tried and not self._has_failed_recently(leader):
             self._target = leader
         elif self._target == tried:
             self._target = self._next_member(tried)
 
     def _next_member(self, name: str) -> str:
         """Return the datastore member to try after `name`, preferring members that have not failed recently."""
-        start = self._names.index(name) + 1
+        start = self._names.index(name) + 1 if name in self._names else 0
         others = self._names[start:] + self._names[:start]
         return next((each for each in others if not self._has_failed_recently(each)), others[0])
 

@@ -16,7 +16,8 @@ from typing import Any, TypeVar
 from kubus.actors.apiserver.storage.cache.reflector import Reflector
 from kubus.actors.apiserver.storage.cache.watch_cache import WatchCache
 from kubus.actors.apiserver.storage.client import RequestActivity, StateClient
-from kubus.bus import BusError
+from kubus.bus import BusError, Directory
+from kubus.bus.address import node_of
 
 MAX_QUIET_S = 2.25  # leaders with rivals renew their Leases every 2 s, so a cluster at rest needs no check
 CHECK_PAUSE_S = 0.25  # limits the rate of checks while requests are slow or fail
@@ -38,9 +39,14 @@ class ContactMonitor:
     def silence_s(self) -> float:
         return self._silent_ticks * TICK_S
 
-    async def run(self, on_cut_off: Callable[[], None]) -> None:
+    async def run(self, on_cut_off: Callable[[], None], directory: Directory) -> None:
         """Check the contact until cancelled. `on_cut_off` is called after each CUT_OFF_AFTER_S of a silence."""
+        changed = asyncio.Event()
+        directory.listeners.append(changed.set)
         while True:
+            while len(set(map(node_of, directory.of_role("apiserver")))) < 2:  # its clients have nowhere else to go
+                changed.clear()
+                await changed.wait()
             await self._wait_for_doubt()
             revision = await self._count_silence(self._read_revision(), lambda: self._activity.responses, on_cut_off)
             await self._count_silence(self._cache.wait_for(revision), lambda: self._cache.revision, on_cut_off)

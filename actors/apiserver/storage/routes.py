@@ -5,7 +5,7 @@ works again. A leader that is dead, paused or overloaded is equally slow on all 
 """
 
 import asyncio
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
 from kubus.actors.state.messages import RelayRequest, StatusRequest
@@ -22,9 +22,11 @@ CHECK_PAUSE_S = 0.25  # between two checks of a member's routes
 class MemberRoutes:
     """`on_change` is called with a member whose pending requests should be sent again, on its new route."""
 
-    def __init__(self, client: Client, endpoints: Mapping[str, str], on_change: Callable[[str], None]) -> None:
+    def __init__(
+        self, client: Client, members: Sequence[str], endpoints: Mapping[str, str], on_change: Callable[[str], None]
+    ) -> None:
         self.relays: dict[str, str] = {}  # by the member that is unreachable
-        self._client, self._endpoints, self._on_change = client, endpoints, on_change
+        self._client, self._members, self._endpoints, self._on_change = client, members, endpoints, on_change
         self._checked: set[str] = set()  # the members for which a task is running
 
     async def request(self, member: str, request: Request, message_id: str, timeout_s: float) -> Any:
@@ -55,8 +57,9 @@ class MemberRoutes:
 
     async def _find_relays(self, member: str) -> list[str]:
         """Return the members through which `member` answers, or none if it answers directly."""
-        answers = await asyncio.gather(*(self._answers_through(name, member) for name in self._endpoints))
-        working = [name for name, has_answered in zip(self._endpoints, answers, strict=True) if has_answered]
+        names = list(self._members) if member in self._members else []
+        answers = await asyncio.gather(*(self._answers_through(name, member) for name in names))
+        working = [name for name, has_answered in zip(names, answers, strict=True) if has_answered]
         return [] if member in working else working
 
     async def _answers_through(self, first_hop: str, member: str) -> bool:

@@ -14,6 +14,7 @@ server has confirmed its own contact. During an election, or without any quorum,
 
 import asyncio
 import enum
+import itertools
 import zlib
 from collections.abc import AsyncIterator, Awaitable, Mapping, Sequence
 from dataclasses import dataclass
@@ -32,7 +33,7 @@ from kubus.bus import (
     StreamLost,
     Unavailable,
 )
-from kubus.bus.address import node_of
+from kubus.bus.address import LiveEndpoints, node_of
 from kubus.bus.periodic import next_period
 from kubus.bus.streams.stream_in import Records, stream_scope
 from kubus.runtime.background import spawn
@@ -69,6 +70,10 @@ def endpoints_for(directory: Directory, node: str, asker: str = "") -> list[str]
     at different servers to spread the load. If that server has several processes, consecutive actors of the cluster
     use different ones, because a hash could give the few busiest actors the same process.
     """
+    return directory.follow(lambda: _ordered_endpoints(directory, node, asker))
+
+
+def _ordered_endpoints(directory: Directory, node: str, asker: str) -> list[str]:
     names = directory.of_role("apiserver")
     if not names:
         return []
@@ -104,6 +109,8 @@ class Servers:
     client therefore begins its first write with a *selection* of a server that confirms its contact with the datastore.
     Set `is_cautious` if the caller does not retry as a controller does. The first request and each write then begin
     with a selection, and a slow read causes one.
+
+    If the endpoints come from a `Directory`, the set follows the API servers that join and leave the cluster.
     """
 
     def __init__(self, client: Client, endpoints: Sequence[str]):
@@ -118,11 +125,29 @@ class Servers:
         self._streams: dict[Records, str] = {}
         self._log_streams: set[Records] = set()  # these do not need the datastore, and cannot be resumed
         self._monitor: asyncio.Task[None] | None = None
+        self._live = endpoints if isinstance(endpoints, LiveEndpoints) else None
+        if self._live is not None:
+            self._live.listeners.append(self._on_endpoints_changed)
+
+    def _on_endpoints_changed(self) -> None:
+        """Stay with the current server if it remains, so that no request or watch is disturbed."""
+        before, current = self._endpoints, self._endpoints[self._index : self._index + 1]
+        self._endpoints = tuple(self._live or ())
+        self._index = next((number for number, each in enumerate(self._endpoints) if each in current), 0)
+        for endpoint in before:
+            if endpoint not in self._endpoints:
+                self._client.disconnect(endpoint)
+        self._start_monitor()
+
+    def _refresh(self) -> None:
+        if self._live is not None:
+            self._live.directory.refresh()
 
     async def request(self, request: Request, timeout_s: float, *, repeat: bool) -> Any:
         """Send a request with failover and return the reply. Set `repeat` if it is idempotent. Raises BusError."""
         loop = asyncio.get_running_loop()
         deadline, pause_s = loop.time() + timeout_s, PAUSE_S
+        self._refresh()
         if len(self._endpoints) > 1:
             if not repeat and (self.is_cautious or self._is_new):
                 await self._wait_for_selection(timeout_s / 2)
@@ -151,14 +176,15 @@ class Servers:
         """Open a stream to the first reachable server."""
         loop = asyncio.get_running_loop()
         deadline = loop.time() + timeout_s
-        for attempt in range(len(self._endpoints)):
+        self._refresh()
+        for attempt in itertools.count(1):
             endpoint = self._current_endpoint
             try:
                 await self._connect(endpoint, deadline - loop.time())
                 break
             except Unavailable:
                 self._fail_over(endpoint)
-                if attempt + 1 == len(self._endpoints):
+                if attempt >= len(self._endpoints):
                     raise
         async with self._client.stream(endpoint, request, timeout_s=max(0.001, deadline - loop.time())) as records:
             self._register_stream(records, endpoint)
@@ -219,7 +245,7 @@ class Servers:
         return True
 
     def _switch(self, endpoint: str, working: str) -> None:
-        if self._current_endpoint == endpoint:
+        if self._current_endpoint == endpoint and working in self._endpoints:
             self._index = self._endpoints.index(working)
 
     @property
@@ -231,7 +257,8 @@ class Servers:
     def _fail_over(self, endpoint: str) -> None:
         """Switch from the failed API server `endpoint` to the next one, unless another request has already done so."""
         self.last_failed = endpoint
-        if self._endpoints[self._index] == endpoint:
+        self._refresh()
+        if self._current_endpoint == endpoint:
             self._index = (self._index + 1) % len(self._endpoints)
 
     async def _connect(self, endpoint: str, left_s: float) -> None:
@@ -297,15 +324,18 @@ class Servers:
         return float(reply.datastore_silence_s)
 
     def _register_stream(self, records: Records, endpoint: str) -> None:
-        if len(self._endpoints) == 1:
-            return
-        self._streams[records], self._is_new = endpoint, False
-        if self._monitor is None or self._monitor.done():
-            self._monitor = spawn(self._monitor_streams(), "API server health checks")
+        self._streams[records] = endpoint
+        self._start_monitor()
+
+    def _start_monitor(self) -> None:
+        if len(self._endpoints) > 1 and self._streams:
+            self._is_new = False
+            if self._monitor is None or self._monitor.done():
+                self._monitor = spawn(self._monitor_streams(), "API server health checks")
 
     async def _monitor_streams(self) -> None:
         """Abort the streams of any API server that is cut off or misses two health checks, while streams are open."""
-        while self._streams:
+        while self._streams and len(self._endpoints) > 1:
             await next_period(ANSWER_TIMEOUT_S)
             for endpoint in sorted(set(self._streams.values())):
                 if (health := await self._health_check(endpoint)) is _Health.USABLE:

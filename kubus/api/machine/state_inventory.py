@@ -62,6 +62,7 @@ EMPTY_KIND_NAME = StatePath("empty-kind-name", "the marker of an unnamed kind cl
 ENCRYPTION_IN_USE = StatePath("actors/apiserver@*/encrypts", "the marker of encryption at rest", is_recreatable=True)
 REQUESTED_CONFIG = StatePath("asked.json", "the requested config, which this machine cannot run", forked=Forked.OMITTED)
 OBJECT_HISTORY = StatePath("actors/apiserver@*/history", "the object history", forked=Forked.COPIED)
+ROSTER_COPY = StatePath("cache/roster", "the last known control-plane nodes", is_recreatable=True)
 CUSTOM_ACTOR_FILES = StatePath("actors/*@*", "files of a custom actor")
 UNDECLARED = StatePath("", "not created by Kubus")
 
@@ -122,6 +123,7 @@ DATA_DIRECTORY = (
     *_recreatable("the marker of a data directory", "kubus-data-dir", "kubus-data-dir.purging"),
     *_recreatable("where and with which release the cluster last ran", "place.json", "release.json"),
     *_recreatable("the result of the last scheduled snapshot", "snapshots.json"),
+    ROSTER_COPY,
     SNAPSHOT_SERIES,
     EMPTY_KIND_NAME,
     *_recreatable("the progress of a command", "restoring", "restoring.done", "forking", "reset.json"),

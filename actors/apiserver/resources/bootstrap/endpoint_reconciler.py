@@ -9,7 +9,7 @@ endpoints then list the working API servers with the lowest port.
 """
 
 import asyncio
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable
 from http import HTTPStatus
 from typing import Any, NamedTuple
 
@@ -93,21 +93,31 @@ def desired_apiserver_addresses(listed: set[str], alive: set[str], own: str, *, 
     return sorted(others if is_leaving and others else others | {own})
 
 
-class PeerHealthCheck:
-    """Asks other API servers over the bus, because one that is paused or cut off still accepts TCP connections."""
+class Peers:
+    """The other API servers, as the directory and the config have them now. `own` is the address of this one."""
 
-    def __init__(self, client: Client, directory: Directory, config: ClusterConfig, own_node: str) -> None:
-        self._client = client
-        self._addresses = {  # by the bus endpoint of each process
-            directory.work(name): (apiserver_address(config, node), address_for_pods(config, node))
-            for name in directory.of_role("apiserver")
-            if (node := node_of(name)) != own_node
-        }
+    def __init__(self, client: Client, directory: Directory, config: ClusterConfig, node: str, own: Address) -> None:
+        self._client, self._directory, self._config, self._node, self.own = client, directory, config, node, own
+
+    def on_own_port(self) -> list[PeerApiServer]:
+        return peer_api_servers(self._config, self._node, self.own)
+
+    def on_other_ports(self) -> list[Address]:
+        return api_servers_on_other_ports(self._config, self._node, self.own)
 
     async def is_working(self, address: Address) -> bool:
-        """Return whether any process of the API server with this configured address works."""
-        for endpoint, addresses in self._addresses.items():
-            if address in addresses and await self._has_contact(endpoint):
+        """Return whether any process of the API server with this configured address works.
+
+        It is asked over the bus, because one that is paused or cut off still accepts TCP connections.
+        """
+        endpoints = [
+            self._directory.work(name)
+            for name in self._directory.of_role("apiserver")
+            if (node := node_of(name)) != self._node
+            and address in (apiserver_address(self._config, node), address_for_pods(self._config, node))
+        ]
+        for endpoint in endpoints:
+            if await self._has_contact(endpoint):
                 return True
         return False
 
@@ -122,31 +132,21 @@ class PeerHealthCheck:
 
 
 class EndpointReconciler:
-    def __init__(
-        self,
-        own: Address,
-        others: Sequence[PeerApiServer],
-        registry: Registry,
-        cache: WatchCache,
-        write: WriteFunction,
-        is_working: Callable[[Address], Awaitable[bool]],
-        on_other_ports: Sequence[Address] = (),
-    ) -> None:
-        self._on_other_ports = on_other_ports
-        self._is_working = is_working
-        self._own = own
-        self._others = others
+    def __init__(self, peers: Peers, registry: Registry, cache: WatchCache, write: WriteFunction) -> None:
+        self._peers = peers
+        self._own = peers.own
         self._registry = registry
         self._cache = cache
         self._write = write
-        self._alive = {each.host for each in others}
+        self._alive = {each.host for each in peers.on_own_port()}
         self._is_leaving = False
 
     async def run(self) -> None:
         """Reconcile the endpoints of the default/kubernetes Service until this API server shuts down."""
         while not self._is_leaving:
-            responses = await asyncio.gather(*(self._is_working(each.probe_address) for each in self._others))
-            self._alive = {each.host for each, lives in zip(self._others, responses, strict=True) if lives}
+            others = self._peers.on_own_port()
+            responses = await asyncio.gather(*(self._peers.is_working(each.probe_address) for each in others))
+            self._alive = {each.host for each, lives in zip(others, responses, strict=True) if lives}
             await self._reconcile_endpoints()
             await asyncio.sleep(RECONCILE_INTERVAL_S)
 
@@ -186,17 +186,17 @@ class EndpointReconciler:
     async def _desired_endpoints(self, listed: set[str], port: int | None) -> tuple[list[str], int]:
         own = self._own
         if port is not None and port != own.port and (port < own.port or self._is_leaving):
-            for other in self._on_other_ports:
+            for other in self._peers.on_other_ports():
                 is_listed = other.host in listed and other.port in (port, 0)  # with 0, it has chosen a free port
                 if (
                     is_listed
                     and await _accepts_connections(Address(other.host, port))
-                    and await self._is_working(other)
+                    and await self._peers.is_working(other)
                 ):
                     return sorted(listed), port
         hosts = desired_apiserver_addresses(listed, self._alive, own.host, is_leaving=self._is_leaving)
         if self._is_leaving and own.host in hosts:  # a successor would notice only at its next check
-            for other in self._on_other_ports:
+            for other in self._peers.on_other_ports():
                 if other.port and await _accepts_connections(other):
                     return [other.host], other.port
         return hosts, own.port

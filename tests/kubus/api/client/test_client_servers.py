@@ -169,3 +169,55 @@ def test_the_own_nodes_processes_share_its_clients(tmp_path):
     assert firsts == {directory.work("apiserver@m1"), directory.work("apiserver@m1.2")}
     assert {endpoints_for(directory, "m2", client)[0] for client in clients} == {directory.work("apiserver@m2")}
     assert set(endpoints_for(directory, "m1", clients[0])) == set(directory.work_of_role("apiserver"))
+
+
+def following(test):
+    """Run a test with a client whose directory has only the first of two API servers."""
+
+    async def go():
+        network = SimulatedNetwork(seed=1)
+        first, second = Imagined(network, "m1"), Imagined(network, "m2")
+        remote = {f"apiserver@{each.name}": {"work": each.endpoint} for each in (first, second)}
+        directory, client = Directory("/run", ["apiserver@m1"], remote), Client("kubelet@w1", network.transport("w1"))
+        try:
+            await test(Servers(client, endpoints_for(directory, "w1")), directory, first)
+        finally:
+            for each in (client, first.server, second.server):
+                each.close()
+
+    virtual_time.run(go())
+
+
+def test_a_stream_from_before_the_growth_leaves_its_server_when_that_hangs():
+    async def test(servers, directory, first):
+        with pytest.raises(StreamLost, match="is unresponsive"):
+            async with asyncio.timeout(30), servers.stream(ApiStreamRequest("/watch"), 5.0) as chunks:
+                await anext(chunks)
+                directory.update(["apiserver@m2", "apiserver@m1"], directory.remote)
+                assert await send_request(servers) == "m1"
+                first.hangs = True
+                await anext(chunks)
+        assert await send_request(servers) == "m2"
+
+    following(test)
+
+
+def test_a_removed_server_loses_its_streams_although_it_works():
+    async def test(servers, directory, first):
+        with pytest.raises(StreamLost):
+            async with asyncio.timeout(1), servers.stream(ApiStreamRequest("/watch"), 5.0) as chunks:
+                await anext(chunks)
+                directory.update(["apiserver@m2"], directory.remote)
+                await anext(chunks)
+        assert await send_request(servers, "POST") == "m2"
+
+    following(test)
+
+
+def test_a_script_asks_for_a_newer_directory_before_each_request():
+    async def test(servers, directory, first):
+        assert await send_request(servers) == "m1"
+        directory.source = lambda: Directory("/run", ["apiserver@m2"], directory.remote)
+        assert await send_request(servers) == "m2"
+
+    following(test)
