@@ -22,6 +22,7 @@ from kubus.actors.state.group.group import Group, cluster_reset_message
 from kubus.actors.state.group.membership import MembershipService
 from kubus.actors.state.group.peers import PeerTransport
 from kubus.actors.state.group.relay import LeaderRelay
+from kubus.actors.state.group.roster import RosterService
 from kubus.actors.state.housekeeping import Housekeeping
 from kubus.actors.state.messages import HistoryAgesRequest, RelayRequest
 from kubus.actors.state.raft.members import Members
@@ -96,6 +97,7 @@ class StateActor(Actor):
         )
         service = DatastoreService(self.name, committer, ClusterClock())
         service.register(self.server)
+        RosterService(service).register(self.server)
         membership = MembershipService(committer)
         membership.register(self.server)
         committer.snapshots.serve(self.server)

@@ -398,7 +398,8 @@ class ObjectMethods(AsyncConnection):
         return api
 
     def _create_api_client(self) -> ApiClient:
-        endpoints = [self._names.work(name) for name in self._only_apiservers or self._names.of_role("apiserver")]
+        names = self._names
+        endpoints = list(map(names.work, self._only_apiservers or ())) or names.work_of_role("apiserver")
         return QueueingApiClient(self._actor_client, endpoints, self._explain)
 
     async def _request(

@@ -28,3 +28,8 @@ def local_nodes(config: ClusterConfig, here: Collection[str]) -> dict[str, NodeC
 def is_multi_machine(config: ClusterConfig) -> bool:
     """Return whether the cluster spans several machines. A node with `own_network` has an address on this machine."""
     return any(node.address and not node.own_network for node in config.nodes.values())
+
+
+def has_roster(config: ClusterConfig) -> bool:
+    """Return whether the machines learn the control-plane nodes from the datastore, which etcd cannot tell them."""
+    return is_multi_machine(config) and config.state.backend != "etcd"

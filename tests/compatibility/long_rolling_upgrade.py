@@ -9,16 +9,15 @@ import pytest
 from kubus.runtime.release import VERSION, is_older
 from tests import releases
 from tests.compatibility.upgrade import upgrade
+from tests.containers.e2e.machines_guide import BEGIN, CONFIG, GROW, JOIN
 from tests.containers.faults.api_history import Clients, Door
 from tests.support.hosts import Host, Hosts, booted
-from tests.support.pages import examples
 from tests.support.polling import eventually
 from tests.support.real_tier import need_real
 
 pytestmark = [pytest.mark.long, pytest.mark.real, pytest.mark.timeout(900)]
 
 FIRST_THAT_RELAYS = "0.8.0"  # from this release on, a supervisor passes on the commands of other machines
-CONFIG, BEGIN, GROW, JOIN, *_ = (each.replace("10.0.0.", "10.77.0.") for each in examples("machines.md"))
 CONTROL_PLANE, WORKERS = ("m1", "m2", "m3"), ("w1", "w2")
 
 # The server counts its starts in a file on its volume. The client requests that file through a Service without pause.

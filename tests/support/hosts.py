@@ -74,7 +74,7 @@ class Host:
     def __init__(self, name: str, machines: Machines, installation: Installation) -> None:
         self.name, self.installation = name, installation
         self.address, self.namespace = machines[name].address, machines[name].namespace
-        self.directory = machines.home
+        self.directory, self.network = machines.home, machines
         self.disk = machines.home / "disks" / name  # as the test sees it
         self.mount_point = machines.home / "disk"  # as the host sees it
         self.data_dir = self.mount_point / "kubus"

@@ -86,5 +86,6 @@ from kubus.actors.state.messages.leases import (
     LeaseRevokeRequest,
     LeaseTimeToLiveRequest,
 )
+from kubus.actors.state.messages.roster import RosterRequest, SetRosterRequest, StoredRoster
 from kubus.actors.state.messages.senders import OPERATOR_ROLES, READER_ROLES, WRITER_ROLES
 from kubus.actors.state.messages.watches import Event, WatchBatch, WatchRequest

@@ -59,8 +59,9 @@ def command(data_dir: Path, output: str, is_local: bool, watch: bool, interval: 
 
     The table lists each actor's process ID, health, leadership, uptime, restarts, memory as proportional set size
     (PSS), and user. On a control-plane machine, the command covers all machines, and checks that the datastore has
-    quorum and that no member lags. It then lists the Service and Ingress ports at 127.0.0.1, and warns if a firewall
-    blocks Pods.
+    quorum and that no member lags. With several control-plane nodes, it says how many of them may fail now, counting
+    the API servers that each machine reaches. It then lists the Service and Ingress ports at 127.0.0.1, and warns if a
+    firewall blocks Pods.
 
     An actor is `degraded` while part of its work keeps failing, for example because a port is in use, or because RBAC
     denies the requests of a custom actor. The command prints the causes. A degraded actor counts as serving. For
@@ -163,6 +164,7 @@ def _clip(line: str, width: int) -> str:
 def _require_responsive_supervisor(data_dir: Path) -> None:
     if not lock_holder_pid(data_dir):
         _exit_if_superseded_by_reset(data_dir)
+        _exit_if_removed(data_dir)
         _exit_if_rootlesskit_has_exited(data_dir)
     _, pid = require_running_cluster(data_dir)
     from kubus.runtime.supervisor.process import is_stopped
@@ -178,6 +180,17 @@ def _exit_if_superseded_by_reset(data_dir: Path) -> None:
 
     if message := excluded_member_message(data_dir, members_with_data(data_dir)):
         fail(message, exits.NOT_RUNNING)
+
+
+def _exit_if_removed(data_dir: Path) -> None:
+    from kubus.cluster.placement import has_roster, local_nodes
+    from kubus.cluster.up.records import recorded_config_if_readable, recorded_local_nodes
+
+    if (config := recorded_config_if_readable(data_dir)) is not None and has_roster(config):
+        from kubus.cluster.control_plane.roster_store import exclusion_message
+
+        if message := exclusion_message(data_dir, local_nodes(config, recorded_local_nodes(data_dir))):
+            fail(message, exits.NOT_RUNNING)
 
 
 def _exit_if_rootlesskit_has_exited(data_dir: Path) -> None:
@@ -258,7 +271,17 @@ def _format_notes(document: dict[str, Any], actors: list[dict[str, Any]]) -> lis
         if not actor.get("problems")  # a problem is logged too
         for warning in actor.get("recent_warnings", ())
     ]
-    return [*lines, *_format_datastore_lines(document["datastore"]), *ports, *problems, *warnings]
+    lines += [*_format_datastore_lines(document["datastore"]), *_format_tolerance(document.get("control_plane"))]
+    return [*lines, *ports, *problems, *warnings]
+
+
+def _format_tolerance(found: dict[str, Any] | None) -> list[str]:
+    from kubus.cluster.control_plane.tolerance import Tolerance
+
+    if found is None or found["nodes"] == 1:
+        return []
+    summary, *details = Tolerance(**found).describe()
+    return [click.style(summary, fg="yellow" if found["is_degraded"] or not found["may_fail"] else None), *details]
 
 
 def _format_supervisor(supervisor: dict[str, Any], actors: list[dict[str, Any]]) -> str:

@@ -249,6 +249,7 @@ def _start_on_this_machine(
     if recorded_path:
         report.progress(f"No --config given; using the config of the last start, {recorded_path}.")
     bundle = bundle.absolute() if bundle is not None else None  # a detached process has a different working directory
+    join = join or bool(from_bundle and from_bundle[2])
     up_options = UpOptions(
         wanted, data_dir, begun, detached=detach, here=here, join=join, bundle=bundle, requested_config=unsupported
     )
@@ -340,8 +341,8 @@ def enter_node_namespaces_and_cgroup(config: "ClusterConfig", data_dir: Path, re
             fail(f"cannot enable the cgroup controllers of this container: {error}")
 
 
-def _read_bundle(bundle: Path) -> "tuple[ClusterConfig, tuple[str, ...]] | None":
-    """Return the cluster config and node names in a join bundle, or None if the bundle contains no config."""
+def _read_bundle(bundle: Path) -> "tuple[ClusterConfig, tuple[str, ...], bool] | None":
+    """Return a bundle's config, its nodes and whether they join a datastore, or None if it contains no config."""
     from kubus.cluster.keys.machine_bundle import BundleError, parse_bundle
     from kubus.runtime.user_files.files import UserFileError, read_bytes
 
@@ -351,4 +352,4 @@ def _read_bundle(bundle: Path) -> "tuple[ClusterConfig, tuple[str, ...]] | None"
         fail(str(error), exits.BAD_CONFIG)
     except (BundleError, OSError) as error:
         fail(f"{bundle}: {error}", exits.BAD_CONFIG)
-    return (found.config, tuple(found.nodes)) if found.config is not None else None
+    return (found.config, tuple(found.nodes), found.join is True) if found.config is not None else None

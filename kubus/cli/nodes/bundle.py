@@ -1,7 +1,8 @@
 """`kubus bundle`: manage the credentials that other machines join the cluster with."""
 
+import functools
 import sys
-from collections.abc import Collection, Sequence
+from collections.abc import Callable, Collection, Sequence
 from contextlib import closing
 from pathlib import Path
 from typing import IO, Any
@@ -29,8 +30,8 @@ def command() -> None:
     """Manage the credentials that other machines join with.
 
     On a control-plane machine, run `kubus bundle create m2 --output m2.bundle`. Copy the file to the other machine
-    securely, because it contains private keys. Then run `kubus up --bundle m2.bundle` there. For a worker, `kubus node
-    add` also creates the bundle.
+    securely, because it contains private keys. Then run `kubus up --bundle m2.bundle` there. For a node that is not in
+    the config, `kubus node add` creates the bundle.
     """
 
 
@@ -60,7 +61,7 @@ def create(nodes: tuple[str, ...], data_dir: Path, config: Path | None, replace:
             cluster = (
                 load_for_data_dir(config, data_dir).value if config is not None else require_recorded_config(data_dir)
             )
-            cluster = with_version(cluster, existing=existing_version(data_dir))
+            cluster = with_version(_with_known_masters(data_dir, cluster, nodes), existing=existing_version(data_dir))
             _create_bundle(data_dir, cluster, nodes, output, replace=replace)
         except ConfigError as error:
             fail(str(error), exits.BAD_CONFIG)
@@ -68,9 +69,23 @@ def create(nodes: tuple[str, ...], data_dir: Path, config: Path | None, replace:
             fail(str(error))
 
 
+def _with_known_masters(data_dir: Path, config: Any, nodes: Sequence[str]) -> Any:
+    """Return the config with the present control-plane nodes. Those of the bundle stay as the config has them."""
+    from kubus.cluster.control_plane import roster, roster_store
+    from kubus.cluster.placement import has_roster
+
+    if not has_roster(config):
+        return config
+    known = roster.decode_roster(roster_store.read_copy(data_dir).data)
+    returning = {name: known.masters[name].node for name in nodes if name in known.masters and name not in config.nodes}
+    config = roster.with_nodes(config, config.nodes | returning)
+    return roster.with_roster(config, known, nodes)
+
+
 def _create_bundle(data_dir: Path, config: Any, nodes: Sequence[str], output: Path | None, *, replace: bool) -> None:
     """Write a join bundle, and send any new public keys to other machines. Raises BundleError, BadKeys or OSError."""
     from kubus.bus import keys
+    from kubus.cli.nodes import control_plane
     from kubus.cluster.keys import bus_keys, machine_bundle
     from kubus.runtime.key_messages import TrustKeysRequest
     from kubus.runtime.system.files import atomic_write
@@ -82,6 +97,9 @@ def _create_bundle(data_dir: Path, config: Any, nodes: Sequence[str], output: Pa
     is_new = replace or machine_bundle.needs_new_bus_keys(data_dir, config, nodes) or any(map(Path.exists, markers))
     # Exporting existing keys changes nothing. The initial members need them before the cluster has quorum.
     with admin_lock(data_dir, Scope.REPAIR if is_new else Scope.MACHINE):
+        former = {
+            node: _node_keys(data_dir, node) for node in nodes if machine_bundle.is_control_plane_node(config, node)
+        }
         with explain_full_disk(data_dir):
             for marker in markers if is_new else ():
                 atomic_write(marker, "")
@@ -90,9 +108,16 @@ def _create_bundle(data_dir: Path, config: Any, nodes: Sequence[str], output: Pa
         if is_new:
             directory = bus_keys.key_directory(data_dir)
             new = {name: key.decode() for node in nodes for name, key in keys.node_public_keys(directory, node).items()}
-            _announce_keys(data_dir, config, nodes, TrustKeysRequest(new))
+            enter = functools.partial(control_plane.enter, data_dir, config, former)
+            _announce_keys(data_dir, config, nodes, TrustKeysRequest(new), enter if former else None)
             for marker in markers:
                 marker.unlink(missing_ok=True)
+
+
+def _node_keys(data_dir: Path, node: str) -> Collection[str]:
+    from kubus.cluster.control_plane.roster_store import public_keys
+
+    return public_keys(data_dir, node).values()
 
 
 @command.command("revoke")
@@ -101,8 +126,8 @@ def _create_bundle(data_dir: Path, config: Any, nodes: Sequence[str], output: Pa
 def revoke(nodes: tuple[str, ...], data_dir: Path) -> None:
     """Revoke the keys of NODES on all machines.
 
-    Use this command for permanently lost control-plane nodes, after `kubus member remove`. For a worker, `kubus node
-    remove` revokes the keys.
+    All machines then stop using these nodes. For a control-plane node, first run `kubus member remove`. `kubus node
+    remove` takes all steps, also for a worker.
     """
     with admin_lock(data_dir, Scope.REPAIR):
         _revoke_keys(data_dir.absolute(), nodes)
@@ -110,6 +135,8 @@ def revoke(nodes: tuple[str, ...], data_dir: Path) -> None:
 
 def _revoke_keys(data_dir: Path, nodes: Sequence[str]) -> None:
     from kubus.bus import keys
+    from kubus.cli.nodes import control_plane
+    from kubus.cluster.control_plane import roster, roster_store
     from kubus.cluster.keys import bus_keys
     from kubus.cluster.placement import local_nodes
     from kubus.cluster.up.records import recorded_local_nodes
@@ -120,10 +147,16 @@ def _revoke_keys(data_dir: Path, nodes: Sequence[str]) -> None:
         fail(f"cannot revoke the keys of nodes that run on this machine: {', '.join(own)}")
     directory = bus_keys.key_directory(data_dir)
     void = [name for node in nodes for name in keys.node_public_keys(directory, node)]
+    known = roster.decode_roster(roster_store.read_copy(data_dir).data).masters
+    void += [name for node in nodes if node in known for name in known[node].keys if name not in void]
     if not void:
         fail(f"no keys found for {', '.join(nodes)}")
     # The keys are announced first, so that an interrupted run can be repeated.
-    _announce_keys(data_dir, config, nodes, TrustKeysRequest(void=void))
+    masters = [
+        node for node in nodes if (roster.is_master(config.nodes[node]) if node in config.nodes else node in known)
+    ]
+    strike = functools.partial(control_plane.strike, data_dir, config, masters)
+    _announce_keys(data_dir, config, nodes, TrustKeysRequest(void=void), strike if masters else None)
     for node in nodes:
         bus_keys.revoke_node_keys(directory, node)
     echo(f"{', '.join(void)} are no longer trusted")
@@ -171,12 +204,18 @@ def accept(file: IO[bytes], data_dir: Path) -> None:
     echo(f"{', '.join(names)} are now trusted")
 
 
-def _announce_keys(data_dir: Path, config: Any, about: Collection[str], request: Any) -> None:
-    """Send new or revoked keys to the other machines of a running cluster, and print the unreachable machines."""
+def _announce_keys(
+    data_dir: Path, config: Any, about: Collection[str], request: Any, record: Callable[[], object] | None
+) -> None:
+    """Send new or revoked keys to the other machines of a running cluster, and print the unreachable machines.
+
+    `record` enters the change of control-plane nodes in the roster. The keys are also sent directly, because that needs
+    no quorum, and reaches the machines of an earlier release.
+    """
     from kubus.api.addresses import bus_endpoints
     from kubus.cluster.keys import key_distribution
     from kubus.cluster.keys.machine_bundle import is_control_plane_node
-    from kubus.cluster.placement import local_nodes
+    from kubus.cluster.placement import has_roster, local_nodes
     from kubus.cluster.up.records import recorded_local_nodes
     from kubus.runtime.supervisor.datadir import lock_holder_pid
 
@@ -212,5 +251,19 @@ def _announce_keys(data_dir: Path, config: Any, about: Collection[str], request:
         missed = asyncio.run(send_to_machines())
     except (ApiError, BusError) as error:
         fail(f"could not notify the other machines: {error}")
+    is_recorded = record is not None and has_roster(config) and _try_to_record(record)
+    outlook = ". It is told when it is back" if is_recorded else ""
     for name, fault in missed.items():
-        echo(f"{name.partition('@')[2]} was not notified of the key change: {fault}", err=True)
+        echo(f"{name.partition('@')[2]} was not notified of the key change: {fault}{outlook}", err=True)
+
+
+def _try_to_record(record: Callable[[], object]) -> bool:
+    from kubus.bus import BusError
+    from kubus.cluster.control_plane.members import NoLeaderError
+
+    try:
+        record()
+    except (BusError, NoLeaderError, ValueError) as error:
+        echo(f"The datastore has not recorded the change, so a machine that is down misses it: {error}", err=True)
+        return False
+    return True

@@ -79,6 +79,7 @@ def add(name: str, data_dir: Path, timeout: float) -> None:
             fail(f"no state actor {name} in this cluster's config; valid names are {', '.join(endpoints)}")
         holds = (await Machine.local(client, require_running_cluster(data_dir)[0]).processes()).supervisor.holds
         if not any(hold.mode == "kill" and name in hold.names for hold in holds):
+            echo(f"Waiting for {name} to copy the datastore and become a voter.", err=True)
             return await members.add_member(client, endpoints, name, within_s=timeout)
         reply = await members.call_leader(client, endpoints, MemberListRequest(), within_s=LEADER_TIMEOUT_S)
         if any(member.name == name for member in reply.members):
@@ -99,8 +100,8 @@ def add(name: str, data_dir: Path, timeout: float) -> None:
 def remove(name: str, data_dir: Path) -> None:
     """Remove the member NAME from the datastore.
 
-    The request is rejected if the remaining members would have no quorum. After you remove a member, you can remove its
-    node from the config. `kubus member add` makes it a member again.
+    The request is rejected if the remaining members would have no quorum. The node's other actors keep running, and
+    `kubus member add` makes it a member again. `kubus node remove` removes the whole node.
     """
     from kubus.cluster.control_plane import members
 

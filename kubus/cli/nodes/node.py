@@ -80,26 +80,33 @@ def list_(data_dir: Path, output: str) -> None:
 @click.argument("name", type=NODE_NAME)
 @data_dir_option
 @click.option(
-    "--like", type=NODE_NAME, metavar="NODE", help="The worker whose config is copied. Default: the first worker."
+    "--like", type=NODE_NAME, metavar="NODE", help="The node whose config is copied. Default: the first of its kind."
 )
+@click.option("--control-plane", is_flag=True, help="Add a control-plane node on another machine instead of a worker.")
 @click.option("--address", metavar="IP", default="", help="IP address of the other machine that will run the node.")
 @output_option
-def add(name: str, data_dir: Path, like: str | None, address: str, output: Path | None) -> None:
+def add(name: str, data_dir: Path, like: str | None, control_plane: bool, address: str, output: Path | None) -> None:
     """Add the node NAME on this machine or on another one.
 
     Nothing is restarted, and the node persists across `kubus down` and `kubus up`.
 
     With --address, or if the config places NAME on another machine, the command prints a bundle. Run `kubus up --bundle
     FILE` on that machine to join it. Keep the bundle secret. Creating another bundle for NAME revokes the previous one.
+
+    With --control-plane, all machines learn of the new node, and its datastore member joins when that machine starts.
     """
     data_dir = data_dir.absolute()
     with admin_lock(data_dir):
         require_running_cluster(data_dir)
-        if address or _is_remote_node(data_dir, name):
+        if control_plane or address or _is_remote_node(data_dir, name):
+            from kubus.cli.nodes.control_plane import add as register_master
             from kubus.cluster.keys.machine_bundle import is_bundle
 
             check_output_path(output, is_bundle)
-            print_or_write(_register_remote_node(data_dir, name, address, like), output, is_bundle)
+            if is_rootless_data_dir(data_dir):
+                fail(f"a rootless cluster runs on one machine; add a local node with `kubus node add {name}`")
+            register = register_master if control_plane else _register_remote_node
+            print_or_write(register(data_dir, name, address, like), output, is_bundle)
             return
         if output is not None:
             fail("--output writes the join bundle for another machine; specify its --address too", exits.USAGE)
@@ -125,14 +132,21 @@ def remove(name: str, data_dir: Path, timeout: float, force: bool, yes: bool) ->
 
     If the node runs on another machine, its keys, certificates and tokens are revoked. Run `kubus down --purge` there
     to delete its data. A lost machine cannot confirm that its Pods have stopped, so removing it requires --force.
+
+    A control-plane node is removed from another control-plane machine. Its datastore member is removed too, unless
+    the others would have no quorum, and all machines stop using it.
     """
     from kubus.cluster.nodes import removal
     from kubus.cluster.purge.data_files import describe_kept_node_data
 
     data_dir = data_dir.absolute()
     require_running_cluster(data_dir)
-    is_here = _is_local_node(data_dir, name)
+    is_master = _is_control_plane_node(data_dir, name)
+    is_here = not is_master and _is_local_node(data_dir, name)
     target = _run_with_api_client(data_dir, lambda api: removal.fetch_node_to_remove(api, name))
+    if is_master:
+        _remove_control_plane_node(data_dir, target, force=force, timeout_s=timeout)
+        return
     if target.node is None and not is_here and not _node_public_keys(data_dir, name):
         fail(f"no node {name}; `kubus node list` lists the nodes")
     is_local = is_here or (target.is_marked and name not in _load_recorded_config(data_dir).nodes)
@@ -300,16 +314,31 @@ def _warn_about_local_volumes(data_dir: Path, target: "NodeToRemove", *, is_loca
         fail("canceled; nothing was stopped or deleted")
 
 
+def _is_control_plane_node(data_dir: Path, name: str) -> bool:
+    from kubus.api.addresses import MASTER_ROLES
+
+    node = _load_recorded_config(data_dir).nodes.get(name)
+    return node is not None and not MASTER_ROLES.isdisjoint(node.roles)
+
+
+def _remove_control_plane_node(data_dir: Path, target: "NodeToRemove", *, force: bool, timeout_s: float) -> None:
+    from kubus.cli.nodes import control_plane
+
+    control_plane.check_removal(data_dir, target.name)
+    _warn_about_local_volumes(data_dir, target, is_local=False, yes=True)
+    control_plane.remove(data_dir, target.name, force=force, timeout_s=timeout_s)
+    echo(f"{target.name} is removed")
+
+
 def _is_local_node(data_dir: Path, name: str) -> bool:
     """Return whether a node runs on this machine. Exit if it is a control-plane node or part of a simulated group."""
-    from kubus.api.addresses import MASTER_ROLES
     from kubus.cluster.placement import local_nodes
     from kubus.cluster.up.pool_nodes import node_names
     from kubus.cluster.up.records import recorded_local_nodes
 
     config = _load_recorded_config(data_dir)
-    if name in config.nodes and not MASTER_ROLES.isdisjoint(config.nodes[name].roles):
-        fail(f"{name} is a control-plane node; remove it with `kubus member remove`")
+    if _is_control_plane_node(data_dir, name):
+        fail(f"{name} is a control-plane node; to add it on another machine, use --control-plane")
     if name in node_names(config) and name not in config.nodes:
         fail(f"{name} belongs to a group of simulated nodes; change `count` in the config")
     return name in local_nodes(config, recorded_local_nodes(data_dir))
@@ -331,8 +360,6 @@ def _register_remote_node(data_dir: Path, name: str, address: str, like: str | N
     from kubus.cluster.keys.machine_bundle import BundleError, create_worker_bundle
     from kubus.cluster.nodes import machines
 
-    if is_rootless_data_dir(data_dir):
-        fail(f"a rootless cluster runs on one machine; add a local node with `kubus node add {name}`")
     config = _load_recorded_config(data_dir)
     if like and name in config.nodes:
         echo(f"Warning: --like has no effect, because the cluster's config defines {name}.", err=True)

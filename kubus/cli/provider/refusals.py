@@ -10,7 +10,7 @@ from kubus.cluster import exits
 # A key is a command, a group of commands, or a command with an option.
 REFUSALS = {
     **dict.fromkeys(
-        ("bundle", "node add --address", "node add --output", "up --bundle", "up --join"),
+        ("bundle", "node add --address", "node add --control-plane", "node add --output", "up --bundle", "up --join"),
         "other machines have no route to them, so add a container with `kubus node add NAME`",
     ),
     "up --only": "`kubus up --detach` starts all containers that are stopped",

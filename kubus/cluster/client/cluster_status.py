@@ -7,16 +7,21 @@ from typing import Any
 import msgspec
 from msgspec.structs import asdict
 
+from kubus.api.addresses import MASTER_ROLES
 from kubus.api.supervisor_messages import CheckRequest, Findings
-from kubus.bus.address import node_of
+from kubus.bus.address import node_of, role_of
 from kubus.bus.errors import BusError, Refused
 from kubus.cluster.client.active_faults import active_faults
 from kubus.cluster.client.connection import AsyncConnection
-from kubus.cluster.client.machine import SERVING, UNREACHABLE, MachineStatus
+from kubus.cluster.client.machine import ABSENT, SERVING, UNREACHABLE, UNSUPPORTED, MachineStatus
 from kubus.cluster.client.record_json import to_json_value
 from kubus.cluster.control_plane import datastore_health
+from kubus.cluster.control_plane.datastore_health import DatastoreHealth
+from kubus.cluster.control_plane.roster_messages import ReachableServersRequest
+from kubus.cluster.control_plane.tolerance import Tolerance, evaluate_tolerance
 from kubus.cluster.machine.findings import check_machine
 from kubus.cluster.machine.simulate import describe_simulation
+from kubus.cluster.placement import has_roster
 from kubus.cluster.up.records import recorded_config_if_readable
 from kubus.runtime.supervisor.messages import StatusRequest
 
@@ -31,7 +36,8 @@ async def fetch_cluster_status(connection: AsyncConnection) -> StatusDocument:
     survey = await connection._machines.survey(StatusRequest())
     findings = await asyncio.gather(*(_fetch_findings(connection.data_dir, each) for each in survey))
     document = merge_statuses(survey, findings)
-    document["datastore"] = await _fetch_datastore_health(connection, survey)
+    datastore, tolerance = await fetch_control_plane_health(connection, survey)
+    document |= msgspec.to_builtins({"datastore": datastore, "control_plane": tolerance})
     config = recorded_config_if_readable(connection.data_dir)
     document["simulation"] = describe_simulation(config) if config else ""
     if not connection._machines.selected:
@@ -91,7 +97,39 @@ async def _fetch_findings(data_dir: Path, found: MachineStatus) -> Findings:
     return findings
 
 
-async def _fetch_datastore_health(connection: AsyncConnection, survey: list[MachineStatus]) -> dict[str, Any] | None:
+async def fetch_control_plane_health(
+    connection: AsyncConnection, survey: list[MachineStatus]
+) -> tuple[DatastoreHealth | None, Tolerance | None]:
+    """The tolerance is None for a client that does not see the whole control plane, such as one on a worker."""
+    actors = {child.name: child.health == SERVING for each in survey if each.status for child in each.status.actors}
+    if connection._machines.selected or MASTER_ROLES.isdisjoint(map(role_of, actors)):
+        return await _fetch_datastore_health(connection, survey), None
+    config = recorded_config_if_readable(connection.data_dir)
+    asked = [each for each in survey if each.health != ABSENT] if config and has_roster(config) else []
+    datastore, reached = await asyncio.gather(
+        _fetch_datastore_health(connection, survey), asyncio.gather(*map(_fetch_reachable_servers, asked))
+    )
+    member_nodes = {node_of(member.name) for member in datastore.members} if datastore else set()
+    for each in survey:
+        if not each.status and (each.health != ABSENT or not member_nodes.isdisjoint(each.machine.nodes)):
+            actors |= dict.fromkeys(each.machine.actors, each.health == UNSUPPORTED)
+    servers = {
+        node_of(each.machine.name) or each.machine.nodes[0]: names
+        for each, names in zip(asked, reached, strict=True)
+        if each.health != UNREACHABLE
+    }
+    return datastore, evaluate_tolerance(datastore, actors, servers)
+
+
+async def _fetch_reachable_servers(found: MachineStatus) -> list[str] | None:
+    """Return None for a machine that cannot tell, as with an earlier release."""
+    try:
+        return list((await found.machine.request(ReachableServersRequest())).names) if found.status else None
+    except BusError:
+        return None
+
+
+async def _fetch_datastore_health(connection: AsyncConnection, survey: list[MachineStatus]) -> DatastoreHealth | None:
     """Return None if neither this machine nor one of its containers runs a member."""
     nearby = {
         child.name: each.machine.endpoint_of(child.name, "work")
@@ -103,6 +141,4 @@ async def _fetch_datastore_health(connection: AsyncConnection, survey: list[Mach
     if not nearby:
         return None
     endpoints = {name: connection._names.work(name) for name in connection._names.of_role("state")} | nearby
-    health = await datastore_health.poll_datastore_health(connection._actor_client, endpoints, list(nearby))
-    document: dict[str, Any] = msgspec.to_builtins(health)
-    return document
+    return await datastore_health.poll_datastore_health(connection._actor_client, endpoints, list(nearby))

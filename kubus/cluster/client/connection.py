@@ -22,7 +22,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, Self, TypeVar, cast
 
 from kubus.api.supervisor_messages import ADVANCE_TIMEOUT_S, BAD_ADVANCE, NOT_QUIET
-from kubus.bus.address import SOCKET_NAMES, Directory, role_of, socket_file_name
+from kubus.bus.address import SOCKET_NAMES, Directory, role_of
 from kubus.bus.blocking import BlockingClient
 from kubus.bus.client import Client
 from kubus.bus.errors import BusError, DeadlineExceeded, RemoteError, StreamLost, Unavailable
@@ -564,19 +564,9 @@ def create_async_client(data_dir: Path) -> Client:
 def load_actor_directory(data_dir: Path, run_dir: Path) -> Directory:
     """Return the table that maps each component of the cluster in `data_dir` to its message bus endpoints."""
     with fork_lock:
-        from kubus.api.addresses import bus_endpoints
-        from kubus.cluster.placement import actor_names, possible_kubelet_processes
-        from kubus.cluster.up.records import config_if_started, recorded_local_nodes
+        from kubus.cluster.up.records import recorded_directory
 
-    config = config_if_started(Path(data_dir).absolute())
-    if config is None:
-        return Directory(run_dir, [])
-    local = actor_names(config, recorded_local_nodes(Path(data_dir).absolute()))
-    elsewhere = {name: sockets for name, sockets in bus_endpoints(config).items() if name not in local}
-    more_kubelets = [
-        name for name in possible_kubelet_processes(config) if (run_dir / socket_file_name(name, "control")).exists()
-    ]
-    return Directory(run_dir, [*actor_names(config), *more_kubelets], elsewhere)
+    return recorded_directory(Path(data_dir).absolute(), run_dir)
 
 
 def signal_number(given: int | str) -> int:

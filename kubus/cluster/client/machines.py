@@ -32,6 +32,9 @@ class OtherMachines(Protocol):
 
     def known(self) -> list[Machine]: ...
 
+    def reload(self) -> None:
+        """Follow a change of the recorded config."""
+
     async def discover(self) -> None: ...
 
     async def connect(self, machine: Machine) -> MachineStatus | None:
@@ -163,7 +166,17 @@ class Machines:
         for actor, machine in machines.items():
             if machine.run_dir is None:
                 remote[actor] = remote.get(actor, {}) | {"control": machine.endpoint_of(actor)}
-        return Directory(directory.run_dir, dict.fromkeys([*directory.names, *machines]), remote)
+        extended = Directory(directory.run_dir, dict.fromkeys([*directory.names, *machines]), remote)
+
+        def extend_if_changed() -> Directory | None:
+            if not directory.refresh():
+                return None
+            if self._others:
+                self._others.reload()
+            return self.extend(directory)
+
+        extended.source = directory.source and extend_if_changed
+        return extended
 
     async def _ask(self, machine: Machine, request: StatusRequest) -> MachineStatus:
         if machine.is_local:

@@ -17,6 +17,7 @@ from kubus.bus.address import node_of, role_of, with_server_name
 from kubus.cluster.client.machine import ABSENT, UNREACHABLE, UNSUPPORTED, Machine, MachineStatus
 from kubus.cluster.client.time_limits import step_timeout_s
 from kubus.cluster.keys.bus_keys import CLI_ROLE, key_directory
+from kubus.cluster.up.records import recorded_config_if_readable
 from kubus.runtime.supervisor.messages import SUPERVISOR_NAME
 
 CONNECT_TIMEOUT_S = 2.0  # a machine that does not answer delays a command by this long
@@ -31,12 +32,13 @@ class NetworkMachines:
         self._client, self._here, self._keys = client, here, key_directory(data_dir)
         self._is_administrator = role_of(client.sender) == CLI_ROLE
         self.warning = "" if self._is_administrator else "only a control-plane machine can reach other machines"
-        self._configured = config.nodes if self._is_administrator else {}
-        self._set_nodes({})
-        directory = Directory(run_dir, [], self.work_endpoints)
-        servers = [node for node in nodes_of_role(config, "apiserver") if node in here or node in self._nodes]
-        servers.sort(key=lambda node: node not in here)
-        self._apiservers = [directory.work(f"apiserver@{node}") for node in servers]
+        self._data_dir, self._run_dir, self._config = data_dir, run_dir, config
+        self._joined: dict[str, NodeConfig | None] = {}
+        self._set_nodes()
+
+    def reload(self) -> None:
+        self._config = recorded_config_if_readable(self._data_dir) or self._config
+        self._set_nodes()
 
     def known(self) -> list[Machine]:
         return self._machines
@@ -44,12 +46,14 @@ class NetworkMachines:
     async def discover(self) -> None:
         if not self._is_administrator:
             return
+        self.reload()
         secrets = await self._list("secrets", joined_nodes.NAMESPACE, f"type={joined_nodes.TYPE}")
         if secrets is None:
             self.warning = "no API server responds, so workers that are not in the config may be missing"
             return
         records = {each["metadata"]["name"]: joined_nodes.node_from_secret(each) for each in secrets}
-        self._set_nodes({name.removeprefix(joined_nodes.PREFIX): each.config for name, each in records.items() if each})
+        self._joined = {name.removeprefix(joined_nodes.PREFIX): each.config for name, each in records.items() if each}
+        self._set_nodes()
         self.warning = ""
 
     async def connect(self, machine: Machine) -> MachineStatus | None:
@@ -77,13 +81,18 @@ class NetworkMachines:
         reason = "Kubus is not running at" if state == "closed" else "no response from"
         return MachineStatus(machine, None, UNREACHABLE if has_node else ABSENT, f"{reason} {address}")
 
-    def _set_nodes(self, joined: dict[str, NodeConfig | None]) -> None:
+    def _set_nodes(self) -> None:
         """A node whose keys were revoked has left the cluster, even if the config still has it."""
         trusted = set(map(node_of, keys.trusted_keys(self._keys))).difference(self._here)
-        nodes = self._configured | {name: node for name, node in joined.items() if node is not None}
+        nodes = self._config.nodes if self._is_administrator else {}
+        nodes = nodes | {name: node for name, node in self._joined.items() if node is not None}
         self._nodes = {name: node for name, node in nodes.items() if name in trusted}
         self._machines = [self._machine(name, node) for name, node in self._nodes.items()]
         self.work_endpoints = bus_endpoints(ClusterConfig(nodes=self._nodes))
+        directory, here = Directory(self._run_dir, [], self.work_endpoints), self._here
+        servers = [node for node in nodes_of_role(self._config, "apiserver") if node in here or node in self._nodes]
+        servers.sort(key=lambda node: node not in here)
+        self._apiservers = [directory.work(f"apiserver@{node}") for node in servers]
 
     def _machine(self, name: str, node: NodeConfig) -> Machine:
         found = supervisor_address(name, node)

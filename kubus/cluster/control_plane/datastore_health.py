@@ -25,6 +25,7 @@ class MemberHealth(msgspec.Struct, frozen=True):
     name: str
     health: str  # ok, unreachable, behind, alarm or no-leader
     reason: str = ""
+    votes: bool = True
 
 
 class DatastoreHealth(msgspec.Struct, frozen=True):
@@ -70,13 +71,16 @@ def evaluate_health(
         members = [_member_health_without_leader(name, statuses.get(name)) for name in known]
         return DatastoreHealth(NO_QUORUM, "", members, describe_lost_quorum(configured, statuses))
     members = [
-        _member_health_with_leader(each.name, statuses.get(each.name), each.is_active, target_index)
+        msgspec.structs.replace(
+            _member_health_with_leader(each.name, statuses.get(each.name), each.is_active, target_index),
+            votes=each.votes,
+        )
         for each in group.members
     ]
     listed = {each.name for each in group.members}
     for name in sorted((statuses.keys() & set(local)) - listed):
         reason = f"it is running but is not a member; add it with `kubus member add {name}`"
-        members.append(MemberHealth(name, "no-leader", reason))
+        members.append(MemberHealth(name, "no-leader", reason, votes=False))
     return DatastoreHealth(OK if all(each.health == OK for each in members) else DEGRADED, group.leader, members)
 
 

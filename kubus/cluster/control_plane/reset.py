@@ -25,6 +25,7 @@ from kubus.actors.state.snapshots.offline import StoppedMemberState, UnreadableS
 from kubus.actors.state.snapshots.restoration import write_single_member_group
 from kubus.api.addresses import bus_endpoints, nodes_of_role
 from kubus.api.config import ClusterConfig
+from kubus.api.machine.state_inventory import ROSTER_COPY
 from kubus.api.quorum import fetch_member_statuses
 from kubus.bus import keys
 from kubus.bus.address import node_of, with_server_name
@@ -102,6 +103,7 @@ def finish_reset(data_dir: Path, record: ResetRecord) -> None:
     for node in record.fenced_nodes:
         previous = keys.node_public_keys(bus_keys.key_directory(copy), node)
         _replace_node_keys(bus_keys.key_directory(data_dir), node, previous, was_member=f"state@{node}" in record.lost)
+    (data_dir / ROSTER_COPY.pattern).unlink(missing_ok=True)  # it has the keys of the lost members
     reset_record.write(data_dir, msgspec.structs.replace(record, is_finished=True))
 
 

@@ -50,9 +50,12 @@ class MachineBundle(msgspec.Struct, forbid_unknown_fields=True):
     config: ClusterConfig | None = None  # lets `kubus up` run without --config; absent in bundles from release 0.1.0
     # Certificates and passwords for image registries, by path. Omitted if there are none, for releases up to 0.3.0.
     registry_files: dict[str, str] | msgspec.UnsetType = msgspec.UNSET
+    join: bool | msgspec.UnsetType = msgspec.UNSET  # implies `kubus up --join`; omitted for releases up to 1.0.0
 
 
-def create_bundle(data_dir: Path, config: ClusterConfig, nodes: Sequence[str], *, replace: bool = False) -> bytes:
+def create_bundle(
+    data_dir: Path, config: ClusterConfig, nodes: Sequence[str], *, replace: bool = False, join: bool = False
+) -> bytes:
     """Return the join bundle for a machine that runs `nodes`. Raises BundleError, BadKeys or OSError.
 
     If another machine holds trusted keys for these nodes, new keys would lock it out. They are then generated only with
@@ -74,9 +77,10 @@ def create_bundle(data_dir: Path, config: ClusterConfig, nodes: Sequence[str], *
     files = {name: (pki.directory / name).read_text() for name in names}
     if not is_master:
         files[KUBELET_CERT_FILE] = _kubelet_pem(pki, config, nodes)
-    return _encode_bundle(
-        MachineBundle(BUNDLE_FORMAT_VERSION, config.name, list(nodes), keys, files, config, _registry_files(data_dir))
+    bundle = MachineBundle(
+        BUNDLE_FORMAT_VERSION, config.name, list(nodes), keys, files, config, _registry_files(data_dir)
     )
+    return _encode_bundle(msgspec.structs.replace(bundle, join=True) if join else bundle)
 
 
 def check_bundle_nodes(data_dir: Path, config: ClusterConfig, nodes: Sequence[str], *, replace: bool = False) -> None:

@@ -99,6 +99,14 @@ class LocalNodeManager:
         supervisor.register(supervisor_messages.AddNodeRequest, self._handle_add_request)
         supervisor.register(supervisor_messages.RemoveNodeRequest, self._handle_remove_request)
 
+    @property
+    def config(self) -> ClusterConfig:
+        return self._config
+
+    @property
+    def here(self) -> tuple[str, ...]:
+        return self._here
+
     async def _handle_add_request(self, request: supervisor_messages.AddNodeRequest, context: Context) -> Empty:
         try:
             node = msgspec.convert(request.config, prepared(NodeConfig))
@@ -157,7 +165,7 @@ class LocalNodeManager:
         data_dir = self._supervisor.cluster.data_dir
         store_bridge_numbers(data_dir, self._config, wanted, self._here)
         added_nodes.write(data_dir, {**added_nodes.read(data_dir), name: wanted.nodes[name]})
-        self._store_config(wanted, tuple(dict.fromkeys((*self._here, name))) if self._here else ())
+        self.store_config(wanted, tuple(dict.fromkeys((*self._here, name))) if self._here else ())
         return wanted.nodes[name]
 
     async def _start_node(self, name: str, *, prepare: bool) -> None:
@@ -199,7 +207,7 @@ class LocalNodeManager:
             return
         if not MASTER_ROLES.isdisjoint(node.roles):
             raise _invalid_node_error(
-                f"{name} is a control-plane node; to remove it, run `kubus member remove` and delete it from the config"
+                f"{name} is a control-plane node; run `kubus node remove {name}` on another control-plane machine"
             )
         if name not in (here := local_nodes(self._config, self._here)):
             raise _invalid_node_error(f"{name} is on another machine, so this machine cannot remove it")
@@ -236,7 +244,7 @@ class LocalNodeManager:
         """Start a Service proxy for the host's network namespace if the removed node was running that proxy."""
         async with self._adding:
             before = self._config
-            self._store_config(self._with_node_addresses(before), self._here)
+            self.store_config(self._with_node_addresses(before), self._here)
             for name, node in self._config.nodes.items():
                 if node.roles != before.nodes[name].roles:
                     await self._start_node(name, prepare=True)
@@ -333,7 +341,7 @@ class LocalNodeManager:
         kept, added = dict(self._config.nodes), dict(added_nodes.read(data_dir))
         node = kept.pop(name)
         added.pop(name, None)
-        self._store_config(
+        self.store_config(
             msgspec.structs.replace(self._config, nodes=kept), [node for node in self._here if node != name]
         )
         added_nodes.write(data_dir, added)
@@ -347,9 +355,9 @@ class LocalNodeManager:
             for log in (data_dir / "logs").glob(f"{actor}.log*"):
                 log.unlink(missing_ok=True)
 
-    def _store_config(self, config: ClusterConfig, here: Collection[str]) -> None:
-        self._config, self._here = config, tuple(here)
+    def store_config(self, config: ClusterConfig, here: Collection[str]) -> None:
         update_recorded_nodes(self._supervisor.cluster.data_dir, config, here)
+        self._config, self._here = config, tuple(here)
 
     def _validate_new_node(self, wanted: ClusterConfig, name: str) -> None:
         """Raise an error if a new node's config is invalid, or if it has control-plane roles."""
@@ -357,7 +365,9 @@ class LocalNodeManager:
             raise _invalid_node_error(f"node {name} already exists with a different config")
         node = wanted.nodes[name]
         if not MASTER_ROLES.isdisjoint(node.roles):
-            raise _invalid_node_error("control-plane nodes cannot be added this way; use `kubus up --join`")
+            raise _invalid_node_error(
+                "control-plane nodes cannot be added this way; use `kubus node add --control-plane`"
+            )
         try:
             check(LoadedConfig(wanted, "the new node"))
             for role in roles_of(node):

@@ -34,13 +34,17 @@ class JoinError(Exception):
     """A machine cannot join the cluster. The message is for the user."""
 
 
-def with_remote_worker(config: ClusterConfig, name: str, address: str, model: NodeConfig | None) -> ClusterConfig:
-    """Return the config with a worker on another machine added. `model` is its template. Raises JoinError."""
-    lacking = [other for other, node in config.nodes.items() if not node.address]
-    if lacking:
+def check_all_have_addresses(config: ClusterConfig) -> None:
+    """Raises JoinError."""
+    if lacking := [name for name, node in config.nodes.items() if not node.address]:
         raise JoinError(
             f"other machines cannot reach {', '.join(lacking)}: set `address` for these nodes in the config first"
         )
+
+
+def with_remote_worker(config: ClusterConfig, name: str, address: str, model: NodeConfig | None) -> ClusterConfig:
+    """Return the config with a worker on another machine added. `model` is its template. Raises JoinError."""
+    check_all_have_addresses(config)
     known = config.nodes.get(name)
     if known is not None and address not in ("", known.address):
         raise JoinError(f"{name} already has the address {known.address} in the cluster's config")

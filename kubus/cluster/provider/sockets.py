@@ -159,6 +159,9 @@ class ContainerMachines:
             for each in self._sockets.record.machines
         ]
 
+    def reload(self) -> None:
+        """The containers do not depend on the recorded config."""
+
     async def discover(self) -> None:
         try:
             self._sockets.update()

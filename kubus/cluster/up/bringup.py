@@ -52,7 +52,7 @@ from kubus.cluster.machine import libraries
 from kubus.cluster.machine.simulate import runs_containers
 from kubus.cluster.named_clusters import create_clusters_directory
 from kubus.cluster.node_network.desired_state import node_networks
-from kubus.cluster.placement import actor_names, local_nodes, possible_kubelet_processes
+from kubus.cluster.placement import actor_names, has_roster, local_nodes, possible_kubelet_processes
 from kubus.cluster.up import changes, control_plane_user, custom_users
 from kubus.cluster.up.changes import ConfigChangeError
 from kubus.cluster.up.dns_placement import nodes_without_dns_key, without_dns_role
@@ -203,7 +203,7 @@ def _prepare_startup(
         with machine_lock(data_dir, report.note):
             with explain_full_disk(data_dir, DISK_FULL_REMEDY):
                 handle_moved_data_dir(data_dir, up_options.config, report.note)
-                up_options, run_dir = _prepare_data_dir(data_dir, _with_added_nodes(up_options), report.note)
+                up_options, run_dir = _prepare_data_dir(data_dir, _with_later_nodes(up_options), report.note)
             privilege_drop = _prepare_control_plane_user(up_options, data_dir, run_dir, report.note)
             users = custom_users.prepare_custom_users(up_options.config, data_dir, run_dir, report.note)
     except (BootstrapError, ConfigChangeError, CopiedDataDirError, ConfigError) as error:
@@ -230,11 +230,16 @@ def _prepare_control_plane_user(
     return None
 
 
-def _with_added_nodes(up_options: UpOptions) -> UpOptions:
-    """Return the `kubus up` options with the nodes that were added to this machine at run time."""
+def _with_later_nodes(up_options: UpOptions) -> UpOptions:
+    """Return the `kubus up` options with the nodes that were added to this machine or to the control plane later."""
     config = with_current_pool_configs(with_added(up_options.config, up_options.data_dir))
     added = [name for name in config.nodes if name not in up_options.config.nodes and name not in up_options.here]
-    return replace(up_options, config=config, here=(*up_options.here, *added) if up_options.here else ())
+    here = (*up_options.here, *added) if up_options.here else ()
+    if has_roster(config):
+        from kubus.cluster.control_plane.roster_store import with_known_masters
+
+        config, here = with_known_masters(up_options.data_dir, config, here)
+    return replace(up_options, config=config, here=here)
 
 
 def _check_version_change(data_dir: Path, existing: str, config: ClusterConfig, report: Callable[[str], None]) -> None:
@@ -275,6 +280,8 @@ def _prepare_data_dir(data_dir: Path, up_options: UpOptions, report: Callable[[s
         ports.forward_control_plane_ports(config, data_dir, here)
     check_networks(config, data_dir, here)
     install_bundle(data_dir, up_options)
+    if has_roster(config):
+        _check_keys_with_roster(data_dir, local_nodes(config, here))
     store_registry_files(config, data_dir, report)
     if before is None and config.manifests and is_bootstrap_machine(config, here):
         _check_manifests(config.manifests)
@@ -514,6 +521,15 @@ def install_bundle(data_dir: Path, up_options: UpOptions) -> None:
             f"{fault}. Run {there} on that machine, then on this machine run `kubus up ... --bundle FILE`",
             exits.BAD_CONFIG,
         )
+
+
+def _check_keys_with_roster(data_dir: Path, here: Collection[str]) -> None:
+    """Raise StartupError if this machine was removed. Otherwise, undo what an old bundle has done to its keys."""
+    from kubus.cluster.control_plane import roster_store
+
+    if message := roster_store.exclusion_message(data_dir, here):
+        raise StartupError(message, exits.BAD_CONFIG)
+    roster_store.replace_void_keys(data_dir, here)
 
 
 def _without_dns_role_if_no_bus_key(

@@ -17,7 +17,7 @@ from kubus.api.config import ClusterConfig
 from kubus.api.machine.network import NUMBERS, default_node_numbers, read_node_numbers
 from kubus.api.machine.state_inventory import nodes_with_runtime_state
 from kubus.cluster.control_plane.founders import members_with_data
-from kubus.cluster.placement import local_nodes
+from kubus.cluster.placement import has_roster, local_nodes
 from kubus.cluster.up.pool_nodes import node_names
 from kubus.runtime.system.files import make_directory, write_if_changed
 
@@ -56,12 +56,18 @@ def summarize_existing_data(data_dir: Path, config: ClusterConfig) -> ExistingDa
         for runtime, marker in RUNTIME_MARKERS.items()
         if (directory / marker).exists()
     }
+    states = members_with_data(data_dir)
+    if has_roster(config):
+        from kubus.cluster.control_plane.roster_store import removed_members
+
+        gone = removed_members(data_dir) - {f"state@{name}" for name in config.nodes}
+        states = [name for name in states if name not in gone]
     if not left:
-        return ExistingData(members_with_data(data_dir), has_pods=has_pods, runtimes=runtimes)
+        return ExistingData(states, has_pods=has_pods, runtimes=runtimes)
     from kubus.cluster.purge.leftovers import has_running_containers  # rarely needed
 
     running = [node for node in left if has_running_containers(data_dir, node)]
-    return ExistingData(members_with_data(data_dir), running, has_pods, runtimes)
+    return ExistingData(states, running, has_pods, runtimes)
 
 
 def _why_containers_would_be_orphaned(config: ClusterConfig, name: str) -> str:

@@ -6,13 +6,13 @@ reinstalled under its old name would report ready, and its missing vote would be
 
 import asyncio
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 
 from kubus.actors.state.messages import MemberListRequest, StatusReply, StatusRequest
-from kubus.bus import BusError, Client, DeadlineExceeded
+from kubus.bus import BusError, Client, DeadlineExceeded, Directory
 from kubus.cluster.control_plane import members
 from kubus.cluster.up.readiness import NotReadyError
-from kubus.runtime.supervisor.shell import ClusterSettings
+from kubus.cluster.up.report import ProgressReport
 
 UNREACHABLE_REPORT_DELAY_S = 3.0  # unreachable peers are reported only if startup takes longer than this
 CONNECT_TIMEOUT_S = 1.0  # timeout for connecting to another machine
@@ -21,19 +21,42 @@ POLL_INTERVAL_S = 0.1  # interval for polling the local state actor
 LOST_DATA_ALARM = "LOSTDATA: "  # prefix of the alarm message
 
 
-async def report_unreachable(client: Client, cluster: ClusterSettings, report: Callable[[str], None]) -> None:
+async def report_unreachable(client: Client, directory: Directory, report: Callable[[str], None]) -> None:
     """Report which remote actors are unreachable and why, whenever that changes. Runs until it is canceled."""
-    here = [name for name in cluster.directory.of_role("state") if name not in cluster.remote]
-    names = [name for name in cluster.directory.of_role("state" if here else "apiserver") if name in cluster.remote]
-    reported = ""
+    here = [name for name in directory.of_role("state") if name not in directory.remote]
+    role, reported = "state" if here else "apiserver", ""
     await asyncio.sleep(UNREACHABLE_REPORT_DELAY_S)
-    while names:
-        checks = (client.trouble_with(cluster.directory.work(name), CONNECT_TIMEOUT_S) for name in names)
+    while names := [name for name in directory.of_role(role) if name in directory.remote]:
+        checks = (client.trouble_with(directory.work(name), CONNECT_TIMEOUT_S) for name in names)
         missing = "; ".join(filter(None, await asyncio.gather(*checks)))
         if missing and missing != reported:
             report(f"Still waiting. These actors are not reachable yet: {missing}")
         reported = missing
         await asyncio.sleep(CONNECT_TIMEOUT_S)
+
+
+async def join_datastore(client: Client, directory: Directory, empty: Collection[str], report: ProgressReport) -> None:
+    """Add this machine's new members to the datastore. `empty` had no data at this start. Raises NotReadyError."""
+    endpoints = {name: directory.work(name) for name in directory.of_role("state")}
+    for name in [name for name in endpoints if name not in directory.remote]:
+        try:
+            if name not in empty and not await _was_joining(client, endpoints[name]):
+                continue
+            report.progress(f"Waiting for the datastore's leader to add {name}, and for {name} to copy its data.")
+            if name in empty:
+                await check_not_already_voter(client, endpoints, name)
+            await members.add_member(client, endpoints, name, within_s=members.CATCH_UP_TIMEOUT_S)
+        except (BusError, members.NoLeaderError) as error:
+            raise NotReadyError(
+                f"{name} was not added to the datastore: {error}; retry with `kubus member add {name}`"
+            ) from error
+        report.note(f"{name} has joined the datastore as a voting member")
+
+
+async def _was_joining(client: Client, endpoint: str) -> bool:
+    """Return whether an earlier start ended before this member had become a voter. It may be replaying its log."""
+    status: StatusReply = await client.request(endpoint, StatusRequest(), timeout_s=members.CATCH_UP_TIMEOUT_S)
+    return status.is_learner and (status.member in status.members or not status.last_index)
 
 
 async def check_not_already_voter(client: Client, endpoints: dict[str, str], name: str) -> None:
@@ -50,12 +73,12 @@ async def check_not_already_voter(client: Client, endpoints: dict[str, str], nam
         )
 
 
-async def wait_until_voting_members(client: Client, cluster: ClusterSettings, deadline: float) -> None:
+async def wait_until_voting_members(client: Client, directory: Directory, deadline: float) -> None:
     """Wait until this machine's datastore members have become voters. Raises NotReadyError at the deadline."""
-    names = cluster.directory.of_role("state")
-    endpoints = {name: cluster.directory.work(name) for name in names}
-    for name in names if cluster.remote else ():
-        while name not in cluster.remote and not await _is_voting_member(client, endpoints, name):
+    names = directory.of_role("state")
+    endpoints = {name: directory.work(name) for name in names}
+    for name in names if directory.remote else ():
+        while name not in directory.remote and not await _is_voting_member(client, endpoints, name):
             if time.monotonic() > deadline:
                 raise NotReadyError(f"{name} is not a voting member of the datastore; see `kubus member list`")
             await asyncio.sleep(POLL_INTERVAL_S)

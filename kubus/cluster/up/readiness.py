@@ -89,6 +89,7 @@ class ReadinessWaiter:
     endpoints: list[str]
     deadline: float  # monotonic
     excuses: Collection[str] = ()  # a Node that is not Ready for one of these reasons counts as Ready
+    first: int = 0  # the position of the endpoint that gets the next request
 
     async def wait_for_api(self, interval_s: float = POLL_INTERVAL_S) -> None:
         """Wait until /readyz succeeds. Raises NotReadyError at the deadline."""
@@ -179,11 +180,11 @@ class ReadinessWaiter:
 
     async def _get(self, path: str) -> ApiReply:
         """After a failure, the next request starts at another server, because this one may be cut off."""
-        request, endpoints = ApiRequest("GET", path), self.endpoints
-        self.endpoints = endpoints[1:] + endpoints[:1]
-        reply: ApiReply = await self.client.request(endpoints, request, timeout_s=REQUEST_TIMEOUT_S)
+        first = self.first % len(self.endpoints)
+        endpoints, self.first = self.endpoints[first:] + self.endpoints[:first], first + 1
+        reply: ApiReply = await self.client.request(endpoints, ApiRequest("GET", path), timeout_s=REQUEST_TIMEOUT_S)
         if reply.status < HTTPStatus.INTERNAL_SERVER_ERROR:
-            self.endpoints = endpoints
+            self.first = first
         return reply
 
 

@@ -5,9 +5,12 @@ from pathlib import Path
 
 import msgspec
 
+from kubus.api.addresses import bus_endpoints
 from kubus.api.config import ClusterConfig
+from kubus.bus.address import Directory, socket_file_name
 from kubus.bus.errors import Unavailable
-from kubus.runtime.system.files import write_if_changed
+from kubus.cluster.placement import actor_names, is_multi_machine, possible_kubelet_processes
+from kubus.runtime.system.files import file_fingerprint, write_if_changed
 from kubus.thread_safety import prepared
 
 CONFIG_RECORD = "cluster.json"  # the config that the cluster last ran with
@@ -104,3 +107,26 @@ def requested_config_if_readable(data_dir: Path) -> ClusterConfig | None:
         return msgspec.json.decode(path.read_bytes(), type=prepared(ClusterConfig)) if path is not None else None
     except (PermissionError, msgspec.MsgspecError):
         return None
+
+
+def recorded_directory(data_dir: Path, run_dir: Path) -> Directory:
+    """Return the actors of the recorded config. With several machines, the result follows the record's changes."""
+    seen = file_fingerprint(data_dir / CONFIG_RECORD)
+    config = config_if_started(data_dir)
+    if config is None:
+        return Directory(run_dir, [])
+    local = actor_names(config, recorded_local_nodes(data_dir))
+    elsewhere = {name: sockets for name, sockets in bus_endpoints(config).items() if name not in local}
+    more_kubelets = [
+        name for name in possible_kubelet_processes(config) if (run_dir / socket_file_name(name, "control")).exists()
+    ]
+    directory = Directory(run_dir, [*actor_names(config), *more_kubelets], elsewhere)
+
+    def read_if_changed() -> Directory | None:
+        nonlocal seen
+        earlier, seen = seen, file_fingerprint(data_dir / CONFIG_RECORD)
+        is_newer = seen != earlier and recorded_config_if_readable(data_dir) is not None
+        return recorded_directory(data_dir, run_dir) if is_newer else None
+
+    directory.source = read_if_changed if is_multi_machine(config) else None
+    return directory

@@ -4,19 +4,18 @@ import asyncio
 import math
 import os
 import time
-from collections.abc import Callable, Collection
+from collections.abc import Awaitable, Callable, Collection
 from contextlib import closing
 from functools import partial
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from kubus.api.addresses import nodes_of_role, supervisor_name
 from kubus.api.config import ClusterConfig
 from kubus.bus.client import Client
-from kubus.bus.errors import BusError
 from kubus.cluster import exits
 from kubus.cluster.client.identity import create_bus_client
 from kubus.cluster.compose import MachineProcesses
-from kubus.cluster.control_plane import members
 from kubus.cluster.fork import marker
 from kubus.cluster.keys import kubeconfig
 from kubus.cluster.keys.generation import is_bootstrap_machine
@@ -29,7 +28,7 @@ from kubus.cluster.keys.renewal import (
 from kubus.cluster.machine.simulate import describe_simulation
 from kubus.cluster.node_network.desired_state import NodeNetworks
 from kubus.cluster.nodes.local_nodes import LocalNodeManager
-from kubus.cluster.placement import is_multi_machine, local_nodes
+from kubus.cluster.placement import has_roster, is_multi_machine, local_nodes
 from kubus.cluster.time_advance.service import serve_time_advances
 from kubus.cluster.up import after_reset, other_machines
 from kubus.cluster.up.control_plane_user import maintain_key_ownership
@@ -58,6 +57,9 @@ from kubus.runtime.supervisor.events import AnnounceLifecycleChange
 from kubus.runtime.supervisor.messages import SUPERVISOR_NAME
 from kubus.runtime.supervisor.shell import ClusterSettings, Supervisor, handle_signals
 from kubus.runtime.system.user_namespace import is_rootless
+
+if TYPE_CHECKING:
+    from kubus.cluster.control_plane.roster_follower import RosterFollower
 
 NETWORK_REPAIR_INTERVAL_S = 2.0
 FORK_POLL_INTERVAL_S = 0.1  # another process's lock can only be polled
@@ -126,11 +128,12 @@ async def run_supervisor(
     serve_time_advances(supervisor, config)
     serve_checks(supervisor)
     client = create_bus_client(data_dir, config, up_options.here, BUS_SENDER_NAME)
-    if len(nodes_of_role(config, "scheduler")) > 1 or len(nodes_of_role(config, "controller-manager")) > 1:
-        _enable_lease_release(config, client, supervisor, observer, report)
+    _enable_lease_release(config, client, supervisor, observer, report)
+    roster = _create_roster_follower(client, supervisor, nodes, observer, report)
     observer.on_failure = partial(_stop_if_member_excluded, supervisor, observer, report)
     handle_signals(supervisor)
-    watching = asyncio.create_task(_wait_until_ready(up_options, cluster, observer, report, nodes), name="readiness")
+    checks = partial(_run_readiness_checks, up_options, supervisor, observer, report, nodes, roster)
+    watching = asyncio.create_task(_wait_until_ready(checks, observer), name="readiness")
     renew = partial(renew_in_subprocess, data_dir, partial(supervisor.log_event, "certificates"))
     follows_address = _has_node_with_detected_ip(config)
     maintenance = {
@@ -143,6 +146,8 @@ async def run_supervisor(
         "resolver relay": _relay_to_host_resolver(nodes, supervisor),
         "other machines": serve_other_machines(supervisor, local_nodes(config, up_options.here)),
     }
+    if roster is not None:
+        maintenance["roster"] = roster.run()
     if is_rootless():
         maintenance["rootless"] = _maintain_rootless_network(supervisor, observer, report)
         maintenance["rootless health"] = _check_rootless_health(supervisor)
@@ -155,7 +160,7 @@ async def run_supervisor(
         maintenance["snapshots"] = _take_snapshots(config, watching, supervisor, report)
     if config.manifests and is_bootstrap_machine(config, up_options.here):
         observer.has_pending_manifests = True
-        api = ReadinessWaiter(client, cluster.directory.work_of_role("apiserver"), math.inf)
+        api = ReadinessWaiter(client, supervisor.directory.work_of_role("apiserver"), math.inf)
         maintenance["manifests"] = _apply_late_manifests(config.manifests, watching, api, observer, supervisor, report)
     tasks = [watching, *(asyncio.create_task(work, name=name) for name, work in maintenance.items())]
     watching.add_done_callback(lambda _: libc.release_free_memory())  # starting needs more memory than supervising
@@ -256,22 +261,48 @@ async def _take_snapshots(
 def _enable_lease_release(
     config: ClusterConfig, client: Client, supervisor: Supervisor, observer: "_StartupObserver", report: ProgressReport
 ) -> None:
+    if len(nodes_of_role(config, "scheduler")) < 2 and len(nodes_of_role(config, "controller-manager")) < 2:
+        return
     # Imported lazily, because a cluster with one control-plane node needs no API client here.
     from kubus.api.client import ApiClient
     from kubus.cluster.control_plane.lease_release import LeaseReleaser
 
-    api = ApiClient(client, supervisor.cluster.directory.work_of_role("apiserver"))
+    api = ApiClient(client, supervisor.directory.work_of_role("apiserver"))
     observer.on_death = LeaseReleaser(
         config, api, lambda name: supervisor.core.children[name].pid, report.note
     ).on_actor_exited
+
+
+def _create_roster_follower(
+    client: Client,
+    supervisor: Supervisor,
+    nodes: LocalNodeManager,
+    observer: "_StartupObserver",
+    report: ProgressReport,
+) -> "RosterFollower | None":
+    if not has_roster(nodes.config):
+        return None
+    from kubus.cluster.control_plane.roster_follower import RosterFollower
+
+    def on_change(config: ClusterConfig) -> None:
+        _enable_lease_release(config, client, supervisor, observer, report)
+        _write_kubeconfig(supervisor.cluster.data_dir, nodes)
+
+    return RosterFollower(supervisor, nodes, on_change, partial(_stop_excluded_machine, supervisor, observer, report))
 
 
 def _stop_if_member_excluded(
     supervisor: Supervisor, observer: "_StartupObserver", report: ProgressReport, name: str
 ) -> None:
     """Stop this machine's components if `kubus member reset` excluded its datastore member, to avoid stale reads."""
-    message = after_reset.excluded_member_message(supervisor.cluster.data_dir, [name])
-    if message and not supervisor.core.stopping:
+    if message := after_reset.excluded_member_message(supervisor.cluster.data_dir, [name]):
+        _stop_excluded_machine(supervisor, observer, report, message)
+
+
+def _stop_excluded_machine(
+    supervisor: Supervisor, observer: "_StartupObserver", report: ProgressReport, message: str
+) -> None:
+    if not supervisor.core.stopping:
         observer.status = exits.BAD_CONFIG
         report.failed(message, observer.status)
         asyncio.get_running_loop().call_soon(supervisor.stop)
@@ -313,15 +344,9 @@ class _StartupObserver:
             self.on_failure(announcement.name)
 
 
-async def _wait_until_ready(
-    up_options: UpOptions,
-    cluster: ClusterSettings,
-    observer: _StartupObserver,
-    report: ProgressReport,
-    nodes: LocalNodeManager,
-) -> None:
+async def _wait_until_ready(checks: Callable[[], Awaitable[None]], observer: _StartupObserver) -> None:
     """Wait until the cluster is usable, and report it. Raises NotReadyError on timeout or after repeated crashes."""
-    coming = asyncio.ensure_future(_run_readiness_checks(up_options, cluster, observer, report, nodes))
+    coming = asyncio.ensure_future(checks())
     try:
         await asyncio.wait((coming, observer.given_up), return_when=asyncio.FIRST_COMPLETED)
         if not coming.done():
@@ -333,30 +358,36 @@ async def _wait_until_ready(
 
 async def _run_readiness_checks(
     up_options: UpOptions,
-    cluster: ClusterSettings,
+    supervisor: Supervisor,
     observer: _StartupObserver,
     report: ProgressReport,
     nodes: LocalNodeManager,
+    roster: "RosterFollower | None",
 ) -> None:
-    config = up_options.config
+    config, cluster, directory = up_options.config, supervisor.cluster, supervisor.directory
     with closing(create_bus_client(cluster.data_dir, config, up_options.here, BUS_SENDER_NAME)) as client:
         deadline = time.monotonic() + max(_ready_deadline_s(config), up_options.min_ready_timeout_s)
         excuses = excuses_of(config)
-        readiness = ReadinessWaiter(client, cluster.directory.work_of_role("apiserver"), deadline, excuses)
+        readiness = ReadinessWaiter(client, directory.work_of_role("apiserver"), deadline, excuses)
         reporter = asyncio.create_task(
-            other_machines.report_unreachable(client, cluster, report.progress), name="who is missing"
+            other_machines.report_unreachable(client, directory, report.progress), name="who is missing"
         )
         try:
-            await _join_datastore(up_options, cluster, client, report)
+            if up_options.join:
+                if roster is not None:
+                    await roster.refresh()  # the leader may have joined after this machine's bundle was made
+                await other_machines.join_datastore(client, directory, up_options.joining, report)
             await readiness.wait_for_api()
         finally:
             reporter.cancel()
-        await other_machines.wait_until_voting_members(client, cluster, deadline)
+        await other_machines.wait_until_voting_members(client, directory, deadline)
+        if roster is not None and up_options.join:
+            await roster.introduce(report.progress, report.note)
         api_after_s = time.monotonic() - up_options.begun
         await _wait_until_serving(
             observer, deadline, [name for name in observer.waiting if name.startswith("balancer@")]
         )
-        path = _write_kubeconfig(up_options, cluster)
+        path = _write_kubeconfig(cluster.data_dir, nodes)
         server = kubeconfig.server_url(cluster.data_dir, config, up_options.here)
         report.progress(f"API ready after {api_after_s:.2f} s at {server}")
         names = node_names(without_pool_nodes(config), up_options.here)
@@ -373,7 +404,7 @@ async def _run_readiness_checks(
                 report.note("Warning: the system Pods in kube-system are not ready yet.")
         for note in excuses.values():
             report.note(note)
-        _write_kubeconfig(up_options, cluster)  # every API server's port is known by now
+        _write_kubeconfig(cluster.data_dir, nodes)  # every API server's port is known by now
         if observer.has_pending_manifests:
             report.note(await _apply_manifests(config.manifests or [], readiness, observer, report))
         facts = {
@@ -456,27 +487,11 @@ async def _wait_for_pools(
     return await wait_for_minimum_pool_sizes(api, config.pools, nodes.is_serving, readiness.deadline, since_s)
 
 
-def _write_kubeconfig(up_options: UpOptions, cluster: ClusterSettings) -> str:
+def _write_kubeconfig(data_dir: Path, nodes: LocalNodeManager) -> str:
     """Write the administrator's kubeconfig and return its path. On a worker machine, return an empty string."""
-    if not (cluster.data_dir / "pki" / "admin.crt").exists():
+    if not (data_dir / "pki" / "admin.crt").exists():
         return ""
-    return str(kubeconfig.write(cluster.data_dir, up_options.config, up_options.here))
-
-
-async def _join_datastore(
-    up_options: UpOptions, cluster: ClusterSettings, client: Client, report: ProgressReport
-) -> None:
-    """Add this machine's new members to the existing datastore. Raises NotReadyError on failure."""
-    endpoints = {name: cluster.directory.work(name) for name in cluster.directory.of_role("state")}
-    for name in up_options.joining:
-        try:
-            await other_machines.check_not_already_voter(client, endpoints, name)
-            await members.add_member(client, endpoints, name, within_s=members.CATCH_UP_TIMEOUT_S)
-        except (BusError, members.NoLeaderError) as error:
-            raise NotReadyError(
-                f"{name} was not added to the datastore: {error}; retry with `kubus member add {name}`"
-            ) from error
-        report.note(f"{name} has joined the datastore as a voting member")
+    return str(kubeconfig.write(data_dir, nodes.config, nodes.here))
 
 
 async def _wait_until_serving(

@@ -14,9 +14,22 @@ from tests.support import installed
 from tests.support.pages import examples
 
 COMMAND = re.compile(r"^(\w+)\$ (.+)$", re.M)
-CONFIG, BEGIN, GROW, JOIN, LOOK, CONTROL, REMOVE, REPLACE, RENEW, SHRINK = (
-    each.replace("10.0.0.", "10.77.0.") for each in examples("machines.md")
-)
+(
+    FIRST_CONFIG, START, ADD_MASTERS, JOIN, LOOK, CONTROL, REMOVE, REPLACE, REPLACE_MASTER, REMOVE_MASTER,
+    CONFIG, BEGIN, GROW,
+) = (each.replace("10.0.0.", "10.77.0.") for each in examples("machines.md"))  # fmt: skip
+
+# The steps that `kubus node` combines, as the manual of 1.0.0 has them.
+RENEW = """
+m2$ kubus member remove m1
+m2$ kubus bundle create m1 --replace -o m1.bundle
+m1$ kubus up --bundle m1.bundle --join --detach
+"""
+SHRINK = """
+m1$ kubus member remove m3
+m3$ kubus down --purge
+m1$ kubus bundle revoke m3
+"""
 
 
 class Manual:

@@ -7,6 +7,7 @@ import subprocess
 import pytest
 
 from tests import releases
+from tests.containers.e2e.machines_guide import BEGIN, CONFIG, GROW, JOIN
 from tests.support.hosts import Host, Hosts, booted
 from tests.support.pages import examples
 from tests.support.polling import eventually
@@ -14,7 +15,6 @@ from tests.support.real_tier import need_real
 
 pytestmark = [pytest.mark.real, pytest.mark.timeout(900)]
 
-CONFIG, BEGIN, GROW, JOIN, *_ = (each.replace("10.0.0.", "10.77.0.") for each in examples("machines.md"))
 (STATUS,) = examples("backup.md", "Check the datastore")
 (RESET,) = examples("backup.md", "Reset the cluster")
 (REGROW,) = examples("backup.md", "Grow to three members again")

@@ -1,4 +1,4 @@
-"""Runs each command of docs/guides/machines.md on the machine that the page names.
+"""Runs docs/guides/machines.md for a config that lists the control-plane nodes, and the separate steps of a removal.
 
 The machines are network namespaces with separate links. The config uses simulated workers instead of containers.
 """
@@ -50,7 +50,8 @@ def nodes(manual: Manual) -> dict[str, str]:
 
 def test_three_control_plane_nodes_and_two_workers_join(manual: Manual):
     manual.do(BEGIN)
-    assert manual.do(GROW)[-1].count("voter") == 2
+    manual.do(GROW)
+    assert manual.type("m1", "kubus member list").count("voter") == 2
     assert manual.do(JOIN)[-1].count("Ready") == 2
     assert all("w2" in shown for shown in manual.do(LOOK)[1:])
 

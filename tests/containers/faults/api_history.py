@@ -133,8 +133,8 @@ class History:
 class Clients:
     """All clients of one endpoint."""
 
-    def __init__(self, door: Door):
-        self._door = door
+    def __init__(self, door: Door, rest_s: float = REST_S):
+        self._door, self._rest_s = door, rest_s
         self.history = History()
         self._stop = threading.Event()
         self._numbers = itertools.count()
@@ -196,7 +196,7 @@ class Clients:
             else:
                 self.history.successes.append((time.monotonic(), name))
                 self.history.served_since[name] = started_s
-            time.sleep(REST_S)
+            time.sleep(self._rest_s)
 
     def _register(self, number: int) -> str:
         return f"{self._tag}-register-{number % REGISTERS}"

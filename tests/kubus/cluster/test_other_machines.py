@@ -8,14 +8,14 @@ import msgspec
 import pytest
 
 from kubus.actors.state.messages import Member, MemberListRequest, MembersReply, StatusReply
+from kubus.bus import Directory
 from kubus.cluster.up import other_machines
 from kubus.cluster.up.readiness import NotReadyError
-from kubus.runtime.supervisor.shell import ClusterSettings
 
 pytestmark = pytest.mark.processes
 
 REMOTE = {"state@m1": {"work": "tcp://10.0.0.1:7440"}, "state@m3": {"work": "tcp://10.0.0.3:7440"}}
-CLUSTER = ClusterSettings(Path("/data"), Path("/run"), ["state@m1", "state@m2", "state@m3"], remote=REMOTE)
+CLUSTER = Directory(Path("/run"), ["state@m1", "state@m2", "state@m3"], remote=REMOTE)
 WHOLE = [Member(f"state@m{number}", votes=True) for number in (1, 2, 3)]
 
 
