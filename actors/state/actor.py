@@ -17,6 +17,7 @@ from prometheus_client import CollectorRegistry, Gauge
 from kubus.actors.state.committer import Committer
 from kubus.actors.state.core import AppliedCommand, MemberCore
 from kubus.actors.state.group import incarnations
+from kubus.actors.state.group.admission import PeerAdmission
 from kubus.actors.state.group.bootstrap import BootstrapHandshake
 from kubus.actors.state.group.group import Group, cluster_reset_message
 from kubus.actors.state.group.membership import MembershipService
@@ -24,7 +25,7 @@ from kubus.actors.state.group.peers import PeerTransport
 from kubus.actors.state.group.relay import LeaderRelay
 from kubus.actors.state.housekeeping import Housekeeping
 from kubus.actors.state.messages import HistoryAgesRequest, RelayRequest
-from kubus.actors.state.raft.members import Members
+from kubus.actors.state.raft.members import Members, MembershipHistory
 from kubus.actors.state.raft.node import Node, RaftTiming
 from kubus.actors.state.raft.recovery import LogLossRecovery
 from kubus.actors.state.service import DatastoreService
@@ -73,9 +74,8 @@ class StateActor(Actor):
             self.name,
             storage.group.cluster_id,
             client=self.client,
-            birth=storage.group.birth,
             replaced_ids=storage.group.replaced_ids,
-            incarnations=storage.incarnations,
+            admission=PeerAdmission(node, storage.group.birth, storage.incarnations, storage.space_waiter),
             space_waiter=storage.space_waiter,
             endpoint_of=self.setup.directory.work,
             spawn=self.spawn,
@@ -110,9 +110,10 @@ class StateActor(Actor):
         committer.snapshot_listeners.append(service.on_snapshot_installed)
         self.service = service
         _register_metrics(service, self.metrics)
-        endpoint_of = self.setup.directory.work
         term = recovered.hard.term
-        bootstrap = BootstrapHandshake(self.name, storage, self.client, endpoint_of, term=term, log=self.log)
+        bootstrap = BootstrapHandshake(
+            self.name, storage, peers, committer.on_data_loss_reported, term=term, log=self.log
+        )
         bootstrap.register(self.server)
         if bootstrap.is_pending:
             self.spawn(self._bootstrap(bootstrap, committer), "bootstrap")
@@ -245,7 +246,8 @@ class StateActor(Actor):
 
     async def _bootstrap(self, bootstrap: BootstrapHandshake, committer: Committer) -> None:
         """Start Raft after all initial members of the datastore have confirmed that they have the same cluster ID."""
-        await bootstrap.wait_for_initial_members()
+        await bootstrap.found_or_join(self.setup.directory.of_role("state"))
+        committer.core.node.history = MembershipHistory(0, Members(committer.storage.group.founders))
         await committer.run()
 
     def _initial_group(self, config: ClusterConfig) -> Group:
@@ -275,6 +277,7 @@ class StateActor(Actor):
             recovered.hard,
             randomness=environment.random(),
             timing=RAFT_TIMING,
+            disks=recovered.disks,
         )
 
     def _on_applied(self, applied: AppliedCommand) -> None:

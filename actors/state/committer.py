@@ -19,6 +19,7 @@ from kubus.actors.state.group.group import cluster_reset_message
 from kubus.actors.state.group.handover import StalledLeaderHandover
 from kubus.actors.state.group.peers import PeerTransport
 from kubus.actors.state.raft import recovery
+from kubus.actors.state.raft.members import Members
 from kubus.actors.state.raft.ready import Ready
 from kubus.actors.state.raft.records import AddressedMessage, InstallSnapshot, Message
 from kubus.actors.state.reads import LinearizableReads
@@ -111,6 +112,7 @@ class Committer:
         self.storage = storage
         self.alarm: str | None = None  # the reason why writes are rejected
         self.data_loss_reports: dict[str, str] = {}  # peers that report that this member lost its data, with the reason
+        self._reporters_commit: dict[str, int] = {}  # the commit index of each such peer; 0 if it is unknown
         self.listeners: list[Callable[[AppliedCommand], None]] = []  # called for each command before its response
         self.leadership_listeners: list[
             Callable[[bool], None]
@@ -126,6 +128,7 @@ class Committer:
         self._proposals = PendingProposals()
         self._led_term = 0  # the term in which this member leads, or 0
         self._leader = ""
+        self._members: Members | None = None  # by which the disks were last judged
         self._iteration_is_due = False
         self._proposed = 0  # since the last iteration
         self._waiters: list[tuple[Callable[[], bool], asyncio.Future[None]]] = []
@@ -212,16 +215,32 @@ class Committer:
             self.core.node.on_leader_disconnected()
             self.schedule_processing()
 
-    def on_data_loss_reported(self, peer: str, reason: str) -> None:
-        """Record that a peer rejects this member for having lost its data. An empty `reason` clears the record.
-
-        This member takes no part in elections while any peer rejects it.
-        """
+    def on_data_loss_reported(self, peer: str, reason: str, commit: int = 0) -> None:
+        """Record that a peer with this commit index rejects this member's disk. An empty `reason` clears the record."""
         if reason:
-            self.data_loss_reports[peer] = reason
+            self.data_loss_reports[peer], self._reporters_commit[peer] = reason, commit
         else:
             self.data_loss_reports.pop(peer, None)
-        self.core.node.is_excluded_from_voting = bool(self.data_loss_reports)
+        self._review_own_disk()
+
+    def _review_own_disk(self) -> None:
+        """Keep out of elections while a peer rejects this member's disk, or its own log records another one.
+
+        If the log records this disk, a peer that has committed no more has missed the replacement, and is ignored.
+        """
+        node, birth = self.core.node, self.storage.group.birth
+        recorded = node.members.disks.get(node.name)
+        if recorded == birth:
+            for peer in [peer for peer in self.data_loss_reports if self._reporters_commit[peer] <= node.log.commit]:
+                del self.data_loss_reports[peer]
+        is_catching_up = recorded not in (None, birth) and not node.is_single_member
+        node.is_excluded_from_voting = is_catching_up or bool(self.data_loss_reports)
+
+    def is_disk_recorded(self, name: str) -> bool:
+        """Return whether a follower has stored the entry that records its disk, if it has an ID to record."""
+        node = self.core.node
+        stored = node.history.members_at(max(node.progress[name].match, node.log.offset))
+        return not self._peers.is_disk_unrecorded(name) and stored.disks.get(name) == node.members.disks.get(name)
 
     def on_reset_reported(self, peer: str) -> None:
         """Stop this member and mark its data as obsolete, because the datastore was re-formed without this member."""
@@ -236,7 +255,7 @@ class Committer:
         """Pass a fully received snapshot to Raft, which ignores it if it is no longer needed."""
         self._writer.received = received
         restored = received.restored
-        covered = InstallSnapshot(offer.term, restored.machine.applied, restored.term, restored.members)
+        covered = InstallSnapshot(offer.term, restored.machine.applied, restored.term, restored.members, restored.disks)
         self._ticker.catch_up()
         self.core.step(sender, covered)
         self.schedule_processing()
@@ -256,6 +275,9 @@ class Committer:
 
     async def run(self) -> None:
         """Advance Raft's clock until the committer is closed or fails."""
+        node = self.core.node
+        if node.members.votes and node.recovery is None:  # a crash may have come before the IDs were stored
+            self._peers.on_membership_committed(node.log.applied)
         self._ticker.start()
         self.schedule_processing()
         try:
@@ -271,6 +293,7 @@ class Committer:
         self._step_down_if_disk_hangs()
         self._handover.advance(ticks)
         self._connect_to_peers()
+        self._peers.record_disks()
 
     def _plan_next_tick(self) -> None:
         """Skip ticks only at rest. The only member has no deadline, and stops its clock until another is added."""
@@ -372,6 +395,7 @@ class Committer:
         try:
             self._ticker.catch_up()
             self._process_ready_batches()
+            self._review_identities()
             self._wake_waiters()
             self._plan_next_tick()
             self._start_pending_write()
@@ -400,6 +424,14 @@ class Committer:
             self.schedule_processing()
         self._handle_leader_change()
 
+    def _review_identities(self) -> None:
+        if self.core.node.members is not self._members:
+            self._members = self.core.node.members
+            self._peers.review_peers()
+            self._review_own_disk()
+        elif self.data_loss_reports:
+            self._review_own_disk()
+
     def _wake_waiters(self) -> None:
         for condition, future in self._waiters:
             if not future.done() and condition():
@@ -416,7 +448,7 @@ class Committer:
     def _apply_committed_entries(self, ready: Ready) -> None:
         for entry in ready.committed:
             if entry.votes is not None:
-                self._peers.forget_removed_members(entry.votes)
+                self._peers.on_membership_committed(entry.index)
         for applied in self.core.apply(ready.committed):
             for listener in self.listeners:
                 listener(applied)
@@ -465,6 +497,7 @@ class Committer:
         restored: RestoredState = received.restored
         before = self.core.machine.store.revision
         self.core.install_snapshot(restored)
+        self._peers.on_membership_committed(self.core.node.log.offset)
         self._log.info(
             "installed a snapshot from the leader", index=restored.machine.applied, bytes=received.size_bytes
         )
@@ -477,6 +510,7 @@ class Committer:
         if node.leader != self._leader:
             self._leader = node.leader
             self._log.info("leader", leader=node.leader, term=node.term)
+            self._peers.review_peers()
         led_term = node.term if self.core.is_leader else 0
         if led_term == self._led_term:
             return

@@ -171,7 +171,8 @@ class MemberCore:
         index = self.machine.applied
         term = self.node.log.term(index)
         assert term is not None, f"entry {index} was applied but is missing from the Raft log"
-        return image.capture_state(self.machine, term, self.node.history.members_at(index).votes, cluster_id)
+        members = self.node.history.members_at(index)
+        return image.capture_state(self.machine, term, members.votes, cluster_id, members.disks)
 
     @property
     def is_installing_snapshot(self) -> bool:

@@ -264,6 +264,7 @@ class DatastoreService:
             list(node.members.votes),
             node.may_vote,
             core.missing_voters,
+            node.members.disks.get(self.member, ""),
         )
 
     def _read_linearizably(self, read: Callable[[], Record]) -> ReplyOrAwaitable:

@@ -5,37 +5,49 @@ form the quorum of a second group. A founder therefore neither votes nor campaig
 confirmed its cluster ID. On a mismatch, the process exits with instructions for joining.
 
 All founders must be running for the first start. After that, a quorum is enough.
+
+A founder stores the incarnation ID of each one that it confirms, so all of them recognize a founder that loses its disk
+after its first vote. That founder is not confirmed again. It waits until it is removed and added, and then joins.
 """
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
+from functools import partial
 from typing import Any
 
 from kubus.actors.state import errors
 from kubus.actors.state.group.peer_messages import ClusterIdCheckRequest
-from kubus.actors.state.messages import WRONG_CLUSTER
+from kubus.actors.state.group.peers import PeerTransport
+from kubus.actors.state.messages import LOST_DATA, MEMBER_NOT_FOUND, WRONG_CLUSTER, MemberListRequest, MembersReply
 from kubus.actors.state.wal.data_dir import Storage
-from kubus.bus.client import Client
 from kubus.bus.errors import BusError, RemoteError
-from kubus.bus.record import Empty
+from kubus.bus.record import Empty, Request
 from kubus.bus.server import Context, Server
 from kubus.runtime.actor import CannotServe
 
 REQUEST_TIMEOUT_S = 1.0  # timeout per request
 INITIAL_RETRY_DELAY_S = 0.05  # initial backoff between attempts; doubles
 MAX_RETRY_DELAY_S = 1.0
+ADDED_POLL_S = 0.5  # between requests for the members of a group that may be running already
 
 
 class BootstrapHandshake:
     """The handshake in which the initial members of a new Raft group verify that they have the same cluster ID."""
 
     def __init__(
-        self, name: str, storage: Storage, client: Client, endpoint_of: Callable[[str], str], *, term: int, log: Any
+        self,
+        name: str,
+        storage: Storage,
+        peers: PeerTransport,
+        on_data_loss_reported: Callable[[str, str], None],
+        *,
+        term: int,
+        log: Any,
     ):
         self._name = name
         self._storage = storage
-        self._client = client
-        self._endpoint_of = endpoint_of
+        self._peers = peers
+        self._on_data_loss_reported = on_data_loss_reported
         self._has_data = term > 0
         self._log = log
 
@@ -47,11 +59,64 @@ class BootstrapHandshake:
     def register(self, server: Server) -> None:
         server.register(ClusterIdCheckRequest, self.handle_cluster_id_check)
 
-    def handle_cluster_id_check(self, request: ClusterIdCheckRequest, context: Context) -> Empty:
+    async def handle_cluster_id_check(self, request: ClusterIdCheckRequest, context: Context) -> Empty:
         group = self._storage.group
         if request.cluster_id != group.cluster_id:
             raise errors.wrong_cluster(request.cluster_id, group.cluster_id)
+        if request.birth:
+            if self.is_pending:  # a first start that was given up may be repeated with new directories
+                self._storage.incarnations.note(context.sender, request.birth)
+            await self._peers.admit(context.sender, request.birth)
         return Empty()
+
+    async def found_or_join(self, configured: Iterable[str]) -> None:
+        """Wait for the other initial members, or until one of the `configured` members leads and has added this one.
+
+        A member that was added gives up the list of initial members, in which it would be a voter. Raises CannotServe.
+        """
+        founding = asyncio.create_task(self.wait_for_initial_members())
+        joining = asyncio.create_task(self._wait_until_added([name for name in configured if name != self._name]))
+        try:
+            done, _ = await asyncio.wait((founding, joining), return_when=asyncio.FIRST_COMPLETED)
+        finally:
+            founding.cancel()
+            joining.cancel()
+        storage = self._storage
+        if founding in done:
+            founding.result()
+            record, event = storage.mark_bootstrapped, "the Raft group is bootstrapped"
+        else:
+            joining.result()
+            record, event = partial(storage.record_cluster_id, storage.group.cluster_id), "joining the running group"
+        await storage.space_waiter.retry_while_full("record the bootstrap", lambda: asyncio.to_thread(record))
+        self._log.info(event, members=list(storage.group.founders))
+
+    async def _wait_until_added(self, others: list[str]) -> None:
+        while True:
+            await asyncio.sleep(ADDED_POLL_S)
+            if any(await asyncio.gather(*map(self._lists_as_learner, others))):
+                return
+
+    async def _lists_as_learner(self, other: str) -> bool:
+        try:
+            await self._request_confirmation(other)
+            reply: MembersReply = await self._request(other, MemberListRequest())
+        except BusError:  # it is down, does not lead, or belongs to another cluster
+            return False
+        return any(member.name == self._name and not member.votes for member in reply.members)
+
+    async def _request_confirmation(self, other: str) -> None:
+        group = self._storage.group
+        try:
+            await self._request(other, ClusterIdCheckRequest(group.cluster_id, group.birth))
+        except RemoteError as error:
+            if error.kind == LOST_DATA:
+                self._on_data_loss_reported(other, error.message)
+            raise
+        self._on_data_loss_reported(other, "")
+
+    async def _request(self, other: str, request: Request) -> Any:
+        return await self._peers.client.request(self._peers.endpoint_of(other), request, timeout_s=REQUEST_TIMEOUT_S)
 
     async def wait_for_initial_members(self) -> None:
         """Wait until all other initial members confirm the cluster ID. Raises CannotServe on a mismatch."""
@@ -62,21 +127,17 @@ class BootstrapHandshake:
                     requests.create_task(self._confirm_cluster_id(name))
         except ExceptionGroup as failures:
             raise failures.exceptions[0] from None  # the first error is enough
-        await self._storage.space_waiter.retry_while_full(
-            "record the bootstrap", lambda: asyncio.to_thread(self._storage.mark_bootstrapped)
-        )
-        self._log.info("the Raft group is bootstrapped", members=list(self._storage.group.founders))
 
     async def _confirm_cluster_id(self, other: str) -> None:
         pause_s = INITIAL_RETRY_DELAY_S
         while True:
             try:
-                request = ClusterIdCheckRequest(self._storage.group.cluster_id)
-                await self._client.request(self._endpoint_of(other), request, timeout_s=REQUEST_TIMEOUT_S)
+                await self._request_confirmation(other)
             except RemoteError as error:
-                if error.kind != WRONG_CLUSTER:
+                if error.kind == WRONG_CLUSTER:
+                    raise CannotServe(_cluster_id_mismatch_message(self._name, other)) from error
+                if error.kind not in (LOST_DATA, MEMBER_NOT_FOUND):
                     raise
-                raise CannotServe(_cluster_id_mismatch_message(self._name, other)) from error
             except BusError as error:
                 self._log.info("waiting for another initial member to start", founder=other, error=error.message)
             else:

@@ -1,15 +1,14 @@
-"""Detection of members that lost their disk, and whose votes could contradict what they have acknowledged.
+"""The file `births`, in which a member keeps the incarnation IDs of its peers.
 
-Each data directory gets a random incarnation ID (`birth` in the protocol). Members exchange IDs when they connect and
-persist those of their peers. A member whose ID has changed is rejected and cannot vote until it is removed from the
-group, which clears the stored ID, and added again.
-
-A loss goes undetected if no peer has ever connected to the member. Members connect within milliseconds of starting.
+Each data directory gets a random incarnation ID (`birth` in the protocol). The file follows the replicated membership,
+and decides only about voters whose ID is not recorded there yet (see `admission`). It also names the peers of a member
+whose log is damaged. Releases up to 1.0.0 rely on it alone, so it must be current after a rollback.
 """
+
+import asyncio
 
 import msgspec
 
-from kubus.actors.state import errors
 from kubus.actors.state.wal.damage import RESTORE_ADVICE, UnusableDataError
 from kubus.runtime.system.disk import Disk, replace_file
 
@@ -18,42 +17,36 @@ TEMP_FILE_NAME = "births.tmp"
 
 
 class PeerIncarnationIds:
-    """The recorded data directory IDs of the other members. A changed ID shows that a member lost its disk.
-
-    Older releases send an empty ID, which is ignored.
-    """
+    """The IDs of the other members. A change takes effect at once, and is durable after `save`."""
 
     def __init__(self, disk: Disk):
         self._disk = disk
-        self._known = _read_incarnation_ids(disk)
+        self._saved = self._known = _read_incarnation_ids(disk)  # replaced, and never changed in place
 
     @property
     def names(self) -> frozenset[str]:
         return frozenset(self._known)
 
-    def is_known(self, name: str, birth: str) -> bool:
-        """Return whether a peer's data directory ID needs no recording. Raises LOST_DATA if the ID has changed."""
-        known = self._known.get(name, birth)
-        if birth and known != birth:
-            raise errors.member_lost_data_error(name)
-        return not birth or name in self._known
+    def get(self, name: str) -> str:
+        return self._known.get(name, "")
 
-    def record(self, name: str, birth: str) -> None:
-        """Persist the ID of a peer's data directory. Raises LOST_DATA if it differs from the recorded one."""
-        if not self.is_known(name, birth):
-            self._save(self._known | {name: birth})
+    def is_saved(self, name: str) -> bool:
+        return self._saved.get(name) == self._known.get(name)
 
-    def forget_all_except(self, names: frozenset[str]) -> None:
-        """Forget the data directory IDs of all members except `names`, so that removed members can rejoin empty."""
-        if self.has_members_other_than(names):
-            self._save({name: birth for name, birth in self._known.items() if name in names})
+    def note(self, name: str, birth: str) -> None:
+        self._known = self._known | {name: birth}
 
-    def has_members_other_than(self, names: frozenset[str]) -> bool:
-        return not self._known.keys() <= names
+    def replace(self, known: dict[str, str]) -> bool:
+        """Replace all IDs, and return whether that changed any."""
+        before, self._known = self._known, known
+        return before != known
 
-    def _save(self, known: dict[str, str]) -> None:
-        replace_file(self._disk, FILE_NAME, TEMP_FILE_NAME, msgspec.json.encode(known) + b"\n")
-        self._known = known
+    async def save(self) -> None:
+        """Write the IDs if they have changed. Calls must not overlap."""
+        if (known := self._known) != self._saved:
+            content = msgspec.json.encode(known) + b"\n"
+            await asyncio.to_thread(replace_file, self._disk, FILE_NAME, TEMP_FILE_NAME, content)
+            self._saved = known
 
 
 def has_saved_peer_ids(disk: Disk) -> bool:

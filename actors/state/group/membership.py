@@ -112,9 +112,10 @@ class MembershipService:
             raise errors.member_not_found(name)
         if name == self._node.name:
             return True
-        return (
-            progress.mode is ReplicationMode.REPLICATE and self._node.log.last_index - progress.match < MAX_LAG_ENTRIES
-        )
+        is_close = self._node.log.last_index - progress.match < MAX_LAG_ENTRIES
+        # With the record of its disk, a learner has committed the removal of any predecessor (see `admission`).
+        is_known = name in self._node.members.voters or self._committer.is_disk_recorded(name)
+        return progress.mode is ReplicationMode.REPLICATE and is_close and is_known
 
     async def _wait_for_quorum(self, new_voters: Callable[[Set[str]], Set[str]], change: str) -> set[str]:
         """Wait until a quorum of the new voters has responded, and the previous membership change is committed.
@@ -198,5 +199,6 @@ class MembershipService:
             progress = node.progress.get(name)
             is_active = name == node.name or (progress is not None and progress.is_active)
             match = node.log.stable if name == node.name or progress is None else progress.match
-            members.append(m.Member(name, votes, is_active, node.log.last_index - match))
+            disk = node.members.disks.get(name, "")
+            members.append(m.Member(name, votes, is_active, node.log.last_index - match, disk))
         return m.MembersReply(node.leader, members)

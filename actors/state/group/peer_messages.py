@@ -23,8 +23,8 @@ class RaftBatch(Record, frozen=True, array_like=True, gc=False):
 class RaftFeedRequest(Request, frozen=True, array_like=True, gc=False):
     """A request to stream the Raft messages that a peer has for the caller.
 
-    `cluster_id` is empty if the caller is joining. The request fails with WRONG_CLUSTER if the cluster ID differs, and
-    with LOST_DATA if the caller's data directory ID (`birth`) has changed.
+    `cluster_id` is empty if the caller is joining. The request fails with WRONG_CLUSTER if the cluster ID differs, with
+    LOST_DATA if the caller's incarnation ID (`birth`) has changed, and with MEMBER_NOT_FOUND if it is not a member.
     """
 
     method: ClassVar[str] = "state.raft_feed"
@@ -37,13 +37,17 @@ class RaftFeedRequest(Request, frozen=True, array_like=True, gc=False):
 
 
 class ClusterIdCheckRequest(Request, frozen=True, array_like=True, gc=False):
-    """A bootstrap check that another initial member has the same cluster ID. Fails with WRONG_CLUSTER if not."""
+    """A bootstrap check that another initial member has the same cluster ID. Fails with WRONG_CLUSTER if not.
+
+    A member of a running group judges the caller's incarnation ID (`birth`) as it does for a feed.
+    """
 
     method: ClassVar[str] = "state.founding"
     roles: ClassVar[frozenset[str]] = PEER_ROLES
     reply: ClassVar[type[Record]] = Empty
 
     cluster_id: str
+    birth: str = ""
 
 
 class SnapshotChunk(Record, frozen=True, array_like=True, gc=False):

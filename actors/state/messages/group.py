@@ -28,6 +28,7 @@ class StatusReply(Record, frozen=True, array_like=True, gc=False):
     members: list[str] = []  # according to this member's log
     can_vote: bool = True  # False while it is known to have lost data
     missing_voters: list[str] = []  # if it has no quorum: those that do not answer its requests for votes
+    disk: str = ""  # the incarnation ID that this member's log records for it, if any
 
 
 class StatusRequest(Request, frozen=True, array_like=True, gc=False):
@@ -107,6 +108,7 @@ class Member(Record, frozen=True, array_like=True, gc=False):
     votes: bool  # False for a learner
     is_active: bool = True  # as far as the leader knows
     behind: int = 0  # log entries that the member is not known to have persisted
+    disk: str = ""  # the incarnation ID of its data directory; empty until it is recorded
 
 
 class MembersReply(Record, frozen=True, array_like=True, gc=False):

@@ -5,6 +5,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 from kubus.actors.state.raft.entries import size_bytes
+from kubus.actors.state.raft.members import Members
 from kubus.actors.state.raft.progress import FollowerProgress
 from kubus.actors.state.raft.ready import RaftRole
 from kubus.actors.state.raft.records import (
@@ -49,12 +50,13 @@ def start_leader_term(node: "Node") -> None:
     node.leading.first_index = entry.index
 
 
-def append_leader_entry(node: "Node", data: bytes, votes: dict[str, bool] | None = None) -> Entry:
-    entry = Entry(node.log.last_index + 1, node.term, data, votes)
+def append_leader_entry(node: "Node", data: bytes, members: Members | None = None) -> Entry:
     node.leading.uncommitted_bytes += len(data)
-    if votes is None:
+    if members is None:
+        entry = Entry(node.log.last_index + 1, node.term, data)
         node.log.push(entry)
     else:
+        entry = Entry(node.log.last_index + 1, node.term, data, members.votes, members.disks or None)
         node.append_entries([entry])
         _on_membership_changed(node)
     return entry

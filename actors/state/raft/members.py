@@ -15,10 +15,14 @@ class MembershipChangeError(ValueError):
 
 
 class Members:
-    """An immutable membership. `votes` maps each member's name to whether it votes."""
+    """An immutable membership. `votes` maps each member's name to whether it votes.
 
-    def __init__(self, votes: Mapping[str, bool]):
+    `disks` has the incarnation IDs of the members for which one is recorded (see `group.admission`).
+    """
+
+    def __init__(self, votes: Mapping[str, bool], disks: Mapping[str, str] | None = None):
         self.votes = dict(votes)
+        self.disks = {name: disk for name, disk in (disks or {}).items() if name in votes}
         self.voters = frozenset(name for name, votes_ in votes.items() if votes_)
         self.quorum = len(self.voters) // 2 + 1  # more than half, so that any two quorums share a voter
         # The name of the only member, or empty if there are several.
@@ -50,7 +54,7 @@ class Members:
             raise MembershipChangeError(f"{name} is already a member")
         if len(self.votes) >= MAX_MEMBERS:
             raise MembershipChangeError(f"a Raft group can have at most {MAX_MEMBERS} members")
-        return Members(self.votes | {name: False})
+        return Members(self.votes | {name: False}, self.disks)
 
     def with_voter(self, name: str) -> "Members":
         """Add a voter, or promote a learner."""
@@ -58,7 +62,7 @@ class Members:
             raise MembershipChangeError(f"{name} is already a voter")
         if name not in self.votes and len(self.votes) >= MAX_MEMBERS:
             raise MembershipChangeError(f"a Raft group can have at most {MAX_MEMBERS} members")
-        return Members(self.votes | {name: True})
+        return Members(self.votes | {name: True}, self.disks)
 
     def without_member(self, name: str) -> "Members":
         if name not in self.votes:
@@ -66,7 +70,14 @@ class Members:
         rest = {member: votes for member, votes in self.votes.items() if member != name}
         if not any(rest.values()):
             raise MembershipChangeError(f"cannot remove {name}: it is the last voter")
-        return Members(rest)
+        return Members(rest, self.disks)
+
+    def with_disks(self, disks: Mapping[str, str]) -> "Members":
+        return Members(self.votes, {**self.disks, **disks})
+
+    def changed_to(self, votes: Mapping[str, bool], disks: Mapping[str, str] | None) -> "Members":
+        """Return the membership after a log entry. The remaining members keep their IDs, also if the entry has none."""
+        return Members(votes, {**self.disks, **(disks or {})})
 
     def differs_by_at_most_one_voter(self, other: "Members") -> bool:
         """Return whether the two sets of voters differ by at most one member."""

@@ -65,9 +65,10 @@ class Node:
         *,
         randomness: random.Random,
         timing: RaftTiming | None = None,
+        disks: Mapping[str, str] | None = None,
     ):
         self.name = name
-        self.history = MembershipHistory(entries.offset, Members(members))
+        self.history = MembershipHistory(entries.offset, Members(members, disks))
         self.log = entries
         self.term = hard_state.term
         self.vote = hard_state.vote
@@ -97,7 +98,7 @@ class Node:
         self._persisting_messages: list[AddressedMessage] = []
         for entry in entries.entries_between(entries.offset, entries.last_index):
             if entry.votes is not None:
-                self.history.add(entry.index, Members(entry.votes))
+                self.history.add(entry.index, self.members.changed_to(entry.votes, entry.disks))
         # The stored commit index can be ahead of the stored log, whose entries are then all committed.
         self.log.commit_to(min(hard_state.commit, self.log.last_index))
         self.become_follower(self.term, "")
@@ -213,7 +214,7 @@ class Node:
             )
         if not members.differs_by_at_most_one_voter(self.members):
             raise MembershipChangeError("only one voter can be added or removed at a time")
-        return leader.append_leader_entry(self, b"", members.votes)
+        return leader.append_leader_entry(self, b"", members)
 
     def read(self, context: int) -> None:
         """Request a read index for a linearizable read. A later `Ready` reports the result under the ID `context`."""
@@ -334,7 +335,7 @@ class Node:
         self.history.truncate_from(entries[0].index)
         for entry in entries:
             if entry.votes is not None:
-                self.history.add(entry.index, Members(entry.votes))
+                self.history.add(entry.index, self.members.changed_to(entry.votes, entry.disks))
 
     @property
     def is_single_member(self) -> bool:
@@ -411,7 +412,7 @@ class Node:
     def install_snapshot(self, snapshot: InstallSnapshot) -> None:
         """Replace the log with a snapshot."""
         self.log.restore(snapshot.index, snapshot.last_term)
-        self.history = MembershipHistory(snapshot.index, Members(snapshot.members))
+        self.history = MembershipHistory(snapshot.index, Members(snapshot.members, snapshot.disks))
         self._snapshot = snapshot
 
     def _process_deferred_votes(self) -> None:

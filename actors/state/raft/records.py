@@ -7,12 +7,14 @@ class Entry(Record, frozen=True, array_like=True, gc=False):
     """A log entry. `data` is an encoded command, or empty for a term's first entry and for membership changes.
 
     `votes`, if set, is a new membership (name to whether it votes), which takes effect when the entry is appended.
+    `disks` adds incarnation IDs to it. Releases up to 1.0.0 drop that field from the entries that they store and send.
     """
 
     index: int
     term: int
     data: bytes
     votes: dict[str, bool] | None = None
+    disks: dict[str, str] | None = None
 
 
 class HardState(Record, frozen=True, array_like=True, gc=False):
@@ -86,6 +88,7 @@ class InstallSnapshot(Record, frozen=True, array_like=True, gc=False, tag="snaps
     index: int
     last_term: int
     members: dict[str, bool]  # name: whether it votes
+    disks: dict[str, str] = {}  # name: incarnation ID
 
 
 class TimeoutNow(Record, frozen=True, array_like=True, gc=False, tag="timeout"):

@@ -7,7 +7,7 @@ compaction revision, the later changes, and the cached responses. Restoring repl
 """
 
 from collections.abc import Callable, Iterable, Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from itertools import islice
 
 import msgspec
@@ -46,6 +46,7 @@ class SnapshotHeader(Record, frozen=True, array_like=True, gc=False, tag="head")
     members: dict[str, bool] = {}  # of the group, at `applied`; empty in snapshots of format 1
     cluster_id: str = ""
     answer_count: int = 0
+    disks: dict[str, str] = {}  # the members' incarnation IDs; empty in snapshots of releases up to 1.0.0
 
 
 class OldestKeyVersionsChunk(Record, frozen=True, array_like=True, gc=False, tag="base"):
@@ -101,7 +102,11 @@ class StateSnapshot:
 
 
 def capture_state(
-    machine: StateMachine, term: int, members: dict[str, bool] | None = None, cluster_id: str = ""
+    machine: StateMachine,
+    term: int,
+    members: dict[str, bool] | None = None,
+    cluster_id: str = "",
+    disks: dict[str, str] | None = None,
 ) -> StateSnapshot:
     """Return an in-memory snapshot of the state machine. `term` is the term of its last applied entry."""
     store = machine.store
@@ -118,6 +123,7 @@ def capture_state(
         members or {},
         cluster_id,
         len(machine.answers) + 1,  # plus the eviction marker; 0 in format 1, which has no cached responses
+        disks or {},
     )
     return StateSnapshot(
         head, oldest, changes, CachedResponsesChunk(machine.answers.all_responses(), machine.answers.forgotten_revision)
@@ -132,6 +138,7 @@ class RestoredState:
     term: int  # of the last applied entry
     members: dict[str, bool]
     cluster_id: str = ""
+    disks: dict[str, str] = field(default_factory=dict)
 
 
 def restore_state(chunks: Iterable[bytes]) -> RestoredState:
@@ -170,7 +177,7 @@ def restore_state(chunks: Iterable[bytes]) -> RestoredState:
         machine.store.restore(head.revision, head.compact_revision, base, changes)
     except InconsistentSnapshotError as error:
         raise InvalidImageError(f"the snapshot is inconsistent: {error}") from error
-    return RestoredState(machine, head.term, head.members, head.cluster_id)
+    return RestoredState(machine, head.term, head.members, head.cluster_id, head.disks)
 
 
 def decode_header(chunk: bytes) -> SnapshotHeader:

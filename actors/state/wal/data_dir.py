@@ -2,7 +2,7 @@
 
 format               the format version
 group                the cluster ID, the initial members and this directory's incarnation ID
-births               the incarnation IDs of the other members
+births               the incarnation IDs of the other members, as recorded in the log or else as first seen
 damaged              present while the member recovers from a repaired log
 INDEX.snapshot       the state up to a log index; two exist while the older one is being removed
 SEQUENCE.log         log segments; those that the snapshot covers are removed
@@ -51,6 +51,7 @@ class RecoveredState:
     hard: HardState
     entries: RaftLog
     members: dict[str, bool]  # in force where `entries` begins
+    disks: dict[str, str]  # their incarnation IDs
     snapshot_index: int  # 0: there was none
     replayed: int  # entries that were applied after the snapshot
     cut: log.TruncatedWrite | None  # an interrupted write that was cut off
@@ -108,11 +109,13 @@ class Storage:
         entries = replay.entries()
         if hard == EMPTY_HARD_STATE:  # a new log, or one of format 1, whose only member never voted
             hard = HardState(entries.last_term, "", entries.commit)
+        members = replay.members_before_first_entry()
         return RecoveredState(
             replay.machine,
             hard,
             entries,
-            replay.members_before_first_entry(),
+            members.votes,
+            members.disks,
             self.snapshot_index,
             replay.replayed,
             self.log.cut,
@@ -216,7 +219,7 @@ def begin_log_replay(disk: Disk, snapshot_index: int, own_group: Group, name: st
         file = disk.describe(snapshot.file_name_for_index(snapshot_index))
         raise UnusableDataError(file, f"the snapshot cannot be read: {error}", RESTORE_ADVICE) from error
     members = restored.members or own_group.founders
-    return LogReplay(RestoredState(restored.machine, restored.term, members), name)
+    return LogReplay(RestoredState(restored.machine, restored.term, members, disks=restored.disks), name)
 
 
 def read_format_version(disk: Disk) -> int | None:

@@ -45,13 +45,13 @@ class LogReplay:
         self._kept: deque[Entry] = deque()
         self._kept_bytes = 0
         self._before_kept = restored.machine.applied, restored.term
-        self._members: deque[tuple[int, dict[str, bool]]] = deque([(restored.machine.applied, restored.members)])
+        self._members = [(restored.machine.applied, Members(restored.members, restored.disks))]
         self._tail: list[Entry] = []  # after `machine.applied`, not known to be committed
 
     @property
     def newest_members(self) -> dict[str, bool]:
         changes = (entry.votes for entry in reversed(self._tail) if entry.votes is not None)
-        return next(changes, self._members[-1][1])
+        return next(changes, self._members[-1][1].votes)
 
     def replay_batches(self, batches: Iterable[LogBatch]) -> None:
         """Replay all batches. Raises LogGapError or SnapshotConflictError."""
@@ -79,7 +79,7 @@ class LogReplay:
         entries.commit = entries.applying = entries.applied = self.machine.applied
         return entries
 
-    def members_before_first_entry(self) -> dict[str, bool]:
+    def members_before_first_entry(self) -> Members:
         """Return the Raft membership that was in effect just before the first entry of the in-memory log."""
         offset = self._before_kept[0]
         return next(members for index, members in reversed(self._members) if index <= offset)
@@ -107,7 +107,7 @@ class LogReplay:
             else:
                 self.machine.skip(entry.index)
             if entry.votes is not None:
-                self._members.append((entry.index, entry.votes))
+                self._members.append((entry.index, self._members[-1][1].changed_to(entry.votes, entry.disks)))
             self._retain_applied_entry(entry)
         self.replayed += count
         del self._tail[:count]

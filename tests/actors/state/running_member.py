@@ -99,7 +99,8 @@ class Peers:
         self.sent, self.connections, self.memberships, self.downloads = [], [], [], []
         self.subscribers = set()
         self.snapshot_chunks = []  # what a download yields
-        self.connect, self.forget_removed_members = self.connections.append, self.memberships.append
+        self.connect, self.on_membership_committed = self.connections.append, self.memberships.append
+        self.review_peers = self.record_disks = lambda: None
 
     def send(self, envelopes):
         self.sent += [(envelope.to, envelope.message) for envelope in envelopes]

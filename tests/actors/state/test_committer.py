@@ -544,7 +544,7 @@ async def test_a_removed_member_is_forgotten_only_when_its_removal_is_committed(
     await member.receive("b", AppendEntries(1, 0, 0, [*entries(1, 1), Entry(2, 1, b"", remaining)], 1))
     assert member.peers.memberships == []
     await member.receive("b", AppendEntries(1, 2, 1, [], 2))
-    assert member.peers.memberships == [remaining]
+    assert member.peers.memberships == [2]
 
 
 @pytest.mark.parametrize("report", ["on_peer_unreachable", "on_peer_disconnected"])

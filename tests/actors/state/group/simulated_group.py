@@ -3,13 +3,20 @@
 import asyncio
 import contextlib
 import functools
+import random
 from collections.abc import Iterator
 
 from msgspec.structs import replace
 
 from kubus.actors.state import messages as m
+from kubus.actors.state.group.admission import PeerAdmission
+from kubus.actors.state.group.incarnations import PeerIncarnationIds
+from kubus.actors.state.raft.entries import RaftLog
+from kubus.actors.state.raft.node import Node
+from kubus.actors.state.raft.records import HardState
 from kubus.api.config import NodeConfig
 from kubus.bus.address import node_of
+from kubus.runtime.system.disk import replace_file
 from kubus.simulation import setup
 from kubus.simulation.cluster import InProcessCluster
 from kubus.simulation.invariants.live_actors import LiveInvariants
@@ -34,6 +41,13 @@ def in_virtual_time(test):
             task.result()
 
     return run
+
+
+def admission_of_m1(disk, space_waiter) -> PeerAdmission:
+    """Return the admission of a member that has the ID "one", and knows two other voters and no leader."""
+    votes = dict.fromkeys(map(state, ("m1", "m2", "m3")), True)
+    node = Node(state("m1"), votes, RaftLog(), HardState(0, "", 0), randomness=random.Random(0))
+    return PeerAdmission(node, "one", PeerIncarnationIds(disk), space_waiter)
 
 
 class SimulatedGroup:
@@ -100,6 +114,27 @@ class SimulatedGroup:
             for other in self.machines:
                 if other != machine:
                     self.cluster.network.partition(machine, other)
+
+    def power_off(self, *machines: str) -> None:
+        for machine in machines:
+            self.cluster.machines[machine].power_off()
+
+    def power_on(self, *machines: str) -> None:
+        for machine in machines:
+            self.cluster.machines[machine].power_on()
+        self.cluster.advance(ELECTION_S)
+
+    def swap_disk(self, machine: str, files: dict[str, bytes] | None = None) -> dict[str, bytes]:
+        """Power a machine off, give it a disk with these files or an empty one, and return the files that it had."""
+        self.power_off(machine)
+        disk = self.cluster.disk(state(machine))
+        old = {name: disk.read(name) for name in disk.names()}
+        for name in old:
+            disk.remove(name)
+        for name, content in (files or {}).items():
+            replace_file(disk, name, "restored.tmp", content)
+        disk.sync_directory()
+        return old
 
     def slow_down_disks(self, *machines: str, write_s: float) -> None:
         for machine in machines:

@@ -9,7 +9,6 @@ import pytest
 import structlog
 
 from kubus.actors.state import messages as m
-from kubus.actors.state.group.incarnations import PeerIncarnationIds
 from kubus.actors.state.group.peer_messages import RaftBatch, RaftFeedRequest, SnapshotChunk, SnapshotRequest
 from kubus.actors.state.group.peers import PeerTransport
 from kubus.actors.state.raft.records import AddressedMessage, TimeoutNow
@@ -20,6 +19,7 @@ from kubus.actors.state.wal.disk_space import DiskSpaceWaiter
 from kubus.bus import Client, RemoteError
 from kubus.runtime.clock import ManualClock
 from kubus.simulation.world.disk import SimulatedDisk
+from tests.actors.state.group.simulated_group import admission_of_m1
 from tests.actors.state.state_group import StateGroup, eventually
 from tests.actors.state.state_process import StateProcess
 
@@ -49,8 +49,8 @@ def peers_with(client, received=(), cluster_id=OURS):
     receiver = SimpleNamespace(
         receive=lambda sender, messages: received.extend(messages), on_data_loss_reported=lambda *_: None
     )
-    incarnations = PeerIncarnationIds(SimulatedDisk(0))
-    made = PeerTransport("state@m1", cluster_id, client=client, endpoint_of=str, birth="b", incarnations=incarnations,
+    admission = admission_of_m1(SimulatedDisk(0), DiskSpaceWaiter())
+    made = PeerTransport("state@m1", cluster_id, client=client, endpoint_of=str, admission=admission,
                  space_waiter=DiskSpaceWaiter(), spawn=None, join=None, log=structlog.get_logger())  # fmt: skip
     made._receiver = receiver
     return made

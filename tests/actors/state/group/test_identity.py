@@ -2,6 +2,7 @@
 
 import asyncio
 import itertools
+from types import SimpleNamespace
 
 import pytest
 import structlog
@@ -83,47 +84,33 @@ def test_member_that_was_left_out_of_a_reset_is_told_where_to_run_what():
 # Incarnation IDs
 
 
-def test_changed_incarnation_id_is_rejected_also_after_a_crash():
+@in_virtual_time
+async def test_saved_incarnation_ids_outlast_a_crash():
     disk = SimulatedDisk(0)
     ids = PeerIncarnationIds(disk)
-    assert (ids.is_known(M2, "two"), has_saved_peer_ids(disk)) == (False, False)
-    ids.record(M2, "two")
-    ids.record(M3, "three")
+    ids.note(M2, "two")
+    ids.note(M3, "three")
+    assert (ids.is_saved(M2), has_saved_peer_ids(disk)) == (False, False)
+    await ids.save()
     disk.restart()
     for each in (ids, PeerIncarnationIds(disk)):
-        for check in (each.is_known, each.record):
-            with pytest.raises(RemoteError, match=M2) as rejected:
-                check(M2, "new")
-            assert rejected.value.kind == m.LOST_DATA
-        assert (each.names, each.is_known(M2, "two"), has_saved_peer_ids(disk)) == ({M2, M3}, True, True)
+        assert (each.names, each.get(M2), each.is_saved(M2), has_saved_peer_ids(disk)) == ({M2, M3}, "two", True, True)
+    assert ids.replace({})
+    await ids.save()
+    assert not has_saved_peer_ids(disk)
 
 
-def test_known_and_empty_incarnation_ids_need_no_write():
+@in_virtual_time
+async def test_only_changed_incarnation_ids_need_a_write():
     disk = disk_with("births", b'{"state@m2": "two"}')
     ids, disk.rejects_writes = PeerIncarnationIds(disk), True
-    for name, birth in ((M2, "two"), (M2, ""), (M3, "")):
-        assert ids.is_known(name, birth)
-        ids.record(name, birth)
-    ids.forget_all_except(frozenset({M2}))
-    ids.forget_all_except(frozenset({M2, M3}))
-    assert ids.names == {M2}
-
-
-def test_incarnation_id_that_could_not_be_stored_is_not_known():
-    disk = SimulatedDisk(0)
-    ids, disk.rejects_writes = PeerIncarnationIds(disk), True
+    ids.note(M2, "two")
+    assert not ids.replace({M2: "two"})
+    await ids.save()
+    ids.note(M3, "three")
     with pytest.raises(OSError, match="No space"):
-        ids.record(M2, "two")
-    assert not ids.is_known(M2, "two")
-
-
-def test_removed_member_may_return_with_another_incarnation_id():
-    disk = disk_with("births", b'{"state@m2": "two", "state@m3": "three"}')
-    PeerIncarnationIds(disk).forget_all_except(frozenset({M1, M3}))
-    ids = PeerIncarnationIds(disk)
-    assert (ids.names, ids.is_known(M2, "new"), ids.is_known(M3, "three")) == ({M3}, False, True)
-    ids.forget_all_except(frozenset({M1}))
-    assert not has_saved_peer_ids(disk)
+        await ids.save()
+    assert (ids.is_saved(M2), ids.is_saved(M3)) == (True, False)
 
 
 # The bootstrap
@@ -137,7 +124,7 @@ class Founders:
         self.times_s = {}
 
     async def request(self, endpoint, request, timeout_s):
-        assert request == ClusterIdCheckRequest(FOUNDED.cluster_id)
+        assert request == ClusterIdCheckRequest(FOUNDED.cluster_id, request.birth) and request.birth
         self.times_s.setdefault(endpoint, []).append(asyncio.get_running_loop().time())
         if (error := next(self._errors.get(endpoint, iter(())), None)) is not None:
             raise error
@@ -145,7 +132,8 @@ class Founders:
 
 
 def handshake(disk, client=None, group=FOUNDED, term=0):
-    return BootstrapHandshake(M1, Storage(disk, 4096, M1, group), client, str, term=term, log=structlog.get_logger())
+    storage, peers = Storage(disk, 4096, M1, group), SimpleNamespace(client=client, endpoint_of=str)
+    return BootstrapHandshake(M1, storage, peers, lambda peer, reason: None, term=term, log=structlog.get_logger())
 
 
 @pytest.mark.parametrize(
@@ -163,19 +151,20 @@ def test_only_one_of_several_initial_members_without_data_needs_the_handshake(gr
     assert handshake(SimulatedDisk(0), group=group, term=term).is_pending is is_pending
 
 
-def test_member_confirms_only_its_own_cluster_id():
+@in_virtual_time
+async def test_member_confirms_only_its_own_cluster_id():
     check = handshake(SimulatedDisk(0)).handle_cluster_id_check
-    assert check(ClusterIdCheckRequest(FOUNDED.cluster_id), None) == Empty()
+    assert await check(ClusterIdCheckRequest(FOUNDED.cluster_id), None) == Empty()
     for other in ("other", ""):
         with pytest.raises(RemoteError, match=f"belongs to {FOUNDED.cluster_id}, not to {other}") as rejected:
-            check(ClusterIdCheckRequest(other), None)
+            await check(ClusterIdCheckRequest(other), None)
         assert rejected.value.kind == m.WRONG_CLUSTER
 
 
 @in_virtual_time
 async def test_handshake_waits_for_every_other_member_with_backoff_and_is_made_once():
     disk, client = SimulatedDisk(0), Founders(m2=[Unavailable("not started")] * 20)
-    await handshake(disk, client).wait_for_initial_members()
+    await handshake(disk, client).found_or_join([])
     assert {name: len(times_s) for name, times_s in client.times_s.items()} == {M2: 21, M3: 1}
     pauses_s = [round(later - earlier, 4) for earlier, later in itertools.pairwise(client.times_s[M2])]
     assert pauses_s == sorted(pauses_s)
@@ -195,5 +184,5 @@ async def test_handshake_waits_for_every_other_member_with_backoff_and_is_made_o
 async def test_rejection_ends_the_handshake_although_another_member_is_down(error, raised, reason):
     disk, client = SimulatedDisk(0), Founders(m2=[Unavailable("not started")] * 1000, m3=[error])
     with pytest.raises(raised, match=reason):
-        await handshake(disk, client).wait_for_initial_members()
+        await handshake(disk, client).found_or_join([])
     assert len(client.times_s[M2]) == 1 and handshake(disk).is_pending

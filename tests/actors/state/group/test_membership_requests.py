@@ -7,6 +7,7 @@ import pytest
 
 from kubus.actors.state import messages as m
 from kubus.actors.state.group import membership
+from kubus.actors.state.group.group import read_group_file
 from kubus.actors.state.raft.records import AppendEntries, Entry
 from kubus.bus import DeadlineExceeded, RemoteError, Unavailable
 from kubus.bus.address import node_of
@@ -71,7 +72,8 @@ def test_list_shows_who_leads_responds_and_lags(group):
     group.put()
     group.put()
     group.cluster.advance(ELECTION_S)
-    members = [m.Member(M1, True, True, 0), m.Member(M2, True, True, 0), m.Member(M3, True, False, 2)]
+    rows = [(M1, True, True, 0), (M2, True, True, 0), (M3, True, False, 2)]
+    members = [m.Member(*row, disk=read_group_file(group.cluster.disk(row[0])).birth) for row in rows]
     assert listed(group) == m.MembersReply(M1, members)
     group.slow_down_disks("m1", write_s=SHORT_TIMEOUT_S)
     group.send(m.TxnRequest(m.Txn([], [m.Put(b"k", b"v")])))
@@ -444,12 +446,8 @@ def test_removal_of_the_only_other_member_outlasts_a_full_disk():
 
 def test_member_that_lost_its_disk_returns_by_removal_and_addition(group):
     group.request(m.MemberAddRequest(M4))
-    group.cluster.machines["m4"].power_off()
-    for name in group.cluster.disk(M4).names():
-        group.cluster.disk(M4).remove(name)
-    group.cluster.disk(M4).sync_directory()
-    group.cluster.power_on()
-    group.cluster.advance(ELECTION_S)
+    group.swap_disk("m4")
+    group.power_on("m4")
     assert (group.status("m4").can_vote, group.status("m4").keys) == (False, 0)
     group.request(m.MemberRemoveRequest(M4))
     group.request(m.MemberAddRequest(M4), limit_s=2 * ELECTION_S)

@@ -19,7 +19,7 @@ from kubus.actors.state.raft.records import AddressedMessage, AppendEntries, Ent
 from kubus.actors.state.wal.disk_space import DISK_SPACE_POLL_S, DiskSpaceWaiter
 from kubus.bus.errors import Refused, RemoteError, StreamLost, Unavailable
 from kubus.simulation.world.disk import SimulatedDisk
-from tests.actors.state.group.simulated_group import in_virtual_time
+from tests.actors.state.group.simulated_group import admission_of_m1, in_virtual_time
 
 M1, M2, M3 = "state@m1", "state@m2", "state@m3"
 OURS, THEIRS, BEFORE_RESET = "ours", "theirs", "before the reset"
@@ -38,17 +38,15 @@ class Member:
         self.disk, self.log = SimulatedDisk(0), LogCapture()
         self.events, self.joined, self.requests, self.tasks = [], [], [], []
         self.streams = {}  # the queue of batches and errors of each open incoming stream
-        incarnations = PeerIncarnationIds(self.disk)
-        for machine, birth in known_births.items():
-            incarnations.record(f"state@{machine}", birth)
+        births = {f"state@{machine}": birth for machine, birth in known_births.items()}
+        self.disk.create("births").write_at(0, msgspec.json.encode(births))
         self.transport = PeerTransport(
             M1,
             cluster_id,
             client=self,
             endpoint_of=str,
-            birth="one",
             replaced_ids=[BEFORE_RESET],
-            incarnations=incarnations,
+            admission=admission_of_m1(self.disk, DiskSpaceWaiter()),
             space_waiter=DiskSpaceWaiter(),
             spawn=self._spawn,
             join=self._join,
@@ -83,6 +81,10 @@ class Member:
         finally:
             del self.streams[endpoint]
 
+    async def request(self, endpoint, request, timeout_s):
+        assert request == m.StatusRequest()
+        return SimpleNamespace(commit_index=0)
+
     def receive(self, sender, messages):
         self.events.append(("received", sender, messages))
 
@@ -92,7 +94,7 @@ class Member:
     def on_peer_disconnected(self, peer):
         self.events.append(("disconnected", peer))
 
-    def on_data_loss_reported(self, peer, reason):
+    def on_data_loss_reported(self, peer, reason, commit=0):
         self.events.append(("data lost" if reason else "accepted", peer))
 
     def on_reset_reported(self, peer):
@@ -234,7 +236,7 @@ async def test_dropped_messages_are_reported_once_for_each_peer_after_the_caller
 async def test_stream_is_opened_for_the_same_cluster_or_a_joining_member_whose_id_is_stored_first(own_id, peer_id):
     member = Member(own_id)
     _, first_batch = await member.open_feed(cluster_id=peer_id, birth="two")
-    assert (first_batch.cluster_id, member.stored_ids.is_known(M2, "two")) == (own_id, True)
+    assert (first_batch.cluster_id, member.stored_ids.get(M2)) == (own_id, "two")
 
 
 @pytest.mark.parametrize(
@@ -269,8 +271,8 @@ async def test_only_the_stream_of_a_new_peer_waits_for_disk_space():
 
 @in_virtual_time
 async def test_only_removed_members_are_forgotten():
-    member = Member(m2="two", m3="three")
-    member.transport.forget_removed_members([M1, M3])
+    member = Member(m4="four", m3="three")
+    member.transport.on_membership_committed(0)
     await settle()
     assert member.stored_ids.names == {M3}
 
@@ -298,7 +300,7 @@ async def test_messages_are_delivered_after_the_peers_id_is_stored():
     assert await member.is_sent(RaftBatch(OURS, [], "two"), RaftBatch(OURS, [MESSAGE])) == [("accepted", M2)]
     member.disk.rejects_writes = False
     await asyncio.sleep(DISK_SPACE_POLL_S)
-    assert (member.events[1:], member.stored_ids.is_known(M2, "two")) == ([("received", M2, [MESSAGE])], True)
+    assert (member.events[1:], member.stored_ids.get(M2)) == ([("received", M2, [MESSAGE])], "two")
 
 
 @pytest.mark.parametrize("first", [RaftBatch(OURS, []), RaftBatch("", [])], ids=["no incarnation ID", "joining"])

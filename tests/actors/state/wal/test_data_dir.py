@@ -1,5 +1,7 @@
 """Which snapshot, group and format a data directory has, and which of its files are removed."""
 
+import asyncio
+
 import pytest
 from msgspec.structs import replace
 
@@ -173,7 +175,8 @@ def test_the_group_is_founded_once_and_each_directory_has_its_own_incarnation():
 
 def test_the_incarnations_of_peers_outlive_a_restart():
     storage = open_storage()
-    storage.incarnations.record("b", "birth")
+    storage.incarnations.note("b", "birth")
+    asyncio.run(storage.incarnations.save())
     assert open_storage(storage.disk).incarnations.names == {"b"}
 
 

@@ -130,7 +130,7 @@ def test_every_stored_entry_is_committed_only_if_the_member_is_alone(members, ch
     log = [Entry(index, 1, b"", votes) for index, votes in enumerate([*changes, None], 1)]
     replayed = replay(log, commit, members=members)
     assert replayed.machine.applied == (len(log) if is_alone else commit)
-    assert (replayed.members_before_first_entry(), replayed.newest_members) == (members, [members, *changes][-1])
+    assert (replayed.members_before_first_entry().votes, replayed.newest_members) == (members, [members, *changes][-1])
 
 
 @pytest.mark.parametrize(("kept", "offset", "members"), [(3, 0, THREE), (2, 1, THREE), (1, 3, TWO), (0, 5, ALONE)])
@@ -139,4 +139,4 @@ def test_only_the_latest_applied_entries_stay_in_memory(kept, offset, members, m
     monkeypatch.setattr(recovery, "RETAINED_LOG_BYTES", kept * len(log[0].data))
     replayed = replay(log, 5)
     assert terms(replayed) == {index: 10 * index for index in range(offset, 6)}
-    assert replayed.members_before_first_entry() == members
+    assert replayed.members_before_first_entry().votes == members
