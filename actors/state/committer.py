@@ -16,7 +16,7 @@ from prometheus_client import CollectorRegistry
 from kubus.actors.state import errors
 from kubus.actors.state.core import AppliedCommand, MemberCore
 from kubus.actors.state.group.group import cluster_reset_message
-from kubus.actors.state.group.handover import StalledLeaderHandover
+from kubus.actors.state.group.handover import LeaderHandover
 from kubus.actors.state.group.peers import PeerTransport
 from kubus.actors.state.raft import recovery
 from kubus.actors.state.raft.members import Members
@@ -120,7 +120,7 @@ class Committer:
         self.snapshot_listeners: list[Callable[[int], None]] = []  # called with the revision before a snapshot install
         self.reads = LinearizableReads(core, clock)
         self._peers = peers
-        self._handover = StalledLeaderHandover(core.node, peers, log)
+        self._handover = LeaderHandover(core.node, peers, log)
         self._known = known  # configured members, used while the log names none
         self._feeds: set[str] = set()  # the members whose message streams are read
         self._fail = fail
@@ -290,7 +290,6 @@ class Committer:
             self.core.tick()
         self.reads.tick()
         self.snapshots.tick()
-        self._step_down_if_disk_hangs()
         self._handover.advance(ticks)
         self._connect_to_peers()
         self._peers.record_disks()
@@ -371,19 +370,6 @@ class Committer:
             return
         core.node.transfer_leadership(successors[0])
         await self.wait_until(lambda: not core.is_leader, LEADERSHIP_TRANSFER_TIMEOUT_S)
-
-    def _step_down_if_disk_hangs(self) -> None:
-        """Transfer leadership if the disk hangs.
-
-        Followers still receive heartbeats and would not start an election, but the leader cannot respond to clients
-        until it has stored their writes itself.
-        """
-        node = self.core.node
-        if not self._writer.is_hung or node.leading.transferee:
-            return
-        if successors := node.leadership_candidates():
-            self._log.warning("a disk write is hanging; transferring leadership", to=successors[0])
-            node.transfer_leadership(successors[0])
 
     # One iteration
 

@@ -1,7 +1,7 @@
 """Persistence of Raft batches, one at a time, in the disk thread or directly on the event loop.
 
-Write durations feed the metrics, the choice of thread and the detection of a hung disk. Errors are passed to the
-completion callback. After any error other than `NoSpaceError`, the content of the disk is unknown.
+Write durations feed the metrics and the choice of thread. Errors are passed to the completion callback. After
+any error other than `NoSpaceError`, the content of the disk is unknown.
 """
 
 import functools
@@ -45,7 +45,6 @@ class EventLoopFsyncPolicy:
         return max(sizes_bytes, default=MAX_INLINE_ENTRY_BYTES) < MAX_INLINE_ENTRY_BYTES
 
 
-HUNG_WRITE_THRESHOLD_S = 1.0  # a write that takes longer counts as hung; a busy disk was measured at 0.09 s
 SYNC_BUCKETS_S = (0.0002, 0.0005, 0.001, 0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.5, 1.0)
 BATCH_BUCKETS = (1, 2, 4, 8, 16, 32, 64, 128, 256, 512, 1024)
 
@@ -61,17 +60,11 @@ class BatchWriter:
         self._inline_sync = EventLoopFsyncPolicy()
         self._is_writing_inline = False  # prevents recursive inline writes from the `done` callback
         self._begin_s = 0.0  # start of the current or last write
-        self._is_writing = False
         self._sync_s = Histogram("state_sync_seconds", "Seconds to write and sync a batch", buckets=SYNC_BUCKETS_S,
                                  registry=metrics)  # fmt: skip
         self._batch = Histogram(
             "state_batch_entries", "Number of log entries per batch", buckets=BATCH_BUCKETS, registry=metrics
         )
-
-    @property
-    def is_hung(self) -> bool:
-        """Whether the current write has taken longer than HUNG_WRITE_THRESHOLD_S."""
-        return self._is_writing and self._clock.monotonic() - self._begin_s > HUNG_WRITE_THRESHOLD_S
 
     def start_write(self, ready: Ready, *, is_alone: bool, waiting: int) -> None:
         """Start writing a batch of Raft entries to disk.
@@ -80,7 +73,6 @@ class BatchWriter:
         """
         failpoint.trigger_if_armed("state.before_persist")
         self._begin_s = self._clock.monotonic()
-        self._is_writing = True
         if is_alone and self._should_write_inline(ready, waiting):
             self._is_writing_inline = True
             self._on_write_done(ready, *call_and_capture_outcome(self._write, ready))
@@ -104,7 +96,6 @@ class BatchWriter:
         self._storage.append(ready.entries, ready.hard_state)
 
     def _on_write_done(self, ready: Ready, result: None, failure: Exception | None) -> None:
-        self._is_writing = False
         if failure is None:
             took_s = self._clock.monotonic() - self._begin_s
             self._sync_s.observe(took_s)

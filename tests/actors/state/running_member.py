@@ -14,11 +14,13 @@ from kubus.actors.state.committer import Committer
 from kubus.actors.state.core import MemberCore
 from kubus.actors.state.group.group import Group
 from kubus.actors.state.group.peer_messages import SnapshotChunk
+from kubus.actors.state.messages import RelayReply, StatusReply
 from kubus.actors.state.raft.node import Node
 from kubus.actors.state.raft.records import AppendEntries, AppendEntriesResponse, RequestVoteResponse
 from kubus.actors.state.wal.data_dir import Storage
 from kubus.actors.state.wal.disk_thread import call_and_capture_outcome
 from kubus.bus.errors import Unavailable
+from kubus.bus.record import encode
 from kubus.runtime import environment
 from tests.actors.state.follower_storage import SEGMENT_BYTES, put, recover
 from tests.actors.state.recording_disk import RecordingDisk
@@ -113,6 +115,10 @@ class Peers:
     def check_cluster_id(self, cluster_id):
         if cluster_id != self.cluster_id:
             raise errors.wrong_cluster(cluster_id, self.cluster_id)
+
+    async def request(self, endpoint, request, timeout_s):
+        """Relay the status of a healthy member."""
+        return RelayReply(encode(StatusReply(request.member, "a", 1, 0, 0, 0, 2)))
 
     def endpoint_of(self, name):
         return f"endpoint of {name}"

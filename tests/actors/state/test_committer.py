@@ -10,6 +10,7 @@ from kubus.actors.state import committer as committer_module
 from kubus.actors.state.committer import LEADERSHIP_TRANSFER_TIMEOUT_S, PendingProposals
 from kubus.actors.state.core import AppliedCommand
 from kubus.actors.state.group.group import cluster_reset_message, read_group_file
+from kubus.actors.state.group.handover import HUNG_WRITE_THRESHOLD_S
 from kubus.actors.state.raft import node as node_module
 from kubus.actors.state.raft.members import Members
 from kubus.actors.state.raft.records import (
@@ -26,7 +27,6 @@ from kubus.actors.state.state_machine.commands import RevokeCommand
 from kubus.actors.state.state_machine.machine import CommandOutcome
 from kubus.actors.state.ticker import TICK_S
 from kubus.actors.state.wal import log
-from kubus.actors.state.wal.batch_writer import HUNG_WRITE_THRESHOLD_S
 from kubus.actors.state.wal.disk_space import DISK_SPACE_POLL_S
 from kubus.bus.errors import RemoteError, Unavailable
 from kubus.runtime import failpoint
@@ -47,11 +47,9 @@ def refusal_of_put(member):
 
 
 async def run_with_followers(member, seconds):
-    """Both followers respond, but only "b" keeps up."""
     for _ in range(round(seconds / TICK_S)):
         await asyncio.sleep(TICK_S)
-        await member.acknowledge("b")
-        await member.receive("c", AppendEntriesResponse(1, 1))
+        await member.acknowledge("b", "c")
 
 
 # Writes

@@ -6,8 +6,8 @@ import time
 import pytest
 
 from kubus.actors.state import messages as m
+from kubus.actors.state.group import handover
 from kubus.actors.state.mvcc.watch_index import prefix_end
-from kubus.actors.state.wal import batch_writer
 from kubus.bus import DeadlineExceeded, Unavailable
 from kubus.runtime.system.disk import DirectoryFile
 from tests.actors.state.state_group import StateGroup, eventually
@@ -62,7 +62,7 @@ def test_follower_with_a_hung_disk_does_not_block_the_group(group):
     leader = group.wait_for_leader()
     follower = next(member for member in group.members.values() if member is not leader)
     hangs(follower).touch()
-    end_s = time.monotonic() + 1.2 * batch_writer.HUNG_WRITE_THRESHOLD_S  # in which a leader would have given up
+    end_s = time.monotonic() + 1.2 * handover.HUNG_WRITE_THRESHOLD_S  # in which a leader would have given up
     while time.monotonic() < end_s:
         leader.send_request(put(b"/k"))
     assert group.wait_for_leader(besides=follower.name) is leader
