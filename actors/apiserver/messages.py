@@ -5,13 +5,15 @@ client error is not a bus error: `ApiReply` carries the HTTP status and a `Statu
 interrupted raises `RemoteError` of kind `STATUS`, with the `Status` object as its detail.
 """
 
-from typing import ClassVar
+from collections.abc import Mapping
+from typing import Any, ClassVar
 
 from kubus.bus.record import ANYONE, Empty, Record, Request
 
 STATUS = "status"
 MAX_BATCH_ITEMS = 64  # as many requests as an API server starts in one event loop iteration
 MAX_RENEWALS = 512  # renews the Leases of 5,000 Nodes on time even if a response takes a second
+TERM_ENDED = "LeaderTermEnded"  # the reason of the Status that refuses the write of a deposed leader
 UNKNOWN_RESOURCE = "unknown_resource"  # error kind of apiserver.history_object
 DATASTORE_READINESS_CHECK = "etcd-readiness"  # a /readyz check; if it fails, another API server may still work
 
@@ -36,6 +38,22 @@ class Trigger(Record, frozen=True, array_like=True, gc=False):
     later_events: int = 0  # further events for the same key that the reconcile also handled
 
 
+class LeaderTerm(Record, frozen=True, array_like=True, gc=False):
+    """One term of a leader, which lasts while its Lease has this UID, holder and `acquireTime`."""
+
+    namespace: str
+    name: str
+    uid: str
+    holder: str
+    acquire_time: str
+
+    @classmethod
+    def of(cls, lease: Mapping[str, Any]) -> "LeaderTerm":
+        metadata, spec = lease["metadata"], lease.get("spec") or {}
+        holder, acquire_time = spec.get("holderIdentity") or "", spec.get("acquireTime") or ""
+        return cls(metadata["namespace"], metadata["name"], metadata["uid"], holder, acquire_time)
+
+
 class ApiRequest(Request, frozen=True, array_like=True, gc=False):
     """A REST request. `path` is absolute and percent-encoded as in a URL, and `query` has no leading question mark."""
 
@@ -52,6 +70,7 @@ class ApiRequest(Request, frozen=True, array_like=True, gc=False):
     trigger: Trigger | None = None  # recorded in the object history if the sender is the controller manager
     cause: str = ""  # the traced step that sends this request; not in the header, because a batch has several causes
     service_account: str = ""  # in kube-system, as which the controller manager acts; refused from other senders
+    term: LeaderTerm | None = None  # a write is committed only while this term lasts
 
 
 class ApiBatchReply(Record, frozen=True, array_like=True, gc=False):

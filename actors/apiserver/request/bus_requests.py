@@ -132,6 +132,7 @@ class BusRequestHandler:
         call.accept = request.accept
         call.body = request.body
         call.over_bus = True
+        call.term = request.term
         if request.service_account:
             if context.role != "controller-manager":
                 raise Refused(f"bus sender {context.sender} may not act as a ServiceAccount")

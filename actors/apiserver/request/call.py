@@ -13,7 +13,7 @@ import orjson
 from kubus.api.errors import ApiError, PageNotFound
 
 if TYPE_CHECKING:
-    from kubus.actors.apiserver.messages import Trigger
+    from kubus.actors.apiserver.messages import LeaderTerm, Trigger
     from kubus.actors.apiserver.verbs.connect.upgraded_connection import UpgradedConnection
     from kubus.runtime.messages import SpanRecord
 
@@ -103,6 +103,7 @@ class ApiCall:
         "source",
         "span",
         "task",
+        "term",
         "trigger",
         "unhurried",
         "upgrade",
@@ -150,6 +151,7 @@ class ApiCall:
         self.encoding: ResponseEncoding | None = None  # response encoding; None for JSON as stored
         self.task: asyncio.Task[None] | None = None  # the task that handles the request, if known
         self.trigger: Trigger | None = None  # the watch event that made a controller send this request
+        self.term: LeaderTerm | None = None  # of the leader that sends this request; see `storage.fence`
         self.began_s = 0.0  # on the monotonic clock
         self.cause: SpanRecord | None = None  # the traced step that has sent this request
         self.span: SpanRecord | None = None  # set by the first traced write

@@ -12,6 +12,8 @@ the comparison fails on our own write. A create detects this from the stored val
 is recomputed instead, because an identical value may come from another client: two increments from 1 to 2 must not both
 succeed.
 
+The write of a leader also compares that leader's term (see `fence`).
+
 A write to an object that affects other requests (roles, webhooks, quotas, namespaces) returns only once it is in the
 watch cache, or after CACHE_SYNC_TIMEOUT_S. For example, a deleted webhook is not called for the client's next request.
 """
@@ -39,6 +41,7 @@ from kubus.actors.apiserver.storage.extra_writes import (
     allocate_before_write,
     release_in_batches,
 )
+from kubus.actors.apiserver.storage.fence import Fence
 from kubus.actors.apiserver.storage.object_leases import ObjectLeases
 from kubus.actors.apiserver.storage.stored import encode_stored
 from kubus.actors.apiserver.storage.traced_writes import send_traced
@@ -111,6 +114,7 @@ class Store:
         self._state = state
         self._cache = cache
         self._lifetimes = lifetimes
+        self._fence = Fence(state, self._is_encrypted)
         self._tracer = tracing.of_process()
         self.history: HistoryRecorder | None = None
         self.notifies_watchers_first = False  # if set, every write returns only after it has reached the watch cache
@@ -163,8 +167,7 @@ class Store:
             txn.compare.extend(_allocation_and_quota_compares(allocations, charges))
             txn.success.extend(_allocation_and_quota_puts(allocations, charges))
             txn.failure.extend(_reads_to_diagnose_conflict(allocations, charges))
-        is_plain = not limited and not self._tracer.is_on
-        reply = await (self._state.txn(txn) if is_plain else self._run_txn(resource, txn, put.lease, call))
+        reply = await (self._run_txn(resource, txn, put.lease, call) if limited else self.commit(resource, txn, call))
         if reply.result.succeeded:
             entry = Entry.from_stored(key, value, reply.revision)
             if self.history is not None:
@@ -250,13 +253,18 @@ class Store:
 
     def start_write(
         self, resource: Resource, key: bytes, replaced: Entry | None, obj: dict[str, Any], call: ApiCall | None
-    ) -> StartedWrite:
-        """Start to store a small object that does not expire and affects no other request. This needs no task."""
+    ) -> StartedWrite | None:
+        """Start to store a small object that does not expire and affects no other request. This needs no task.
+
+        Return None if the write would first have to read the Lease of its leader.
+        """
         value = encode_stored(obj)
         unchanged = Compare(key, "mod", "=", replaced.revision if replaced else 0)
         txn = Txn([unchanged], [Put(key, value)], [] if replaced else [Range(key)])
-        reply = send_traced(self._state, txn, resource, call) if self._tracer.is_on else self._state.txn(txn)
-        return StartedWrite(key, replaced, value, asyncio.ensure_future(reply))
+        fenced = txn if call is None or call.term is None else self._fence.with_known_guard(txn, call.term)
+        if fenced is None:
+            return None
+        return StartedWrite(key, replaced, value, asyncio.ensure_future(self._send(resource, call, fenced)))
 
     def finish_write(self, resource: Resource, write: StartedWrite, call: ApiCall) -> Entry | None:
         """Return the stored object, or None if another write came first. Raises the error of the write's reply."""
@@ -287,7 +295,8 @@ class Store:
             done, newest = await self._compare_and_swap(resource, replaced, new, value, wanted, call)
             reply = await removal
         finally:
-            removal.cancel()
+            if not removal.cancel() and not removal.cancelled():
+                removal.exception()  # if both have failed, the caller gets the error of the swap
         if not reply.result.succeeded:
             return done, newest, False
         last = done or newest or new
@@ -316,9 +325,18 @@ class Store:
         prefix = resource.storage_prefix
         return await self._lifetimes.lease(prefix) if self._lifetimes.has_ttl(prefix) else 0
 
+    def commit(self, resource: Resource, txn: Txn, call: ApiCall | None) -> Awaitable[TxnReply]:
+        """Send a transaction of a request. Raises ApiError if the sender's term as a leader has ended, or BusError."""
+        if call is None or call.term is None:
+            return self._send(resource, call, txn)
+        return self._fence.commit(txn, call.term, partial(self._send, resource, call))
+
+    def _send(self, resource: Resource, call: ApiCall | None, txn: Txn) -> Awaitable[TxnReply]:
+        return send_traced(self._state, txn, resource, call) if self._tracer.is_on else self._state.txn(txn)
+
     async def _run_txn(self, resource: Resource, txn: Txn, lease: int, call: ApiCall | None) -> TxnReply:
         try:
-            return await (send_traced(self._state, txn, resource, call) if self._tracer.is_on else self._state.txn(txn))
+            return await self.commit(resource, txn, call)
         except RemoteError as error:
             if not lease or error.kind != LEASE_NOT_FOUND:
                 raise

@@ -20,6 +20,7 @@ from kubus.actors.apiserver.admission.chain import (
 )
 from kubus.actors.apiserver.admission.plugins import namespace_lifecycle, resource_quota
 from kubus.actors.apiserver.admission.plugins.builtin_addons import APISERVER_USER
+from kubus.actors.apiserver.messages import TERM_ENDED
 from kubus.actors.apiserver.request.call import AUTHENTICATED, SYSTEM_MASTERS_GROUP, ApiCall, ApiResponse, Identity
 from kubus.actors.apiserver.request.offload import offload_if_large, offload_if_large_or_slow
 from kubus.actors.apiserver.request.request_info import RequestInfo, parse_request_info
@@ -116,7 +117,7 @@ async def create_object(
     warnings += remove_duplicate_owner_references(metadata)
     if resource.namespaced and not namespace_lifecycle.is_active(server, info.namespace):
         if "NamespaceAutoProvision" in server.admission.plugins and not dry_run:
-            await _provision_namespace(server, resource, info.namespace, metadata.get("name") or "Unknown")
+            await _provision_namespace(server, call, resource, info.namespace, metadata.get("name") or "Unknown")
         await namespace_lifecycle.admit_create(server, resource, info.namespace, metadata.get("name", ""))
     attrs = AdmissionAttributes(
         server, call.identity, resource, info.namespace, "", dry_run=dry_run, warnings=warnings,
@@ -154,17 +155,18 @@ async def create_object(
     raise AssertionError("the last create attempt must return or raise")
 
 
-async def _provision_namespace(server: Server, resource: Resource, namespace: str, name: str) -> None:
+async def _provision_namespace(server: Server, cause: ApiCall, resource: Resource, namespace: str, name: str) -> None:
     """Create the namespace of a new object as the API server's own user, unless it exists. Raises ApiError."""
     namespaces = server.registry.lookup("", "v1", "namespaces")
     assert namespaces is not None
     identity = Identity(APISERVER_USER, (SYSTEM_MASTERS_GROUP, AUTHENTICATED), is_builtin=True)
     body = orjson.dumps({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": namespace}})
     call = ApiCall(identity, "POST", "/api/v1/namespaces", body=body, user_agent="kube-apiserver")
+    call.term = cause.term
     try:
         await handle_create(server, call, parse_request_info(call.method, call.raw_path, ""), namespaces)
     except errors.ApiError as error:
-        if error.code == 403:
+        if error.code == 403 or error.reason == TERM_ENDED:
             raise
         if error.reason != "AlreadyExists":
             raise errors.forbidden(resource.group_resource, name, error.message) from error

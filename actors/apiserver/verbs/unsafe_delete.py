@@ -33,7 +33,8 @@ async def delete_unreadable_object(
         reason = "the object is readable; delete it without ignoreStoreReadErrorWithClusterBreakingPotential"
         raise errors.conflict(resource.group_resource, info.name, reason)
     if not dry_run:
-        reply = await server.state.txn(Txn([Compare(key, "mod", "=", stored[0].mod_revision)], [DeleteRange(key)]))
+        txn = Txn([Compare(key, "mod", "=", stored[0].mod_revision)], [DeleteRange(key)])
+        reply = await server.store.commit(resource, txn, call)
         if not reply.result.succeeded:
             raise errors.conflict(resource.group_resource, info.name)
     return success_response(details={"name": info.name, "kind": resource.kind})
