@@ -27,6 +27,7 @@ from kubus.api.client.client_servers import endpoints_for
 from kubus.api.client.election import LeaderElector
 from kubus.api.client.paths import is_blank
 from kubus.api.client.reconciler import KeyMapper, Reconciler, Work, controller_keys
+from kubus.api.client.term import TermScope, current_term
 from kubus.api.config import cluster_config_from_settings
 from kubus.api.errors import ApiError, bad_request
 from kubus.bus import BusError, Context, RemoteError
@@ -81,6 +82,7 @@ RESERVED_MEMBERS |= dict.fromkeys(
 )  # fmt: skip
 
 Function = TypeVar("Function", bound=Callable[..., Any])
+Result = TypeVar("Result")
 Related = Informer[Any] | ResourceName[Any] | str
 
 
@@ -283,7 +285,8 @@ class Actor(RuntimeActor):
         queue.tracker.name = f"reconcile of {informer.name}"
         queue.tracker.stuck_after_s = stuck_after_s or STUCK_AFTER_S
         queue.tracker.has_stated_limit = stuck_after_s is not None
-        self.__reconcilers.append(reconciler := Reconciler(queue, work, self.__fence, self.spawn, self.log, retried))
+        in_term = partial(self.__run_in_term, work)
+        self.__reconcilers.append(reconciler := Reconciler(queue, in_term, self.__fence, self.spawn, self.log, retried))
         try:
             await reconciler.run(informer, related, workers)
         finally:
@@ -304,8 +307,9 @@ class Actor(RuntimeActor):
     ) -> None:
         """Run `work` while this actor is the elected leader of its role. Another actor takes over if the leader dies.
 
-        `reconcile` stops processing keys when leadership is lost. The election uses the Lease named `lease`, by
-        default after the role, in `namespace`.
+        When leadership is lost, `work` is cancelled, `reconcile` stops processing keys, and the datastore refuses the
+        writes that they have begun with `api`. The election uses the Lease named `lease`, by default after the role, in
+        `namespace`.
         """
         times = cluster_config_from_settings(super().setup.settings).controllers
         elector = self.__elector = AccessAwareElector(
@@ -320,9 +324,15 @@ class Actor(RuntimeActor):
             retry_period_s=times.retry_period_s,
         )
         try:
-            await elector.run(work)
+            await elector.run(partial(self.__run_in_term, work))
         finally:
             await elector.release()
+
+    async def __run_in_term(self, work: Callable[..., Awaitable[Result]], *arguments: Any) -> Result:
+        """A task that outlives the work leaves the term, because a program may start it once for all terms."""
+        term = current_term() or (self.__elector.term if self.__elector is not None else None)
+        with TermScope(term, is_lasting=False):
+            return await work(*arguments)
 
     def _collect_diagnostics(self) -> dict[str, Any]:
         leads = {"leader": self.__elector.is_leader} if self.__elector is not None else {}

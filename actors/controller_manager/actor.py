@@ -4,8 +4,8 @@ It sends Kubernetes API requests over the bus to any API server, and volume crea
 serves its control socket, its metrics and the methods in `messages`.
 
 The process may crash at any point, because it rereads all state from the API and the next reconcile completes
-unfinished work. If it loses the Lease, it cancels the controllers and drops the caches, and `fence` blocks pending
-writes.
+unfinished work. If it loses the Lease, it cancels the controllers and drops the caches, and the datastore refuses
+pending writes.
 """
 
 import asyncio

@@ -43,6 +43,7 @@ from kubus.api import features
 from kubus.api.client import ApiClient
 from kubus.api.client.election import LeaderElector, NotLeader, rest_period_s
 from kubus.api.client.events import EventBroadcaster, EventRecorder
+from kubus.api.client.term import Term, TermScope, current_term
 from kubus.api.config import SchedulerConfig, cluster_config_from_settings
 from kubus.api.errors import ApiError
 from kubus.api.meta import key_of
@@ -125,12 +126,14 @@ class SchedulerActor(Actor):
             retry_period_s=controllers.retry_period_s,
             rest_period_s=rest_period_s(config, "scheduler"),
         )
+        self._election: asyncio.Task[Any] | None = None
         self._tracer = tracing.of_process()
         self._bindings = WorkTracker("scheduling", self._backlog)
         self._wake = asyncio.Event()
         self._binding_slot_freed = asyncio.Event()
         self._reports = asyncio.Semaphore(MAX_CONCURRENT_STATUS_UPDATES)
-        self._unreported: OrderedDict[str, NotScheduledDecision] = OrderedDict()  # the latest decision of each Pod
+        # The latest decision of each Pod, with its term, because a reporter can outlast the term that has started it.
+        self._unreported: OrderedDict[str, tuple[NotScheduledDecision, Term | None]] = OrderedDict()
         self._reporters = 0
         self._in_flight = 0
         self._informers: list[Informer[Any]] = []
@@ -155,10 +158,13 @@ class SchedulerActor(Actor):
             raise CannotServe(f"scheduler.plugins: {error}") from error
         for informer in self._informers:
             self.spawn(informer.run(), f"informer {informer.name}")
-        self.spawn(self.elector.run(self._run_as_leader), "election")
+        self._election = self.spawn(self.elector.run(self._run_as_leader), "election")
         self.spawn(serve_metrics(self, self.api, self._health_checks), "metrics")
 
     async def stop(self) -> None:
+        if self._election is not None:
+            self._election.cancel()
+            await asyncio.wait((self._election,))
         await self.elector.release()
         await self.broadcaster.flush()
 
@@ -339,7 +345,7 @@ class SchedulerActor(Actor):
             self._unreported.pop(decision.key, None)
             self.spawn(self._traced(decision, self._handle_unscheduled_pod(decision)), f"report {decision.key}")
             return
-        self._unreported[decision.key] = decision
+        self._unreported[decision.key] = decision, current_term()
         if self._reporters < MAX_CONCURRENT_STATUS_UPDATES:
             self._reporters += 1
             self.spawn(self._write_queued_reports(), "reports")
@@ -347,8 +353,9 @@ class SchedulerActor(Actor):
     async def _write_queued_reports(self) -> None:
         try:
             while self._unreported:
-                _, decision = self._unreported.popitem(last=False)
-                await self._traced(decision, self._report_unschedulable(decision))
+                _, (decision, term) = self._unreported.popitem(last=False)
+                with TermScope(term):
+                    await self._traced(decision, self._report_unschedulable(decision))
                 await asyncio.sleep(0)  # a report that needs no write does not yield
         finally:
             self._reporters -= 1

@@ -7,6 +7,8 @@ retried, because its outcome is unknown if the response is lost. The caller's ne
 The client limits its concurrent requests (see `request_window`). Requests for Leases have a separate limit, so that
 heartbeats never wait for other requests.
 
+The write of a leader carries its term (see `term`). It raises `Overloaded` if that term has ended.
+
 Resources are named `plural[.group][/version]`, for example `pods` or `deployments.apps`. The default version is v1.
 A `ResourceName` also gives the objects a static type.
 """
@@ -18,17 +20,25 @@ import copy
 import time
 from collections import Counter
 from collections.abc import AsyncGenerator, Callable, Iterator, Sequence
-from typing import Any, Generic, Literal, TypedDict, overload
+from typing import Any, Generic, Literal, NoReturn, TypedDict, overload
 from urllib.parse import urlencode
 
 import orjson
 
-from kubus.actors.apiserver.messages import STATUS, ApiReply, ApiRequest, ApiStreamRequest, RenewLeasesRequest
+from kubus.actors.apiserver.messages import (
+    STATUS,
+    TERM_ENDED,
+    ApiReply,
+    ApiRequest,
+    ApiStreamRequest,
+    RenewLeasesRequest,
+)
 from kubus.api.client.client_servers import Servers, endpoints_for
 from kubus.api.client.list_watch import Decode, ListWatch
 from kubus.api.client.paths import is_blank, object_path, path_of
 from kubus.api.client.request_batcher import BATCHED_FLOWS, RequestBatcher
 from kubus.api.client.request_window import RequestWindow
+from kubus.api.client.term import Term, current_term
 from kubus.api.client.trigger import current_trigger
 from kubus.api.errors import ApiError, bad_request
 from kubus.api.meta import Object
@@ -75,13 +85,12 @@ class ApiClient:
         self._requests = RequestWindow(MAX_REQUESTS_IN_FLIGHT)
         self._lease_requests = RequestWindow(MAX_LEASE_REQUESTS_IN_FLIGHT)
         self._manager = role_of(client.sender)
-        self._batcher = RequestBatcher(self._servers, lambda: self.is_leader())
+        self._batcher = RequestBatcher(self._servers)
         self._batched_flows = BATCHED_FLOWS.get(self._manager, ())
         self._tracer = tracing.of_process()
         self.answers: Counter[tuple[str, int]] = Counter()  # response counts by HTTP method and status code
         self.list_time_slice = SharedTimeSlice()  # a new leader lists hundreds of resources at once
         self.durations = DurationHistograms()  # by HTTP method
-        self.is_leader: Callable[[], bool] = lambda: False  # set by a LeaderElector that uses this client
         self.on_warning: Callable[[str], None] | None = None  # receives each warning of the API server
         self._on_success: Callable[[ApiRequest, ApiReply], None] | None = None
         self._service_account = ""
@@ -90,10 +99,6 @@ class ApiClient:
     def of_node(cls, client: Client, directory: Directory, node: str) -> ApiClient:
         """Create a client for an actor on `node`. It prefers the API servers on that node."""
         return cls(client, endpoints_for(directory, node, client.sender))
-
-    def _is_idle(self) -> bool:
-        """Return whether no request is in progress, apart from streams and requests for Leases."""
-        return self._requests.is_empty
 
     def _as_service_account(self, name: str) -> ApiClient:
         """Return a client whose requests, except watches, act as a ServiceAccount of kube-system.
@@ -361,21 +366,23 @@ class ApiClient:
         encoded = orjson.dumps(body) if body is not None else b""
         cause = self._tracer.encode_cause() if self._tracer.is_on and verb != "GET" else ""
         content_type = content_type if encoded else ""
+        term = current_term() if verb != "GET" else None
+        if term is not None and term.api._servers is not self._servers:  # this client may address another cluster
+            term = None
+        account, record = self._service_account, term.record if term is not None else None
         request = ApiRequest(
-            verb, path, query, content_type, accept, encoded, current_trigger(), cause, self._service_account
+            verb, path, query, content_type, accept, encoded, current_trigger(), cause, account, record
         )
         began_s = time.perf_counter()
         resource = resource_of_path(path)
         window, flow = self._lease_requests if resource == "leases" else self._requests, (verb, resource)
-        needs_leadership = False
         if not window.try_acquire(flow):
-            needs_leadership = verb != "GET" and window is self._requests and self.is_leader()
             timeout_s -= await _wait_for_slot(window, flow, timeout_s * MAX_QUEUE_TIME_FRACTION)
         try:
-            if needs_leadership:
-                self._check_leadership(flow)
+            if term is not None and not term.is_active:
+                timeout_s -= await _wait_for_term(term, flow, timeout_s * MAX_QUEUE_TIME_FRACTION)
             if flow in self._batched_flows and len(encoded) <= MAX_BATCHED_BYTES:
-                reply = await self._request_in_batch(request, flow, timeout_s)
+                reply = await self._request_in_batch(request, flow, timeout_s, term)
             else:
                 reply = await self._servers.request(request, timeout_s, repeat=verb == "GET")
         except BusError as error:
@@ -392,7 +399,11 @@ class ApiClient:
         if reply.status >= 300:
             if cause:
                 self._tracer.add_failed_call(f"{verb} {resource}", f"status {reply.status}")
-            raise ApiError.from_status(orjson.loads(reply.body) if reply.body else {}, reply.status)
+            failure = ApiError.from_status(orjson.loads(reply.body) if reply.body else {}, reply.status)
+            if term is not None and failure.reason == TERM_ENDED:
+                term.end()
+                await _fail_after_term(flow)
+            raise failure
         if self._on_success is not None:
             self._on_success(request, reply)
         return decode(reply.body) if reply.body else {}
@@ -405,18 +416,16 @@ class ApiClient:
         self.answers["PUT", 200] += len(revisions) - revisions.count(0)
         return revisions
 
-    async def _request_in_batch(self, request: ApiRequest, flow: tuple[str, str], timeout_s: float) -> ApiReply:
+    async def _request_in_batch(
+        self, request: ApiRequest, flow: tuple[str, str], timeout_s: float, term: Term | None
+    ) -> ApiReply:
         loop = asyncio.get_running_loop()
-        deadline_s, was_leader = loop.time() + timeout_s, self.is_leader()
+        deadline_s = loop.time() + timeout_s
         if reply := await self._batcher.add(request, deadline_s):
             return reply
-        if was_leader:
-            self._check_leadership(flow)
+        if term is not None and not term.is_active:
+            await _wait_for_term(term, flow, (deadline_s - loop.time()) * MAX_QUEUE_TIME_FRACTION)
         return await self._servers.request(request, deadline_s - loop.time(), repeat=False)
-
-    def _check_leadership(self, flow: tuple[str, str]) -> None:
-        if not self.is_leader():
-            raise Overloaded(f"{' '.join(flow)}: the request was not sent, because leadership was lost meanwhile")
 
     async def stream(self, path: str, query: str = "", *, unhurried: bool = False) -> AsyncGenerator[bytes]:
         """Yield the chunks of a streaming response. Raises ApiError if the server rejects or aborts the request."""
@@ -480,6 +489,28 @@ async def _wait_for_slot(window: RequestWindow, flow: tuple[str, str], limit_s: 
         message = f"{' '.join(flow)}: the request was not sent, because too many earlier requests are still in flight"
         raise Overloaded(message) from None
     return loop.time() - began
+
+
+async def _wait_for_term(term: Term, flow: tuple[str, str], limit_s: float) -> float:
+    """Wait for an overdue renewal, and return the seconds that this took. Raises Overloaded if it does not come.
+
+    Only this wait protects a write from an API server of an earlier release, which ignores the term.
+    """
+    loop = asyncio.get_running_loop()
+    began = loop.time()
+    try:
+        async with asyncio.timeout(limit_s):
+            await term.wait_for_overdue_renewal()
+    except TimeoutError:
+        raise Overloaded(f"{' '.join(flow)}: the request was not sent, because the leader Lease is overdue") from None
+    if term.has_ended:
+        await _fail_after_term(flow)
+    return loop.time() - began
+
+
+async def _fail_after_term(flow: tuple[str, str]) -> NoReturn:
+    await asyncio.sleep(0)  # the term's own work gets its cancellation instead of an error
+    raise Overloaded(f"{' '.join(flow)}: the request was refused, because leadership was lost meanwhile")
 
 
 def _split_at_lines(data: bytes, size_bytes: int) -> Iterator[bytes]:

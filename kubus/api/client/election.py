@@ -1,9 +1,9 @@
 """Leader election with a Lease object, as in client-go.
 
 Expiry uses the local monotonic clock, not the holder's clock. A Lease has expired when this process has not seen it
-change for its duration. A leader that cannot renew remains the leader until `renew_deadline_s` after its last renewal,
-and `fence` checks this before every write. The deadline is shorter than the lease duration, so there are never two
-leaders.
+change for its duration. A leader that cannot renew stops working `renew_deadline_s` after its last renewal, which is
+before its Lease expires. The safety of its writes does not depend on these times: each acquisition begins a *term*
+with a new `acquireTime`, and the datastore refuses a write whose term the Lease no longer shows (see `term`).
 
 Candidates watch the Lease and acquire it as soon as it is released. Only two parties may release it: a leader that
 shuts down gracefully, and a supervisor that knows the leader is dead (`release_dead_holder`).
@@ -11,18 +11,21 @@ An unreachable leader may still be active, so its Lease must expire.
 
 The only candidate *rests* while it has nothing to write: it renews just before its deadline. The deadline and the
 duration stay the same, so a candidate that it does not know of is as safe, and takes over no later. A pause of the
-API then carries it past its deadline sooner. `fence` blocks its writes, but its term continues if the renewal succeeds.
+API then carries it past its deadline sooner. Its writes wait, and its term continues if the renewal succeeds.
 """
 
 import asyncio
 import contextlib
 import enum
+import math
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from typing import Any
 
+from kubus.actors.apiserver.messages import LeaderTerm
 from kubus.api.addresses import nodes_of_role
 from kubus.api.client import ApiClient
+from kubus.api.client.term import Term, TermScope, current_term
 from kubus.api.config import ClusterConfig, ControllerConfig
 from kubus.api.errors import ApiError, none_if_not_found
 from kubus.api.meta import Object, rfc3339_micro
@@ -37,6 +40,7 @@ LEASES = "leases.coordination.k8s.io"
 RELEASE_S = 2.0  # timeout for releasing the Lease at shutdown; if that fails, the Lease expires
 RENEWAL_MARGIN_S = 1.5  # between a resting leader's renewal and its deadline; a renewal takes milliseconds
 RENEWALS_PER_GRACE_PERIOD = 4  # as for a Node, because the node lifecycle controller tells its own delays by them
+TIME_STEP_S = 2e-6  # changes a time in the API despite rounding to microseconds
 
 
 class NotLeader(Exception):
@@ -114,44 +118,55 @@ class LeaderElector:
         self._retry_s = retry_period_s
         self._rest_s = rest_period_s
         self._wrote = asyncio.Event()  # since the last wait for a renewal began
-        self._renewed = asyncio.Event()
         self._seen: Observation | None = None
         self._renewed_at: float | None = None
         self._lease: Object | None = None
-        api.is_leader = lambda: self.is_leader  # a write can wait in the client after it has passed `fence`
+        self._acquired_s = -math.inf  # the latest `acquireTime` that this process has sent
+        self.term: Term | None = None  # the latest, which may have ended
 
     @property
     def is_leader(self) -> bool:
+        return self.term is not None and self.term.is_active
+
+    def _is_within_deadline(self) -> bool:
         renewed_at = self._renewed_at
         return renewed_at is not None and self._clock.monotonic() - renewed_at < self._deadline_s
 
     def fence(self) -> None:
-        """Raise NotLeader unless this process is the leader. Call this before every write."""
+        """Raise NotLeader unless the caller's term is active. Call this before work that has effects.
+
+        It ends a rest, and is the only protection of an effect outside the datastore.
+        """
         self._wrote.set()
-        if not self.is_leader:
+        term = current_term() or self.term
+        if term is None or not term.is_active:
             raise NotLeader(self._name)
 
     async def wait_for_overdue_renewal(self) -> None:
         """Wait until `fence` passes. Call this in `on_started`, which is cancelled if the renewal fails."""
-        while not self.is_leader:
-            self._renewed.clear()
-            await self._renewed.wait()
+        assert self.term is not None, "only the work of a term waits for its renewal"
+        await self.term.wait_for_overdue_renewal()
 
     async def run(self, on_started: Callable[[], Awaitable[None]]) -> None:
-        """Run `on_started` whenever this process is the leader. Return only when `on_started` returns."""
+        """Run `on_started` in each term of this process. Return only when `on_started` returns."""
         while True:
             if not await self._try_acquire_or_renew():
                 await self._wait_for_retry()
                 continue
             self._log.info("leads", lease=self._name)
-            work = asyncio.ensure_future(on_started())
+            term = self.term
+            assert term is not None, "an acquisition begins a term"
+            with TermScope(term):
+                work = term.work = asyncio.ensure_future(on_started())
             try:
-                await self._renew_while_leading(work)
-                if work.done():
+                await self._renew_while_leading(term, work)
+                if work.done() and not (term.has_ended and _is_interrupted(work)):
                     work.result()
                     return
+                term.end()
             finally:
-                await _cancel_and_wait(work)
+                await _cancel_and_wait(work, is_cancelled=term.has_ended)
+                term.work = None  # its traceback would keep the caches of the term alive
             self._renewed_at = None
             self._log.warning("lost leadership", lease=self._name)
 
@@ -184,20 +199,25 @@ class LeaderElector:
         return (lease.get("spec") or {}).get("holderIdentity") not in (None, "", self._identity)
 
     async def release(self) -> None:
-        """Release the Lease, so that other candidates do not have to wait for it to expire."""
-        if not self.is_leader or self._lease is None:
+        """Release the Lease, so that other candidates do not have to wait for it to expire. End `run` first."""
+        was_leader, self._renewed_at = self.is_leader, None
+        if self.term is not None:
+            self.term.end()
+        if not was_leader or self._lease is None:
             return
-        self._renewed_at = None
         try:
             async with asyncio.timeout(RELEASE_S):
-                await self._api.update(LEASES, _released_lease(self._lease))
+                with TermScope(None):  # this election may run in a term of another, which has ended
+                    await self._api.update(LEASES, _released_lease(self._lease))
         except (ApiError, BusError, TimeoutError) as error:
             self._log.info("cannot release the leader Lease", lease=self._name, error=str(error))
 
-    async def _renew_while_leading(self, work: "asyncio.Future[None]") -> None:
-        while self._can_continue_term() and not work.done():
+    async def _renew_while_leading(self, term: Term, work: "asyncio.Future[None]") -> None:
+        while True:
             await self._wait_for_next_renewal(work)
-            if not work.done() and not await self._try_acquire_or_renew() and not self._still_holds_lease():
+            if work.done() or term.has_ended:
+                return
+            if not await self._try_acquire_or_renew() and (term.has_ended or not self._can_continue_term()):
                 return
 
     async def _wait_for_next_renewal(self, work: "asyncio.Future[None]") -> None:
@@ -218,25 +238,21 @@ class LeaderElector:
             for write in writes:
                 write.cancel()
 
-    def _still_holds_lease(self) -> bool:
-        holder = ((self._lease or {}).get("spec") or {}).get("holderIdentity")
-        return holder in (None, self._identity) and self._can_continue_term()
-
     def _can_continue_term(self) -> bool:
-        """A resting leader gets the whole deadline for its renewal, unless a write could still leave its client."""
-        if self.is_leader or self._renewed_at is None or self._rest_s <= self._retry_s:
-            return self.is_leader
-        return self._clock.monotonic() - self._renewed_at < self._rest_s + self._deadline_s and self._api._is_idle()
+        """A resting leader gets the whole deadline for its renewal."""
+        rest_s = self._rest_s if self._rest_s > self._retry_s else 0.0
+        return self._renewed_at is not None and self._clock.monotonic() - self._renewed_at < rest_s + self._deadline_s
 
     async def _try_acquire_or_renew(self) -> bool:
         began = self._clock.monotonic()
         try:
             async with asyncio.timeout(self._attempt_timeout_s(began)):
-                is_holder = await self._update_lease()
+                term = await (self._acquire() if self._renewed_at is None else self._renew())
                 self._retries.record_success()
-                if is_holder:
+                if term is not None:
                     self._renewed_at = began  # the time before the write, so the local deadline errs on the early side
-                    self._renewed.set()
+                    self.term = term
+                    term.note_renewal()
                     return True
         except (ApiError, BusError, TimeoutError) as error:
             self._retries.record_failure(error, lease=self._name)
@@ -249,34 +265,57 @@ class LeaderElector:
         left_s = self._renewed_at + (self._deadline_s + self._duration_s) / 2 - now
         return min(self._deadline_s, max(self._retry_s, left_s))
 
-    async def _update_lease(self) -> bool:
-        if self._renewed_at is not None and await self._renew_without_reading():
-            return True
+    async def _acquire(self) -> Term | None:
+        """Begin a term if possible. It is a new one even if the Lease still names this candidate."""
         lease = await self._read_lease()
         step = decide(lease, self._seen, self._identity, self._clock.monotonic())
         if step is Step.WAIT:
-            return False
-        spec = self._next_lease_spec(lease, step)
+            return None
+        before = (lease or {}).get("spec") or {}
+        transitions = before.get("leaseTransitions", 0) + (1 if step is Step.TAKE else 0)
+        spec = self._spec(self._new_acquire_time(before.get("acquireTime")), transitions)
         if lease is None:
             metadata = {"name": self._name, "namespace": self._namespace}
             made = {"apiVersion": "coordination.k8s.io/v1", "kind": "Lease", "metadata": metadata, "spec": spec}
             self._lease = await self._api.create(LEASES, made)
         else:
-            self._lease = await self._api.update(LEASES, lease | {"spec": spec})
-        return True
+            self._lease = await self._api.update(LEASES, _with_spec(lease, spec))
+        return Term(self._api, LeaderTerm.of(self._lease), self._is_within_deadline)
 
-    async def _renew_without_reading(self) -> bool:
-        """Renew the Lease in one request. Return False if it has changed since this process last saw it."""
-        lease = self._lease
-        if lease is None or (lease.get("spec") or {}).get("holderIdentity") != self._identity:
-            return False
+    def _new_acquire_time(self, previous: str | None) -> str:
+        """Return the time, adjusted so that it tells terms apart even if the clock stands still or goes back."""
+        self._acquired_s = max(self._clock.wall(), self._acquired_s + TIME_STEP_S)
+        if rfc3339_micro(self._acquired_s) == previous:
+            self._acquired_s += TIME_STEP_S
+        return rfc3339_micro(self._acquired_s)
+
+    async def _renew(self) -> Term | None:
+        """Renew the Lease, with one request unless it has changed. End the term if the Lease no longer shows it."""
+        term, lease = self.term, self._lease
+        assert term is not None, "only a leader renews"
         try:
-            self._lease = await self._api.update(LEASES, lease | {"spec": self._next_lease_spec(lease, Step.RENEW)})
+            return await self._renew_if_in_term(term, lease)
         except ApiError as error:
             if error.reason not in ("Conflict", "NotFound"):
                 raise
-            return False
-        return True
+        return await self._renew_if_in_term(term, await self._read_lease())
+
+    async def _renew_if_in_term(self, term: Term, lease: Object | None) -> Term | None:
+        if lease is None or LeaderTerm.of(lease) != term.record:
+            term.end()
+            return None
+        spec = self._spec(lease["spec"].get("acquireTime"), lease["spec"].get("leaseTransitions", 0))
+        self._lease = await self._api.update(LEASES, _with_spec(lease, spec))
+        return term
+
+    def _spec(self, acquire_time: str | None, transitions: int) -> Object:
+        return {
+            "holderIdentity": self._identity,
+            "leaseDurationSeconds": math.ceil(self._duration_s),  # rounding down could make it end before the deadline
+            "acquireTime": acquire_time,
+            "renewTime": rfc3339_micro(self._clock.wall()),
+            "leaseTransitions": transitions,
+        }
 
     async def _read_lease(self) -> Object | None:
         lease = self._lease = await none_if_not_found(self._api.get(LEASES, self._name, self._namespace))
@@ -290,18 +329,6 @@ class LeaderElector:
         version = lease["metadata"]["resourceVersion"]
         if self._seen is None or self._seen.version != version:
             self._seen = Observation(version, self._clock.monotonic())
-
-    def _next_lease_spec(self, lease: Object | None, step: Step) -> Object:
-        before = (lease or {}).get("spec") or {}
-        now = rfc3339_micro(self._clock.wall())
-        taken = step is not Step.RENEW
-        return {
-            "holderIdentity": self._identity,
-            "leaseDurationSeconds": int(self._duration_s),
-            "acquireTime": now if taken else before.get("acquireTime", now),
-            "renewTime": now,
-            "leaseTransitions": before.get("leaseTransitions", 0) + (1 if step is Step.TAKE else 0),
-        }
 
 
 async def release_dead_holder(
@@ -324,11 +351,25 @@ async def release_dead_holder(
     return True
 
 
+def _with_spec(lease: Object, spec: Object) -> Object:
+    """Also clear the managedFields. They have the time of the last renewal, which would outdate the fence's guard."""
+    return lease | {"metadata": lease["metadata"] | {"managedFields": [{}]}, "spec": spec}
+
+
 def _released_lease(lease: Object) -> Object:
     return lease | {"spec": lease["spec"] | {"holderIdentity": "", "leaseDurationSeconds": 1}}
 
 
-async def _cancel_and_wait(work: "asyncio.Future[None]") -> None:
+def _is_interrupted(work: "asyncio.Future[None]") -> bool:
+    """Return whether work whose term has ended was cut short by that, and not by a bug."""
+    error = None if work.cancelled() else work.exception()
+    if isinstance(error, BaseExceptionGroup):
+        return error.split(BusError)[1] is None
+    return error is None or isinstance(error, BusError)
+
+
+async def _cancel_and_wait(work: "asyncio.Future[None]", *, is_cancelled: bool) -> None:
     if not work.done():
-        work.cancel()
+        if not is_cancelled:  # a second cancellation would interrupt its clean-up
+            work.cancel()
         await asyncio.wait((work,))

@@ -6,6 +6,8 @@ client-go's spam filter. An event is dropped and counted if the queue is full or
 An `EventBroadcaster` sends the events of all recorders in a process, one at a time, at the kubelet's default rate limit
 (`--event-qps`, `--event-burst`). Otherwise, when many Pods start, Events would be most of all writes and would delay
 more important ones. For the same reason, events are briefly deferred while the process is busy.
+
+An Event reports what has already happened, so it belongs to no leader's term, and is still sent after that has ended.
 """
 
 import asyncio
@@ -14,6 +16,7 @@ from collections import OrderedDict, deque
 from typing import Any
 
 from kubus.api.client import ApiClient
+from kubus.api.client.term import TermScope
 from kubus.api.errors import ApiError
 from kubus.api.meta import Object, object_reference, rfc3339
 from kubus.bus import BusError
@@ -63,7 +66,8 @@ class EventBroadcaster:
         """Queue an event without blocking."""
         self._queue.append((self._clock.monotonic(), key, event, self._tracer.capture()))
         if self._sending is None or self._sending.done():
-            self._sending = spawn(self._send_queued_events(), "events")
+            with TermScope(None):
+                self._sending = spawn(self._send_queued_events(), "events")
 
     async def flush(self) -> None:
         """Stop deferring and rate-limiting events, and wait up to FLUSH_S for the queue to drain."""

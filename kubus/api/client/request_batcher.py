@@ -1,7 +1,6 @@
 """Sends concurrent creates, bindings or status patches of Pods in one message."""
 
 import asyncio
-from collections.abc import Callable
 
 from kubus.actors.apiserver.messages import MAX_BATCH_ITEMS, ApiBatchReply, ApiBatchRequest, ApiReply, ApiRequest
 from kubus.api.client.client_servers import Servers
@@ -20,8 +19,8 @@ _BatchKey = tuple[str, str, str]  # (HTTP method, namespace, ServiceAccount)
 
 
 class RequestBatcher:
-    def __init__(self, servers: Servers, is_leader: Callable[[], bool]) -> None:
-        self._servers, self._is_leader = servers, is_leader
+    def __init__(self, servers: Servers) -> None:
+        self._servers = servers
         self._unsent: dict[_BatchKey, list[_Item]] = {}
         self._paused_until_s = float("-inf")
 
@@ -36,11 +35,11 @@ class RequestBatcher:
         items = self._unsent.get(key)
         if items is None or len(items) == MAX_BATCH_ITEMS:
             items = self._unsent[key] = []
-            spawn(self._send(key, items, self._is_leader()), "a batch of API requests")
+            spawn(self._send(key, items), "a batch of API requests")
         items.append((request, deadline_s, response))
         return response
 
-    async def _send(self, key: _BatchKey, items: list[_Item], was_leader: bool) -> None:
+    async def _send(self, key: _BatchKey, items: list[_Item]) -> None:
         size = 1
         while size < len(items) < MAX_BATCH_ITEMS:  # a busy sender adds a few requests in each iteration
             size = len(items)
@@ -53,7 +52,7 @@ class RequestBatcher:
         requests, deadlines_s, responses = zip(*items, strict=True)
         batch, reply = ApiBatchRequest(list(requests)), ApiBatchReply([None] * len(items))
         try:
-            if len(items) > 1 and (self._is_leader() or not was_leader):
+            if len(items) > 1:
                 reply = await self._servers.request(batch, min(deadlines_s) - loop.time(), repeat=False)
         except Refused:
             self._paused_until_s = loop.time() + PAUSE_AFTER_REFUSAL_S

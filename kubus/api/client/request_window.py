@@ -21,10 +21,6 @@ class RequestWindow:
         self._in_flight: dict[Hashable, int] = {}  # by flow
         self._waiting: RoundRobinQueue[asyncio.Future[None]] = RoundRobinQueue()
 
-    @property
-    def is_empty(self) -> bool:
-        return not self._total
-
     def try_acquire(self, flow: Hashable) -> bool:
         """Take a slot if one is available to the flow. Return True on success."""
         if self._total >= self._size and flow in self._in_flight:

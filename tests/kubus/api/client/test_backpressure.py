@@ -4,14 +4,12 @@ import asyncio
 from contextlib import asynccontextmanager
 
 import pytest
-import structlog
 
-from kubus.actors.apiserver.messages import ApiChunk, ApiReply
+from kubus.actors.apiserver.messages import ApiChunk, ApiReply, LeaderTerm
 from kubus.api.client import ApiClient, api_client, path_of
-from kubus.api.client.election import LeaderElector
 from kubus.api.client.request_window import RequestWindow
+from kubus.api.client.term import Term, TermScope
 from kubus.bus import Overloaded
-from kubus.runtime.clock import ManualClock
 
 LEASES = "leases.coordination.k8s.io"
 
@@ -101,14 +99,14 @@ def test_reader_of_a_long_stream_lets_other_tasks_run(monkeypatch):
 
 def test_write_that_waits_until_leadership_is_lost_is_not_sent():
     async def main():
-        bus, clock = FakeBusClient(), ManualClock()
+        bus = FakeBusClient()
         api = ApiClient(bus, ["server"])
-        elector = LeaderElector(api, "scheduler", "scheduler@m1", clock, structlog.get_logger())
-        elector._renewed_at = clock.monotonic()
+        term = Term(api, LeaderTerm("kube-system", "scheduler", "u", "scheduler@m1", ""), lambda: True)
         count = api_client.MAX_REQUESTS_IN_FLIGHT + 1
-        writes = [asyncio.ensure_future(api.delete("pods", f"p{number}", "default")) for number in range(count)]
+        with TermScope(term):
+            writes = [asyncio.ensure_future(api.delete("pods", f"p{number}", "default")) for number in range(count)]
         await asyncio.sleep(0)
-        clock.advance(10)
+        term.end()
         bus.pods_may_finish.set()
         await asyncio.gather(*writes[:-1])
         with pytest.raises(Overloaded, match="leadership was lost"):

@@ -60,7 +60,7 @@ class Leases:
         return self._put(made, int(made["metadata"]["resourceVersion"]) + 1)
 
     def _put(self, made, version):
-        self.found = made | {"metadata": made["metadata"] | {"resourceVersion": str(version)}}
+        self.found = made | {"metadata": made["metadata"] | {"uid": "u", "resourceVersion": str(version)}}
         return self.found
 
     def _check(self):
