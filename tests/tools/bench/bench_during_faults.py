@@ -1,6 +1,7 @@
 """Seconds until a new DaemonSet runs on both workers of `ha`, while a fault of the master m2 lasts.
 
 Each row has a new simulated cluster. Exits with 1 if a row misses its target. Needs a quiet machine.
+With the argument `fast-takeover`, the clusters have a short Lease, and no row may wait longer for it.
 """
 
 import contextlib
@@ -8,12 +9,17 @@ import itertools
 import logging
 import sys
 import time
+from importlib.resources import files
+
+import yaml
 
 import kubus
 from tests.support.polling import eventually
 
 GIVE_UP_S = 35
 TARGET_S = {"m1": 5, "m2": 20}  # by the holder of the Leases, which last 15 s
+FAST_TAKEOVER = {"lease_duration_s": 2, "renew_deadline_s": 1.5, "retry_period_s": 0.25}
+FAST_TARGET_S = {"m1": 5, "m2": 5}
 ROLES = ("scheduler", "controller-manager")
 FAULTS = {
     "down": lambda cluster: cluster.keep_down("m2"),
@@ -35,8 +41,8 @@ def place_leaders(cluster, holder):
     cluster.crash("kubelet")  # so that each is on the API server that it prefers
 
 
-def measure(fault, holder):
-    with kubus.temporary_cluster("ha", nodes="simulated") as cluster:
+def measure(config, fault, holder):
+    with kubus.temporary_cluster(config, nodes="simulated") as cluster:
         place_leaders(cluster, holder)
         client = cluster.through("m3")
         with fault(cluster):
@@ -51,13 +57,19 @@ def measure(fault, holder):
 
 
 def main() -> None:
+    if sys.argv[1:] not in ([], ["fast-takeover"]):
+        sys.exit("the only argument is fast-takeover")
+    config, targets_s = "ha", TARGET_S
+    if sys.argv[1:]:
+        config = yaml.safe_load((files("kubus") / "configs" / "ha.yaml").read_text()) | {"controllers": FAST_TAKEOVER}
+        targets_s = FAST_TARGET_S
     logging.getLogger("kubus").setLevel("ERROR")
     rows, met = list(itertools.product(FAULTS, TARGET_S)), 0
     for name, holder in rows:
-        waited_s = measure(FAULTS[name], holder)
-        met += waited_s <= TARGET_S[holder]
+        waited_s = measure(config, FAULTS[name], holder)
+        met += waited_s <= targets_s[holder]
         result = f"{'over ' if waited_s >= GIVE_UP_S else ''}{waited_s:.1f} s"
-        print(f"{name:36} Leases on {holder}: {result}; target {TARGET_S[holder]} s", flush=True)
+        print(f"{name:36} Leases on {holder}: {result}; target {targets_s[holder]} s", flush=True)
     print(f"{met} of {len(rows)} rows meet their target")
     sys.exit(met < len(rows))
 

@@ -41,6 +41,7 @@ OTHER_PARTS = {
     "run": "bench_run",
     "stock": "bench_stock",
     "during-faults": "bench_during_faults",
+    "fast-takeover": "bench_during_faults fast-takeover",
     "python-start": "bench_python_start",
     "stalls": "bench_stalls",
     "sync": "bench_kubernetes sync",
