@@ -204,7 +204,7 @@ class ControllerConfig(msgspec.Struct, forbid_unknown_fields=True, frozen=True):
     pod_eviction_toleration_s: int = 300
     # Seconds between evaluations of each HorizontalPodAutoscaler.
     horizontal_pod_autoscaler_sync_period_s: float = 15.0
-    # Seconds without a renewal of the leader Lease after which another candidate takes over.
+    # Seconds without a renewal of the leader Lease after which another candidate takes over. It is rounded up.
     lease_duration_s: float = 15.0
     renew_deadline_s: float = 10.0  # Seconds after which a leader that cannot renew its Lease gives up leadership.
     # Seconds between attempts to acquire or renew the leader Lease. By default, a leader that has no standby and no
