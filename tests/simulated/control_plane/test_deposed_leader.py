@@ -116,6 +116,8 @@ def test_a_write_that_is_delayed_until_the_successor_has_begun_is_refused(start_
     cluster.settle()
     assert not has_written(cluster, role)
     assert cluster.leaders(role) == [successor] and cluster.actors[leader] is process
+    noise = [line.event for line in cluster.world.log if line.process == leader and line.level != "info"]
+    assert noise == ["lost leadership"]
 
 
 @pytest.mark.parametrize("role", ROLES)
@@ -162,6 +164,17 @@ def test_a_refusal_ends_the_term_before_the_next_renewal(start_cluster, monkeypa
     delay.is_released = True
     cluster.advance(0.1)
     assert not cluster.leaders(role) and not has_written(cluster, role)
+
+
+def test_a_renewal_changes_only_the_renew_time(start_cluster):
+    cluster = start(start_cluster, masters=1)
+    before = lease_of(cluster, "scheduler")
+    cluster.advance(2)
+    after = lease_of(cluster, "scheduler")
+    for lease in before, after:
+        del lease["metadata"]["resourceVersion"]
+    assert after["spec"].pop("renewTime") > before["spec"].pop("renewTime")
+    assert after == before and "managedFields" not in after["metadata"]
 
 
 @pytest.mark.parametrize("duration_s", [0.6, 1.9])

@@ -42,6 +42,8 @@ tested:
   - actors/apiserver/flowcontrol/test_fairness.py::test_a_level_borrows_what_others_lend_and_no_more
   Identity Leases:
   - simulated/control_plane/test_apiserver_identity.py::test_an_api_server_renews_its_lease_and_deletes_expired_ones
+  Leader Leases:
+  - simulated/control_plane/test_deposed_leader.py::test_a_renewal_changes_only_the_renew_time
   OpenAPI:
   - simulated/limitations/test_api_limitations.py::test_openapi_has_no_zero_defaults
   Raw JSON:
