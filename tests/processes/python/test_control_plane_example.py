@@ -34,7 +34,8 @@ BUGS = {
     "two_schedulers": (
         [
             (ELECTION, " and self._clock.monotonic() - renewed_at < self._deadline_s", ""),
-            (ELECTION, "holder in (None, self._identity) and ", ""),
+            (ELECTION, "term.end()\n            return None", "return term"),
+            ("actors/apiserver/request/bus_requests.py", "call.term = request.term", "call.term = None"),
         ],
         "holderIdentity.. != new",
     ),
