@@ -6,7 +6,7 @@ import hashlib
 import os
 import signal
 import tempfile
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable, Coroutine, Sequence
 from pathlib import Path
 from typing import Any, Self, TypeVar
 
@@ -28,7 +28,7 @@ from kubus.runtime.actor import Actor
 from kubus.runtime.messages import Activity, ActivityRequest
 from kubus.runtime.supervisor.events import KilledOnRequest
 from kubus.runtime.supervisor.messages import SUPERVISOR_NAME
-from kubus.runtime.supervisor.spec import PROBE_TIMEOUT_S
+from kubus.runtime.supervisor.spec import PROBE_TIMEOUT_S, ChildSpec
 from kubus.simulation import setup
 from kubus.simulation.changes import Change, ChangeFeed
 from kubus.simulation.machine import Machine
@@ -194,6 +194,22 @@ class InProcessCluster:
         """Return an actor's disk. When its `crash_after` expires, the machine loses power."""
         return self.world.disks[actor]
 
+    def replace_disk(self, member: str, disk: SimulatedDisk | None, *, joins: bool) -> SimulatedDisk:
+        """Restart a state actor with another disk, by default an empty one, and return the disk that it had.
+
+        With `joins`, it is started as by `kubus up --join`. Otherwise, it has the config of the cluster's first start.
+        """
+        machine, config, old = self._machine_of(member), self.config, self.disk(member)
+        self.kill(member)
+        disk = self.world.disks[member] = disk or SimulatedDisk(self.client_process.random.getrandbits(64))
+        disk.on_crash = machine.power_off
+        disk.restart()
+        if joins:
+            others = [name for name in self.directory.of_role("state") if name != member]
+            config = replace(config, state=replace(config.state, initial_members=others))
+        machine.specs = self._specs_of(config, machine.name)
+        return old
+
     # -- observation
 
     @property
@@ -234,8 +250,11 @@ class InProcessCluster:
         self.feed.observe(observer)
 
     def _create_machine(self, node: str) -> Machine:
-        specs = compose(self.config, self.data_dir, self.data_dir, [node], cores=1).specs
+        specs = self._specs_of(self.config, node)
         return Machine(self.world, self.config, specs, self.directory, self.data_dir, self._on_actor_start)
+
+    def _specs_of(self, config: ClusterConfig, node: str) -> Sequence[ChildSpec]:
+        return compose(config, self.data_dir, self.data_dir, [node], cores=1).specs
 
     def _machine_of(self, actor: str) -> Machine:
         if actor not in self.directory.names:

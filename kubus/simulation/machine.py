@@ -69,7 +69,8 @@ class Machine:
                 process.exit(-signal.SIGKILL)
             self.supervisor = None
 
-    def fork(self, spec: ChildSpec) -> SimulatedProcess:
+    def fork(self, name: str) -> SimulatedProcess:
+        spec = next(spec for spec in self.specs if spec.name == name)
         process = self.processes[spec.name] = SimulatedProcess(self.world, spec.name, self.name)
         process.on_exit = self._on_exit
         process.spawn(self._run_actor(spec, process))
@@ -138,7 +139,7 @@ class _Supervisor:
             case events.StartForkServer():
                 self.post(events.ForkServerReady())
             case events.ForkChild(name, incarnation):
-                process = self._machine.fork(self.core.children[name].spec)
+                process = self._machine.fork(name)
                 if name in self._machine.held:
                     process.send_signal(signal.SIGSTOP)
                 self.post(events.Forked(name, incarnation, process.pid))

@@ -24,10 +24,10 @@ if TYPE_CHECKING:
 
 MAX_SEED = 2**32 - 1
 MAX_NODES = 250  # the default Pod network has 256 subnets
-ODD_SEED_MASTERS = 5  # in liveness mode; only five masters allow faults of two at once
+ODD_SEED_MASTERS = 5  # in liveness and membership mode; only five masters allow faults of two at once
 OWN_PARAMETERS = (
     "seeds", "config", "nodes", "control_plane_nodes", "checks", "check_timeout", "jobs", "keep", "trace", "no_shrink",
-    "liveness",
+    "liveness", "membership",
 )  # fmt: skip
 SHARED_PARAMETERS = ("simulate", "seed", "duration", "faults", "actors", "shrink", "manifests")
 # The command that replays a seed repeats every other option, so that a new one cannot be forgotten.
@@ -65,6 +65,12 @@ _OPTIONS = (
         is_flag=True,
         help="Keep a majority of the control-plane nodes healthy, make all faults permanent, and require progress. "
         "By default, odd seeds have five control-plane nodes.",
+    ),
+    click.option(
+        "--membership",
+        is_flag=True,
+        help="Add, promote, remove and replace members of the datastore during the faults. By default, odd seeds "
+        "begin with five control-plane nodes.",
     ),
     click.option("--config", type=PathType(), help="Simulate the nodes, custom actors and manifests of this config."),
     click.option("--nodes", type=click.IntRange(1, MAX_NODES), default=3, show_default=True, help="Number of workers."),
@@ -138,6 +144,7 @@ def _simulate(values: dict[str, Any]) -> None:
         ("seeds", ["seed"]),
         ("config", ["nodes", "control_plane_nodes"]),
         ("liveness", ["duration", "config", "actors", "manifests", "checks", "check_timeout"]),
+        ("membership", ["config", "actors", "manifests", "checks", "check_timeout"]),
         ("shrink", ["no_shrink", "keep"]),
     ):
         if values[name]:
@@ -167,6 +174,7 @@ def _read_options(values: dict[str, Any]) -> "RunOptions":
     from kubus.simulation.campaign.records import CHECK_TIMEOUT_S, RunOptions
     from kubus.simulation.faults.plan import AIMED_FAULT_KINDS, FAULT_KINDS, OPTIONAL_KINDS
     from kubus.simulation.liveness.plan import MIN_MASTERS, PERMANENT_KINDS
+    from kubus.simulation.membership.plan import MEMBER_FAULT_KINDS
 
     def warn(message: str) -> None:
         echo(f"warning: {message}", err=True)
@@ -177,8 +185,10 @@ def _read_options(values: dict[str, Any]) -> "RunOptions":
         known, scope = PERMANENT_KINDS, " with --liveness"
         if values["control_plane_nodes"] < MIN_MASTERS:
             raise click.UsageError(f"--liveness needs at least {MIN_MASTERS} control-plane nodes")
-        if not given_parameters(["control_plane_nodes"]):
-            odd_seed_config = built_in_config(values["nodes"], ODD_SEED_MASTERS)
+    elif values["membership"]:
+        known, scope = MEMBER_FAULT_KINDS, " with --membership"
+    if (values["liveness"] or values["membership"]) and not given_parameters(["control_plane_nodes"]):
+        odd_seed_config = built_in_config(values["nodes"], ODD_SEED_MASTERS)
     kinds = list(known) if values["faults"] is None else simulated_kinds(map(str.strip, values["faults"].split(",")))
     known = known if values["liveness"] else known | OPTIONAL_KINDS
     if unknown := [kind for kind in kinds if kind not in known]:
@@ -214,6 +224,7 @@ def _read_options(values: dict[str, Any]) -> "RunOptions":
         check_timeout_s=values["check_timeout"] or CHECK_TIMEOUT_S,
         is_liveness=values["liveness"],
         odd_seed_config=odd_seed_config,
+        changes_members=values["membership"],
     )
 
 

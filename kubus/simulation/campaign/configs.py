@@ -6,7 +6,7 @@ from pathlib import Path
 from msgspec.structs import replace
 
 from kubus.api.addresses import nodes_of_role
-from kubus.api.config import ClusterConfig, ControllerConfig, KubeletConfig
+from kubus.api.config import ClusterConfig, ControllerConfig, KubeletConfig, NodeConfig
 from kubus.cluster.up.kubernetes_version import with_version
 from kubus.cluster.up.plan import load_cluster, with_absolute_paths
 from kubus.runtime.config import ConfigError
@@ -18,6 +18,9 @@ CONTROLLERS = ControllerConfig(
 )
 KUBELET = KubeletConfig(lease_renew_s=5)
 COMPACT_EVERY_S = 10
+SPARE_MASTERS = 2  # enough to grow from three members to five
+WHOLE_CLUSTER_PERIOD = 9  # of seeds in membership mode; odd, so that these seeds have groups of both sizes
+DATASTORE_SNAPSHOT_BYTES = 8 << 10  # a datastore without API servers gets only a few small writes
 
 
 def built_in_config(nodes: int, control_plane_nodes: int) -> ClusterConfig:
@@ -28,6 +31,17 @@ def built_in_config(nodes: int, control_plane_nodes: int) -> ClusterConfig:
         controllers=CONTROLLERS,
         state=replace(config.state, compact_every_s=COMPACT_EVERY_S),
     )
+
+
+def membership_config(config: ClusterConfig, seed: int) -> ClusterConfig:
+    """Add spare masters. Most seeds run only the datastore, which takes a fraction of the time."""
+    masters = nodes_of_role(config, "state")
+    spares = {f"m{len(masters) + number + 1}": config.nodes[masters[0]] for number in range(SPARE_MASTERS)}
+    state = replace(config.state, initial_members=[f"state@{name}" for name in masters])
+    if seed % WHOLE_CLUSTER_PERIOD == 0:
+        return replace(config, nodes=config.nodes | spares, state=state)
+    state = replace(state, segment_bytes=DATASTORE_SNAPSHOT_BYTES // 2, snapshot_every_bytes=DATASTORE_SNAPSHOT_BYTES)
+    return replace(config, nodes=dict.fromkeys([*masters, *spares], NodeConfig(roles=["state"])), state=state)
 
 
 def custom_actors(config: ClusterConfig) -> list[str]:

@@ -23,6 +23,7 @@ class RunOptions(msgspec.Struct, frozen=True):
     check_timeout_s: float = CHECK_TIMEOUT_S
     is_liveness: bool = False  # whether the faults are permanent
     odd_seed_config: ClusterConfig | None = None  # replaces `config` in every second seed
+    changes_members: bool = False  # whether an administrator adds and removes members of the datastore
 
 
 class RunResult(msgspec.Struct, frozen=True):

@@ -16,6 +16,7 @@ stateful_sets   identity and order of the Pods of StatefulSets
 jobs            the accounting of Jobs
 disruptions     PodDisruptionBudgets
 live_actors     Raft, leader election and running containers
+members         changes of the datastore's membership, and the answers to the commands that ask for them
 convergence     lists what is not yet as specified
 """
 

@@ -20,7 +20,8 @@ class LiveInvariants:
         self._cluster = cluster
         self._leader_by_term: dict[int, str] = {}
         self._term_by_commit_index: dict[int, int | None] = {}
-        self._logs: dict[str, RaftLog] = {}  # the latest of each member, which stands for its disk while it is down
+        # The latest log on each disk of each member. It stands for that disk while the member is down, or has lost it.
+        self._logs: dict[tuple[str, object], RaftLog] = {}
         self._durable_index = 0
         self._changes_by_revision: dict[int, object] = {}
         self._checked_revisions: dict[Actor, int] = {}
@@ -56,12 +57,12 @@ class LiveInvariants:
 
     def _check_durability(self, node: Node) -> None:
         """Check that a majority has synced an entry when the first member commits it."""
-        self._logs[node.name] = node.log
+        self._logs[node.name, self._cluster.disk(node.name)] = node.log
         index, term = node.log.commit, node.log.term(node.log.commit)
         if index <= self._durable_index:
             return
         self._durable_index = index
-        synced = {name for name, log in self._logs.items() if log.stable >= index and log.term(index) == term}
+        synced = {name for (name, _), log in self._logs.items() if log.stable >= index and log.term(index) == term}
         # The leader may have begun a membership change since it counted.
         memberships = node.members, node.history.members_at(index)
         if not any(2 * len(synced & members.voters) > len(members.voters) for members in memberships):

@@ -44,11 +44,14 @@ class LivenessPlan:
 
 
 def plan_permanent_faults(
-    random: Random, config: ClusterConfig, raft_leader: str, kinds: Sequence[str]
+    random: Random, config: ClusterConfig, raft_leader: str, kinds: Sequence[str], members: Sequence[str] = ()
 ) -> LivenessPlan:
-    """The node `raft_leader` is mostly outside the majority, because a follower's fault is the easier case."""
-    masters = nodes_of_role(config, "state")
-    workers = [name for name in config.nodes if name not in masters]
+    """The node `raft_leader` is mostly outside the majority, because a follower's fault is the easier case.
+
+    `members` names the masters that belong to the datastore, if not all do. The others get no faults.
+    """
+    masters = list(members or nodes_of_role(config, "state"))
+    workers = [name for name, node in config.nodes.items() if "state" not in node.roles]
     order = random.sample(masters, len(masters))
     if random.random() < 0.5:
         order.sort(key=lambda name: name == raft_leader)

@@ -13,6 +13,7 @@ from kubus.simulation.invariants.live_actors import LiveInvariants
 from kubus.simulation.liveness.injector import inject_permanently
 from kubus.simulation.liveness.plan import PermanentFault, plan_permanent_faults
 from kubus.simulation.liveness.progress import ProgressCheck
+from kubus.simulation.workload.keys import KeyWriter
 
 QUIET_S = 0.5  # a new cluster has no workload whose changes the controllers would batch
 CONNECTIONS_BROKEN_S = (HEARTBEAT_MS + HEARTBEAT_TIMEOUT_MS) / 1000
@@ -48,6 +49,8 @@ class LivenessRun:
         cluster.run(progress.demand("early"))
         cluster.advance(max(0.0, last_fault_s + CONNECTIONS_BROKEN_S - cluster.now_s))
         cluster.run(progress.demand("late", renewed_since_s=last_fault_s))
+        if any(plan.faults[number][1].kind == "slow-disk" for number in self.fault_numbers):
+            cluster.run(KeyWriter(cluster).demand_fast_writes())
         self._changes_during_faults = len(cluster.feed.changes) - first_change
 
     def observations(self) -> SeedObservations:

@@ -6,6 +6,7 @@ manifests   the objects that the steps write
 run         executes the steps
 retries     repeats requests that fail because of a fault
 counter     checks durability, linearizability and watches with a compare-and-swap counter
+keys        checks the durability and latency of the datastore without an API server
 """
 
 from kubus.simulation.workload.plan import plan_workload

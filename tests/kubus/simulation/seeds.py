@@ -6,12 +6,15 @@ import subprocess
 import sys
 import tempfile
 
+from msgspec.structs import replace
+
 from kubus.runtime.process.logging import configure_logging
 from kubus.simulation.campaign.configs import built_in_config
 from kubus.simulation.campaign.records import RunOptions
 from kubus.simulation.campaign.seeded_run import run_seed
 from kubus.simulation.faults.plan import FAULT_KINDS
 from kubus.simulation.liveness.plan import PERMANENT_KINDS
+from kubus.simulation.membership.plan import MEMBER_FAULT_KINDS
 
 
 def options(nodes=3):
@@ -21,6 +24,11 @@ def options(nodes=3):
 def liveness_options():
     three, five = built_in_config(3, 3), built_in_config(3, 5)
     return RunOptions(three, 30.0, list(PERMANENT_KINDS), is_liveness=True, odd_seed_config=five)
+
+
+def membership_options(*, is_liveness=False):
+    kinds = PERMANENT_KINDS if is_liveness else MEMBER_FAULT_KINDS
+    return replace(liveness_options(), fault_kinds=list(kinds), is_liveness=is_liveness, changes_members=True)
 
 
 def trace_hashes_of_two_processes(seeds):
