@@ -48,9 +48,9 @@ class Administrator:
     def choose(self, part: str, random: Random) -> str:
         """Return a member that has this part, or any state actor if none has."""
         votes, names = self._ledger.committed, list(self._endpoints)
-        state = {"voter": True, "leader": True, "learner": False, "outsider": None}[part]
-        leaders = self._cluster.leaders("state") if part == "leader" else []
-        return random.choice(leaders or [name for name in names if votes.get(name) is state] or names)
+        state = {"leader": True, "follower": True, "learner": False, "outsider": None}[part]
+        alike, leaders = [name for name in names if votes.get(name) is state], self._cluster.leaders("state")
+        return random.choice([name for name in alike if (name in leaders) == (part == "leader")] or alike or names)
 
     async def perform(self, action: str, member: str, random: Random) -> None:
         if action == "lose-disk":
@@ -79,7 +79,7 @@ class Administrator:
                 await self._send(client, action, member)
             outcome, answer = "done", "done"
         except members.NoLeaderError as error:
-            is_open = action == "add" or "may still take effect" in str(error)
+            is_open = action == "add" or members.OPEN_OUTCOME in str(error)
             outcome, answer = "unknown" if is_open else "refused", str(error)
         except BusError as error:
             outcome, answer = "refused" if isinstance(error, RemoteError) else "unknown", error.message

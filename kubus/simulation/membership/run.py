@@ -28,7 +28,7 @@ from kubus.simulation.liveness.injector import inject_permanently
 from kubus.simulation.liveness.plan import MIN_MASTERS, PermanentFault, plan_permanent_faults
 from kubus.simulation.liveness.progress import INVARIANT, PROGRESS_LIMIT_S, ProgressCheck
 from kubus.simulation.membership.administrator import Administrator
-from kubus.simulation.membership.plan import SUBJECT, Episode, MemberStep, plan_episodes
+from kubus.simulation.membership.plan import STOPPING_KINDS, SUBJECT, Episode, MemberStep, plan_episodes
 from kubus.simulation.workload.counter import run_counter
 from kubus.simulation.workload.keys import KeyWriter
 from kubus.simulation.workload.retries import RETRY_PERIOD_S, run_concurrently
@@ -40,7 +40,6 @@ PROPOSAL_WAIT_S = 2.0  # after which a step or a fault begins without one
 REACTIONS_S = (0.0, 0.0, 0.001, 0.003)  # to a proposal: before it is sent, while it is stored, and when it is committed
 TRIM_PERIODS_S = (0.5, 3.0, math.inf)  # a seed draws one
 RECOVERY_S = 3.0  # after the end of a fault: for a restart, an election and the writes that a slow disk has queued
-STOPPING_KINDS = ("pause", "keep-down")
 
 
 class MembershipRun:
@@ -135,15 +134,20 @@ class MembershipRun:
         episodes = plan_episodes(self._random, duration_s, kinds, self._numbers)
         for each in (each for episode in episodes for each in (*episode.steps, *episode.faults)):
             self._is_kept(each.number)
-        await run_concurrently(map(self._run_episode, episodes))
+        turn = asyncio.Lock()
+        await run_concurrently(self._run_episode(episode, turn) for episode in episodes)
 
     def _is_kept(self, number: int) -> bool:
         if self._options.kept_faults is None or number in self._options.kept_faults:
             self.fault_numbers.append(number)
         return number in self.fault_numbers
 
-    async def _run_episode(self, episode: Episode) -> None:
+    async def _run_episode(self, episode: Episode, turn: asyncio.Lock) -> None:
         await asyncio.sleep(episode.at_s)
+        async with turn if episode.waits_for_previous else contextlib.nullcontext():
+            await self._run_steps_and_faults(episode)
+
+    async def _run_steps_and_faults(self, episode: Episode) -> None:
         subject = self._administrator.choose(episode.subject, self._random_of(-episode.steps[0].number))
         steps = [self._take_step(step, subject) for step in episode.steps if step.number in self.fault_numbers]
         faults = [self._strike(fault, subject) for fault in episode.faults if fault.number in self.fault_numbers]

@@ -208,7 +208,7 @@ class SimulatedLoop(_EventLoop):
                         report = {"message": "a callback failed", "exception": error, "handle": handle.callback}
                         handle.context.run(self.call_exception_handler, report)
                     except SimulatedCrashError:
-                        assert self.is_paused, "only a process that has been killed raises this"
+                        assert self.is_paused or self._is_closed, "only a process that has been killed raises this"
                     if self.is_paused:
                         return
 
