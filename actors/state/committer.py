@@ -233,7 +233,8 @@ class Committer:
         if recorded == birth:
             for peer in [peer for peer in self.data_loss_reports if self._reporters_commit[peer] <= node.log.commit]:
                 del self.data_loss_reports[peer]
-        is_catching_up = recorded not in (None, birth) and not node.is_single_member
+        # A repaired log may end before this disk's record too, but the recovery has its own rule for votes.
+        is_catching_up = recorded not in (None, birth) and node.recovery is None and not node.is_single_member
         node.is_excluded_from_voting = is_catching_up or bool(self.data_loss_reports)
 
     def is_disk_recorded(self, name: str) -> bool:

@@ -536,6 +536,27 @@ async def test_a_member_does_not_vote_while_a_current_peer_says_that_it_lost_its
     assert member.node.may_vote
 
 
+@pytest.mark.parametrize("is_repaired", [False, True])
+@in_virtual_time
+async def test_a_log_that_records_another_disk_excludes_its_member_unless_the_log_was_repaired(is_repaired):
+    member = await Member("abc").follow()
+    if is_repaired:
+        member.node.recovery = LogLossRecovery()
+        member.node.recovery.floor = (1, 9)
+    await member.receive("b", AppendEntries(1, 0, 0, [Entry(1, 1, b"", member.node.members.votes, {"a": "old"})], 1))
+    assert member.node.is_excluded_from_voting is not is_repaired
+
+
+@pytest.mark.parametrize(("reporters_commit", "may_vote"), [(0, True), (1, True), (2, False)])
+@in_virtual_time
+async def test_only_a_peer_that_has_committed_more_excludes_a_recorded_disk(reporters_commit, may_vote):
+    member = await Member("abc").follow()
+    record = Entry(1, 1, b"", member.node.members.votes, {"a": member.storage.group.birth})
+    await member.receive("b", AppendEntries(1, 0, 0, [record], 1))
+    member.committer.on_data_loss_reported("c", "says c", reporters_commit)
+    assert member.node.may_vote is may_vote
+
+
 @in_virtual_time
 async def test_a_removed_member_is_forgotten_only_when_its_removal_is_committed():
     member, remaining = await Member("abc").follow(), {"a": True, "b": True}
