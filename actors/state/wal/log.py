@@ -187,7 +187,7 @@ class WriteAheadLog:
         """Truncate the data that a failed write left at the end of the log, so that it is never replayed."""
         if self._is_tail_dirty:
             assert self._file is not None, "the log is closed"
-            self._file.truncate(self._segments[-1].end)
+            _cut_segment(self._file, self._segments[-1].end)
             self._file.sync()
             self._file.reserve(self._reserved_bytes)
             self._is_tail_dirty = False
@@ -262,7 +262,7 @@ class WriteAheadLog:
         self._file = self._disk.open(last.name)
         if found.damaged_bytes:
             self.cut = TruncatedWrite(self._disk.describe(last.name), found.end, found.damaged_bytes)
-            self._file.truncate(found.end)
+            _cut_segment(self._file, found.end)
         self._reserved_bytes = max(self._segment_bytes, self._disk.size_bytes(last.name))
         try:
             self._file.reserve(self._reserved_bytes)
@@ -272,6 +272,16 @@ class WriteAheadLog:
             self._reserved_bytes = found.end  # reads still work; the first write retries the allocation
         self._file.sync()
         self._disk.sync_directory()
+
+
+def _cut_segment(file: File, end: int) -> None:
+    """Drop the data after `end`, and leave a hole there, which needs no space.
+
+    A full disk may refuse to allocate the segment again. If it ended in a frame, the next start would conclude that an
+    operator has truncated it (see `damage_marker`).
+    """
+    file.truncate(end)
+    file.truncate(end + frames.HEADER_BYTES)
 
 
 def _decode_batch(disk: Disk, name: str, payload: bytes) -> LogBatch:

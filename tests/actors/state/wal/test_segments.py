@@ -11,6 +11,7 @@ from kubus.actors.state.wal import damage_marker, frames, log
 from kubus.actors.state.wal.damage import DamagedLogError, NoSpaceError, UnusableDataError, member_repair_message
 from kubus.actors.state.wal.log import LogBatch, TruncatedWrite, WriteAheadLog
 from kubus.bus.record import Record
+from kubus.simulation.world.disk import SimulatedDisk
 from tests.actors.state.follower_storage import SEGMENT_BYTES, entries, segment_names
 from tests.actors.state.recording_disk import RecordingDisk
 
@@ -339,6 +340,17 @@ def test_a_short_last_segment_shows_an_operators_truncation(segments, was_trunca
     monkeypatch.setattr(damage_marker, "CAN_PREALLOCATE", can_preallocate)
     disk = RecordingDisk({"format": b"x"} | {f"{number}.log": data for number, data in enumerate(segments)})
     assert damage_marker.was_log_truncated(disk, 100) is (was_truncated and can_preallocate)
+
+
+def test_a_write_to_a_full_disk_does_not_look_like_a_truncation():
+    disk = SimulatedDisk(0)
+    wal = open_log(disk)
+    wal.append(entries(1, 1))
+    disk.rejects_writes = True
+    with pytest.raises(NoSpaceError):
+        wal.append(entries(1, 2))
+    assert not damage_marker.was_log_truncated(disk, SEGMENT_BYTES)
+    assert stored_indexes(disk) == [1]
 
 
 def test_a_missing_log_was_deleted_if_the_member_has_met_peers():
