@@ -39,6 +39,9 @@ class PeerAdmission:
     def is_own_disk_recorded(self) -> bool:
         return self._node.members.disks.get(self._node.name) == self.birth
 
+    def is_voter(self, name: str) -> bool:
+        return name in self._node.members.voters
+
     async def admit(self, name: str, birth: str, status_of: StatusQuery) -> None:
         """Return once the peer's ID is stored. Raises LOST_DATA or MEMBER_NOT_FOUND."""
         is_ahead = False

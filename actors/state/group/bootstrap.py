@@ -20,7 +20,7 @@ from kubus.actors.state.group.peer_messages import ClusterIdCheckRequest
 from kubus.actors.state.group.peers import PeerTransport
 from kubus.actors.state.messages import LOST_DATA, MEMBER_NOT_FOUND, WRONG_CLUSTER, MemberListRequest, MembersReply
 from kubus.actors.state.wal.data_dir import Storage
-from kubus.bus.errors import BusError, RemoteError
+from kubus.bus.errors import BusError, RemoteError, Unavailable
 from kubus.bus.record import Empty, Request
 from kubus.bus.server import Context, Server
 from kubus.runtime.actor import CannotServe
@@ -61,12 +61,16 @@ class BootstrapHandshake:
 
     async def handle_cluster_id_check(self, request: ClusterIdCheckRequest, context: Context) -> Empty:
         group = self._storage.group
+        if not group.cluster_id:
+            raise Unavailable(f"{self._name} is waiting to be added to a cluster")
         if request.cluster_id != group.cluster_id:
             raise errors.wrong_cluster(request.cluster_id, group.cluster_id)
         if request.birth:
             if self.is_pending:  # a first start that was given up may be repeated with new directories
                 self._storage.incarnations.note(context.sender, request.birth)
             await self._peers.admit(context.sender, request.birth)
+            if not self._peers.is_voter(context.sender):  # it would elect a leader among the initial members
+                raise errors.member_not_found(context.sender)
         return Empty()
 
     async def found_or_join(self, configured: Iterable[str]) -> None:
@@ -105,15 +109,19 @@ class BootstrapHandshake:
             return False
         return any(member.name == self._name and not member.votes for member in reply.members)
 
-    async def _request_confirmation(self, other: str) -> None:
-        group = self._storage.group
+    async def _request_confirmation(self, other: str) -> bool:
+        """Return whether a member of the same cluster takes this one for a voter. Raises BusError."""
+        group, is_confirmed = self._storage.group, True
         try:
             await self._request(other, ClusterIdCheckRequest(group.cluster_id, group.birth))
         except RemoteError as error:
             if error.kind == LOST_DATA:
                 self._on_data_loss_reported(other, error.message)
-            raise
+            if error.kind != MEMBER_NOT_FOUND:
+                raise
+            is_confirmed = False
         self._on_data_loss_reported(other, "")
+        return is_confirmed
 
     async def _request(self, other: str, request: Request) -> Any:
         return await self._peers.client.request(self._peers.endpoint_of(other), request, timeout_s=REQUEST_TIMEOUT_S)
@@ -132,16 +140,15 @@ class BootstrapHandshake:
         pause_s = INITIAL_RETRY_DELAY_S
         while True:
             try:
-                await self._request_confirmation(other)
+                if await self._request_confirmation(other):
+                    return
             except RemoteError as error:
                 if error.kind == WRONG_CLUSTER:
                     raise CannotServe(_cluster_id_mismatch_message(self._name, other)) from error
-                if error.kind not in (LOST_DATA, MEMBER_NOT_FOUND):
+                if error.kind != LOST_DATA:
                     raise
             except BusError as error:
                 self._log.info("waiting for another initial member to start", founder=other, error=error.message)
-            else:
-                return
             await asyncio.sleep(pause_s)
             pause_s = min(2 * pause_s, MAX_RETRY_DELAY_S)
 

@@ -1,7 +1,7 @@
 """Handlers that list, add, promote and remove members and transfer leadership. Only the leader serves them.
 
 A new member starts as a learner and is promoted after it has caught up. Changes are made one at a time. A removal or
-promotion is rejected unless a quorum of the new voters responds after the request has arrived.
+promotion is rejected unless a quorum of the new voters stores an entry after the request has arrived.
 """
 
 from collections.abc import Callable, Set
@@ -9,7 +9,6 @@ from collections.abc import Callable, Set
 from kubus.actors.state import errors
 from kubus.actors.state import messages as m
 from kubus.actors.state.committer import Committer
-from kubus.actors.state.raft.leader import start_heartbeat_round
 from kubus.actors.state.raft.members import Members, MembershipChangeError
 from kubus.actors.state.raft.progress import ReplicationMode
 from kubus.actors.state.raft.ready import NotLeaderError
@@ -45,6 +44,7 @@ class MembershipService:
         self._committer.core.require_leader()
         if (current := self._committer.read_barrier()) is not None:
             await current
+        self._committer.core.require_leader()
         return self._build_members_reply()
 
     async def add(self, request: m.MemberAddRequest, context: Context) -> Record:
@@ -77,10 +77,11 @@ class MembershipService:
 
     async def remove(self, request: m.MemberRemoveRequest, context: Context) -> Record:
         await self._wait_for_committed_membership()
+        fastest = self._node.leadership_candidates()  # after the wait, a slow voter is as up to date as they are
         responding = await self._wait_for_quorum(lambda voters: voters - {request.name}, f"without {request.name}")
         if request.name not in self._members:
             raise errors.member_not_found(request.name)
-        successors = [name for name in self._node.leadership_candidates() if name in responding]
+        successors = [name for name in (*fastest, *self._node.leadership_candidates()) if name in responding]
         if request.name == self._node.name and successors:
             await self._transfer_leadership(successors[0])  # the caller retries the removal at the new leader
             self._committer.core.require_leader()
@@ -118,20 +119,23 @@ class MembershipService:
         return progress.mode is ReplicationMode.REPLICATE and is_close and is_known
 
     async def _wait_for_quorum(self, new_voters: Callable[[Set[str]], Set[str]], change: str) -> set[str]:
-        """Wait until a quorum of the new voters has responded, and the previous membership change is committed.
+        """Wait until a quorum of the new voters has stored a new entry, and the previous change is committed.
 
         A change takes effect before it is committed, so one without a quorum stops all writes and cannot be taken back.
-        Only new responses count, because a member that has just failed still appears active. Return the new voters
-        that have responded.
+        A member that has just failed still appears active, and one with a full or hung disk still answers heartbeats.
+        Return the new voters that have stored the entry.
         """
         node, core = self._node, self._committer.core
-        heartbeat_round = start_heartbeat_round(node)
+        try:
+            probe = node.propose(b"")
+        except NotLeaderError as error:
+            raise errors.not_leader(error.leader) from error
 
         def responding() -> set[str]:
             return {
                 name
                 for name, progress in node.progress.items()
-                if name == node.name or (progress.round >= heartbeat_round and progress.is_active)
+                if (name == node.name or progress.is_active) and self._stored_index(name) >= probe.index
             }.intersection(new_voters(node.members.voters))
 
         def has_quorum() -> bool:
@@ -147,7 +151,13 @@ class MembershipService:
             )
         return responding()
 
+    def _stored_index(self, name: str) -> int:
+        node = self._node
+        return node.log.stable if name == node.name else node.progress[name].match
+
     async def _wait_for_quorum_with(self, learner: str) -> None:
+        if learner in self._members.voters:
+            return
         await self._wait_for_quorum(lambda voters: voters | {learner}, f"with {learner} as a voter")
         if not self._is_caught_up(learner):
             raise errors.unhealthy_error(f"{learner} has fallen behind the leader, and remains a learner")

@@ -171,6 +171,9 @@ class PeerTransport:
         """Let the leader propose the incarnation IDs that the membership lacks."""
         self._admission.record_disks(self._births)
 
+    def is_voter(self, name: str) -> bool:
+        return self._admission.is_voter(name)
+
     def is_disk_unrecorded(self, name: str) -> bool:
         return name in self._admission.unrecorded_disks(self._births)
 
@@ -198,6 +201,8 @@ class PeerTransport:
         review = await self.admit(peer, request.birth)
         if peer in self._retry_now:
             self._retry_now[peer].set()  # it may have just added this member
+        if peer in self._outboxes:
+            self._outboxes[peer].wake()  # its stream must end, because it can be the one that the peer still reads
         outbox = self._outboxes[peer] = PeerMessageQueue()
         try:
             yield RaftBatch(self.cluster_id, [], self._admission.birth)

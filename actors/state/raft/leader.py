@@ -169,7 +169,7 @@ def start_leadership_transfer(node: "Node", to: str) -> None:
         node.send(to, TimeoutNow(node.term))
 
 
-def start_heartbeat_round(node: "Node") -> int:
+def _start_heartbeat_round(node: "Node") -> int:
     """Schedule heartbeats with a new round, and return it. A follower that acknowledges it has run after this call."""
     node.leading.round += 1
     node.leading.heartbeat_is_due = True
@@ -182,7 +182,7 @@ def send_entries_and_heartbeats(node: "Node") -> None:
     # A new leader has every committed entry, but its commit index covers them only once its first entry is committed.
     # Each batch of reads gets a new round, because responses to an earlier one may predate another leader's election.
     if leadership.new_reads and node.log.commit >= leadership.first_index:
-        leadership.reads.append((start_heartbeat_round(node), node.log.commit, leadership.new_reads))
+        leadership.reads.append((_start_heartbeat_round(node), node.log.commit, leadership.new_reads))
         leadership.new_reads = []
     beat, leadership.heartbeat_is_due = leadership.heartbeat_is_due, False
     if beat:

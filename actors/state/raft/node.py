@@ -116,6 +116,8 @@ class Node:
             leader.tick_leader(self)
         elif self.elapsed >= self.election_timeout and self.may_campaign:
             election.start_campaign(self, pre=True)
+        elif self.elapsed >= self.election_timeout and self.leader:
+            self.become_follower(self.term, "")  # only a member without a leader listens to peers that its log lacks
 
     @property
     def ticks_until_due(self) -> int:

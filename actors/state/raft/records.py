@@ -52,7 +52,7 @@ class RequestVoteResponse(Record, frozen=True, array_like=True, gc=False, tag="v
 class AppendEntries(Record, frozen=True, array_like=True, gc=False, tag="append"):
     """The entries after (`prev_index`, `prev_term`), or a heartbeat if there are none.
 
-    `round` numbers the heartbeat rounds that confirm leadership for reads, and a quorum for membership changes.
+    `round` numbers the heartbeat rounds that confirm leadership for reads.
     """
 
     term: int

@@ -13,6 +13,7 @@ from kubus.actors.state.messages import (
     MemberListRequest,
     MemberRemoveRequest,
     MembersReply,
+    StatusRequest,
 )
 from kubus.bus.client import Client
 from kubus.bus.errors import DeadlineExceeded, RemoteError, Unavailable
@@ -22,6 +23,7 @@ ATTEMPT_TIMEOUT_S = 2.0  # timeout for one member's reply
 RETRY_DELAY_S = 0.1  # pause between rounds while there is no leader
 CONNECT_TIMEOUT_S = 0.5
 CATCH_UP_TIMEOUT_S = 600.0  # time allowed for a new member to catch up
+OPEN_OUTCOME = ". The change may still take effect"
 
 
 class NoLeaderError(Exception):
@@ -51,22 +53,20 @@ async def call_leader(
         name = waiting.pop(0) if waiting else ""
         if not name:
             if loop.time() > deadline:
-                caveat = ". The change may still take effect" if may_have_taken_effect and is_done else ""
+                caveat = OPEN_OUTCOME if may_have_taken_effect and is_done else ""
                 raise NoLeaderError("; ".join(f"{each}: {what}" for each, what in responses.items()) + caveat)
             await asyncio.sleep(RETRY_DELAY_S)
             waiting = list(members)
             continue
         try:
-            if not await client.reaches(members[name], CONNECT_TIMEOUT_S):
-                responses[name] = "cannot be reached"
+            if trouble := await _trouble_with(client, members[name]):
+                responses[name] = trouble
                 continue
             reply: MembersReply = await client.request(members[name], request, timeout_s=response_timeout_s)
         except RemoteError as error:
             if error.kind != NOT_LEADER:
                 if may_have_taken_effect and is_done is not None:
-                    reply = await call_leader(
-                        client, members, MemberListRequest(), within_s=within_s, response_timeout_s=response_timeout_s
-                    )
+                    reply = await _list_after_change(client, members, within_s, response_timeout_s)
                     if is_done({member.name for member in reply.members}):
                         return reply
                 raise
@@ -80,6 +80,30 @@ async def call_leader(
             may_have_taken_effect = True
         else:
             return reply
+
+
+async def _trouble_with(client: Client, endpoint: str) -> str:
+    """Return why a member cannot take a request. One that hangs would use up the time that the others need."""
+    if not await client.reaches(endpoint, CONNECT_TIMEOUT_S):
+        return "cannot be reached"
+    try:
+        await client.request(endpoint, StatusRequest(), timeout_s=ATTEMPT_TIMEOUT_S)
+    except DeadlineExceeded:
+        return "does not respond"
+    except Unavailable as error:
+        return error.message
+    return ""
+
+
+async def _list_after_change(
+    client: Client, members: Mapping[str, str], within_s: float, response_timeout_s: float
+) -> MembersReply:
+    try:
+        return await call_leader(
+            client, members, MemberListRequest(), within_s=within_s, response_timeout_s=response_timeout_s
+        )
+    except NoLeaderError as error:
+        raise NoLeaderError(f"{error}{OPEN_OUTCOME}") from error
 
 
 async def remove_member(client: Client, members: Mapping[str, str], name: str, *, within_s: float) -> MembersReply:

@@ -162,6 +162,13 @@ async def test_member_confirms_only_its_own_cluster_id():
 
 
 @in_virtual_time
+async def test_member_that_waits_to_join_is_not_taken_for_another_cluster():
+    check = handshake(SimulatedDisk(0), group=Group.for_joining_member()).handle_cluster_id_check
+    with pytest.raises(Unavailable, match="waiting to be added"):
+        await check(ClusterIdCheckRequest(FOUNDED.cluster_id), None)
+
+
+@in_virtual_time
 async def test_handshake_waits_for_every_other_member_with_backoff_and_is_made_once():
     disk, client = SimulatedDisk(0), Founders(m2=[Unavailable("not started")] * 20)
     await handshake(disk, client).found_or_join([])

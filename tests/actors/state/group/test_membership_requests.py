@@ -5,6 +5,7 @@ import itertools
 
 import pytest
 
+from kubus.actors.state import errors
 from kubus.actors.state import messages as m
 from kubus.actors.state.group import membership
 from kubus.actors.state.group.group import read_group_file
@@ -134,17 +135,18 @@ def test_unreachable_member_remains_a_learner(single, monkeypatch):
     assert votes(listed(single)) == {M1: True, M2: False}
 
 
-@pytest.mark.parametrize(("lag", "is_promoted"), [(2, True), (3, False)])
-def test_learner_is_promoted_only_if_it_lags_little(group, monkeypatch, lag, is_promoted):
+@pytest.mark.parametrize(("lag", "refusal"), [(1, None), (2, "has fallen behind"), (3, "in sync")])
+def test_learner_is_promoted_only_if_it_lags_little(group, monkeypatch, lag, refusal):
+    """The entry that tests the new quorum adds one to the lag."""
     monkeypatch.setattr(membership, "MAX_LAG_ENTRIES", 3)
     group.request(m.MemberAddRequest(M4, as_learner=True))
     group.cluster.advance(ELECTION_S)
     group.slow_down_disks("m4", write_s=10 * ELECTION_S)
     for _ in range(lag):
         group.put()
-    with contextlib.nullcontext() if is_promoted else fails_with(m.UNHEALTHY, "in sync"):
+    with fails_with(m.UNHEALTHY, refusal) if refusal else contextlib.nullcontext():
         group.request(m.MemberPromoteRequest(M4))
-    assert votes(listed(group))[M4] is is_promoted
+    assert votes(listed(group))[M4] is (refusal is None)
 
 
 @pytest.mark.parametrize("promotion", [m.MemberPromoteRequest(M2), m.MemberAddRequest(M2)], ids=["promote", "add"])
@@ -325,6 +327,58 @@ def test_client_without_a_leader_says_whether_its_change_can_take_effect(group, 
     assert ("may still take effect" in str(failure.value)) is is_sent
 
 
+def test_client_passes_over_a_member_that_hangs(group):
+    group.cluster.pause(M1)
+    assert set(votes(group.result(group.call(remove_member, M1), 5 * ELECTION_S))) == {M2, M3}
+
+
+def test_client_that_cannot_check_a_rejected_retry_says_that_its_change_can_take_effect(group, monkeypatch):
+    async def remove(service, request, context):
+        if service._node.name == M1:
+            raise Unavailable("leadership was lost")
+        for machine in ("m1", "m3"):
+            group.cluster.machines[machine].power_off()
+        raise errors.member_not_found(request.name)
+
+    for name in (M1, M2):
+        group.cluster.kill(name)
+    monkeypatch.setattr(membership.MembershipService, "remove", remove)
+    group.cluster.advance(ELECTION_S)
+    with pytest.raises(NoLeaderError, match="may still take effect"):
+        group.result(group.call(remove_member, M3), 2 * REQUEST_TIMEOUT_S)
+
+
+def test_learner_finds_a_leader_that_its_log_does_not_list():
+    with simulated_group(1, spares=2) as group:
+        group.request(m.MemberAddRequest(M2, as_learner=True))
+        group.cluster.advance(ELECTION_S)
+        group.isolate("m2")
+        group.request(m.MemberAddRequest(M3))
+        group.result(group.call(remove_member, M1))
+        group.cluster.network.heal()
+        assert votes(group.request(m.MemberAddRequest(M2), "m3", 2 * ELECTION_S)) == {M2: True, M3: True}
+
+
+def test_initial_member_that_was_added_with_an_empty_disk_does_not_take_itself_for_a_voter(group):
+    group.request(m.MemberRemoveRequest(M3))
+    group.swap_disk("m3")
+    group.request(m.MemberAddRequest(M3, as_learner=True))
+    group.power_on("m3")
+    group.request(m.MemberAddRequest(M3), limit_s=2 * ELECTION_S)
+    assert read_group_file(group.cluster.disk(M3)).founders == {}
+
+
+def test_leader_that_hands_over_during_a_list_does_not_answer_it(group):
+    group.slow_down_disks("m1", write_s=0.1)  # the read waits for this write, and the transfer does not
+    writing = group.send(m.TxnRequest(m.Txn([], [m.Put(b"k", b"v")])))
+    listing = group.send(m.MemberListRequest())
+    group.send(m.MoveLeaderRequest(M2))
+    with fails_with(m.NOT_LEADER):
+        group.result(listing)
+    with pytest.raises(Unavailable):
+        group.result(writing)
+
+
 def test_client_reports_an_unknown_name_although_a_member_is_down(group):
     group.cluster.machines["m1"].power_off()
     group.cluster.advance(ELECTION_S)
@@ -361,6 +415,18 @@ def test_removal_must_leave_a_quorum_of_active_voters(monkeypatch, size, silent,
         group.put()  # m1 still leads
 
 
+@pytest.mark.parametrize("fault", ["full", "hung"])
+def test_removal_must_not_depend_on_a_voter_that_cannot_store_entries(group, monkeypatch, fault):
+    monkeypatch.setattr(membership, "ACTIVE_QUORUM_TIMEOUT_S", SHORT_TIMEOUT_S)
+    if fault == "full":
+        group.cluster.disk(M3).rejects_writes = True
+    else:
+        group.slow_down_disks("m3", write_s=REQUEST_TIMEOUT_S)
+    with fails_with(m.UNHEALTHY, f"No response from {M3}"):
+        group.request(m.MemberRemoveRequest(M2))
+    group.put()
+
+
 def test_rejected_removal_names_the_voters_that_it_needs(monkeypatch):
     monkeypatch.setattr(membership, "ACTIVE_QUORUM_TIMEOUT_S", SHORT_TIMEOUT_S)
     with simulated_group(5) as group:
@@ -375,7 +441,8 @@ def test_two_waiting_removals_leave_a_quorum_of_active_voters():
     with simulated_group(4) as group:
         group.isolate("m4")
         group.cluster.advance(ELECTION_S)
-        group.slow_down_disks("m2", "m3", write_s=0.1)
+        group.slow_down_disks("m2", write_s=0.11)  # so that the first removal finds its quorum first
+        group.slow_down_disks("m3", write_s=0.1)
         group.send(m.MemberAddRequest(M5, as_learner=True))
         first, second = (group.send(m.MemberRemoveRequest(name)) for name in (M2, M3))
         group.result(first)
@@ -422,7 +489,7 @@ def test_leader_hands_over_to_the_most_up_to_date_voter_before_it_is_removed(gro
     with fails_with(m.NOT_LEADER) as failure:
         group.request(m.MemberRemoveRequest(M1))
     assert failure.value.detail == {"leader": M2}
-    assert set(votes(group.request(m.MemberRemoveRequest(M1), "m2"))) == {M2, M3}
+    assert set(votes(group.request(m.MemberRemoveRequest(M1), "m2", 2 * ELECTION_S))) == {M2, M3}
 
 
 @pytest.mark.parametrize("paused", [M2, M3, M4, M5])
@@ -436,8 +503,10 @@ def test_leader_does_not_hand_over_to_a_voter_that_has_just_failed(paused):
 
 def test_removal_of_the_only_other_member_outlasts_a_full_disk():
     with simulated_group(2) as group:
+        node = group.cluster.actors[M1].service.committer.core.node
+        removal = group.start_request(m.MemberRemoveRequest(M2))
+        group.cluster.world.run_until(lambda: node.is_single_member, ELECTION_S)  # it is proposed, but not yet stored
         group.cluster.disk(M1).rejects_writes = True
-        removal = group.send(m.MemberRemoveRequest(M2))
         group.cluster.advance(ELECTION_S)
         group.cluster.disk(M1).rejects_writes = False
         assert votes(group.result(removal, ELECTION_S)) == {M1: True}

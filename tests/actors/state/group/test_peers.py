@@ -216,6 +216,17 @@ async def test_new_stream_of_a_peer_replaces_its_old_one():
 
 
 @in_virtual_time
+async def test_replaced_stream_ends_also_while_it_waits_for_messages():
+    member = Member()
+    old, _ = await member.open_feed()
+    waiting = asyncio.ensure_future(anext(old, None))
+    await settle()
+    _new = await member.open_feed()
+    await settle()
+    assert waiting.result() is None
+
+
+@in_virtual_time
 async def test_dropped_messages_are_reported_once_for_each_peer_after_the_caller_has_finished():
     member = Member()
     _feed = await member.open_feed(M3)

@@ -230,7 +230,8 @@ def test_member_that_is_no_voter_never_campaigns(members):
     member = follower("b", members)
     member.node.on_leader_disconnected()
     assert member.campaign() + member.receive("a", TimeoutNow(1)) == []
-    assert (member.ticks_until_output(), member.state) == (None, (RaftRole.FOLLOWER, 1, "a"))
+    assert member.state == (RaftRole.FOLLOWER, 1, "a")
+    assert (member.ticks_until_output(), member.state) == (None, (RaftRole.FOLLOWER, 1, ""))  # the leader is silent
 
 
 @pytest.mark.parametrize("members", [group("ac", "b"), group("bc")], ids=["own promotion", "new candidate"])
