@@ -134,9 +134,17 @@ class MemberLedger:
     def _can_store_entries_of(self, member: str, leader: str) -> bool:
         cluster = self._cluster
         process = cluster.machines[node_of(member)].processes.get(member)
-        if process is None or process.loop.thread_delay_s[0] >= HUNG_DISK_S or cluster.disk(member).rejects_writes:
+        if process is None or process.loop.is_paused or process.loop.thread_delay_s[0] >= HUNG_DISK_S:
             return False
-        return cluster.network.can_connect(node_of(member), node_of(leader))
+        return not cluster.disk(member).rejects_writes and cluster.network.can_connect(node_of(member), node_of(leader))
+
+    def _has_worked(self, member: str, leader: str, since_s: float) -> bool:
+        """A healthy member may not have run since then, so its present state counts too."""
+        if self._followed_s.get((member, leader), -1.0) >= since_s:
+            return True
+        actor = self._cluster.actors.get(member)
+        is_up = isinstance(actor, StateActor) and actor.service is not None
+        return is_up and self._can_store_entries_of(member, leader)
 
     def _check_proposal(self, leader: Node, index: int) -> None:
         """A change takes effect before it is committed, so one without a quorum cannot be taken back."""
@@ -153,8 +161,7 @@ class MemberLedger:
                 raise Violation("change-is-requested", f"{leader.name} has gone {change}, which no command asks for")
         self._proposals[index, leader.term] = new, authors
         if authors and voters_of(old) != voters_of(new):
-            since_s = authors[0].began_s
-            working = {name for name in new if self._followed_s.get((name, leader.name), -1.0) >= since_s}
+            working = {name for name in new if self._has_worked(name, leader.name, authors[0].began_s)}
             if not has_majority(new, working):
                 failed = ", ".join(sorted(voters_of(new) - working))
                 detail = f"{leader.name} has accepted {authors[0]}, which leaves {_describe(new)}"

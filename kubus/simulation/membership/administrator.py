@@ -150,7 +150,8 @@ class Administrator:
         if self._may_be_member(member):
             self._lost_at_s[member] = self._cluster.now_s
         disk = self._old_disks.get(member) if random.random() < 0.3 else None
-        joins = random.random() < 0.5
+        # If all initial members start empty and none is told to join, they are a new cluster.
+        joins = random.random() < 0.5 or member == self._cluster.config.state.initial_members[-1]
         self._log.warning(f"{member} gets {'its previous' if disk else 'an empty'} disk", joins=joins)
         self._old_disks[member] = self._cluster.replace_disk(member, disk, joins=joins)
 

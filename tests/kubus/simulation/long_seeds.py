@@ -17,6 +17,7 @@ pytestmark = [pytest.mark.long, pytest.mark.timeout(6 * 3600)]
 
 SEEDS = range(*map(int, os.environ.get("KUBUS_SIM_SEEDS", "0:50").split(":")))
 SEEDS_PER_BUG, MIN_FOUND_BUGS = 100, 13
+MEMBERSHIP_SEEDS = 2000
 
 
 def test_each_seed_gives_the_same_trace_in_two_processes():
@@ -48,6 +49,22 @@ def test_planted_bugs_are_found(capsys):
 def test_liveness_seeds_pass():
     command = installed.command("chaos", "--simulate", "--liveness", f"--seeds={SEEDS.start}:{SEEDS.start + 300}")
     assert subprocess.run(command).returncode == 0
+
+
+def run_membership_seeds(*options, count):
+    first = SEEDS.start * MEMBERSHIP_SEEDS // len(SEEDS)  # so that the next range of SEEDS repeats none of them
+    command = installed.command("chaos", "--simulate", "--membership", *options, f"--seeds={first}:{first + count}")
+    assert subprocess.run(command).returncode == 0
+
+
+def test_some_membership_seeds_pass():
+    run_membership_seeds(count=200)
+    run_membership_seeds("--liveness", count=100)
+
+
+def test_all_membership_seeds_pass():
+    run_membership_seeds(count=MEMBERSHIP_SEEDS)
+    run_membership_seeds("--liveness", count=MEMBERSHIP_SEEDS // 4)
 
 
 def test_seeds_pass():

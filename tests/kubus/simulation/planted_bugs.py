@@ -17,6 +17,7 @@ class Edit(NamedTuple):
     correct: str
     wrong: str
     fault_kind: str = ""  # the permanent fault that exposes a bug of liveness
+    invariant: str = "liveness"  # that such a bug breaks
 
 
 CONTROLLERS = "actors.controller_manager"
@@ -88,10 +89,16 @@ LIVENESS_BUGS = {
         "actors.apiserver.storage.client", "self._routes.check(target)", "pass", "partition"
     ),
     "a leader with a full disk keeps leading": Edit(
-        "actors.state.committer", "self.core.node.transfer_leadership(successors[0])", "pass", "disk-full"
+        "actors.state.committer",
+        "self.core.node.transfer_leadership(successors[0])",
+        "self._handover.advance = lambda ticks: None",  # which would take the full disk for a hung one
+        "disk-full",
     ),
     "a leader with a hung disk keeps leading": Edit(
-        "actors.state.committer", "self._step_down_if_disk_hangs()", "pass", "slow-disk"
+        "actors.state.committer", "self._handover.advance(ticks)", "pass", "slow-disk"
+    ),
+    "a leader with a slow disk keeps leading": Edit(
+        "actors.state.group.handover", "elif is_slow:", "elif False:", "slow-disk", "latency"
     ),
 }
 

@@ -48,6 +48,6 @@ def test_a_planted_bug_is_found(bug):
     options = replace(liveness_options(), fault_kinds=[LIVENESS_BUGS[bug].fault_kind], odd_seed_config=None)
     with planted(bug):
         results = (run_seed(options, seed) for seed in range(SEEDS_PER_BUG))
-        failure = next((result for result in results if result.invariant), None)
-    assert failure is not None and failure.invariant == "liveness"
+        failure = next((result for result in results if result.invariant == LIVENESS_BUGS[bug].invariant), None)
+    assert failure is not None
     assert run_seed(options, failure.seed).verdict, f"seed {failure.seed} also fails without the bug"

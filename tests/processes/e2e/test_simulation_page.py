@@ -41,7 +41,7 @@ class Exits(kubus.Actor):
     async def start(self):
         os._exit(9)
 """
-PLAIN, WITH_MANIFESTS, CHECK, WITH_ACTOR, LIVENESS = examples("simulation.md")
+PLAIN, WITH_MANIFESTS, CHECK, WITH_ACTOR, LIVENESS, MEMBERSHIP = examples("simulation.md")
 SIMULATE = ("chaos", "--simulate")
 
 
@@ -99,6 +99,11 @@ def test_the_liveness_example_passes_with_three_and_five_masters(kubus):
     assert sorted(len(masters.split(",")) for masters in majorities) == [2, 3]
 
 
+def test_the_membership_example_changes_the_members(kubus):
+    report = kubus(*words_of(MEMBERSHIP)).stdout
+    assert "2 of 2 seeds passed" in report and len(re.findall(r"[1-9]\d* changes of the membership", report)) == 2
+
+
 def test_the_cluster_has_the_requested_nodes(kubus):
     options = ("--seed=0", "--duration=1", "--keep=none", "--nodes=4", "--control-plane-nodes=1", "--trace")
     assert set(re.findall(r"@([mw]\d)\b", kubus(*SIMULATE, *options).stdout)) == {"m1", "w1", "w2", "w3", "w4"}
@@ -130,6 +135,9 @@ def test_a_manifest_that_the_api_server_refuses_is_not_a_failed_seed(kubus, tmp_
         ("--simulate --liveness --duration 5", "--duration cannot be used with --liveness"),
         ("--simulate --liveness --control-plane-nodes 2", "needs at least 3 control-plane nodes"),
         ("--simulate --liveness --faults kill", "with --liveness has no fault 'kill'"),
+        ("--membership", "--membership needs --simulate"),
+        ("--simulate --membership --config ha", "--config cannot be used with --membership"),
+        ("--simulate --membership --faults node-loss", "with --membership has no fault 'node-loss'"),
         ("--simulate --faults flood", "no fault 'flood'"),
     ],
 )

@@ -50,8 +50,9 @@ REQUIRED = [
     Unit("components", 5, "simulated actors/controller_manager", workers=3, splits_files=True),
     Unit(
         "simulation",
-        9,
-        each(SIMULATION + "::test_{}", "seeds_pass liveness_seeds_pass") + "kubus/simulation/test_liveness.py",
+        11,
+        each(SIMULATION + "::test_{}", "seeds_pass liveness_seeds_pass some_membership_seeds_pass")
+        + each("kubus/simulation/test_{}.py", "liveness membership"),
         seeds=[Seeds("KUBUS_SIM_SEEDS", 0, 50)],
     ),
     # Clusters
@@ -112,6 +113,7 @@ ROTATING = [
     Unit(
         "simulation-more", 36, f"{SIMULATION} kubus/simulation/long_actors.py", seeds=[Seeds("KUBUS_SIM_SEEDS", 0, 50)]
     ),
+    Unit("membership", 14, f"{SIMULATION}::test_all_membership_seeds_pass", seeds=[Seeds("KUBUS_SIM_SEEDS", 0, 50)]),
     on_current(
         "planted-checks", 20, "tools/gate/long_planted_bugs.py containers/soak/long_soak.py::test_each_measure*"
     ),
