@@ -14,7 +14,9 @@ def in_directory(directory: str, modules: str) -> str:
 
 SUBJECTS = {
     "raft": Subject("actors/state/raft", "tests/actors/state/raft"),
-    "group": Subject(in_directory("actors/state/group", "admission membership incarnations peers"), "tests/actors/state/group"),
+    "group": Subject(
+        in_directory("actors/state/group", "admission membership incarnations peers"), "tests/actors/state/group"
+    ),
     "log": Subject(
         "actors/state/wal " + in_directory("actors/state", "committer reads snapshots/snapshots snapshots/snapshot"),
         "tests/actors/state",
