@@ -170,6 +170,8 @@ class _ConnectingPort(_ZmqPort):
             self._server_key = self._keyring.public_of(name) if self._keyring is not None and name else b""
             address = prepare_connect(raw, self._endpoint, self._keyring)
             monitor = raw.get_monitor_socket(MONITORED_EVENTS)
+            # A blocking client reads no events between its calls. A full queue would block libzmq's only I/O thread.
+            monitor.rcvhwm = 0
         except (BusError, zmq.ZMQError):
             raw.close()
             raise

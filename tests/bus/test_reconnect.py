@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import errno
+import socket as sockets
 import struct
 import uuid
 from unittest.mock import Mock
@@ -189,3 +190,20 @@ async def test_a_port_reconnects_after_its_process_ran_out_of_file_descriptors(m
             await asyncio.sleep(RECONNECT_MS / 1000)
         assert "Too many open files" in link.port.handshake_error and opened_sockets[-1].closed
         assert await link.reconnects_after(RECONNECT_MAX_MS / 1000)
+
+
+def test_failed_handshakes_do_not_block_a_client_whose_event_loop_is_not_running(monkeypatch):
+    """Each failure queues two events, and libzmq's default queue holds 2,000."""
+    monkeypatch.setattr("kubus.bus.transport.RECONNECT_MS", 1)
+
+    async def scenario():
+        with sockets.create_server(("127.0.0.1", 0)) as server:
+            server.settimeout(LIMIT_S)
+            port = ZmqTransport().connect(f"tcp://127.0.0.1:{server.getsockname()[1]}", Mock(), Mock(), Mock())
+            for _ in range(1200):
+                server.accept()[0].close()
+            await until(lambda: port.handshake_error)
+            port.close()
+            return port.handshake_error
+
+    assert asyncio.run(scenario()) == HANDSHAKE_FAILURE_REASONS[zmq.EVENT_HANDSHAKE_FAILED_NO_DETAIL]
