@@ -50,7 +50,9 @@ def parameters(thing: object) -> list[str]:
     """Return the parameters of a function or class, or the keys of a TypedDict."""
     if typing.is_typeddict(thing):
         return ["*", *(key if key in thing.__required_keys__ else f"{key}=" for key in thing.__annotations__)]
-    if not (inspect.isroutine(thing) or inspect.isclass(thing)) or isinstance(thing, enum.EnumType):
+    if not (inspect.isroutine(thing) or inspect.isclass(thing)) or isinstance(
+        thing, enum.EnumType | functools.cached_property
+    ):
         return [NOT_CALLABLE]
     try:
         signature = inspect.signature(thing)

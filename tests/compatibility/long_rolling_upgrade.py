@@ -11,6 +11,7 @@ from tests import releases
 from tests.compatibility.upgrade import upgrade
 from tests.containers.e2e.machines_guide import BEGIN, CONFIG, GROW, JOIN
 from tests.containers.faults.api_history import Clients, Door
+from tests.containers.faults.changing_masters import SHORT_LEASE, ChangingCluster
 from tests.support.hosts import Host, Hosts, booted
 from tests.support.polling import eventually
 from tests.support.real_tier import need_real
@@ -123,3 +124,31 @@ def test_no_request_fails_and_no_container_restarts(tmp_path: Path, version: str
         assert m1.run(f"{direct} get secret password -o jsonpath={{.data.key}} | base64 -d") == "value"
         m1.run("kubectl delete pod -l app=server")
         eventually(lambda: m1.run(starts).split() == ["start"] * 3, "a Pod has the volume's data after the rollback")
+
+
+@pytest.mark.parametrize("version", [releases.LATEST])
+def test_a_worker_learns_the_masters_that_came_after_it_and_keeps_them_in_a_rollback(tmp_path: Path, version: str):
+    need_real()
+    previous = releases.earlier(version, tmp_path)
+    with booted((*CONTROL_PLANE, "m4", "w1"), previous) as hosts:
+        cluster = ChangingCluster(hosts)
+        (hosts["m1"].directory / "cluster.yaml").write_text(f"{CONFIG}\n{SHORT_LEASE}\n")
+        hosts["m1"].run("kubus down")
+        hosts.type(BEGIN + GROW)
+        cluster.masters = list(CONTROL_PLANE)
+
+        for name in (*CONTROL_PLANE, "w1"):
+            upgrade(hosts[name])
+        cluster.survive_loss_of("m1")
+        hosts["m4"].installation = releases.current()
+        hosts["m1"].power_off()
+        cluster.remove("m1")
+        cluster.add("m4")
+
+        for name in (*cluster.masters, "w1"):
+            hosts[name].run("kubus down")
+            hosts[name].installation = previous
+            hosts[name].run("kubus up --detach")
+            eventually(lambda name=name: hosts[name].run("kubus status"), f"{name} has caught up", 60)
+        hosts["m2"].power_off()
+        cluster.start_pod()

@@ -100,7 +100,7 @@ FOLLOWED = {
     "containers/e2e/long_cluster_kinds.py::test_refusals_name_alternatives_that_work": [
         "chaos/planning/plan.py:NO_ELIGIBLE_NODES_MESSAGE",
         "cli/lifecycle/service.py:install",
-        "cli/nodes/node.py:_register_remote_node",
+        "cli/nodes/node.py:add",
         "cli/provider/refusals.py:REFUSALS",
     ],
     "containers/e2e/long_provider.py::test_refusals_name_a_command_that_works": [
@@ -191,7 +191,15 @@ FOLLOWED = {
     ],
     f"{MACHINES}::test_node_commands_refer_to_the_commands_for_control_plane_nodes": [
         "cluster/nodes/machines.py:with_remote_worker",
-        "cli/nodes/node.py:_is_local_node",
+        "cli/nodes/control_plane.py:_check_name_is_free",
+        "cluster/control_plane/roster_store.py:exclusion_message",
+    ],
+    "containers/faults/long_changing_masters.py::test_any_master_can_be_lost_after_each_change": [
+        "cluster/control_plane/growth.py:with_new_master"
+    ],
+    "containers/faults/test_changing_masters.py::"
+    "test_the_guide_grows_and_replaces_the_control_plane_under_a_running_worker": [
+        "cluster/control_plane/growth.py:check_removal"
     ],
     f"{MACHINES}::test_a_late_initial_member_joins_instead": ["state/group/bootstrap.py:_cluster_id_mismatch_message"],
     "containers/e2e/test_disaster_recovery.py::test_the_cluster_is_reset_to_the_survivor_and_grows_again": [
@@ -246,6 +254,8 @@ NO_REMEDY = [
     "cluster/backup/schedule.py:next_snapshot_path",
     "chaos/programs/run_lock.py:_lock",
     "cli/admin_lock.py:_acquire_lease",
+    "cli/debugging/problems.py:command",
+    "cli/nodes/control_plane.py:check_removal",
     "cli/keys/certs.py:_renew_kubelet_certificate",
     "cli/keys/encryption.py:_reencrypt_objects",
     "cli/lifecycle/list.py:command",
@@ -286,7 +296,7 @@ NOT_FOLLOWED = [
     "cli/keys/encryption.py:enable_encryption",
     "cli/nodes/node.py:_create_local_node",
     "cluster/up/detach.py:run_detached",
-    "cluster/up/supervise.py:_join_datastore",
+    "cluster/up/other_machines.py:join_datastore",
     # They need real nodes or further workers.
     "cluster/node_network/addressing.py:_keep_existing_network_namespaces",
     "cluster/nodes/machines.py:register_worker",

@@ -132,8 +132,9 @@ class MembershipRun:
 
     async def _run_episodes(self, duration_s: float, kinds: Sequence[str]) -> None:
         episodes = plan_episodes(self._random, duration_s, kinds, self._numbers)
-        for each in (each for episode in episodes for each in (*episode.steps, *episode.faults)):
-            self._is_kept(each.number)
+        for episode in episodes:
+            for number in [*(step.number for step in episode.steps), *(fault.number for fault in episode.faults)]:
+                self._is_kept(number)
         turn = asyncio.Lock()
         await run_concurrently(self._run_episode(episode, turn) for episode in episodes)
 

@@ -82,12 +82,18 @@ def test_a_machine_that_missed_new_keys_is_introduced_to_them(hosts: Hosts):
 
 
 def test_node_commands_refer_to_the_commands_for_control_plane_nodes(hosts: Hosts):
-    m1 = hosts["m1"]
+    m1, m3 = hosts["m1"], hosts["m3"]
     (create,) = commands_in(m1.run("kubus node add m3 --address 10.77.0.3 -o m3.bundle", status=1))
     assert '"state@m3"' in m1.run(create)
-    (remove,) = commands_in(m1.run("kubus node remove m3", status=1))
-    assert "state@m3" not in m1.run(f"{remove} m3")
-    m1.run("kubus member add m3")
+    add = "kubus node add m3 --control-plane --address 10.77.0.3 -o m3.bundle"
+    (remove,) = commands_in(m1.run(add, status=1))
+    m1.run(remove)
+    eventually(lambda: "m3 was removed" in m3.run("kubus status", status=None), "m3 has stopped", LIMIT_S)
+    (purge,) = commands_in(m3.run("kubus up --detach", status=5))
+    m3.run(purge)
+    m1.run(add)
+    m3.run("kubus up --bundle m3.bundle --detach")
+    check_healthy(m3)
 
 
 def test_a_late_initial_member_joins_instead(hosts: Hosts):

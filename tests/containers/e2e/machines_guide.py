@@ -15,8 +15,8 @@ from tests.support.pages import examples
 
 COMMAND = re.compile(r"^(\w+)\$ (.+)$", re.M)
 (
-    FIRST_CONFIG, START, ADD_MASTERS, JOIN, LOOK, CONTROL, REMOVE, REPLACE, REPLACE_MASTER, REMOVE_MASTER,
-    CONFIG, BEGIN, GROW,
+    FIRST_CONFIG, START, ADD_MASTERS, FAST_TAKEOVER, JOIN, LOOK, CONTROL, REMOVE, REPLACE, REPLACE_MASTER,
+    REMOVE_MASTER, CONFIG, BEGIN, GROW,
 ) = (each.replace("10.0.0.", "10.77.0.") for each in examples("machines.md"))  # fmt: skip
 
 # The steps that `kubus node` combines, as the manual of 1.0.0 has them.

@@ -10,7 +10,7 @@ from tests.containers.faults.api_history import Clients, Door
 from tests.support.hosts import Hosts
 from tests.support.polling import eventually
 
-FAST_TAKEOVER = "\ncontrollers: {lease_duration_s: 3, renew_deadline_s: 2, retry_period_s: 0.5}\n"
+SHORT_LEASE = "controllers: {lease_duration_s: 6, renew_deadline_s: 5, retry_period_s: 1}"  # enough on a busy machine
 RESIDENT = """
 apiVersion: v1
 kind: Pod
@@ -36,10 +36,10 @@ spec:
 class ChangingCluster:
     """It begins with the control-plane node m1 and the worker w1. No command but kubectl runs on the worker."""
 
-    def __init__(self, hosts: Hosts) -> None:
+    def __init__(self, hosts: Hosts, settings: str = SHORT_LEASE) -> None:
         self.hosts, self.masters, self.worker = hosts, ["m1"], hosts["w1"]
         self._numbers = itertools.count(1)
-        (self.worker.directory / "cluster.yaml").write_text(FIRST_CONFIG + FAST_TAKEOVER)
+        (self.worker.directory / "cluster.yaml").write_text(f"{FIRST_CONFIG}\n{settings}\n")
         hosts.type(START)
         self.add_worker("w1")
         self.run("kubus kubeconfig -o admin.conf")

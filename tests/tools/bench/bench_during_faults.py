@@ -1,7 +1,7 @@
 """Seconds until a new DaemonSet runs on both workers of `ha`, while a fault of the master m2 lasts.
 
 Each row has a new simulated cluster. Exits with 1 if a row misses its target. Needs a quiet machine.
-With the argument `fast-takeover`, the clusters have a short Lease, and no row may wait longer for it.
+With the argument `fast-takeover`, the clusters have the guide's short Lease, and no row may wait longer for it.
 """
 
 import contextlib
@@ -14,11 +14,11 @@ from importlib.resources import files
 import yaml
 
 import kubus
+from tests.support.pages import examples
 from tests.support.polling import eventually
 
 GIVE_UP_S = 35
 TARGET_S = {"m1": 5, "m2": 20}  # by the holder of the Leases, which last 15 s
-FAST_TAKEOVER = {"lease_duration_s": 2, "renew_deadline_s": 1.5, "retry_period_s": 0.25}
 FAST_TARGET_S = {"m1": 5, "m2": 5}
 ROLES = ("scheduler", "controller-manager")
 FAULTS = {
@@ -61,7 +61,8 @@ def main() -> None:
         sys.exit("the only argument is fast-takeover")
     config, targets_s = "ha", TARGET_S
     if sys.argv[1:]:
-        config = yaml.safe_load((files("kubus") / "configs" / "ha.yaml").read_text()) | {"controllers": FAST_TAKEOVER}
+        (settings,) = examples("machines.md", "Fast takeover")
+        config = yaml.safe_load((files("kubus") / "configs" / "ha.yaml").read_text()) | yaml.safe_load(settings)
         targets_s = FAST_TARGET_S
     logging.getLogger("kubus").setLevel("ERROR")
     rows, met = list(itertools.product(FAULTS, TARGET_S)), 0
