@@ -126,6 +126,13 @@ def test_no_request_fails_and_no_container_restarts(tmp_path: Path, version: str
         eventually(lambda: m1.run(starts).split() == ["start"] * 3, "a Pod has the volume's data after the rollback")
 
 
+def restart(host: Host, installation: releases.Installation, watched_from: Host) -> None:
+    host.run("kubus down")
+    host.installation = installation
+    host.run("kubus up --detach")
+    eventually(lambda: watched_from.run("kubus status"), f"{host.name} has caught up", 60)
+
+
 @pytest.mark.parametrize("version", [releases.LATEST])
 def test_a_worker_learns_the_masters_that_came_after_it_and_keeps_them_in_a_rollback(tmp_path: Path, version: str):
     need_real()
@@ -134,11 +141,12 @@ def test_a_worker_learns_the_masters_that_came_after_it_and_keeps_them_in_a_roll
         cluster = ChangingCluster(hosts)
         (hosts["m1"].directory / "cluster.yaml").write_text(f"{CONFIG}\n{SHORT_LEASE}\n")
         hosts["m1"].run("kubus down")
-        hosts.type(BEGIN + GROW)
+        hosts.type(BEGIN)
+        hosts.type(GROW)
         cluster.masters = list(CONTROL_PLANE)
 
         for name in (*CONTROL_PLANE, "w1"):
-            upgrade(hosts[name])
+            restart(hosts[name], releases.current(), watched_from=hosts["m1"])
         cluster.survive_loss_of("m1")
         hosts["m4"].installation = releases.current()
         hosts["m1"].power_off()
@@ -146,9 +154,6 @@ def test_a_worker_learns_the_masters_that_came_after_it_and_keeps_them_in_a_roll
         cluster.add("m4")
 
         for name in (*cluster.masters, "w1"):
-            hosts[name].run("kubus down")
-            hosts[name].installation = previous
-            hosts[name].run("kubus up --detach")
-            eventually(lambda name=name: hosts[name].run("kubus status"), f"{name} has caught up", 60)
+            restart(hosts[name], previous, watched_from=hosts["m2"])
         hosts["m2"].power_off()
         cluster.start_pod()

@@ -37,7 +37,7 @@ def with_new_master(
         others = ", ".join(each for each in members if each != name)
         raise JoinError(
             f"at most {MAX_STATE_MEMBERS} nodes may have the role state; first remove one of {others} with "
-            "`kubus node remove`"
+            "`kubus node remove NAME`"
         )
     if neighbors := [other for other in nodes_on_same_machine(wanted, name) if other != name and known is None]:
         raise JoinError(f"{address} is the address of {neighbors[0]}; each control-plane node needs its own machine")

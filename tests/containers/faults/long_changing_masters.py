@@ -23,7 +23,7 @@ def test_any_master_can_be_lost_after_each_change():
                 cluster.add(*names)
                 cluster.survive_loss_of(*cluster.masters)
             refusal = cluster.run(f"kubus node add n1 --control-plane --address {hosts['n1'].address}", status=1)
-            assert commands_in(refusal) == ["kubus node remove"]
+            assert commands_in(refusal)[0].startswith("kubus node remove NAME")
             for number, (old, new) in enumerate(zip(OLD, NEW, strict=True)):
                 if number % 2:
                     hosts[old].power_off()
