@@ -88,8 +88,7 @@ def test_node_commands_refer_to_the_commands_for_control_plane_nodes(hosts: Host
     add = "kubus node add m3 --control-plane --address 10.77.0.3 -o m3.bundle"
     (remove,) = commands_in(m1.run(add, status=1))
     m1.run(remove)
-    eventually(lambda: "m3 was removed" in m3.run("kubus status", status=None), "m3 has stopped", LIMIT_S)
-    (purge,) = commands_in(m3.run("kubus up --detach", status=5))
+    (purge,) = commands_in(eventually(lambda: m3.run("kubus up --detach", status=5), "m3 has stopped", LIMIT_S))
     m3.run(purge)
     m1.run(add)
     m3.run("kubus up --bundle m3.bundle --detach")
