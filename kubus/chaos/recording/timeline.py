@@ -29,6 +29,7 @@ from kubus.chaos.history.export import to_edn, to_json_lines
 from kubus.chaos.history.operations import History
 from kubus.chaos.recording import blocks
 from kubus.chaos.reports.report import render_html_report
+from kubus.runtime.printable import printable
 
 PROGRESS_FORMATS = {
     WAITING_EVENT: "Waiting {text} ...",
@@ -103,7 +104,7 @@ class TimelineRecorder:
         return math.ceil(round(1000 * (self._now() - self.began_s), 6)) / 1000
 
     def report_progress(self, text: str, what: str = WAITING_EVENT) -> None:
-        self._on_event(Event(self.elapsed_s(), what, text))
+        self._on_event(Event(self.elapsed_s(), what, printable(text)))
 
     def record_event(self, what: str, text: str, step: int = -1, pods: tuple[str, ...] = ()) -> None:
         event = Event(self.elapsed_s(), what, text, step, pods)

@@ -188,7 +188,7 @@ class _Plan:
         probe: Object = {"tcpSocket": {"port": settings.port}}
         if can_repeat_request and (warms_up or settings.other_hooks):
             url = urlsplit(traffic.url)
-            request: Object = {"port": settings.port, "path": (url.path or "/") + f"?{url.query}" * bool(url.query)}
+            request: Object = {"port": settings.port, "path": traffic.target}
             request |= {"scheme": "HTTPS"} if url.scheme == "https" else {}
             request["httpHeaders"] = [{"name": "Host", "value": url.netloc}]
             probe = {"httpGet": request, "timeoutSeconds": math.ceil(self._record.usual_s) + 1}

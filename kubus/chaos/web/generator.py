@@ -19,7 +19,7 @@ import sys
 import time
 from collections import deque
 from collections.abc import Callable
-from urllib.parse import quote, urlsplit
+from urllib.parse import urlsplit
 
 import msgspec
 import uvloop
@@ -74,12 +74,15 @@ class _OpenRequest(msgspec.Struct, eq=False):
 
 def render_request(traffic: Traffic, connection: str) -> bytes:
     parts = urlsplit(traffic.url)
-    target = quote((parts.path or "/") + f"?{parts.query}" * bool(parts.query), safe="!$%&'()*+,/:;=?@[]")
     headers = {"Host": parts.netloc, "User-Agent": "kubus-chaos", "Accept": "*/*", "Connection": connection}
     headers |= {name.title(): value for name, value in traffic.headers.items()}
     if traffic.body or traffic.method in ("POST", "PUT", "PATCH"):
         headers["Content-Length"] = str(len(traffic.body.encode()))
-    lines = [f"{traffic.method} {target} HTTP/1.1", *(f"{name}: {value}" for name, value in headers.items()), ""]
+    lines = [
+        f"{traffic.method} {traffic.target} HTTP/1.1",
+        *(f"{name}: {value}" for name, value in headers.items()),
+        "",
+    ]
     return "\r\n".join([*lines, traffic.body]).encode()
 
 

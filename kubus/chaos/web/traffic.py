@@ -3,7 +3,7 @@
 import re
 from collections.abc import Mapping
 from dataclasses import KW_ONLY, dataclass, field, replace
-from urllib.parse import urlsplit
+from urllib.parse import quote, urlsplit
 
 MIN_RATE = 5  # fewer requests could all miss a Pod that refuses them for the whole endpoint lag
 MAX_RATE = 1000  # half of them need a new connection, and so a local port for a minute
@@ -29,6 +29,12 @@ class Traffic:
     headers: Mapping[str, str] = field(default_factory=dict)
     method: str = "GET"
     body: str = ""
+
+    @property
+    def target(self) -> str:
+        """The path and query, encoded as in a request line."""
+        parts = urlsplit(self.url)
+        return quote((parts.path or "/") + f"?{parts.query}" * bool(parts.query), safe="!$%&'()*+,/:;=?@[]")
 
     def __post_init__(self) -> None:
         parts = urlsplit(self.url if isinstance(self.url, str) else "")

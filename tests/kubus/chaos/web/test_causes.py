@@ -99,6 +99,12 @@ def test_a_cause_needs_both_its_evidence_and_a_request_that_fits(pods, failure, 
     assert verdict(pods).startswith("passed: Deployment default/shop answered 500 of 500 requests")
 
 
+def test_the_advised_probe_encodes_the_path_as_the_requests_do():
+    run = run_with([old(), NEW], failed("status 503", 10.2, pod="new"))
+    run.traffic.traffic = Traffic("http://shop/a`b c?d=\x1b")
+    assert '"path":"/a%60b%20c?d=%1B"' in "".join(commands_in(str(evaluate_timeline(run))))
+
+
 def test_a_pod_that_always_fails_some_requests_is_not_said_to_warm_up_or_to_stop_badly():
     failures = [failed("status 500", at_s / 2, pod="old") for at_s in range(31)]
     failures += [failed("status 500", at_s / 2, pod="new") for at_s in range(20, 100)]
