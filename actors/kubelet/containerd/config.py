@@ -108,11 +108,13 @@ def _runtime_handler_tables(
             like_runc.append(OciRuntime(runtime.name, runtime.program))
             continue
         # Such a runtime has its own kernel, which a privileged container must not leave through the machine's disks.
-        shim = {
+        shim: dict[str, Any] = {
             "runtime_type": runtime.shim_type,
             "runtime_path": runtime.program,
             "privileged_without_host_devices": True,
         }
+        if runtime.name.partition("-")[0] == "kata":  # its own config says which of these a Pod may set
+            shim["pod_annotations"] = ["io.katacontainers.*"]
         tables.append((f"{parent_table}.runtimes.{runtime.name}", shim))
     for handler in like_runc:
         path = f"{parent_table}.runtimes.{handler.name}"

@@ -37,6 +37,8 @@ if TYPE_CHECKING:
         VolumeMountStatus,
     )
 
+MAX_WAITING_MESSAGE_CHARS = 4096  # a message can quote the spec, and the Pod must stay small enough to be stored
+
 StatusListName = Literal["containerStatuses", "initContainerStatuses", "ephemeralContainerStatuses"]
 
 NS_PER_S = 1_000_000_000
@@ -379,7 +381,8 @@ def _terminated_state(status: ContainerStatus, runtime_name: str) -> ContainerSt
 def _waiting_state(waiting: WaitingReason) -> core_v1.ContainerState:
     state: ContainerStateWaiting = {"reason": waiting.reason}
     if waiting.message:
-        state["message"] = waiting.message
+        is_long = len(waiting.message) > MAX_WAITING_MESSAGE_CHARS
+        state["message"] = f"{waiting.message[:MAX_WAITING_MESSAGE_CHARS]}..." if is_long else waiting.message
     return {"waiting": state}
 
 

@@ -73,9 +73,16 @@ async def mount(share: Share, target: Path) -> None:
         # With -n, the program writes no record of the mount, which only `umount.nfs` would remove.
         await command.run(MOUNT_PROGRAM, str(share), str(target), "-n", "-o", options, deadline_s=MOUNT_TIMEOUT_S)
     except command.CommandError as error:
-        remark = "" if has_kernel_client() else "; this machine's kernel has no NFS client, or cannot find its module"
-        raise ConfigError(f"mount failed: {error}{remark}") from error
+        raise ConfigError("; ".join([f"mount failed: {error}", *likely_causes(share)])) from error
     _check_mounted(share, target)
+
+
+def likely_causes(share: Share) -> list[str]:
+    """Return what may explain a failed mount, but is missing from the program's message."""
+    causes = [] if has_kernel_client() else ["this machine's kernel has no NFS client, or cannot find its module"]
+    if "svc" in share.server.split(".")[2:3]:
+        causes.append("the machine resolves the server's name, so use the Service's cluster IP instead")
+    return causes
 
 
 def has_kernel_client() -> bool:

@@ -116,8 +116,8 @@ def cgroup2_controllers(hierarchy: Path) -> str:
 
 
 def has_shared_propagation(mount_point: Path, mountinfo: str) -> bool:
-    """Return whether a mount point has shared propagation."""
-    for line in mountinfo.splitlines():
+    """Return whether a mount point has shared propagation. Of stacked mounts, the last one is visible."""
+    for line in reversed(mountinfo.splitlines()):
         command = line.split(" ")
         if command[4] == str(mount_point):
             return any(word.startswith("shared:") for word in command[6 : command.index("-")])

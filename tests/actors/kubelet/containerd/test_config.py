@@ -12,6 +12,8 @@ import pytest
 from kubus.actors.kubelet.containerd.child import containerd_env, containerd_version
 from kubus.actors.kubelet.containerd.config import DISABLED_PLUGINS, MachineFeatures, render_config
 from kubus.actors.kubelet.runtime import pause_profile
+from kubus.containerd.handlers import OciRuntimes
+from kubus.containerd.installed_runtimes import InstalledRuntime
 from kubus.containerd.paths import SOCKET_PATH_MAX, ContainerdPaths, containerd_paths
 from kubus.containerd.toml import to_toml_value
 from kubus.node.images.image_names import PAUSE_IMAGE
@@ -39,6 +41,14 @@ def test_version_2_of_the_format_for_containerd_1():
     assert cri["cni"] == {"bin_dir": "/usr/lib/cni", "conf_dir": "/data/nodes/w1/cni/net.d", "max_conf_num": 1}
     runc = cri["containerd"]["runtimes"]["runc"]["options"]
     assert runc == {"SystemdCgroup": False, "Root": "/data/nodes/w1/containerd/state/runc"}
+
+
+def test_only_kata_gets_annotations_of_pods():
+    shims = [InstalledRuntime(name, f"/bin/{name}", f"io.containerd.{name}.v2") for name in ("kata-qemu", "spin")]
+    tree = tomllib.loads(render_config(PLACES, replace(V16, handlers=OciRuntimes(installed=tuple(shims)))))
+    runtimes = tree["plugins"]["io.containerd.grpc.v1.cri"]["containerd"]["runtimes"]
+    passed = {name: each["pod_annotations"] for name, each in runtimes.items() if "pod_annotations" in each}
+    assert passed == {"kata-qemu": ["io.katacontainers.*"]}
 
 
 @pytest.mark.parametrize("machine", [V16, V20])

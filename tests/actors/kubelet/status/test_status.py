@@ -152,6 +152,11 @@ def test_resize_condition_has_a_probe_time_and_is_removed_when_the_pod_finishes(
     assert "PodResizePending" not in [condition["type"] for condition in finished["conditions"]]
 
 
+def test_a_message_that_quotes_a_huge_value_is_cut() -> None:
+    made = status(pod(WEB), runtime(), waiting={"web": WaitingReason("CreateContainerConfigError", "x" * 2_000_000)})
+    assert made["containerStatuses"][0]["state"]["waiting"]["message"] == "x" * 4096 + "..."
+
+
 def test_failed_image_pull_is_reported() -> None:
     made = status(pod(WEB), runtime(), waiting={"web": WaitingReason("ImagePullBackOff", "Back-off pulling image")})
     assert made["phase"] == "Pending"

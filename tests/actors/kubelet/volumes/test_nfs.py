@@ -24,3 +24,16 @@ def test_a_client_is_loaded_or_can_be_loaded(tmp_path, monkeypatch, file_systems
     monkeypatch.setattr(nfs, "KERNEL_FILE_SYSTEMS", tmp_path / "filesystems")
     monkeypatch.setattr(nfs, "KERNEL_MODULES", tmp_path)
     assert nfs.has_kernel_client() == has_client
+
+
+@pytest.mark.parametrize(
+    ("server", "has_hint"),
+    [
+        ("nfs.storage.svc.cluster.local", True),
+        ("nfs.storage.svc", True),
+        ("svc.example.org", False),
+        ("10.96.0.7", False),
+    ],
+)
+def test_a_server_that_is_named_by_its_service_gets_a_hint(server, has_hint):
+    assert any("cluster IP" in each for each in nfs.likely_causes(nfs.Share(server, "/"))) == has_hint

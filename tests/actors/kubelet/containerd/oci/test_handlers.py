@@ -94,6 +94,8 @@ def test_shared_mount_propagation_is_detected():
     assert not has_shared_propagation(Path("/sys/fs/cgroup"), private)
     assert has_shared_propagation(Path("/sys/fs/cgroup"), shared)
     assert not has_shared_propagation(Path("/sys/fs"), shared)
+    assert has_shared_propagation(Path("/sys/fs/cgroup"), private + shared)
+    assert not has_shared_propagation(Path("/sys/fs/cgroup"), shared + private)
 
 
 def test_trial_spec_resembles_a_pod_container():
