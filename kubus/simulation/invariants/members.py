@@ -123,13 +123,25 @@ class MemberLedger:
             self._followed_s[node.name, node.leader] = self._cluster.now_s
         if node.role is RaftRole.LEADER:
             index = node.history.newest_index
-            if index > self._commit and node.log.term(index) == node.term and (index, node.term) not in self._proposals:
-                self._check_proposal(node, index)
+            is_new = index > max(self._commit, node.log.offset) and (index, node.term) not in self._proposals
+            if is_new and node.log.term(index) == node.term:
+                self._check_proposal(node, index, node.history.members_at(index - 1).votes)
+        if node.log.offset > self._commit:
+            self._check_dropped_entries(node)
         if node.log.commit > self._commit:
             for entry in node.log.entries_between(self._commit, node.log.commit):
                 if entry.votes is not None and entry.votes != self.committed:
                     self._record_commit(*self._proposals[entry.index, entry.term])
             self._commit = node.log.commit
+
+    def _check_dropped_entries(self, node: Node) -> None:
+        """A single member can propose an entry, commit it and drop it from memory in one time slice."""
+        index, votes = node.log.offset, node.history.members_at(node.log.offset).votes
+        if votes != self.committed:
+            if votes not in self.possible:
+                self._check_proposal(node, index, self.committed)
+            self._record_commit(*next(each for each in reversed(self._proposals.values()) if each[0] == votes))
+        self._commit = index
 
     def _can_store_entries_of(self, member: str, leader: str) -> bool:
         cluster = self._cluster
@@ -146,9 +158,9 @@ class MemberLedger:
         is_up = isinstance(actor, StateActor) and actor.service is not None
         return is_up and self._can_store_entries_of(member, leader)
 
-    def _check_proposal(self, leader: Node, index: int) -> None:
+    def _check_proposal(self, leader: Node, index: int, old: Votes) -> None:
         """A change takes effect before it is committed, so one without a quorum cannot be taken back."""
-        old, new = leader.history.members_at(index - 1).votes, leader.members.votes
+        new = leader.history.members_at(index).votes
         authors: list[Command] = []
         for name in (name for name in {**old, **new} if old.get(name) != new.get(name)):
             actions = AUTHORS.get((old.get(name), new.get(name)), ())

@@ -18,6 +18,11 @@ def test_the_members_change_safely(seed, is_liveness):
 
 
 @pytest.mark.sweep
+def test_the_checks_follow_a_group_that_shrinks_to_one_member():
+    assert run_seed(membership_options(), 459).verdict
+
+
+@pytest.mark.sweep
 def test_a_seed_can_be_replayed_in_whole_and_in_part():
     whole = run_seed(membership_options(), 1)
     assert run_seed(membership_options(), 1).trace_hash == whole.trace_hash
