@@ -14,5 +14,6 @@ suite              the cluster of an existing test suite
 suite_environment  the variables that lead clients to it
 python_clients     redirects the Python clients that ignore those variables
 suite_command      runs the suite's command, and forwards signals
+signal_witness     tells signals to a process group from signals to one process
 artifacts          saves logs and objects after a failure
 """

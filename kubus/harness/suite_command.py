@@ -1,86 +1,130 @@
-"""Runs the command of `kubus run` so that it receives each signal once, and does not outlive a killed `kubus run`.
+"""Runs the command of `kubus run`, so that a shell or a script can treat `kubus run` as if it were that command.
 
-On a terminal, the command stays in this process group, where input, Ctrl-C and Ctrl-Z reach it directly. Elsewhere, it
-gets a group of its own, to which signals are forwarded whether they were sent to this process or to its group.
-
-The kernel does not say whether `kill` addressed a process or its group. So on a terminal, a signal that a program sends
-to the whole group can reach the command twice.
+The command stays in this process group, where the terminal and signals to the group reach it directly. A signal to this
+process alone is forwarded. This process stops when the command stops, and ends by the signal that ended the command.
 """
 
 import contextlib
 import os
+import resource
 import signal
 import subprocess
 import sys
 from collections.abc import Mapping, Sequence
+from types import FrameType
 from typing import NamedTuple
 
-from kubus.harness.guardian import KILL, PYTHON_MODULE, Guardian
+from kubus.harness.guardian import PYTHON_MODULE, Guardian
+from kubus.harness.signal_witness import CATCHABLE_SIGNALS, SignalWitness
 
-KEYBOARD_SIGNALS = {signal.SIGINT, signal.SIGQUIT}
-FORWARDED_SIGNALS = {*KEYBOARD_SIGNALS, signal.SIGTERM, signal.SIGHUP, signal.SIGUSR1, signal.SIGUSR2}
-AWAITED_SIGNALS = {*FORWARDED_SIGNALS, signal.SIGCHLD}
 SIGNAL_STATUS_BASE = 128  # as in a shell
+UNWINDING_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 
 
 class CommandResult(NamedTuple):
     status: int
     received_signals: set[int]
+    fatal_signal: int | None
+
+
+class SignalExit:
+    """Lets the UNWINDING_SIGNALS unwind the stack. At the end of the block, the process dies of `number`.
+
+    An exit status is no substitute. For example, bash continues a script after Ctrl-C unless the command died of it.
+    """
+
+    number: int | None = None
+
+    def __enter__(self) -> "SignalExit":
+        for number in UNWINDING_SIGNALS:
+            if signal.getsignal(number) != signal.SIG_IGN:  # under nohup, the command must inherit that it is ignored
+                signal.signal(number, self._unwind)
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        if self.number is not None:
+            resource.setrlimit(resource.RLIMIT_CORE, (0, 0))  # our core dump would replace that of the command
+            _take_default_action(self.number)  # returns only in process 1, which then exits with a status
+
+    def _unwind(self, number: int, _: FrameType | None) -> None:
+        self.number = number
+        sys.exit(SIGNAL_STATUS_BASE + number)
 
 
 def run_command(command: Sequence[str], environment: Mapping[str, str]) -> CommandResult:
     """Run a command with this process's open files. The process must have no other threads. Raises OSError."""
-    has_terminal = _has_terminal()
     with contextlib.ExitStack() as cleanup:
         handler = signal.signal(signal.SIGCHLD, lambda *_: None)  # macOS discards it if there is no handler
         cleanup.callback(signal.signal, signal.SIGCHLD, handler)
-        mask = signal.pthread_sigmask(signal.SIG_BLOCK, AWAITED_SIGNALS)
+        mask = signal.pthread_sigmask(signal.SIG_BLOCK, CATCHABLE_SIGNALS)
         cleanup.callback(signal.pthread_sigmask, signal.SIG_SETMASK, mask)
-        guardian = Guardian([*PYTHON_MODULE, __name__] if has_terminal else KILL)
+        guardian = Guardian([*PYTHON_MODULE, __name__])
         cleanup.callback(guardian.close)
+        witness = SignalWitness()
+        cleanup.callback(witness.close)
 
         def prepare_child() -> None:
             """The child names itself, because this process can be killed as soon as the command runs."""
-            guardian.set_argument(str(os.getpid() if has_terminal else -os.getpid()))
+            guardian.set_argument(str(os.getpid()))
+            witness.announce_command()
+            signal.signal(signal.SIGCHLD, handler)
+            for number in UNWINDING_SIGNALS:  # one may be pending, and Python's handlers must not run here
+                if callable(signal.getsignal(number)):
+                    signal.signal(number, signal.SIG_DFL)
             signal.pthread_sigmask(signal.SIG_SETMASK, mask)
 
-        process = subprocess.Popen(
-            command,
-            env=environment,
-            close_fds=False,
-            process_group=None if has_terminal else 0,
-            preexec_fn=prepare_child,
-        )
-        received: set[int] = set()
-        while process.poll() is None or signal.sigpending() & FORWARDED_SIGNALS:
-            number, is_from_keyboard = _wait_for_signal()
-            if number == signal.SIGCHLD:
+        process = subprocess.Popen(command, env=environment, close_fds=False, preexec_fn=prepare_child)
+        received = _follow(process, witness)
+    if process.returncode < 0:
+        return CommandResult(SIGNAL_STATUS_BASE - process.returncode, received, -process.returncode)
+    return CommandResult(process.returncode, received, None)
+
+
+def _follow(process: "subprocess.Popen[bytes]", witness: SignalWitness) -> set[int]:
+    """Forward signals and share the command's stops until it has ended. Return the signals that were received."""
+    received: set[int] = set()
+    while process.returncode is None:
+        if not signal.sigpending():  # a pending SIGCONT would end the stop that waitpid reports
+            pid, status = os.waitpid(process.pid, os.WNOHANG | os.WUNTRACED)
+            if pid and not os.WIFSTOPPED(status):
+                process.returncode = os.waitstatus_to_exitcode(status)
+            elif pid:
+                with witness.sharing_stop():
+                    _take_default_action(os.WSTOPSIG(status))
+            if pid:
                 continue
+        if number := _wait_for_signal():
             received.add(number)
-            with contextlib.suppress(ProcessLookupError, PermissionError):  # it has exited, or changed its user
-                if not has_terminal:
-                    os.killpg(process.pid, number)
-                elif not is_from_keyboard:
-                    process.send_signal(number)
-    status = process.returncode
-    return CommandResult(status if status >= 0 else SIGNAL_STATUS_BASE - status, received)
+            _forward(number, process.pid, was_sent_to_group=witness.has_reached_group(number))
+    while late := signal.sigpending():  # there is no command left to receive these
+        received.add(signal.sigwait(late))
+    return received
 
 
-def _has_terminal() -> bool:
-    try:
-        os.close(os.open(os.ctermid(), os.O_RDONLY))
-    except OSError:
-        return False
-    return True
+def _forward(number: int, pid: int, *, was_sent_to_group: bool) -> None:
+    with contextlib.suppress(ProcessLookupError, PermissionError):  # it has exited, or changed its user
+        if not was_sent_to_group:
+            os.kill(pid, number)
+        elif (group := os.getpgid(pid)) != os.getpgrp():  # a program such as `timeout` has made a group of its own
+            os.killpg(group, number)
 
 
-def _wait_for_signal() -> tuple[int, bool]:
-    """Return the next signal, and whether a key has caused it. macOS does not name the sender."""
+def _wait_for_signal() -> int | None:
+    """Return the next signal, or None if it only reports a change of a child. macOS does not name the cause."""
     if sys.platform == "darwin":
-        number = signal.sigwait(AWAITED_SIGNALS)
-        return number, number in KEYBOARD_SIGNALS
-    received = signal.sigwaitinfo(AWAITED_SIGNALS)
-    return received.si_signo, received.si_signo in KEYBOARD_SIGNALS and received.si_code > 0  # from the kernel
+        number = signal.sigwait(CATCHABLE_SIGNALS)
+        return None if number == signal.SIGCHLD else number
+    received = signal.sigwaitinfo(CATCHABLE_SIGNALS)
+    return None if received.si_signo == signal.SIGCHLD and received.si_code > 0 else received.si_signo
+
+
+def _take_default_action(number: int) -> None:
+    """End this process, or stop it until it is continued."""
+    with contextlib.ExitStack() as cleanup:
+        if number in CATCHABLE_SIGNALS:
+            cleanup.callback(signal.signal, number, signal.signal(number, signal.SIG_DFL) or signal.SIG_DFL)
+        os.kill(os.getpid(), number)
+        signal.pthread_sigmask(signal.SIG_SETMASK, signal.pthread_sigmask(signal.SIG_UNBLOCK, {number}))
 
 
 def _kill_tree(pid: int) -> None:

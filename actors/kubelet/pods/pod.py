@@ -10,7 +10,7 @@ import hashlib
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
-from kubus.api.objects.pods import all_containers, container_statuses, is_sidecar
+from kubus.api.objects.pods import all_containers, container_statuses, is_helm_hook, is_sidecar
 
 if TYPE_CHECKING:
     from kubus.api_types.core_v1 import (
@@ -144,4 +144,6 @@ def runs_to_completion(pod: Pod, container: Container) -> bool:
     """Return whether a container is expected to exit by itself."""
     if container in init_containers(pod):
         return not is_sidecar(container)
+    if is_helm_hook(pod) and pod["spec"].get("restartPolicy") in ("Never", "OnFailure"):
+        return True
     return any(owner["kind"] == "Job" for owner in pod["metadata"].get("ownerReferences") or ())

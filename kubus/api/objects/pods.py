@@ -69,6 +69,11 @@ def is_mirror(pod: Pod | Object) -> bool:
     return MIRROR_ANNOTATION in (pod["metadata"].get("annotations") or ())
 
 
+def is_helm_hook(obj: Pod | Object) -> bool:
+    """Return whether Helm waits for the end of this Pod or Job, for example as a test."""
+    return "helm.sh/hook" in (obj["metadata"].get("annotations") or ())
+
+
 def priority(pod: Pod | Object) -> int:
     return pod["spec"].get("priority") or 0
 

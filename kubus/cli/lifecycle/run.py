@@ -22,10 +22,11 @@ if TYPE_CHECKING:
 
 UP_OPTION_NAMES = (
     *("config", "nodes", "real_nodes", "kubernetes_version", "provider", "node_image"),
-    *("install_missing", "private_host_paths"),
+    *("install_missing", "private_host_paths", "simulated_nodes"),
 )
 UP_OPTIONS = [option for option in up.command.params if option.name in UP_OPTION_NAMES]
 NOT_EXECUTABLE, NOT_FOUND = 126, 127  # the exit statuses of a shell
+SIGNAL_EXIT_KEY = "signal_exit"  # in click's `Context.meta`
 
 
 @click.command("run", params=[*UP_OPTIONS], context_settings={"allow_interspersed_args": False})
@@ -46,16 +47,16 @@ def command(words: tuple[str, ...], artifacts: Path | None, keep: bool, **up_val
     Input, output and signals are passed on, and Kubus writes only to stderr. If COMMAND fails, Kubus lists the objects
     that do not work.
 
-    The exit status is that of COMMAND, or 128 plus the number of the signal that ended it. It is 127 if COMMAND is not
-    found, and that of `kubus up` if the cluster does not start.
+    The exit status is that of COMMAND. If a signal ends COMMAND, Kubus removes the cluster and ends by the same signal,
+    which a shell reports as 128 plus its number. The status is 127 if COMMAND is not found, and that of `kubus up` if
+    the cluster does not start.
     """
     from kubus.harness.suite import SuiteCluster
-    from kubus.harness.suite_command import SIGNAL_STATUS_BASE
+    from kubus.harness.suite_command import SignalExit
 
-    for number in (signal.SIGTERM, signal.SIGHUP):
-        if signal.getsignal(number) == signal.SIG_DFL:  # under nohup, the command must inherit that it is ignored
-            signal.signal(number, lambda received, _: sys.exit(SIGNAL_STATUS_BASE + received))
-    if words[0] not in ("kubus", "kubectl") and not shutil.which(words[0]) and not os.path.exists(words[0]):
+    context = click.get_current_context()
+    context.meta[SIGNAL_EXIT_KEY] = context.with_resource(SignalExit())
+    if words[0] not in ("kubus", "kubectl", "kind") and not shutil.which(words[0]) and not os.path.exists(words[0]):
         advice = "; for a shell's syntax, use `sh -c`" if {" ", "="} & set(words[0]) else ""
         fail(f"{words[0]}: command not found{advice}", NOT_FOUND)
     with exit_on_error(OSError):
@@ -96,10 +97,11 @@ def _run_suite(cluster: "SuiteCluster", words: Sequence[str], *, keep: bool) -> 
     from kubus.harness.suite_command import run_command
 
     try:
-        status, signals = run_command(words, cluster.prepare_environment())
+        status, signals, fatal_signal = run_command(words, cluster.prepare_environment())
     except OSError as error:
         reason = f"cannot run {words[0]}: {error.strerror}"
         fail(reason, NOT_FOUND if isinstance(error, FileNotFoundError) else NOT_EXECUTABLE)
+    click.get_current_context().meta[SIGNAL_EXIT_KEY].number = fatal_signal
     if status and signal.SIGINT not in signals:  # SIGTERM often means that a hanging suite has run out of time
         _report(f"{words[0]} exited with status {status}. `kubus problems` reports:\n{cluster.describe_problems()}")
         if keep and not signals & {signal.SIGTERM, signal.SIGHUP}:

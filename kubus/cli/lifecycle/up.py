@@ -46,6 +46,7 @@ CONFIG_PARAMETERS = ("config", "nodes", "port", "kubernetes_version")
     "--nodes", type=click.IntRange(1), help="Number of workers. They are simulated if the config has simulated nodes."
 )
 @click.option("--real-nodes", is_flag=True, help="Fail instead of starting with only simulated nodes.")
+@click.option("--simulated-nodes", is_flag=True, help="Simulate the nodes of the config, so that no containers run.")
 @click.option(
     "--port", type=click.IntRange(0, 65535), help="Port of the API server or its load balancer. 0 selects a free port."
 )
@@ -114,13 +115,42 @@ def command(data_dir: Path, provider: str | None, node_image: str | None, quiet:
     data_dir = report.data_dir = data_dir.absolute()
     _add_named_context_after_startup(data_dir, report)
     # The choice of the provider needs the config too, which may be a pipe.
-    load = functools.cache(functools.partial(load_for_data_dir, data_dir=data_dir))
+    load: ConfigLoader = functools.cache(functools.partial(load_for_data_dir, data_dir=data_dir))
+    if options.pop("simulated_nodes"):
+        _check_can_simulate(data_dir, provider, options)
+        load = functools.cache(_with_simulated_nodes(load))
     if _uses_containers(data_dir, provider, load, options, report):
         _start_in_containers(data_dir, node_image, load, options, report, begun)
     elif node_image is not None:
         fail("--node-image requires --provider docker", exits.USAGE)
     else:
         _start_on_this_machine(data_dir, load, report, begun, **options)
+
+
+def _check_can_simulate(data_dir: Path, provider: str | None, options: dict[str, Any]) -> None:
+    from kubus.cluster.machine.simulate import has_real_nodes
+    from kubus.cluster.up.records import recorded_config_if_readable
+
+    is_typed = click.get_current_context().get_parameter_source("provider") is ParameterSource.COMMANDLINE
+    conflicts = {
+        "--real-nodes": options["real_nodes"],
+        "--bundle": options["bundle"],
+        "--provider docker": is_typed and provider == "docker",
+    }
+    for option in filter(conflicts.get, conflicts):
+        fail(f"--simulated-nodes cannot be combined with {option}", exits.USAGE)
+    recorded = recorded_config_if_readable(data_dir)
+    if has_provider(data_dir) or (recorded and has_real_nodes(recorded)):
+        message = f"--simulated-nodes: the cluster in {data_dir} has real nodes; choose another one with --name"
+        fail(message, exits.BAD_CONFIG)
+
+
+def _with_simulated_nodes(load: "ConfigLoader") -> "ConfigLoader":
+    import dataclasses
+
+    from kubus.cluster.machine.simulate import with_simulated_nodes
+
+    return lambda path: dataclasses.replace(load(path), value=with_simulated_nodes(load(path).value))
 
 
 def _uses_containers(
@@ -333,7 +363,7 @@ def enter_node_namespaces_and_cgroup(config: "ClusterConfig", data_dir: Path, re
 
     join_cluster_namespaces(data_dir)
     if is_rootless():
-        report.note("Running without root. Pod and Service IPs are reachable only through `kubus shell`.")
+        report.note("Running without root. Node, Pod and Service IPs are reachable only through `kubus shell`.")
     if has_real_nodes(config):
         try:
             confinement.prepare_cgroups(report.note, report.progress)

@@ -12,7 +12,7 @@
 
 Where the node cannot know something and no annotation states it, it assumes what lets the Pod run.
 Every image exists, except those from a registry in the reserved `invalid` domain (RFC 2606), such as `a.invalid/b:1`.
-By default, init containers and Job containers succeed almost immediately, and all others run until stopped.
+By default, init containers and those of Jobs and Helm hooks succeed almost immediately. Others run until stopped.
 """
 
 import functools
@@ -21,7 +21,7 @@ from collections.abc import Mapping
 from msgspec import Struct
 
 SIMULATION_ANNOTATION_PREFIX = "simulated.kubus.dev/"
-DEFAULT_JOB_RUN_TIME_S = 0.05  # the default run time of init containers and Job containers
+DEFAULT_JOB_RUN_TIME_S = 0.05  # the default run time of containers that are expected to exit
 DEFAULT_IMAGE_USER = "65532"  # any number but 0 satisfies runAsNonRoot
 
 

@@ -1,0 +1,120 @@
+"""The command of `kubus run` gets the same signals and job control as without Kubus. No cluster is needed for that."""
+
+import os
+import signal
+import subprocess
+import sys
+from collections.abc import Iterator
+
+import psutil
+import pytest
+
+from tests.support.polling import eventually
+
+pytestmark = pytest.mark.processes
+
+WRAPPER = """
+import os, sys
+from kubus.harness.suite_command import SignalExit, run_command
+with SignalExit() as ending:
+    status, _, ending.number = run_command(sys.argv[1:], os.environ)
+sys.exit(status)
+"""
+# Prints each signal, and acts on SIGTSTP and SIGTERM as a program without a handler does.
+PRINTER = """
+import os, signal
+signal.pthread_sigmask(signal.SIG_BLOCK, awaited := signal.valid_signals() - {signal.SIGTSTP, signal.SIGTERM})
+print(os.getpid(), flush=True)
+while True:
+    print(int(signal.sigwaitinfo(awaited).si_signo), flush=True)
+"""
+LAST_SIGNAL = signal.SIGRTMAX  # pending signals are received in the order of their numbers
+PRINTED_SIGNALS = sorted(signal.valid_signals() - {signal.SIGKILL, signal.SIGTSTP, signal.SIGSTOP, signal.SIGTERM})
+
+
+class Job:
+    """A process group, as a shell with job control makes one."""
+
+    def __init__(self, process: subprocess.Popen[str]) -> None:
+        self.process, self.command = process, psutil.Process(int(process.stdout.readline()))
+
+    def send(self, number: int, target: str) -> None:
+        os.kill({"process": self.process.pid, "group": -self.process.pid, "command": self.command.pid}[target], number)
+
+    def received(self) -> list[int]:
+        """Return the signals since the last call. A further one marks the end of the list."""
+        self.send(LAST_SIGNAL, "process")
+        return [*map(int, iter(self.process.stdout.readline, f"{LAST_SIGNAL:d}\n"))]
+
+
+def start(*command: str, is_wrapped: bool = True, **options) -> subprocess.Popen[str]:
+    words = [sys.executable, "-c", WRAPPER] * is_wrapped + [*command]
+    return subprocess.Popen(words, stdout=subprocess.PIPE, text=True, process_group=0, **options)
+
+
+@pytest.fixture(params=["wrapped", "bare"])
+def job(request: pytest.FixtureRequest) -> Iterator[Job]:
+    """The bare command shows that the expectations are the kernel's."""
+    with start(sys.executable, "-c", PRINTER, is_wrapped=request.param == "wrapped") as process:
+        try:
+            yield Job(process)
+        finally:
+            os.killpg(process.pid, signal.SIGKILL)
+
+
+def test_every_signal_arrives_once(job: Job):
+    for target in ("process", "group"):
+        for number in PRINTED_SIGNALS[:-1]:
+            job.send(number, target)
+            assert job.received() == [number], (target, number)
+
+
+def test_a_stop_and_its_end_reach_both_processes(job: Job):
+    for number in (signal.SIGTSTP, signal.SIGSTOP):
+        for stopped, continued in (
+            *(("group", "group"), ("group", "process"), ("process", "process"), ("process", "group")),
+            *(("command", "command"), ("command", "group")),
+        ):
+            job.send(number, stopped)
+            assert os.WSTOPSIG(os.waitpid(job.process.pid, os.WUNTRACED)[1]) == number
+            eventually(lambda: job.command.status() == psutil.STATUS_STOPPED, "the command stops")
+            job.send(signal.SIGCONT, continued)
+            assert job.received() == [signal.SIGCONT], (number, stopped, continued)
+
+
+@pytest.mark.parametrize("name", ["INT", "QUIT", "KILL", "PIPE", "ALRM"])
+def test_the_signal_that_ends_the_command_ends_the_wrapper(name: str):
+    with start("sh", "-c", f"ulimit -c 0; kill -{name} $$", preexec_fn=_reset_keyboard_signals) as process:
+        assert process.wait() == -signal.Signals[f"SIG{name}"]
+
+
+def _reset_keyboard_signals() -> None:
+    """A shell script ignores them in the tests that it runs in the background."""
+    for number in (signal.SIGINT, signal.SIGQUIT):
+        signal.signal(number, signal.SIG_DFL)
+
+
+def test_an_exit_status_above_128_stays_a_status():
+    with start("sh", "-c", "exit 130") as process:
+        assert process.wait() == 130
+
+
+def test_the_command_inherits_the_ignored_and_blocked_signals():
+    def prepare() -> None:
+        signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGUSR2})
+        for number in (signal.SIGHUP, signal.SIGINT, signal.SIGCHLD):
+            signal.signal(number, signal.SIG_IGN)
+
+    command = "grep", "-E", "^Sig(Blk|Ign)", "/proc/self/status"
+    with start(*command, preexec_fn=prepare) as wrapped, start(*command, is_wrapped=False, preexec_fn=prepare) as bare:
+        assert wrapped.stdout.read() == bare.stdout.read() != ""
+
+
+def test_a_command_with_its_own_group_gets_the_signals_of_the_job():
+    with start(sys.executable, "-c", f"import os; os.setpgid(0, 0){PRINTER}") as process:
+        try:
+            job = Job(process)
+            job.send(signal.SIGINT, "group")
+            assert job.received() == [signal.SIGINT]
+        finally:
+            process.terminate()
