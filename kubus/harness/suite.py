@@ -24,6 +24,8 @@ import kubus.configs
 from kubus.cluster import exits
 from kubus.harness import python_clients, suite_environment
 from kubus.harness.guardian import PYTHON_MODULE, Guardian
+from kubus.kind import SUITE_VARIABLE
+from kubus.kind.script import script_for_suite
 from kubus.runtime.system import deletion
 
 KUBUS = (*PYTHON_MODULE, "kubus.cli.main")
@@ -98,6 +100,7 @@ class SuiteCluster:
         """Return the environment in which clients find this cluster, and create the files that it names."""
         environment = suite_environment.redirected(self._environment, self.kubeconfig, self._read_context)
         environment["KUBECACHEDIR"] = str(self.scratch_dir / "cache")  # kubectl would keep a cache for each port
+        environment[SUITE_VARIABLE] = str(self.data_dir)
         environment["PATH"] = self._link_programs(suite_environment.users_search_path(environment))
         if os.path.exists(SERVICE_ACCOUNT_TOKEN):
             (self.scratch_dir / "python").mkdir()
@@ -138,12 +141,14 @@ class SuiteCluster:
         return current_context(self.kubeconfig.read_text())
 
     def _link_programs(self, search_path: str) -> str:
-        """Add this kubus to a PATH, and the extra's kubectl if it has none, but not the python beside them."""
+        """Add this kubus and its kind to a PATH, and the extra's kubectl if it has none, but not their python."""
         links = self.scratch_dir / "bin"
         links.mkdir()
         for name in ["kubus"] if shutil.which("kubectl", path=search_path) else ["kubus", "kubectl"]:
             if program := shutil.which(name, path=sysconfig.get_path("scripts")):
                 (links / name).symlink_to(program)
+        (links / "kind").write_bytes(script_for_suite(shutil.which("kind", path=search_path), links / ".own-kind"))
+        (links / "kind").chmod(0o755)
         return os.pathsep.join([str(links), search_path])
 
     def _output_of(self, *command: str) -> str:

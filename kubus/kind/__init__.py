@@ -9,9 +9,13 @@ settings      the Kubus key for each kubeadm setting and component flag
 unapplied     the settings and flags without such a key: accepted, reported in a warning, or rejected
 containerd    registry settings from containerd patches
 clusters      finds the clusters, reserves their names, and exports their logs
+suite         lets the commands address the temporary cluster of `kubus run`
+script        the script that is installed as `kind`
 real_kind     looks for the clusters of the real kind
 local_images  saves images from Docker, Podman or nerdctl
 """
+
+SUITE_VARIABLE = "KUBUS_SUITE_DATA_DIR"  # the temporary cluster; unlike KUBUS_DATA_DIR, no user sets this
 
 
 class KindError(Exception):

@@ -10,13 +10,14 @@ from pathlib import Path
 
 from kubus.api.machine.state_inventory import EMPTY_KIND_NAME
 from kubus.cluster import named_clusters
+from kubus.cluster.up import pool_nodes
 from kubus.cluster.up.records import (
     CONFIG_RECORD,
     FORK_IN_PROGRESS_DIR,
     RESTORE_IN_PROGRESS_DIR,
     recorded_config_if_readable,
 )
-from kubus.kind import KindError
+from kubus.kind import KindError, suite
 from kubus.runtime.supervisor import datadir
 from kubus.runtime.system.output_files import open_output_file
 from kubus.runtime.system.ownership import is_data_dir
@@ -37,8 +38,25 @@ def data_dir_of(name: str) -> Path:
     return named_clusters.data_dir_for(named_clusters.name_for_kind(name))
 
 
+def is_temporary(name: str) -> bool:
+    """Return whether the name selects the temporary cluster of the suite that this process belongs to."""
+    temporary = suite.temporary_data_dir()
+    return temporary is not None and suite.creator_of(data_dir_of(name)) != temporary
+
+
+def selected_data_dir(name: str) -> Path | None:
+    """Return the cluster that `get`, `export` and `load` address, or None if there is none. Raises KindError."""
+    if is_temporary(name):
+        return suite.temporary_data_dir()
+    return data_dir_of(name) if exists(name) else None
+
+
 def cluster_names() -> list[str]:
-    return sorted(filter(None, map(_kind_name, named_clusters.find_clusters().values())))
+    """Return the names that select different clusters. The temporary cluster has the default name."""
+    names = set(filter(None, map(_kind_name, named_clusters.find_clusters().values())))
+    if suite.temporary_data_dir():
+        names = {name for name in names if not is_temporary(name)} | {os.environ.get("KIND_CLUSTER_NAME") or "kind"}
+    return sorted(names)
 
 
 def _kind_name(data_dir: Path) -> str:
@@ -99,8 +117,12 @@ def _is_used(data_dir: Path) -> bool:
 
 def node_names(name: str) -> list[str]:
     """Return the names of a cluster's Nodes, or [] if there is no such cluster."""
-    config = recorded_config_if_readable(data_dir_of(name)) if exists(name) else None
-    return [node for node, section in config.nodes.items() if "kubelet" in section.roles] if config else []
+    return nodes_in(selected_data_dir(name))
+
+
+def nodes_in(data_dir: Path | None) -> list[str]:
+    config = recorded_config_if_readable(data_dir) if data_dir else None
+    return pool_nodes.node_names(config) if config else []
 
 
 def export_logs(name: str, data_dir: Path, directory: Path, version: str) -> None:

@@ -1,5 +1,7 @@
 """Translates a kind config into a Kubus config. Every setting is translated, reported in a warning, or rejected."""
 
+import contextlib
+import functools
 import ipaddress
 import itertools
 import os
@@ -19,7 +21,7 @@ from kubus.kind import KindError, clusters, gates, kubeadm, schema, settings
 from kubus.kind.draft import HOSTS_DIRECTORY, Draft, Settings, assign, merged
 from kubus.node.standard_paths import STATIC_POD_DIR, runtime_socket
 from kubus.runtime.config import ConfigError, LoadedConfig, from_value
-from kubus.runtime.user_files.documents import KeyPath, read_settings
+from kubus.runtime.user_files.documents import SETTINGS, KeyPath, parse_document, read_settings
 
 SETTINGS_VARIABLE = "KUBUS_KIND_SETTINGS"
 CONTROL_PLANE = "node-role.kubernetes.io/control-plane"
@@ -29,6 +31,7 @@ NODE_API_PORT = 6443  # of the API server inside a node of kind
 LOCAL_REGISTRY = "localhost:5001"  # the address in kind's guide to local registries
 DUAL_STACK_CIDRS = {"pod_cidr": "10.244.0.0/16,fd00:10:244::/56", "service_cidr": "10.96.0.0/16,fd00:10:96::/112"}
 NODE_IMAGE = re.compile(r"(?:.+/)?kindest/node(?:-a\w+64)?:(v[0-9][-+.\w]*)(?:@sha256:\w+)?")
+VERSION_ADVICE = f", or set kubernetes_version in the file that ${SETTINGS_VARIABLE} names"
 NO_DOCKER_NETWORK = "the nodes are not containers on a network; unset it, and reach containers at their published ports"
 NO_DNS_SEARCH = "Pods inherit this machine's search domains; remove it, and set dnsConfig in the Pods"
 UNSUPPORTED_VARIABLES = {
@@ -51,6 +54,7 @@ def translate(
     image: str,
     variables: Mapping[str, str],
     problems: Sequence[str] = (),
+    overrides: Sequence[str] = (),
 ) -> Translation:
     """Raises KindError with all rejected settings and the `problems` of parsing, or the errors of `read_settings`."""
     name = name or cluster.name or "kind"
@@ -62,7 +66,9 @@ def translate(
         cluster = msgspec.structs.replace(cluster, nodes=[*cluster.nodes, schema.Node()])
     control_planes = [node for node in cluster.nodes if node.role == "control-plane"]
     endpoint = draft.config.setdefault("balancer" if len(control_planes) > 1 else "apiserver", {})
-    _translate_images(draft, cluster, image)
+    path = variables.get(SETTINGS_VARIABLE)
+    additions = _read_additions(draft, path, overrides)
+    _translate_version(draft, cluster, image, additions)
     _translate_networking(draft, cluster.networking, endpoint)
     nodes = _translate_nodes(draft, cluster, name, endpoint)
     with draft.translating("runtimeConfig"):
@@ -73,16 +79,22 @@ def translate(
     _normalize_addresses(draft, endpoint)
     gates.translate_gates_and_apis(draft)
     _check_variables(draft, variables)
-    config, base = {key: value for key, value in draft.config.items() if value != {}}, Path.cwd()
-    if path := variables.get(SETTINGS_VARIABLE):
-        additions = read_settings(Path(path), warn=draft.warnings.append).value or {}
-        if not isinstance(additions, dict) or "kind_name" in additions:
-            raise KindError(f"{path}: expected a map of Kubus' config keys, other than kind_name")
-        config, base = merged(config, additions), Path(path).absolute().parent
+    config = functools.reduce(merged, additions, {key: value for key, value in draft.config.items() if value != {}})
+    base = Path(path).absolute().parent if path else Path.cwd()
     loaded = _validate(draft, config, "the translated config" + (f" with {path}" if path else ""), base)
     if loaded is None or draft.rejections:
         raise KindError("\n  ".join(["Kubus cannot apply these settings:", *dict.fromkeys(draft.rejections)]))
     return Translation(name, config, loaded, list(dict.fromkeys(draft.warnings)))
+
+
+def _read_additions(draft: Draft, path: str | None, overrides: Sequence[str]) -> list[Settings]:
+    """Return the user's maps of Kubus' own keys, in the order in which they apply."""
+    documents = [(path, read_settings(Path(path), warn=draft.warnings.append).value)] if path else []
+    documents += [("--set", parse_document(text, "--set", SETTINGS).value) for text in overrides]
+    for source, value in documents:
+        if not isinstance(value or {}, dict) or "kind_name" in (value or {}):
+            raise KindError(f"{source}: expected a map of Kubus' config keys, other than kind_name")
+    return [value for _, value in documents if value]
 
 
 def _validate(draft: Draft, config: Settings, source: str, base: Path) -> LoadedConfig[ClusterConfig] | None:
@@ -127,17 +139,31 @@ def _base_config(name: str, cluster: schema.Cluster) -> Settings:
     }
 
 
-def _translate_images(draft: Draft, cluster: schema.Cluster, override: str) -> None:
+def _translate_version(draft: Draft, cluster: schema.Cluster, override: str, additions: Sequence[Settings]) -> None:
+    """A version among the additions replaces the images, which a tool may choose without asking its user."""
     images = {"--image": override} if override else {f"nodes[{i}].image": n.image for i, n in enumerate(cluster.nodes)}
+    if not (version := functools.reduce(merged, additions, Settings()).get("kubernetes_version")):
+        _translate_images(draft, images)
+        return
+    draft.config["kubernetes_version"] = features.DEFAULT_VERSION
+    with contextlib.suppress(features.FeatureError):  # the validation of the whole config reports it
+        draft.config["kubernetes_version"] = version = features.parse_version(str(version))
+    for place, image in images.items():
+        if image and f":v{version}." not in image:
+            draft.warn(place, f"{image} has no effect, because kubernetes_version selects {version}")
+
+
+def _translate_images(draft: Draft, images: Mapping[str, str]) -> None:
     versions, example = set(), f"kindest/node:v{features.DEFAULT_VERSION}.0"
     for image, place in {image: place for place, image in reversed(images.items()) if image}.items():
         with draft.translating(place):
             if not (match := NODE_IMAGE.fullmatch(image)):
-                raise ValueError(f"Kubus runs no node image, and cannot infer a version from {image}; use {example}")
+                problem = f"Kubus runs no node image, and cannot infer a version from {image}"
+                raise ValueError(f"{problem}; use {example}{VERSION_ADVICE}")
             try:
                 versions.add(features.parse_version(match[1]))
             except features.FeatureError as error:
-                raise ValueError(f"{error}, as in --image {example}") from error
+                raise ValueError(f"{error}, as in --image {example}{VERSION_ADVICE}") from error
     if len(versions) > 1:
         draft.reject("nodes[].image", "all nodes have the same Kubernetes version in Kubus; select one with --image")
     elif versions and not all(images.values()):

@@ -59,6 +59,7 @@ NODE_LOGS = StatePath("nodes/*/logs/*", "files that Pods wrote to a node's /var/
 REGISTRY_HOSTS = StatePath("nodes/*/containerd/certs.d/*", "settings of an image registry")
 SNAPSHOT_SERIES = StatePath("snapshot-series", "the ID of a restored cluster's snapshots", is_recreatable=True)
 EMPTY_KIND_NAME = StatePath("empty-kind-name", "the marker of an unnamed kind cluster", is_recreatable=True)
+KIND_CREATOR = StatePath("kind-creator", "the suite that created a kind cluster", is_recreatable=True)
 ENCRYPTION_IN_USE = StatePath("actors/apiserver@*/encrypts", "the marker of encryption at rest", is_recreatable=True)
 REQUESTED_CONFIG = StatePath("asked.json", "the requested config, which this machine cannot run", forked=Forked.OMITTED)
 OBJECT_HISTORY = StatePath("actors/apiserver@*/history", "the object history", forked=Forked.COPIED)
@@ -126,6 +127,7 @@ DATA_DIRECTORY = (
     ROSTER_COPY,
     SNAPSHOT_SERIES,
     EMPTY_KIND_NAME,
+    KIND_CREATOR,
     *_recreatable("the progress of a command", "restoring", "restoring.done", "forking", "reset.json"),
     *_recreatable("part of the file system", "lost+found", "actors/lost+found"),
 )

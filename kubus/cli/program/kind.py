@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from kubus.kind.translation import Translation
 
 KIND_VERSION = "0.32.0"  # the release whose command line this is; scripts compare it with a minimum
-SCRIPT_HEADER = b"#!/bin/sh\n# Created by Kubus as a replacement for kind.\n"
+NOTHING_TO_LOAD = "No image was loaded, because the nodes are simulated. They run no containers, and need no images."
 
 
 def _parse_wait(context: click.Context, parameter: click.Parameter, text: str) -> float:
@@ -51,6 +51,10 @@ config_option = click.option("--config", type=OPTIONAL_PATH, default="", help="A
 image_option = click.option(
     "--image", default="", help="A node image, such as kindest/node:v1.33.1. Its tag selects the Kubernetes version."
 )
+set_option = click.option(
+    "--set", "overrides", multiple=True, type=ANY_TEXT, metavar="YAML",
+    help="A map of Kubus' config keys, which override the translation and $KUBUS_KIND_SETTINGS. Repeatable.",
+)  # fmt: skip
 kubeconfig_option = click.option(
     "--kubeconfig", type=OPTIONAL_PATH, default="", help="The file to update instead of $KUBECONFIG or ~/.kube/config."
 )
@@ -74,14 +78,13 @@ def command() -> None:
 @click.option("--install-missing", is_flag=True, help="Also install the prerequisites of real nodes, with apt.")
 def install(directory: Path, install_missing: bool) -> None:
     """Install this command as DIRECTORY/kind. Another program of that name is never overwritten."""
+    from kubus.kind import script
     from kubus.runtime.system.output_files import own_file_predicate_by_prefix, write_output_file
 
-    # With -P, a Python file in the working directory cannot shadow a module.
-    script = f'exec {shlex.quote(sys.executable)} -P -m kubus.cli.main kind "$@"\n'
     path = directory.absolute() / "kind"
     try:
         directory.mkdir(parents=True, exist_ok=True)
-        write_output_file(path, SCRIPT_HEADER + os.fsencode(script), own_file_predicate_by_prefix(SCRIPT_HEADER), 0o755)
+        write_output_file(path, script.script(), own_file_predicate_by_prefix(script.HEADER), 0o755)
     except OSError as error:
         raise KindError(f"{path} was not written: {error.strerror}") from error
     if install_missing:
@@ -108,14 +111,15 @@ def _version_line() -> str:
 @new_name_option
 @config_option
 @image_option
-def convert(name: str, config: str, image: str) -> None:
+@set_option
+def convert(name: str, config: str, image: str, overrides: Sequence[str]) -> None:
     """Print the Kubus config for a kind config, and start nothing."""
     from kubus.runtime.user_files.writing import dump_yaml
 
-    echo_data(dump_yaml(_translate(name, config, image).settings), nl=False)
+    echo_data(dump_yaml(_translate(name, config, image, overrides).settings), nl=False)
 
 
-def _translate(name: str, config: str, image: str) -> "Translation":
+def _translate(name: str, config: str, image: str, overrides: Sequence[str]) -> "Translation":
     from kubus.kind import schema, translation
     from kubus.runtime.config import ConfigError
     from kubus.runtime.user_files.files import MAX_SETTINGS_BYTES, UserFileError, read_bytes
@@ -127,7 +131,7 @@ def _translate(name: str, config: str, image: str) -> "Translation":
         elif config:
             content = read_bytes(Path(config), MAX_SETTINGS_BYTES, allow_pipe=True)
             cluster, problems = schema.parse_cluster(content, config)
-        translated = translation.translate(cluster, name, image, os.environ, problems)
+        translated = translation.translate(cluster, name, image, os.environ, problems, overrides)
     except (ConfigError, UserFileError) as error:
         raise KindError(str(error)) from error
     except OSError as error:
@@ -146,19 +150,22 @@ def create() -> None:
 @new_name_option
 @config_option
 @image_option
+@set_option
 @kubeconfig_option
 @click.option("--retain", is_flag=True, help="Keep the cluster and its logs if it fails to start.")
 @click.option(
     "--wait", "duration", default="0", callback=_parse_wait, help="Allow the nodes at least this long, such as 5m."
 )
-def create_cluster(name: str, config: str, image: str, kubeconfig: str, retain: bool, duration: float) -> None:
+def create_cluster(
+    name: str, config: str, image: str, overrides: Sequence[str], kubeconfig: str, retain: bool, duration: float
+) -> None:
     """Create a cluster, wait until its nodes are ready, and make the context kind-NAME current."""
     from kubus.cli.program import kind_lifecycle
     from kubus.kind import clusters
 
     try:
         in_docker = kind_lifecycle.uses_containers()
-        translated = _translate(name, config, image)
+        translated = _translate(name, config, image, overrides)
         kind_lifecycle.create_cluster(
             translated.name, translated.loaded, kubeconfig, duration, retain=retain, in_docker=in_docker
         )
@@ -284,13 +291,12 @@ def export_logs(directory: Path | None, name: str) -> None:
 
     from kubus.kind import clusters
 
-    if not clusters.exists(name):
+    if not (data_dir := clusters.selected_data_dir(name)):
         raise KindError(f'unknown cluster "{name}"')
     directory = directory or Path(tempfile.mkdtemp(prefix="kind-logs-"))
     directory.mkdir(parents=True, exist_ok=True)
     log(f'Exporting logs for cluster "{name}" to:')
     echo_data(str(directory))
-    data_dir = clusters.data_dir_of(name)
     if has_provider(data_dir):
         from kubus.cli.provider.kind import fetched_logs
 
@@ -315,6 +321,9 @@ def load_docker_image(names: Sequence[str], name: str, node_lists: Sequence[str]
     from kubus.kind.local_images import saved_images
 
     data_dir, nodes = _select_nodes(name, node_lists)
+    if _has_only_simulated_nodes(data_dir):
+        log(NOTHING_TO_LOAD)
+        return
     with saved_images(names, data_dir) as archives:
         _import_archives(data_dir, nodes, archives)
 
@@ -325,19 +334,32 @@ def load_docker_image(names: Sequence[str], name: str, node_lists: Sequence[str]
 @nodes_option
 def load_image_archive(archive: Sequence[Path], name: str, node_lists: Sequence[str]) -> None:
     """Load all images of OCI or Docker archives."""
-    _import_archives(*_select_nodes(name, node_lists), archive)
+    data_dir, nodes = _select_nodes(name, node_lists)
+    if _has_only_simulated_nodes(data_dir):
+        log(NOTHING_TO_LOAD)
+        return
+    _import_archives(data_dir, nodes, archive)
 
 
 def _select_nodes(name: str, node_lists: Sequence[str]) -> tuple[Path, list[str]]:
     from kubus.kind import clusters
 
-    if not (nodes := clusters.node_names(name)):
+    data_dir = clusters.selected_data_dir(name)
+    if not data_dir or not (nodes := clusters.nodes_in(data_dir)):
         raise KindError(f'no nodes found for cluster "{name}"')
     selected = [node for names in node_lists for node in names.split(",") if node]
     for node in selected:
         if node not in nodes:
-            raise KindError(f'unknown node: "{node}"')
-    return clusters.data_dir_of(name), selected or nodes
+            raise KindError(f'unknown node: "{node}"; the cluster has {", ".join(nodes)}')
+    return data_dir, selected or nodes
+
+
+def _has_only_simulated_nodes(data_dir: Path) -> bool:
+    from kubus.cluster.machine.simulate import has_real_nodes
+    from kubus.cluster.up.records import recorded_config_if_readable
+
+    config = recorded_config_if_readable(data_dir)
+    return config is not None and not has_real_nodes(config)
 
 
 def _import_archives(data_dir: Path, nodes: list[str], archives: Sequence[Path]) -> None:

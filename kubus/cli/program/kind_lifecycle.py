@@ -24,13 +24,18 @@ from kubus.cluster import exits
 from kubus.cluster.keys import kubeconfig, user_kubeconfig
 from kubus.cluster.machine import confinement, node_choice
 from kubus.cluster.up.report import ConsoleReport
-from kubus.kind import KindError, clusters, real_kind
+from kubus.kind import KindError, clusters, real_kind, suite
 from kubus.runtime.config import ConfigError, LoadedConfig
 from kubus.runtime.process.forking import IS_FORK_SAFE
 from kubus.runtime.supervisor.datadir import default_data_dir, has_provider
 from kubus.runtime.system.ownership import is_being_purged
+from kubus.runtime.system.user_namespace import is_rootless
 
 STOP_TIMEOUT_S = 60.0  # the default of `kubus down`
+NODE_ADDRESS_ADVICE = (
+    "Node ports respond on localhost. To reach them at a Node's InternalIP, create the cluster as root or with "
+    "KUBUS_PROVIDER=docker, which is `provider: docker` in the GitHub action."
+)
 
 
 class _KindReport(ConsoleReport):
@@ -63,7 +68,9 @@ def create_cluster(
         try:
             log(f'Creating cluster "{name}" ...')
             _remove_stale_context(name, output, is_deletion=False)
-            if not _succeeds_in_child(data_dir, start):
+            has_started = _succeeds_in_child(data_dir, start)
+            suite.record_creation(data_dir)
+            if not has_started:
                 raise KindError(f"its files are in {data_dir}" if retain else "use --retain to keep its logs")
             export_kubeconfig(name, output)
         except (KindError, KeyboardInterrupt):
@@ -127,6 +134,8 @@ def _start(loaded: LoadedConfig[ClusterConfig], data_dir: Path, wait_s: float, i
     if choose_runtime(config, data_dir, install_missing=False, report=report_obstacle) is not config:
         fail("this machine cannot run containers")  # a suite for kind must not pass on simulated nodes
     up.enter_node_namespaces_and_cgroup(config, data_dir, report)
+    if is_rootless():
+        log(NODE_ADDRESS_ADVICE)
     options = UpOptions(config, data_dir, begun, detached=True, min_ready_timeout_s=wait_s)
     raise SystemExit(run_detached(options, report))
 
@@ -138,7 +147,8 @@ def delete_cluster(name: str, output: str) -> None:
 
     if not clusters.exists(name):
         return
-    data_dir, nodes = clusters.data_dir_of(name), clusters.node_names(name)
+    data_dir = clusters.data_dir_of(name)
+    nodes = clusters.nodes_in(data_dir)
     try:
         purge.check_can_purge(data_dir)
     except purge.PurgeError as error:
@@ -158,7 +168,13 @@ def delete_cluster(name: str, output: str) -> None:
 
 
 def delete_cluster_and_stale_context(name: str, output: str) -> None:
-    """As in kind, a deletion frees the name in the kubeconfig, even if the cluster is already gone."""
+    """As in kind, a deletion frees the name in the kubeconfig, even if the cluster is already gone.
+
+    A suite deletes only the clusters of suites, which include those that an interrupted run has left.
+    """
+    if suite.temporary_data_dir() and not suite.creator_of(clusters.data_dir_of(name)):
+        log(f'Nothing was deleted: inside this run, "{name}" is the temporary cluster, which is removed at the end.')
+        return
     delete_cluster(name, output)
     _remove_stale_context(name, output, is_deletion=True)
 
@@ -179,7 +195,10 @@ def quoted_list(names: list[str]) -> str:
 
 
 def render_kubeconfig(name: str, *, internal: bool = False) -> str:
-    if internal and not has_provider(clusters.data_dir_of(name)):
+    data_dir = clusters.selected_data_dir(name) or clusters.data_dir_of(name)
+    if internal and clusters.is_temporary(name):
+        raise KindError("--internal: the temporary cluster is not on the Docker network kind; omit the flag")
+    if internal and not has_provider(data_dir):
         raise KindError(
             "--internal: the nodes are not on a Docker network; create the cluster with KUBUS_PROVIDER=docker, or set "
             "networking.apiServerAddress to an address that the client can reach, and omit the flag"
@@ -189,18 +208,20 @@ def render_kubeconfig(name: str, *, internal: bool = False) -> str:
     if internal:
         from kubus.cli.provider.kind import render_internal_kubeconfig
 
-        return render_internal_kubeconfig(clusters.data_dir_of(name))
+        return render_internal_kubeconfig(data_dir)
     try:
-        return user_kubeconfig.render_admin_kubeconfig(clusters.data_dir_of(name))
+        text = user_kubeconfig.render_admin_kubeconfig(data_dir)
     except user_kubeconfig.KubeconfigUpdateError as error:
         raise KindError(str(error)) from error
+    return suite.with_context_name(text, f"kind-{name}") if clusters.is_temporary(name) else text
 
 
 def export_kubeconfig(name: str, output: str, *, internal: bool = False) -> None:
     path = Path(output) if output else user_kubeconfig.default_kubeconfig()
     text = render_kubeconfig(name, internal=internal)
+    data_dir = clusters.selected_data_dir(name) or clusters.data_dir_of(name)
     try:
-        user_kubeconfig.merge_and_select_context(clusters.data_dir_of(name), text, path, log)
+        user_kubeconfig.merge_and_select_context(data_dir, text, path, log)
     except user_kubeconfig.KubeconfigUpdateError as error:
         raise KindError(str(error).replace("--output", "--kubeconfig")) from error
     log(f'Set kubectl context to "kind-{name}"')
