@@ -3,6 +3,7 @@
 import json
 import re
 import shlex
+from pathlib import Path
 
 import jwt
 import yaml
@@ -12,7 +13,6 @@ from tests.support.polling import eventually
 from tests.support.terminal import Terminal
 
 NODE = "dev-control-plane"
-PIP_STEP = "Install Kubus"
 POD = """
 apiVersion: v1
 kind: Pod
@@ -29,20 +29,21 @@ spec:
 """
 
 
-def action_scripts(inputs: dict[str, str], runner: str = "self-hosted") -> dict[str, str]:
-    """Return a command line for each step of the action, by name, that runs it as GitHub's runner does."""
-    action = yaml.safe_load((ROOT / "action.yml").read_text())
-    assert inputs.keys() <= action["inputs"].keys()
-    values = {name: spec.get("default", "") for name, spec in action["inputs"].items()} | inputs
-    scripts = {}
-    for step in action["runs"]["steps"]:
-        variables = [
-            f"{name}={values[re.fullmatch(r'[$]{{ inputs[.](.+) }}', expression)[1]]}"
-            for name, expression in step.get("env", {}).items()
-        ]
-        variables.append(f"RUNNER_ENVIRONMENT={runner}")
-        scripts[step["name"]] = shlex.join(["env", *variables, "bash", "-eo", "pipefail", "-c", step["run"]])
-    return scripts
+def action_variables(inputs: dict[str, str], directory: Path, runner: str = "self-hosted") -> dict[str, str]:
+    """Return the variables with which GitHub's runner starts the action. Its files are in `directory`."""
+    declared = yaml.safe_load((ROOT / "action.yml").read_text())["inputs"]
+    assert inputs.keys() <= declared.keys()
+    values = {name: spec.get("default", "") for name, spec in declared.items()} | inputs
+    files = {f"GITHUB_{name.upper()}": str(directory / name) for name in ("path", "env", "state", "output")}
+    variables = {f"INPUT_{name.upper()}": value for name, value in values.items()}
+    return variables | files | {"RUNNER_ENVIRONMENT": runner, "RUNNER_TEMP": str(directory)}
+
+
+def action_command(inputs: dict[str, str], directory: Path, step: str, runner: str = "self-hosted") -> str:
+    """Return a command line that runs a function of the action, with the state that earlier ones have saved."""
+    variables = [f"{name}={value}" for name, value in action_variables(inputs, directory, runner).items()]
+    state = f"$(sed s/^/STATE_/ {directory}/state)" if step == "clean_up" else ""
+    return f"env {shlex.join(variables)} {state} bash {ROOT}/.github/action/steps.sh {step}"
 
 
 def run_job(terminal: Terminal) -> None:
@@ -52,13 +53,12 @@ def run_job(terminal: Terminal) -> None:
     _, action, *steps = yaml.safe_load(workflow)["jobs"]["test"]["steps"]
     run(f"mkdir site runner && echo hello >site/index.html && echo {shlex.quote(config)} >kind.yaml")
     # This network has no package index. tests/judges/apps/long_kind_action.py runs the step with pip.
-    run('export RUNNER_TEMP=$PWD/runner GITHUB_PATH=$PWD/path; ln -s "$(dirname "$(which kubus)")/.." runner/kubus')
+    run('ln -s "$(dirname "$(which kubus)")/.." runner/kubus')
+    runner = terminal.folder / "runner"
     try:
-        for name, script in action_scripts(action["with"]).items():
-            if name != PIP_STEP:
-                run(script)
+        run(action_command(action["with"], runner, "set_up"))
         for step in steps:
-            run(f"(PATH=$(cat path):$PATH; {step['run']})")
+            run(f"(PATH=$(cat runner/path):$PATH; {step['run']})")
         run("export KIND_CLUSTER_NAME=dev")
         _check_settings(terminal)
         _check_system_objects(terminal)
@@ -68,7 +68,7 @@ def run_job(terminal: Terminal) -> None:
         run("kubus kind get kubeconfig >printed && kubus kind export kubeconfig --kubeconfig exported")
         assert re.search(r"^kind-dev +Running +containerd", run("kubus list"), re.M)
     finally:
-        run("kubus kind delete cluster --name dev --kubeconfig printed")
+        run(action_command(action["with"] | {"kubeconfig": "printed"}, runner, "clean_up"))
     assert "kind-dev" not in run("cat printed exported ~/.kube/config")
     assert run("kubus kind get clusters") == ""
 

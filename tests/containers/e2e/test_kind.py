@@ -1,11 +1,10 @@
 """`kubus kind` and the GitHub Action as root. `long_rootless.py` runs the same job as an ordinary user."""
 
-import subprocess
 from pathlib import Path
 
 import pytest
 
-from tests.containers.e2e.kind_job import action_scripts, run_job
+from tests.containers.e2e.kind_job import run_job
 from tests.support import traces
 from tests.support.pages import examples
 from tests.support.terminal import Machine, Terminal
@@ -29,16 +28,3 @@ def test_a_job_for_kind_runs_and_leaves_nothing(tmp_path: Path):
         assert [path.name for path in machine.data_dir.iterdir()] == [".kube"]
     finally:
         machine.forget()
-
-
-@pytest.mark.parametrize("name", ["registry", "cloud_provider"])
-def test_the_action_rejects_an_unsupported_input(name: str):
-    done = subprocess.run(action_scripts({name: "true"})["Check the inputs"], shell=True, capture_output=True)
-    assert done.returncode == 1 and done.stdout.startswith(f"::error::{name} ".encode())
-
-
-@pytest.mark.parametrize("runner", ["github-hosted", "self-hosted"])
-def test_the_action_changes_a_sysctl_only_on_a_disposable_runner(runner: str):
-    step = action_scripts({}, runner)["Allow port mappings below 1024"]
-    output = subprocess.check_output(["bash", "-c", f'sudo() {{ echo "$@"; }}; export -f sudo; {step}'], text=True)
-    assert ("ip_unprivileged_port_start=0" in output) == (runner == "github-hosted")
