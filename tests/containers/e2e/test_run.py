@@ -103,6 +103,12 @@ def test_the_options_of_up_select_the_cluster(project: Project):
     assert "kubus: The nodes are simulated" in stderr
 
 
+def test_simulated_nodes_keep_the_rest_of_the_config(project: Project):
+    script = "kubectl -n kube-system get deployment coredns -o name; kind load docker-image absent"
+    stdout, stderr = project.run(f"kubus run --simulated-nodes -- sh -ec '{script}'")
+    assert stdout == "deployment.apps/coredns\n" and "No image was loaded" in stderr
+
+
 def test_files_arguments_and_status_are_passed_on(project: Project):
     project.write("click.py", "raise SystemExit('a module of the project was imported')")
     script = 'record; cat; echo "[$0] $1"; echo third >&3; exit 42'
@@ -117,6 +123,7 @@ def test_files_arguments_and_status_are_passed_on(project: Project):
         (RUN, 2, "Missing argument"),
         (f"{RUN} 'make e2e'", 127, "command not found; for a shell's syntax"),
         ("kubus run --config <(echo 'nodez: 1') record", 5, "nodez"),
+        ("kubus run --simulated-nodes --real-nodes record", 2, "cannot be combined with --real-nodes"),
         (f"{PYTEST} --kubus --kubus-config none.yaml", 4, "none.yaml: No such file"),
         (f"{PYTEST} --kubus --kubus-kubernetes-version all", 4, "one Kubernetes version"),
         (f"{PYTEST} --kubus-keep", 4, "require --kubus"),

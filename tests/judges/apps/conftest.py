@@ -23,8 +23,9 @@ PACKAGES = (
     "tilt",
     "otel-tui",
     "coredns",
+    "chart-testing",
 )
-PROGRAMS = ("traefik", "prometheus", "tofu", "helm", "tilt", "otel-tui", "coredns")
+PROGRAMS = ("traefik", "prometheus", "tofu", "helm", "tilt", "otel-tui", "coredns", "ct")
 LINTERS = ("actionlint", "shellcheck")
 INSTALL_TIMEOUT_S = 900.0
 

@@ -18,9 +18,10 @@ from kubus.cluster.keys.generation import prepare_keys
 from kubus.cluster.machine import kubectl, runtime_choice
 from kubus.cluster.up.plan import load_cluster
 from kubus.cluster.up.records import running_config, write_config_records
-from kubus.kind import KindError, clusters, real_kind, schema, translation
+from kubus.kind import SUITE_VARIABLE, KindError, clusters, real_kind, schema, suite, translation
 from kubus.runtime.config import ConfigError
 from kubus.runtime.supervisor.datadir import DataDir
+from tests.support.pages import examples, words_of
 
 OTHER_KUBECONFIG = """
 clusters: [{name: work, cluster: {server: 'https://work.example'}}]
@@ -289,3 +290,49 @@ def test_a_missing_program_is_installed_without_starting_another_cluster(monkeyp
         kubus.main(["kind", "create", "cluster"])
     kind(capfd.readouterr().err.split("`")[1].removeprefix("kubus kind"))
     assert installations and os.listdir() == ["DIRECTORY"]
+
+
+@pytest.fixture
+def temporary(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    """The stopped cluster of a run, beside the user's cluster `dev` and the cluster `left` of an earlier run."""
+    stopped_cluster("dev")
+    monkeypatch.setenv(SUITE_VARIABLE, str(tmp_path / "earlier"))
+    suite.record_creation(stopped_cluster("left"))
+    monkeypatch.setenv(SUITE_VARIABLE, str(tmp_path / "run"))
+    return stopped_cluster("run", tmp_path / "run")
+
+
+def test_inside_a_run_every_name_selects_its_cluster_until_the_suite_creates_one(temporary: Path):
+    assert kind("get clusters").stdout == "kind\n"
+    assert kind("get clusters", env={"KIND_CLUSTER_NAME": "e2e"}).stdout == "e2e\n"
+    for name in ("kind", "dev", "left", "new"):
+        assert kind(f"get nodes --name {name}").stdout == "run-control-plane\n"
+    suite.record_creation(stopped_cluster("new"))
+    assert kind("get clusters").stdout == "kind\nnew\n"
+    assert kind("get nodes --name new").stdout == "new-control-plane\n"
+
+
+def test_inside_a_run_the_user_s_cluster_is_not_deleted(temporary: Path, monkeypatch: pytest.MonkeyPatch):
+    deleted: list[str] = []
+    monkeypatch.setattr(kind_lifecycle, "delete_cluster", lambda name, _: deleted.append(name))
+    assert "Nothing was deleted" in kind("delete cluster --name dev").output
+    kind("delete clusters dev left")
+    assert deleted == ["left"]
+
+
+@pytest.mark.parametrize("image", ["kindest/node:v1.25.3", "kindest/node@sha256:0123"])
+def test_a_version_among_the_settings_replaces_an_unusable_image(image: str):
+    assert "set kubernetes_version in the file that $KUBUS_KIND_SETTINGS" in kind(f"convert --image {image}", 1).output
+    (recipe,) = examples("test-tools.md", "Old Kubernetes versions")
+    echo, _, convert = recipe.splitlines()
+    Path("kubus.yaml").write_text(words_of(echo)[0])
+    output = kind(" ".join([*words_of(convert)[1:-1], image]), env={"KUBUS_KIND_SETTINGS": "kubus.yaml"}).output
+    assert f"{image} has no effect" in output and "kubernetes_version: '1.32'" in output
+
+
+def test_set_overrides_the_file_of_settings():
+    Path("kubus.yaml").write_text("{resource_metrics: true, ingress_controller: true}")
+    output = kind('convert --set {"resource_metrics":false}', env={"KUBUS_KIND_SETTINGS": "kubus.yaml"}).stdout
+    assert "resource_metrics: false" in output and "ingress_controller: true" in output
+    for text, message in (("a=b", "expected a map"), ("{", "--set"), ('{"kubernetes_version":"1.2"}', "not supported")):
+        assert message in kind(f"convert --set {text}", 1).output

@@ -70,3 +70,10 @@ def test_statistics_omit_what_is_not_simulated(imagined):
     assert json.loads(summary)["pods"] and "workingSetBytes" in summary
     assert [name for name in ("usedBytes", "pageFaults", "process_count", "maxpid") if name in summary] == []
     assert metrics.startswith("# This node is simulated") and "container_threads{" not in metrics
+
+
+def test_a_helm_hook_succeeds_with_a_warning_that_no_test_ran(imagined):
+    hook = "--image=check", "--annotations=helm.sh/hook=test"
+    assert "no test runs" in imagined.run("run", "hook", "--restart=Never", *hook).stderr
+    imagined.run("wait", "pod/hook", "--for=jsonpath={.status.phase}=Succeeded", "--timeout=60s")
+    assert imagined.run("run", "plain", "--restart=Never", "--image=check").stderr == ""
