@@ -76,7 +76,7 @@ The options below name further variables that set them.
 | `KUBUS_CPU_CORES` | Replaces the detected number of cores, from which Kubus derives its numbers of processes. |
 | `KUBUS_LOCK_TIMEOUT` | Sets how long an administrative command [waits](../guides/keys.md#concurrent-commands). |
 | `KUBUS_KIND_SETTINGS` | Adds Kubus' own settings to the clusters of [`kubus kind`](../guides/kind.md). |
-| `KUBUS_SUITE_DATA_DIR` | Is set by `kubus run`, so that [kind's commands](../guides/test-tools.md#kind-inside-a-run) address its cluster. |
+| `KUBUS_SUITE_DATA_DIR` | Is set by `kubus run`, and selects the cluster of `kubus kind`. |
 | `KUBUS_EXPLORE_REPLAY` | Replays one finding of an [exploration](exploration.md). |
 | `NO_COLOR` | Turns colours off. |
 """

@@ -30,8 +30,8 @@ def test_a_makefile_for_kind_uses_the_temporary_cluster():
     (line,) = examples("test-tools.md", "kind inside a run")
     with login_for("native") as terminal:
         (terminal.folder / "make").write_text(MAKE)
-        terminal.type("chmod +x make; mkdir app; export PATH=$PWD:$PATH")
-        build = "kubus image build app app:e2e --output app.tar; kubus image remove app:e2e"
+        terminal.type("chmod +x make; mkdir app; echo FROM kubus.local/toolbox >app/Dockerfile; export PATH=$PWD:$PATH")
+        build = "kubus image build app app:e2e --output app.tar"
         terminal.type(line.replace("'kind load", f"'{build}; kind load"), 500)
 
 

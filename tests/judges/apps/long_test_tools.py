@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 
+from kubus.harness.network import Namespace
 from tests.containers.e2e.logins import login_for
 from tests.support import installed
 from tests.support.docker_daemon import running_docker
@@ -80,7 +81,7 @@ def plugins(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 def follow(terminal: Terminal, heading: str, program: str | Path, files: dict[str, str], number: int = 0) -> str:
-    if not (path := shutil.which(program)):
+    if not (path := shutil.which(str(program))):
         pytest.skip(f"{program} is not on the PATH")
     for name, text in files.items():
         (terminal.folder / name).parent.mkdir(parents=True, exist_ok=True)
@@ -90,7 +91,7 @@ def follow(terminal: Terminal, heading: str, program: str | Path, files: dict[st
     return terminal.type(f"(set -e\n{examples('test-tools.md', heading)[number]}\n) 2>&1", LIMIT_S)
 
 
-@pytest.mark.parametrize(("number", "test"), enumerate([FIXTURE_TEST, CONSTRUCTOR_TEST]), ids=["fixture", "class"])
+@pytest.mark.parametrize(("number", "test"), [(0, FIXTURE_TEST), (1, CONSTRUCTOR_TEST)], ids=["option", "link"])
 def test_pytest_kind(terminal: Terminal, plugins: Path, number: int, test: str):
     assert "1 passed" in follow(terminal, "pytest-kind", plugins, {"test_it.py": test}, number)
     assert terminal.type("kubus kind get clusters") == ""
@@ -116,10 +117,11 @@ def test_skaffold(terminal: Terminal):
         "Dockerfile": "FROM kubus.local/base",
         "pod.yaml": POD.replace('"kubus.local/toolbox:latest"', "app"),
     }
-    with running_docker(terminal.cluster.namespace, has_bridge=False) as docker:
+    with running_docker(Namespace(terminal.cluster.namespace), has_bridge=False) as docker:
         variables = docker.environment({"PATH": terminal.type('printf %s "$PATH"'), "SKAFFOLD_UPDATE_CHECK": "false"})
         terminal.type(f"export {shlex.join(f'{name}={value}' for name, value in variables.items())}")
         terminal.type("mkdir ../base ~/.skaffold; echo 'global: {collect-metrics: false}' >~/.skaffold/config")
+        terminal.type("echo FROM kubus.local/toolbox >../base/Dockerfile")
         build = "kubus image build ../base kubus.local/base:latest --output ../base.tar"
         terminal.type(f"kubus run -- {build} && docker load --input ../base.tar", LIMIT_S)
         output = follow(terminal, "Skaffold", "skaffold", files)
