@@ -80,7 +80,7 @@ def plugins(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return directory / "bin/pytest"
 
 
-def follow(terminal: Terminal, heading: str, program: str | Path, files: dict[str, str], number: int = 0) -> str:
+def follow(terminal: Terminal, recipe: str, program: str | Path, files: dict[str, str]) -> str:
     if not (path := shutil.which(str(program))):
         pytest.skip(f"{program} is not on the PATH")
     for name, text in files.items():
@@ -88,24 +88,27 @@ def follow(terminal: Terminal, heading: str, program: str | Path, files: dict[st
         (terminal.folder / name).write_text(text)
     terminal.type(f"mkdir ../tool && ln -s {shlex.quote(path)} ../tool && export PATH=$PWD/../tool:$PATH")
     terminal.type("unset ${!PYTEST_@}")
-    return terminal.type(f"(set -e\n{examples('test-tools.md', heading)[number]}\n) 2>&1", LIMIT_S)
+    return terminal.type(f"(set -e\n{recipe}\n) 2>&1", LIMIT_S)
 
 
 @pytest.mark.parametrize(("number", "test"), [(0, FIXTURE_TEST), (1, CONSTRUCTOR_TEST)], ids=["option", "link"])
 def test_pytest_kind(terminal: Terminal, plugins: Path, number: int, test: str):
-    assert "1 passed" in follow(terminal, "pytest-kind", plugins, {"test_it.py": test}, number)
+    recipe = examples("test-tools.md", "pytest-kind")[number]
+    assert "1 passed" in follow(terminal, recipe, plugins, {"test_it.py": test})
     assert terminal.type("kubus kind get clusters") == ""
 
 
 def test_pytest_kubernetes(terminal: Terminal, plugins: Path):
-    assert "1 passed" in follow(terminal, "pytest-kubernetes", plugins, {"test_it.py": KUBERNETES_TEST})
+    (recipe,) = examples("test-tools.md", "pytest-kubernetes")
+    assert "1 passed" in follow(terminal, recipe, plugins, {"test_it.py": KUBERNETES_TEST})
     assert terminal.type("kubus kind get clusters") == ""
 
 
 def test_chart_testing(terminal: Terminal, prefix: Path):
     shutil.copytree(Path(__file__).with_name("chart"), terminal.folder / "chart")
     terminal.type(f"export PATH=$PATH:{prefix}/bin")
-    output = follow(terminal, "chart-testing", prefix / "bin/ct", {})
+    (recipe,) = examples("test-tools.md", "chart-testing")
+    output = follow(terminal, recipe, prefix / "bin/ct", {})
     assert "All charts installed successfully" in output and "no test runs" not in output
     output = terminal.type("kubus run --simulated-nodes -- ct install --charts chart 2>&1", LIMIT_S)
     assert "All charts installed successfully" in output and "no test runs" in output
@@ -124,7 +127,8 @@ def test_skaffold(terminal: Terminal):
         terminal.type("echo FROM kubus.local/toolbox >../base/Dockerfile")
         build = "kubus image build ../base kubus.local/base:latest --output ../base.tar"
         terminal.type(f"kubus run -- {build} && docker load --input ../base.tar", LIMIT_S)
-        output = follow(terminal, "Skaffold", "skaffold", files)
+        (recipe,) = examples("test-tools.md", "Skaffold")
+        output = follow(terminal, recipe, "skaffold", files)
     assert "Loading images into kind cluster nodes" in output and "Deployments stabilized" in output
 
 
@@ -132,9 +136,11 @@ def test_kuttl(terminal: Terminal):
     suite = "{apiVersion: kuttl.dev/v1beta1, kind: TestSuite, testDirs: [tests], startKIND: true, timeout: 120}"
     files = {"kuttl-test.yaml": f"---\n{suite}", "tests/web/00-pod.yaml": POD}
     files["tests/web/00-assert.yaml"] = f"---\n{RUNNING_POD}"
-    assert "PASS: kuttl/harness/web" in follow(terminal, "kuttl", "kubectl-kuttl", files)
+    (recipe,) = examples("test-tools.md", "kuttl")
+    assert "PASS: kuttl/harness/web" in follow(terminal, recipe, "kubectl-kuttl", files)
 
 
 def test_chainsaw(terminal: Terminal):
     files = {"chainsaw-test.yaml": CHAINSAW_TEST, "pod.yaml": POD, "running.yaml": f"---\n{RUNNING_POD}"}
-    assert "Passed  tests 1" in follow(terminal, "Chainsaw", "chainsaw", files)
+    (recipe,) = examples("test-tools.md", "Chainsaw")
+    assert "Passed  tests 1" in follow(terminal, recipe, "chainsaw", files)
