@@ -153,7 +153,7 @@ def _translate_version(draft: Draft, cluster: schema.Cluster, override: str, add
             draft.warn(place, f"{image} has no effect, because kubernetes_version selects {version}")
 
 
-def _translate_images(draft: Draft, images: Mapping[str, str]) -> None:
+def _translate_images(draft: Draft, images: dict[str, str]) -> None:
     versions, example = set(), f"kindest/node:v{features.DEFAULT_VERSION}.0"
     for image, place in {image: place for place, image in reversed(images.items()) if image}.items():
         with draft.translating(place):

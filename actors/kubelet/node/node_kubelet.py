@@ -277,6 +277,7 @@ class NodeKubelet:
             seccomp_default=shared.config.kubelet.seccomp_default,
             rootless=None if self._is_simulated else detect_rootless_limits(self._paths.has_private_root),
             is_simulated=self._is_simulated,
+            mapped_ports=frozenset((each.node_port, each.protocol) for each in shared.config.port_mappings or ()),
         )
         terminator = ContainerTerminator(
             driver, self.pleg, self.record_pod_event, self._machine.addresses, shared.log, self._journal

@@ -82,6 +82,7 @@ def _check_settings(terminal: Terminal) -> None:
     run("kubectl wait --for=condition=Ready pod/web --timeout=55s")
     request = "curl -s --max-time 5 --noproxy '*' http://127.0.0.1:8080/ || true"
     eventually(lambda: run(request) == "hello\n", "the mapped port serves the mounted file")
+    assert "HostPortNotForwarded" not in run("kubectl get events")
     token = run("kubectl exec web -- cat /var/run/secrets/kubernetes.io/serviceaccount/token")
     claims = jwt.decode(token, options={"verify_signature": False})
     assert (claims["iss"], claims["aud"]) == ("https://issuer.example", ["tests"])

@@ -177,6 +177,15 @@ def test_each_signal_arrives_once(project: Project, terminal):
     assert process.returncode == -signal.SIGTERM
 
 
+def test_ctrl_c_ends_a_script_around_the_command(project: Project):
+    project.write("script", f"#!/bin/bash\n{RUN} sh -c 'record; echo started; exec sleep 999'\necho continued")
+    with project.start("script", preexec_fn=lambda: signal.signal(signal.SIGINT, signal.SIG_DFL)) as process:
+        assert process.stdout.readline() == "started\n"
+        os.killpg(process.pid, signal.SIGINT)
+        assert process.communicate()[0] == ""
+    assert process.returncode == -signal.SIGINT
+
+
 def test_a_kill_ends_the_command_and_removes_the_cluster(project: Project, terminal):
     with project.start(f"{RUN} sh -c 'trap \"\" HUP; sleep 999 & record; echo; wait'", **terminal[1]) as process:
         assert process.stdout.readline() == "\n"

@@ -61,6 +61,7 @@ class NodeSettings:
     seccomp_default: bool = False  # use RuntimeDefault for containers without a seccomp profile
     rootless: RootlessLimits | None = None
     is_simulated: bool = False  # its specs omit the settings that only real processes need
+    mapped_ports: frozenset[tuple[int, str]] = frozenset()  # with their protocols; ports of the machine lead to these
 
 
 def log_directory(logs_root: Path, pod: Pod) -> Path:

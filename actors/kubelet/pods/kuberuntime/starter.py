@@ -77,8 +77,8 @@ CONTAINER_CREATING = "ContainerCreating"  # not counted as a failure
 PREPARE_DEVICES_FAILED_REASON = "FailedPrepareDynamicResources"
 RETRY_DELAY_S = 10.0  # retry delay for failures that have no backoff
 ROOTLESS_HOST_PORT_MESSAGE = (
-    "The cluster is rootless, so the Pod's host ports are open only in the cluster's network namespace. To reach the "
-    "Pod on localhost, create a Service of type NodePort or LoadBalancer."
+    "The cluster is rootless, so the Pod's host ports are open only in the cluster's network namespace: {}. To reach "
+    "the Pod on localhost, create a Service of type NodePort or LoadBalancer."
 )
 
 GetObject = Callable[[ResourceName["RuntimeClass"], str], Awaitable["RuntimeClass"]]  # (resource, name) -> object
@@ -180,8 +180,10 @@ class ContainerStarter:
             raise StartError(CONTAINER_CREATING, "", self._clock.wall() + RETRY_DELAY_S) from error
         if status is None:
             raise StartError(CONTAINER_CREATING, "", self._clock.wall())
-        if host_port_mappings(pod) and is_rootless():
-            self._record_event(pod, "Warning", "HostPortNotForwarded", ROOTLESS_HOST_PORT_MESSAGE)
+        host_ports = {(each.host_port, each.protocol) for each in host_port_mappings(pod)}
+        if (unmapped := host_ports - self._node.mapped_ports) and is_rootless():
+            ports = ", ".join(f"{port}/{protocol}" for port, protocol in sorted(unmapped))
+            self._record_event(pod, "Warning", "HostPortNotForwarded", ROOTLESS_HOST_PORT_MESSAGE.format(ports))
         return status
 
     async def start_container(self, pod: Pod, sandbox: SandboxStatus, start: StartContainerAction) -> None:
