@@ -9,10 +9,12 @@ continues `kubus run` after a SIGCONT that was sent only to the command.
 
 import contextlib
 import os
+import re
 import select
 import signal
 import sys
 from collections.abc import Iterator
+from pathlib import Path
 
 import psutil
 
@@ -126,7 +128,9 @@ class _Observer:
         if number != signal.SIGCONT:
             return is_pending
         has_signal, self._has_continued_parent = is_pending or self._has_continued_parent, False
-        return has_signal and self._command is not None and not _is_stopped(self._command)
+        if not has_signal or self._command is None:
+            return False
+        return not (_has_pending_stop(self._command) or _is_stopped(self._command))  # our SIGSTOP may have come later
 
     def _align_stops(self) -> None:
         if self._command is None or not _is_stopped(self._parent) or _is_stopped(self._command):
@@ -136,8 +140,6 @@ class _Observer:
             self._parent.resume()
         else:
             self._command.suspend()
-            if not _is_stopped(self._parent):  # it was continued meanwhile
-                self._command.resume()
 
 
 def _is_stopped(process: psutil.Process) -> bool:
@@ -145,6 +147,16 @@ def _is_stopped(process: psutil.Process) -> bool:
         return bool(process.status() == psutil.STATUS_STOPPED)
     except psutil.NoSuchProcess:
         return False
+
+
+def _has_pending_stop(process: psutil.Process) -> bool:
+    """A process stops only when it next gets a CPU. Only Linux shows the signal until then."""
+    try:
+        status = Path(f"/proc/{process.pid}/status").read_bytes()
+    except OSError:
+        return False
+    pending = re.search(rb"^ShdPnd:\s*(\w+)", status, re.M)
+    return pending is not None and bool(int(pending[1], 16) >> (signal.SIGSTOP - 1) & 1)
 
 
 def _close_other_files(*kept: int) -> None:
