@@ -293,6 +293,8 @@ def export_logs(directory: Path | None, name: str) -> None:
 
     if not (data_dir := clusters.selected_data_dir(name)):
         raise KindError(f'unknown cluster "{name}"')
+    if not has_provider(data_dir):
+        join_cluster_namespaces(data_dir)  # before any output, because this can start the command again
     directory = directory or Path(tempfile.mkdtemp(prefix="kind-logs-"))
     directory.mkdir(parents=True, exist_ok=True)
     log(f'Exporting logs for cluster "{name}" to:')
@@ -303,7 +305,6 @@ def export_logs(directory: Path | None, name: str) -> None:
         with fetched_logs(data_dir) as copy:
             clusters.export_logs(name, copy, directory, _version_line())
     else:
-        join_cluster_namespaces(data_dir)
         clusters.export_logs(name, data_dir, directory, _version_line())
 
 
