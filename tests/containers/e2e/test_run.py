@@ -103,6 +103,12 @@ def test_the_options_of_up_select_the_cluster(project: Project):
     assert "kubus: The nodes are simulated" in stderr
 
 
+def test_simulated_nodes_keep_the_rest_of_the_config(project: Project):
+    script = "kubectl -n kube-system get deployment coredns -o name; kind load docker-image absent"
+    stdout, stderr = project.run(f"kubus run --simulated-nodes -- sh -ec '{script}'")
+    assert stdout == "deployment.apps/coredns\n" and "No image was loaded" in stderr
+
+
 def test_files_arguments_and_status_are_passed_on(project: Project):
     project.write("click.py", "raise SystemExit('a module of the project was imported')")
     script = 'record; cat; echo "[$0] $1"; echo third >&3; exit 42'
@@ -117,6 +123,7 @@ def test_files_arguments_and_status_are_passed_on(project: Project):
         (RUN, 2, "Missing argument"),
         (f"{RUN} 'make e2e'", 127, "command not found; for a shell's syntax"),
         ("kubus run --config <(echo 'nodez: 1') record", 5, "nodez"),
+        ("kubus run --simulated-nodes --real-nodes record", 2, "cannot be combined with --real-nodes"),
         (f"{PYTEST} --kubus --kubus-config none.yaml", 4, "none.yaml: No such file"),
         (f"{PYTEST} --kubus --kubus-kubernetes-version all", 4, "one Kubernetes version"),
         (f"{PYTEST} --kubus-keep", 4, "require --kubus"),
@@ -167,7 +174,16 @@ def test_each_signal_arrives_once(project: Project, terminal):
         finally:
             process.terminate()
         assert process.communicate()[0] == ""
-    assert process.returncode == 128 + signal.SIGTERM
+    assert process.returncode == -signal.SIGTERM
+
+
+def test_ctrl_c_ends_a_script_around_the_command(project: Project):
+    project.write("script", f"#!/bin/bash\n{RUN} sh -c 'record; echo started; exec sleep 999'\necho continued")
+    with project.start("script", preexec_fn=lambda: signal.signal(signal.SIGINT, signal.SIG_DFL)) as process:
+        assert process.stdout.readline() == "started\n"
+        os.killpg(process.pid, signal.SIGINT)
+        assert process.communicate()[0] == ""
+    assert process.returncode == -signal.SIGINT
 
 
 def test_a_kill_ends_the_command_and_removes_the_cluster(project: Project, terminal):
@@ -219,7 +235,7 @@ def test_a_signal_during_the_start_leaves_nothing(project: Project, number: int)
         project.write("clusters", up.environ()["KUBUS_DATA_DIR"])
         os.killpg(process.pid, number)
         process.communicate()
-    assert process.returncode == (-number if number == signal.SIGKILL else 128 + number)
+    assert process.returncode == -number
     eventually(lambda: not up.is_running() or up.status() == psutil.STATUS_ZOMBIE, "up ends", LIMIT_S)
     eventually(lambda: not project.leftovers(), "the cluster is removed", LIMIT_S)
 
