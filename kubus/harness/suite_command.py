@@ -1,7 +1,8 @@
 """Runs the command of `kubus run`, so that a shell or a script can treat `kubus run` as if it were that command.
 
 The command stays in this process group, where the terminal and signals to the group reach it directly. A signal to this
-process alone is forwarded. This process stops when the command stops, and ends by the signal that ended the command.
+process alone is forwarded. This process stops when the command stops. Under a shell, it also ends by the signal that
+ended the command.
 """
 
 import contextlib
@@ -14,10 +15,13 @@ from collections.abc import Mapping, Sequence
 from types import FrameType
 from typing import NamedTuple
 
+import psutil
+
 from kubus.harness.guardian import PYTHON_MODULE, Guardian
 from kubus.harness.signal_witness import CATCHABLE_SIGNALS, SignalWitness
 
 SIGNAL_STATUS_BASE = 128  # as in a shell
+SHELLS = frozenset({"sh", "bash", "dash", "ash", "busybox", "ksh", "ksh93", "mksh", "zsh", "fish"})
 UNWINDING_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 
 
@@ -28,9 +32,10 @@ class CommandResult(NamedTuple):
 
 
 class SignalExit:
-    """Lets the UNWINDING_SIGNALS unwind the stack. At the end of the block, the process dies of `number`.
+    """Lets the UNWINDING_SIGNALS unwind the stack. At the end of the block, a child of a shell dies of `number`.
 
-    An exit status is no substitute. For example, bash continues a script after Ctrl-C unless the command died of it.
+    For a shell, an exit status is no substitute: bash continues a script after Ctrl-C unless the command died of it.
+    Other callers were promised the status 128 plus the number, which is what a shell reports in both cases.
     """
 
     number: int | None = None
@@ -42,13 +47,21 @@ class SignalExit:
         return self
 
     def __exit__(self, *_: object) -> None:
-        if self.number is not None:
+        if self.number is not None and _is_child_of_shell():
             resource.setrlimit(resource.RLIMIT_CORE, (0, 0))  # our core dump would replace that of the command
-            _take_default_action(self.number)  # returns only in process 1, which then exits with a status
+            _take_default_action(self.number)
 
     def _unwind(self, number: int, _: FrameType | None) -> None:
         self.number = number
         sys.exit(SIGNAL_STATUS_BASE + number)
+
+
+def _is_child_of_shell() -> bool:
+    """The name of a process that runs a script is that of the script, so the program counts."""
+    try:
+        return os.getppid() > 0 and os.path.basename(psutil.Process(os.getppid()).exe()) in SHELLS
+    except psutil.Error:  # it has exited, or belongs to another user
+        return False
 
 
 def run_command(command: Sequence[str], environment: Mapping[str, str]) -> CommandResult:
@@ -129,8 +142,6 @@ def _take_default_action(number: int) -> None:
 
 def _kill_tree(pid: int) -> None:
     """Kill a process and its descendants. Those that have left its group, such as other guardians, stay."""
-    import psutil
-
     group, root = os.getpgid(pid), psutil.Process(pid)
     for process in [root, *root.children(recursive=True)]:
         with contextlib.suppress(ProcessLookupError, psutil.Error):

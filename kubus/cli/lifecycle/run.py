@@ -47,9 +47,8 @@ def command(words: tuple[str, ...], artifacts: Path | None, keep: bool, **up_val
     Input, output and signals are passed on, and Kubus writes only to stderr. If COMMAND fails, Kubus lists the objects
     that do not work.
 
-    The exit status is that of COMMAND. If a signal ends COMMAND, Kubus removes the cluster and ends by the same signal,
-    which a shell reports as 128 plus its number. The status is 127 if COMMAND is not found, and that of `kubus up` if
-    the cluster does not start.
+    The exit status is that of COMMAND, or 128 plus the number of the signal that ended it. It is 127 if COMMAND is not
+    found, and that of `kubus up` if the cluster does not start.
     """
     from kubus.harness.suite import SuiteCluster
     from kubus.harness.suite_command import SignalExit

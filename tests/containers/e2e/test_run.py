@@ -174,7 +174,7 @@ def test_each_signal_arrives_once(project: Project, terminal):
         finally:
             process.terminate()
         assert process.communicate()[0] == ""
-    assert process.returncode == -signal.SIGTERM
+    assert process.returncode == 128 + signal.SIGTERM
 
 
 def test_ctrl_c_ends_a_script_around_the_command(project: Project):
@@ -235,7 +235,7 @@ def test_a_signal_during_the_start_leaves_nothing(project: Project, number: int)
         project.write("clusters", up.environ()["KUBUS_DATA_DIR"])
         os.killpg(process.pid, number)
         process.communicate()
-    assert process.returncode == -number
+    assert process.returncode == (-number if number == signal.SIGKILL else 128 + number)
     eventually(lambda: not up.is_running() or up.status() == psutil.STATUS_ZOMBIE, "up ends", LIMIT_S)
     eventually(lambda: not project.leftovers(), "the cluster is removed", LIMIT_S)
 

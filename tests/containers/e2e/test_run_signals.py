@@ -83,9 +83,21 @@ def test_a_stop_and_its_end_reach_both_processes(job: Job):
 
 
 @pytest.mark.parametrize("name", ["INT", "QUIT", "KILL", "PIPE", "ALRM"])
-def test_the_signal_that_ends_the_command_ends_the_wrapper(name: str):
+def test_a_program_gets_the_status_that_a_shell_would_report(name: str):
     with start("sh", "-c", f"ulimit -c 0; kill -{name} $$", preexec_fn=_reset_keyboard_signals) as process:
-        assert process.wait() == -signal.Signals[f"SIG{name}"]
+        assert process.wait() == 128 + signal.Signals[f"SIG{name}"]
+
+
+@pytest.mark.parametrize("name", ["KILL", "ALRM", "SEGV"])
+def test_a_shell_sees_the_signal_that_ended_the_command(name: str):
+    """Only a death by the signal makes the shell print its name."""
+
+    def output(*wrapper: str) -> str:
+        shell = ["sh", "-c", 'ulimit -c 0; "$@"; echo $?', "sh", *wrapper, "sh", "-c", f"kill -{name} $$"]
+        return subprocess.run(shell, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True).stdout
+
+    assert signal.strsignal(signal.Signals[f"SIG{name}"]) in output(sys.executable, "-c", WRAPPER)
+    assert output(sys.executable, "-c", WRAPPER).splitlines()[-1] == output().splitlines()[-1]
 
 
 def _reset_keyboard_signals() -> None:

@@ -86,7 +86,14 @@ REQUIRED = [
     Unit("databases", 4, f"{FAULTS}/long_examples.py", seeds=[seed(3)], workers=4, splits_files=True),
     Unit("operators", 15, f"{OPERATORS}/long_planted_bugs.py", is_timing_dependent=True, workers=4, splits_files=True),
     # Outside judges
-    Unit("apps", 3, "judges/apps", workers=2),
+    Unit(
+        "apps",
+        5,
+        "judges/apps",
+        # No package index has these programs.
+        allowed_skips=[f"judges/apps/long_test_tools.py::*{tool}*" for tool in ("skaffold", "kuttl", "chainsaw")],
+        workers=2,
+    ),
     Unit("api", 6, f"{DIFFERENTIAL}/api/long_api.py", seeds=[seed(877700)]),
     Unit("libraries", 6, f"{LIBRARIES}::*[1.37]", seeds=[seed(479753)]),
     Unit(
