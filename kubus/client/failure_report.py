@@ -22,7 +22,7 @@ from kubus.diagnosis.controllers import mappings, status_of
 from kubus.diagnosis.model import Diagnosis, joined
 from kubus.diagnosis.problems import stored_resource
 from kubus.diagnosis.reader import Diagnostician, list_objects, list_workloads, read_redactor
-from kubus.diagnosis.redaction import Redactor, format_object
+from kubus.diagnosis.redaction import Redactor, for_display, format_object
 from kubus.diagnosis.rules import pods_of
 from kubus.runtime.messages import HealthRequest
 from kubus.runtime.user_files.writing import dump_yaml
@@ -104,7 +104,7 @@ async def describe_timeout(
     summaries = ["\n".join(diagnosis.summary()) for diagnosis in diagnoses]
     problems = actors.get(ACTOR_PROBLEMS, [])
     causes = tuple(redactor.redact(cause.strip()) for cause in (*reasons, *summaries, *problems))
-    object_yaml = "" if found is None else redactor.redact(format_object(found))
+    object_yaml = "" if found is None else for_display(format_object(found, redactor))
     text = "\n".join([*reasons, *summaries[:1], *map(_in_one_line, diagnoses[1:])])
     if found and (excerpt := _object_excerpt(found, object_yaml, redactor, is_explained=bool(diagnoses))):
         text += ("\n\n" if diagnoses else ". ") + f"The object was:\n{excerpt}"

@@ -19,6 +19,8 @@ _NAME_INTRODUCTION = re.compile(
     r"""|Secret|secret(?= ")|\w*(?:Set|[cC]laim|Class))(?:Name)?)(?::? "?|=)\Z"""
 )
 MAX_INTRODUCTION_LENGTH = 32
+_TYPE_FIELDS = ("apiVersion", "kind")
+MIN_SECRET_LENGTH_IN_KEY = 20  # a shorter value, such as "password" or "metadata", can be the name of a field
 # Instructions for a terminal (ECMA-48), which a browser would display as text. A size limit can cut off the last one.
 _TERMINAL_CODES = re.compile(
     r"\x1b\[[0-?]*[ -/]*[@-~]?"  # colors and cursor movements
@@ -33,19 +35,22 @@ def plain_text(output: str) -> str:
     return _TERMINAL_CODES.sub("", output)
 
 
-def format_object(found: Object) -> str:
-    """Return an object as YAML, without bookkeeping metadata and without the values of a Secret."""
+def format_object(found: Object, redactor: "Redactor | None" = None) -> str:
+    """Return an object as YAML, without bookkeeping metadata and without the values of a Secret.
+
+    `redactor` also removes the values that other Secrets have.
+    """
     metadata = {key: value for key, value in found["metadata"].items() if key not in _OMITTED_METADATA}
     annotations = dict(metadata.pop("annotations", None) or {})
     annotations.pop(LAST_APPLIED_ANNOTATION, None)
     is_secret = found.get("kind") == "Secret"
     if is_secret:  # tools such as kopf copy an object into an annotation
         annotations = dict.fromkeys(annotations, REDACTED)
-    head = {key: found[key] for key in ("apiVersion", "kind") if key in found}
+    head = {key: found[key] for key in _TYPE_FIELDS if key in found}
     shown = head | found | {"metadata": metadata | ({"annotations": annotations} if annotations else {})}
     if is_secret and found.get("data"):
         shown["data"] = dict.fromkeys(found["data"], REDACTED)
-    return dump_yaml(shown).rstrip()
+    return dump_yaml(redactor.remove_from_fields(shown) if redactor else shown).rstrip()
 
 
 class Redactor:
@@ -72,19 +77,41 @@ class Redactor:
 
         The order matters: a color code can interrupt a value, and shortening first could leave a part of one.
         """
-        lines = self.remove_secrets(text).splitlines()
-        shortened = (line if len(line) <= MAX_LINE_LENGTH else f"{line[:MAX_LINE_LENGTH]}..." for line in lines)
-        return "\n".join(printable(line.expandtabs(4)) for line in shortened)
+        return for_display(self.remove_secrets(text))
 
     def remove_secrets(self, text: str) -> str:
         """Return text without the values and without terminal codes, but with its lines in full."""
         text = plain_text(text)
-        pieces, position = list[str](), 0
-        for start, end in sorted(span for value in self._values if value in text for span in self._spans(value, text)):
-            if start >= position:  # values can overlap
-                pieces += (text[position:start], REDACTED)
-            position = max(position, end)
-        return "".join([*pieces, text[position:]])
+        return _replace_spans(text, self._all_spans(text))
+
+    def remove_from_fields(self, field: object, key: str = "") -> object:
+        """Return a JSON value with the same structure, but without the values. `key` is the name of `field`."""
+        if isinstance(field, dict):
+            cleaned: dict[str, object] = {}
+            for name, inner in field.items():
+                shown = self._remove_from_key(name)
+                cleaned[f"{shown}{len(cleaned)}" if shown in cleaned else shown] = self.remove_from_fields(inner, name)
+            return cleaned
+        if isinstance(field, list):
+            return [self.remove_from_fields(item) for item in field]
+        if isinstance(field, str):
+            return field if key in _TYPE_FIELDS else self._remove_from_string(key, field)
+        return REDACTED if isinstance(field, int | float) and str(field) in self._values else field
+
+    def _remove_from_string(self, key: str, value: str) -> str:
+        """The key shows whether the value is a name, and the two together can be a line of a file in a Secret."""
+        prefix, value = f"{key}: ", plain_text(value)
+        spans = ((start - len(prefix), end - len(prefix)) for start, end in self._all_spans(prefix + value))
+        inside = [(max(0, start), end) for start, end in spans if start >= 0 or end == len(value) >= MIN_SECRET_LENGTH]
+        return _replace_spans(value, inside)
+
+    def _remove_from_key(self, key: str) -> str:
+        if len(key) < MIN_SECRET_LENGTH_IN_KEY:
+            return key
+        return _replace_spans(key, [(a, b) for a, b in self._all_spans(key) if b - a >= MIN_SECRET_LENGTH_IN_KEY])
+
+    def _all_spans(self, text: str) -> list[tuple[int, int]]:
+        return [span for value in self._values if value in text for span in self._spans(value, text)]
 
     def _spans(self, value: str, text: str) -> Iterator[tuple[int, int]]:
         """Yield where a value occurs, except in names."""
@@ -99,6 +126,21 @@ class Redactor:
             for offset in _positions(value, name)
         }
         return ((start, start + len(value)) for start in _positions(value, text) if start not in in_names)
+
+
+def for_display(text: str) -> str:
+    """Return text without control codes, and with its long lines shortened."""
+    shortened = (line if len(line) <= MAX_LINE_LENGTH else f"{line[:MAX_LINE_LENGTH]}..." for line in text.splitlines())
+    return "\n".join(printable(line.expandtabs(4)) for line in shortened)
+
+
+def _replace_spans(text: str, spans: Iterable[tuple[int, int]]) -> str:
+    pieces, position = list[str](), 0
+    for start, end in sorted(spans):
+        if start >= position:  # values can overlap
+            pieces += (text[position:start], REDACTED)
+        position = max(position, end)
+    return "".join([*pieces, text[position:]])
 
 
 def names_of(metadata: Object) -> tuple[str, ...]:

@@ -1,6 +1,7 @@
 """Lists the texts by which a log or message can reveal a Secret. None of them contains a line break."""
 
 import base64
+import binascii
 import html
 import json
 import re
@@ -18,11 +19,16 @@ _CREDENTIALS = (
     re.compile(r"(?m)^(?:[^\s:/]{1,256}:){1,4}([^\s:/]\S*)$"),  # user:password, and a line of .pgpass
     re.compile(r"(?:Bearer|Basic|requirepass|masterauth) ([^\s\"']+)"),
     re.compile(  # a setting in JSON, YAML, an INI file, a query or a connection string
-        r"""(?i:pass(?:word|wd|phrase)?|pwd|secret|token|key|auth|credentials?|sig(?:nature)?)["']?[ \t]*[=:][ \t]*"""
+        r"""(?i:pass(?:word|wd|phrase)?|pwd|secret|token|key(?:-data)?|auth|credentials?|sig(?:nature)?)["']?[ \t]*[=:][ \t]*"""
         r"""(?:"((?:[^"\\\n]|\\.)+)"|'([^'\n]+)'"""
         r"|(?=(\S{1,256}))(?=([^\s;]{1,256}))([^\s&;,}]+))"  # without quotes, each of these separators may end it
     ),
 )
+# Lines of a YAML or JSON file that any other document can have too: a key without a value, or what names an object.
+_STRUCTURE = re.compile(r"""(?:- )?"?(?:[\w./-]+"?: *[][{}]*|(?:apiVersion|kind|name|namespace)"?: "?[\w./:@-]+"?),?""")
+_KUBECONFIG = re.compile(r"""(?m)^\s*"?kind"?: "?Config"?,?\s*$""")
+_KUBECONFIG_REFERENCE = re.compile(r"""(?:- )?"?(?:cluster|user|current-context)"?: "?[\w./:@-]+"?,?""")
+_EMBEDDED_KEY = re.compile(r"""key-data"?: *["']?([A-Za-z0-9+/]+=*)""")
 _ESCAPED_CHARACTER = re.compile(r"""[^ -~]|["'\\<>&]""")
 _GO_JSON_ESCAPES = {ord(character): f"\\u{ord(character):04x}" for character in "<>&"}
 
@@ -36,14 +42,30 @@ def revealing_texts(secret: Object) -> set[str]:
         lines = [line for line in map(str.strip, value.splitlines()) if len(line) >= MIN_SECRET_LENGTH]
         if not lines or (is_token and key == "namespace"):
             continue
+        if "\n" in value.strip():
+            lines = _without_structure(lines, is_kubeconfig=bool(_KUBECONFIG.search(value)))
         credentials = {part for part in _credentials_in(value) if len(part) >= MIN_SECRET_LENGTH}
         texts.add(encoded)
-        for text in (*lines, *credentials):
+        for text in (*lines, *credentials, *_lines_of_embedded_keys(value)):
             texts.update(_escaped_forms(text))
         for credential in (content.strip(), *map(str.encode, credentials)):
             if len(credential) <= MAX_CREDENTIAL_BYTES:
                 texts.update(_encoded_forms(credential))
     return texts
+
+
+def _without_structure(lines: list[str], *, is_kubeconfig: bool) -> list[str]:
+    patterns = (_STRUCTURE, _KUBECONFIG_REFERENCE) if is_kubeconfig else (_STRUCTURE,)
+    return [line for line in lines if not any(pattern.fullmatch(line) for pattern in patterns)]
+
+
+def _lines_of_embedded_keys(value: str) -> Iterator[str]:
+    """A kubeconfig has its private key in Base64, and a client may print the decoded key."""
+    for encoded in _EMBEDDED_KEY.findall(value):
+        try:
+            yield from base64.b64decode(encoded).decode(errors="replace").splitlines()
+        except binascii.Error:  # no client can decode it either
+            continue
 
 
 def _credentials_in(value: str) -> Iterator[str]:

@@ -6,12 +6,14 @@ Keys and kubeconfigs are left out, and the values of Secrets are removed from ev
 import asyncio
 import contextlib
 import itertools
+import json
 import sys
 from collections.abc import Iterator
 from pathlib import Path
 
 from kubus.api.client import ApiClient
 from kubus.api.errors import ApiError
+from kubus.api.meta import Object
 from kubus.api.objects.pods import container_statuses
 from kubus.bus.errors import BusError
 from kubus.client.cluster import connect
@@ -38,9 +40,30 @@ class Artifacts:
         self._redactor = Redactor(())
 
     def write(self, name: str, text: str) -> None:
+        self._store(name, self._redactor.remove_secrets(text))
+
+    def write_objects(self, name: str, objects: list[Object]) -> None:
+        self._redactor.keep_names_of(objects)
+        self._store(name, "".join(f"---\n{format_object(each, self._redactor)}\n" for each in objects))
+
+    def write_actor_log(self, name: str, text: str) -> None:
+        """Each line that is a JSON object stays one."""
+        if self._redactor.remove_secrets(text) != text:
+            text = "".join(f"{self._redact_record(line)}\n" for line in text.removesuffix("\n").split("\n"))
+        self._store(name, text)
+
+    def _redact_record(self, line: str) -> str:
+        if (redacted := self._redactor.remove_secrets(line)) == line:
+            return line
+        try:
+            return json.dumps(self._redactor.remove_from_fields(json.loads(line)))
+        except ValueError:  # such as a line of a traceback
+            return redacted
+
+    def _store(self, name: str, text: str) -> None:
         path = self.directory / name
         path.parent.mkdir(parents=True, exist_ok=True)
-        path.write_text(self._redactor.remove_secrets(text), encoding="utf-8")
+        path.write_text(text, encoding="utf-8")
 
     @contextlib.contextmanager
     def reading(self, subject: str) -> Iterator[None]:
@@ -57,8 +80,7 @@ class Artifacts:
             for resource, version in (await _listable_resources(api)).items():
                 with self.reading(resource):
                     if objects := await list_objects(api, f"{resource}/{version}"):
-                        documents = (f"---\n{format_object(each)}\n" for each in objects)
-                        self.write(f"objects/{resource}.yaml", "".join(documents))
+                        self.write_objects(f"objects/{resource}.yaml", objects)
             await self._save_container_logs(api)
 
     async def _save_container_logs(self, api: ApiClient) -> None:
@@ -108,10 +130,10 @@ def save_artifacts(data_dir: Path, directory: Path) -> str:
         with artifacts.reading("the actors"), connect(data_dir) as cluster:
             for name in cluster.status():
                 with artifacts.reading(f"the log of {name}"):
-                    artifacts.write(f"actors/{name}.log", cluster.actor_log(name))
+                    artifacts.write_actor_log(f"actors/{name}.log", cluster.actor_log(name))
     for log in data_dir.glob("logs/*.log"):
         with artifacts.reading(log.name):
-            artifacts.write(f"actors/{log.name}", log.read_text(errors="replace"))
+            artifacts.write_actor_log(f"actors/{log.name}", log.read_text(errors="replace"))
     if artifacts.errors:
         artifacts.write("errors.txt", "".join(artifacts.errors))
     remark = "; errors.txt lists what is missing" if artifacts.errors else ""

@@ -8,11 +8,13 @@ from types import SimpleNamespace
 from urllib.parse import parse_qsl, quote, quote_plus
 
 import pytest
+import yaml
 
 from kubus.diagnosis.model import ContainerLog
 from kubus.diagnosis.problems import find_problems
 from kubus.diagnosis.reader import read_log
-from kubus.diagnosis.redaction import Redactor
+from kubus.diagnosis.redaction import Redactor, format_object
+from kubus.harness.artifacts import Artifacts
 from tests.kubus.diagnosis.objects import app, create
 from tests.kubus.diagnosis.places import from_dashboard, from_trace, wait
 
@@ -62,6 +64,45 @@ def test_a_credential_is_redacted_in_each_encoding_but_its_host_is_not(value):
         assert redactor.redact(f"database refused {text}.") == "database refused <redacted>."
     for user in ("a", "ab", "abc"):
         assert "<redacted>" in redactor.redact(in_base64(f"{user}:{PASSWORD}!"))
+
+
+KEY_LINE = "MHcCAQEEIMadeUpKeyMadeUpKey"
+KEY_DATA = in_base64(f"-----BEGIN EC PRIVATE KEY-----\n{KEY_LINE}\n-----END EC PRIVATE KEY-----\n")
+KUBECONFIG = {
+    "apiVersion": "v1",
+    "kind": "Config",
+    "contexts": [{"name": "remote", "context": {"cluster": "remote", "namespace": "shop", "user": "remote"}}],
+    "users": [{"name": "remote", "user": {"token": "made-up-token", "client-key-data": KEY_DATA}}],
+}
+
+
+@pytest.mark.parametrize("file", [yaml.safe_dump(KUBECONFIG), json.dumps(KUBECONFIG, indent=2)])
+def test_only_the_credentials_of_a_kubeconfig_are_secret(file):
+    redactor = Redactor([secret(file)])
+    assert redactor.redact(f"made-up-token {KEY_DATA} {KEY_LINE}") == "<redacted> <redacted> <redacted>"
+    shown = [line for line in redactor.redact(file).splitlines() if "<redacted>" not in line]
+    assert shown == [line for line in file.splitlines() if "token" not in line and "key-data" not in line]
+
+
+def test_an_object_loses_the_values_of_secrets_and_keeps_its_structure():
+    token = "0123456789abcdefghijklmn"
+    values = ("metadata", "ConfigMap", "987654", token, "replicas: 3\nlicense: ABC-123\ntype: Cluster\n", "a: 'b' #c")
+    spec = {"replicas": 3, "license": "ABC-123", "type": "ClusterIP", "pin": 987654, token: ["x a: 'b' #c\ny"]}
+    found = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "app"}, "spec": spec}
+    assert yaml.safe_load(format_object(found, Redactor([secret(*values)]))) == found | {
+        "spec": {
+            **{"replicas": 3, "license": "<redacted>", "type": "ClusterIP", "pin": "<redacted>"},
+            "<redacted>": ["x <redacted>\ny"],
+        }
+    }
+
+
+def test_the_saved_log_of_an_actor_stays_json(tmp_path):
+    artifacts = Artifacts(tmp_path)
+    artifacts._redactor = Redactor([secret('{\n"level": "info",\n"password": "hunter22"\n}')])
+    artifacts.write_actor_log("log", '{"level": "info", "event": "got hunter22"}\nValueError: hunter22\n')
+    record, other = (tmp_path / "log").read_text().splitlines()
+    assert (json.loads(record), other) == ({"level": "info", "event": "got <redacted>"}, "ValueError: <redacted>")
 
 
 def test_no_part_of_a_value_survives_an_overlap_a_color_or_the_shortening_of_a_line():
