@@ -9,6 +9,7 @@ pending writes.
 """
 
 import asyncio
+import sys
 from collections.abc import Collection
 from typing import Any
 
@@ -31,6 +32,8 @@ from kubus.api.client import ApiClient
 from kubus.api.client.election import LeaderElector, rest_period_s
 from kubus.api.client.events import EventBroadcaster, EventRecorder
 from kubus.api.live_config import live_config
+from kubus.api.machine.network import instance_id
+from kubus.api.machine.port_claims import PortClaims
 from kubus.api.monitoring.collectors import WorkQueueMetrics
 from kubus.api.monitoring.server import serve_metrics
 from kubus.api.selectors import SelectorError
@@ -151,16 +154,21 @@ class ControllerManagerActor(Actor):
         return {"leaderElection": self._runner is None or self.elector.is_leader}
 
     async def _run_as_leader(self) -> None:
-        self._runner = ControllerRunner(self._create_controller_context(), self.setup.settings.get("only_controllers"))
+        context = self._create_controller_context()
+        self._runner = ControllerRunner(context, self.setup.settings.get("only_controllers"))
         self._runner.set_paused(self._paused)
         try:
             await self._runner.run()
         finally:
             self._runner = None
+            if context.port_claims is not None:
+                context.port_claims.close()
             # The caches are in reference cycles, and this frame still refers to them through the exception.
             asyncio.get_running_loop().call_later(COLLECT_DELAY_S, collect_frozen_garbage)
 
     def _create_controller_context(self) -> ControllerContext:
+        nodes = (*self._config.nodes.values(), *(pool.node for pool in self._config.pools.values()))
+        has_rules = sys.platform == "linux" and any("proxy" in n.roles and n.runtime != "simulated" for n in nodes)
         return ControllerContext(
             api=self._api,
             caches=SharedInformers(self._api, self.log, self.clock),
@@ -175,6 +183,7 @@ class ControllerManagerActor(Actor):
             rng=environment.random(),
             machines=MachineProvisioner(self.client, self.setup.run_dir),
             endpoint_lag=self._endpoint_lag,
+            port_claims=PortClaims(instance_id(self.setup.data_dir)) if has_rules else None,
         )
 
     def _event_recorder_for(self, component: str) -> EventRecorder:

@@ -12,8 +12,8 @@ renders the rules but does not write them.
 """
 
 import asyncio
-from collections.abc import Awaitable, Callable, Sequence
-from dataclasses import dataclass, field, replace
+from collections.abc import Awaitable, Callable, Collection, Sequence
+from dataclasses import replace
 from functools import partial
 from ipaddress import ip_network
 from typing import TYPE_CHECKING, Any
@@ -31,21 +31,22 @@ from kubus.actors.proxy.messages import BlockedFlowsRequest, IsolateRequest
 from kubus.actors.proxy.metrics import ProgrammingLatency
 from kubus.actors.proxy.nftables.blocked_flows import read_blocked_flows
 from kubus.actors.proxy.nftables.elements import try_write_elements
-from kubus.actors.proxy.nftables.family import IPV4, IpFamily, family_of
-from kubus.actors.proxy.nftables.model import LARGE_SYNC_ITEM_COUNT, Ruleset, RulesetDiff
+from kubus.actors.proxy.nftables.family import IPV4, IpFamily
+from kubus.actors.proxy.nftables.model import LARGE_SYNC_ITEM_COUNT, RulesetDiff
 from kubus.actors.proxy.nftables.render import render_service
-from kubus.actors.proxy.nftables.transaction import render_full_sync, render_incremental_sync
 from kubus.actors.proxy.node import is_eligible_for_load_balancing, node_port_networks, render_node_sets, zone_of
 from kubus.actors.proxy.other_machines import RemoteRouteManager
 from kubus.actors.proxy.pod_routes import internal_ip, is_address_in_network, vxlan_network_id
 from kubus.actors.proxy.policies.informers import NetworkPolicies
-from kubus.actors.proxy.policies.pod import BuiltinDns
 from kubus.actors.proxy.policies.sync import PolicySync
+from kubus.actors.proxy.shared_ports import SharedPorts
 from kubus.actors.proxy.sync_rate import SyncRateLimiter
+from kubus.actors.proxy.tables import build_tables, render_transaction
 from kubus.api import addresses, cluster_dns, features
 from kubus.api.addresses import address_for_pods, dns_addresses, has_dns, nodes_gateway, nodes_of_role
 from kubus.api.client import ApiClient
-from kubus.api.config import ClusterConfig, NetworkConfig, cluster_config_from_settings, node_config_from_settings
+from kubus.api.client.events import EventBroadcaster, EventRecorder
+from kubus.api.config import ClusterConfig, cluster_config_from_settings, node_config_from_settings
 from kubus.api.machine import nftables
 from kubus.api.machine.conntrack import EndpointsByFrontend, delete_stale_flows
 from kubus.api.machine.network import bridge_name, instance_id, nodes_bridge, proxy_table, vxlan_name
@@ -68,43 +69,6 @@ from kubus.runtime.system.command import CommandError, run
 
 if TYPE_CHECKING:
     from kubus.actors.proxy.ingress.haproxy import IngressProxy
-
-
-@dataclass(frozen=True, slots=True)
-class NftablesTable:
-    """The proxy's nftables table for one IP family. The tables of all families are written in one transaction."""
-
-    pod_cidr: str
-    service_cidr: str
-    node_cidr: str = ""  # the network of this machine's other nodes
-    ruleset: Ruleset = field(default_factory=Ruleset)  # the items of Services and of the node
-
-    @property
-    def family(self) -> IpFamily:
-        return family_of(self.pod_cidr)
-
-    def builtin_dns(self, addresses: Sequence[str]) -> BuiltinDns | None:
-        """Return the built-in DNS server as a NetworkPolicy peer, or None if it has no address of this IP family."""
-        return next((BuiltinDns(ip, self.pod_cidr) for ip in addresses if self.family.matches_address(ip)), None)
-
-    def locality_with_own_pod_cidr(self, locality: ProxyLocality) -> ProxyLocality:
-        """Return a copy of the node's `ProxyLocality` that has the Pod CIDR of this table's IP family."""
-        return locality if locality.pod_cidr == self.pod_cidr else replace(locality, pod_cidr=self.pod_cidr)
-
-
-def build_tables(network: NetworkConfig, node_cidr: str) -> list[NftablesTable]:
-    first, *second = zip(network.pod_cidrs, network.service_cidrs, strict=True)
-    return [NftablesTable(*first, node_cidr), *(NftablesTable(*each) for each in second)]
-
-
-def render_transaction(
-    name: str, tables: Sequence[NftablesTable], differences: Sequence[RulesetDiff], *, whole: bool
-) -> str:
-    """Return the nft script that applies the pending rule changes, or that recreates all tables if `whole` is set."""
-    found = zip(tables, differences, strict=True)
-    if whole:
-        return "".join(render_full_sync(name, t.pod_cidr, t.service_cidr, new.added, t.node_cidr) for t, new in found)
-    return "".join(render_incremental_sync(name, difference, table.family) for table, difference in found if difference)
 
 
 # label selector for the Services that this proxy handles
@@ -212,6 +176,10 @@ class ProxyActor(Actor):
         self._localhost: LocalhostPorts | None = None
         if not self.simulated and not has_own_network:
             self._localhost = LocalhostPorts(config, self.setup.data_dir, self.dir, self.log, self._mark_service_dirty)
+        self._shared: SharedPorts | None = None
+        if not self.simulated:
+            recorder = EventRecorder(EventBroadcaster(self.api, self.clock), "kube-proxy", self.setup.node, self.clock)
+            self._shared = SharedPorts(instance, self.network.node_port_addresses, self._families, recorder)
         self._nodes_bridges = [nodes_bridge(instance)] if self._node_cidr else []
         bridges = list(dict.fromkeys([self.bridge, *self._nodes_bridges]))
         self._firewall = Firewall(instance, self.network.pod_cidrs, bridges, self._firewall_input_rules, self.log)
@@ -251,6 +219,8 @@ class ProxyActor(Actor):
             self.spawn(self._run_after_first_rule_sync(self._firewall.run), "firewall")
         if self._localhost is not None:
             self.spawn(self._run_after_first_rule_sync(self._localhost.run), "localhost ports")
+        if self._shared is not None:
+            self.spawn(self._shared.run(self._mark_service_dirty), "shared ports")
         self.spawn(self._run_sync_loop(), "sync")
         self.spawn(self._run_after_first_rule_sync(self._policy_sync.run), "policy sync")
         self.spawn(serve_metrics(self, self.api, self._health_checks), "metrics")
@@ -395,6 +365,8 @@ class ProxyActor(Actor):
             self._programming.sync_started()
             for service in dirty:
                 await self._render_rules_for_key(service)
+            if self._shared is not None and self._shared.must_take_precedence():
+                self._needs_full_sync = True
             is_written = await (self._rewrite_tables() if self._needs_full_sync else self._write_service_changes())
         for key, step in steps.items():
             step.record()
@@ -493,11 +465,14 @@ class ProxyActor(Actor):
         if key == ingress.KEY and not self.simulated:
             slices = self._sync_ingress_proxy(service)
         ports: dict[tuple[str, int], int] = {}
+        foreign = self._shared.update_service(key, service) if self._shared else frozenset()
         if self._localhost is not None:
-            self._localhost.update_service(key, service)
+            self._localhost.update_service(key, service, foreign)
             ports = self._localhost.ports_of(key)
+        if self._shared is not None:
+            self._shared.report(key, service, self._localhost.conflicts_of(key) if self._localhost else ())
         udp = await run_in_thread_if(
-            is_large_data(service, slices), self._update_service_rules, key, service, slices, ports
+            is_large_data(service, slices), self._update_service_rules, key, service, slices, ports, foreign
         )
         if not self.simulated:
             self._udp.set_frontends(key, udp)
@@ -505,7 +480,12 @@ class ProxyActor(Actor):
             self._announced.update_service(key, service)
 
     def _update_service_rules(
-        self, key: str, service: Object | None, slices: list[Object], localhost_ports: dict[tuple[str, int], int]
+        self,
+        key: str,
+        service: Object | None,
+        slices: list[Object],
+        localhost_ports: dict[tuple[str, int], int],
+        foreign: Collection[tuple[str, str, int]] = (),
     ) -> EndpointsByFrontend:
         occupied = self._ingress.occupied if self._ingress else ()
         for table in self.tables:
@@ -513,7 +493,7 @@ class ProxyActor(Actor):
                 table.locality_with_own_pod_cidr(self._locality),
                 localhost_ports if table.family is IPV4 else {},
             )
-            table.ruleset.put(key, render_service(service, slices, locality, ports, occupied))
+            table.ruleset.put(key, render_service(service, slices, locality, ports, occupied, foreign))
         return udp_frontends(service, slices, self._families, localhost_ports)
 
     def _pod_facing_addresses(self) -> list[str]:

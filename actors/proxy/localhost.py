@@ -7,7 +7,8 @@ kernel forbids that rewrite, so the table only marks the packets. They then reac
 bridge, on which the kubelet enables `route_localnet` for host ports.
 
 No socket listens on these ports, so a local program can always bind one. The proxy then stops forwarding that port.
-Clusters that share a network namespace claim each port by binding an abstract Unix socket.
+Clusters that share a network namespace claim each port by binding an abstract Unix socket, and leave it to a cluster
+that has it as a host port.
 
 In a rootless cluster, the user's 127.0.0.1 is outside the cluster's network namespace. RootlessKit listens there and
 forwards connections to the Service's cluster IP.
@@ -18,6 +19,7 @@ import contextlib
 import json
 import os
 import socket
+import struct
 from collections.abc import Callable, Collection, Iterable
 from ipaddress import ip_address, ip_network
 from pathlib import Path
@@ -37,6 +39,7 @@ from kubus.api.config import ClusterConfig
 from kubus.api.load_balancer import is_waiting_for_port
 from kubus.api.machine import nftables
 from kubus.api.machine.network import instance_id, proxy_table
+from kubus.api.machine.port_claims import Claim, PortClaims
 from kubus.api.objects import ingress
 from kubus.runtime.objects import Object
 from kubus.runtime.system.command import CommandError, run
@@ -119,11 +122,16 @@ def render_table(table: str, source: str, ports: Iterable[Port]) -> str:
 """
 
 
+def _lock_name(port: Port) -> str:
+    return f"kubus-localhost-{port[0]}-{port[1]}"
+
+
 class LocalPortClaims:
     """Reserves ports at 127.0.0.1 for Services, in the proxy's own network namespace."""
 
-    def __init__(self) -> None:
+    def __init__(self, instance: str) -> None:
         self._locks: dict[Port, socket.socket] = {}
+        self._shared = PortClaims(instance)
 
     async def release_stale_claims(self) -> None:
         """Do nothing, because the port reservations of a previous proxy process ended when it exited."""
@@ -137,13 +145,17 @@ class LocalPortClaims:
                 probe.bind((LOCALHOST, number))
             if port not in self._locks:
                 self._locks[port] = socket.socket(socket.AF_UNIX)
-                self._locks[port].bind(f"\0kubus-localhost-{request.protocol}-{number}")
+                self._locks[port].bind(f"\0{_lock_name(port)}")
         except OSError:
+            is_free = False
+        else:
+            is_free = not self._shared.hold(str(port), [Claim(*port, LOCALHOST)])
+        if not is_free:
             await self.release(port)
-            return False
-        return True
+        return is_free
 
     async def release(self, port: Port) -> None:
+        self._shared.hold(str(port), ())
         if port in self._locks:
             self._locks.pop(port).close()
 
@@ -153,6 +165,7 @@ class RootlessPortClaims:
 
     def __init__(self, api_socket: Path, service_cidr: str) -> None:
         self._command, self._service_cidr = ("rootlessctl", "--socket", str(api_socket)), service_cidr
+        self._api_socket = api_socket
         self._ids: dict[Port, str] = {}
 
     async def release_stale_claims(self) -> None:
@@ -165,6 +178,8 @@ class RootlessPortClaims:
     async def claim(self, request: LocalhostPortRequest, number: int) -> bool:
         """Forward a port. Return False if it is in use or privileged. Raises CommandError for other failures."""
         if (port := (request.protocol, number)) not in self._ids:
+            if self._is_claimed_on_host(port):
+                return False
             spec = f"{LOCALHOST}:{number}:{request.cluster_ip}:{request.service_port}/{request.protocol}4"
             try:
                 self._ids[port] = (await run(*self._command, "add-ports", spec)).strip()
@@ -177,6 +192,14 @@ class RootlessPortClaims:
     async def release(self, port: Port) -> None:
         if port in self._ids:
             await run(*self._command, "remove-ports", self._ids.pop(port))
+
+    def _is_claimed_on_host(self, port: Port) -> bool:
+        """Return whether a cluster of root serves a port, for which it binds no socket. Raises OSError."""
+        with socket.socket(socket.AF_UNIX) as api:
+            api.connect(str(self._api_socket))
+            pid = struct.unpack("3i", api.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, 12))[0]
+        # RootlessKit runs on the host. Its PID is 0 if this node has a PID namespace of its own.
+        return bool(pid) and f" @{_lock_name(port)}\n".encode() in Path(f"/proc/{pid}/net/unix").read_bytes()
 
 
 class LocalhostPorts:
@@ -195,7 +218,7 @@ class LocalhostPorts:
         self._serves_node_ports = not networks or any(ip_address(LOCALHOST) in network for network in networks)
         self._is_enabled = config.proxy.localhost_ports is not False
         api_socket = Path(os.environ.get("ROOTLESSKIT_STATE_DIR") or os.devnull, "api.sock")
-        self._claims: LocalPortClaims | RootlessPortClaims = LocalPortClaims()
+        self._claims: LocalPortClaims | RootlessPortClaims = LocalPortClaims(self._instance)
         if api_socket.is_socket():
             self._claims = RootlessPortClaims(api_socket, config.network.service_cidrs[0])
         self._requests: dict[str, list[LocalhostPortRequest]] = {}
@@ -203,6 +226,7 @@ class LocalhostPorts:
         self._assigned: dict[LocalhostPortRequest, int] = {}
         self._owners: dict[Port, LocalhostPortRequest] = {}
         self._tried: set[LocalhostPortRequest] = set()  # since the last periodic check
+        self._conflicts: dict[LocalhostPortRequest, str] = {}
         self._has_freed_port = False
         self._written: set[Port] | None = None  # the ports in the nftables table; None if unknown
         self._wake = asyncio.Event()
@@ -210,8 +234,10 @@ class LocalhostPorts:
         self._syncing = asyncio.Lock()  # `stop` waits for a running sync, which could otherwise write the table again
         self.problem = ""
 
-    def update_service(self, key: str, service: Object | None) -> None:
+    def update_service(self, key: str, service: Object | None, foreign: Collection[tuple[str, str, int]] = ()) -> None:
+        """`foreign` is the result of `SharedPorts.update_service`."""
         requests = port_requests(key, service, node_ports=self._serves_node_ports) if self._is_enabled else []
+        requests = [request for request in requests if ("", request.protocol, request.port) not in foreign]
         self._latecomers.discard(key)
         if service is not None and is_waiting_for_port(service):
             self._latecomers.add(key)
@@ -225,6 +251,10 @@ class LocalhostPorts:
         """Return a mapping from each of a Service's ports at 127.0.0.1 to the Service port that it forwards to."""
         assigned = (request for request in self._requests.get(key, ()) if request in self._assigned)
         return {(request.protocol, self._assigned[request]): request.service_port for request in assigned}
+
+    def conflicts_of(self, key: str) -> list[str]:
+        """Describe the ports at 127.0.0.1 at which a client expects this Service, but reaches something else."""
+        return [self._conflicts[request] for request in self._requests.get(key, ()) if request in self._conflicts]
 
     def describe(self) -> list[Object]:
         """Return each requested Service port with its assigned port on 127.0.0.1, or None if none is available."""
@@ -292,6 +322,23 @@ class LocalhostPorts:
             for number in [request.port, *request.fallback_ports()]:
                 if request in self._assigned or await self._try_assign_port(request, number):
                     break
+        self._conflicts = {request: text for request, text in self._conflicts.items() if request in requested}
+        for request in untried:
+            before = self._conflicts.pop(request, "")
+            if conflict := self._describe_conflict(request):
+                self._conflicts[request] = conflict
+            if conflict != before:
+                self._on_change(request.service)
+
+    def _describe_conflict(self, request: LocalhostPortRequest) -> str:
+        assigned, usual = self._assigned.get(request), request.port
+        if isinstance(self._claims, RootlessPortClaims) and assigned != usual:
+            usual = next(iter(request.fallback_ports()), usual)
+        if assigned == usual or usual in self._reserved or (request.protocol, usual) in self._owners:
+            return ""
+        claim = Claim(request.protocol, usual, LOCALHOST)
+        substitute = f"; port {assigned} leads to this Service" if assigned else ""
+        return f"{claim} was taken by another cluster or program on this machine{substitute}"
 
     def _save_fallback_ports(self) -> None:
         """Save the ports that Services got because their own were in use, so that their URLs survive a restart."""

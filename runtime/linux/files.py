@@ -3,6 +3,7 @@
 import errno
 import fcntl
 import os
+import struct
 import sys
 from pathlib import Path
 from typing import IO
@@ -10,6 +11,7 @@ from typing import IO
 from kubus.runtime.linux import unavailable
 
 CAN_PREALLOCATE = sys.platform == "linux"
+_FLOCK = struct.Struct("hhqqi4x")  # type, whence, start, length and PID
 
 
 def open_path(path: Path | str, flags: int = 0, *, dir_fd: int | None = None) -> int:
@@ -70,3 +72,20 @@ def set_xattr(path: Path | bytes, name: bytes, value: bytes) -> None:
     if sys.platform != "linux":
         raise unavailable("setxattr")
     os.setxattr(path, name, value, follow_symlinks=False)
+
+
+def set_shared_lock(file: IO[bytes], offset: int, *, is_held: bool) -> None:
+    """Take or release a shared lock on one byte. The lock belongs to the open file, and not to the process."""
+    if sys.platform != "linux":
+        raise unavailable("F_OFD_SETLK")
+    kind = fcntl.F_RDLCK if is_held else fcntl.F_UNLCK
+    fcntl.fcntl(file, fcntl.F_OFD_SETLK, _FLOCK.pack(kind, os.SEEK_SET, offset, 1, 0))
+
+
+def find_lock(file: IO[bytes], start: int, end: int) -> int | None:
+    """Return the offset of any lock that another open file has in a range of bytes."""
+    if sys.platform != "linux":
+        raise unavailable("F_OFD_GETLK")
+    query = _FLOCK.pack(fcntl.F_WRLCK, os.SEEK_SET, start, end - start, 0)
+    kind, _, offset, _, _ = _FLOCK.unpack(fcntl.fcntl(file, fcntl.F_OFD_GETLK, query))
+    return None if kind == fcntl.F_UNLCK else int(offset)

@@ -36,6 +36,7 @@ from kubus.api.client.election import NotLeader
 from kubus.api.client.trigger import TriggerScope
 from kubus.api.config import ClusterConfig
 from kubus.api.errors import DATA_ERRORS, ApiError
+from kubus.api.machine.port_claims import PortClaims
 from kubus.bus import BusError
 from kubus.runtime import environment, tracing
 from kubus.runtime.clock import Clock
@@ -91,6 +92,7 @@ class ControllerContext:
     rng: random.Random
     machines: MachineProvisioner
     endpoint_lag: EndpointLag = field(default_factory=EndpointLag)
+    port_claims: PortClaims | None = None  # None if the cluster has no rules in a kernel
 
 
 class Controller:

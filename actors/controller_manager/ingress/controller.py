@@ -212,7 +212,7 @@ def _port_conflict_warnings(service: Service | None) -> list[tuple[str, str]]:
     if service is None or not is_waiting_for_port(service):
         return []
     message = (
-        "another LoadBalancer Service has port 80 or 443 of the nodes, so this Ingress is served at "
+        "another LoadBalancer Service or cluster has port 80 or 443 of the nodes, so this Ingress is served at "
         f"{', '.join(_status_ips(service))}; `kubus status` prints its ports on localhost"
     )
     return [("PortInUse", message)]

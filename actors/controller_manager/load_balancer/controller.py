@@ -3,6 +3,9 @@
 Allocations of pool addresses and node ports are kept in memory. A new leader rebuilds them from the status of all
 Services. A Service that cannot get an allocation waits until another Service releases one. If it waits for a port, it
 is meanwhile published at its cluster IPs, which keep working after it has moved to the nodes' addresses.
+
+An address is claimed among the clusters of this machine before it is published, so no client reads one that leads to
+another cluster. Such a cluster sends no events, so a Service that waits for it is tried again periodically.
 """
 
 from __future__ import annotations
@@ -10,7 +13,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
-from kubus.actors.controller_manager.control_loop.actions import Action, Failure
+from kubus.actors.controller_manager.control_loop.actions import Action, Failure, RequeueAfter
 from kubus.actors.controller_manager.control_loop.controller import Controller
 from kubus.actors.controller_manager.endpoints.slices import ENDPOINT_SLICES
 from kubus.actors.controller_manager.load_balancer.backends import (
@@ -63,6 +66,8 @@ from kubus.api.load_balancer import (
     is_managed_by_kubus,
     is_waiting_for_port,
 )
+from kubus.api.machine.conntrack import local_addresses
+from kubus.api.machine.port_claims import Claim
 from kubus.api.meta import is_terminating, key_of, now_rfc3339
 from kubus.api.objects.nodes import internal_ips
 from kubus.api.objects.pods import host_ports, is_active
@@ -74,6 +79,7 @@ if TYPE_CHECKING:
     from kubus.api_types.core_v1 import Node, Pod, Service
     from kubus.api_types.discovery_v1 import EndpointSlice
 
+CLAIM_RETRY_PERIOD_S = 5.0  # until a Service moves to an address that another cluster has released
 _BY_TYPE = "type"
 _BY_SERVICE_NAME = "named service"
 _BY_HOST_PORT = "host port"
@@ -84,7 +90,9 @@ class ServiceController(Controller):
 
     def register_watches(self) -> None:
         self._config = self.context.config.load_balancer
-        self._pool = AddressPool(self._config.addresses)
+        self._claims = self.context.port_claims
+        self._has_met_other_cluster = False  # during the current reconcile
+        self._pool = AddressPool(self._config.addresses, self._is_foreign_pool_address)
         self._ports = NodePortAllocator(cluster_reserved_ports(self.context.config))
         self._allocator = self._pool if self._config.addresses else self._ports
         self._waiting: set[str] = set()
@@ -119,7 +127,12 @@ class ServiceController(Controller):
 
     async def compute_actions(self, key: str, failure: Failure | None) -> list[Action]:
         allocated = self._allocator.allocated_to(key)
+        self._has_met_other_cluster = False
         actions = self._reconcile_service(key, self.services.get(key))
+        if self._has_met_other_cluster and key in self._waiting:
+            actions.append(RequeueAfter(CLAIM_RETRY_PERIOD_S))
+        if self._claims is not None and not self._allocator.allocated_to(key):
+            self._claims.hold(key, ())
         if allocated - self._allocator.allocated_to(key):
             for other in sorted(self._waiting - {key}):
                 self.queue.add(other)
@@ -146,6 +159,7 @@ class ServiceController(Controller):
         try:
             assign = self._assign_pool_addresses if self._config.addresses else self._assign_node_addresses
             assigned = assign(key, service)
+            self._claim(key, service, assigned)
         except AddressUnavailableError as error:
             self._waiting.add(key)
             if isinstance(error, PortInUseError) and not service["spec"].get("loadBalancerIP"):
@@ -156,6 +170,27 @@ class ServiceController(Controller):
             return [*self._publish_addresses(key, service, LoadBalancerAddresses((), BY_NOBODY)), *failure]
         self._waiting.discard(key)
         return self._publish_addresses(key, service, assigned)
+
+    def _claim(self, key: str, service: Service, assigned: LoadBalancerAddresses) -> None:
+        """Raises AddressUnavailableError. The proxies of other machines report the conflicts there."""
+        if self._claims is None:
+            return
+        if self._config.addresses:
+            wanted = [Claim("", 0, address) for address in assigned.addresses]
+        else:
+            here = local_addresses().intersection(assigned.addresses)
+            wanted = [Claim(port.protocol.lower(), port.number, ip) for port in service_ports(service) for ip in here]
+        if refused := self._claims.hold(key, wanted):
+            self._has_met_other_cluster = True
+            self._allocator.release(key)
+            if self._config.addresses:
+                raise AddressUnavailableError(f"{min(refused).address} belongs to another cluster on this machine")
+            raise PortInUseError(f"{min(refused)} belongs to another cluster on this machine")
+
+    def _is_foreign_pool_address(self, address: str) -> bool:
+        is_foreign = self._claims is not None and self._claims.is_foreign(Claim("", 0, address))
+        self._has_met_other_cluster |= is_foreign
+        return is_foreign
 
     def _publish_addresses(self, key: str, service: Service, assigned: LoadBalancerAddresses) -> list[Action]:
         self._given[key] = (tuple(ingress_ips(service)), assigned.addresses)

@@ -36,7 +36,7 @@ RESERVED_PORTS = {Port("TCP", 22): "SSH", Port("UDP", 4789): "the pod network"}
 
 
 class PortInUseError(AddressUnavailableError):
-    """Another Service has the port on the nodes' addresses."""
+    """Another Service or cluster has the port on the nodes' addresses."""
 
 
 class NodePortAllocator:

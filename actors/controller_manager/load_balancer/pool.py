@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import bisect
 import itertools
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
 from ipaddress import AddressValueError, IPv4Address, IPv6Address
 from typing import TYPE_CHECKING
 
@@ -25,12 +25,19 @@ class AddressUnavailableError(Exception):
     """No load balancer address can be assigned to the Service. The message gives the reason."""
 
 
+def _is_never_foreign(address: str) -> bool:
+    return False
+
+
 class AddressPool:
     """The configured pool of load balancer addresses. A Service gets an address for all its IP families or none."""
 
-    def __init__(self, ranges: Sequence[str]):
+    def __init__(self, ranges: Sequence[str], is_foreign: Callable[[str], bool] = _is_never_foreign):
+        """`is_foreign` says whether an address belongs to another cluster on this machine."""
         texts = {family: [text for text in ranges if ip_family(text) == family] for family in ("IPv4", "IPv6")}
-        self._of_family = {family: _SingleFamilyPool(family, found) for family, found in texts.items() if found}
+        self._of_family = {
+            family: _SingleFamilyPool(family, found, is_foreign) for family, found in texts.items() if found
+        }
 
     def __contains__(self, address: str) -> bool:
         return any(address in found for found in self._of_family.values())
@@ -88,7 +95,8 @@ class AddressPool:
 class _SingleFamilyPool:
     """The pool addresses of one IP family."""
 
-    def __init__(self, family: str, ranges: Sequence[str]):
+    def __init__(self, family: str, ranges: Sequence[str], is_foreign: Callable[[str], bool]):
+        self._is_foreign = is_foreign
         self._family, self._ranges = family, [address_range(text) for text in ranges]
         self._ends = list(itertools.accumulate(map(len, self._ranges)))
         self._service_of_address: dict[str, str] = {}
@@ -106,13 +114,9 @@ class _SingleFamilyPool:
         """Return the address to assign to the Service. Raises AddressUnavailableError if none is available."""
         if requested:
             return self._requested_address(service, requested)
-        if service in self._address_of_service:
-            return self._address_of_service[service]
-        return (
-            previous
-            if previous and previous not in self._service_of_address and previous in self
-            else self._next_free_address()
-        )
+        if (current := self._address_of_service.get(service)) and not self._is_foreign(current):
+            return current
+        return previous if previous and previous in self and self._is_free(previous) else self._next_free_address()
 
     def assign(self, service: str, address: str) -> None:
         self.release(service)
@@ -132,7 +136,12 @@ class _SingleFamilyPool:
         address = str(self._parse_address(text))
         if (holder := self._service_of_address.get(address, service)) != service:
             raise AddressUnavailableError(f"{text} belongs to Service {holder}")
+        if self._is_foreign(address):
+            raise AddressUnavailableError(f"{text} belongs to another cluster on this machine")
         return address
+
+    def _is_free(self, address: str) -> bool:
+        return address not in self._service_of_address and not self._is_foreign(address)
 
     def _next_free_address(self) -> str:
         count = self._ends[-1]
@@ -140,12 +149,14 @@ class _SingleFamilyPool:
             index = (self._next + step) % count
             number = self._address_at_index(index)
             address = str(self._parse_address(number))
-            if address not in self._service_of_address and number & 0xFF not in AVOIDED_LAST_OCTETS:
+            if self._is_free(address) and number & 0xFF not in AVOIDED_LAST_OCTETS:
                 self._next = index + 1  # delays reuse of released addresses, which may still be in ARP caches
                 return address
         taken = len(self._service_of_address)
+        addresses = (str(self._parse_address(number)) for each in self._ranges for number in each)
+        others = " and by another cluster on this machine" if any(map(self._is_foreign, addresses)) else ""
         raise AddressUnavailableError(
-            f"all {self._family} addresses of the load balancer's pool are taken, by {taken} Services"
+            f"all {self._family} addresses of the load balancer's pool are taken, by {taken} Services{others}"
         )
 
     def _address_at_index(self, index: int) -> int:

@@ -1,6 +1,7 @@
 """Host ports, implemented as elements of an nftables map.
 
 nftables itself rejects a port that another Pod uses. After a restart, the open ports are recovered from the sandboxes.
+If a port belongs to another cluster on the machine, the Pod runs without it until that cluster releases it.
 """
 
 import asyncio
@@ -15,8 +16,9 @@ from kubus.actors.kubelet.network.podnetwork import (
     delete_host_ports_commands,
     host_ports_of,
 )
-from kubus.actors.kubelet.runtime.runtime import PortMapping, RuntimeState, SandboxStatus
+from kubus.actors.kubelet.runtime.runtime import PodSandbox, PortMapping, RuntimeState, SandboxStatus
 from kubus.api.machine.conntrack import Frontend, delete_stale_flows
+from kubus.api.machine.port_claims import Claim, PortClaims
 from kubus.runtime.process.logging import get_logger
 from kubus.runtime.system.command import CommandError
 
@@ -27,10 +29,15 @@ PortMappingsGetter = Callable[[str], Awaitable[Sequence[PortMapping]]]
 
 
 class HostPorts:
-    def __init__(self, tables: str, status_of: SandboxStatusGetter, mappings_of: PortMappingsGetter):
+    def __init__(
+        self, tables: str, status_of: SandboxStatusGetter, mappings_of: PortMappingsGetter, claims: PortClaims
+    ):
         """Manage a node's host ports. `tables` is the ID in the names of the node's nftables tables."""
         self._tables, self._status_of, self._mappings_of = tables, status_of, mappings_of
         self._open: dict[str, Sequence[HostPort]] = {}  # by sandbox id
+        self._claims = claims
+        self._waiting: dict[str, Sequence[HostPort]] = {}  # the ports of another cluster, by sandbox id
+        self._conflicts: list[tuple[PodSandbox, str]] = []  # not yet reported
         self._lock = asyncio.Lock()
 
     async def recover_open_ports(self, state: RuntimeState) -> list[HostPort]:
@@ -39,22 +46,43 @@ class HostPorts:
         for sandbox in state.sandboxes:
             mappings = await self._mappings_of(sandbox.id) if sandbox.ready else ()
             if mappings:
-                used[sandbox.id] = await self._host_ports_of_sandbox(sandbox.id, mappings)
+                used[sandbox.id] = await self._claim_ports_of_sandbox(sandbox.id, mappings)
+        for sandbox_id in self._open.keys() - used.keys():
+            self._claim(sandbox_id, ())
         self._open = used
         return [port for ports in used.values() for port in ports]
 
     async def open(self, sandbox_id: str, mappings: Sequence[PortMapping]) -> None:
         """Forward host ports to a new sandbox. Raises ContainerRuntimeError if another Pod uses one of them."""
-        ports = await self._host_ports_of_sandbox(sandbox_id, mappings)
         async with self._lock:
-            await network.run_network_command("nft", "-f", "-", text=add_host_ports_commands(self._tables, ports))
-            self._open[sandbox_id] = ports
+            ports = await self._claim_ports_of_sandbox(sandbox_id, mappings)
+            await self._forward(sandbox_id, ports)
         await delete_stale_udp_flows(ports, are_open=True)
+
+    async def open_released_ports(self) -> None:
+        """Forward the ports that other clusters have released. Raises ContainerRuntimeError."""
+        for sandbox_id in list(self._waiting):
+            async with self._lock:
+                opened = self._open.get(sandbox_id, ())
+                wanted = [*opened, *self._waiting.get(sandbox_id, ())]
+                ports = [port for port in self._claim(sandbox_id, wanted) if port not in opened]
+                await self._forward(sandbox_id, ports)
+            await delete_stale_udp_flows(ports, are_open=True)
+
+    def take_conflicts(self) -> list[tuple[PodSandbox, str]]:
+        conflicts, self._conflicts = self._conflicts, []
+        return conflicts
+
+    async def _forward(self, sandbox_id: str, ports: Sequence[HostPort]) -> None:
+        if ports:
+            await network.run_network_command("nft", "-f", "-", text=add_host_ports_commands(self._tables, ports))
+        self._open[sandbox_id] = [*self._open.get(sandbox_id, ()), *ports]
 
     async def close(self, sandbox_id: str) -> None:
         """Close a sandbox's host ports. Idempotent."""
         async with self._lock:
             ports = self._open.pop(sandbox_id, ())
+            self._claim(sandbox_id, ())
             if ports:
                 await network.run_network_command(
                     "nft", "-f", "-", text=delete_host_ports_commands(self._tables, ports)
@@ -67,8 +95,25 @@ class HostPorts:
         async with self._lock:
             yield [port for ports in self._open.values() for port in ports]
 
-    async def _host_ports_of_sandbox(self, sandbox_id: str, mappings: Sequence[PortMapping]) -> list[HostPort]:
-        return host_ports_of(mappings, (await self._status_of(sandbox_id)).ips)
+    async def _claim_ports_of_sandbox(self, sandbox_id: str, mappings: Sequence[PortMapping]) -> list[HostPort]:
+        status = await self._status_of(sandbox_id)
+        ports = self._claim(sandbox_id, host_ports_of(mappings, status.ips))
+        for claim in sorted(set(map(_claim_for, self._waiting.get(sandbox_id, ())))):
+            message = f"host {claim} belongs to another cluster on this machine, and leads there"
+            self._conflicts.append((status.sandbox, message))
+        return ports
+
+    def _claim(self, sandbox_id: str, ports: Sequence[HostPort]) -> list[HostPort]:
+        """Replace the claims of a sandbox, and return the ports that it may have."""
+        refused = self._claims.hold(sandbox_id, map(_claim_for, ports))
+        self._waiting.pop(sandbox_id, None)
+        if refused:
+            self._waiting[sandbox_id] = [port for port in ports if _claim_for(port) in refused]
+        return [port for port in ports if _claim_for(port) not in refused]
+
+
+def _claim_for(port: HostPort) -> Claim:
+    return Claim(port.protocol, port.port, port.host_ip)
 
 
 async def delete_stale_udp_flows(ports: Sequence[HostPort], *, are_open: bool) -> None:

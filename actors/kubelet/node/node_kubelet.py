@@ -77,6 +77,7 @@ from kubus.actors.kubelet.volumes.store import VolumeStore
 from kubus.actors.kubelet.volumes.volume_metrics import VolumeMetrics
 from kubus.api import features
 from kubus.api.client.events import EventRecorder
+from kubus.api.machine.port_claims import PORT_CONFLICT
 from kubus.api.monitoring.targets import format_node_targets, is_actor_pod
 from kubus.api.objects.local_volumes import INSTANCE_LABEL, SIMULATED_STORE, STORE_LABEL
 from kubus.api.objects.pods import MIRROR_ANNOTATION, is_mirror
@@ -174,9 +175,7 @@ class NodeKubelet:
             rotating = run_rotation_loop(self.driver, self.pleg.containers, limits, wall, self._shared.log)
             self._shared.spawn(rotating, f"log rotation of {self.name}")
             self._shared.spawn(self.sampler.run(), f"usage of {self.name}")
-            self._shared.spawn(
-                self._network.run_repair_loop(self.driver.repair_network), f"network repair of {self.name}"
-            )
+            self._shared.spawn(self._network.run_repair_loop(self._repair_network), f"network repair of {self.name}")
             self._shared.spawn(self.eviction.run(), f"eviction on {self.name}")
             self._shared.spawn(self.eviction.run_garbage_collection(), f"garbage of {self.name}")
             self._shared.spawn(self.pods.run_orphan_cleanup(), f"orphans of {self.name}")
@@ -191,6 +190,13 @@ class NodeKubelet:
             self._shared.spawn(self._pod_resources.run(), f"pod resources of {self.name}")
         if self._shared.config.kubelet.pod_manifests:
             self._shared.spawn(self.static.run(), f"static pods of {self.name}")
+
+    async def _repair_network(self, pod_cidrs: Sequence[str]) -> bool:
+        for sandbox, message in self.driver.take_host_port_conflicts():
+            metadata = {"namespace": sandbox.pod_namespace, "name": sandbox.pod_name, "uid": sandbox.pod_uid}
+            pod = {"apiVersion": "v1", "kind": "Pod", "metadata": metadata}
+            self.recorder.event(pod, "Warning", PORT_CONFLICT, message)
+        return await self.driver.repair_network(pod_cidrs)
 
     async def stop(self) -> None:
         if self._shared.config.kubelet.shutdown_groups:

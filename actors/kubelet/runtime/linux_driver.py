@@ -14,6 +14,7 @@ from kubus.actors.kubelet.runtime.early_exits import find_early_exits
 from kubus.actors.kubelet.runtime.runtime import (
     ContainerRuntimeError,
     NotInRuntimeError,
+    PodSandbox,
     PortMapping,
     Resources,
     RuntimeRejectedError,
@@ -26,6 +27,7 @@ from kubus.actors.kubelet.stats.histograms import RuntimeOperationMetrics
 from kubus.api.addresses import dns_addresses
 from kubus.api.config import cluster_config_from_settings, node_config_from_settings
 from kubus.api.machine.network import bridge_name, node_suffix
+from kubus.api.machine.port_claims import PortClaims
 from kubus.node.machine import may_lower_oom_score, uses_cgroups
 from kubus.node.paths import RuntimePaths
 from kubus.runtime.actor import Setup
@@ -52,7 +54,7 @@ class LinuxDriver(abc.ABC):
         self._dns_ips = tuple(dns_addresses(cluster))
         self._bridge = bridge_name(setup.data_dir, cluster, setup.node)
         self._tables = paths.instance + ("-" + node_suffix(setup.data_dir, cluster, setup.node)).rstrip("-")
-        self._host_ports = HostPorts(self._tables, self.sandbox_status, self._port_mappings)
+        self._host_ports = HostPorts(self._tables, self.sandbox_status, self._port_mappings, PortClaims(paths.instance))
         self._network_repair = NetworkRepair(paths.instance, self._tables, paths.cni_conf_in_node, self._host_ports)
 
     @abc.abstractmethod
@@ -147,7 +149,12 @@ class LinuxDriver(abc.ABC):
     # -- the Pod network
 
     async def repair_network(self, pod_cidrs: Sequence[str]) -> bool:
-        return await self._network_repair.repair_if_needed(self._pod_network(pod_cidrs))
+        was_damaged = await self._network_repair.repair_if_needed(self._pod_network(pod_cidrs))
+        await self._host_ports.open_released_ports()
+        return was_damaged
+
+    def take_host_port_conflicts(self) -> Sequence[tuple[PodSandbox, str]]:
+        return self._host_ports.take_conflicts()
 
     async def _configure_network(self, pod_cidrs: Sequence[str], state: RuntimeState) -> None:
         """Set up the Pod bridge, nftables rules and CNI config, and restore the host ports of ready sandboxes."""

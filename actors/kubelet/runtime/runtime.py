@@ -235,6 +235,9 @@ class RuntimeDriver(Protocol):
     async def repair_network(self, pod_cidrs: Sequence[str]) -> bool:
         """Restore deleted parts of the Pod network, and return whether there were any. Cheap if nothing is missing."""
 
+    def take_host_port_conflicts(self) -> Sequence[tuple[PodSandbox, str]]:
+        """Describe each host port that has been found to belong to another cluster since the last call."""
+
     async def list(self) -> RuntimeState: ...
 
     async def run_sandbox(self, spec: SandboxSpec) -> str:

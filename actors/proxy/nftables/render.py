@@ -69,12 +69,14 @@ def render_service(
     locality: ProxyLocality,
     localhost_ports: Mapping[tuple[str, int], int] | None = None,
     occupied: Collection[tuple[str, int]] = (),
+    foreign: Collection[tuple[str, str, int]] = (),
 ) -> RulesetFragment:
     """Return the ruleset items of a Service, or none if it was deleted.
 
     `localhost_ports` maps a protocol and port at 127.0.0.1 to the Service port that it leads to. `occupied` lists the
     addresses and ports that the built-in Ingress must leave to other programs. While the built-in Ingress has no
-    endpoints, it has no rules for any load balancer IP.
+    endpoints, it has no rules for any load balancer IP. `foreign` has the address, protocol and port of what belongs to
+    another cluster, with the address "" for a node port.
     """
     at_localhost: dict[tuple[str, int], list[int]] = {}
     for (protocol, number), service_port in (localhost_ports or {}).items():
@@ -86,10 +88,24 @@ def render_service(
         if (port.namespace, port.name) == (ingress.NAMESPACE, ingress.NAME):
             free = tuple(ip for ip in port.load_balancer_ips if endpoints.cluster and (ip, port.port) not in occupied)
             port = replace(port, load_balancer_ips=free)
+        if foreign:
+            port = _without_foreign_ports(port, foreign)
         items |= _PortRenderer(port, endpoints, locality).render(at_localhost.get((port.protocol, port.port), ()))
     if service and has_pool_addresses(service):
         items |= {Element(LOAD_BALANCER_IPS, ip): "" for ip in load_balancer_ips(service, locality.family)}
     return items
+
+
+def _without_foreign_ports(port: ServicePort, foreign: Collection[tuple[str, str, int]]) -> ServicePort:
+    def own(addresses: Iterable[str]) -> tuple[str, ...]:
+        return tuple(ip for ip in addresses if (ip, port.protocol, port.port) not in foreign)
+
+    return replace(
+        port,
+        node_port=0 if ("", port.protocol, port.node_port) in foreign else port.node_port,
+        external_ips=own(port.external_ips),
+        load_balancer_ips=own(port.load_balancer_ips),
+    )
 
 
 class _PortRenderer:

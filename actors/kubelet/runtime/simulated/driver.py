@@ -146,6 +146,9 @@ class SimulatedDriver:
     async def repair_network(self, pod_cidrs: Sequence[str]) -> bool:
         return False
 
+    def take_host_port_conflicts(self) -> Sequence[tuple[PodSandbox, str]]:
+        return ()
+
     async def list(self) -> RuntimeState:
         containers = [status.container for status in self._containers.values()]
         return RuntimeState([status.sandbox for status in self._sandboxes.values()], containers)

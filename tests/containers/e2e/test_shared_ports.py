@@ -1,0 +1,96 @@
+"""Clusters on one machine that ask for the same ports."""
+
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from tests.containers.e2e.logins import login_for
+from tests.support.polling import eventually
+from tests.support.terminal import Terminal
+
+pytestmark = [pytest.mark.real, pytest.mark.timeout(900)]
+
+LIMIT_S = 600.0
+SUITE = Path(__file__).with_name("suites") / "own_pods.py.txt"
+FOUR_RUNS = """
+for n in 1 2 3 4; do kubus run --real-nodes -- python -m pytest test_it.py & runs="$runs $!"; done
+failed=0; for run in $runs; do wait $run || failed=1; done; [ $failed = 0 ]"""
+FOUR_WORKERS = "python -m pytest -p kubus -p xdist -n4 --dist each --kubus --kubus-nodes real test_it.py"
+APP = """
+apiVersion: v1
+kind: Pod
+metadata: {name: web, labels: {app: web}}
+spec:
+  terminationGracePeriodSeconds: 0
+  containers:
+  - name: web
+    image: kubus.local/toolbox
+    command: [sh, -c, echo NAME >/www/index.html; exec httpd -f -h /www]
+    ports: [{containerPort: 80, hostPort: 7000}]
+---
+apiVersion: v1
+kind: Service
+metadata: {name: web}
+spec: {type: LoadBalancer, selector: {app: web}, ports: [{port: 7001, targetPort: 80, nodePort: 30080}]}
+"""
+FETCH = "import sys, urllib.request as r; print(r.build_opener(r.ProxyHandler({})).open(sys.argv[1], None, 2).read())"
+ADDRESS = "get service web -o 'jsonpath={.status.loadBalancer.ingress[0].ip}'"
+CONFLICTS = "get events --field-selector reason=PortConflict -o 'jsonpath={.items[*].message}'"
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    ("kind", "line"),
+    [("native", FOUR_RUNS), ("rootless", FOUR_RUNS), ("native", FOUR_WORKERS), ("rootless", FOUR_WORKERS)],
+    ids=["root", "rootless", "xdist", "rootless-xdist"],
+)
+def test_four_suites_reach_only_their_own_pods(kind: str, line: str):
+    with login_for(kind) as terminal:
+        (terminal.folder / "test_it.py").write_text(SUITE.read_text())
+        terminal.type(f"export SUITES=4 PYTEST_DISABLE_PLUGIN_AUTOLOAD=1\n{line}", LIMIT_S)
+        assert len(set((terminal.folder / "addresses").read_text().splitlines())) == 8
+
+
+@pytest.fixture
+def terminal() -> Iterator[Terminal]:
+    with login_for("native") as terminal:
+        try:
+            yield terminal
+        finally:
+            terminal.type("kubus down --purge --name newer; kubus down --purge --name older", LIMIT_S)
+
+
+def test_a_port_belongs_to_the_first_cluster_that_asks_until_it_stops(terminal: Terminal):
+    """The rules of the newer cluster precede those of the older one, unless that one creates its tables again."""
+
+    def kubectl(name: str, words: str) -> str:
+        return terminal.type(f"kubectl --kubeconfig $KUBUS_DATA_HOME/kubus-clusters/{name}/kubeconfig {words}")
+
+    def deploy(name: str) -> str:
+        (terminal.folder / "app.yaml").write_text(APP.replace("NAME", name))
+        kubectl(name, "apply -f app.yaml")
+        address = eventually(lambda: kubectl(name, ADDRESS), "the Service has an address")
+        assert eventually(lambda: answer(address, 7001), "the Pod answers", 120) == name
+        return address
+
+    def answer(host: str, port: int) -> str:
+        return terminal.type(f"python -c '{FETCH}' http://{host}:{port}/").strip()[2:-3]
+
+    for name in ("older", "newer"):
+        terminal.type(f"kubus up --name {name} --real-nodes --detach", LIMIT_S)
+    node = deploy("older")
+    assert deploy("newer") != node
+    ports = ("host port 7000/TCP", "port 7001/TCP of 127.0.0.1", "port 30080/TCP")
+    eventually(lambda: all(port in kubectl("newer", CONFLICTS) for port in ports), "each conflict has an Event")
+    assert kubectl("older", CONFLICTS) == ""
+    places = [(host, port) for host in (node, "127.0.0.1") for port in (7000, 7001, 30080)]
+    assert {answer(*place) for place in places} == {"older"}
+
+    kubectl("older", "delete -f app.yaml")
+    eventually(lambda: {answer(*place) for place in places} == {"newer"}, "the other cluster has the ports", 60)
+    assert kubectl("newer", ADDRESS) == node
+
+    assert deploy("older") != node
+    terminal.type("kubus down --name newer", LIMIT_S)
+    eventually(lambda: answer(node, 7001) == answer(node, 30080) == "older", "the rules of the stopped one lose", 60)
