@@ -267,7 +267,7 @@ class ApiServerActor(Actor):
         identities = BusIdentities(config)
         contact = ContactMonitor(self._state, self._backend.activity, self.cache, self._reflector)
         self.spawn(contact.run(self._release_clients, self.setup.directory), "datastore contact")
-        bus_handler = BusRequestHandler(self._handler, identities, lambda: contact.silence_s)
+        bus_handler = self._bus_handler = BusRequestHandler(self._handler, identities, lambda: contact.silence_s)
         self.server.register(ContactRequest, bus_handler.handle_contact)
         self.server.register(ApiRequest, bus_handler.handle_request)
         self.server.register(ApiBatchRequest, bus_handler.handle_batch)
@@ -500,6 +500,7 @@ class ApiServerActor(Actor):
             return {}
         in_flight = self._handler.in_flight
         host, port = self._https.address
+        bus = getattr(self, "_bus_handler", None)
         return {
             "address": f"{host}:{port}",
             "revision": self.cache.revision,
@@ -507,6 +508,7 @@ class ApiServerActor(Actor):
             "watches": sum(one.watcher_count for one in self.cache),
             "connections": self._https.connections,
             "https_requests": self._dispatcher.request_count,
+            "outside_requests": self._dispatcher.user_request_count + (bus.cli_request_count if bus else 0),
             "in_flight": {"reads": in_flight.reads, "writes": in_flight.writes, "streams": in_flight.streams},
             "rejected": in_flight.rejected,
             "priority_levels": self._handler.gate.dump_priority_levels(),

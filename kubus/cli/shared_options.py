@@ -130,6 +130,11 @@ def is_rootless_data_dir(data_dir: Path) -> bool:
 
 def join_cluster_namespaces(data_dir: Path, *, files_only: bool = False) -> None:
     """Join the namespaces of the cluster's nodes, or exit. `files_only` keeps the host's network and mounts."""
+    from kubus.runtime.system import outside_commands
+
+    if command_socket := outside_commands.socket_for(data_dir):
+        with exit_on_error(OSError):
+            raise SystemExit(outside_commands.repeat_outside(command_socket))
     if not is_rootless() and not is_rootless_data_dir(data_dir):
         if os.geteuid() == 0:
             from kubus.cluster.machine.confinement import undo_ip_netns_mounts

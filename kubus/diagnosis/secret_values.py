@@ -19,7 +19,8 @@ _CREDENTIALS = (
     re.compile(r"(?m)^(?:[^\s:/]{1,256}:){1,4}([^\s:/]\S*)$"),  # user:password, and a line of .pgpass
     re.compile(r"(?:Bearer|Basic|requirepass|masterauth) ([^\s\"']+)"),
     re.compile(  # a setting in JSON, YAML, an INI file, a query or a connection string
-        r"""(?i:pass(?:word|wd|phrase)?|pwd|secret|token|key(?:-data)?|auth|credentials?|sig(?:nature)?)["']?[ \t]*[=:][ \t]*"""
+        r"(?i:pass(?:word|wd|phrase)?|pwd|secret|token|key(?:-data)?|auth|credentials?|sig(?:nature)?)"
+        r"""["']?[ \t]*[=:][ \t]*"""
         r"""(?:"((?:[^"\\\n]|\\.)+)"|'([^'\n]+)'"""
         r"|(?=(\S{1,256}))(?=([^\s;]{1,256}))([^\s&;,}]+))"  # without quotes, each of these separators may end it
     ),

@@ -13,6 +13,8 @@ For `kubus run` and `pytest --kubus`:
 suite              the cluster of an existing test suite
 suite_environment  the variables that lead clients to it
 python_clients     redirects the Python clients that ignore those variables
+hidden_kubeconfigs puts the cluster in the place of the user's kubeconfigs
+cluster_usage      finds out whether the suite has used its cluster
 suite_command      runs the suite's command, and forwards signals
 artifacts          saves logs and objects after a failure
 """

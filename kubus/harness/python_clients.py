@@ -1,7 +1,7 @@
 """Redirects the Python clients for which environment variables are not enough.
 
 - The official client and kubernetes_asyncio read $KUBECONFIG once, and a pytest plugin may have imported them already.
-- lightkube and kopf prefer a Pod's service account whenever its token file exists.
+- lightkube, pykube and kopf prefer a Pod's service account whenever its token file exists.
 
 In a Pod, a copy of this file is the `sitecustomize` module of the suite's interpreters. It must therefore work without
 Kubus, and on any Python 3.
@@ -19,7 +19,8 @@ if TYPE_CHECKING:
 
     SetAttribute = Callable[[object, str, object], None]
 
-LIGHTKUBE, KOPF = "lightkube.config.kubeconfig", "kopf._core.intents.piggybacking"
+LIGHTKUBE, PYKUBE, KOPF = "lightkube.config.kubeconfig", "pykube.config", "kopf._core.intents.piggybacking"
+TOKEN_READERS = (LIGHTKUBE, PYKUBE, KOPF)
 DEFAULT_LOCATION = "KUBE_CONFIG_DEFAULT_LOCATION"
 
 
@@ -28,7 +29,7 @@ def redirect_imported_clients(set_attribute: "SetAttribute") -> None:
         if name.startswith(("kubernetes.", "kubernetes_asyncio.")):
             if DEFAULT_LOCATION in getattr(module, "__dict__", ()):
                 set_attribute(module, DEFAULT_LOCATION, os.environ["KUBECONFIG"])
-        elif name in (LIGHTKUBE, KOPF):
+        elif name in TOKEN_READERS:
             _ignore_service_account(module, set_attribute)
 
 
@@ -41,12 +42,21 @@ def _ignore_service_account(module: "Any", set_attribute: "SetAttribute") -> Non
     if hasattr(module, "has_service_account"):
         has_token = module.has_service_account
         set_attribute(module, "has_service_account", lambda: is_in_pod() and has_token())
+        log_in = module.login_with_service_account  # an operator's own handler can call it
+
+        def log_in_from_pod(**options: object) -> object:
+            return log_in(**options) if is_in_pod() else None
+
+        for owner in (module, sys.modules["kopf"]):
+            set_attribute(owner, "login_with_service_account", log_in_from_pod)
     elif hasattr(getattr(module, "KubeConfig", None), "from_service_account"):
         load = module.KubeConfig.from_service_account
 
         def load_in_pod(*arguments: object, **options: object) -> object:
             if not is_in_pod():
-                raise importlib.import_module("lightkube").ConfigError("KUBERNETES_SERVICE_HOST is not set")
+                is_pykube = module.__name__ == PYKUBE  # each client falls back to the kubeconfig after its own error
+                error = FileNotFoundError if is_pykube else importlib.import_module("lightkube").ConfigError
+                raise error("KUBERNETES_SERVICE_HOST is not set")
             return load(*arguments, **options)
 
         set_attribute(module.KubeConfig, "from_service_account", staticmethod(load_in_pod))
@@ -62,7 +72,7 @@ class ClientFinder:
     """An import hook for the clients that are imported later."""
 
     def find_spec(self, name: str, path: "Any" = None, target: object = None) -> "Any":
-        spec = importlib.machinery.PathFinder.find_spec(name, path) if name in (LIGHTKUBE, KOPF) else None
+        spec = importlib.machinery.PathFinder.find_spec(name, path) if name in TOKEN_READERS else None
         if spec and isinstance(spec.loader, importlib.machinery.SourceFileLoader):
             spec.loader = _ClientLoader(name, spec.loader.path)
         return spec

@@ -16,22 +16,25 @@ import subprocess
 import sys
 import sysconfig
 import tempfile
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from subprocess import DEVNULL, PIPE, STDOUT, Popen
 
 import kubus.configs
 from kubus.cluster import exits
 from kubus.harness import python_clients, suite_environment
+from kubus.harness.cluster_usage import ClusterUsage, describe_unused_cluster
 from kubus.harness.guardian import PYTHON_MODULE, Guardian
+from kubus.harness.hidden_kubeconfigs import SERVICE_ACCOUNT_DIR, HiddenKubeconfigs
 from kubus.runtime.system import deletion
 
 KUBUS = (*PYTHON_MODULE, "kubus.cli.main")
 # By its path, because the name would select a file `stock` of the user's project.
 DEFAULT_CONFIG = Path(kubus.configs.__file__).with_name("stock.yaml")
 PREFERRED_PARENT = "/var/tmp"  # /tmp is often in memory, and too small for images
+KEPT_MARKER = "kept"  # a file, because the process that keeps a cluster may not be its owner
 REPORT_TIMEOUT_S = 120.0  # a suite may have broken the API server, and its cluster must still be removed
-SERVICE_ACCOUNT_TOKEN = "/var/run/secrets/kubernetes.io/serviceaccount/token"
+SERVICE_ACCOUNT_TOKEN = str(SERVICE_ACCOUNT_DIR / "token")
 UNREACHABLE_KUBECONFIG = {
     "apiVersion": "v1",
     "kind": "Config",
@@ -54,22 +57,32 @@ class SuiteCluster:
     """A cluster that is removed by `close`, or after the death of this process.
 
     `scratch_dir` has the files that only the suite needs, which are removed even if the cluster is kept.
+    `running` is the data directory of such a cluster that another process owns and removes.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, running: Path | None = None) -> None:
         parent = PREFERRED_PARENT if os.access(PREFERRED_PARENT, os.W_OK) else None
-        self.data_dir = Path(tempfile.mkdtemp(prefix="kubus-run-", dir=parent))
+        self.data_dir = running or Path(tempfile.mkdtemp(prefix="kubus-run-", dir=parent))
         self.scratch_dir = self.data_dir.with_suffix(".suite")
-        self.scratch_dir.mkdir(0o700)
+        self.scratch_dir.mkdir(0o700, exist_ok=running is not None)
         self.kubeconfig = self.data_dir / "kubeconfig"
-        self.is_kept = False
         self._pid = os.getpid()
         self._environment = os.environ | {"KUBUS_DATA_DIR": str(self.data_dir)}
         removal = [*PYTHON_MODULE, __name__, str(self.data_dir), str(self.scratch_dir)]
-        self._guardian = Guardian(removal, environment=self._environment)
+        self._guardian = None if running else Guardian(removal, environment=self._environment)
+        self._hidden: HiddenKubeconfigs | None = None
+        self._usage = ClusterUsage(self.data_dir, self._environment) if running else None
+        if self._usage:
+            self._usage.ignore_earlier_requests()
+
+    @property
+    def is_kept(self) -> bool:
+        return (self.scratch_dir / KEPT_MARKER).exists()
 
     def start(self, up_options: Sequence[str], report: Callable[[str], None], pass_fds: Sequence[int] = ()) -> None:
         """Run `kubus up`, and report each line of its notices and errors. Raises StartError."""
+        assert self._guardian, "another process has started this cluster"
+        self._usage = ClusterUsage(self.data_dir, self._environment)
         with self._guardian.start_and_await(
             [*KUBUS, "up", "--detach", "--quiet", "--port=0", *up_options],
             env=self._environment,
@@ -88,6 +101,24 @@ class SuiteCluster:
                 raise
         if up.returncode:
             raise StartError(up.returncode)
+        self._usage.ignore_earlier_requests()
+
+    def hide_kubeconfigs(self) -> None:
+        """Let the commands of `prepare_command` find this cluster in each of the user's files. Raises HidingError."""
+        self._hidden = HiddenKubeconfigs(self.kubeconfig, self.scratch_dir)
+
+    def prepare_command(self, command: Sequence[str]) -> Sequence[str]:
+        return self._hidden.inside(command) if self._hidden else command
+
+    def is_used(self) -> bool:
+        """Return False if the cluster has received no request since its start, other than those of this object."""
+        return self._usage is None or self._usage.is_used()
+
+    def describe_usage(self, hiding_option: str) -> list[str]:
+        """Return the lines that say why the suite may have reached another cluster. Call this once, at the end."""
+        if not self.is_used():
+            return [describe_unused_cluster("" if self._hidden else hiding_option)]
+        return self._usage.describe_port_conflicts() if self._usage else []
 
     def skip_start(self) -> None:
         """Provide a kubeconfig that clients can load, but that leads to no cluster."""
@@ -104,7 +135,11 @@ class SuiteCluster:
             shutil.copy(python_clients.__file__, self.scratch_dir / "python/sitecustomize.py")
             directories = (str(self.scratch_dir / "python"), environment.get("PYTHONPATH"))
             environment["PYTHONPATH"] = os.pathsep.join(filter(None, directories))
-        return environment
+        return environment | (self._hidden.variables if self._hidden else {})
+
+    def redirect(self, environment: Mapping[str, str]) -> dict[str, str]:
+        """Return an environment in which the variables of clients name this cluster."""
+        return suite_environment.redirected(environment, self.kubeconfig, self._read_context)
 
     def describe_problems(self) -> str:
         return self._output_of(*KUBUS, "problems")
@@ -115,7 +150,7 @@ class SuiteCluster:
 
     def keep(self) -> str:
         """Let the cluster outlast `close`, and return how to use and delete it."""
-        self.is_kept = True
+        (self.scratch_dir / KEPT_MARKER).touch()
         data_dir = shlex.quote(str(self.data_dir))
         return (
             "The cluster keeps running. To use it, and then to delete it:\n"
@@ -126,6 +161,11 @@ class SuiteCluster:
     def close(self) -> str:
         """Remove the cluster unless it is kept. Return an error message, or "". A forked child does nothing."""
         if os.getpid() != self._pid:
+            return ""
+        for helper in filter(None, (self._usage, self._hidden)):
+            helper.close()
+        self._usage = self._hidden = None
+        if self._guardian is None:
             return ""
         error = "" if self.is_kept else _purge(self.data_dir, self._environment)
         _remove_directory(self.scratch_dir)
@@ -148,6 +188,7 @@ class SuiteCluster:
 
     def _output_of(self, *command: str) -> str:
         """A failed test's mock of `subprocess.Popen` is still active, but misses the imported name."""
+        self.is_used()  # before this command adds its own requests
         with Popen(command, env=self._environment, stdin=DEVNULL, stdout=PIPE, stderr=STDOUT) as process:
             try:
                 return process.communicate(timeout=REPORT_TIMEOUT_S)[0].decode(errors="replace").strip()
@@ -155,6 +196,8 @@ class SuiteCluster:
                 return f"The cluster did not respond within {REPORT_TIMEOUT_S:.0f} s."
             finally:
                 process.kill()
+                if self._usage:
+                    self._usage.ignore_earlier_requests()
 
 
 def _purge(data_dir: Path, environment: dict[str, str] | None = None) -> str:

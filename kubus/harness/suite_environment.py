@@ -18,6 +18,7 @@ REMOVED_PATTERNS = (
     *("HELM_KUBE*", "HELM_NAMESPACE"),
     *("KUBE_CONFIG_PATHS", "KUBE_CTX_*", "KUBE_HOST", "KUBE_USER", "KUBE_PASSWORD", "KUBE_TOKEN"),  # Terraform
     *("KUBE_CLIENT_*_DATA", "KUBE_CLUSTER_CA_CERT_DATA", "KUBE_INSECURE", "KUBE_PROXY_URL", "KUBE_TLS_SERVER_NAME"),
+    "PYKUBE_KUBERNETES_SERVICE_*",
     "K8S_AUTH_*",  # Ansible
     "KUBUS_NAME",
 )
@@ -40,6 +41,13 @@ def redirected(environment: Mapping[str, str], kubeconfig: Path, read_context: C
             hosts = environment.get(name) or environment.get(name.swapcase())
             result[name] = "*" if hosts == "*" else ",".join(filter(None, (hosts, API_HOST, "localhost")))
     return result | dict.fromkeys(KUBECONFIG_VARIABLES, str(kubeconfig))
+
+
+def named_kubeconfigs(environment: Mapping[str, str]) -> list[str]:
+    """Return the paths that the variables of any client name."""
+    patterns = (*KUBECONFIG_VARIABLES, *KUBECONFIG_PATTERNS, "KUBE_CONFIG_PATHS")
+    values = (value for name, value in environment.items() if _matches(name, patterns))
+    return [os.path.expanduser(path) for value in values for path in value.split(os.pathsep) if path]
 
 
 def users_search_path(environment: Mapping[str, str]) -> str:

@@ -29,6 +29,11 @@ FLAGS: dict[str, dict[str, Any]] = {
         "default": None,
         "help": "With --kubus, save the cluster's logs and objects below this directory when a test fails.",
     },
+    "--kubus-hide-kubeconfigs": {
+        "action": "store_true",
+        "default": False,
+        "help": "With --kubus, let the suite find the cluster at ~/.kube/config too, and hide your kubeconfigs.",
+    },
     "--kubus-keep": {
         "action": "store_true",
         "default": False,

@@ -13,6 +13,7 @@ import pytest
 from kubus.testing.optional_names import PLUGIN_NAME, OptionalNames
 
 NODE_TYPES = ("auto", "real", "simulated", "docker")  # as in node_choice.py, which a project may never need
+HIDING_OPTION = "--kubus-hide-kubeconfigs"
 BROKEN_INSTALLATION = (
     "Kubus cannot run in this environment: {}. `pip check` lists missing and conflicting packages. "
     "`kubus run -- pytest` also works with a Kubus that pipx or uvx has installed elsewhere."

@@ -75,6 +75,8 @@ def pytest_configure(config: pytest.Config) -> None:
         raise pytest.UsageError("--kubus must act before conftest.py is imported; load the plugin with `-p kubus`")
     if suite is None and (options.optional(config, "--kubus-keep") or options.optional(config, "--kubus-artifacts")):
         raise pytest.UsageError("--kubus-keep and --kubus-artifacts require --kubus")
+    if suite is None and options.optional(config, options.HIDING_OPTION):
+        raise pytest.UsageError(f"{options.HIDING_OPTION} requires --kubus")
     clusters = ClusterManager(config, suite)
     config.pluginmanager.register(clusters, CLUSTERS_PLUGIN)
     config.pluginmanager.register(Reporter(config, clusters, suite), "kubus-reporter")

@@ -6,13 +6,16 @@ import os
 import re
 import sys
 from contextlib import ExitStack
-from typing import TYPE_CHECKING
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, NoReturn
 
 import pytest
 
 from kubus.harness import python_clients
+from kubus.harness.cluster_usage import UNUSED_NOTICE
+from kubus.harness.hidden_kubeconfigs import HidingError
 from kubus.harness.suite import DEFAULT_CONFIG, StartError, SuiteCluster
-from kubus.testing import options
+from kubus.testing import early_readers, options, restart
 
 if TYPE_CHECKING:
     from kubus.api.config import ClusterConfig
@@ -23,6 +26,7 @@ MAX_EXAMINED_FAILURES = 10  # each takes about a second, and hundreds of failure
 MAX_DIRECTORY_NAME = 150  # file systems allow 255 bytes
 # `kubus up` chooses free values for these keys if the config omits them.
 MACHINE_WIDE_KEYS = (("network", "pod_cidr"), ("network", "service_cidr"), ("proxy", "healthz_bind_address"))
+WORKER_OUTPUT_KEY = "kubus_usage"
 
 
 class RedirectedSuite:
@@ -33,17 +37,54 @@ class RedirectedSuite:
         self._failures = 0
         self.nodes = self.fallback_reason = ""
         self.notices: list[str] = []
-        self.cluster = SuiteCluster()
+        self._hides = bool(options.optional(config, options.HIDING_OPTION))
+        self._inherited_kubeconfig = os.environ.get("KUBECONFIG", "")
+        self._last_lines: list[str] = []
+        self._is_used_by_worker = False
+        handover = restart.take_handover(shares_cluster=self._hides)
+        self._is_restarted = handover is not None
+        self.cluster = SuiteCluster(Path(handover["data_dir"]) if handover else None)
         self._cleanup = ExitStack()
         self._cleanup.callback(self._remove_cluster)
         config.add_cleanup(self.close)
-        if options.option(config, "help") or options.option(config, "version"):
+        if handover:
+            self.nodes, self.fallback_reason, self.notices = handover["nodes"], handover["reason"], handover["notices"]
+        elif options.option(config, "help") or options.option(config, "version"):
             self.cluster.skip_start()
         elif problem := options.explain_broken_installation("kubus.harness.temporary"):
             raise pytest.UsageError(problem)
         else:
+            needs_restart = self._needs_restart()
             self._start_cluster()
+            if needs_restart:
+                self._restart()
         self._redirect_clients()
+
+    @property
+    def is_shared_by_workers(self) -> bool:
+        return self._hides and hasattr(self._config, "workerinput")
+
+    @pytest.hookimpl(tryfirst=True)
+    def pytest_configure(self, config: pytest.Config) -> None:
+        if hasattr(config, "workerinput") and self._inherited_kubeconfig:
+            early_readers.replace_inherited_path(config, self._inherited_kubeconfig, str(self.cluster.kubeconfig))
+
+    @pytest.hookimpl(optionalhook=True)
+    def pytest_testnodedown(self, node: Any) -> None:
+        """A worker that has crashed has no output, and may have used its cluster."""
+        lines = getattr(node, "workeroutput", {}).get(WORKER_OUTPUT_KEY, [])
+        if not any(line.startswith(UNUSED_NOTICE) for line in lines):
+            self._is_used_by_worker = True
+            self._last_lines += lines
+
+    @pytest.hookimpl(trylast=True)
+    def pytest_sessionfinish(self) -> None:
+        if any(options.option(self._config, name) for name in LISTING_OPTIONS):
+            return
+        if not self._is_used_by_worker or self.cluster.is_used():
+            self._last_lines += self.cluster.describe_usage("" if self._hides else options.HIDING_OPTION)
+        if hasattr(self._config, "workeroutput"):
+            self._config.workeroutput[WORKER_OUTPUT_KEY], self._last_lines = self._last_lines, []
 
     def close(self) -> None:
         """Restore the environment, and remove the cluster."""
@@ -68,6 +109,31 @@ class RedirectedSuite:
         if options.optional(self._config, "--kubus-keep"):
             lines.append(self.cluster.keep())
         return lines
+
+    def _needs_restart(self) -> bool:
+        """Return whether it is too late to redirect this process. Raises UsageError if no restart is possible."""
+        if restart.can_restart(self._config):
+            return self._hides or early_readers.has_possible_readers()
+        advice = "; start pytest as a command, or run this program with `kubus run`"
+        if self._hides:
+            raise pytest.UsageError(f"{options.HIDING_OPTION} cannot act inside another program{advice}")
+        is_worker = "PYTEST_XDIST_WORKER" in os.environ and "KUBUS_DATA_DIR" in os.environ  # it is redirected already
+        if not is_worker and (plugin := early_readers.find_reading_plugin(self._config)):
+            raise pytest.UsageError(f"--kubus: the plugin {plugin} has already read the settings of a cluster{advice}")
+        return False
+
+    def _restart(self) -> NoReturn:
+        """Exit at once afterwards, so that a tool such as coverage does not overwrite the results of the child."""
+        description = {"nodes": self.nodes, "reason": self.fallback_reason, "notices": self.notices}
+        try:
+            if self._hides:
+                self.cluster.hide_kubeconfigs()
+            status = restart.run_again(self._config, self.cluster, description)
+        except (HidingError, OSError) as error:
+            raise pytest.UsageError(f"--kubus: {error}") from error
+        finally:
+            self.close()
+        os._exit(status)
 
     def _start_cluster(self) -> None:
         from kubus.cluster.machine.node_choice import NodesUnavailableError, choose_nodes
@@ -107,7 +173,8 @@ class RedirectedSuite:
             self.notices = [line for line in notices if line not in (fallback, describe_simulation(simulated))]
 
     def _redirect_clients(self) -> None:
-        environment, patch = self.cluster.prepare_environment(), pytest.MonkeyPatch()
+        environment = self.cluster.redirect(os.environ) if self._is_restarted else self.cluster.prepare_environment()
+        patch = pytest.MonkeyPatch()
         self._cleanup.callback(patch.undo)
         for name in os.environ.keys() - environment.keys():
             patch.delenv(name)
@@ -120,6 +187,9 @@ class RedirectedSuite:
     def _remove_cluster(self) -> None:
         if error := self.cluster.close():
             print(f"kubus: {error}", file=sys.stderr)
+        sys.stdout.flush()  # these lines follow pytest's summary
+        for line in dict.fromkeys(self._last_lines):
+            print(f"kubus: {line}", file=sys.stderr)
 
 
 def _encode_config(config: ClusterConfig) -> bytes:

@@ -50,6 +50,9 @@ class ClusterManager:
         return self.cluster if item is self._served_item or uses_cluster(item) else None
 
     def get_clean_cluster(self) -> Cluster:
+        if self._suite and self._suite.is_shared_by_workers:
+            message = f"kubus_cluster cannot reset the cluster that xdist's workers share with {options.HIDING_OPTION}"
+            pytest.fail(message, pytrace=False)
         if self._is_shared:
             self._begin_test()
         elif self.cluster is not None:

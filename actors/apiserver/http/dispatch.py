@@ -119,6 +119,7 @@ class HttpDispatcher:
         self._log = log
         self._nodes = nodes
         self.request_count = 0
+        self.user_request_count = 0  # without those of components, ServiceAccounts and anonymous clients
         self.streams = OpenStreams()
         drawn = new_uid()  # one UID plus a counter, which is faster than a new UID per request
         self._audit_prefix, self._audit_numbers = drawn[:-12], count(int(drawn[-12:], 16) >> 1)
@@ -137,6 +138,7 @@ class HttpDispatcher:
             identity = self._authenticate(connection, request.authorization)
             if identity is None:
                 identity = await self._authenticate_with_key_refresh(connection.token or "")
+            self.user_request_count += not identity.user.startswith("system:")
             if not connection.is_authenticated and identity is not ANONYMOUS:
                 connection.mark_authenticated()
             self._set_identity_and_check_request(call, identity, request)

@@ -52,6 +52,7 @@ class BusRequestHandler:
         self._datastore_silence_s = datastore_silence_s
         self._handler = handler
         self._identities = identities
+        self.cli_request_count = 0  # from commands and the Python client
 
     async def handle_request(self, request: ApiRequest, context: Context) -> ApiReply:
         self._reject_if_stopping(request.path)
@@ -147,6 +148,7 @@ class BusRequestHandler:
         identity = self._identities.for_sender(context.sender, context.role)
         if identity is None:
             raise Refused(f"bus sender {context.sender} is not mapped to an API user")
+        self.cli_request_count += context.role == "cli"
         agent = USER_AGENT_OF_ROLE.get(context.role, context.role)
         return ApiCall(identity, method, path, query, accept="application/json", user_agent=agent)
 

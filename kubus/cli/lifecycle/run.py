@@ -25,6 +25,7 @@ UP_OPTION_NAMES = (
     *("install_missing", "private_host_paths"),
 )
 UP_OPTIONS = [option for option in up.command.params if option.name in UP_OPTION_NAMES]
+HIDING_OPTION = "--hide-kubeconfigs"
 NOT_EXECUTABLE, NOT_FOUND = 126, 127  # the exit statuses of a shell
 
 
@@ -34,14 +35,23 @@ NOT_EXECUTABLE, NOT_FOUND = 126, 127  # the exit statuses of a shell
     type=PathType(file_okay=False),
     help="After a failure, save the cluster's logs and objects below this directory.",
 )
+@click.option(
+    HIDING_OPTION,
+    is_flag=True,
+    help="Let COMMAND find the temporary cluster at ~/.kube/config too, and keep it from opening your kubeconfigs. "
+    "Needs Linux.",
+)
 @click.option("--keep", is_flag=True, help="If COMMAND fails, leave the cluster running.")
 @click.argument("words", nargs=-1, required=True, type=ANY_TEXT, metavar="COMMAND...")
-def command(words: tuple[str, ...], artifacts: Path | None, keep: bool, **up_values: Any) -> None:
+def command(
+    words: tuple[str, ...], artifacts: Path | None, keep: bool, hide_kubeconfigs: bool, **up_values: Any
+) -> None:
     """Run a command on a temporary cluster.
 
     For example, `kubus run -- make e2e` starts a cluster, runs the tests, and removes the cluster. In the environment
     of COMMAND, kubectl, Helm, the client libraries and kubus find this cluster. Your kubeconfig is not changed, so a
-    program that opens it by a fixed path still reaches your own cluster. The default config is stock.
+    program that opens it by a fixed path still reaches your own cluster, unless you pass --hide-kubeconfigs. If COMMAND
+    sends no request to the temporary cluster, the last line says so. The default config is stock.
 
     Input, output and signals are passed on, and Kubus writes only to stderr. If COMMAND fails, Kubus lists the objects
     that do not work.
@@ -60,13 +70,18 @@ def command(words: tuple[str, ...], artifacts: Path | None, keep: bool, **up_val
         fail(f"{words[0]}: command not found{advice}", NOT_FOUND)
     with exit_on_error(OSError):
         cluster = SuiteCluster()
+    last_lines: list[str] = []
     try:
-        status = _start(cluster, up_values) or _run_suite(cluster, words, keep=keep)
+        if not (status := _start(cluster, up_values) or (_hide_kubeconfigs(cluster) if hide_kubeconfigs else exits.OK)):
+            status = _run_suite(cluster, words, keep=keep)
+            last_lines = cluster.describe_usage(HIDING_OPTION)
         if artifacts and status not in (exits.OK, exits.INTERRUPTED) and any(cluster.data_dir.glob("*")):
             _report(cluster.save_artifacts(artifacts / "cluster"))
     finally:
         if removal_error := cluster.close():
             _report(removal_error)
+        for line in last_lines:
+            _report(line)
     sys.exit(status or (exits.FAILURE if removal_error else exits.OK))
 
 
@@ -92,11 +107,22 @@ def _start(cluster: "SuiteCluster", up_values: dict[str, Any]) -> int:
     return exits.OK
 
 
+def _hide_kubeconfigs(cluster: "SuiteCluster") -> int:
+    from kubus.harness.hidden_kubeconfigs import HidingError
+
+    try:
+        cluster.hide_kubeconfigs()
+    except HidingError as error:
+        _report(f"{error}. The command was not run.")
+        return exits.FAILURE
+    return exits.OK
+
+
 def _run_suite(cluster: "SuiteCluster", words: Sequence[str], *, keep: bool) -> int:
     from kubus.harness.suite_command import run_command
 
     try:
-        status, signals = run_command(words, cluster.prepare_environment())
+        status, signals = run_command(cluster.prepare_command(words), cluster.prepare_environment())
     except OSError as error:
         reason = f"cannot run {words[0]}: {error.strerror}"
         fail(reason, NOT_FOUND if isinstance(error, FileNotFoundError) else NOT_EXECUTABLE)

@@ -91,7 +91,10 @@ def test_an_object_loses_the_values_of_secrets_and_keeps_its_structure():
     found = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "app"}, "spec": spec}
     assert yaml.safe_load(format_object(found, Redactor([secret(*values)]))) == found | {
         "spec": {
-            **{"replicas": 3, "license": "<redacted>", "type": "ClusterIP", "pin": "<redacted>"},
+            "replicas": 3,
+            "license": "<redacted>",
+            "type": "ClusterIP",
+            "pin": "<redacted>",
             "<redacted>": ["x <redacted>\ny"],
         }
     }
