@@ -162,8 +162,10 @@ class SuiteCluster:
         """Remove the cluster unless it is kept. Return an error message, or "". A forked child does nothing."""
         if os.getpid() != self._pid:
             return ""
-        for helper in filter(None, (self._usage, self._hidden)):
-            helper.close()
+        if self._usage:
+            self._usage.close()
+        if self._hidden:
+            self._hidden.close()
         self._usage = self._hidden = None
         if self._guardian is None:
             return ""

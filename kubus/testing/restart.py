@@ -20,7 +20,9 @@ PYTEST_PROGRAMS = ("pytest", "py.test")
 
 
 def can_restart(config: pytest.Config) -> bool:
-    """A program that calls `pytest.main()` would run twice, and so would the main process of an xdist worker."""
+    """A program that calls `pytest.main()` would run twice, and a second debugger would need the first one's port."""
+    if "pydevd" in sys.modules:
+        return False
     program = Path(sys.argv[0] if sys.argv else "")
     is_pytest = program.name in PYTEST_PROGRAMS or program.parts[-2:] == ("pytest", "__main__.py")
     return is_pytest and tuple(sys.argv[1:]) == tuple(config.invocation_params.args)

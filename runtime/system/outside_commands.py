@@ -63,7 +63,7 @@ def listen(directory: Path) -> socket.socket:
 def serve(listener: socket.socket, until: int) -> None:
     """Run commands until the descriptor `until` is readable."""
     signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # the kernel reaps the children
-    while until not in select.select([listener, until], [], [])[0]:
+    while until not in select.select([listener.fileno(), until], [], [])[0]:
         with listener.accept()[0] as connection:
             if os.fork() == 0:
                 try:

@@ -21,6 +21,7 @@ from kubus.actors.controller_manager.control_loop.controller import Controller, 
 from kubus.actors.controller_manager.control_loop.metrics import ControllerMetrics
 from kubus.actors.controller_manager.control_loop.triggers import Triggers
 from kubus.api.config import ClusterConfig, PoolConfig
+from kubus.api.machine.port_claims import PortClaims
 from kubus.api.meta import rfc3339
 from kubus.api.objects.node_pools import SUPERVISOR
 from kubus.runtime.clock import ManualClock
@@ -175,6 +176,7 @@ class Simulation:
         self.crashes = 0
         self.check: Callable[[], None] = lambda: None
         self.fates: dict[str, str] = {}  # image -> "never ready"
+        self.port_claims: PortClaims | None = None
 
     def start(self) -> None:
         """Begin a term, as after a crash."""
@@ -192,6 +194,7 @@ class Simulation:
             metrics=ControllerMetrics(CollectorRegistry()),
             rng=self.rng,
             machines=self.machines,  # type: ignore[arg-type]
+            port_claims=self.port_claims,
         )
         self.controllers = [controller(self.context) for controller in self.classes]
         for controller in self.controllers:

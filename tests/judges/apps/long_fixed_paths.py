@@ -17,7 +17,7 @@ from tests.support.terminal import Terminal
 pytestmark = [pytest.mark.long, pytest.mark.real, pytest.mark.timeout(1800)]
 
 LIMIT_S = 600.0
-PACKAGES = ("ansible-core", "kubetest", "pykube-ng")
+PACKAGES = ("ansible-core", "kubetest", "kubernetes<12", "pytest<8", "pykube-ng")  # kubetest needs those releases
 COLLECTION = "ansible_collections/example/suite"
 TASKS = """
 - ansible.builtin.command: python -c 'import kubernetes as k; k.config.load_kube_config(); k.client.CoreV1Api().list_node()'
@@ -54,7 +54,8 @@ def tools(prefix: Path) -> Iterator[Path]:
         directory.chmod(0o755)
         installed.run(sys.executable, "-m", "venv", "--without-pip", directory)
         (site,) = directory.glob("lib/*/site-packages")
-        installed.run(*installed.PIP, "--python", directory / "bin/python", "install", "--quiet", *PACKAGES)
+        install = (*installed.PIP, "--python", directory / "bin/python", "install", "--quiet")
+        installed.run("env", "-u", "PIP_CONSTRAINT", *install, *PACKAGES)
         own = Path(pytest.__file__).parents[1]
         (site / "kubus.pth").write_text(f"import site; site.addsitedir({str(own)!r})\n")
         shutil.copy(prefix / "bin/tofu", directory / "bin")
