@@ -20,12 +20,12 @@ from kubus.cluster import exits
 if TYPE_CHECKING:
     from kubus.harness.suite import SuiteCluster
 
+HIDING_OPTION = "--hide-kubeconfigs"
 UP_OPTION_NAMES = (
     *("config", "nodes", "real_nodes", "kubernetes_version", "provider", "node_image"),
     *("install_missing", "private_host_paths"),
 )
 UP_OPTIONS = [option for option in up.command.params if option.name in UP_OPTION_NAMES]
-HIDING_OPTION = "--hide-kubeconfigs"
 NOT_EXECUTABLE, NOT_FOUND = 126, 127  # the exit statuses of a shell
 
 

@@ -1,11 +1,15 @@
 """Clusters on one machine that ask for the same ports."""
 
+import shlex
+import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
 from tests.containers.e2e.logins import login_for
+from tests.support import installed
+from tests.support.ordinary_user import user_session
 from tests.support.polling import eventually
 from tests.support.terminal import Terminal
 
@@ -50,6 +54,22 @@ def test_four_suites_reach_only_their_own_pods(kind: str, line: str):
         (terminal.folder / "test_it.py").write_text(SUITE.read_text())
         terminal.type(f"export SUITES=4 PYTEST_DISABLE_PLUGIN_AUTOLOAD=1\n{line}", LIMIT_S)
         assert len(set((terminal.folder / "addresses").read_text().splitlines())) == 8
+
+
+@pytest.mark.long
+def test_a_rootless_cluster_leaves_a_port_on_localhost_to_a_cluster_of_root(tmp_path: Path):
+    """That cluster binds no socket, so RootlessKit could bind the port."""
+    create = "kubectl create service nodeport web --tcp 80 --node-port 30080"
+    served = "until kubus status | grep 127.0.0.1:30080; do sleep 0.2; done"
+    with user_session() as session:
+        as_user = f"{create}; until kubectl {CONFLICTS} | grep 30080; do sleep 0.2; done"
+        rootless = session.inside(["env", "-i", *map("=".join, session.environment().items())])
+        rootless += ["kubus", "run", "--real-nodes", "--", "timeout", "120", "sh", "-ec", as_user]
+        suite = f"{create}; {served}; {shlex.join(rootless)}; {served}"
+        line = installed.command("run", "--real-nodes", "--", "timeout", "400", "sh", "-ec", suite)
+        done = subprocess.run(session.namespace.inside(line), cwd=tmp_path, capture_output=True, text=True, check=False)
+    assert done.returncode == 0, done.stderr
+    assert "port 30080/TCP of 127.0.0.1 was taken" in done.stderr
 
 
 @pytest.fixture
