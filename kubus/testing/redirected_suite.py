@@ -114,7 +114,7 @@ class RedirectedSuite:
         """Return whether it is too late to redirect this process. Raises UsageError if no restart is possible."""
         if restart.can_restart(self._config):
             return self._hides or early_readers.has_possible_readers()
-        advice = "; start pytest as a command, or run this program with `kubus run`"
+        advice = "; start pytest as a command, or run this program with `kubus run` instead of --kubus"
         if self._hides:
             raise pytest.UsageError(f"{options.HIDING_OPTION} cannot act inside another program{advice}")
         is_worker = "PYTEST_XDIST_WORKER" in os.environ and "KUBUS_DATA_DIR" in os.environ  # it is redirected already

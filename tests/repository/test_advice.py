@@ -46,6 +46,9 @@ FOLLOWED = {
     "containers/e2e/test_run.py::test_no_client_reaches_the_user_s_own_cluster": [
         "testing/options.py:BROKEN_INSTALLATION"
     ],
+    "containers/e2e/test_own_cluster.py::test_a_program_that_cannot_be_restarted_is_refused": [
+        "testing/redirected_suite.py:_needs_restart"
+    ],
     "processes/e2e/test_tracing.py::test_the_guide": [
         "cli/debugging/trace.py:_switch",
         "tracing/collector.py:OFF_MESSAGE",

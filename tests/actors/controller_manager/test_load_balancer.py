@@ -6,14 +6,16 @@ from typing import Any
 
 import pytest
 
+from kubus.actors.controller_manager.load_balancer import controller
 from kubus.actors.controller_manager.load_balancer.backends import MAX_ADDRESSES
 from kubus.actors.controller_manager.load_balancer.controller import ServiceController
 from kubus.actors.controller_manager.load_balancer.pool import AddressPool, AddressUnavailableError
-from kubus.actors.controller_manager.load_balancer.reconcile import FINALIZER
+from kubus.actors.controller_manager.load_balancer.reconcile import FINALIZER, ingress_ips
 from kubus.api.config import ClusterConfig, LoadBalancerConfig, NodeConfig
 from kubus.api.load_balancer import ANNOUNCED_BY
 from tests.actors.controller_manager.api_server import Faults, FaultyApiServer
 from tests.actors.controller_manager.simulation import Simulation
+from tests.support import port_claims
 
 Object = dict[str, Any]
 
@@ -456,3 +458,46 @@ def test_pool_service_is_annotated_only_while_a_node_runs_an_earlier_release():
         by = announcer(simulation, "web")
         annotations = service(simulation.world, "web")["metadata"].get("annotations") or {}
         assert annotations == ({} if proxy_version else {ANNOUNCED_BY: by})
+
+
+process_of = port_claims.process_of  # a fixture
+
+
+@pytest.fixture
+def on_one_machine(process_of, monkeypatch):
+    monkeypatch.setattr(controller, "local_addresses", lambda: {"10.0.0.1"})
+
+    def start(instance: str, config, **spec):
+        simulation = cluster(config, nodes=1)
+        simulation.port_claims = process_of(instance)
+        put_service(simulation.world, "web", **spec)
+        return simulation
+
+    return start
+
+
+def published(simulation, name: str) -> list[str]:
+    """A Service that waits for another cluster is tried again for ever."""
+    simulation.run_long(100)
+    return ingress_ips(service(simulation.world, name))
+
+
+def test_the_second_cluster_publishes_its_cluster_ip_until_the_port_is_free(on_one_machine):
+    first, second = on_one_machine("a", AT_NODES), on_one_machine("b", AT_NODES)
+    assert published(first, "web") == ["10.0.0.1"]
+    assert published(second, "web") == service(second.world, "web")["spec"]["clusterIPs"]
+    assert any("80/TCP of 10.0.0.1 belongs to another cluster" in text for _, _, text in second.recorder.events)
+    first.world.edit("services", "default/web", {"spec": {"ports": [{"port": 81, "protocol": "TCP"}]}})
+    assert published(first, "web") == ["10.0.0.1"]
+    assert published(second, "web") == ["10.0.0.1"]
+
+
+def test_clusters_with_the_same_pool_get_different_addresses(on_one_machine):
+    clusters = [
+        on_one_machine("a", POOL),
+        on_one_machine("b", POOL, loadBalancerIP="10.0.0.200"),
+        on_one_machine("c", POOL),
+        on_one_machine("d", POOL),
+    ]
+    assert [published(each, "web") for each in clusters] == [["10.0.0.200"], [], ["10.0.0.201"], []]
+    assert all(any("another cluster" in text for _, _, text in clusters[n].recorder.events) for n in (1, 3))

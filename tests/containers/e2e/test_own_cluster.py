@@ -5,15 +5,15 @@ from pathlib import Path
 
 import pytest
 
-from tests.containers.e2e import mock_cluster, test_run
+from tests.containers.e2e import mock_cluster, user_project
 from tests.containers.e2e.logins import login_for
-from tests.containers.e2e.test_run import IN_POD, PYTEST, RUN, Project
+from tests.containers.e2e.user_project import IN_POD, PYTEST, RUN, Project
 from tests.support.pages import examples
 from tests.support.real_tier import need_real
 
 pytestmark = [pytest.mark.processes, pytest.mark.timeout(600)]
 
-project = test_run.project  # a fixture
+project = user_project.project  # a fixture
 
 MOCK = f"python {mock_cluster.__file__}"
 UNUSED = "kubus: the suite sent no request to its temporary cluster"
@@ -85,6 +85,9 @@ def test_a_program_that_cannot_be_restarted_is_refused(project: Project, options
     project.write("program.py", program)
     assert message in project.run("python program.py", 4)[1]
     assert project.clusters() == []
+    project.write("test_it.py", EARLY_TEST)
+    project.write("program.py", "import pytest; raise SystemExit(pytest.main(['-p', 'early']))")
+    project.run(f"{RUN} python program.py")
 
 
 HIDDEN_SUITE = f"""#!/bin/sh -ex

@@ -7,7 +7,6 @@ import re
 import shlex
 import signal
 import socketserver
-import subprocess
 import sys
 import termios
 import threading
@@ -19,66 +18,18 @@ import pytest
 
 from kubus.harness.artifacts import save_artifacts
 from kubus.harness.suite import UNREACHABLE_KUBECONFIG
-from tests.support import installed, traces
+from tests.containers.e2e import user_project
+from tests.containers.e2e.user_project import IN_POD, PYTEST, RUN, Project
 from tests.support.pages import examples
 from tests.support.polling import eventually
 from tests.support.real_tier import need_real
 
 pytestmark = [pytest.mark.processes, pytest.mark.timeout(300)]
 
-RUN = "kubus run --config simulated"
-PYTEST = "python -m pytest -p kubus --kubus-nodes simulated"
 LIMIT_S = 120.0
 SUITES = Path(__file__).with_name("suites")
 
-
-class Project:
-    """A user's directory. Its commands append the data directories that they see to the file `clusters`."""
-
-    def __init__(self, directory: Path) -> None:
-        self.directory = directory
-        self.environment = {key: value for key, value in os.environ.items() if not key.startswith(("PYTEST_", "KUBE"))}
-        self.environment |= {"PATH": f"{directory}:{installed.search_path()}", "HOME": str(directory)}
-        self.environment["PYTEST_DISABLE_PLUGIN_AUTOLOAD"] = "1"
-        self.write("clusters", "")
-        self.write("record", '#!/bin/sh\n[ -z "$KUBUS_DATA_DIR" ] || echo "$KUBUS_DATA_DIR" >>clusters')
-        self.write("conftest.py", "import os; os.system('record')")
-
-    def write(self, name: str, text: str) -> None:
-        (self.directory / name).write_text(text)
-        (self.directory / name).chmod(0o755)
-
-    def start(self, line: str, **options) -> subprocess.Popen[str]:
-        options = dict.fromkeys(("stdin", "stdout", "stderr"), subprocess.PIPE) | options
-        command = ["bash", "-c", f"exec {line}"]
-        return subprocess.Popen(
-            command, cwd=self.directory, env=self.environment, text=True, start_new_session=True, **options
-        )
-
-    def run(self, line: str, status: int = 0, stdin: str = "") -> tuple[str, str]:
-        with self.start(line) as process:
-            stdout, stderr = process.communicate(stdin)
-        assert process.returncode == status, stdout + stderr
-        return stdout, stderr
-
-    def clusters(self) -> list[Path]:
-        return [*map(Path, dict.fromkeys((self.directory / "clusters").read_text().split()))]
-
-    def leftovers(self) -> list[object]:
-        return [
-            leftover
-            for data_dir in self.clusters()
-            for leftover in (*data_dir.parent.glob(f"{data_dir.name}*"), *traces.of_cluster(data_dir))
-        ]
-
-
-@pytest.fixture
-def project(tmp_path: Path) -> Iterator[Project]:
-    yield (project := Project(tmp_path))
-    leftovers = project.leftovers()
-    for data_dir in filter(Path.exists, project.clusters()):
-        project.run(f"kubus down --purge --data-dir {data_dir}")
-    assert leftovers == []
+project = user_project.project  # a fixture
 
 
 def test_the_pages_lead_with_two_lines_that_work(project: Project):
@@ -295,14 +246,6 @@ def test_listings_import_a_suite_that_loads_the_kubeconfig(project: Project, opt
     project.write("test_it.py", "def test_it(): pass")
     stdout, _ = project.run(f"{PYTEST} --kubus {option}")
     assert "could not load" not in stdout and len(project.clusters()) == 1
-
-
-IN_POD = """#!/bin/sh -e
-mount -t tmpfs none /run
-mkdir -p /run/secrets/kubernetes.io/serviceaccount
-(cd /run/secrets/*/*; printf mock >token; printf default >namespace; cp "$(python -m certifi)" ca.crt)
-exec "$@"
-"""
 
 
 @pytest.fixture

@@ -10,7 +10,7 @@ import pytest
 
 from tests.containers.e2e import mock_cluster
 from tests.containers.e2e.logins import login_for
-from tests.containers.e2e.test_run import IN_POD
+from tests.containers.e2e.user_project import IN_POD
 from tests.support import installed
 from tests.support.terminal import Terminal
 

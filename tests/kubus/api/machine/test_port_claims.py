@@ -1,32 +1,14 @@
-"""Which claims of two clusters exclude each other. A temporary file replaces that of the network namespace."""
-
-import sys
-from collections.abc import Callable, Iterator
+"""Which claims of two clusters exclude each other."""
 
 import pytest
 
-from kubus.api.machine import port_claims
-from kubus.api.machine.port_claims import Claim, PortClaims
+from kubus.api.machine.port_claims import Claim
+from tests.support import port_claims
 
 A, B = "0000000a", "0000000b"
 AT_ONE, AT_ALL = Claim("tcp", 80, "10.0.0.1"), Claim("tcp", 80)
 
-
-@pytest.fixture
-def process_of(tmp_path, monkeypatch) -> Iterator[Callable[[str], PortClaims]]:
-    if sys.platform != "linux":
-        pytest.skip("only Linux has these locks")
-    (tmp_path / "net").touch()
-    monkeypatch.setattr(port_claims, "NAMESPACE_FILE", str(tmp_path / "net"))
-    opened: list[PortClaims] = []
-
-    def start(instance: str) -> PortClaims:
-        opened.append(PortClaims(instance))
-        return opened[-1]
-
-    yield start
-    for claims in opened:
-        claims.close()
+process_of = port_claims.process_of  # a fixture
 
 
 @pytest.mark.parametrize(
