@@ -28,15 +28,12 @@ class SharedPorts:
         self._node_port_addresses = [str(network[0]) for network in networks] if has_only_addresses else [""]
         self._refused: dict[str, frozenset[Claim]] = {}
         self._reported: dict[str, set[str]] = {}
-        self._has_new_claims = False
         self._wake = asyncio.Event()
 
     def update_service(self, key: str, service: Object | None) -> frozenset[tuple[str, str, int]]:
         """Return the address, protocol and port of what must not be served. A node port has the address ""."""
         node_ports, others = (set(self._node_ports(service)), set(self._addresses(service))) if service else ((), ())
-        held = self._claims.held_by(key)
         refused = self._claims.hold(key, {*node_ports, *others})
-        self._has_new_claims |= bool(self._claims.held_by(key) - held)
         self._refused.pop(key, None)
         if refused:
             self._refused[key] = refused
@@ -54,12 +51,7 @@ class SharedPorts:
                 self._recorder.event(service, "Warning", PORT_CONFLICT, message)
 
     def must_take_precedence(self) -> bool:
-        """Return whether the tables must be created again, which puts them before those of a stopped cluster.
-
-        Such a cluster has released its claims, but its rules and containers remain.
-        """
-        has_new_claims, self._has_new_claims = self._has_new_claims, False
-        return has_new_claims and self._claims.has_stopped_neighbor()
+        return self._claims.must_take_precedence()
 
     async def run(self, on_release: Callable[[str], None]) -> None:
         """Call `on_release` with the key of each Service for which a port has become free, until cancelled."""

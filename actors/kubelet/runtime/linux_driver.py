@@ -54,7 +54,8 @@ class LinuxDriver(abc.ABC):
         self._dns_ips = tuple(dns_addresses(cluster))
         self._bridge = bridge_name(setup.data_dir, cluster, setup.node)
         self._tables = paths.instance + ("-" + node_suffix(setup.data_dir, cluster, setup.node)).rstrip("-")
-        self._host_ports = HostPorts(self._tables, self.sandbox_status, self._port_mappings, PortClaims(paths.instance))
+        self._port_claims = PortClaims(paths.instance)
+        self._host_ports = HostPorts(self._tables, self.sandbox_status, self._port_mappings, self._port_claims)
         self._network_repair = NetworkRepair(paths.instance, self._tables, paths.cni_conf_in_node, self._host_ports)
 
     @abc.abstractmethod
@@ -151,6 +152,9 @@ class LinuxDriver(abc.ABC):
     async def repair_network(self, pod_cidrs: Sequence[str]) -> bool:
         was_damaged = await self._network_repair.repair_if_needed(self._pod_network(pod_cidrs))
         await self._host_ports.open_released_ports()
+        if self._port_claims.must_take_precedence():
+            async with self._host_ports.lock_and_list_open_ports() as open_ports:
+                await self._network_repair.configure(self._pod_network(pod_cidrs), open_ports)
         return was_damaged
 
     def take_host_port_conflicts(self) -> Sequence[tuple[PodSandbox, str]]:

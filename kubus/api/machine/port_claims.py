@@ -51,6 +51,7 @@ class PortClaims:
         self._file: IO[bytes] | None = None
         self._held: dict[str, frozenset[Claim]] = {}
         self._holder_counts = Counter[int]()  # by offset
+        self._has_new_claims = False
 
     def hold(self, holder: str, wanted: Iterable[Claim]) -> frozenset[Claim]:
         """Replace a holder's claims, and return those that belong to another cluster. Raises OSError."""
@@ -58,12 +59,10 @@ class PortClaims:
         for claim in before - wanted:
             self._unlock(claim)
         refused = frozenset(claim for claim in wanted - before if not self._try_claim(claim))
+        self._has_new_claims |= bool(wanted - before - refused)
         if wanted - refused:
             self._held[holder] = wanted - refused
         return refused
-
-    def held_by(self, holder: str) -> frozenset[Claim]:
-        return self._held.get(holder, frozenset())
 
     def is_foreign(self, claim: Claim) -> bool:
         """Return whether another cluster has a claim that overlaps this one."""
@@ -75,8 +74,14 @@ class PortClaims:
     def mark_running(self) -> None:
         self._lock(RUNNING)
 
-    def has_stopped_neighbor(self) -> bool:
-        """Return whether another cluster has a bridge here, but no process that has called `mark_running`."""
+    def must_take_precedence(self) -> bool:
+        """Return whether the claims since the last call need new tables, which the kernel puts before older ones.
+
+        A stopped cluster has released its claims, but its bridge, rules and containers remain.
+        """
+        has_new_claims, self._has_new_claims = self._has_new_claims, False
+        if not has_new_claims:
+            return False
         bridges = filter(None, (_BRIDGE.match(name) for _, name in socket.if_nameindex()))
         others = {_cluster_number(bridge[1]) for bridge in bridges} - {self._cluster}
         offsets = (_offset(RUNNING) + number for number in others)

@@ -120,6 +120,16 @@ def test_a_suite_finds_its_cluster_in_each_hidden_file(project: Project, number:
 
 
 @pytest.mark.real
+def test_workers_with_hidden_kubeconfigs_share_a_cluster_that_they_cannot_reset(project: Project):
+    need_real()
+    project.write("test_it.py", f"import os\ndef test_it(): assert not os.system({FIXED_PATH!r})")
+    project.write("test_reset.py", "def test_reset(kubus_cluster): pass")
+    stdout, stderr = project.run(f"{MOCK} {PYTEST} --kubus --kubus-hide-kubeconfigs -p xdist -n2 --dist each", 1)
+    assert "2 passed, 2 errors" in stdout and "cannot reset the cluster" in stdout and UNUSED not in stderr
+    assert len(project.clusters()) == 1
+
+
+@pytest.mark.real
 def test_hiding_is_an_error_without_namespaces(project: Project):
     need_real()
     project.write("limited", '#!/bin/sh -e\necho 0 >/proc/sys/user/max_mnt_namespaces\nexec "$@"')

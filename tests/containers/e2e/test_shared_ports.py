@@ -113,4 +113,4 @@ def test_a_port_belongs_to_the_first_cluster_that_asks_until_it_stops(terminal: 
 
     assert deploy("older") != node
     terminal.type("kubus down --name newer", LIMIT_S)
-    eventually(lambda: answer(node, 7001) == answer(node, 30080) == "older", "the rules of the stopped one lose", 60)
+    eventually(lambda: {answer(*place) for place in places} == {"older"}, "the rules of the stopped one lose", 60)
