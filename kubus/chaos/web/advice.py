@@ -31,7 +31,7 @@ class Advice(NamedTuple):
 def advise(record: TrafficRecord, lag_s: float, causes: Collection[Cause]) -> Advice:
     plan = _Plan(record, lag_s, causes)
     remedies = {cause: plan.remedy(cause) for cause in causes}
-    precautions = plan.take_precautions() if set(causes) - {Cause.SLOW_CLUSTER} else []
+    precautions = plan.take_precautions() if set(causes) - {Cause.SLOW_CLUSTER, Cause.READINESS_LOST} else []
     return Advice(remedies, precautions, plan.commands())
 
 
@@ -55,6 +55,11 @@ class _Plan:
                 return self._add_budget()
             case Cause.ALL_REPLACED:
                 return self._keep_pods_available()
+            case Cause.READINESS_LOST:
+                return (
+                    "The Pod's Events say whether its readiness probe failed, or a container exited. If it was "
+                    "overloaded, run more replicas, or give the probe a longer timeout and a higher failureThreshold."
+                )
             case Cause.STOPPED_EARLY:
                 return self._add_sleep()
             case Cause.BACKEND_STOPPED_FIRST:

@@ -26,6 +26,7 @@ class Cause(Enum):
 
     ALL_EVICTED = auto()
     ALL_REPLACED = auto()
+    READINESS_LOST = auto()
     STOPPED_EARLY = auto()
     READY_BEFORE_LISTENING = auto()
     SLOW_CLUSTER = auto()
@@ -117,18 +118,18 @@ def _symptoms(request: HttpRequest, *, is_direct: bool, has_frontend: bool) -> t
 
 
 def _outages(pods: Sequence[PodLife]) -> Iterator[Hazard]:
-    """Yield the intervals that began with the deletion of the last ready Pod."""
-    periods = [
-        (pod.ready_s, math.inf if pod.deleted_s is None else pod.deleted_s, pod)
-        for pod in pods
-        if pod.ready_s is not None
-    ]
+    """Yield the intervals that began when the last ready Pod was deleted, or lost its readiness."""
+    periods = [(begin_s, end_s, pod) for pod in pods for begin_s, end_s in pod.ready_periods]
     for _, start_s, pod in periods:
-        if start_s < math.inf and not any(ready_s <= start_s < deleted_s for ready_s, deleted_s, _ in periods):
+        if start_s < math.inf and not any(ready_s <= start_s < until_s for ready_s, until_s, _ in periods):
             end_s = min((ready_s for ready_s, _, _ in periods if ready_s > start_s), default=math.inf)
-            cause, verb = (Cause.ALL_EVICTED, "evicted") if pod.is_evicted else (Cause.ALL_REPLACED, "deleted")
+            if unready := [each.name for each in pods if each.has_lost_readiness_at(start_s)]:
+                cause, reason = Cause.READINESS_LOST, f"{', '.join(unready)} had stopped being ready"
+            else:
+                cause, verb = (Cause.ALL_EVICTED, "evicted") if pod.is_evicted else (Cause.ALL_REPLACED, "deleted")
+                reason = f"all were {verb} before a replacement was ready"
             length = f"for {end_s - start_s:.1f} s" if end_s < math.inf else "any more"
-            evidence = f"No Pod was ready {length}, because all were {verb} before a replacement was ready."
+            evidence = f"No Pod was ready {length}, because {reason}."
             yield Hazard(cause, Symptom.UNCONNECTED, start_s, end_s, "", start_s, evidence)
 
 

@@ -96,6 +96,7 @@ class PodFollower:
         for uid, seen in self._lives.items():
             times_s = {name: getattr(seen, name) for name in ("ready_s", "deleted_s", "unlisted_s")}
             lives.append(replace(seen, **{name: round(at_s - began_s, 3) for name, at_s in times_s.items() if at_s}))
+            lives[-1].readiness_flips_s = [round(at_s - began_s, 3) for at_s in seen.readiness_flips_s]
             if uid in self._lifecycles:
                 _add_lifecycle(lives[-1], *self._lifecycles[uid], port, began_s)
         return lives
@@ -121,8 +122,10 @@ class PodFollower:
         life.is_evicted |= any(each.get("reason") == "EvictionByEvictionAPI" for each in conditions)
         if new is None or is_terminating(pod):
             life.deleted_s = life.deleted_s or now_s
-        elif is_ready(pod):
-            life.ready_s = life.ready_s or now_s
+        elif life.ready_s is None:
+            life.ready_s = now_s if is_ready(pod) else None
+        elif is_ready(pod) == bool(len(life.readiness_flips_s) % 2):
+            life.readiness_flips_s.append(now_s)
 
     def _on_slice(self, key: str, old: EndpointSlice | None, new: EndpointSlice | None) -> None:
         for uid in (_ready_endpoints(old) - _ready_endpoints(new)).intersection(self._lives):

@@ -1,5 +1,7 @@
 """What a recording notes about HTTP traffic and the Pods that serve it. Times are in seconds from its start."""
 
+import math
+
 import msgspec
 
 from kubus.actors.kubelet.lifecycles.messages import ContainerStop
@@ -41,6 +43,18 @@ class PodLife(msgspec.Struct, omit_defaults=True):
     listening_s: float | None = None
     closed_s: float | None = None  # the first sample after it last listened
     stops: list[ContainerStop] = []
+    readiness_flips_s: list[float] = []  # before its deletion, it lost its readiness, regained it, and so on
+
+    @property
+    def ready_periods(self) -> list[tuple[float, float]]:
+        if self.ready_s is None:
+            return []
+        times_s = [self.ready_s, *self.readiness_flips_s, math.inf if self.deleted_s is None else self.deleted_s]
+        return list(zip(times_s[::2], times_s[1::2], strict=False))
+
+    def has_lost_readiness_at(self, at_s: float) -> bool:
+        is_deleted = self.deleted_s is not None and self.deleted_s < at_s
+        return not is_deleted and sum(each <= at_s for each in self.readiness_flips_s) % 2 == 1
 
 
 class PreStop(msgspec.Struct, frozen=True):

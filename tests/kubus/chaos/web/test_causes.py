@@ -47,6 +47,10 @@ def old(signalled_s=15.0, closed_s=15.01, exited_s=15.1, grace_s=25.0, exit_code
     return replace(pod, **changes)
 
 
+def flipping(*times_s: float) -> PodLife:
+    return replace(NEW, readiness_flips_s=list(times_s))
+
+
 def failed(error: str, start_s: float, end_s: float = 0.0, pod: str = "", **fields) -> HttpRequest:
     return HttpRequest(start_s, end_s or start_s, error, peer=pod and f"{pod}-ip", **fields)
 
@@ -87,6 +91,11 @@ EARLY = old(10.0, 10.01, 10.1)
         ([old(15, 15.1, 21.2, 6, 137), NEW], failed(CUT, 14, 21, "old"), "Lengthen the grace period"),
         ([old(), LATE], failed(REFUSED, 11), "No Pod was ready for 3.0 s, because all were deleted"),
         ([old(is_evicted=True), LATE], failed(REFUSED, 11), "kubectl create pdb shop --selector app=shop"),
+        ([old(), flipping(29, 34)], failed(REFUSED, 30), "ready for 5.0 s, because new had stopped being ready"),
+        ([old(), flipping(9.95, 13)], failed(REFUSED, 11), "ready for 3.0 s, because new had stopped being ready"),
+        ([old(), flipping(20, 21, 29)], failed(REFUSED, 30), "ready any more, because new had stopped being ready"),
+        ([old(), flipping(20, 21)], failed(REFUSED, 30), UNEXPLAINED),
+        ([old(), flipping(29, 34), replace(NEW, name="third")], failed(REFUSED, 30), UNEXPLAINED),
         ([EARLY, NEW], failed(REFUSED, 30), UNEXPLAINED),
         ([EARLY, replace(NEW, is_new=False)], failed("status 500", 11, pod="new"), UNEXPLAINED),
         ([old(), NEW], failed(REFUSED, 11), UNEXPLAINED),
