@@ -9,10 +9,12 @@ from kubus.actors.proxy.service import service_ports
 from kubus.api.client.events import EventRecorder
 from kubus.api.load_balancer import has_pool_addresses
 from kubus.api.machine.conntrack import local_addresses
-from kubus.api.machine.port_claims import PORT_CONFLICT, Claim, PortClaims
+from kubus.api.machine.port_claims import CONFLICT_LOG_EVENT, PORT_CONFLICT, Claim, PortClaims
 from kubus.bus.periodic import next_period
 from kubus.runtime.objects import Object
+from kubus.runtime.process.logging import get_logger
 
+LOG = get_logger("proxy.ports")
 RETRY_PERIOD_S = 2.0  # how often to look whether the other cluster has released a port
 
 
@@ -49,6 +51,7 @@ class SharedPorts:
             self._reported[key] = set(messages)
             for message in (each for each in messages if each not in before):
                 self._recorder.event(service, "Warning", PORT_CONFLICT, message)
+                LOG.warning(CONFLICT_LOG_EVENT, object=f"Service {key}", message=message)
 
     def must_take_precedence(self) -> bool:
         return self._claims.must_take_precedence()

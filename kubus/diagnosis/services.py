@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 from kubus.api.meta import condition_of, key_of
 from kubus.api.monitoring import targets as monitored
 from kubus.api.objects import ingress as ingresses
+from kubus.api.objects.nodes import is_simulated
 from kubus.api.objects.pods import is_active, is_ready, long_running_containers
 from kubus.api.objects.services import is_endpoint_ready, load_balancer_ingress, service_key_of_slice
 from kubus.diagnosis.containers import WARM_UP_S, main_log
@@ -31,7 +32,7 @@ from kubus.diagnosis.observations import describe_closed_port, open_ports, port_
 from kubus.diagnosis.ownership import POD_OWNERS, pod_labels, representatives, without_dependents
 from kubus.diagnosis.pods import examine_pods
 from kubus.diagnosis.policies import applied_policies, describe_allowed, may_admit
-from kubus.diagnosis.resources import ENDPOINT_SLICES, PODS, SERVICES
+from kubus.diagnosis.resources import ENDPOINT_SLICES, NODES, PODS, SERVICES
 from kubus.diagnosis.workloads import diagnose_owner
 from kubus.verdict import counted
 
@@ -212,7 +213,14 @@ def diagnose_ingress(ingress: Ingress, facts: Facts) -> Diagnosis:
     name, waiting = ingresses.class_of(ingress), progressing(ingress, joined("it has no address", warning))
     if name and not facts.get("ingressclasses.networking.k8s.io", name) and facts.is_overdue(ingress):
         return because(waiting, missing("IngressClass", name))
+    if facts.explains and _has_only_simulated_nodes(facts):
+        return amended(waiting, "simulated nodes serve no Ingresses")
     return amended(waiting, f"its class is {name}" if name else "it has no ingressClassName")
+
+
+def _has_only_simulated_nodes(facts: Facts) -> bool:
+    nodes = facts.select(NODES)
+    return bool(nodes) and all(map(is_simulated, nodes))
 
 
 def ingress_backends(ingress: Ingress) -> list[IngressServiceBackend]:

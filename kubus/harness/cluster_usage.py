@@ -42,12 +42,18 @@ class ClusterUsage:
         return self._is_used
 
     def describe_port_conflicts(self) -> list[str]:
-        lines = self._ask("conflicts")
-        return lines if isinstance(lines, list) else []
+        return self._ask_for_lines("conflicts")
+
+    def describe_created_clusters(self) -> list[str]:
+        return self._ask_for_lines("clusters")
 
     def close(self) -> None:
         with self._process:
             self._process.kill()
+
+    def _ask_for_lines(self, question: str) -> list[str]:
+        lines = self._ask(question)
+        return lines if isinstance(lines, list) else []
 
     def _ask(self, question: str) -> object:
         """Return None if there is no answer."""
@@ -58,38 +64,47 @@ class ClusterUsage:
 
 
 def describe_unused_cluster(hiding_option: str) -> str:
-    """`hiding_option` is the option to recommend, or "" if the run has it."""
+    """`hiding_option` is the option to recommend, or "" if it would not help."""
     return UNUSED_NOTICE + (HIDING_ADVICE.format(hiding_option) if hiding_option and sys.platform == "linux" else "")
 
 
+def list_port_conflicts(data_dir: Path) -> list[str]:
+    from kubus.api.machine.port_claims import CONFLICT_LOG_EVENT
+
+    logs = sorted(log for role in ("proxy", "kubelet") for log in data_dir.glob(f"logs/{role}@*.log*"))
+    lines = (line for log in logs for line in log.read_text(errors="replace").split("\n")[:-1])
+    records = (json.loads(line) for line in lines if line.startswith("{") and f'"{CONFLICT_LOG_EVENT}"' in line)
+    found = (f"{each['object']}: {each['message']}" for each in records if each["event"] == CONFLICT_LOG_EVENT)
+    return [*dict.fromkeys(found)][:MAX_CONFLICTS]
+
+
+def _list_created_clusters(data_dir: Path) -> list[str]:
+    from kubus.kind.clusters import names_created_by
+
+    return [
+        f'the cluster "{name}", which the suite has created, still exists, and is in no report of this run; '
+        f"`kubus kind delete cluster --name {name}` deletes it"
+        for name in names_created_by(data_dir)
+    ]
+
+
 def _answer_questions(data_dir: Path) -> None:
-    from kubus.actors.apiserver.messages import ApiRequest
-    from kubus.api.machine.port_claims import PORT_CONFLICT
     from kubus.bus.address import role_of
     from kubus.bus.errors import BusError
     from kubus.cluster.client.connection import Cluster
 
-    def count_requests(cluster: Cluster) -> dict[str, int]:
-        names = [name for name in cluster.status(timeout_s=TIMEOUT_S) if role_of(name) == "apiserver"]
-        states = {name: cluster.call(name, "control.inspect", timeout_s=TIMEOUT_S)["state"] for name in names}
-        return {name: state["outside_requests"] for name, state in states.items()}
-
-    def list_conflicts(cluster: Cluster) -> list[str]:
-        request = {"verb": "GET", "path": "/api/v1/events", "query": f"fieldSelector=reason%3D{PORT_CONFLICT}"}
-        reply = cluster.call("apiserver", ApiRequest.method, request, timeout_s=TIMEOUT_S)
-        lines = (
-            "{kind} {namespace}/{name}: {0}".format(event["message"], **event["involvedObject"])
-            for event in json.loads(reply["body"])["items"]
-        )
-        return [*dict.fromkeys(lines)][:MAX_CONFLICTS]
-
-    for question in sys.stdin:
+    def count_requests(data_dir: Path) -> dict[str, int] | None:
         try:
             with Cluster(data_dir) as cluster:
-                answer: object = (count_requests if question == "requests\n" else list_conflicts)(cluster)
+                names = [name for name in cluster.status(timeout_s=TIMEOUT_S) if role_of(name) == "apiserver"]
+                states = {name: cluster.call(name, "control.inspect", timeout_s=TIMEOUT_S)["state"] for name in names}
+            return {name: state["outside_requests"] for name, state in states.items()}
         except (BusError, KeyError):  # the latter if an API server is starting, or of an earlier release
-            answer = None
-        print(json.dumps(answer), flush=True)
+            return None
+
+    answers = {"requests": count_requests, "conflicts": list_port_conflicts, "clusters": _list_created_clusters}
+    for question in sys.stdin:
+        print(json.dumps(answers[question.strip()](data_dir)), flush=True)
 
 
 if __name__ == "__main__":

@@ -9,10 +9,12 @@ parent of that process stays outside, and serves `kubus.runtime.system.outside_c
 
 import contextlib
 import os
+import re
 import shutil
 import signal
 import subprocess
 import sys
+from collections import deque
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 
@@ -24,6 +26,10 @@ from kubus.runtime.system import outside_commands
 SERVICE_ACCOUNT_DIR = Path("/var/run/secrets/kubernetes.io/serviceaccount")
 # Programs of these distributions fall back to their administrator's kubeconfig.
 SYSTEM_KUBECONFIGS = ("/etc/kubernetes/admin.conf", "/etc/rancher/k3s/k3s.yaml", "/etc/rancher/rke2/rke2.yaml")
+CACHE_DIRECTORIES = ("cache", "http-cache")  # kubectl keeps thousands of files in these
+MAX_SEARCHED_DIRECTORIES = 1000  # a link in ~/.kube may lead to a whole disk
+MAX_SEARCHED_BYTES = 1 << 16
+_KUBECONFIG_KEY = re.compile(rb'^clusters:|"clusters"\s*:\s*\[', re.M)
 
 
 class HidingError(Exception):
@@ -81,11 +87,31 @@ def _users_kubeconfigs(environment: Mapping[str, str], homes: Sequence[Path]) ->
     from kubus.cluster import named_clusters
 
     yield from map(Path, (*suite_environment.named_kubeconfigs(environment), *SYSTEM_KUBECONFIGS))
-    for home in homes:  # a link can lead out of the hidden directory
-        yield from (path for path in _entries(home / ".kube") if os.path.islink(path))
+    for home in homes:
+        yield from filter(_looks_like_kubeconfig, _files_below(home / ".kube"))
     data_dirs = [named_clusters.default_data_dir(), *_entries(named_clusters.clusters_directory())]
     data_dirs += map(Path, filter(None, [environment.get("KUBUS_DATA_DIR")]))
     yield from (data_dir / "kubeconfig" for data_dir in data_dirs)
+
+
+def _files_below(top: Path) -> Iterator[Path]:
+    """Follow links, because those can lead out of the hidden directory."""
+    pending, seen = deque([top]), set[str]()
+    while pending and len(seen) < MAX_SEARCHED_DIRECTORIES:
+        if (real := os.path.realpath(directory := pending.popleft())) not in seen:
+            seen.add(real)
+            for path in _entries(directory):
+                if not os.path.isdir(path):
+                    yield path
+                elif path.name not in CACHE_DIRECTORIES:
+                    pending.append(path)
+
+
+def _looks_like_kubeconfig(path: Path) -> bool:
+    if not (os.path.isfile(path) and os.access(path, os.R_OK)):
+        return False
+    with path.open("rb") as file:
+        return _KUBECONFIG_KEY.search(file.read(MAX_SEARCHED_BYTES)) is not None
 
 
 def _entries(directory: Path) -> list[Path]:
@@ -114,14 +140,15 @@ def _enter_namespaces() -> None:
 
 
 def _hide(kubeconfig: Path, scratch_dir: Path) -> None:
-    """Enter the namespaces, and cover the user's files. The suite gets copies, which it may change. Raises OSError."""
+    """Enter the namespaces, and cover the user's files. Raises OSError."""
     homes, working_directory = _home_directories(os.environ), os.getcwd()
     files = {path.resolve() for path in _users_kubeconfigs(os.environ, homes) if os.path.isfile(path)}
     _enter_namespaces()
     directories = _mount_points(homes)
     (kube_dir := scratch_dir / "kube").mkdir(0o700)
     (empty_dir := scratch_dir / "empty").mkdir()
-    copy = shutil.copy(kubeconfig, kube_dir / "config")
+    (kube_dir / "config").symlink_to(kubeconfig)  # so that a context that the suite adds is in both
+    copy = shutil.copy(kubeconfig, scratch_dir / "kubeconfig")  # Kubus could not replace a mounted file
     for file in files:
         if not any(map(file.is_relative_to, directories)):
             libc.mount(copy, file, libc.MS_BIND)

@@ -118,9 +118,12 @@ class SuiteCluster:
 
     def describe_usage(self, hiding_option: str) -> list[str]:
         """Return the lines that say why the suite may have reached another cluster. Call this once, at the end."""
+        if self._usage is None:
+            return []
+        created = self._usage.describe_created_clusters()
         if not self.is_used():
-            return [describe_unused_cluster("" if self._hidden else hiding_option)]
-        return self._usage.describe_port_conflicts() if self._usage else []
+            return [*created, describe_unused_cluster("" if self._hidden or created else hiding_option)]
+        return [*created, *self._usage.describe_port_conflicts()]
 
     def skip_start(self) -> None:
         """Provide a kubeconfig that clients can load, but that leads to no cluster."""

@@ -59,6 +59,12 @@ def cluster_names() -> list[str]:
     return sorted(names)
 
 
+def names_created_by(temporary: Path) -> list[str]:
+    """Return the clusters that the suite on a temporary cluster has created, and not deleted."""
+    found = named_clusters.find_clusters().values()
+    return sorted(filter(None, (_kind_name(each) for each in found if suite.creator_of(each) == temporary)))
+
+
 def _kind_name(data_dir: Path) -> str:
     config = recorded_config_if_readable(data_dir)
     return named_clusters.kind_name(data_dir, config.kind_name or "") if config else ""

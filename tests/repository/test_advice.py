@@ -14,6 +14,9 @@ ONE_MACHINE = "containers/e2e/long_following_advice.py"
 MACHINES = "containers/e2e/long_following_advice_on_machines.py"
 
 FOLLOWED = {
+    "containers/e2e/test_run_kind.py::test_a_cluster_that_the_suite_leaves_is_named": [
+        "harness/cluster_usage.py:_list_created_clusters"
+    ],
     "containers/faults/test_web_service.py::test_dropped_requests_are_explained_and_the_advice_ends_them": [
         *("chaos/web/advice.py:_add_budget", "chaos/web/advice.py:commands")
     ],

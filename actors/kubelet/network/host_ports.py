@@ -18,7 +18,7 @@ from kubus.actors.kubelet.network.podnetwork import (
 )
 from kubus.actors.kubelet.runtime.runtime import PodSandbox, PortMapping, RuntimeState, SandboxStatus
 from kubus.api.machine.conntrack import Frontend, delete_stale_flows
-from kubus.api.machine.port_claims import Claim, PortClaims
+from kubus.api.machine.port_claims import CONFLICT_LOG_EVENT, Claim, PortClaims
 from kubus.runtime.process.logging import get_logger
 from kubus.runtime.system.command import CommandError
 
@@ -101,6 +101,8 @@ class HostPorts:
         for claim in sorted(set(map(_claim_for, self._waiting.get(sandbox_id, ())))):
             message = f"host {claim} belongs to another cluster on this machine, and leads there"
             self._conflicts.append((status.sandbox, message))
+            pod = f"Pod {status.sandbox.pod_namespace}/{status.sandbox.pod_name}"
+            LOG.warning(CONFLICT_LOG_EVENT, object=pod, message=message)
         return ports
 
     def _claim(self, sandbox_id: str, ports: Sequence[HostPort]) -> list[HostPort]:

@@ -20,6 +20,7 @@ from kubus.api.machine.network import BRIDGE_PREFIX, ID_LENGTH, NODES_PREFIX
 from kubus.runtime.linux import files
 
 PORT_CONFLICT = "PortConflict"  # the reason of the Event for a port that leads to another cluster or program
+CONFLICT_LOG_EVENT = "port conflict"  # `kubus run` reads these records, because a suite may delete its Events
 NAMESPACE_FILE = "/proc/self/ns/net"
 PROTOCOLS = ("", "tcp", "udp", "sctp")
 # With the protocol and the port, these fill the 63 bits of an offset. An address is reduced modulo a prime, so that

@@ -95,7 +95,10 @@ record; {FIXED_PATH}
 kubectl --kubeconfig listed get --raw /version
 kubectl --kubeconfig linked get --raw /version
 [ "$(ls ~/.kube/*.yaml /var/run/secrets/kubernetes.io/serviceaccount/* 2>/dev/null)" = "" ]
-kubectl --kubeconfig ~/.kube/config config use-context "$(kubectl config current-context)"
+kubectl --kubeconfig folder/deep get --raw /version
+[ "$(cat helper)" = own ]
+kind export kubeconfig
+kubectl --kubeconfig ~/.kube/config config use-context kind-kind
 rm ~/.kube/config
 """
 
@@ -107,16 +110,19 @@ def test_a_suite_finds_its_cluster_in_each_hidden_file(project: Project, number:
     (lines,) = examples("existing-suites.md", "Hide your kubeconfigs")
     line = lines.splitlines()[number].replace("kubus run", RUN).replace("pytest", PYTEST, number)
     (project.directory / ".kube").mkdir()
-    for name in ("listed", "linked", ".kube/other.yaml"):
-        project.write(name, "own")
-    (project.directory / ".kube/link").symlink_to("../linked")
+    (project.directory / "folder").mkdir()
+    own = dict.fromkeys(("listed", "helper", ".kube/other.yaml"), "own")
+    own |= {"linked": "clusters: []", "folder/deep": '{"clusters": []}'}
+    for name, text in own.items():
+        project.write(name, text)
+    for link, target in {"link": "../linked", "script": "../helper", "folder": "../folder", "loop": "."}.items():
+        (project.directory / ".kube" / link).symlink_to(target)
     project.environment["KUBECONFIG"] = "missing:listed"
     for name, text in {"make": HIDDEN_SUITE, "in-pod": IN_POD}.items():
         project.write(name, text)
     project.write("test_it.py", "import os\ndef test_it(): assert os.system('make') == 0")
     assert UNUSED not in project.run(f"unshare --mount in-pod {MOCK} {line}")[1]
-    files = [(project.directory / name).read_text() for name in ("requests", "listed", "linked", ".kube/other.yaml")]
-    assert files == ["", "own", "own", "own"]
+    assert {name: (project.directory / name).read_text() for name in ("requests", *own)} == own | {"requests": ""}
 
 
 @pytest.mark.real

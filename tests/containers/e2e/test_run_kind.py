@@ -7,6 +7,7 @@ import pytest
 
 from kubus.kind.script import script_for_suite
 from tests.containers.e2e.logins import login_for
+from tests.support.advice import commands_in
 from tests.support.pages import examples
 
 pytestmark = pytest.mark.processes
@@ -33,6 +34,20 @@ def test_a_makefile_for_kind_uses_the_temporary_cluster():
         terminal.type("chmod +x make; mkdir app; echo FROM kubus.local/toolbox >app/Dockerfile; export PATH=$PWD:$PATH")
         build = "kubus image build app app:e2e --output app.tar"
         terminal.type(line.replace("'kind load", f"'{build}; kind load"), 500)
+
+
+@pytest.mark.real
+@pytest.mark.timeout(600)
+def test_a_cluster_that_the_suite_leaves_is_named():
+    with login_for("native") as terminal:
+        try:
+            output = terminal.type("kubus run --simulated-nodes -- kind create cluster --name left 2>&1", 500)
+            named, unused = output.splitlines()[-2:]
+            assert unused.endswith("another cluster or none")
+            terminal.type(*commands_in(named))
+            assert "left" not in terminal.type("kubus kind get clusters")
+        finally:
+            terminal.type("kubus kind delete clusters --all", 120)
 
 
 def test_the_user_s_kind_takes_over_when_the_suite_creates_a_cluster(tmp_path: Path):

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from kubus.harness.cluster_usage import list_port_conflicts
 from tests.containers.e2e.logins import login_for
 from tests.support import installed
 from tests.support.ordinary_user import user_session
@@ -106,6 +107,11 @@ def test_a_port_belongs_to_the_first_cluster_that_asks_until_it_stops(terminal: 
     assert kubectl("older", CONFLICTS) == ""
     places = [(host, port) for host in (node, "127.0.0.1") for port in (7000, 7001, 30080)]
     assert {answer(*place) for place in places} == {"older"}
+
+    kubectl("newer", "delete events --all")  # as a suite does with its namespace
+    (data_dir,) = terminal.type("echo $KUBUS_DATA_HOME/kubus-clusters/newer").split()
+    reported = "\n".join(list_port_conflicts(Path(data_dir)))
+    assert "Pod default/web: host port 7000/TCP" in reported and "Service default/web: port 30080/TCP" in reported
 
     kubectl("older", "delete -f app.yaml")
     eventually(lambda: {answer(*place) for place in places} == {"newer"}, "the other cluster has the ports", 60)

@@ -335,3 +335,10 @@ def test_a_forbidden_request_counts_only_during_the_run(at_s, is_shown):
 def test_a_program_may_open_its_declared_ports_in_turn(ports, health):
     found = pod(readinessProbe=PROBE, ports=[{"containerPort": port} for port in ports])
     assert diagnosed(found, 270, podreport=probed("refused", ("::", 80))).health == health
+
+
+@pytest.mark.parametrize(("runtime", "cause"), [("simulated://1", "serve no Ingresses"), ("docker://1", "ClassName")])
+def test_an_ingress_without_an_address_blames_its_class_only_on_real_nodes(runtime, cause):
+    ingress = {"apiVersion": "networking.k8s.io/v1", "kind": "Ingress", "metadata": METADATA, "spec": {}}
+    node = NODE | {"status": {"nodeInfo": {"containerRuntimeVersion": runtime}}}
+    assert str(diagnosed(ingress, nodes=[node])).endswith(cause)
