@@ -8,6 +8,8 @@ processes, because a new fork is requested only after the previous process has e
 from collections.abc import Iterable, Sequence
 from enum import Enum
 
+from msgspec.structs import replace
+
 from kubus.runtime.supervisor.child import ALIVE_PHASES, ChildPhase, SupervisedChild
 from kubus.runtime.supervisor.events import (
     Action,
@@ -216,7 +218,7 @@ class SupervisorStateMachine:
         actions: list[Action] = []
         for name in [name for name in reversed(self.children) if name in self._removing]:
             child = self.children[name]
-            if self._dependents[name]:
+            if any(dependent.name in self._removing for dependent in self._dependents[name]):
                 continue
             actions += child.stop(now, again=False)
             if child.phase is ChildPhase.STOPPED:
@@ -227,7 +229,11 @@ class SupervisorStateMachine:
     def _remove_child(self, child: SupervisedChild) -> None:
         self._removing.discard(child.name)
         self._last_incarnation = max(self._last_incarnation, child.incarnation)
-        del self.children[child.name], self._dependents[child.name]
+        del self.children[child.name]
+        for dependent in self._dependents.pop(child.name):  # such as a kubelet whose API server is now elsewhere
+            dependent.spec = replace(
+                dependent.spec, after=tuple(name for name in dependent.spec.after if name != child.name)
+            )
         for needed in child.spec.after:
             self._dependents[needed].remove(child)
 

@@ -145,8 +145,11 @@ def test_a_worker_learns_the_masters_that_came_after_it_and_keeps_them_in_a_roll
         hosts.type(GROW)
         cluster.masters = list(CONTROL_PLANE)
 
-        for name in (*CONTROL_PLANE, "w1"):
+        for name in CONTROL_PLANE:
             restart(hosts[name], releases.current(), watched_from=hosts["m1"])
+        add = f"kubus node add m4 --control-plane --address {hosts['m4'].address}"
+        assert "an earlier release still runs on w1" in hosts["m1"].run(add, status=1)
+        restart(hosts["w1"], releases.current(), watched_from=hosts["m1"])
         cluster.survive_loss_of("m1")
         hosts["m4"].installation = releases.current()
         hosts["m1"].power_off()

@@ -15,6 +15,7 @@ server has confirmed its own contact. During an election, or without any quorum,
 import asyncio
 import enum
 import itertools
+import math
 import zlib
 from collections.abc import AsyncIterator, Awaitable, Mapping, Sequence
 from dataclasses import dataclass
@@ -262,10 +263,17 @@ class Servers:
             self._index = (self._index + 1) % len(self._endpoints)
 
     async def _connect(self, endpoint: str, left_s: float) -> None:
-        """Connect to an API server, or raise Unavailable. If it is the only server, keep trying until the deadline."""
+        """Connect to an API server, or raise Unavailable. While it is the only one, keep trying until the deadline."""
         connect_s = left_s if len(self._endpoints) == 1 else min(CONNECT_S, left_s)
-        if not await self._client.reaches(endpoint, max(0.0, connect_s)):
-            raise Unavailable(f"cannot connect to the API server at {endpoint}")
+        may_be_replaced = self._live is not None and bool(self._live.directory.remote)
+        rounds = max(1, math.ceil(connect_s / ANSWER_TIMEOUT_S)) if may_be_replaced else 1
+        for _ in range(rounds):
+            if await self._client.reaches(endpoint, max(0.0, connect_s / rounds)):
+                return
+            self._refresh()
+            if self._endpoints != (endpoint,):
+                break
+        raise Unavailable(f"cannot connect to the API server at {endpoint}")
 
     async def _send_to_server(self, endpoint: str, request: Request, left_s: float, *, may_hedge: bool) -> Any:
         """Send a request to one API server, and wait for the reply as long as the server passes health checks.

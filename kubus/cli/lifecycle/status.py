@@ -38,6 +38,10 @@ NO_QUORUM_ADVICE = (
     "The cluster accepts no writes. Start or reconnect the missing members; if they are lost for good, run "
     "`kubus down`, then `kubus member reset`."
 )
+REJECTED_ADVICE = (
+    "Other machines reject the keys of this one, so its node may have been removed or replaced, and the cluster may be "
+    "healthy. Check the status on another control-plane machine."
+)
 COLOR_BY_HEALTH = {
     "serving": "green",
     **dict.fromkeys(("failed", "unhealthy", "no-quorum", "alarm"), "red"),
@@ -271,7 +275,9 @@ def _format_notes(document: dict[str, Any], actors: list[dict[str, Any]]) -> lis
         if not actor.get("problems")  # a problem is logged too
         for warning in actor.get("recent_warnings", ())
     ]
-    lines += [*_format_datastore_lines(document["datastore"]), *_format_tolerance(document.get("control_plane"))]
+    is_rejected = any("does not trust this actor's key" in each["reason"] for each in document["supervisors"])
+    lines += _format_datastore_lines(document["datastore"], REJECTED_ADVICE if is_rejected else NO_QUORUM_ADVICE)
+    lines += _format_tolerance(document.get("control_plane"))
     return [*lines, *ports, *problems, *warnings]
 
 
@@ -317,7 +323,7 @@ def _with_raft_member_health(actor: dict[str, Any], datastore: dict[str, Any] | 
     return actor | {"health": "no-quorum" if datastore["health"] == "no-quorum" else member["health"]}
 
 
-def _format_datastore_lines(datastore: dict[str, Any] | None) -> list[str]:
+def _format_datastore_lines(datastore: dict[str, Any] | None, no_quorum_advice: str) -> list[str]:
     """Return the output lines about the datastore's health. A datastore with a single healthy member needs none."""
     if datastore is None or (datastore["health"] == "ok" and len(datastore["members"]) == 1):
         return []
@@ -325,7 +331,7 @@ def _format_datastore_lines(datastore: dict[str, Any] | None) -> list[str]:
     unhealthy = [each for each in members if each["health"] != "ok"]
     details = [f"  {each['name']}: {each['health']}" + (each["reason"] and f": {each['reason']}") for each in unhealthy]
     if datastore["health"] == "no-quorum":
-        advice = [NO_QUORUM_ADVICE] if len(members) > 1 else []
+        advice = [no_quorum_advice] if len(members) > 1 else []
         return [click.style("datastore: NO QUORUM", fg="red"), *details, *filter(None, [datastore["reason"]]), *advice]
     summary = f"{len(members) - len(unhealthy)} of {len(members)} members healthy, leader {datastore['leader']}"
     return [click.style(f"datastore: {summary}", fg="yellow" if unhealthy else None), *details]

@@ -92,6 +92,8 @@ def _create_bundle(data_dir: Path, config: Any, nodes: Sequence[str], output: Pa
     from kubus.runtime.system.full_disk import explain_full_disk
 
     machine_bundle.check_bundle_nodes(data_dir, config, nodes, replace=replace)
+    if replace and any("state" in config.nodes[node].roles for node in nodes):
+        control_plane.check_quorum_without(data_dir, nodes)
     # A marker outlives a command that is killed after it has created keys, so that the next run announces them.
     markers = [data_dir / "pki" / f"{node}.unannounced" for node in nodes]
     is_new = replace or machine_bundle.needs_new_bus_keys(data_dir, config, nodes) or any(map(Path.exists, markers))

@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import itertools
 import os
 import time
 from collections.abc import Awaitable, Callable, Collection, Mapping
@@ -22,11 +23,12 @@ from kubus.cluster.client.machine import Machine
 from kubus.cluster.client.machines import Machines
 from kubus.cluster.control_plane import growth, members, roster, roster_store
 from kubus.cluster.control_plane.roster import Roster
-from kubus.cluster.control_plane.roster_messages import AnnounceRosterRequest
+from kubus.cluster.control_plane.roster_messages import AnnounceRosterRequest, ReachableServersRequest
 from kubus.cluster.keys import machine_bundle
 from kubus.cluster.nodes import machines, node_drain, removal
 from kubus.cluster.provider import FORWARDED_VARIABLE
 from kubus.cluster.up.records import recorded_local_nodes, running_config
+from kubus.runtime.supervisor.datadir import lock_holder_pid
 from kubus.runtime.supervisor.messages import ACTOR_STOP_PREFIX, HoldRequest
 from kubus.runtime.supervisor.rundir import find_run_dir
 from kubus.runtime.system.full_disk import explain_full_disk
@@ -46,11 +48,13 @@ def add(data_dir: Path, name: str, address: str, like: str | None) -> bytes:
     with exit_on_error(machines.JoinError, machine_bundle.BundleError, BadKeys, OSError):
         config = growth.with_new_master(running_config(data_dir), recorded_local_nodes(data_dir), name, address, like)
         _check_name_is_free(data_dir, name)
+        _check_all_are_upgraded(data_dir)
         former = roster_store.public_keys(data_dir, name).values()
         with explain_full_disk(data_dir):
             bundle = machine_bundle.create_bundle(data_dir, config, [name], replace=True, join=True)
     with exit_on_error(members.NoLeaderError, BusError, ValueError):
-        print_missed(enter(data_dir, config, {name: former}))
+        missed = enter(data_dir, config, {name: former})
+    print_missed({node: reason for node, reason in missed.items() if node != name})  # it has yet to start
     return bundle
 
 
@@ -67,6 +71,42 @@ def _check_name_is_free(data_dir: Path, name: str) -> None:
     with exit_on_error(members.NoLeaderError, BusError, ApiError):
         if _run(data_dir, is_in_use):
             fail(f"node {name} already exists; remove it first with `kubus node remove {name}`")
+
+
+def _check_all_are_upgraded(data_dir: Path) -> None:
+    """A machine of an earlier release would not learn of the node, and be lost with the nodes that it knows."""
+
+    async def is_earlier(machine: Machine) -> bool:
+        try:
+            await machine.request(ReachableServersRequest())
+        except BusError as error:
+            return isinstance(error, Refused)
+        return False
+
+    async def find_earlier(found: Machines) -> list[str]:
+        running = [each.machine for each in await found.survey() if each.status]
+        answers = await asyncio.gather(*map(is_earlier, running))
+        return [node for machine in itertools.compress(running, answers) for node in machine.nodes]
+
+    with connect_to_machines(data_dir) as cluster:
+        if earlier := with_machines(cluster, find_earlier):
+            fail(f"an earlier release still runs on {', '.join(earlier)}; finish the upgrade first")
+
+
+def check_quorum_without(data_dir: Path, nodes: Collection[str]) -> None:
+    """Exit if the datastore works, and would stop without these nodes, whose keys are about to be replaced."""
+
+    async def is_needed(client: Client, directory: Directory) -> bool:
+        endpoints = roster_store.member_endpoints(directory)
+        try:
+            listed = await members.call_leader(client, endpoints, MemberListRequest(), within_s=CONNECT_TIMEOUT_S)
+        except (members.NoLeaderError, BusError):  # replacing keys is a step of the repair
+            return False
+        voters = [each for each in listed.members if each.votes]
+        return 2 * sum(each.is_active and node_of(each.name) not in nodes for each in voters) <= len(voters)
+
+    if lock_holder_pid(data_dir) and _run(data_dir, is_needed):
+        fail(f"the datastore's quorum needs {', '.join(nodes)}, which is running; remove it from the datastore first")
 
 
 def check_removal(data_dir: Path, name: str) -> None:

@@ -107,7 +107,8 @@ async def fetch_control_plane_health(
     config = recorded_config_if_readable(connection.data_dir)
     asked = [each for each in survey if each.health != ABSENT] if config and has_roster(config) else []
     datastore, reached = await asyncio.gather(
-        _fetch_datastore_health(connection, survey), asyncio.gather(*map(_fetch_reachable_servers, asked))
+        _fetch_datastore_health(connection, survey, asks_others=bool(asked)),
+        asyncio.gather(*map(_fetch_reachable_servers, asked)),
     )
     member_nodes = {node_of(member.name) for member in datastore.members} if datastore else set()
     for each in survey:
@@ -129,8 +130,10 @@ async def _fetch_reachable_servers(found: MachineStatus) -> list[str] | None:
         return None
 
 
-async def _fetch_datastore_health(connection: AsyncConnection, survey: list[MachineStatus]) -> DatastoreHealth | None:
-    """Return None if neither this machine nor one of its containers runs a member."""
+async def _fetch_datastore_health(
+    connection: AsyncConnection, survey: list[MachineStatus], *, asks_others: bool = False
+) -> DatastoreHealth | None:
+    """Without `asks_others`, return None if neither this machine nor one of its containers runs a member."""
     nearby = {
         child.name: each.machine.endpoint_of(child.name, "work")
         for each in survey
@@ -138,7 +141,7 @@ async def _fetch_datastore_health(connection: AsyncConnection, survey: list[Mach
         for child in each.status.actors
         if child.role == "state"
     }
-    if not nearby:
+    if not nearby and not asks_others:
         return None
     endpoints = {name: connection._names.work(name) for name in connection._names.of_role("state")} | nearby
     return await datastore_health.poll_datastore_health(connection._actor_client, endpoints, list(nearby))

@@ -10,7 +10,7 @@ A control-plane machine enters its own nodes. The roster thus comes into being i
 import asyncio
 import contextlib
 import itertools
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from contextlib import closing
 
 import msgspec
@@ -228,11 +228,14 @@ class RosterFollower:
             roster = rules.decode_roster(stored.data) if is_newer else before
             if is_newer:
                 await asyncio.to_thread(roster_store.update_keys, self._data_dir, before, roster, self._here)
+            nodes = self._nodes.config.nodes
+            for name in roster_store.nodes_to_leave_out(self._data_dir, roster, self._here):
+                others = {other: node for other, node in self._nodes.config.nodes.items() if other != name}
+                await self._nodes.leave_out(name, rules.with_nodes(self._nodes.config, others))
             disputed = rules.disputed_nodes(self._nodes.config, roster, self._here)
             moved = await asyncio.gather(*(self._has_moved(name, before, roster) for name in disputed))
-            await self._set_config(
-                rules.with_roster(self._nodes.config, roster, self._here, list(itertools.compress(disputed, moved)))
-            )
+            config = rules.with_roster(self._nodes.config, roster, self._here, [*itertools.compress(disputed, moved)])
+            await self._set_config(config, nodes)
             if is_newer:
                 await asyncio.to_thread(roster_store.write_copy, self._data_dir, stored)
                 self._stored, self._roster = stored, roster
@@ -249,10 +252,12 @@ class RosterFollower:
         with closing(self._create_client()) as client:
             return await client.reaches(with_server_name(sockets["work"], actor), CONNECT_TIMEOUT_S)
 
-    async def _set_config(self, config: ClusterConfig) -> None:
-        before, here, cluster = self._nodes.config.nodes, self._here, self._supervisor.cluster
+    async def _set_config(self, config: ClusterConfig, before: Mapping[str, NodeConfig]) -> None:
+        here, cluster = self._here, self._supervisor.cluster
         changed = {
-            name: config.nodes.get(name) for name in before | config.nodes if before.get(name) != config.nodes.get(name)
+            name: config.nodes.get(name)
+            for name in {**before, **config.nodes}
+            if before.get(name) != config.nodes.get(name)
         }
         if not changed:
             return

@@ -63,15 +63,17 @@ def write_copy(data_dir: Path, stored: StoredRoster) -> None:
 def with_known_masters(
     data_dir: Path, config: ClusterConfig, here: Collection[str]
 ) -> tuple[ClusterConfig, tuple[str, ...]]:
-    """Return the config with the nodes that this machine has learned of, and the nodes that run here.
-
-    A removed node of this machine is left out if others remain.
-    """
+    """Return the config with the nodes that this machine has learned of, and the nodes that run here."""
     roster, local = decode_roster(read_copy(data_dir).data), tuple(local_nodes(config, here))
-    removed = [name for name in void_nodes(data_dir, roster, local) if roster.masters[name].is_removed]
-    local = tuple(name for name in local if name not in removed) or local
+    local = tuple(name for name in local if name not in nodes_to_leave_out(data_dir, roster, local))
     merged = with_roster(config, roster, local)
     return merged, () if not here and merged.nodes.keys() == set(local) else local
+
+
+def nodes_to_leave_out(data_dir: Path, roster: Roster, here: Collection[str]) -> list[str]:
+    """Return the removed nodes of a machine that has others too. A machine without others stops instead."""
+    removed = [name for name in void_nodes(data_dir, roster, here) if roster.masters[name].is_removed]
+    return removed if len(removed) < len(here) else []
 
 
 def void_nodes(data_dir: Path, roster: Roster, here: Collection[str]) -> list[str]:

@@ -165,7 +165,7 @@ class KeyChangeClient:
         except BusError as error:
             raise KeyChangeError(
                 f"{name} did not complete the request: {error.message}. Key changes need all API servers; run the "
-                "command again later"
+                "command again later, or first remove a node that is lost or has never joined"
             ) from error
 
     async def _send(self, name: str, request: Request, timeout_s: float) -> Any:

@@ -222,6 +222,14 @@ class LocalNodeManager:
         if "proxy" in node.roles and not node.own_network:
             await self._replace_host_network_proxy()
 
+    async def leave_out(self, name: str, config: ClusterConfig) -> None:
+        """Stop a control-plane node that the cluster has removed, and continue with `config`. Its files stay."""
+        node, here = self._config.nodes[name], local_nodes(self._config, self._here)
+        await self._supervisor.remove(self._actors_of(name))
+        self.store_config(config, [other for other in here if other != name])
+        if "proxy" in node.roles and not node.own_network:
+            await self._replace_host_network_proxy()
+
     async def _stop_node(self, name: str) -> None:
         """Stop a node's actors, export the images that no other node has, and stop its containerd."""
         actors = self._actors_of(name)

@@ -457,6 +457,10 @@ def _check_port(wanted: Address, key: str) -> None:
     try:
         probe_port(bind, port)
     except OSError as error:
+        if error.errno == errno.EADDRNOTAVAIL:
+            message = f"port {port} on {bind} cannot be bound, because this machine does not have that address"
+            advice = "correct it in the config, or add the node again with its address"
+            raise StartupError(f"{message}; {advice}") from error
         reason = "is already in use" if error.errno == errno.EADDRINUSE else f"cannot be bound: {error.strerror}"
         other = ", or --port" if key != "state.etcd.port" else ""
         raise StartupError(

@@ -16,9 +16,11 @@ from kubus.api.addresses import nodes_of_role
 from kubus.api.config import ClusterConfig
 from kubus.api.machine.network import NUMBERS, default_node_numbers, read_node_numbers
 from kubus.api.machine.state_inventory import nodes_with_runtime_state
+from kubus.bus.address import node_of
 from kubus.cluster.control_plane.founders import members_with_data
 from kubus.cluster.placement import has_roster, local_nodes
 from kubus.cluster.up.pool_nodes import node_names
+from kubus.cluster.up.records import recorded_config_if_readable
 from kubus.runtime.system.files import make_directory, write_if_changed
 
 NEW_CLUSTER_ADVICE = "to start a new cluster instead, run `kubus down --purge` and `kubus up --config NEW`"
@@ -60,8 +62,10 @@ def summarize_existing_data(data_dir: Path, config: ClusterConfig) -> ExistingDa
     if has_roster(config):
         from kubus.cluster.control_plane.roster_store import removed_members
 
-        gone = removed_members(data_dir) - {f"state@{name}" for name in config.nodes}
-        states = [name for name in states if name not in gone]
+        # A reset of the datastore starts a new roster, which no longer names the nodes that have left this machine.
+        last = recorded_config_if_readable(data_dir)
+        gone = removed_members(data_dir) | {name for name in states if last and node_of(name) not in last.nodes}
+        states = [name for name in states if name not in gone or node_of(name) in config.nodes]
     if not left:
         return ExistingData(states, has_pods=has_pods, runtimes=runtimes)
     from kubus.cluster.purge.leftovers import has_running_containers  # rarely needed

@@ -130,7 +130,7 @@ async def run_supervisor(
     client = create_bus_client(data_dir, config, up_options.here, BUS_SENDER_NAME)
     _enable_lease_release(config, client, supervisor, observer, report)
     roster = _create_roster_follower(client, supervisor, nodes, observer, report)
-    observer.on_failure = partial(_stop_if_member_excluded, supervisor, observer, report)
+    observer.on_failure = partial(_stop_if_member_excluded, up_options, supervisor, observer, report)
     handle_signals(supervisor)
     checks = partial(_run_readiness_checks, up_options, supervisor, observer, report, nodes, roster)
     watching = asyncio.create_task(_wait_until_ready(checks, observer), name="readiness")
@@ -292,10 +292,12 @@ def _create_roster_follower(
 
 
 def _stop_if_member_excluded(
-    supervisor: Supervisor, observer: "_StartupObserver", report: ProgressReport, name: str
+    up_options: UpOptions, supervisor: Supervisor, observer: "_StartupObserver", report: ProgressReport, name: str
 ) -> None:
     """Stop this machine's components if `kubus member reset` excluded its datastore member, to avoid stale reads."""
     if message := after_reset.excluded_member_message(supervisor.cluster.data_dir, [name]):
+        if up_options.join and up_options.bundle:  # the usual advice is the command that has just run
+            message = f"{name} has just learned that the cluster was reset. Repeat this command to replace its data"
         _stop_excluded_machine(supervisor, observer, report, message)
 
 

@@ -191,6 +191,8 @@ def test_a_new_node_gets_the_roles_that_its_model_has_from_a_worker_beside_it():
         (config_of(1), "w1", "10.0.0.2", None, "w1 is a worker"),
         (config_of(1), "m2", "", None, "give the address of its machine with --address"),
         (config_of(1), "m2", "10.0.1.1", None, "10.0.1.1 is the address of w1"),
+        (config_of(1), "m2", "127.0.0.1", None, "the other machines cannot reach a node at 127.0.0.1"),
+        (config_of(1), "m2", "0.0.0.0", None, "the other machines cannot reach a node at 0.0.0.0"),
         (config_of(1), "m2", "host", None, "expected an IP address"),
         (config_of(1), "m2", "10.0.0.2", "w1", "no control-plane node w1; available nodes: m1"),
         (config_of(1, 2, 3, 4, 5), "m6", "10.0.0.6", None, "first remove one of m1, m2, m3, m4, m5"),

@@ -103,6 +103,14 @@ def test_children_are_added_and_removed_while_others_run():
         script.do(AddChildren((spec("state"),)))
 
 
+def test_a_child_that_remains_no_longer_waits_for_a_removed_one():
+    script = Script(spec("state"), spec("kubelet", "state"))
+    script.up("state", "kubelet")
+    script.do(RemoveChildren(frozenset({"state"})))
+    assert without_talk(script.do(Exited("state", 1000, 0, 0))) == [ChildRemoved("state")]
+    assert without_talk(script.do(Exited("kubelet", 1001, 1, 0))) == [ForkChild("kubelet", 2)]
+
+
 def test_child_in_backoff_is_removed_immediately():
     script = Script(spec("state"), spec("kubelet", "state"))
     script.up("state", "kubelet")

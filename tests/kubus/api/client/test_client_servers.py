@@ -221,3 +221,15 @@ def test_a_script_asks_for_a_newer_directory_before_each_request():
         assert await send_request(servers) == "m2"
 
     following(test)
+
+
+def test_a_request_that_waits_for_the_only_server_moves_to_its_replacement():
+    async def test(servers, directory, first):
+        first.server.close()
+        loop = asyncio.get_running_loop()
+        loop.call_later(3, directory.update, ["apiserver@m2"], directory.remote)
+        began_s = loop.time()
+        assert (await servers.request(ApiRequest("POST", "/x"), 60.0, repeat=False)).body == b"m2"
+        assert loop.time() - began_s < 5
+
+    following(test)
