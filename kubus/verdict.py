@@ -38,6 +38,9 @@ class Evidence(msgspec.Struct, frozen=True):
     work: tuple[str, ...]
     faults: tuple[str, ...] | None
     scope: str = ""  # how much of its plan the test has covered, such as "tried 9 of 137 planned faults"
+    # Headings with their lines, for a test with too much to say in one line. In the text of a verdict, they replace
+    # `scope` and the list of faults.
+    sections: tuple[tuple[str, tuple[str, ...]], ...] = ()
 
     @property
     def gap(self) -> str:
@@ -48,13 +51,17 @@ class Evidence(msgspec.Struct, frozen=True):
             return f"no fault struck while {self.subject} was working"
         return ""
 
-    def __str__(self) -> str:
+    @property
+    def summary(self) -> str:
         work = f"{self.subject} {', '.join(self.work) or 'did no work'}"
         if self.faults is None:
             return f"{work}; no faults were requested"
-        count = len(self.faults)
-        listed = "; ".join(self.faults[:MAX_LISTED_FAULTS]) + "; ..." * (count > MAX_LISTED_FAULTS)
-        return f"{work}; {counted(count, 'fault')} struck meanwhile" + (listed and f" ({listed})")
+        return f"{work}; {counted(len(self.faults), 'fault')} struck meanwhile"
+
+    def __str__(self) -> str:
+        faults = self.faults or ()
+        listed = "; ".join(faults[:MAX_LISTED_FAULTS]) + "; ..." * (len(faults) > MAX_LISTED_FAULTS)
+        return self.summary + (listed and f" ({listed})")
 
 
 class Verdict(msgspec.Struct, frozen=True):
@@ -87,9 +94,13 @@ class Verdict(msgspec.Struct, frozen=True):
         return self.passed
 
     def __str__(self) -> str:
-        parts = [str(self.evidence)] if self.passed else self.reasons
+        evidence = self.evidence
+        work, scope = (evidence.summary, "") if evidence.sections else (str(evidence), evidence.scope)
+        parts = [work] if self.passed else self.reasons
         separator = ";\n  " if len(parts) > 1 and sum(map(len, parts)) > MAX_REASONS_WIDTH else "; "
-        text = f"{self.outcome}: {separator.join(filter(None, [*parts, self.evidence.scope]))}"
+        text = f"{self.outcome}: {separator.join(filter(None, [*parts, scope]))}"
+        for heading, lines in evidence.sections:
+            text += "\n    ".join([f"\n  {heading}:", *lines])
         if self.output:
             text += f"\n  Last output of {self.evidence.subject}:\n{textwrap.indent(self.output, '    ')}"
         return text

@@ -8,7 +8,7 @@ import msgspec
 from msgspec.structs import replace
 
 from kubus.bus.address import role_of
-from kubus.chaos.faults import RECOVERY_TIMEOUT_S, ApplicationFault, ScheduledFault, fault_targets
+from kubus.chaos.faults import RECOVERY_TIMEOUT_S, ApplicationFault, Promise, ScheduledFault, fault_targets
 from kubus.chaos.history.behavior import Behavior
 from kubus.chaos.history.checks import Judgement
 from kubus.chaos.history.operations import Operation
@@ -180,6 +180,9 @@ class Observations(msgspec.Struct):
     # For each Pod of the test's rollouts, when it was first seen, and when it was first seen running
     pod_starts: list[tuple[float, float]] | None = None
     unbegun: list[str] = []  # the faults that the user's code has built during a recording, and has not entered
+    untested: list[str] = []  # what a pass does not cover, each with the way to test it
+    kept_promise: Promise | None = None  # in a thorough test, the last one after whose steps all checks have held
+    load: list[tuple[float, float]] = []  # times, each with the machine's runnable threads for each core
 
     def proofs(self) -> dict[int, Event]:
         """Return the proof of each step that has one. A step that strikes Pods in turn has an event for each."""
@@ -247,3 +250,7 @@ class Account(NamedTuple):
     failures: tuple[str, ...] = ()
     doubts: tuple[str, ...] = ()  # what was skipped or not judged, and could hide a failure
     notes: tuple[str, ...] = ()  # what was skipped or not judged, and is only shown
+    untested: tuple[str, ...] = ()  # what a pass does not cover
+
+    def plus(self, other: "Account") -> "Account":
+        return Account(*(own + added for own, added in zip(self, other, strict=True)))

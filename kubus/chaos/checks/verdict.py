@@ -8,10 +8,12 @@ actors that the user has selected, and otherwise the cluster.
 import math
 import re
 from collections import Counter
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 
 from kubus.actors.kubelet.messages import SPARED_RENAMES, SPARED_VOLUME, WRITE_BACK
 from kubus.chaos.checks.observations import FAULT_REVERTED, UNPROVED, Account, CustomActorRecord, Observations
+from kubus.chaos.checks.promises import list_promises, name_broken_promise
+from kubus.chaos.checks.starvation import missed_deadlines
 from kubus.chaos.checks.workload import account_for_probe, account_for_workload
 from kubus.chaos.faults import ONLY_DELETED, OUTLASTED_GRACE, ApplicationFault, FailpointFault
 from kubus.chaos.history.operations import History, Status
@@ -19,6 +21,7 @@ from kubus.chaos.web.account import account_for_traffic
 from kubus.verdict import Evidence, Verdict, counted, decide
 
 MAX_LISTED_OBJECTS = 5  # maximum number of objects to list by name
+MAX_TALLIED_FAULTS = 10  # distinct ones; a thorough test has nine
 STOPPED_EXIT_CODES = (0, 137, 143)  # of a container that a fault has stopped with SIGKILL or SIGTERM
 # What a result depends on, in the evidence of a fault
 POWER_LOSS_CONDITION = re.compile(rf"volume \S+ (?:{SPARED_VOLUME}|{SPARED_RENAMES})|{WRITE_BACK} \S+ s")
@@ -29,22 +32,39 @@ Accountant = Callable[[Observations], Account]
 def evaluate_timeline(timeline: Observations) -> Verdict:
     accounts = {accountant: accountant(timeline) for accountant in ACCOUNTS}
     failures = [text for account in accounts.values() for text in account.failures]
-    doubts = [text for account in accounts.values() for text in account.doubts]
+    doubts = list(dict.fromkeys(text for account in accounts.values() for text in account.doubts))
     notes = [text for account in accounts.values() for text in account.notes]
     subject, accountant = _subject(timeline)
     if work := list(accounts[accountant].work):
         work += [text for each in SUPPORTING_ACCOUNTS if each is not accountant for text in accounts[each].work]
     outcome = "failed" if failures else "inconclusive" if doubts else "passed"
+    if failures:
+        failures[:0] = name_broken_promise(timeline)
     if timeline.repeats and (texts := failures or doubts or work):
         texts.append(f"{outcome} in {timeline.repeats.count(outcome)} of {counted(len(timeline.repeats), 'run')}")
     anomalies = timeline.workload.check.anomalies if timeline.workload else ()
     if shown := next((anomaly for anomaly in anomalies if anomaly.counterexample), None):
         failures[-1] += f"\n  Smallest counterexample ({shown.check}):{str(shown).removeprefix(shown.summary)}"
-    scope = "; ".join(dict.fromkeys(notes))
-    if scope and (reasons := failures or doubts) and "\n" in reasons[-1]:  # it would look like the end of a log
-        reasons[-1], scope = f"{reasons[-1]}\n  Notes: {scope}", ""
-    evidence = Evidence(subject, tuple(work), _faults_during_work(timeline), scope)
+    notes, faults = list(dict.fromkeys(notes)), _faults_during_work(timeline)
+    untested = [text for account in accounts.values() for text in account.untested] if outcome == "passed" else []
+    sections = {
+        "Promises": list_promises(timeline, outcome),
+        "Tested": tally_faults(faults or ()) if outcome == "passed" else (),
+        "Not tested": tuple(untested),
+        "Notes": tuple(notes),
+    }
+    scope = "; ".join([*notes, *(f"not tested: {text}" for text in untested)])
+    evidence = Evidence(subject, tuple(work), faults, scope, tuple(each for each in sections.items() if each[1]))
     return decide(evidence, failures=failures, doubts=doubts, output=_last_output(timeline))
+
+
+def tally_faults(faults: Iterable[str]) -> tuple[str, ...]:
+    """Return a line for each distinct fault, whatever its durations were."""
+    counts = Counter(re.sub(r" for \S+ s$", "", fault) for fault in faults)
+    listed = list(counts.items())[:MAX_TALLIED_FAULTS]
+    lines = [fault + f" ({count} times)" * (count > 1) for fault, count in listed]
+    others = counts.total() - sum(count for _, count in listed)
+    return (*lines, *[f"and {others} more, which --verbose and --timeline show"] * bool(others))
 
 
 def _subject(timeline: Observations) -> tuple[str, Accountant]:
@@ -101,16 +121,17 @@ def account_for_steps(timeline: Observations) -> Account:
     conditions = {text for event in timeline.events for text in POWER_LOSS_CONDITION.findall(event.text)}
     if any(ONLY_DELETED in event.text for event in timeline.events):
         conditions.add(f"a Pod was {ONLY_DELETED}")
+    untested = list(timeline.untested)
     if slow := next((event.text for event in timeline.events if OUTLASTED_GRACE in event.text), ""):
-        conditions.add(f"{slow}, so a complete shutdown was not tested")
+        untested.append(f"a complete shutdown, because {slow}")
     unbegun = [f"{name}: the fault never began, because it needs a `with` block" for name in timeline.unbegun]
     (conditions.update if timeline.steps else doubts.extend)(unbegun)
-    return Account(doubts=tuple(doubts), notes=(*sorted(conditions), *timeline.notes))
+    return Account(doubts=tuple(doubts), notes=(*sorted(conditions), *timeline.notes), untested=tuple(untested))
 
 
 def account_for_pods(timeline: Observations) -> Account:
     if timeline.unreplaced:
-        return Account(failures=(timeline.unreplaced,))
+        return missed_deadlines(timeline, [timeline.unreplaced])
     # To exit and be restarted is a valid way to recover.
     exits = Counter(crash.pod for crash in timeline.crashes if crash.exit_code not in STOPPED_EXIT_CODES)
     notes = tuple(
@@ -127,17 +148,20 @@ def account_for_cluster(timeline: Observations) -> Account:
     started = sum(delay_s is not None for delay_s in delays_s.values())
     note = f"new Pods started during {started} of {counted(len(delays_s), 'lasting fault')}"
     is_subject = _subject(timeline)[1] is account_for_cluster
-    return Account(work, tuple(_cluster_failures(timeline)), notes=(note,) * bool(delays_s and is_subject))
+    account = Account(work, tuple(_lost_objects(timeline)), notes=(note,) * bool(delays_s and is_subject))
+    return account.plus(missed_deadlines(timeline, _cluster_delays(timeline)))
 
 
-def _cluster_failures(timeline: Observations) -> Iterator[str]:
-    if timeline.found is None:
-        if not timeline.interrupted:
-            yield "the test objects could not be read after the faults"
-    elif gone := sorted(set(timeline.acknowledged) - set(timeline.found)):
+def _lost_objects(timeline: Observations) -> Iterator[str]:
+    if timeline.found is not None and (gone := sorted(set(timeline.acknowledged) - set(timeline.found))):
         more = ", ..." if len(gone) > MAX_LISTED_OBJECTS else ""
         count = f"{len(gone)} of {len(timeline.acknowledged)} acknowledged objects"
         yield f"{count} were lost: {', '.join(gone[:MAX_LISTED_OBJECTS])}{more}"
+
+
+def _cluster_delays(timeline: Observations) -> Iterator[str]:
+    if timeline.found is None and not timeline.interrupted:
+        yield "the test objects could not be read after the faults"
     if timeline.behind or (timeline.behind is None and not timeline.interrupted):
         yield f"the last rollout did not converge: {timeline.behind or 'its status is unknown'}"
     if timeline.left:
@@ -154,7 +178,11 @@ def account_for_custom_actors(timeline: Observations) -> Account:
     notes = tuple(f"{actor.name} may be stuck: {text}" for actor in judged for text in actor.unfinished_keys)
     notes += ("such work fails a test that has a recovery timeout",) * bool(notes)
     notes += tuple(_describe_struck_actor(actor) for actor in judged if not actor.is_selected)
-    return Account(work, tuple(_custom_actor_failures(timeline)), tuple(_custom_actor_doubts(timeline)), notes)
+    crashes = (
+        f"{each.name} exited {counted(each.crashes, 'time')} without being killed" for each in judged if each.crashes
+    )
+    account = Account(work, tuple(crashes), tuple(_custom_actor_doubts(timeline)), notes)
+    return account.plus(missed_deadlines(timeline, _custom_actor_delays(timeline)))
 
 
 def _describe_struck_actor(actor: CustomActorRecord) -> str:
@@ -163,11 +191,11 @@ def _describe_struck_actor(actor: CustomActorRecord) -> str:
     return "; ".join([f"{actor.name} {work} after it was first struck", *actor.access_problems])
 
 
-def _custom_actor_failures(timeline: Observations) -> Iterator[str]:
+def _custom_actor_delays(timeline: Observations) -> Iterator[str]:
     for actor in timeline.custom_actors:
         if actor.is_judged and actor.crashes:
-            yield f"{actor.name} exited {counted(actor.crashes, 'time')} without being killed"
-        elif actor.has_served and actor.down:
+            continue
+        if actor.has_served and actor.down:
             yield f"{actor.name} did not recover, and is {actor.down}"
         elif actor.is_judged and not actor.access_problems:
             yield from (f"{actor.name} is stuck: {work}" for work in actor.stuck_keys)

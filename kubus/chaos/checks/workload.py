@@ -6,6 +6,7 @@ from collections.abc import Iterator, Sequence
 
 from kubus.chaos.checks.observations import RESTART_EVENT, Account, Observations, Outage, WorkloadRecord
 from kubus.chaos.checks.outages import write_outages
+from kubus.chaos.checks.starvation import missed_deadlines
 from kubus.chaos.history.operations import History, Kind, Status
 from kubus.verdict import counted
 
@@ -14,11 +15,12 @@ def account_for_workload(timeline: Observations) -> Account:
     if (workload := timeline.workload) is None:
         return Account()
     check, history = workload.check, History(timeline.all_operations())
-    failures = [*(anomaly.summary for anomaly in check.anomalies), *filter(None, [workload.unavailable])]
+    failures = tuple(anomaly.summary for anomaly in check.anomalies)
+    delays = missed_deadlines(timeline, [workload.unavailable])
     doubts, notes = [*check.doubts, *filter(None, [workload.unexplained])], []
     outages = write_outages(timeline)
     if not workload.has_read:
-        failures += _exceeded_gap(timeline, "the workload", outages)
+        delays = delays.plus(_exceeded_gap(timeline, "the workload", outages))
     if unclear := [each for each in history.operations if each.unclear]:
         text = f"{counted(len(unclear), 'operation')} returned something new, such as {unclear[0].unclear}"
         advice = f"if that is an error, make {unclear[0].kind} fail for it"
@@ -26,10 +28,11 @@ def account_for_workload(timeline: Observations) -> Account:
             doubts.append(f"{text}; {advice}" + "".join(f", and otherwise {each}" for each in check.unproved[:1]))
         else:
             notes.append(text)
-    if not (failures or doubts):
+    if not (failures or doubts or any(delays)):
         notes += _describe_unjudged(workload, history, _longest(outages))
         notes += _describe_untested_writes(timeline) if workload.selector and workload.has_read else ()
-    return Account(check.work, tuple(failures), tuple(doubts), tuple(notes))
+    untested = ("the data, because the workload has no read",) * (not workload.has_read)
+    return Account(check.work, failures, tuple(doubts), tuple(notes), untested).plus(delays)
 
 
 def _describe_untested_writes(timeline: Observations) -> Iterator[str]:
@@ -56,25 +59,32 @@ def _describe_unjudged(workload: WorkloadRecord, history: History, outage: Outag
         yield f"{', '.join(names)} refused every {' or '.join(kinds)} before the faults"
     if workload.check.stale:
         yield f"the checks allow {counted(len(workload.check.stale), 'stale read')}"
-    if not workload.has_read:
-        yield "without a read, no data was checked"
 
 
 def account_for_probe(timeline: Observations) -> Account:
-    failures = _exceeded_gap(timeline, "the probe", timeline.outages) or filter(None, [timeline.degraded_probe])
+    delays = _exceeded_gap(timeline, "the probe", timeline.outages)
+    delays = delays if any(delays) else missed_deadlines(timeline, [timeline.degraded_probe])
     times = f"longest outage {longest_outage(timeline).length_s:.2f} s, slowest {timeline.slowest_probe_s:.2f} s"
     work = f"passed {counted(len(timeline.answers), 'probe')} ({times})"
     omitted = "the recorded probe did not run; add --run-recorded-probe to run it, or replace it with --probe"
-    return Account((work,) * bool(timeline.probe), tuple(failures), (omitted,) * bool(timeline.omitted_probe))
+    return Account((work,) * bool(timeline.probe), doubts=(omitted,) * bool(timeline.omitted_probe)).plus(delays)
 
 
-def _exceeded_gap(timeline: Observations, subject: str, outages: Sequence[Outage]) -> list[str]:
-    if not outages or is_tolerated(timeline, outage := _longest(outages)):
-        return []
-    return [
+def _exceeded_gap(timeline: Observations, subject: str, outages: Sequence[Outage]) -> Account:
+    """Judge the longest outage, unless starvation explains it and not a shorter one."""
+    accounts = [
+        missed_deadlines(timeline, [_describe_outage(timeline, subject, outage)], (outage.start_s, outage.end_s))
+        for outage in sorted(outages, key=lambda outage: -outage.length_s)
+        if not is_tolerated(timeline, outage)
+    ]
+    return max(accounts, key=lambda account: bool(account.failures), default=Account())
+
+
+def _describe_outage(timeline: Observations, subject: str, outage: Outage) -> str:
+    return (
         f"{subject} failed for {outage.length_s:.2f} s from {outage.start_s:.1f} s; "
         f"the limit is {timeline.gap_s:g} s; last attempt: {outage.error}"
-    ]
+    )
 
 
 def _longest(outages: Sequence[Outage]) -> Outage:

@@ -14,6 +14,7 @@ site           the cluster's machines, endpoints and networks
 """
 
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from enum import StrEnum
 from typing import Annotated, Any, Literal, assert_never
 
 import msgspec
@@ -493,6 +494,14 @@ class InvalidFaultsError(ValueError):
     """A requested fault is unknown, or the cluster has nothing that it can affect. The user sees the message."""
 
 
+class Promise(StrEnum):
+    """What a store can promise to survive, from the weakest to the strongest."""
+
+    ONE_CRASH = "one crash"
+    CRASH_OF_ALL = "a crash of all members"
+    POWER_LOSS = "a loss of power"
+
+
 class ScheduledFault(msgspec.Struct, frozen=True, omit_defaults=True):
     """A step of a test, which was planned, read from a manifest, or recorded."""
 
@@ -503,9 +512,11 @@ class ScheduledFault(msgspec.Struct, frozen=True, omit_defaults=True):
     overlaps: bool = False  # whether it strikes during the last earlier step that does not, and is as late as that one
     is_quiet: bool = False  # whether the writers stop just before it
     block: str = ""  # the description of the user's block that has held this fault of actors in a recording
+    strikes: Literal[1, 2] = 1  # how often a step that takes each Pod in turn strikes one before it takes the next
+    promise: Promise | None = None  # that the step tests, in a thorough test
 
     def __str__(self) -> str:
-        return self.block or str(self.fault)
+        return self.block or str(self.fault) + " twice in a row" * (self.strikes > 1)
 
     @property
     def effect(self) -> object:

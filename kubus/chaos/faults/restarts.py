@@ -1,6 +1,7 @@
 """Restarts the Pods of a selection one at a time, gracefully or by a crash."""
 
 import asyncio
+from collections.abc import Sequence
 from contextlib import suppress
 from datetime import UTC, datetime
 
@@ -32,6 +33,14 @@ class PodRestarter:
         if not (pods := list(filter(has_owner, matching))):
             raise NoEffectError("no running Pod with an owner is selected")
         return pods
+
+    async def find_successor(self, selection: PodSelection, pod: Object, earlier: Sequence[Object]) -> Object:
+        """Return the Pod that has replaced `pod`, which was one of the `earlier` ones."""
+        known = set(map(uid_of, earlier))
+        new = [each for each in await self.select(selection) if uid_of(each) not in known]
+        if not new:
+            raise NoEffectError(f"nothing has replaced Pod {key_of(pod)}")
+        return max(new, key=lambda each: (key_of(each) == key_of(pod), controller_of(each) == controller_of(pod)))
 
     async def restart(self, pod: Object) -> str:
         """End a Pod, and return the evidence when it is gone. This does not wait for its replacement."""

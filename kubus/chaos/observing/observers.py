@@ -13,6 +13,7 @@ from kubus.chaos.faults.pod_injector import PodInjector
 from kubus.chaos.faults.processes import ActorProcesses, NoEffectError
 from kubus.chaos.faults.site import LocalClusterLayout
 from kubus.chaos.observing.custom_actors import CustomActorMonitor
+from kubus.chaos.observing.load import LoadObserver
 from kubus.chaos.observing.probe import ProbeMonitor, create_probe
 from kubus.chaos.observing.recovery import RECOVERED_UPTIME_S, PodObserver, RecoveryCheck
 from kubus.chaos.observing.settings import RecordingSettings
@@ -43,16 +44,23 @@ async def record_lifecycle_events(layout: LocalClusterLayout, recorder: Timeline
 
 class ObserverFactory:
     def __init__(
-        self, kubelets: PodInjector, layout: LocalClusterLayout, processes: ActorProcesses, listen: EventListener
+        self,
+        kubelets: PodInjector,
+        layout: LocalClusterLayout,
+        processes: ActorProcesses,
+        listen: EventListener,
+        read_load: Callable[[], float] | None,
     ) -> None:
         self._api, self._layout, self._processes, self._listen = kubelets.api, layout, processes, listen
-        self._kubelets = kubelets
+        self._kubelets, self._read_load = kubelets, read_load
         self._environment = ClientEnvironment(layout.network_pid, layout.environment, layout.dns)
 
     async def create(self, options: RecordingSettings, recorder: TimelineRecorder) -> list[Observer]:
         """Return the observers, each after those on whose subjects it depends. Raises InvalidProbeError or BusError."""
         timeline, layout = recorder.timeline, self._layout
         observers: list[Observer] = [_LifecycleEvents(self._listen, layout, recorder)]
+        if self._read_load:
+            observers.append(LoadObserver(self._read_load, recorder))
         if options.spares_cluster(timeline.steps):
             timeline.found, timeline.behind = [], ""
         else:

@@ -13,7 +13,7 @@ from kubus.api.objects.pods import is_ready, is_terminal, is_terminating, phase
 from kubus.api.selectors import parse_label_selector
 from kubus.bus import BusError
 from kubus.chaos.checks.observations import extend_limit_s
-from kubus.chaos.faults import RECOVERY_TIMEOUT_S, CrashPods, Fault, PodFault, PodSelection, sides_of
+from kubus.chaos.faults import RECOVERY_TIMEOUT_S, CrashPods, Fault, PodFault, PodSelection, Promise, sides_of
 from kubus.chaos.faults.pod_selection import list_pods, matching_pods
 from kubus.chaos.faults.pods import explain_selection, longest_back_off_s, working_pods
 from kubus.chaos.faults.processes import event_loop_time
@@ -220,6 +220,9 @@ class PodObserver(Observer):
     async def watch_for_relapse(self) -> None:
         await self._wait(0.0)  # the workload's own limit counts from the recovery of its Pods
 
+    async def check_promise(self, promise: Promise) -> bool:
+        return await self._wait(self._min_uptime_s)
+
     async def settle(self) -> None:
         if self._check.workloads:
             self._recorder.report_progress("for the application to recover")
@@ -227,12 +230,15 @@ class PodObserver(Observer):
 
     async def finish(self) -> None:
         timeline = self._timeline
-        effects = [step.fault.effect for step in timeline.steps if isinstance(step.fault, PodFault)]
-        if timeline.workload and self._has_claims and not any(isinstance(each, PowerLoss) for each in effects):
-            timeline.notes.append("fsync was not tested, which needs the fault power-loss")
-        is_in_turn = len(self._present) > 1 and any(step.strikes_in_turn for step in timeline.steps)
-        if is_in_turn and not any(_crashes_a_majority(step.fault) for step in timeline.steps):
-            timeline.notes.append("no majority was crashed at once, which needs the target majority or all")
+        if any(step.promise for step in timeline.steps):
+            return
+        # Only a default test, which is the one that takes each Pod in turn, can be made thorough.
+        is_default = any(step.strikes_in_turn for step in timeline.steps)
+        if is_default and len(self._present) > 1 and not any(_crashes_a_majority(s.fault) for s in timeline.steps):
+            timeline.untested.append("a crash of all members, or of a majority; add --thorough")
+        if timeline.workload and self._has_claims and not any(isinstance(s.effect, PowerLoss) for s in timeline.steps):
+            remedy = "add --thorough" if is_default else "add the fault power-loss"
+            timeline.untested.append(f"a loss of power, which reveals a missing fsync; use virtual disks, and {remedy}")
 
     async def _wait(self, min_uptime_s: float) -> bool:
         timeline = self._timeline

@@ -33,7 +33,6 @@ from kubus.chaos.faults import (
     ContainerdDownFault,
     CrashPods,
     CustomFault,
-    DeletePods,
     DiskFullFault,
     Disrupt,
     FailpointFault,
@@ -75,9 +74,6 @@ MAX_SKIPPED_FAILPOINT_HITS = 2  # maximum number of hits that a failpoint skips 
 FAILOVER_DURATION_RANGE_S = (10.0, 20.0)  # of a fault of an application, which must notice it and elect a leader
 OVERLAP_START_RANGE = (0.2, 0.6)  # the share of a fault that has passed when a second one strikes
 MIN_WORK_TIME_S = 2.0  # an application works for this long before a fault, so that it has something to lose
-# The graceful restarts at the end of a test shorten a longer grace period to this. That is safe for an application that
-# survives a crash, and one that ignores SIGTERM would otherwise add minutes to each test.
-MAX_GRACE_PERIOD_S = 10
 
 # The parts of the selected Pods that a fault can strike, as fields of `PodSelection`.
 TARGETS: dict[str, dict[str, Any]] = {
@@ -237,17 +233,6 @@ def restrict_to_ports(steps: Sequence[ScheduledFault], ports: tuple[int, ...]) -
 def append_step(steps: Sequence[ScheduledFault], step: ScheduledFault) -> list[ScheduledFault]:
     end_s = max(each.at_s + each.fault.for_s + _recovery_time_s(each.fault) for each in steps)
     return [*steps, replace(step, at_s=round(end_s + MIN_WORK_TIME_S, 1))]
-
-
-def add_final_restarts(steps: Sequence[ScheduledFault], pods: PodSelection) -> list[ScheduledFault]:
-    """End with a graceful restart of each Pod, and then with a crash of each.
-
-    Otherwise, most writes would follow the last kill, and the final reads would be answered from memory.
-    """
-    end_s, each = max(step.at_s + step.fault.for_s for step in steps), replace(pods, part="each")
-    restart, crash = PodFault(each, DeletePods(MAX_GRACE_PERIOD_S)), PodFault(each, CrashPods())
-    # The times give only the order, because each step waits for the recovery from the previous one.
-    return [*steps, ScheduledFault(round(end_s + 0.1, 1), restart), ScheduledFault(round(end_s + 0.2, 1), crash)]
 
 
 def add_quiet_power_losses(steps: Sequence[ScheduledFault]) -> list[ScheduledFault]:

@@ -43,12 +43,14 @@ class ChaosOptions(RecordingSettings, frozen=True):
     ports: tuple[int, ...] = ()  # if set, faults of packets affect only these
     overlap: bool = False  # whether a second fault strikes during each that leaves the containers running
     endpoint_lag_s: float | None = None  # replaces that of each rollout, scale-down, drain and action
+    thorough: bool = False  # whether crashes of all members and losses of power follow the default faults
 
     def validate(self) -> None:
         """Raises InvalidFaultsError, InvalidProbeError, or TypeError for a function with a wrong signature."""
         super().validate()
         self._validate_actions()
         self._validate_traffic()
+        self._validate_thorough()
         is_replay, unknown = self.steps is not None, [each for each in self.targets if each not in TARGETS]
         is_aimed = self.targets or self.fault_duration_s is not None
         needs_leader = "leader" in self.targets or any(step.strikes_leader for step in self.steps or ())
@@ -68,6 +70,19 @@ class ChaosOptions(RecordingSettings, frozen=True):
 
     def _selectors(self) -> list[str]:
         return [*super()._selectors(), self.peers]
+
+    def _validate_thorough(self) -> None:
+        if not self.thorough:
+            return
+        if self.steps is not None:
+            raise InvalidFaultsError("replayed faults and manifests keep their plan, so they cannot be made thorough")
+        if not (self.pods and self.workload and self.has_members and self.workload.read):
+            raise InvalidFaultsError("a thorough test needs a selector for Pods, and a workload with a read")
+        if not self.has_final_restarts or self.overlap or {"majority", "all"} & set(self.targets):
+            raise InvalidFaultsError(
+                "a thorough test begins with the default faults, which strike one member at a time; omit the faults, "
+                "actions, targets, peers, overlap and traffic"
+            )
 
     def _validate_traffic(self) -> None:
         if self.endpoint_lag_s is not None and not 0 <= self.endpoint_lag_s <= MAX_LAG_S:

@@ -34,6 +34,7 @@ from kubus.chaos.faults import (
     PodFault,
     PodKillFault,
     PodSelection,
+    Promise,
     ScheduledFault,
     fault_targets,
 )
@@ -42,14 +43,15 @@ from kubus.chaos.faults.pod_injector import PodInjector
 from kubus.chaos.faults.pods import PodKiller, explain_selection
 from kubus.chaos.faults.processes import ActorProcesses, NoEffectError
 from kubus.chaos.faults.site import LocalClusterLayout, discover_cluster_layout
+from kubus.chaos.observing.load import read_load
 from kubus.chaos.observing.observers import EventListener, ObserverFactory, record_lifecycle_events
 from kubus.chaos.observing.settings import RecordingSettings
+from kubus.chaos.planning.endings import add_final_restarts, add_further_promises, move_crashes_ahead, power_loss_of
 from kubus.chaos.planning.fault_names import real_kinds
 from kubus.chaos.planning.plan import (
     FIRST_FAULT_DELAY_RANGE_S,
     MIN_WORK_TIME_S,
     FaultTargets,
-    add_final_restarts,
     add_overlaps,
     add_quiet_power_losses,
     append_step,
@@ -103,7 +105,8 @@ async def connect_runner(
         on_event(Event(0.0, OMITTED_EVENT, machine))
     if not layout.apiservers:
         raise NotSteady("no API server runs on this machine; run the command on a control-plane machine")
-    return ChaosRunner(client, layout, SystemClock(), ActorProcesses(layout.machines), record_lifecycle_events)
+    processes = ActorProcesses(layout.machines)
+    return ChaosRunner(client, layout, SystemClock(), processes, record_lifecycle_events, read_load)
 
 
 async def _while_cluster_runs(run: Coroutine[Any, Any, Timeline], layout: LocalClusterLayout) -> Timeline:
@@ -138,6 +141,7 @@ class ChaosRunner:
         clock: Clock,
         processes: ActorProcesses,
         listen: EventListener,
+        read_load: Callable[[], float] | None = None,  # a simulation has no machine
     ) -> None:
         self.layout = layout
         self._clock = clock
@@ -145,7 +149,7 @@ class ChaosRunner:
         self._injector = FaultInjector(processes, layout.nodes, layout.omitted)
         self._api = ApiClient(client, layout.apiservers)
         self._pod_injector = PodInjector(client, self._api, layout.kubelets, layout.run_dir)
-        self._observers = ObserverFactory(self._pod_injector, layout, processes, listen)
+        self._observers = ObserverFactory(self._pod_injector, layout, processes, listen, read_load)
 
     async def plan_and_run(self, options: ChaosOptions, on_event: Callable[[Event], None]) -> Timeline:
         """Schedule and inject the faults. If the test fails and `shrink` is set, find a minimal set of faults."""
@@ -156,6 +160,8 @@ class ChaosRunner:
             fault.effect != PauseContainers() for fault in _pod_faults(steps)
         ):
             options = replace(options, notes=("the default fault pause cannot work here; name it to see why",))
+        if options.thorough and not any(step.promise is Promise.POWER_LOSS for step in steps):
+            options = replace(options, skipped=(*options.skipped, f"{Promise.POWER_LOSS}, which needs virtual disks"))
         if options.steps and not options.actors:
             options = replace(options, actors=self._infer_selection(steps))
         options = await self.resolve_subjects(options, steps)
@@ -262,6 +268,8 @@ class ChaosRunner:
         named = [*real_kinds(options.faults or (), bool(targets.pods)), *targets.actions]
         kinds = default_fault_kinds(targets) if is_default else named
         steps = generate_schedule(options.seed, options.duration_s, kinds, targets)
+        if options.has_final_restarts:
+            steps = move_crashes_ahead(steps)
         if options.has_default_workload_faults:
             pause = generate_schedule(options.seed, 0.0, ["pause"], targets)
             if await self._pod_injector.can_inject(_pod_faults(pause)[0]):
@@ -274,7 +282,19 @@ class ChaosRunner:
             steps = add_overlaps(options.seed, steps)
         if options.has_final_restarts:
             steps = add_final_restarts(steps, PodSelection((options.namespace,), options.pods))
-        return steps
+        return await self._make_thorough(options, steps) if options.thorough else steps
+
+    async def _make_thorough(self, options: ChaosOptions, steps: Sequence[ScheduledFault]) -> list[ScheduledFault]:
+        """Without virtual disks, the crashes are still worth trying, although the test cannot pass."""
+        pods, can_lose_power = PodSelection((options.namespace,), options.pods), True
+        await self._pod_injector.validate(_pod_faults(steps))  # so that only the power loss can be refused below
+        try:
+            await self._pod_injector.validate([power_loss_of(pods)])
+        except InvalidFaultsError as refusal:
+            warn_unused(f"this thorough test cannot pass, because it cannot {refusal}")
+            can_lose_power = False
+        count = len(await PodMembers(self._api, pods)())
+        return add_further_promises(options.seed, steps, pods, count, can_lose_power=can_lose_power)
 
     async def _count_pods(self, options: ChaosOptions) -> int:
         selectors = {options.pods, options.workload.members if options.workload else ""} - {""}

@@ -18,6 +18,8 @@ from kubus.chaos.faults import (
     Disrupt,
     PodFault,
     PodKillFault,
+    PodSelection,
+    Promise,
     ScheduledFault,
     fault_targets,
 )
@@ -47,6 +49,8 @@ class ScheduleRunner:
     recording: Recording
     actions: Mapping[str, Action] = field(default_factory=dict)
     environment: Mapping[str, str] = field(default_factory=dict)  # of their commands
+    _promise: Promise | None = None  # that of the latest step
+    _has_broken_promise: bool = False
 
     async def run(self, actors: Sequence[str]) -> None:
         timeline = self.recording.timeline
@@ -102,6 +106,7 @@ class ScheduleRunner:
 
     async def _take_aim(self, step: ScheduledFault) -> ScheduledFault:
         """Wait for the application if the step asks for that, and put the leader's name into its fault."""
+        await self._check_promise_before(step)
         if step.strikes_in_turn:
             is_first = step is next(each for each in self.recording.timeline.steps if each.strikes_in_turn)
             if is_first:
@@ -118,6 +123,15 @@ class ScheduleRunner:
             return replace(step, fault=replace(fault, pods=leader))
         return step
 
+    async def _check_promise_before(self, step: ScheduledFault) -> None:
+        """Run the checks between two promises, because the harm of a later fault would hide which one is broken."""
+        tested, self._promise = self._promise, step.promise
+        if tested and tested != step.promise and not self._has_broken_promise:
+            self.recording.recorder.report_progress(f"for the checks after {tested}")
+            self._has_broken_promise = not await self.recording.check_promise(tested)
+        if self._has_broken_promise:
+            raise NoEffectError("no further fault is injected, because a check has failed")
+
     async def _wait_for_application(self, step: ScheduledFault) -> None:
         is_working = await self.recording.wait_until_working()
         if not is_working or (step.may_restart_pods and not await self.recording.wait_until_caught_up()):
@@ -132,13 +146,7 @@ class ScheduleRunner:
                     prove(proof.evidence, pods=struck_pods(proof))
                     await asyncio.sleep(fault.for_s)
             case PodFault(effect=DeletePods() as deletion) if step.strikes_in_turn:
-                restarter = PodRestarter(self.pod_injector, deletion)
-                for pod in (pods := await restarter.select(fault.pods)):
-                    if pod is not pods[0]:
-                        await self._wait_for_application(step)
-                    if pod is pods[-1] and step is timeline.steps[-1]:
-                        await self.recording.rest()
-                    prove(await restarter.restart(pod), pods=(pod["metadata"]["name"],))
+                await self._restart_in_turn(step, fault.pods, PodRestarter(self.pod_injector, deletion), prove)
             case PodFault():
                 async with AsyncExitStack() as pause:
                     if step.is_quiet:
@@ -161,6 +169,23 @@ class ScheduleRunner:
                 await self.injector.repeat_block(step, prove)
             case _:
                 await self.injector.inject(fault, prove)
+
+    async def _restart_in_turn(
+        self, step: ScheduledFault, selection: PodSelection, restarter: PodRestarter, prove: Prove
+    ) -> None:
+        """The wait for the application includes new writes, so a second strike has something to lose."""
+        for pod in (pods := await restarter.select(selection)):
+            if pod is not pods[0]:
+                await self._wait_for_application(step)
+            victim = pod
+            if step.strikes > 1:
+                earlier = await restarter.select(selection)
+                prove(await restarter.restart(pod), pods=(pod["metadata"]["name"],))
+                await self._wait_for_application(step)
+                victim = await restarter.find_successor(selection, pod, earlier)
+            if pod is pods[-1] and step is self.recording.timeline.steps[-1]:
+                await self.recording.rest()
+            prove(await restarter.restart(victim), pods=(victim["metadata"]["name"],))
 
 
 def _group_overlapping(steps: Sequence[ScheduledFault]) -> list[list[int]]:

@@ -2,7 +2,7 @@
 
 from contextlib import AbstractAsyncContextManager, nullcontext
 
-from kubus.chaos.faults import Fault
+from kubus.chaos.faults import Fault, Promise
 from kubus.errors import KubusError
 
 
@@ -34,6 +34,10 @@ class Observer:
 
     async def watch_for_relapse(self) -> None:
         """Watch the subject for as long as after the last step, because all of it is about to be restarted."""
+
+    async def check_promise(self, promise: Promise) -> bool:
+        """Return whether the subject has survived the steps so far, the last of which have tested this promise."""
+        return True
 
     async def expect(self, fault: Fault) -> None:
         """Note how the targets of a fault work, just before the user's code injects it."""

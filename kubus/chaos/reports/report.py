@@ -7,7 +7,6 @@ summarized in a table.
 import base64
 import hashlib
 import math
-import re
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import replace
@@ -25,6 +24,7 @@ from kubus.chaos.checks.observations import (
     Observations,
     Outage,
 )
+from kubus.chaos.checks.verdict import tally_faults
 from kubus.chaos.checks.workload import is_tolerated, longest_outage
 from kubus.chaos.history.checks import MAX_SHOWN_OPERATIONS, Anomaly, Judgement
 from kubus.chaos.history.operations import Kind
@@ -46,15 +46,12 @@ class _FaultRecord(NamedTuple):
 def summarize(timeline: Observations) -> Iterator[str]:
     """Yield a few lines about the faults and the probe, which precede the verdict."""
     proofs = {step: event.text for step, event in timeline.proofs().items()}
-    yield f"{len(proofs)} of {counted(len(timeline.steps), 'fault')} took effect{':' if proofs else '.'}"
-    if len(proofs) <= MAX_SUMMARIZED_FAULTS:
-        yield from (f"  {timeline.steps[step]} ({proof})" for step, proof in proofs.items())
-    else:
-        faults = Counter(re.sub(r" for \S+ s$", "", str(timeline.steps[step])) for step in proofs)
-        listed = faults.most_common(MAX_SUMMARIZED_FAULTS)
-        yield from (f"  {fault} ({counted(count, 'time')})" for fault, count in listed)
-        if others := len(proofs) - sum(count for _, count in listed):
-            yield f"  and {others} more, which --verbose and --timeline show"
+    lines: Collection[str] = [f"{timeline.steps[step]} ({proof})" for step, proof in proofs.items()]
+    if len(proofs) > MAX_SUMMARIZED_FAULTS:
+        has_passed = timeline.result is not None and timeline.result.passed  # then the verdict has this list
+        lines = () if has_passed else tally_faults(str(timeline.steps[step]) for step in proofs)
+    yield f"{len(proofs)} of {counted(len(timeline.steps), 'fault')} took effect{':' if lines else '.'}"
+    yield from (f"  {line}" for line in lines)
     if not (timeline.selected_roles or timeline.applications) and (starts := _describe_pod_starts(timeline)):
         yield "While the faults lasted:"
         yield from (f"  {timeline.steps[step]}: {text}" for step, text in starts.items())
@@ -114,14 +111,16 @@ def render_html_report(timeline: Observations) -> str:
 def _render_verdict(timeline: Observations) -> Iterator[str]:
     if (result := timeline.result) is not None:
         yield f'<p class="{result.outcome}"><strong>{result.outcome}</strong></p><ul>'
-        for reason in result.reasons or [str(result.evidence)]:
+        for reason in result.reasons or [result.evidence.summary]:
             first_line, _, rest = map(escape, reason.partition("\n"))
             opened = " open" * bool(timeline.traffic)  # no other section has the causes and the advice
             details = rest and f"<details{opened}><summary>Details</summary><pre>{rest}</pre></details>"
             yield f"<li>{first_line}{details}</li>"
         yield "</ul>"
-        if result.evidence.scope:
-            yield f"<p>Notes: {escape(result.evidence.scope)}</p>"
+        # The timelines of earlier releases have only a scope.
+        scope = result.evidence.scope
+        for heading, lines in result.evidence.sections or [("Notes", (scope,))] * bool(scope):
+            yield f"<p>{escape(heading)}:</p><ul>{''.join(f'<li>{escape(line)}</li>' for line in lines)}</ul>"
         if result.output:
             yield f"<h2>Last output</h2><pre>{escape(result.output)}</pre>"
 

@@ -5,10 +5,11 @@ from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
 
 from kubus.chaos.checks.observations import FAULT_INJECTED, Account, Observations
+from kubus.chaos.checks.starvation import missed_deadlines
 from kubus.chaos.faults import Disrupt, PodFault
 from kubus.chaos.web.advice import advise
 from kubus.chaos.web.causes import Cause, Hazard, explain, was_killed
-from kubus.chaos.web.records import UNSENT, HttpRequest, TrafficRecord
+from kubus.chaos.web.records import TIMED_OUT, UNSENT, HttpRequest, TrafficRecord
 from kubus.chaos.web.traffic import MIN_RATE, Traffic
 from kubus.verdict import counted
 
@@ -44,29 +45,39 @@ def account_for_traffic(timeline: Observations) -> Account:
     excused = [(each, hazard) for each, hazard in explained if hazard and hazard.cause is Cause.SLOW_CLUSTER]
     dropped = [(each, hazard) for each, hazard in explained if not hazard or hazard.cause is not Cause.SLOW_CLUSTER]
     sent, allowed = [each for each in record.requests if each.error != UNSENT], record.traffic.max_error_percent
-    failures, doubts = [], list(_doubts(record))
+    failed, doubts = Account(), list(_doubts(record))
     if _exceeds(dropped, sent, allowed):
         summary = f"{_name_steps(timeline, dropped)} dropped {len(dropped):,} of {len(sent):,} requests"
         summary += f" ({allowed:g} % are allowed)" * bool(allowed) + f", with an endpoint lag of {lag_s:g} s"
-        failures.append(summary + _describe_causes(dropped, record, lag_s))
+        failed = Account(failures=(summary + _describe_causes(dropped, record, lag_s),))
+        late = [request for request, hazard in dropped if _has_missed_deadline(request, hazard)]
+        if not _exceeds([pair for pair in dropped if not _has_missed_deadline(*pair)], sent, allowed):
+            period = min(each.start_s for each in late), max(each.end_s for each in late)
+            failed = missed_deadlines(timeline, failed.failures, period)
     elif _exceeds(explained, sent, allowed):
         causes = _describe_causes(excused, record, lag_s)
         doubts.append(f"{len(excused):,} requests went to Pods that had stopped{causes}")
     ambiguous = [each for each in sent if each.may_be_cut and not each.error]
-    if ambiguous and _exceeds([*ambiguous, *dropped], sent, allowed + MAX_CROSSING_PERCENT) and not failures:
+    if ambiguous and _exceeds([*ambiguous, *dropped], sent, allowed + MAX_CROSSING_PERCENT) and not any(failed):
         doubts.append(
             f"{len(ambiguous):,} of {len(sent):,} requests were answered only when repeated, because the server closed "
             "a kept-alive connection as soon as it got them; clients that do not retry would fail"
         )
     last = [each for each in sent if record.settled_s is not None and each.start_s > record.settled_s]
     lasting = [each for each, hazard in explained if hazard is None and each in last]
-    if not failures and _exceeds(lasting, last, allowed + LASTING_ERROR_PERCENT):
-        failures.append(f"{len(lasting)} of {len(last)} requests still failed at the end ({_count_errors(lasting)})")
+    if not any(failed) and _exceeds(lasting, last, allowed + LASTING_ERROR_PERCENT):
+        text = f"{len(lasting)} of {len(last)} requests still failed at the end ({_count_errors(lasting)})"
+        failed = missed_deadlines(timeline, [text])
     answered = [each.end_s - each.start_s for each in sent if not each.error]
     work = f"answered {len(answered):,} of {len(sent):,} requests (slowest {max(answered, default=0):.2f} s)"
-    return Account(
-        (work,) * bool(answered), tuple(failures), tuple(doubts), () if failures else tuple(_notes(record, lag_s))
-    )
+    notes = () if failed.failures else tuple(_notes(record, lag_s))
+    return Account((work,) * bool(answered), doubts=tuple(doubts), notes=notes).plus(failed)
+
+
+def _has_missed_deadline(request: HttpRequest, hazard: Hazard | None) -> bool:
+    """Return whether a limit of the client, of a proxy, of a readiness probe or of a shutdown has dropped a request."""
+    is_late = hazard is not None and hazard.cause in (Cause.READINESS_LOST, Cause.GRACE_TOO_SHORT)
+    return is_late or request.error in (TIMED_OUT, "status 504")
 
 
 def _exceeds(part: Sequence[object], whole: Sequence[object], percent: float) -> bool:

@@ -6,7 +6,7 @@ reads omit those of earlier runs.
 
 import asyncio
 import secrets
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import AbstractAsyncContextManager, AsyncExitStack
 from functools import partial
 from operator import attrgetter
@@ -14,8 +14,9 @@ from operator import attrgetter
 from msgspec.structs import replace
 
 from kubus.chaos.checks.observations import FAULT_INJECTED, FAULT_VERIFIED, RESTART_EVENT, WorkloadRecord
+from kubus.chaos.faults import Promise
 from kubus.chaos.history.behavior import judge_recovery, measure, time_per_value
-from kubus.chaos.history.checks import judge
+from kubus.chaos.history.checks import Judgement, judge
 from kubus.chaos.history.operations import History, Kind, Operation, Status, is_set_read
 from kubus.chaos.recording.observer import NotSteady, Observer
 from kubus.chaos.recording.timeline import TimelineRecorder
@@ -28,6 +29,7 @@ from kubus.chaos.workload.preflight import SelfTest
 from kubus.chaos.workload.session import Calibration
 
 POLL_INTERVAL_S = 0.5
+BRIEF_POLL_INTERVAL_S = 0.1  # between the final restarts, whose delays add up
 REGISTERS = 3  # that are written throughout; few, so that clients often meet on one
 BASELINE_TIME_S = 2.0  # the first fault of a schedule is due no earlier
 # The baseline is extended until it has this many operations of each member. A share of errors needs more of them.
@@ -56,6 +58,7 @@ class WorkloadRunner(Observer):
         self._pool = ClientPool(self._application, self._keys)
         self._resting: AsyncExitStack | None = None  # holds the writers from the last restart on
         self._is_ending = False  # whether the final restarts have begun
+        self._interim = Judgement()  # of the last checks between two promises
         self._recovered_events = 0  # the number of events of faults from which the members have recovered
         # Without the check `agree`, members may be shards. The first comparison then shows whether they are replicas.
         self._are_replicas = True if "agree" in workload.all_checks else None
@@ -105,6 +108,19 @@ class WorkloadRunner(Observer):
             await self._wait_for_recovery(self._recorder.elapsed_s())
         self._is_ending = True
 
+    async def check_promise(self, promise: Promise) -> bool:
+        """A read would consume the values of a queue, so the promises of a queue are judged together at the end."""
+        if not await self.wait_until_working():
+            return False
+        if self._workload.model != "queue":
+            async with self.quiet():
+                reads, members = await self._read_end_state(self._create_reader(), has_settled=True)
+                history = self._history_of(members, reads)
+                self._interim = judge(history, self._workload.all_checks or None)
+            if not (self._interim.anomalies or self._interim.doubts or self._interim.unproved):
+                self._recorder.timeline.kept_promise = promise
+        return not self._interim.anomalies
+
     async def rest(self) -> None:
         self._resting = AsyncExitStack()
         await self._resting.enter_async_context(self.quiet())
@@ -123,10 +139,12 @@ class WorkloadRunner(Observer):
         if self._workload.read is not None:
             self._recorder.report_progress("for the final read from every member")
             reader = self._create_reader()
-            reads, record.members = await self._read_end_state(reader)
+            reads, record.members = await self._read_end_state(reader, has_settled=self._resting is not None)
             self._history.extend(reads)
             unread = reader.consume_error
         record.check = judge(self._history_of(record.members), self._workload.all_checks or None, unread=unread)
+        if self._interim.anomalies and not record.check.anomalies:  # later writes can hide the loss of a register
+            record.check = self._interim
 
     async def close(self) -> None:
         if self._recorder.timeline.interrupted:  # the user's own checks expect final reads
@@ -137,9 +155,11 @@ class WorkloadRunner(Observer):
         for each in self._history:
             (timeline.set_reads if is_set_read(each) and not each.final else timeline.history).append(each)
 
-    async def _read_end_state(self, reader: FinalReader) -> tuple[list[Operation], tuple[str, ...]]:
-        """During a rest, the members have had their time to settle. Only the writes since then may still need it."""
-        if self._resting and self._workload.model != "queue":
+    async def _read_end_state(
+        self, reader: FinalReader, *, has_settled: bool
+    ) -> tuple[list[Operation], tuple[str, ...]]:
+        """If the members have had their time to settle, only the latest writes may still need it."""
+        if has_settled and self._workload.model != "queue":
             reads, members = await reader.read(0.0)
             if not judge(History([*self._history, *reads], members), ["lost"]).lost:
                 return reads, members
@@ -152,9 +172,10 @@ class WorkloadRunner(Observer):
     def _count_fault_events(self) -> int:
         return sum(event.what in (FAULT_INJECTED, FAULT_VERIFIED) for event in self._recorder.timeline.events)
 
-    def _history_of(self, members: tuple[str, ...]) -> History:
+    def _history_of(self, members: tuple[str, ...], reads: Sequence[Operation] = ()) -> History:
         restarts = (event for event in self._recorder.timeline.events if event.what == RESTART_EVENT)
-        return History(self._history, members, tuple((pod, event.at_s) for event in restarts for pod in event.pods))
+        operations = sorted([*self._history, *reads], key=attrgetter("start_s"))
+        return History(operations, members, tuple((pod, event.at_s) for event in restarts for pod in event.pods))
 
     async def _take_baseline(self) -> None:
         """Watch every member without faults, until one has acknowledged a write."""
@@ -180,8 +201,11 @@ class WorkloadRunner(Observer):
         record, application = self._record, self._application
         since_s, self._recovered_events = self._recorder.elapsed_s(), self._count_fault_events()
         first = len(self._history)
-        earlier = [] if ended_s is None else [each for each in self._history if each.start_s >= ended_s]
         is_brief = self._is_ending and ended_s is None and self._workload.model != "queue"
+        if is_brief:  # a member usually serves before its Pod is seen to be ready, and those operations count too
+            events = self._recorder.timeline.events
+            ended_s = max((event.at_s for event in events if event.what == FAULT_VERIFIED), default=since_s)
+        earlier = [] if ended_s is None else [each for each in self._history if each.start_s >= ended_s]
         judge_now = partial(
             judge_recovery,
             faults_ended_s=ended_s,
@@ -189,7 +213,7 @@ class WorkloadRunner(Observer):
             is_brief=is_brief,
         )
         while not record.unavailable:
-            await asyncio.sleep(POLL_INTERVAL_S)
+            await asyncio.sleep(BRIEF_POLL_INTERVAL_S if is_brief else POLL_INTERVAL_S)
             members, times_s = application.running or application.seats, (since_s, self._recorder.elapsed_s())
             found = judge_now(
                 record.baseline, earlier + self._history[first:], members, *times_s, application.recovery_timeout_s

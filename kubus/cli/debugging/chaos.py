@@ -38,7 +38,7 @@ MAX_DURATION_S = 3600.0
 REPORT_FILE_MODE = 0o666  # the umask decides, as for the redirected output of the command
 HEADER_BYTES = 4096  # identify an earlier report, which with a long history can have any size
 # Manifests take the place of these.
-TARGET_PARAMETERS = ("faults", "actors", "pods", "peers", "ports", "targets", "fault_duration", "overlap")
+TARGET_PARAMETERS = ("faults", "actors", "pods", "peers", "ports", "targets", "fault_duration", "overlap", "thorough")
 RECORDED_PARAMETERS = (*TARGET_PARAMETERS, "seed", "duration", "namespace", "manifests")  # a replay's file has them
 
 
@@ -60,8 +60,14 @@ RECORDED_PARAMETERS = (*TARGET_PARAMETERS, "seed", "duration", "namespace", "man
 @click.option(
     "--faults",
     help="Fault types and failpoints to inject, separated by commas. Default: those of kill, pause and failpoint that "
-    "can affect the targets; kill and partition with a target; with a workload also pause, and finally a graceful "
-    "restart and a crash of each Pod.",
+    "can affect the targets; kill and partition with a target; with a workload also pause, and finally two crashes, "
+    "a graceful restart and another crash of each Pod.",
+)
+@click.option(
+    "--thorough",
+    is_flag=True,
+    help="After the default faults of a workload, also crash all members at once, and cut their power. A failure "
+    "names the promise that is broken. The power loss needs virtual disks.",
 )
 @click.option(
     "--action",
@@ -179,7 +185,8 @@ def command(
     kubus chaos --simulate --config cluster.yaml -f app.yaml --actor sites --check checks:check_sites
 
     The exit status is 1 if a check failed, and 7 if the run is inconclusive: a fault did not take effect, a selected
-    custom actor did no work, a member could not be read, or a recorded probe did not run.
+    custom actor did no work, a member could not be read, a recorded probe did not run, or only a deadline was missed
+    on a starved machine.
     """
     _check_usage(click.get_current_context().params)
     from kubus.chaos.faults import InvalidFaultsError
@@ -196,6 +203,7 @@ def command(
     fields = read_workload_options(values) | read_traffic_options(values)
     fields |= {
         "overlap": values["overlap"],
+        "thorough": values["thorough"],
         "recovery_timeout_s": values["recovery_timeout"],
         "on_verdict": runs.append,
     }

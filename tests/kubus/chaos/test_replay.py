@@ -16,7 +16,7 @@ URL = "http://localhost:8080/"
 UNRECORDED_OPTIONS = {
     *("faults", "pods", "peers", "namespace", "targets", "fault_duration_s"),  # the recorded steps are their result
     *("shrink", "repeat", "omitted_probe", "notes"),  # the replay chooses them
-    *("ports", "overlap", "endpoint_lag_s"),  # they also only shape the steps
+    *("ports", "overlap", "endpoint_lag_s", "thorough"),  # they also only shape the steps
     *("actions", "on_verdict"),  # code
 }
 RECORDED_AS = {"watched_pods": "pods", "recovery_timeout_s": "given_recovery_timeout_s"}

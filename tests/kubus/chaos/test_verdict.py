@@ -194,7 +194,23 @@ def test_a_run_without_evidence_is_inconclusive(run, doubt):
 def test_a_pass_names_its_subject_the_work_and_the_faults(faults, changes, subject, work):
     verdict = evaluate_timeline(struck(*faults, **changes))
     scope = "1 of 1 acknowledged write met no restart" if work is DATA_WORK and subject != "the datastore" else ""
-    assert verdict.passed and verdict.evidence == Evidence(subject, work, tuple(map(str, faults)), scope)
+    names = tuple(map(str, faults))
+    sections = (("Tested", names), ("Notes", (scope,)))[: 1 + bool(scope)]
+    assert verdict.passed and verdict.evidence == Evidence(subject, work, names, scope, sections)
+
+
+def test_a_pass_has_a_short_first_line_and_then_says_what_was_and_was_not_tested():
+    run = struck(KILL, POD_KILL, KILL, notes=["a note"], untested=["a loss of power"])
+    assert str(evaluate_timeline(run)).splitlines() == [
+        "passed: the cluster kept 2 acknowledged objects, ran 3 rollouts; 3 faults struck meanwhile",
+        "  Tested:",
+        "    kill sites@w1 (2 times)",
+        "    kill a Pod with app=db in the namespace default",
+        "  Not tested:",
+        "    a loss of power",
+        "  Notes:",
+        "    a note",
+    ]
 
 
 def test_an_application_that_has_not_recovered_is_not_said_to_have():
@@ -321,7 +337,7 @@ def test_a_verdict_names_the_volumes_that_a_power_loss_has_spared():
     texts = (f"db-0: volume {name} {SPARED_VOLUME}, stopped" for name in ("wal", "data", "wal"))
     run.events = [replace(event, text=text) for event, text in zip(run.events, texts, strict=True)]
     reason = "could not lose power, because it is no virtual disk"
-    assert str(evaluate_timeline(run)).endswith(f"); volume data {reason}; volume wal {reason}")
+    assert str(evaluate_timeline(run)).endswith(f"Notes:\n    volume data {reason}\n    volume wal {reason}")
 
 
 def test_a_pass_shows_its_conditions_and_the_exits_that_no_signal_explains():
@@ -331,7 +347,7 @@ def test_a_pass_shows_its_conditions_and_the_exits_that_no_signal_explains():
     run.events[1] = replace(run.events[1], text=f"db-0: {WRITE_BACK} 30 s, stopped")
     assert evaluate_timeline(run).evidence.scope == f"db-0 exited with an error 1 time; {WRITE_BACK} 30 s; a note"
     run.conclude(evaluate_timeline(run))
-    assert "30 s; a note" in run.html()
+    assert "30 s</li><li>a note" in run.html()
 
 
 def test_an_interrupted_run_fails_only_for_what_it_has_seen():
@@ -343,4 +359,4 @@ def test_an_interrupted_run_fails_only_for_what_it_has_seen():
 
 def test_notes_do_not_continue_the_last_line_of_a_log():
     run = struck(POD_KILL, unreplaced="it is down\n  its log", notes=["a note"])
-    assert str(evaluate_timeline(run)) == "failed: it is down\n  its log\n  Notes: a note"
+    assert str(evaluate_timeline(run)) == "failed: it is down\n  its log\n  Notes:\n    a note"

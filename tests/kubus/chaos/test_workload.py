@@ -13,7 +13,7 @@ from kubus import History, Member, NotSteady, Workload
 from kubus.actors.kubelet.messages import PowerLoss
 from kubus.chaos.checks.observations import FAULT_REVERTED, RESTART_EVENT, Event, WorkloadRecord
 from kubus.chaos.checks.verdict import evaluate_timeline
-from kubus.chaos.faults import CrashPods, PodFault, PodSelection
+from kubus.chaos.faults import CrashPods, PodFault, PodSelection, Promise
 from kubus.chaos.faults.pods import FaultProof
 from kubus.chaos.planning.plan import TARGETS, Aim, FaultTargets, generate_schedule
 from kubus.chaos.programs.options import ChaosOptions
@@ -212,6 +212,18 @@ class TestClients:
             Workload(append, read, clients=1, rate=500, checks=checks, recovery_timeout_s=2), lambda: self.running, step
         )
         assert ("a member did not catch up within 2 s: b lacks" in str(run.result)) == must_agree
+
+    def test_the_checks_between_two_promises_find_a_loss_even_if_the_data_returns_later(self):
+        async def step(recording):
+            assert await recording.check_promise(Promise.ONE_CRASH)
+            async with recording.quiet():
+                saved = self.file.read_text()
+                self.file.write_text("".join(saved.splitlines(keepends=True)[:-1]))
+                assert not await recording.check_promise(Promise.CRASH_OF_ALL)
+                self.file.write_text(saved)
+
+        run = record(Workload(append, read_all, clients=1, rate=500), lambda: self.running, step)
+        assert run.kept_promise == Promise.ONE_CRASH and "lost" in run.result.reasons[0]
 
     def test_the_verdict_counts_the_writes_after_the_last_restart(self):
         run = self.run()

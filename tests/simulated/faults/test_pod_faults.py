@@ -31,7 +31,7 @@ from kubus.chaos.faults.processes import NoEffectError
 from kubus.chaos.faults.restarts import PodRestarter
 from kubus.chaos.observing.recovery import RecoveryCheck
 from kubus.chaos.observing.steady_state import deployment_manifest
-from kubus.chaos.planning.plan import add_final_restarts
+from kubus.chaos.planning.endings import add_final_restarts
 from kubus.chaos.programs.options import ChaosOptions
 from kubus.chaos.recording.observer import NotSteady
 from kubus.chaos.reports.report import summarize
@@ -179,31 +179,40 @@ def test_faults_strike_their_target_and_the_verdict_names_the_application(target
         ("Deployment", {"replicas": 1, "strategy": {"type": "Recreate"}}),
     ],
 )
-def test_the_final_restarts_take_each_pod_twice_and_only_when_all_are_ready(kind, spec, monkeypatch):
+def test_the_final_restarts_take_each_pod_four_times_and_only_when_all_are_ready(kind, spec, monkeypatch):
     async def count_and_restart(restarter, pod):
-        ready.append(sum(map(is_ready, await restarter.select(APP))))
+        ready.append(sum(map(is_ready, pods := await restarter.select(APP))))
+        originals.extend([] if originals else [each["metadata"]["name"] for each in pods])
         templates.add(pod["metadata"]["labels"].get("pod-template-hash"))
         return await restart(restarter, pod)
 
     restart, ready, templates, count = PodRestarter.restart, [], set(), spec["replicas"]
+    originals = []
     monkeypatch.setattr(PodRestarter, "restart", count_and_restart)
     members = deployment_manifest() | {"kind": kind, "metadata": {"name": "db", "namespace": "default"}}
     members["spec"] |= spec
     members["spec"]["template"]["spec"]["terminationGracePeriodSeconds"] = 30
     steps = add_final_restarts([ScheduledFault(0, PodFault(APP, DeletePods()))], APP)
     run = disturb(ChaosOptions(0, 1.0, None, steps=tuple(steps)), objects=[members])
-    assert run and len(run.result.evidence.faults) == 3 and ready == [count] * 2 * count
-    _, graceful, crash = run.proofs().values()
+    assert run and len(run.result.evidence.faults) == 4 and ready == [count] * 4 * count
+    _, double, graceful, crash = run.proofs().values()
+    assert double.text.count("SIGKILL") == 2 * count
+    if kind == "StatefulSet":
+        assert double.pods == ("db-0", "db-0", "db-1", "db-1", "db-2", "db-2")
+    else:  # each second crash strikes a replacement
+        assert [name in originals for name in double.pods] == [True, False] * count
     assert graceful.text.count("stopped within") == crash.text.count("SIGKILL") == len(set(crash.pods)) == count
     assert (len(templates) > 1) == ("strategy" in spec), "only Recreate needs a rollout"
-    assert ("no majority was crashed at once" in str(run.result)) == (count > 1)
+    assert ("Not tested:\n    a crash of all members, or of a majority; add --thorough" in str(run.result)) == (
+        count > 1
+    )
 
 
 def test_a_crash_of_all_pods_leaves_no_remark_about_the_majority():
     deployment = deployment_manifest() | {"metadata": {"name": "app", "namespace": "default"}}
     steps = add_final_restarts([ScheduledFault(0, PodFault(APP, CrashPods()))], APP)
     run = disturb(ChaosOptions(0, 1.0, None, steps=tuple(steps)), objects=[deployment])
-    assert run and "no majority" not in str(run.result)
+    assert run and "majority" not in str(run.result)
 
 
 def test_a_serial_step_waits_for_a_predecessor_that_is_late():

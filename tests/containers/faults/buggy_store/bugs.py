@@ -76,6 +76,22 @@ class RecoveryAbandonsLog(Store):
 
 
 @bug
+class ShutdownRepairsAbandonedLog(RecoveryAbandonsLog):
+    """It abandons its log only after a crash, and a graceful shutdown saves its memory. That hides the loss."""
+
+    marker = DATA / "running"
+
+    def recover(self):
+        records = super().recover() if self.marker.exists() else Store.recover(self)
+        self.marker.touch()
+        return records
+
+    def stop(self):
+        self.log_path.write_bytes(b"".join(map(encode, self.records)))
+        self.marker.unlink()
+
+
+@bug
 class ShutdownCutsLog(Store):
     """A graceful shutdown drops the last acknowledged record, which a crash keeps."""
 
@@ -364,7 +380,34 @@ class StaleReadsInPartition(PairOfRegisters):
         return response
 
 
-SERVERS = CORRECT | BUGS | SUBTLE_BUGS
+class MirroredMemory(Pair):
+    """Each member keeps the data in memory, and recovers from the other. It never promised to survive more."""
+
+    patience_s = 5.0  # after which the primary takes the mirror for dead
+
+    def start(self):
+        super().start()
+        if not self.is_primary:
+            self.records = [("", value) for value in self.forward("read", "", "").split()]
+
+    def recover(self):
+        while time.monotonic() < self.started_s + self.patience_s:
+            with contextlib.suppress(OSError):
+                return [("", value) for value in self.call("store-1.members", "/dump").split()]
+            time.sleep(0.5)
+        return []
+
+    def persist(self, record):
+        self.call("store-1.members", f"/mirror//{record[1]}")
+
+    def respond(self, action, key, value):
+        if action == "mirror":
+            self.records.append((key, value))
+            return ""
+        return "\n".join(self.read(key)) if action == "dump" else super().respond(action, key, value)
+
+
+SERVERS = CORRECT | BUGS | SUBTLE_BUGS | {"MirroredMemory": MirroredMemory}
 
 if __name__ == "__main__":
     serve(SERVERS[sys.argv[1]](int(sys.argv[2])))

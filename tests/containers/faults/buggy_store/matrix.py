@@ -20,15 +20,21 @@ FIRST_PORT = 10_000  # each cell has its own, because the address of a killed Po
 class Cell(NamedTuple):
     server: str
     way: str
+    faults: str = ""  # "thorough" or one kind of fault, in place of those that the server asks for
 
     def __str__(self) -> str:
-        return f"{self.server}-{self.way}"
+        return "-".join(filter(None, self))
 
 
 class Result(NamedTuple):
     cell: Cell
     harm: str  # according to the server's witness
     verdict: str
+
+    @property
+    def is_found(self) -> bool:
+        """A slowdown makes a test inconclusive, and nothing more."""
+        return self.verdict.startswith(("failed", "inconclusive"))
 
     @property
     def is_right(self) -> bool:
@@ -42,7 +48,7 @@ class Result(NamedTuple):
         return f"{'right' if self.is_right else 'WRONG'} {self.cell} [{self.harm or 'no harm'}] {self.verdict}"
 
 
-def deploy(cluster: kubus.Cluster, namespace: str, name: str, port: int, witness: Path) -> None:
+def deploy(cluster: kubus.Cluster, namespace: str, name: str, port: int, witness: Path, *, has_disk: bool) -> None:
     """The Pods use the machine's Python. A mount of its root would keep the disks of other cells busy."""
     server, labels = SERVERS[name], {"app": "store"}
     paths = {
@@ -70,7 +76,7 @@ def deploy(cluster: kubus.Cluster, namespace: str, name: str, port: int, witness
     }
     volumes = [{"name": mount["name"], "hostPath": {"path": paths[mount["mountPath"]]}} for mount in mounts]
     claim = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "16Mi"}}}
-    claim["storageClassName"] = "virtual-disk" if server.faults else "standard"
+    claim["storageClassName"] = "virtual-disk" if has_disk else "standard"
     members = {
         "replicas": server.replicas,
         "serviceName": "members",
@@ -88,18 +94,21 @@ def deploy(cluster: kubus.Cluster, namespace: str, name: str, port: int, witness
 
 
 def run_cell(data_dir: Path, directory: Path, cell: Cell, port: int, seed: int, options: dict) -> Result:
-    server, namespace = SERVERS[cell.server], str(cell).lower()
+    server, namespace = SERVERS[cell.server], f"{cell.server.lower()}-{port}"
     directory.mkdir()
     (directory / "struck").touch()
     workload = create_workload(cell.way, server.model, port, **options)
+    is_thorough = cell.faults == "thorough"
+    faults = None if is_thorough else [cell.faults] if cell.faults else server.faults
     with kubus.connect(data_dir) as cluster:
-        deploy(cluster, namespace, cell.server, port, directory)
+        deploy(cluster, namespace, cell.server, port, directory, has_disk=is_thorough or bool(server.faults))
         try:
             run = cluster.chaos(
                 pods="app=store",
                 namespace=namespace,
                 workload=workload,
-                faults=server.faults,
+                faults=faults,
+                thorough=is_thorough,
                 seed=seed + WAYS.index(cell.way),
                 on_event=lambda event: None,
             )

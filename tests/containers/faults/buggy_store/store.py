@@ -168,7 +168,7 @@ def serve(store: Store) -> None:
                 return  # the readiness probe
             is_http = len(words) > 2
             headers = list(iter(lambda: self.rfile.readline().strip(), b"")) if is_http else []
-            action, key, value = f"{words[1]}/".split("/")[1:4]
+            action, key, value = f"{words[1]}//".split("/")[1:4]
             try:
                 status, body = "200 OK", store.respond(action, key, value)
             except OSError as error:

@@ -224,7 +224,7 @@ def test_any_error_of_a_frontend_can_come_from_a_stopped_pod():
 def test_a_pass_says_what_weakens_it(pod, changes, note):
     text = verdict([pod, NEW], answered=[replace(each, **changes) for each in ANSWERED])
     assert text.startswith("passed") and note in text
-    assert verdict([old(), NEW], answered=[replace(each, peer="old-ip") for each in ANSWERED]).endswith("2 s)")
+    assert verdict([old(), NEW], answered=[replace(each, peer="old-ip") for each in ANSWERED]).endswith("lag of 2 s")
 
 
 @pytest.mark.parametrize(

@@ -1,0 +1,71 @@
+"""The steps that follow the seeded faults in a default test of a store, and in a thorough one.
+
+These steps wait for the recovery from the previous one, so their times give only the order.
+"""
+
+import random
+from collections.abc import Sequence
+
+from msgspec.structs import replace
+
+from kubus.actors.kubelet.messages import PowerLoss
+from kubus.chaos.faults import CrashPods, DeletePods, PodFault, PodSelection, Promise, ScheduledFault
+from kubus.chaos.planning.plan import append_step
+
+# The graceful restarts shorten a longer grace period to this. That is safe for an application that survives a crash,
+# and one that ignores SIGTERM would otherwise add minutes to each test.
+MAX_GRACE_PERIOD_S = 10
+POWER_OFF_S = 1.0  # the harm is done at once, and the time only has to separate the halt from the next start
+
+
+def move_crashes_ahead(steps: Sequence[ScheduledFault]) -> list[ScheduledFault]:
+    """Let no crash follow the last other fault, because it would heal a member before the watch for a relapse.
+
+    The final restarts bring further crashes. One is needed before that watch, for the relapses that a crash causes.
+    """
+    last = max((number for number, step in enumerate(steps) if not step.may_restart_pods), default=len(steps) - 1)
+    kept, crashes = list(steps[: last + 1]), steps[last + 1 :]
+    if not crashes or any(step.may_restart_pods for step in kept):
+        return kept
+    return append_step([*kept[:-1], replace(crashes[0], at_s=kept[-1].at_s)], kept[-1])
+
+
+def add_final_restarts(steps: Sequence[ScheduledFault], pods: PodSelection) -> list[ScheduledFault]:
+    """End with two crashes of each Pod in a row, a graceful restart of each, and a last crash of each.
+
+    Otherwise, most writes would follow the last kill, and the final reads would be answered from memory. A graceful
+    stop saves that memory, and so repairs what a recovery has left wrong. The crashes that would show it come first.
+    """
+    each = replace(pods, part="each")
+    crash, restart = PodFault(each, CrashPods()), PodFault(each, DeletePods(MAX_GRACE_PERIOD_S))
+    return _extend(steps, [ScheduledFault(0, crash, strikes=2), ScheduledFault(0, restart), ScheduledFault(0, crash)])
+
+
+def add_further_promises(
+    seed: int, steps: Sequence[ScheduledFault], pods: PodSelection, pod_count: int, *, can_lose_power: bool
+) -> list[ScheduledFault]:
+    """Let the default steps test the first promise, and add those that only some stores promise to survive.
+
+    Each fault strikes twice. The first strike meets a store that has run for a while, and the second one meets what
+    the recovery from the first has left.
+    """
+    rng = random.Random(seed)
+    majorities = [replace(pods, part="majority", seed=rng.getrandbits(32)) for _ in range(2 * (pod_count > 2))]
+    groups = [*majorities, pods, pods] if pod_count > 1 else []
+    further = [
+        ScheduledFault(0, PodFault(group, CrashPods()), after_recovery=True, promise=Promise.CRASH_OF_ALL)
+        for group in groups
+    ]
+    if can_lose_power:
+        busy = ScheduledFault(0, power_loss_of(pods), after_recovery=True, promise=Promise.POWER_LOSS)
+        further += [busy, replace(busy, is_quiet=True), busy]
+    return _extend([replace(step, promise=Promise.ONE_CRASH) for step in steps], further)
+
+
+def power_loss_of(pods: PodSelection) -> PodFault:
+    return PodFault(pods, PowerLoss(), POWER_OFF_S)
+
+
+def _extend(steps: Sequence[ScheduledFault], further: Sequence[ScheduledFault]) -> list[ScheduledFault]:
+    end_s = max(step.at_s + step.fault.for_s for step in steps)
+    return [*steps, *(replace(step, at_s=round(end_s + 0.1 * number, 1)) for number, step in enumerate(further, 1))]
