@@ -17,6 +17,7 @@ from kubus.verdict import Verdict
 
 # The event types in a fault's lifecycle.
 FAULT_INJECTED, FAULT_VERIFIED, UNPROVED, FAULT_REVERTED = "struck", "proved", "unproved", "undone"
+NO_FURTHER_FAULT = "no further fault is injected"  # begins the text of an unproved step that never began
 SHRINK_ATTEMPT_EVENT = "trying"  # a smaller set of faults is tried while shrinking
 CLEANUP_FAILED_EVENT = "left"  # cleanup failed
 ACTOR_EVENT = "actor"  # a lifecycle event from the supervisor

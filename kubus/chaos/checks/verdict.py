@@ -144,9 +144,10 @@ def account_for_cluster(timeline: Observations) -> Account:
     kept = len(set(timeline.acknowledged).intersection(timeline.found or ()))
     work = f"kept {counted(kept, 'acknowledged object')}", f"ran {counted(timeline.rollouts, 'rollout')}"
     delays_s = timeline.pod_start_delays_s()
-    # This is no failure: a fault can end before a Lease expires, or take away the only scheduler.
     started = sum(delay_s is not None for delay_s in delays_s.values())
     note = f"new Pods started during {started} of {counted(len(delays_s), 'lasting fault')}"
+    if started < len(delays_s):
+        note += ", which is no failure: a fault can strike the only scheduler or worker, or end before a takeover"
     is_subject = _subject(timeline)[1] is account_for_cluster
     account = Account(work, tuple(_lost_objects(timeline)), notes=(note,) * bool(delays_s and is_subject))
     return account.plus(missed_deadlines(timeline, _cluster_delays(timeline)))

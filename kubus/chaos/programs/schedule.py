@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from kubus.api.errors import ApiError
 from kubus.bus import BusError
-from kubus.chaos.checks.observations import UNPROVED
+from kubus.chaos.checks.observations import NO_FURTHER_FAULT, UNPROVED
 from kubus.chaos.faults import (
     WRITERS_STOPPED,
     CustomFault,
@@ -130,12 +130,12 @@ class ScheduleRunner:
             self.recording.recorder.report_progress(f"for the checks after {tested}")
             self._has_broken_promise = not await self.recording.check_promise(tested)
         if self._has_broken_promise:
-            raise NoEffectError("no further fault is injected, because a check has failed")
+            raise NoEffectError(f"{NO_FURTHER_FAULT}, because a check has failed")
 
     async def _wait_for_application(self, step: ScheduledFault) -> None:
         is_working = await self.recording.wait_until_working()
         if not is_working or (step.may_restart_pods and not await self.recording.wait_until_caught_up()):
-            raise NoEffectError("no further fault is injected, because the application has not recovered")
+            raise NoEffectError(f"{NO_FURTHER_FAULT}, because the application has not recovered")
 
     async def _inject(self, step: ScheduledFault, prove: Prove) -> None:
         timeline = self.recording.timeline
@@ -160,7 +160,7 @@ class ScheduleRunner:
                     prove(f"it has begun, and lasts {fault.for_s:g} s" if is_lasting else "it has completed")
                     await asyncio.sleep(fault.for_s * is_lasting)
             case PodKillFault() if timeline.unreplaced:
-                raise NoEffectError("no further Pod is killed, because an earlier one was not replaced")
+                raise NoEffectError(f"{NO_FURTHER_FAULT}, because a killed Pod was not replaced")
             case PodKillFault():
                 killer = PodKiller(self.pod_injector.api, timeline.recovery_timeout_s)
                 timeline.unreplaced = await killer.kill(fault, self.pod_injector.crash, prove)

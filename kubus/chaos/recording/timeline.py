@@ -13,6 +13,7 @@ from kubus.chaos.checks.observations import (
     FAULT_INJECTED,
     FAULT_REVERTED,
     FAULT_VERIFIED,
+    NO_FURTHER_FAULT,
     OMITTED_EVENT,
     OPERATIONS_EVENT,
     PROBE_EVENT,
@@ -157,4 +158,6 @@ class ProgressPrinter:
             self._print_line(f"{event.at_s:4.0f} s  {', '.join(event.pods)}: {self._faults[event.step]}")
         elif event.what in PROGRESS_FORMATS and (event.what, event.text) != (UNPROVED, self._last_obstacle):
             self._last_obstacle = event.text if event.what == UNPROVED else ""
-            self._print_line(PROGRESS_FORMATS[event.what].format(at_s=event.at_s, text=event.text))
+            is_omitted = event.what == UNPROVED and event.text.startswith(NO_FURTHER_FAULT)
+            template = "After {at_s:.0f} s, {text}" if is_omitted else PROGRESS_FORMATS[event.what]
+            self._print_line(template.format(at_s=event.at_s, text=event.text))

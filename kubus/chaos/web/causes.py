@@ -218,7 +218,7 @@ def _exit_hazards(pod: PodLife, stop: ContainerStop, record: TrafficRecord, clos
         text = "stopped listening, but kept its connections open, and took new requests on them until it "
         text += f"{'was killed' if was_killed(stop) else 'exited'}, {exited_s - stop.signalled_s:.0f} s after {signal}"
         yield hazard(Cause.CONNECTIONS_OPEN, drained_s, exited_s, text)._replace(sent_after_s=drained_s)
-    text = f"cut requests short after {signal}, and exited {exited_s - stop.signalled_s:.1f} s after it"
+    text = f"failed requests after {signal}, and exited {exited_s - stop.signalled_s:.1f} s after it"
     yield hazard(Cause.CUT_AT_SIGNAL, stop.signalled_s, min(exited_s, killed_s - SLACK_S), text)
 
 

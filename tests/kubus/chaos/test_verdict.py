@@ -9,6 +9,7 @@ from kubus.chaos.checks.observations import (
     FAULT_INJECTED,
     FAULT_REVERTED,
     FAULT_VERIFIED,
+    NO_FURTHER_FAULT,
     RECENT_WORK_S,
     UNPROVED,
     ContainerCrash,
@@ -28,7 +29,7 @@ from kubus.chaos.faults import (
     ScheduledFault,
 )
 from kubus.chaos.history.checks import Anomaly, Judgement
-from kubus.chaos.recording.timeline import Timeline
+from kubus.chaos.recording.timeline import ProgressPrinter, Timeline
 from kubus.verdict import Evidence
 from tests.kubus.chaos.histories import read, write
 from tests.kubus.chaos.timelines import timeline
@@ -360,3 +361,13 @@ def test_an_interrupted_run_fails_only_for_what_it_has_seen():
 def test_notes_do_not_continue_the_last_line_of_a_log():
     run = struck(POD_KILL, unreplaced="it is down\n  its log", notes=["a note"])
     assert str(evaluate_timeline(run)) == "failed: it is down\n  its log\n  Notes:\n    a note"
+
+
+def test_progress_does_not_blame_a_fault_that_was_omitted_for_a_stuck_application():
+    show = ProgressPrinter((lines := []).append)
+    show(Event(3, UNPROVED, "no packet was dropped"))
+    show(Event(9, UNPROVED, f"{NO_FURTHER_FAULT}, because the application has not recovered"))
+    assert lines == [
+        "After 3 s, a fault did not work as planned: no packet was dropped",
+        "After 9 s, no further fault is injected, because the application has not recovered",
+    ]

@@ -71,7 +71,7 @@ def test_a_run_reports_during_which_faults_pods_started():
     run = disturb(ChaosOptions(1, 1.0, None, steps=steps))
     *_, shifted, down = summarize(run)
     assert "a new Pod started after" in shifted and down.endswith("no new Pod started")
-    assert run and "new Pods started during 1 of 2 lasting faults" in str(run.result)
+    assert run and "new Pods started during 1 of 2 lasting faults, which is no failure" in str(run.result)
     assert "no new Pod started" in run.html()
 
 
