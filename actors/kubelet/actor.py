@@ -20,6 +20,7 @@ from typing import TYPE_CHECKING, Any
 
 from msgspec import structs
 
+from kubus.actors.kubelet.faults.messages import HoldFaultRequest, ReleaseFaultRequest
 from kubus.actors.kubelet.images.registry_relay import RegistryRelay
 from kubus.actors.kubelet.lifecycles.messages import LifecyclesRequest
 from kubus.actors.kubelet.messages import (
@@ -27,9 +28,7 @@ from kubus.actors.kubelet.messages import (
     FAILED,
     CheckSandboxReply,
     CheckSandboxRequest,
-    HoldFaultRequest,
     PodStat,
-    ReleaseFaultRequest,
     StopPodsReply,
     StopPodsRequest,
 )

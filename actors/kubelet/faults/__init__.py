@@ -2,6 +2,7 @@
 
 A fault exists only in a Pod's network namespace, its cgroups or its virtual disks, so it works with every runtime.
 
+messages       the effects, and the requests that hold and release them
 leases         the bus methods, which hold each fault until its caller stops renewing it
 target         the Pod that a fault affects
 guard          reverts a change in the kernel even if the kubelet is killed

@@ -12,15 +12,9 @@ from pathlib import Path
 
 from kubus.actors.kubelet.faults import stress_worker
 from kubus.actors.kubelet.faults.guard import SharedContexts, reverting, running_worker
+from kubus.actors.kubelet.faults.messages import HoldFaultRequest, KillContainers, PauseContainers, Stress
 from kubus.actors.kubelet.faults.target import Observer, Target
-from kubus.actors.kubelet.messages import (
-    FAILED,
-    UNSUPPORTED,
-    HoldFaultRequest,
-    KillContainers,
-    PauseContainers,
-    Stress,
-)
+from kubus.actors.kubelet.messages import FAILED, UNSUPPORTED
 from kubus.actors.kubelet.pods import pod as pods
 from kubus.actors.kubelet.pods.kuberuntime.observed import is_running
 from kubus.actors.kubelet.runtime.runtime import Container, ContainerRuntimeError

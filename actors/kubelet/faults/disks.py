@@ -12,18 +12,9 @@ from typing import BinaryIO, NamedTuple
 
 from kubus.actors.kubelet.faults import containers, stall_worker
 from kubus.actors.kubelet.faults.guard import SharedContexts, reverting
+from kubus.actors.kubelet.faults.messages import FAULT_LEASE_S, DiskEffect, HoldFaultRequest, SlowDisk, StallDisk
 from kubus.actors.kubelet.faults.target import Observer, Target, require_program
-from kubus.actors.kubelet.messages import (
-    BAD_REQUEST,
-    FAILED,
-    FAULT_LEASE_S,
-    NOT_RUNNING,
-    UNSUPPORTED,
-    DiskEffect,
-    HoldFaultRequest,
-    SlowDisk,
-    StallDisk,
-)
+from kubus.actors.kubelet.messages import BAD_REQUEST, FAILED, NOT_RUNNING, UNSUPPORTED
 from kubus.actors.kubelet.pods import pod as pods
 from kubus.actors.kubelet.volumes.claims import claim_volumes
 from kubus.api.objects.local_volumes import DISK_CLASS

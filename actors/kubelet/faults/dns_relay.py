@@ -21,8 +21,9 @@ import dns.rdatatype
 import dns.rrset
 
 from kubus.actors.kubelet.faults.guard import SharedContexts, reverting
+from kubus.actors.kubelet.faults.messages import FailDns, HoldFaultRequest
 from kubus.actors.kubelet.faults.target import Observer, PodNetworkNamespace, Target, require_program
-from kubus.actors.kubelet.messages import UNSUPPORTED, FailDns, HoldFaultRequest
+from kubus.actors.kubelet.messages import UNSUPPORTED
 from kubus.api.machine.resolver import Dns
 from kubus.bus import RemoteError
 from kubus.runtime import environment

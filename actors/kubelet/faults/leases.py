@@ -14,12 +14,8 @@ from pathlib import Path
 
 from kubus.actors.kubelet.faults import containers, disks, packets, power_loss
 from kubus.actors.kubelet.faults.guard import RevertError
-from kubus.actors.kubelet.faults.target import Observer, Target
-from kubus.actors.kubelet.messages import (
-    FAILED,
+from kubus.actors.kubelet.faults.messages import (
     FAULT_LEASE_S,
-    NOT_FOUND,
-    NOT_RUNNING,
     SANDBOX_STOPPED,
     Effect,
     FailDns,
@@ -35,6 +31,8 @@ from kubus.actors.kubelet.messages import (
     StopContainers,
     Stress,
 )
+from kubus.actors.kubelet.faults.target import Observer, Target
+from kubus.actors.kubelet.messages import FAILED, NOT_FOUND, NOT_RUNNING
 from kubus.actors.kubelet.node.node_kubelet import NodeKubelet
 from kubus.actors.kubelet.node.paths import KubeletPaths
 from kubus.actors.kubelet.node.shared import Spawn

@@ -14,6 +14,14 @@ from collections.abc import AsyncIterator, Iterator, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
 
 from kubus.actors.kubelet.faults.guard import reverting
+from kubus.actors.kubelet.faults.messages import (
+    EVERY_ADDRESS,
+    PORTS_IN_USE,
+    DropPackets,
+    EmulateNetwork,
+    HoldFaultRequest,
+    PacketEffect,
+)
 from kubus.actors.kubelet.faults.queue_worker import LOST
 from kubus.actors.kubelet.faults.queues import (
     RESENT_MARKS,
@@ -27,16 +35,7 @@ from kubus.actors.kubelet.faults.queues import (
     void_frame,
 )
 from kubus.actors.kubelet.faults.target import Observer, PodNetworkNamespace, Target, require_program
-from kubus.actors.kubelet.messages import (
-    BAD_REQUEST,
-    EVERY_ADDRESS,
-    PORTS_IN_USE,
-    UNSUPPORTED,
-    DropPackets,
-    EmulateNetwork,
-    HoldFaultRequest,
-    PacketEffect,
-)
+from kubus.actors.kubelet.messages import BAD_REQUEST, UNSUPPORTED
 from kubus.actors.kubelet.network.cni import POD_INTERFACE
 from kubus.bus import RemoteError
 from kubus.runtime.system.command import CommandError, run

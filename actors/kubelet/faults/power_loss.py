@@ -17,16 +17,9 @@ from pathlib import Path
 from kubus.actors.kubelet.faults import containers
 from kubus.actors.kubelet.faults.disks import PodDisk, disks_of, select_disks
 from kubus.actors.kubelet.faults.guard import SharedContexts, reverting
+from kubus.actors.kubelet.faults.messages import SPARED_RENAMES, SPARED_VOLUME, WRITE_BACK, HoldFaultRequest, PowerLoss
 from kubus.actors.kubelet.faults.target import Observer, Target, require_program
-from kubus.actors.kubelet.messages import (
-    FAILED,
-    NOT_RUNNING,
-    SPARED_RENAMES,
-    SPARED_VOLUME,
-    WRITE_BACK,
-    HoldFaultRequest,
-    PowerLoss,
-)
+from kubus.actors.kubelet.messages import FAILED, NOT_RUNNING
 from kubus.actors.kubelet.node.paths import KubeletPaths
 from kubus.actors.kubelet.pods import pod as pods
 from kubus.actors.kubelet.pods.kuberuntime.compute import backoff_prefix

@@ -17,16 +17,9 @@ import msgspec
 
 from kubus.actors.kubelet.faults import queue_worker
 from kubus.actors.kubelet.faults.guard import SharedContexts, reverting, running_worker
+from kubus.actors.kubelet.faults.messages import DropPackets, EmulateNetwork, LimitBandwidth, PacketEffect
 from kubus.actors.kubelet.faults.target import PodNetworkNamespace, Target, require_program
-from kubus.actors.kubelet.messages import (
-    BAD_REQUEST,
-    FAILED,
-    UNSUPPORTED,
-    DropPackets,
-    EmulateNetwork,
-    LimitBandwidth,
-    PacketEffect,
-)
+from kubus.actors.kubelet.messages import BAD_REQUEST, FAILED, UNSUPPORTED
 from kubus.actors.kubelet.network.cni import POD_INTERFACE
 from kubus.bus import RemoteError
 from kubus.runtime import environment

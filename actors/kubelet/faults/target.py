@@ -9,7 +9,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from kubus.actors.kubelet.messages import BAD_REQUEST, NOT_RUNNING, SANDBOX_STOPPED, UNSUPPORTED, HoldFaultRequest
+from kubus.actors.kubelet.faults.messages import SANDBOX_STOPPED, HoldFaultRequest
+from kubus.actors.kubelet.messages import BAD_REQUEST, NOT_RUNNING, UNSUPPORTED
 from kubus.actors.kubelet.pods import pod as pods
 from kubus.actors.kubelet.pods.kuberuntime.observed import PodRuntime, is_running
 from kubus.actors.kubelet.pods.pod_workers.dependencies import WorkerDependencies

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
+from kubus.actors.kubelet.faults.messages import FAULT_LEASE_S
 from kubus.actors.kubelet.lifecycles.messages import (
     ContainerStop,
     Lifecycle,
@@ -15,7 +16,7 @@ from kubus.actors.kubelet.lifecycles.messages import (
     LifecyclesRequest,
     PortsPeriod,
 )
-from kubus.actors.kubelet.messages import BAD_REQUEST, FAULT_LEASE_S
+from kubus.actors.kubelet.messages import BAD_REQUEST
 from kubus.actors.kubelet.node.node_kubelet import NodeKubelet
 from kubus.actors.kubelet.pods import pod as pods
 from kubus.actors.kubelet.pods.pod_workers.dependencies import WorkerDependencies

@@ -10,7 +10,7 @@ import re
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
 
-from kubus.actors.kubelet.messages import SPARED_RENAMES, SPARED_VOLUME, WRITE_BACK
+from kubus.actors.kubelet.faults.messages import SPARED_RENAMES, SPARED_VOLUME, WRITE_BACK
 from kubus.chaos.checks.observations import FAULT_REVERTED, UNPROVED, Account, CustomActorRecord, Observations
 from kubus.chaos.checks.promises import list_promises, name_broken_promise
 from kubus.chaos.checks.starvation import missed_deadlines

@@ -20,7 +20,7 @@ from typing import Annotated, Any, Literal, assert_never
 import msgspec
 
 from kubus.actors.controller_manager.messages import LagSeconds
-from kubus.actors.kubelet.messages import (
+from kubus.actors.kubelet.faults.messages import (
     DropPackets,
     Effect,
     EmulateNetwork,

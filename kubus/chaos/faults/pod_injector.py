@@ -13,10 +13,8 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from kubus.actors.kubelet.messages import (
+from kubus.actors.kubelet.faults.messages import (
     FAULT_LEASE_S,
-    NOT_FOUND,
-    NOT_RUNNING,
     PORTS_IN_USE,
     SANDBOX_STOPPED,
     EmulateNetwork,
@@ -29,6 +27,7 @@ from kubus.actors.kubelet.messages import (
     ReleaseFaultRequest,
     StopContainers,
 )
+from kubus.actors.kubelet.messages import NOT_FOUND, NOT_RUNNING
 from kubus.api.addresses import bus_endpoints
 from kubus.api.client import ApiClient
 from kubus.api.config import ClusterConfig

@@ -9,7 +9,7 @@ import random
 from collections.abc import Sequence
 from typing import Any, NamedTuple
 
-from kubus.actors.kubelet.messages import EVERY_ADDRESS, DropPackets, PacketEffect
+from kubus.actors.kubelet.faults.messages import EVERY_ADDRESS, DropPackets, PacketEffect
 from kubus.api.client import ApiClient
 from kubus.api.meta import Object, key_of
 from kubus.api.objects.pods import is_mirror, is_terminal, is_terminating, phase, pod_ips

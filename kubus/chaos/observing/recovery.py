@@ -5,7 +5,7 @@ from collections import Counter
 from collections.abc import Sequence
 from contextlib import suppress
 
-from kubus.actors.kubelet.messages import PowerLoss
+from kubus.actors.kubelet.faults.messages import PowerLoss
 from kubus.api.client import ApiClient
 from kubus.api.errors import ApiError, none_if_not_found
 from kubus.api.meta import Object

@@ -13,7 +13,7 @@ from typing import Annotated, Any, Literal, TypeVar
 
 import msgspec
 
-from kubus.actors.kubelet.messages import MAX_STRESS_WORKERS
+from kubus.actors.kubelet.faults.messages import MAX_STRESS_WORKERS
 from kubus.api.durations import parse_duration_s
 from kubus.api.meta import Object
 from kubus.chaos.faults import MAX_FAULT_DURATION_S, PodFault, build_pod_fault

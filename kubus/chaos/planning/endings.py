@@ -8,7 +8,7 @@ from collections.abc import Sequence
 
 from msgspec.structs import replace
 
-from kubus.actors.kubelet.messages import PowerLoss
+from kubus.actors.kubelet.faults.messages import PowerLoss
 from kubus.chaos.faults import CrashPods, DeletePods, PodFault, PodSelection, Promise, ScheduledFault
 from kubus.chaos.planning.plan import append_step
 

@@ -10,7 +10,7 @@ from typing import Any, NamedTuple, TypeVar
 import msgspec
 from msgspec.structs import replace
 
-from kubus.actors.kubelet.messages import (
+from kubus.actors.kubelet.faults.messages import (
     DropPackets,
     Effect,
     EmulateNetwork,

@@ -12,7 +12,7 @@ from typing import Any, TypeVar
 
 from msgspec.structs import replace
 
-from kubus.actors.kubelet.messages import PauseContainers
+from kubus.actors.kubelet.faults.messages import PauseContainers
 from kubus.api.client import ApiClient
 from kubus.api.meta import rfc3339
 from kubus.bus import BusError, Client

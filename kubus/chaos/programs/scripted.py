@@ -7,7 +7,7 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from kubus.actors.kubelet.messages import KillContainers, PowerLoss
+from kubus.actors.kubelet.faults.messages import KillContainers, PowerLoss
 from kubus.bus import Client
 from kubus.chaos.checks.observations import Event
 from kubus.chaos.faults import WRITERS_STOPPED, CustomFault, DeletePods, Fault, PodFault, ScheduledFault

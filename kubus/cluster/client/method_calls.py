@@ -68,6 +68,7 @@ def role_methods(role: str) -> dict[str, type[Request]]:
     if role == "apiserver":  # these are separate so that API clients do not import them
         found |= _request_types_in("kubus.actors.apiserver.fault_injection.messages")
     elif role == "kubelet":
+        found |= _request_types_in("kubus.actors.kubelet.faults.messages")
         found |= _request_types_in("kubus.actors.kubelet.lifecycles.messages")
     return found
 

@@ -18,10 +18,10 @@ from hypothesis import strategies as st
 
 from kubus.actors.kubelet.faults import containers, queue_worker
 from kubus.actors.kubelet.faults.dns_relay import faulty_response
+from kubus.actors.kubelet.faults.messages import DropPackets, EmulateNetwork, FailDns, HoldFaultRequest
 from kubus.actors.kubelet.faults.packets import render_table
 from kubus.actors.kubelet.faults.queue_worker import DESTINATION, THROTTLED_FRAMES, Queue
 from kubus.actors.kubelet.faults.queues import queue_arguments
-from kubus.actors.kubelet.messages import DropPackets, EmulateNetwork, FailDns, HoldFaultRequest
 from kubus.actors.kubelet.runtime.runtime import ContainerRuntimeError
 from kubus.bus import RemoteError
 from tests.actors.kubelet.sample_pods import container, instance, pod, runtime

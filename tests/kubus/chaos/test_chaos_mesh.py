@@ -4,7 +4,7 @@ import msgspec
 import pytest
 import yaml
 
-from kubus.actors.kubelet.messages import (
+from kubus.actors.kubelet.faults.messages import (
     DropPackets,
     EmulateNetwork,
     FailDns,

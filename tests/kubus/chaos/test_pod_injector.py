@@ -6,7 +6,7 @@ from unittest import mock
 import pytest
 
 from kubus import NoEffectError
-from kubus.actors.kubelet.messages import FaultStatus
+from kubus.actors.kubelet.faults.messages import FaultStatus
 from kubus.api.errors import not_found
 from kubus.bus import BusError, Refused, Unavailable
 from kubus.chaos.checks.observations import FAULT_VERIFIED, Event

@@ -2,7 +2,7 @@
 
 import pytest
 
-from kubus.actors.kubelet.messages import EVERY_ADDRESS, DropPackets, EmulateNetwork
+from kubus.actors.kubelet.faults.messages import EVERY_ADDRESS, DropPackets, EmulateNetwork
 from kubus.chaos.faults import PodFault, PodSelection
 from kubus.chaos.faults.pod_selection import Members, assign, service_backends, uid_of
 

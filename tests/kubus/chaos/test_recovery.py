@@ -6,7 +6,7 @@ from unittest import mock
 import pytest
 
 from kubus import Workload
-from kubus.actors.kubelet.messages import DropPackets, KillContainers
+from kubus.actors.kubelet.faults.messages import DropPackets, KillContainers
 from kubus.api.errors import ApiError
 from kubus.api.objects.pods import is_ready
 from kubus.bus import Unavailable

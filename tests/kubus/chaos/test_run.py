@@ -7,7 +7,7 @@ from unittest import mock
 
 import pytest
 
-from kubus.actors.kubelet.messages import KillContainers
+from kubus.actors.kubelet.faults.messages import KillContainers
 from kubus.bus import Unavailable
 from kubus.chaos.checks.observations import UNPROVED, Event
 from kubus.chaos.checks.verdict import evaluate_timeline

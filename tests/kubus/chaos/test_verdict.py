@@ -4,7 +4,7 @@ import msgspec
 import pytest
 from msgspec.structs import replace
 
-from kubus.actors.kubelet.messages import SPARED_VOLUME, WRITE_BACK, KillContainers
+from kubus.actors.kubelet.faults.messages import SPARED_VOLUME, WRITE_BACK, KillContainers
 from kubus.chaos.checks.observations import (
     FAULT_INJECTED,
     FAULT_REVERTED,

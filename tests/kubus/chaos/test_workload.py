@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from kubus import History, Member, NotSteady, Workload
-from kubus.actors.kubelet.messages import PowerLoss
+from kubus.actors.kubelet.faults.messages import PowerLoss
 from kubus.chaos.checks.observations import FAULT_REVERTED, RESTART_EVENT, Event, WorkloadRecord
 from kubus.chaos.checks.verdict import evaluate_timeline
 from kubus.chaos.faults import CrashPods, PodFault, PodSelection, Promise

@@ -4,7 +4,7 @@ import click
 import pytest
 from msgspec.structs import asdict
 
-from kubus.actors.kubelet.messages import HoldFaultRequest, StopContainers
+from kubus.actors.kubelet.faults.messages import HoldFaultRequest, StopContainers
 from kubus.api.supervisor_messages import Findings
 from kubus.bus.link_faults import LinkFault
 from kubus.cli.lifecycle.status import fit_to_screen

@@ -5,7 +5,7 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from kubus.actors.kubelet.messages import HoldFaultRequest, StopContainers
+from kubus.actors.kubelet.faults.messages import HoldFaultRequest, StopContainers
 from kubus.bus import DeadlineExceeded
 from kubus.dashboard import collect
 from kubus.dashboard.datastore import poll_quorum

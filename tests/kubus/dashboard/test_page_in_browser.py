@@ -6,7 +6,7 @@ import json
 import pytest
 
 import kubus
-from kubus.actors.kubelet.messages import StopContainers
+from kubus.actors.kubelet.faults.messages import StopContainers
 from kubus.chaos.checks.observations import FAULT_VERIFIED, Event
 from kubus.chaos.checks.verdict import evaluate_timeline
 from kubus.chaos.faults import KillFault, PodFault, PodSelection, ScheduledFault

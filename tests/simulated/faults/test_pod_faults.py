@@ -3,7 +3,7 @@
 import msgspec
 import pytest
 
-from kubus.actors.kubelet.messages import (
+from kubus.actors.kubelet.faults.messages import (
     FAULT_LEASE_S,
     DropPackets,
     FailDns,
