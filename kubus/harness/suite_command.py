@@ -101,7 +101,7 @@ def _follow(process: "subprocess.Popen[bytes]", witness: SignalWitness) -> set[i
             pid, status = os.waitpid(process.pid, os.WNOHANG | os.WUNTRACED)
             if pid and not os.WIFSTOPPED(status):
                 process.returncode = os.waitstatus_to_exitcode(status)
-            elif pid:
+            elif pid and signal.SIGCONT not in signal.sigpending():  # this process may have been stopped meanwhile
                 with witness.sharing_stop():
                     _take_default_action(os.WSTOPSIG(status))
             if pid:

@@ -130,3 +130,28 @@ def test_a_command_with_its_own_group_gets_the_signals_of_the_job():
             assert job.received() == [signal.SIGINT]
         finally:
             process.terminate()
+
+
+def test_a_stop_that_has_ended_before_it_is_noticed_is_not_shared():
+    """The group stops just before `kubus run` looks for a stop of its command, and only `kubus run` is continued."""
+    race = """
+import os, signal, sys
+def stop_and_wait(pid, options, waitpid=os.waitpid):
+    if options & os.WUNTRACED:
+        os.waitpid = waitpid
+        sys.stdin.readline()
+        os.killpg(0, signal.SIGSTOP)
+    return waitpid(pid, options)
+os.waitpid = stop_and_wait
+"""
+    words = sys.executable, "-c", race + WRAPPER, sys.executable, "-c", PRINTER
+    with start(*words, is_wrapped=False, stdin=subprocess.PIPE) as process:
+        try:
+            job = Job(process)
+            process.stdin.close()
+            os.waitpid(process.pid, os.WUNTRACED)
+            eventually(lambda: job.command.status() == psutil.STATUS_STOPPED, "the command stops")
+            job.send(signal.SIGCONT, "process")
+            assert job.received() == [signal.SIGCONT]
+        finally:
+            os.killpg(process.pid, signal.SIGKILL)
