@@ -22,12 +22,12 @@ import msgspec
 
 from kubus.api.client import ApiClient, path_of
 from kubus.api.client.access import AccessAwareElector, AccessAwareInformer, AccessTrackingClient
-from kubus.api.client.api_client import check_selector_types
+from kubus.api.client.api_client import check_selector_types, current_term
 from kubus.api.client.client_servers import endpoints_for
 from kubus.api.client.election import LeaderElector
 from kubus.api.client.paths import is_blank
 from kubus.api.client.reconciler import KeyMapper, Reconciler, Work, controller_keys
-from kubus.api.client.term import TermScope, current_term
+from kubus.api.client.term import TermScope
 from kubus.api.config import cluster_config_from_settings
 from kubus.api.errors import ApiError, bad_request
 from kubus.bus import BusError, Context, RemoteError

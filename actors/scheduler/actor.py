@@ -41,9 +41,10 @@ from kubus.actors.scheduler.preemption.victim_deletion import VictimDeleter
 from kubus.actors.scheduler.queue import MAX_BACKOFF_S
 from kubus.api import features
 from kubus.api.client import ApiClient
+from kubus.api.client.api_client import current_term
 from kubus.api.client.election import LeaderElector, NotLeader, rest_period_s
 from kubus.api.client.events import EventBroadcaster, EventRecorder
-from kubus.api.client.term import Term, TermScope, current_term
+from kubus.api.client.term import Term, TermScope
 from kubus.api.config import SchedulerConfig, cluster_config_from_settings
 from kubus.api.errors import ApiError
 from kubus.api.meta import key_of

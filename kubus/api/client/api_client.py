@@ -20,7 +20,8 @@ import copy
 import time
 from collections import Counter
 from collections.abc import AsyncGenerator, Callable, Iterator, Sequence
-from typing import Any, Generic, Literal, NoReturn, TypedDict, overload
+from contextvars import ContextVar
+from typing import TYPE_CHECKING, Any, Generic, Literal, NoReturn, TypedDict, overload
 from urllib.parse import urlencode
 
 import orjson
@@ -38,7 +39,6 @@ from kubus.api.client.list_watch import Decode, ListWatch
 from kubus.api.client.paths import is_blank, object_path, path_of
 from kubus.api.client.request_batcher import BATCHED_FLOWS, RequestBatcher
 from kubus.api.client.request_window import RequestWindow
-from kubus.api.client.term import Term, current_term
 from kubus.api.client.trigger import current_trigger
 from kubus.api.errors import ApiError, bad_request
 from kubus.api.meta import Object
@@ -48,6 +48,9 @@ from kubus.runtime import tracing
 from kubus.runtime.histograms import DurationHistograms
 from kubus.runtime.objects import ObjectT, ReadOnlyObject, ResourceName
 from kubus.runtime.time_slice import SharedTimeSlice
+
+if TYPE_CHECKING:  # only a leader needs that module
+    from kubus.api.client.term import Term, TermScope
 
 REQUEST_TIMEOUT_S = 10.0
 LIST_TIMEOUT_S = 60.0
@@ -68,6 +71,14 @@ PATCH_TYPES = {
 }
 
 Propagation = Literal["Background", "Foreground", "Orphan"]
+
+term_scope: ContextVar[TermScope | None] = ContextVar("term", default=None)
+
+
+def current_term() -> Term | None:
+    """Return the leader's term to which the writes of this task belong."""
+    scope = term_scope.get()
+    return scope.term if scope is not None else None
 
 
 class ObjectList(TypedDict, Generic[ObjectT]):

@@ -5,17 +5,11 @@ the datastore refuses the write if the Lease no longer shows that term. A write 
 effect under a successor, or in a later term of the same process.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
-from contextvars import ContextVar
-from typing import TYPE_CHECKING
 
 from kubus.actors.apiserver.messages import LeaderTerm
-
-if TYPE_CHECKING:
-    from kubus.api.client.api_client import ApiClient
+from kubus.api.client.api_client import ApiClient, term_scope
 
 
 class Term:
@@ -60,18 +54,10 @@ class TermScope:
         self.term, self._is_lasting = term, is_lasting
 
     def __enter__(self) -> None:
-        self._token = _scope.set(self)
+        self._token = term_scope.set(self)
 
     def __exit__(self, error_type: type[BaseException] | None, *_: object) -> None:
         if not self._is_lasting:
             self.term = None
         if error_type is not GeneratorExit:  # the garbage collector closes a coroutine in another context
-            _scope.reset(self._token)
-
-
-_scope: ContextVar[TermScope | None] = ContextVar("term", default=None)
-
-
-def current_term() -> Term | None:
-    scope = _scope.get()
-    return scope.term if scope is not None else None
+            term_scope.reset(self._token)
