@@ -28,6 +28,7 @@ SECCOMP_MODE_FILTER, BPF_INSTRUCTION_BYTES = 2, 8
 CAPABILITY_VERSION_3 = 0x20080522  # <linux/capability.h>
 IN_MODIFY, IN_ATTRIB, IN_DELETE_SELF, IN_MOVE_SELF = 0x2, 0x4, 0x400, 0x800  # <linux/inotify.h>
 IN_MOVED_FROM, IN_MOVED_TO, IN_CREATE, IN_DELETE = 0x40, 0x80, 0x100, 0x200
+IN_ISDIR = 0x4000_0000
 
 
 class _SockFprog(ctypes.Structure):
@@ -193,9 +194,14 @@ def create_watcher() -> int:
     return _call("inotify_init1", os.O_NONBLOCK | os.O_CLOEXEC)
 
 
-def watch_entries(watcher: int, directory: Path) -> None:
-    """Make a watcher readable whenever an entry of a directory is created, renamed or removed. Idempotent."""
-    _call("inotify_add_watch", watcher, os.fsencode(directory), IN_CREATE | IN_DELETE | IN_MOVED_FROM | IN_MOVED_TO)
+def watch_entries(watcher: int, directory: Path) -> int:
+    """Make a watcher readable whenever an entry of a directory is created, renamed or removed. Idempotent.
+
+    Returns the number by which its events name the directory.
+    """
+    return _call(
+        "inotify_add_watch", watcher, os.fsencode(directory), IN_CREATE | IN_DELETE | IN_MOVED_FROM | IN_MOVED_TO
+    )
 
 
 def watch_file(path: Path) -> int:

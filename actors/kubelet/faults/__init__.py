@@ -7,6 +7,7 @@ leases         the bus methods, which hold each fault until its caller stops ren
 target         the Pod that a fault affects
 guard          reverts a change in the kernel even if the kubelet is killed
 containers     kills, stops, pauses and stresses containers
+ambush         kills containers when they change their files
 stress_worker  the program that uses a container's CPU time and memory
 packets        drops, delays and throttles packets
 power_loss     halts a Pod, and discards what it has not synced

@@ -38,7 +38,7 @@ _pauses: SharedContexts[InstanceObserver] = SharedContexts()  # by container ID
 @asynccontextmanager
 async def kill(target: Target, effect: KillContainers) -> AsyncIterator[Observer]:
     containers = target.running_containers(effect.containers)
-    await _kill_all(target, containers)
+    await kill_all(target, containers)
 
     async def observe(request: HoldFaultRequest) -> str:
         statuses = [await target.node.pleg.refresh_container(container.id) for container in containers]
@@ -51,7 +51,7 @@ async def kill(target: Target, effect: KillContainers) -> AsyncIterator[Observer
 async def stop(target: Target) -> AsyncIterator[Observer]:
     async def observe(request: HoldFaultRequest) -> str:
         # A container that was already starting when the fault began is killed by a later renewal.
-        await _kill_all(target, [status.container for status in target.runtime.running_containers()])
+        await kill_all(target, [status.container for status in target.runtime.running_containers()])
         return "" if target.runtime.running_containers() else "no container is running"
 
     with target.node.starter.hold_back(pods.uid(target.pod)):
@@ -71,7 +71,7 @@ async def _wait_until_deletion_is_known(target: Target) -> None:
                 await asyncio.sleep(EXIT_POLL_S)
 
 
-async def _kill_all(target: Target, containers: Sequence[Container]) -> None:
+async def kill_all(target: Target, containers: Sequence[Container]) -> None:
     """Kill them together, so that a sidecar does not clean up after the main container."""
     await asyncio.gather(*(_kill_one(target, container) for container in containers))
 

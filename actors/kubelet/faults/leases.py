@@ -12,7 +12,7 @@ from functools import partial
 from operator import attrgetter
 from pathlib import Path
 
-from kubus.actors.kubelet.faults import containers, disks, packets, power_loss
+from kubus.actors.kubelet.faults import ambush, containers, disks, packets, power_loss
 from kubus.actors.kubelet.faults.guard import RevertError
 from kubus.actors.kubelet.faults.messages import (
     FAULT_LEASE_S,
@@ -22,6 +22,7 @@ from kubus.actors.kubelet.faults.messages import (
     FaultStatus,
     FillDisk,
     HoldFaultRequest,
+    KillAtFileChange,
     KillContainers,
     PauseContainers,
     PowerLoss,
@@ -183,6 +184,8 @@ async def _check(target: Target, effect: Effect) -> None:
             target.container_names(effect.containers)
         case StopContainers():
             pass
+        case KillAtFileChange():
+            ambush.volumes_of(target)
         case PauseContainers():
             containers.require_cgroups(target)
             target.container_names(effect.containers)
@@ -206,6 +209,8 @@ def _apply(target: Target, request: HoldFaultRequest) -> AbstractAsyncContextMan
             return containers.kill(target, effect)
         case StopContainers():
             return containers.stop(target)
+        case KillAtFileChange():
+            return ambush.lie_in_wait(target, effect)
         case PauseContainers():
             return containers.pause(target, effect)
         case Stress():

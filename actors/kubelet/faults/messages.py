@@ -16,6 +16,7 @@ MAX_DISK_IOPS, MAX_DISK_BYTES_S = 10_000, 2**30  # a higher limit cannot be told
 SPARED_VOLUME = "could not lose power, because it is no virtual disk"  # in evidence, after "volume NAME"
 WRITE_BACK = "the kernel writes unsynced data back after"  # in evidence, before "N s"
 SPARED_RENAMES = "hides a missing fsync before a rename, because it has ext4's auto_da_alloc"  # after "volume NAME"
+KILLED_AS = "killed as it"  # in evidence, before a change of a file
 PORTS_IN_USE = "the ports had traffic"  # in evidence, once a fault has met other packets than the kubelet's own
 SANDBOX_STOPPED = "the Pod's sandbox has stopped"  # a NOT_RUNNING after which a fault continues in the next sandbox
 MAX_DELAY_MS = 3_600_000
@@ -40,6 +41,13 @@ class KillContainers(_Effect, frozen=True, tag="kill-container"):
 
 class StopContainers(_Effect, frozen=True, tag="stop-containers"):
     """Kill all containers, and start none until the fault ends."""
+
+
+class KillAtFileChange(_Effect, frozen=True, tag="kill-at-file-change"):
+    """Do as `StopContainers` when the Pod next creates, renames or deletes a file on a persistent volume."""
+
+    spared: tuple[str, ...] = ()  # kinds of change, as the evidence names them
+    while_stopping: bool = False  # also spare all changes before the Pod's deletion
 
 
 class PauseContainers(_Effect, frozen=True, tag="pause"):
@@ -143,7 +151,8 @@ class FillDisk(_Effect, frozen=True, tag="disk-fill"):
 
 DiskEffect = StallDisk | SlowDisk | FillDisk
 PacketEffect = DropPackets | EmulateNetwork | LimitBandwidth
-Effect = KillContainers | StopContainers | PauseContainers | Stress | PacketEffect | FailDns | PowerLoss | DiskEffect
+ContainerEffect = KillContainers | StopContainers | KillAtFileChange | PauseContainers | Stress
+Effect = ContainerEffect | PacketEffect | FailDns | PowerLoss | DiskEffect
 
 
 class FaultStatus(Record, frozen=True, array_like=True, gc=False):

@@ -10,7 +10,7 @@ import re
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
 
-from kubus.actors.kubelet.faults.messages import SPARED_RENAMES, SPARED_VOLUME, WRITE_BACK
+from kubus.actors.kubelet.faults.messages import KILLED_AS, SPARED_RENAMES, SPARED_VOLUME, WRITE_BACK
 from kubus.chaos.checks.observations import FAULT_REVERTED, UNPROVED, Account, CustomActorRecord, Observations
 from kubus.chaos.checks.promises import list_promises, name_broken_promise
 from kubus.chaos.checks.starvation import missed_deadlines
@@ -121,6 +121,8 @@ def account_for_steps(timeline: Observations) -> Account:
     conditions = {text for event in timeline.events for text in POWER_LOSS_CONDITION.findall(event.text)}
     if any(ONLY_DELETED in event.text for event in timeline.events):
         conditions.add(f"a Pod was {ONLY_DELETED}")
+    if aimed := sum(KILLED_AS in event.text for event in timeline.events):
+        conditions.add(f"a Pod was also crashed at {counted(aimed, 'kind')} of change of its files")
     untested = list(timeline.untested)
     if slow := next((event.text for event in timeline.events if OUTLASTED_GRACE in event.text), ""):
         untested.append(f"a complete shutdown, because {slow}")

@@ -5,6 +5,7 @@ pod_injector   has the kubelets hold a fault of Pods
 pod_selection  decides which Pods and which of their packets a fault affects
 pods           deletes the user's Pods, and explains why Pods do not work
 restarts       restarts Pods one at a time
+ambush         kills a Pod when it changes its files
 processes      kills and pauses actors through their supervisors
 actor_state    finds leaders, and waits until actors work again
 hosts          resolves the Services and other hosts of a fault of packets
@@ -26,6 +27,7 @@ from kubus.actors.kubelet.faults.messages import (
     EmulateNetwork,
     FailDns,
     FillDisk,
+    KillAtFileChange,
     KillContainers,
     LimitBandwidth,
     PacketEffect,
@@ -355,7 +357,7 @@ class PodFault(msgspec.Struct, frozen=True, omit_defaults=True, tag_field="fault
             case KillContainers() | PauseContainers():
                 verb = "kill" if isinstance(effect, KillContainers) else "pause"
                 return f"{verb} {', '.join(effect.containers) or 'the containers'} of"
-            case StopContainers():
+            case StopContainers() | KillAtFileChange():
                 return "stop the containers of"
             case Stress():
                 loads = [f"{effect.cpu_workers * effect.cpu_percent / 100:g} CPU"] * bool(effect.cpu_workers)
@@ -513,6 +515,7 @@ class ScheduledFault(msgspec.Struct, frozen=True, omit_defaults=True):
     is_quiet: bool = False  # whether the writers stop just before it
     block: str = ""  # the description of the user's block that has held this fault of actors in a recording
     strikes: Literal[1, 2] = 1  # how often a step that takes each Pod in turn strikes one before it takes the next
+    aims_at_files: bool = False  # whether such a step begins with crashes of one Pod at the changes of its files
     promise: Promise | None = None  # that the step tests, in a thorough test
 
     def __str__(self) -> str:

@@ -153,8 +153,8 @@ class PodInjector:
             ports = " or ".join(map(str, fault.effect.ports))
             raise NoEffectError(f"the fault met no packet from or to port {ports}; check the port, and send it traffic")
 
-    async def crash(self, pods: Sequence[Object]) -> FaultProof:
-        """Kill the Pods' containers, and delete the Pods before they can restart. Raises NoEffectError.
+    async def crash(self, pods: Sequence[Object], down_s: float = 0.0) -> FaultProof:
+        """Kill the Pods' containers, and delete the Pods `down_s` later, before they can restart. Raises NoEffectError.
 
         A Pod whose kubelet takes no faults, such as the upstream one, is only deleted, and the evidence says so.
         """
@@ -163,7 +163,7 @@ class PodInjector:
         answers = await asyncio.gather(*(self._takes_fault(fault, pod) for pod in pods))
         held = _HeldFault(self, fault)
         try:
-            return await held.stop_and_delete(pods, list(itertools.compress(pods, answers)))
+            return await held.stop_and_delete(pods, list(itertools.compress(pods, answers)), down_s)
         finally:
             await held.release()
 
@@ -243,7 +243,7 @@ class _HeldFault:
                 raise NoEffectError(f"no effect after {event_loop_time() - began_s:.0f} s: {self._waiting_for}")
             await asyncio.sleep(PROOF_INTERVAL_S)
 
-    async def stop_and_delete(self, pods: Sequence[Object], stoppable: Sequence[Object]) -> FaultProof:
+    async def stop_and_delete(self, pods: Sequence[Object], stoppable: Sequence[Object], down_s: float) -> FaultProof:
         """Keep to these Pods: if the kill makes one of them fail, its replacement must not join the fault."""
         self._assignments, deadline_s = list(map(Assignment, stoppable)), event_loop_time() + PROOF_TIMEOUT_S
 
@@ -257,6 +257,7 @@ class _HeldFault:
                 if self.problems or event_loop_time() > deadline_s:
                     raise NoEffectError(next(iter(self.problems), f"no container was killed: {self._waiting_for}"))
                 await asyncio.sleep(PROOF_INTERVAL_S)
+            await asyncio.sleep(down_s if stoppable else 0)
             await self._delete(pods, 0)
         self._assignments = list(map(Assignment, pods))
         spared = {key_of(pod): ONLY_DELETED for pod in pods if pod not in stoppable}  # first, so that they are listed

@@ -5,11 +5,13 @@ from collections.abc import Sequence
 from contextlib import suppress
 from datetime import UTC, datetime
 
+from kubus.actors.kubelet.faults.messages import KILLED_AS, KillAtFileChange
 from kubus.api.errors import ApiError, none_if_not_found
 from kubus.api.meta import Object, controller_of, key_of
 from kubus.api.objects.rollout import replicas_of
 from kubus.bus import BusError
 from kubus.chaos.faults import OUTLASTED_GRACE, CrashPods, DeletePods, PodSelection
+from kubus.chaos.faults.ambush import Ambush
 from kubus.chaos.faults.pod_injector import PodInjector
 from kubus.chaos.faults.pod_selection import list_pods, matching_pods, uid_of
 from kubus.chaos.faults.pods import KILL_TIMEOUT_S, POLL_INTERVAL_S, delete_pod, has_owner
@@ -18,6 +20,7 @@ from kubus.images.workloads import RESTARTED_AT
 
 # Once a Pod has used its whole grace period, the others probably ignore SIGTERM too, and waiting would show nothing.
 SHORT_GRACE_PERIOD_S = 1
+AMBUSH_WAIT_S = 20.0  # a thousand writes at the default rate; what a store does more rarely meets no crash
 
 
 class PodRestarter:
@@ -42,12 +45,27 @@ class PodRestarter:
             raise NoEffectError(f"nothing has replaced Pod {key_of(pod)}")
         return max(new, key=lambda each: (key_of(each) == key_of(pod), controller_of(each) == controller_of(pod)))
 
-    async def restart(self, pod: Object) -> str:
-        """End a Pod, and return the evidence when it is gone. This does not wait for its replacement."""
+    async def ambush(self, pod: Object, spared: Sequence[str]) -> tuple[str, str]:
+        """Restart a Pod, and crash it instead at a change of its files. Return the evidence, and that change or "".
+
+        A crash waits for such a change. A graceful restart meets only those of the shutdown.
+        """
+        is_graceful = not isinstance(self._effect, CrashPods)
+        ambush = Ambush(self._injector, pod, KillAtFileChange(tuple(spared), while_stopping=is_graceful))
+        async with ambush.lying_in_wait():
+            if not is_graceful:
+                await ambush.wait(AMBUSH_WAIT_S)
+            evidence = await self.restart(pod)
+        if ambush.change:
+            evidence = f"{key_of(pod)}: {KILLED_AS} {ambush.change}" + " in its shutdown" * is_graceful
+        return evidence, ambush.change
+
+    async def restart(self, pod: Object, down_s: float = 0.0) -> str:
+        """End a Pod, and return the evidence when it is gone. A crashed one is replaced only after `down_s`."""
         if await self._is_gone(pod):
             return f"{key_of(pod)}: already replaced"
         if isinstance(self._effect, CrashPods):
-            return (await self._injector.crash([pod])).evidence
+            return (await self._injector.crash([pod], down_s)).evidence
         began_s, grace_s = event_loop_time(), pod["spec"]["terminationGracePeriodSeconds"]
         try:
             async with asyncio.timeout(grace_s + KILL_TIMEOUT_S):

@@ -236,6 +236,8 @@ class PodObserver(Observer):
         is_default = any(step.strikes_in_turn for step in timeline.steps)
         if is_default and len(self._present) > 1 and not any(_crashes_a_majority(s.fault) for s in timeline.steps):
             timeline.untested.append("a crash of all members, or of a majority; add --thorough")
+        if is_default and self._has_claims and not any(step.aims_at_files for step in timeline.steps):
+            timeline.untested.append("crashes in the middle of a flush, a compaction or a shutdown; add --thorough")
         if timeline.workload and self._has_claims and not any(isinstance(s.effect, PowerLoss) for s in timeline.steps):
             remedy = "add --thorough" if is_default else "add the fault power-loss"
             timeline.untested.append(f"a loss of power, which reveals a missing fsync; use virtual disks, and {remedy}")

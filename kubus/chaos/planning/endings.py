@@ -30,7 +30,9 @@ def move_crashes_ahead(steps: Sequence[ScheduledFault]) -> list[ScheduledFault]:
     return append_step([*kept[:-1], replace(crashes[0], at_s=kept[-1].at_s)], kept[-1])
 
 
-def add_final_restarts(steps: Sequence[ScheduledFault], pods: PodSelection) -> list[ScheduledFault]:
+def add_final_restarts(
+    steps: Sequence[ScheduledFault], pods: PodSelection, *, aims_at_files: bool = False
+) -> list[ScheduledFault]:
     """End with two crashes of each Pod in a row, a graceful restart of each, and a last crash of each.
 
     Otherwise, most writes would follow the last kill, and the final reads would be answered from memory. A graceful
@@ -38,7 +40,8 @@ def add_final_restarts(steps: Sequence[ScheduledFault], pods: PodSelection) -> l
     """
     each = replace(pods, part="each")
     crash, restart = PodFault(each, CrashPods()), PodFault(each, DeletePods(MAX_GRACE_PERIOD_S))
-    return _extend(steps, [ScheduledFault(0, crash, strikes=2), ScheduledFault(0, restart), ScheduledFault(0, crash)])
+    aimed = ScheduledFault(0, crash, aims_at_files=aims_at_files)
+    return _extend(steps, [replace(aimed, strikes=2), replace(aimed, fault=restart), ScheduledFault(0, crash)])
 
 
 def add_further_promises(

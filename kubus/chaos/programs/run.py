@@ -281,7 +281,9 @@ class ChaosRunner:
         if options.overlap:
             steps = add_overlaps(options.seed, steps)
         if options.has_final_restarts:
-            steps = add_final_restarts(steps, PodSelection((options.namespace,), options.pods))
+            # Aiming can take minutes. A single member has no peer that would repair the damage, and has few restarts.
+            aims = options.thorough or targets.pod_count == 1
+            steps = add_final_restarts(steps, PodSelection((options.namespace,), options.pods), aims_at_files=aims)
         return await self._make_thorough(options, steps) if options.thorough else steps
 
     async def _make_thorough(self, options: ChaosOptions, steps: Sequence[ScheduledFault]) -> list[ScheduledFault]:

@@ -38,6 +38,9 @@ from kubus.runtime.system.command import CommandError
 from kubus.verdict import counted
 
 FAULT_ERRORS = (NoEffectError, ApiError, BusError, CommandError)  # they spoil one step, and the run continues
+MAX_AIMED_CRASHES = 8  # in one step; files with random names would make each change look like a new kind
+# One member stays down for this long before its second crash. It then has to catch up, often from a snapshot.
+FALLING_BEHIND_S = 5.0
 
 
 @dataclass
@@ -173,19 +176,27 @@ class ScheduleRunner:
     async def _restart_in_turn(
         self, step: ScheduledFault, selection: PodSelection, restarter: PodRestarter, prove: Prove
     ) -> None:
-        """The wait for the application includes new writes, so a second strike has something to lose."""
-        for pod in (pods := await restarter.select(selection)):
-            if pod is not pods[0]:
+        """The wait for the application includes new writes, so that each strike has something to lose."""
+        for original in (pods := await restarter.select(selection)):
+            if original is not pods[0]:
                 await self._wait_for_application(step)
-            victim = pod
-            if step.strikes > 1:
-                earlier = await restarter.select(selection)
-                prove(await restarter.restart(pod), pods=(pod["metadata"]["name"],))
-                await self._wait_for_application(step)
-                victim = await restarter.find_successor(selection, pod, earlier)
-            if pod is pods[-1] and step is self.recording.timeline.steps[-1]:
-                await self.recording.rest()
-            prove(await restarter.restart(victim), pods=(victim["metadata"]["name"],))
+            pod, strikes, changes = original, int(step.strikes), list[str]()
+            is_aiming = step.aims_at_files and original is pods[0]
+            while strikes:
+                earlier, is_last_pod = await restarter.select(selection), original is pods[-1]
+                if is_last_pod and step is self.recording.timeline.steps[-1] and strikes == 1 and not is_aiming:
+                    await self.recording.rest()
+                if is_aiming:
+                    evidence, change = await restarter.ambush(pod, changes)
+                else:
+                    falls_behind = is_last_pod and len(pods) > 1 and strikes > 1
+                    evidence, change = await restarter.restart(pod, FALLING_BEHIND_S * falls_behind), ""
+                prove(evidence, pods=(pod["metadata"]["name"],))
+                changes.append(change)
+                is_aiming, strikes = bool(change) and len(changes) < MAX_AIMED_CRASHES, strikes - (not change)
+                if strikes:
+                    await self._wait_for_application(step)
+                    pod = await restarter.find_successor(selection, pod, earlier)
 
 
 def _group_overlapping(steps: Sequence[ScheduledFault]) -> list[list[int]]:

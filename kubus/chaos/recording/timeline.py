@@ -8,6 +8,7 @@ from typing import Literal
 
 import msgspec
 
+from kubus.actors.kubelet.faults.messages import KILLED_AS
 from kubus.bus import BusError
 from kubus.chaos.checks.observations import (
     FAULT_INJECTED,
@@ -155,7 +156,8 @@ class ProgressPrinter:
         if event.what == FAULT_INJECTED:
             self._faults[event.step] = event.text
         elif event.what == FAULT_VERIFIED and event.pods:
-            self._print_line(f"{event.at_s:4.0f} s  {', '.join(event.pods)}: {self._faults[event.step]}")
+            fault = "".join(event.text.partition(KILLED_AS)[1:]) or self._faults[event.step]
+            self._print_line(f"{event.at_s:4.0f} s  {', '.join(event.pods)}: {fault}")
         elif event.what in PROGRESS_FORMATS and (event.what, event.text) != (UNPROVED, self._last_obstacle):
             self._last_obstacle = event.text if event.what == UNPROVED else ""
             is_omitted = event.what == UNPROVED and event.text.startswith(NO_FURTHER_FAULT)

@@ -11,6 +11,7 @@ pytestmark = [pytest.mark.real, pytest.mark.timeout(400)]
 def test_the_default_faults_fail_stores_that_lose_writes_in_a_restart_and_pass_a_correct_one(tmp_path):
     need_real()
     bugs = "RecoveryAbandonsLog", "ShutdownRepairsAbandonedLog", "SavedOnlyAtShutdown", "ShutdownCutsLog"
+    bugs += "CompactionDeletesFirst", "ShutdownDeletesFirst"
     cells = [Cell("Pair", "functions-return-service"), *(Cell(name, "functions-raise-pods") for name in bugs)]
     correct, *others = sorted(run_cells(cells, tmp_path))
     assert correct.is_right, correct

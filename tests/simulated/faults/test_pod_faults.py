@@ -180,11 +180,11 @@ def test_faults_strike_their_target_and_the_verdict_names_the_application(target
     ],
 )
 def test_the_final_restarts_take_each_pod_four_times_and_only_when_all_are_ready(kind, spec, monkeypatch):
-    async def count_and_restart(restarter, pod):
+    async def count_and_restart(restarter, pod, down_s=0.0):
         ready.append(sum(map(is_ready, pods := await restarter.select(APP))))
         originals.extend([] if originals else [each["metadata"]["name"] for each in pods])
         templates.add(pod["metadata"]["labels"].get("pod-template-hash"))
-        return await restart(restarter, pod)
+        return await restart(restarter, pod, down_s)
 
     restart, ready, templates, count = PodRestarter.restart, [], set(), spec["replicas"]
     originals = []

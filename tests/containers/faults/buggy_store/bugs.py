@@ -92,6 +92,31 @@ class ShutdownRepairsAbandonedLog(RecoveryAbandonsLog):
 
 
 @bug
+class CompactionDeletesFirst(Store):
+    """It deletes its log shortly before it writes the compacted one. A random crash rarely falls in between."""
+
+    period_records, gap_s = 600, 1.0
+
+    def write(self, record):
+        super().write(record)
+        if len(self.records) % self.period_records == 0:
+            self.rewrite_log()
+
+    def rewrite_log(self):
+        self.log_path.unlink()
+        time.sleep(self.gap_s)
+        self.log = self.log_path.open("ab", buffering=0)
+        self.log.write(b"".join(map(encode, self.records)))
+
+
+@bug
+class ShutdownDeletesFirst(CompactionDeletesFirst):
+    """It compacts in that way only when it stops, so neither a crash nor a graceful restart alone does harm."""
+
+    write, stop = Store.write, CompactionDeletesFirst.rewrite_log
+
+
+@bug
 class ShutdownCutsLog(Store):
     """A graceful shutdown drops the last acknowledged record, which a crash keeps."""
 

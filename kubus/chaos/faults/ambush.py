@@ -1,0 +1,60 @@
+"""Has a Pod's kubelet kill it at the next kind of change of its files that has not met a crash yet."""
+
+import asyncio
+import uuid
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager, suppress
+
+from kubus.actors.kubelet.faults.messages import (
+    KILLED_AS,
+    FaultStatus,
+    HoldFaultRequest,
+    KillAtFileChange,
+    ReleaseFaultRequest,
+)
+from kubus.api.meta import Object
+from kubus.bus import BusError, Refused, RemoteError
+from kubus.chaos.faults.pod_injector import RENEWAL_TIMEOUT_S, PodInjector
+from kubus.chaos.faults.pod_selection import uid_of
+from kubus.chaos.faults.pods import POLL_INTERVAL_S
+from kubus.chaos.faults.processes import running
+
+
+class Ambush:
+    def __init__(self, injector: PodInjector, pod: Object, effect: KillAtFileChange) -> None:
+        self._injector, self._pod, metadata = injector, pod, pod["metadata"]
+        self._hold = HoldFaultRequest(uuid.uuid4().hex, metadata["namespace"], metadata["name"], uid_of(pod), effect)
+        self._is_over = asyncio.Event()
+        self.change = ""  # at which the Pod was killed
+
+    @asynccontextmanager
+    async def lying_in_wait(self) -> AsyncIterator[None]:
+        """Do nothing if the Pod has no persistent volume, or its kubelet lacks this fault. Raises BusError."""
+        try:
+            await self._send(self._hold)
+        except (RemoteError, Refused):
+            self._is_over.set()
+            yield
+            return
+        try:
+            async with running(self._keep_renewing()):
+                yield
+        finally:
+            await self._send(ReleaseFaultRequest(self._hold.fault, self._hold.uid))
+
+    async def wait(self, limit_s: float) -> None:
+        with suppress(TimeoutError):
+            async with asyncio.timeout(limit_s):
+                await self._is_over.wait()
+
+    async def _keep_renewing(self) -> None:
+        while True:
+            await asyncio.sleep(POLL_INTERVAL_S)
+            with suppress(BusError):  # the Pod is gone, and the release tells how it has ended
+                await self._send(self._hold)
+
+    async def _send(self, request: HoldFaultRequest | ReleaseFaultRequest) -> None:
+        status: FaultStatus = await self._injector.request(self._pod, request, RENEWAL_TIMEOUT_S)
+        if status.evidence.startswith(KILLED_AS):
+            self.change = status.evidence.removeprefix(f"{KILLED_AS} ")
+            self._is_over.set()
