@@ -52,7 +52,7 @@ image_option = click.option(
     "--image", default="", help="A node image, such as kindest/node:v1.33.1. Its tag selects the Kubernetes version."
 )
 set_option = click.option(
-    "--set", "overrides", multiple=True, type=ANY_TEXT, metavar="YAML",
+    "--set", "overrides", multiple=True, metavar="YAML",
     help="A map of Kubus' config keys, which override the translation and $KUBUS_KIND_SETTINGS. Repeatable.",
 )  # fmt: skip
 kubeconfig_option = click.option(

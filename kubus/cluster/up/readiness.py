@@ -180,7 +180,7 @@ class ReadinessWaiter:
 
     async def _get(self, path: str) -> ApiReply:
         """After a failure, the next request starts at another server, because this one may be cut off."""
-        first = self.first % len(self.endpoints)
+        first = self.first % (len(self.endpoints) or 1)
         endpoints, self.first = self.endpoints[first:] + self.endpoints[:first], first + 1
         reply: ApiReply = await self.client.request(endpoints, ApiRequest("GET", path), timeout_s=REQUEST_TIMEOUT_S)
         if reply.status < HTTPStatus.INTERNAL_SERVER_ERROR:

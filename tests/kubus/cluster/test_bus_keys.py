@@ -87,6 +87,7 @@ def test_worker_keys_grant_access_only_to_the_api():
     work_methods = {name: roles for name, roles in methods.items() if not name.startswith(on_control)}
     api = {"api.request", "api.stream", "api.wait_for_access"}
     api.add("api.contact")  # a worker chooses its API server by this reply, which contains only a duration
+    api.add("state.roster")  # it learns the control-plane nodes from this one, with their addresses and public keys
     assert len(work_methods) > 20 and {name for name, roles in work_methods.items() if roles == ANYONE} == api
     # The API authorizes each item of a batch, and a proxy accepts only the kubelet of its own machine.
     # The CA's certificate is public.

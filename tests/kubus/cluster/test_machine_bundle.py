@@ -214,7 +214,7 @@ def test_keys_that_an_interrupted_command_created_are_announced_by_the_next_run(
     monkeypatch.setattr(bundle_command, "_announce_keys", interrupt)
     assert create_bundle(founder, "--replace").exit_code == 130
     announced = []
-    monkeypatch.setattr(bundle_command, "_announce_keys", lambda *arguments: announced.append(set(arguments[-1].keys)))
+    monkeypatch.setattr(bundle_command, "_announce_keys", lambda *arguments: announced.append(set(arguments[3].keys)))
     assert [create_bundle(founder).exit_code for _ in range(2)] == [0, 0]
     assert announced == [{"state@m2", "apiserver@m2", "cli@m2"}]
 
