@@ -7,7 +7,7 @@ to the new primary. A matching Pod that starts during the fault joins it, so tha
 import math
 import random
 from collections.abc import Sequence
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, TypeVar
 
 from kubus.actors.kubelet.faults.messages import EVERY_ADDRESS, DropPackets, PacketEffect
 from kubus.api.client import ApiClient
@@ -20,6 +20,8 @@ SELECTABLE_FIELDS = (
     "metadata.name", "metadata.namespace", "spec.nodeName", "spec.restartPolicy", "spec.schedulerName",
     "spec.serviceAccountName", "status.phase", "status.podIP",
 )  # fmt: skip
+
+T = TypeVar("T")
 
 
 def uid_of(pod: Object) -> str:
@@ -71,6 +73,11 @@ def _read_field(pod: Object, path: str) -> Any:
     return pod[section].get(name, "")
 
 
+def shuffle(pods: Sequence[T], seed: int) -> list[T]:
+    """Return the order in which a selection with this seed chooses among its Pods."""
+    return random.Random(seed).sample(pods, len(pods))
+
+
 class Members:
     """The Pods of one side of a fault."""
 
@@ -83,7 +90,7 @@ class Members:
     ) -> None:
         """`pods` are all Pods of the namespaces when the fault begins. Those of the `opposite` side are chosen last."""
         self._limit, self._is_rest = _size(selection, len(matching)), selection.part == "others"
-        shuffled, taken = random.Random(selection.seed).sample(matching, len(matching)), set(map(uid_of, opposite))
+        shuffled, taken = shuffle(matching, selection.seed), set(map(uid_of, opposite))
         shuffled = [pod for pod in shuffled if not (self._is_rest and uid_of(pod) in taken)]
         self.pods = sorted(sorted(shuffled, key=lambda pod: uid_of(pod) in taken)[: self._limit], key=key_of)
         self._known = {uid_of(pod) for pod in pods if _is_running(pod)}

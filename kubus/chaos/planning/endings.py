@@ -1,8 +1,9 @@
 """The steps that follow the seeded faults in a default test of a store, and in a thorough one.
 
-These steps wait for the recovery from the previous one, so their times give only the order.
+Each waits for the recovery from the previous one, so the times of the restarts give only their order.
 """
 
+import itertools
 import random
 from collections.abc import Sequence
 
@@ -10,6 +11,7 @@ from msgspec.structs import replace
 
 from kubus.actors.kubelet.faults.messages import PowerLoss
 from kubus.chaos.faults import CrashPods, DeletePods, PodFault, PodSelection, Promise, ScheduledFault
+from kubus.chaos.faults.pod_selection import shuffle
 from kubus.chaos.planning.plan import append_step
 
 # The graceful restarts shorten a longer grace period to this. That is safe for an application that survives a crash,
@@ -28,6 +30,16 @@ def move_crashes_ahead(steps: Sequence[ScheduledFault]) -> list[ScheduledFault]:
     if not crashes or any(step.may_restart_pods for step in kept):
         return kept
     return append_step([*kept[:-1], replace(crashes[0], at_s=kept[-1].at_s)], kept[-1])
+
+
+def add_pauses(steps: Sequence[ScheduledFault], pause: ScheduledFault, pod_count: int) -> list[ScheduledFault]:
+    """Append the pause. Two members have different roles, and a short test, so each of them gets it."""
+    steps, fault = append_step(steps, pause), pause.fault
+    if not (pod_count == 2 and isinstance(fault, PodFault) and fault.pods.count == 1):
+        return steps
+    chosen = shuffle(range(2), fault.pods.seed)
+    seed = next(each for each in itertools.count() if shuffle(range(2), each) != chosen)
+    return append_step(steps, replace(pause, fault=replace(fault, pods=replace(fault.pods, seed=seed))))
 
 
 def add_final_restarts(

@@ -46,7 +46,13 @@ from kubus.chaos.faults.site import LocalClusterLayout, discover_cluster_layout
 from kubus.chaos.observing.load import read_load
 from kubus.chaos.observing.observers import EventListener, ObserverFactory, record_lifecycle_events
 from kubus.chaos.observing.settings import RecordingSettings
-from kubus.chaos.planning.endings import add_final_restarts, add_further_promises, move_crashes_ahead, power_loss_of
+from kubus.chaos.planning.endings import (
+    add_final_restarts,
+    add_further_promises,
+    add_pauses,
+    move_crashes_ahead,
+    power_loss_of,
+)
 from kubus.chaos.planning.fault_names import real_kinds
 from kubus.chaos.planning.plan import (
     FIRST_FAULT_DELAY_RANGE_S,
@@ -54,7 +60,6 @@ from kubus.chaos.planning.plan import (
     FaultTargets,
     add_overlaps,
     add_quiet_power_losses,
-    append_step,
     default_fault_kinds,
     generate_schedule,
     minimize_failing_schedule,
@@ -273,7 +278,7 @@ class ChaosRunner:
         if options.has_default_workload_faults:
             pause = generate_schedule(options.seed, 0.0, ["pause"], targets)
             if await self._pod_injector.can_inject(_pod_faults(pause)[0]):
-                steps = append_step(steps, pause[0])
+                steps = add_pauses(steps, pause[0], targets.pod_count)
         if options.ports:
             steps = restrict_to_ports(steps, options.ports)
         if options.has_members:

@@ -33,7 +33,7 @@ def test_the_default_finds_each_bug_that_one_of_its_kinds_of_fault_finds_alone(t
     need_real()
     names = ",".join(name for name, server in (BUGS | SUBTLE_BUGS).items() if not server.faults)
     servers, way = os.environ.get("KUBUS_TEST_SERVERS", names).split(","), "functions-raise-pods"
-    run = functools.partial(run_cells, directory=tmp_path, seed=int(os.environ.get("KUBUS_TEST_SEED", "0")), at_once=12)
+    run = functools.partial(run_cells, directory=tmp_path, seed=int(os.environ.get("KUBUS_TEST_SEED", "0")), at_once=18)
     missed = [result for result in run([Cell(name, way) for name in servers]) if not result.is_found]
     parts = list(run([result.cell._replace(faults=kind) for result in missed for kind in DEFAULT_KINDS]))
     print(*missed, *parts, f"the default found {len(servers) - len(missed)} of {len(servers)} bugs", sep="\n")

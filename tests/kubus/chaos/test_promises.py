@@ -9,8 +9,9 @@ from kubus import Workload
 from kubus.chaos.checks.observations import FAULT_INJECTED, FAULT_VERIFIED, Event, WorkloadRecord
 from kubus.chaos.checks.verdict import evaluate_timeline
 from kubus.chaos.faults import CrashPods, InvalidFaultsError, PodFault, PodSelection, Promise, ScheduledFault
+from kubus.chaos.faults.pod_selection import Members
 from kubus.chaos.history.checks import Anomaly, Judgement
-from kubus.chaos.planning.endings import add_final_restarts, add_further_promises, move_crashes_ahead
+from kubus.chaos.planning.endings import add_final_restarts, add_further_promises, add_pauses, move_crashes_ahead
 from kubus.chaos.planning.plan import Aim, FaultTargets, generate_schedule
 from kubus.chaos.programs.options import ChaosOptions
 from kubus.chaos.recording.timeline import Timeline
@@ -39,6 +40,16 @@ def test_the_seeded_faults_keep_a_crash_and_every_partition_but_do_not_end_with_
     assert any(step.may_restart_pods for step in steps) and not steps[-1].may_restart_pods
     assert [step.fault for step in steps if step.fault.for_s] == [step.fault for step in seeded if step.fault.for_s]
     assert all(first.at_s + first.fault.for_s < second.at_s for first, second in itertools.pairwise(steps))
+
+
+@pytest.mark.parametrize("seed", range(6))
+def test_each_of_two_members_is_paused(seed):
+    targets = FaultTargets((), pods=("default", "app=db"), is_restricted=True, aim=Aim(("one",), (10, 20)))
+    (pause,) = generate_schedule(seed, 0, ["pause"], targets)
+    pods = [{"metadata": {"name": name, "uid": name}} for name in "ab"]
+    paused = [Members(step.fault.pods, pods, ()).pods for step in add_pauses(DEFAULT[:1], pause, 2)[1:]]
+    assert sorted(pod["metadata"]["name"] for (pod,) in paused) == ["a", "b"]
+    assert len(add_pauses(DEFAULT[:1], pause, 3)) == 2
 
 
 @pytest.mark.parametrize(("count", "crashes"), [(1, []), (2, [ALL] * 2), (3, [MAJORITY] * 2 + [ALL] * 2)])
