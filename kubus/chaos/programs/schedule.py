@@ -135,9 +135,11 @@ class ScheduleRunner:
         if self._has_broken_promise:
             raise NoEffectError(f"{NO_FURTHER_FAULT}, because a check has failed")
 
-    async def _wait_for_application(self, step: ScheduledFault) -> None:
+    async def _wait_for_application(self, step: ScheduledFault, *, must_catch_up: bool = True) -> None:
         is_working = await self.recording.wait_until_working()
-        if not is_working or (step.may_restart_pods and not await self.recording.wait_until_caught_up()):
+        if not is_working or (
+            must_catch_up and step.may_restart_pods and not await self.recording.wait_until_caught_up()
+        ):
             raise NoEffectError(f"{NO_FURTHER_FAULT}, because the application has not recovered")
 
     async def _inject(self, step: ScheduledFault, prove: Prove) -> None:
@@ -195,7 +197,7 @@ class ScheduleRunner:
                 changes.append(change)
                 is_aiming, strikes = bool(change) and len(changes) < MAX_AIMED_CRASHES, strikes - (not change)
                 if strikes:
-                    await self._wait_for_application(step)
+                    await self._wait_for_application(step, must_catch_up=False)  # the same member is struck again
                     pod = await restarter.find_successor(selection, pod, earlier)
 
 

@@ -13,7 +13,13 @@ from operator import attrgetter
 
 from msgspec.structs import replace
 
-from kubus.chaos.checks.observations import FAULT_INJECTED, FAULT_VERIFIED, RESTART_EVENT, WorkloadRecord
+from kubus.chaos.checks.observations import (
+    FAULT_INJECTED,
+    FAULT_REVERTED,
+    FAULT_VERIFIED,
+    RESTART_EVENT,
+    WorkloadRecord,
+)
 from kubus.chaos.faults import Promise
 from kubus.chaos.history.behavior import judge_recovery, measure, time_per_value
 from kubus.chaos.history.checks import Judgement, judge
@@ -201,10 +207,12 @@ class WorkloadRunner(Observer):
         record, application = self._record, self._application
         since_s, self._recovered_events = self._recorder.elapsed_s(), self._count_fault_events()
         first = len(self._history)
-        is_brief = self._is_ending and ended_s is None and self._workload.model != "queue"
+        is_brief = ended_s is None and self._workload.model != "queue" and (self._is_ending or self._is_watched_later())
         if is_brief:  # a member usually serves before its Pod is seen to be ready, and those operations count too
             events = self._recorder.timeline.events
-            ended_s = max((event.at_s for event in events if event.what == FAULT_VERIFIED), default=since_s)
+            ended_s = max(
+                (each.at_s for each in events if each.what in (FAULT_VERIFIED, FAULT_REVERTED)), default=since_s
+            )
         earlier = [] if ended_s is None else [each for each in self._history if each.start_s >= ended_s]
         judge_now = partial(
             judge_recovery,
@@ -222,6 +230,13 @@ class WorkloadRunner(Observer):
                 record.unavailable = self._explain_no_write(ended_s or since_s) or "; ".join(found.failures)
                 record.unexplained = record.unexplained or "; ".join(found.doubts)
                 return
+
+    def _is_watched_later(self) -> bool:
+        """Return whether the long watch before the final restarts will see any harm, because no restart precedes it."""
+        timeline = self._recorder.timeline
+        ahead = timeline.steps[1 + max((event.step for event in timeline.events), default=-1) :]
+        restart = next((step for step in ahead if step.may_restart_pods), None)
+        return restart is not None and restart.strikes_in_turn
 
     def _explain_no_write(self, since_s: float) -> str:
         writes = [each for each in self._history if each.start_s >= since_s and each.kind is Kind.WRITE]
