@@ -109,6 +109,9 @@ class Operator:
     def release(self) -> None:
         """Hand the operator back to the cluster after a run."""
 
+    def allow_exit(self) -> None:
+        """Let the operator end together with its cluster."""
+
     def pids(self) -> list[int]:
         raise NotImplementedError
 
@@ -266,7 +269,7 @@ class _Actor(Operator):
             raise ExplorationError(f"{spec.actor} must be the only actor of a custom role, or a controller manager")
         self._is_built_in = role in BUILT_IN_USERS
         self.user = BUILT_IN_USERS.get(role, f"kubus:{role}")
-        self._pid = 0
+        self._pid = self._paused_pid = 0
         self._log = cluster.data_dir / "logs" / f"{self._name}.log"
         self._log_start = 0
 
@@ -276,18 +279,23 @@ class _Actor(Operator):
             self._grant_all_permissions()
 
     def start(self) -> None:
-        killed = self._signal(signal.SIGKILL)
+        killed, self._paused_pid = self._signal(signal.SIGKILL), 0
         self._pid = self._wait_for_process(other_than=killed)
 
     def kill(self) -> None:
         self._pid = 0
-        self._signal(signal.SIGSTOP)
+        self._paused_pid = self._signal(signal.SIGSTOP)
         if not self._is_built_in:  # a built-in actor keeps its identity, and so renews its own Lease
             self._expire_leases()
 
     def release(self) -> None:
         if self._is_built_in:  # the reset needs it
             self._signal(signal.SIGCONT)
+
+    def allow_exit(self) -> None:
+        if self._paused_pid:  # otherwise the supervisor would wait for the whole grace period
+            with contextlib.suppress(ProcessLookupError):
+                os.kill(self._paused_pid, signal.SIGCONT)
 
     def pids(self) -> list[int]:
         return [self._pid] if self._pid else []

@@ -53,6 +53,8 @@ class Worker:
             if self.created is not None:
                 self.created.operator.close()
             if self.cluster is not None:
+                if self.created is not None:
+                    self.created.operator.allow_exit()
                 self.cluster.end()
             elif self.created is not None:
                 self.created.restore()
