@@ -1,6 +1,8 @@
 """Fault exploration: runs an operator through a scenario once for each fault, and compares the resulting states.
 
-exploration  runs the fault-free runs and all faults on several clusters, and confirms findings
+exploration  runs the fault-free runs and all faults on several clusters
+confirmation tries one fault, and decides whether its differences are a finding
+findings     turns the result of a run into the outcome of its fault
 options      the options that the command line and pytest share
 workers      the threads, each with its own cluster
 schedule     the order of faults and changed fields, and their expected end
@@ -22,6 +24,7 @@ operators    starts and kills the operator under test
 processes    finds the processes of an operator, and whether they are working
 testbed      a cluster that is prepared for many runs
 run          one run of the scenario, with or without a fault
+change_runs  the runs in which another client or an update changes an object
 reference    the result of a run, and the expectations from fault-free runs
 timers       recognizes an operator that finishes its work in a periodic reconcile
 observer     follows the API server's recording, and measures for how long the cluster has been quiet

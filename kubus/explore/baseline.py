@@ -16,7 +16,7 @@ from kubus.explore.faults import CHANGE_STEP
 from kubus.explore.options import Options
 from kubus.explore.reference import Reference, RunResult, build_reference
 from kubus.explore.run import Run, Timing
-from kubus.explore.scenario import OperatorError, Scenario, StepFailedError, Variant
+from kubus.explore.scenario import CANCELLATION_POLL_S, OperatorError, Scenario, StepFailedError, Variant
 from kubus.explore.states import SURPLUS, Difference, places_of
 from kubus.explore.workers import Worker, WorkerPool
 
@@ -59,14 +59,28 @@ class Baseline:
         self._abandoned: set[tuple[str, str, str]] = set()
 
     def run_main(self, pool: WorkerPool, quiet_s: float) -> Case:
+        has_ended = threading.Event()
+
         def run(quiet_s: float, worker: Worker, awaits_polls: bool = False) -> RunResult:
             timer_s = min(timers.LONGEST_TIMER_S, BUDGET_SHARE * self._options.budget_s)
-            main = _MainRun(worker.testbed, self._scenario, self._cancelled, self._options.timing(quiet_s, 0, timer_s))
-            main.abandoned, main.awaits_polls = self._abandoned, awaits_polls
-            return main.execute()
+            timing = self._options.timing(quiet_s, 0, timer_s)
+            try:
+                main = _MainRun(worker.testbed, self._scenario, self._cancelled, timing)
+                main.abandoned, main.awaits_polls = self._abandoned, awaits_polls
+                return main.execute()
+            finally:
+                has_ended.set()
+
+        def start_cluster(worker: Worker) -> None:
+            # Before the first run has ended, it would take the CPUs from the clusters that are needed first.
+            while not (has_ended.wait(CANCELLATION_POLL_S) or self._cancelled.is_set()):
+                pass
+            if not self._cancelled.is_set():
+                worker.prepare()
 
         tasks = [partial(run, quiet_s), partial(run, quiet_s), partial(run, SLOW_FACTOR * quiet_s, awaits_polls=True)]
-        *runs, slow = pool.run(tasks, self._options.jobs)
+        has_free_job = len(pool.workers[: self._options.jobs]) > len(tasks) and not self._options.replay
+        *runs, slow = pool.run([*tasks, *[start_cluster] * has_free_job], self._options.jobs)[: len(tasks)]
         expected = build_reference(runs).expectations
         if _needed_quiet_s(slow) > quiet_s and any(expected.compare(*step) for step in enumerate(slow.snapshots)):
             quiet_s = _needed_quiet_s(slow)
@@ -132,19 +146,29 @@ class Baseline:
         main = self.cases[""].reference
         return build_reference(runs, main.expectations.varying | main.transient.varying)
 
-    def allow_for_timer(self, worker: Worker, case: Case, step: int, differences: Sequence[Difference]) -> None:
-        """Excuse what the operator's timer changes up to a step, if that can explain one of its differences."""
+    def may_be_timer(self, differences: Sequence[Difference]) -> bool:
+        """Return whether the differences can be the early work of the operator's timer."""
         may_be_added = any(each.name and (each.path or each.message == SURPLUS) for each in differences)
-        if not timers.may_be_progress(differences) and (self._options.patience_s or not may_be_added):
-            return
-        scenario, timing = replace(case.scenario, checks=[]), self.timing(case.quiet_s)
-        expected = case.reference.expectations
+        return timers.may_be_progress(differences) or (may_be_added and not self._options.patience_s)
+
+    def find_restart_effects(self, worker: Worker, case: Case) -> list[list[Difference]]:
+        """Return what a restart without any fault changes after each step."""
+        scenario, expected = replace(case.scenario, checks=[]), case.reference.expectations
         with case.lock, contextlib.suppress(StepFailedError):  # a restart does harm, so the finding stands
             if case.restart_effects is None:
                 case.restart_effects = []
-                states = timers.RestartingRun(worker.testbed, scenario, self._cancelled, timing).execute().snapshots
-                case.restart_effects = [scenario.without_ignored(expected.compare(*each)) for each in enumerate(states)]
-            effects = case.restart_effects
+                run = timers.RestartingRun(worker.testbed, scenario, self._cancelled, self.timing(case.quiet_s))
+                states = enumerate(run.execute().snapshots)
+                case.restart_effects = [scenario.without_ignored(expected.compare(*each)) for each in states]
+        return case.restart_effects or []
+
+    def allow_for_timer(self, worker: Worker, case: Case, step: int, differences: Sequence[Difference]) -> None:
+        """Excuse what the operator's timer changes up to a step, if that can explain one of its differences."""
+        if not self.may_be_timer(differences):
+            return
+        scenario, timing = replace(case.scenario, checks=[]), self.timing(case.quiet_s)
+        expected, effects = case.reference.expectations, self.find_restart_effects(worker, case)
+        with case.lock, contextlib.suppress(StepFailedError):
             if case.waited_until < step < len(effects) and places_of(effects[step]) & places_of(differences):
                 run = timers.WaitingRun(worker.testbed, scenario.until(step), self._cancelled, timing)
                 excuses = case.reference.excuses.union(run.find_excuses(expected, effects))

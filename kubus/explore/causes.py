@@ -18,8 +18,9 @@ from kubus.verdict import counted
 PREFIX = "cause:"
 CRASH, REJECTED_UPDATE, EXIT_AT_START = "crash", "rejected-update", "exit-at-start"
 _ERROR_EXIT = "exited with status 1"  # also after an uncaught exception in Python or Java; a panic in Go has status 2
-# A write can be unsafe against both kills and errors. More causes of one effect suggest a race that any delay provokes.
-MIN_CAUSES_OF_RACE = 3
+# Each type of fault needs its own handling, and can have its own bug. The same effect after faults in this many
+# resources suggests a race that any delay provokes.
+MIN_RESOURCES_OF_RACE = 3
 # The faults of one type of cause reach the same code in an operator, such as its error handling.
 _TYPES_BY_FAULT = {
     "kill": "interruption",
@@ -100,13 +101,18 @@ def question_about(cause: str) -> str:
 
 
 def suspect_of(cause: str, fault: str, first: Difference) -> Suspect:
-    """Separate the bugs that share a cause by the kind of damage. A pattern to confirm separates only losses."""
+    """Separate the findings that share a cause by the kind of damage.
+
+    An operator has separate code for each field that it updates, and for each object that it restores. There, the place
+    of the damage counts too. Objects whose names differ only in numbers are replicas.
+    """
+    place = f"{re.sub(r'[0-9]+', '', first.name)} {first.path}" if "@" in fault or question_about(cause) else ""
     if question_about(cause):
-        return Suspect(cause, "loss" if harm_of(first) <= Harm.LOSS and not first.path else "")
+        return Suspect(cause, place)
     if first.resource == "operator":  # each field has its own code, whereas all faults can reach the same
         return Suspect(cause, fault.partition("@")[2] if fault.startswith("update:") else "")
     damage = first.message if first.message in (REPLACED, SKIPPED) else harm_of(first).name
-    return Suspect(cause, f"{first.resource} {damage}")
+    return Suspect(cause, f"{first.resource} {damage} {place}")
 
 
 def find_races(findings: Iterable[tuple[Suspect, tuple[Difference, ...]]]) -> dict[Suspect, Suspect]:
@@ -115,7 +121,11 @@ def find_races(findings: Iterable[tuple[Suspect, tuple[Difference, ...]]]) -> di
     for suspect, differences in findings:
         if differences[0].name and not question_about(suspect.cause):  # unlike a crash or a failed check
             by_effect.setdefault(differences, {})[suspect] = None
-    races = [[*suspects] for suspects in by_effect.values() if len(suspects) >= MIN_CAUSES_OF_RACE]
+    races = [
+        [*suspects]
+        for suspects in by_effect.values()
+        if len({suspect.cause.rpartition(":")[2] for suspect in suspects}) >= MIN_RESOURCES_OF_RACE
+    ]
     return {suspect: race[0] for race in races for suspect in race}
 
 

@@ -7,6 +7,7 @@ exist. The API server and the operator's webhooks may still reject a value.
 
 import copy
 import itertools
+import json
 import re
 from collections.abc import Iterator
 from dataclasses import dataclass
@@ -14,6 +15,7 @@ from typing import Any
 
 from kubus.api.merge_patch import merge_patch
 from kubus.api.meta import Object
+from kubus.explore.states import UNSET, shortened_pair
 
 MAX_UNSET_DEPTH = 3  # as in spec.service.type; deeper fields mostly belong to embedded Kubernetes types
 NEW_TEXT = "kubus"
@@ -33,6 +35,32 @@ _Rank = tuple[bool, float]  # whether the sample lacks the field, and its depth
 
 
 @dataclass(frozen=True)
+class FieldChange:
+    """A field with its two values, for a report. None stands for a field that is not set."""
+
+    field: str
+    old: Any
+    new: Any
+
+    @classmethod
+    def of_patch(cls, obj: Object, patch: Object) -> "FieldChange":
+        """Describe a merge patch that sets one field."""
+        path: list[str] = []
+        value: Any = patch
+        while isinstance(value, dict):
+            ((key, value),) = value.items()
+            path.append(key)
+        return Change(tuple(path), value).applied_to(obj)
+
+    def reversed(self) -> "FieldChange":
+        return FieldChange(self.field, self.new, self.old)
+
+    def __str__(self) -> str:
+        old, new = shortened_pair(*(UNSET if each is None else json.dumps(each) for each in (self.old, self.new)))
+        return f"{self.field} from {old} to {new}"
+
+
+@dataclass(frozen=True)
 class Change:
     path: tuple[str, ...]
     value: Any
@@ -41,6 +69,12 @@ class Change:
     @property
     def field(self) -> str:
         return ".".join(self.path).replace(f".{FIRST_ITEM}", FIRST_ITEM)
+
+    def applied_to(self, sample: Object) -> FieldChange:
+        old: Any = sample
+        for key in self.path:
+            old = None if old is None else old[0] if key == FIRST_ITEM else old.get(key)
+        return FieldChange(self.field, old, self.value)
 
     def patch(self, sample: Object) -> Object:
         patch: Object = _patch(self.path, self.value, sample)

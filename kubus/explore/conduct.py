@@ -21,6 +21,7 @@ _REVIEW_GROUPS = frozenset({"authentication.k8s.io", "authorization.k8s.io"})
 _ACTION_SUBRESOURCES = frozenset({"attach", "exec", "portforward", "proxy", "token"})
 ROUTINE_ERRORS = (404, 409)  # from operators that create or delete an object in each reconcile
 _UNOWNED_BY_DESIGN = frozenset({"events", "leases"})  # Events expire, and the next leader reuses the Lease
+DENIED = "is denied"
 Requests = Sequence[RecordedRequest]
 
 
@@ -82,17 +83,25 @@ def stuck_requests(recordings: Sequence[Requests]) -> list[Difference]:
     return [failure for failure in first if all(failure in other for other in others)]
 
 
+def is_action(request: RecordedRequest) -> bool:
+    return request.is_write or request.subresource in _ACTION_SUBRESOURCES
+
+
+def place_of(request: RecordedRequest) -> tuple[str, str, str]:
+    """Return the resource, name and path by which a scenario ignores the failure of a request."""
+    name = f"{request.generate_name}*" if request.generate_name else request.name
+    verb = f"{request.verb} {request.subresource}".strip()
+    return request.group_resource, f"{request.namespace}/{name}".strip("/"), verb
+
+
 def _repeated_failures(recording: Requests) -> list[Difference]:
     codes: dict[tuple[str, str, str], list[int]] = defaultdict(list)
     for request in recording:
-        is_action = request.is_write or request.subresource in _ACTION_SUBRESOURCES
         if request.resource not in ("", "events"):
-            name = f"{request.generate_name}*" if request.generate_name else request.name
-            verb = f"{request.verb} {request.subresource}".strip()
-            code = request.code if is_action or request.code == 403 else 200  # a read may probe for an optional API
-            codes[request.group_resource, f"{request.namespace}/{name}".strip("/"), verb].append(code)
+            counts = is_action(request) or request.code == 403  # a read may probe for an optional API
+            codes[place_of(request)].append(request.code if counts else 200)
     return [
-        Difference(*target, "is denied" if attempts[-1] == 403 else f"keeps failing with status {attempts[-1]}")
+        Difference(*target, DENIED if attempts[-1] == 403 else f"keeps failing with status {attempts[-1]}")
         for target, attempts in codes.items()
         if attempts[-1] == 403 or sum(code >= 400 and code not in ROUTINE_ERRORS for code in attempts[-2:]) == 2
     ]

@@ -5,21 +5,22 @@ the same writes, only the first gets faults. Its further fault-free runs happen 
 """
 
 import contextlib
-import math
 import threading
 import time
-from collections import deque
+from collections import Counter, deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from contextlib import AbstractContextManager, nullcontext
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
+from typing import Any
 
 from kubus.api.errors import ApiError
 from kubus.explore import causes, excuses, health, timers
 from kubus.explore.advice import advise
 from kubus.explore.baseline import SLOW_FACTOR, Baseline, Case, PendingRetryError
+from kubus.explore.change_runs import DependentRun, UpdateRun
 from kubus.explore.conduct import conduct_report, stuck_requests
+from kubus.explore.confirmation import Context, Trial
 from kubus.explore.equivalence import LaterSteps, ThrottlingRetries, without_repeated_step
 from kubus.explore.faults import (
     CHANGE_STEP,
@@ -34,27 +35,25 @@ from kubus.explore.faults import (
     parse_fault,
     plan_faults,
     reaction_to_change,
-    with_ranks,
-    written_objects,
 )
+from kubus.explore.findings import Findings, passed
 from kubus.explore.journal import load_journal
 from kubus.explore.operators import OperatorSpec
 from kubus.explore.options import Options
 from kubus.explore.reference import RunResult
-from kubus.explore.report import FaultVerdict, Outcome, Report, describe_writes, timeline_of
-from kubus.explore.run import DependentRun, FaultRun, UpdateRun
+from kubus.explore.report import FaultVerdict, Outcome, Report, timeline_of
+from kubus.explore.run import FaultRun
 from kubus.explore.scenario import CancelledError, ExplorationError, OperatorError, Scenario, StepFailedError, Variant
-from kubus.explore.schedule import Phase, Schedule, format_duration
-from kubus.explore.states import REPLACED, Difference, places_of
+from kubus.explore.schedule import CHANGES, Phase, Schedule, format_duration
+from kubus.explore.states import Difference
 from kubus.explore.testbed import Testbed
-from kubus.explore.updates import DirectCreation, comparable_faults, find_refusal, has_invalid_write, is_unusable
+from kubus.explore.updates import DirectCreation, comparable_faults, find_refusal, is_unusable
 from kubus.explore.workers import Cancellation, Worker, WorkerPool
 from kubus.harness.cluster import Cluster
 
 GRACE_FACTOR = 1.05  # times the budget, after which the runs in progress are abandoned
-REPLAYS = 2  # a bug may need a race that the fault does not always provoke
 MAIN_WEIGHT = 3  # the main scenario has most of the writes, so it gets this many faults for each one of a changed field
-PLAN_RANK = 0.5  # of the further fault-free runs of a changed field; the best faults of the main scenario come first
+PLAN_DELAY = 1.5  # the further fault-free runs of a changed field come after the first runs of the next field
 UNSTABLE_COUNT_WARNING = (
     "Warning: the number of {} differs between fault-free runs, so Kubus can miss duplicates that a fault causes. "
     "Check whether the operator creates such an object again because its cache is stale."
@@ -75,17 +74,16 @@ class _FieldSelection:
         self._seen: set[frozenset[str]] = {frozenset()}
         self._lock = threading.Lock()
 
-    def add(self, name: str, reaction: frozenset[str]) -> list[str]:
-        """Return the fields that are selected now that this one's reaction is known."""
-        selected = []
+    def add(self, name: str, reaction: frozenset[str]) -> dict[str, bool]:
+        """Return the fields that are decided now that this one's reaction is known, and whether they are selected."""
+        decided = {}
         with self._lock:
             self._reactions[name] = reaction
             while self._undecided and self._undecided[0] in self._reactions:
                 candidate = self._undecided.popleft()
-                if self._reactions[candidate] not in self._seen:
-                    self._seen.add(self._reactions[candidate])
-                    selected.append(candidate)
-        return selected
+                decided[candidate] = self._reactions[candidate] not in self._seen
+                self._seen.add(self._reactions[candidate])
+        return decided
 
 
 class Exploration:
@@ -110,7 +108,6 @@ class Exploration:
         self._operator = operator
         self._cluster = cluster
         self._options = options
-        self._replay_command = replay_command
         self._on_progress = on_progress
         self._replayed = parse_fault(options.replay, len(scenario.steps)) if options.replay else None
         has_host_ports = operator.installation and not operator.sandbox and operator.installation.service_ports()
@@ -128,12 +125,10 @@ class Exploration:
         self._cancelled = Cancellation(lambda: time.monotonic() > self._began + GRACE_FACTOR * options.budget_s)
         self._baseline = Baseline(scenario, options, self._cancelled)
         self._cases = self._baseline.cases
-        self._timers = timers.TimerDetection()
+        self._waits = timers.RepairWaits(options.patience_s, options.least_patience_s)
         size = options.jobs + options.spare_jobs
         self._pool = WorkerPool(size, self._create_testbed, self._cancelled, partial(self._tick, on_status))
         self._report_lock = threading.Lock()
-        # With fail_fast, other jobs leave the CPUs to the replay that will probably end the exploration.
-        self._confirming: AbstractContextManager[object] = threading.Lock() if options.fail_fast else nullcontext()
         self._accepted = {
             causes.parse_cause(name) if name.startswith(causes.PREFIX) else str(parse_fault(name, len(scenario.steps)))
             for name in options.accepted
@@ -141,7 +136,7 @@ class Exploration:
         self._phase = Phase("running the scenario without faults", self._began)
         self._journal_file, self._journal = journal_file, load_journal(journal_file, on_progress)
         self.report = self._journal.report  # grows during the exploration, so that an interrupted one has a part of it
-        self._scheduled_types = self.report.tried_types
+        self._findings = Findings(self.report, self._accepted, replay_command)
 
     def run(self) -> Report:
         """Raises ExplorationError, BusError or ResetTimeoutError."""
@@ -208,7 +203,8 @@ class Exploration:
             self._try_faults()
 
     def _doubt(self, problems: Sequence[Difference], runs: Sequence[RunResult]) -> None:
-        if problems:
+        if problems:  # a denied request may be their cause
+            problems = [*self._scenario.without_ignored(health.survived_denials(runs)), *problems]
             self.report.doubts = [*map(health.describe_problem, problems[:MAX_PROBLEMS])]
             longest = max(runs, key=lambda run: run.duration_s)
             self.report.advice = advise(longest.steps, problems, self._scenario)
@@ -218,28 +214,32 @@ class Exploration:
         self._pool.fit_into_memory(max(run.memory_bytes for run in reference.runs))
         if len(self._pool.workers) < self._options.jobs:
             self._on_progress(f"Warning: the memory allows only {len(self._pool.workers)} of the jobs.")
+        for denial in self._scenario.without_ignored(health.survived_denials(reference.runs)):
+            self._on_progress(f"Warning: {denial}. The operator works nevertheless, so the exploration continues.")
         self.report.unstable_counts = [" ".join(identity) for identity in reference.expectations.unstable_counts()]
         for objects in self.report.unstable_counts:
             self._on_progress(UNSTABLE_COUNT_WARNING.format(objects))
         workers, deadline = self._pool.workers, self._began + self._options.budget_s
         task_s = reference.runs[0].duration_s / self._options.jobs
         self._phase = Phase(TRYING_FAULTS, time.monotonic(), task_s=task_s, deadline=deadline)
-        schedule = Schedule(self._phase, self._cancelled, self._confirming)
-        self._schedule_changes(schedule)
-        count, writes = self._schedule_faults(schedule, ""), sum(len(step.writes) for step in reference.runs[0].steps)
+        regular, run_s = workers[: self._options.jobs], reference.runs[0].duration_s
+        schedule = Schedule(self._phase, self._cancelled, len(regular), run_s, lambda: self.report.tried_types)
+        context = Context(self._options, self._baseline, schedule, self._waits, self._findings, self._run_fault)
+        self._schedule_changes(context)
+        count, writes = self._schedule_faults(context, ""), sum(len(step.writes) for step in reference.runs[0].steps)
         self._on_progress(f"Writes of the operator without faults: {writes}. Faults to try: {count}.")
-        regular = workers[: self._options.jobs]
         self._pool.run([schedule.work if worker in regular else schedule.work_as_spare for worker in workers])
 
     def _conclude(self, main: Case) -> None:
         report, runs = self.report, main.reference.runs
         changes = [case.reference.runs[0] for case in self._cases.values() if case is not main]
         if failed := next((run for run in runs if run.differences), None):
-            report.outcomes.append(self._finding(main, None, failed, failed.differences))
+            report.outcomes.append(self._findings.describe(main, None, failed, failed.differences))
             self._on_progress(report.outcomes[-1])
         suspects = [*runs, *changes * ("update" not in self._types)]  # an update reports a crash as a finding
-        crashes = self._scenario.without_ignored(health.find_crashes(suspects))
-        report.doubts = report.doubts or [*map(health.describe_problem, crashes)]
+        undone = [denial for denial, is_work in health.survived_denials(runs).items() if is_work]
+        problems = self._scenario.without_ignored([*health.find_crashes(suspects), *undone])
+        report.doubts = report.doubts or [*map(health.describe_problem, problems)]
         report.misses_running_jobs = health.misses_running_jobs([*runs, *changes])
         report.log = next((run for run in suspects if run.crash), runs[0]).log
         stuck = self._scenario.without_ignored(stuck_requests([run.requests for run in runs]))
@@ -250,16 +250,20 @@ class Exploration:
         self._journal.requests += others
         report.conduct = conduct_report(last.requests, objects, user=user, faulted=self._journal.requests, usual=others)
 
-    def _schedule_changes(self, schedule: Schedule) -> None:
+    def _schedule_changes(self, context: Context) -> None:
         selection = _FieldSelection([variant.field for variant in self._variants])
         variants, journal = {variant.field: variant for variant in self._variants}, self._journal
+        ranks = {name: rank for rank, name in enumerate(variants)}
+        has_faults = set([self._replayed.type] if self._replayed else self._types) - {"update"}
+        self.report.unplanned_fields = set(variants) if has_faults else set()
 
         def plan(name: str, worker: Worker) -> None:
             is_done = name in journal.plans and self.report.pending.isdisjoint(map(str, journal.plans[name]))
             if not is_done and (case := self._baseline.run_change(variants[name], worker)):
                 self._baseline.complete(case, worker)
                 if self._is_finished(case, name):
-                    self._on_progress(f"Further faults to try for {name}: {self._schedule_faults(schedule, name)}.")
+                    self._on_progress(f"Further faults to try for {name}: {self._schedule_faults(context, name)}.")
+            self.report.unplanned_fields.discard(name)
 
         def change(name: str, worker: Worker) -> None:
             faults = [fault for fault in self._comparisons(variants[name]) if str(fault) in self.report.pending]
@@ -269,16 +273,18 @@ class Exploration:
                 normalizer = self._cases[""].reference.expectations.normalizer
                 journal.reactions.setdefault(name, reaction_to_change(case.reference.runs[0].steps, normalizer))
             reaction = journal.reactions.setdefault(name, frozenset())
-            if set([self._replayed.type] if self._replayed else self._types) - {"update"}:
-                for selected in [name] if self._replayed else selection.add(name, reaction):
-                    schedule.add_fault(PLAN_RANK, partial(plan, selected))
+            for decided, is_selected in ({name: True} if self._replayed else selection.add(name, reaction)).items():
+                if is_selected and has_faults:
+                    context.schedule.add(CHANGES, ranks[decided] + PLAN_DELAY, partial(plan, decided))
+                else:
+                    self.report.unplanned_fields.discard(decided)
             for fault in faults:
                 self._try_update(worker, case, variants[name], fault)
 
         for variant in self._variants:
             if not journal.plans:
                 self._add_to_plan(self._comparisons(variant))
-            schedule.add_change(partial(change, variant.field))
+            context.schedule.add(CHANGES, ranks[variant.field], partial(change, variant.field))
 
     def _is_finished(self, case: Case, changed_field: str) -> bool:
         """Return whether the runs of a changed field can be a reference, and otherwise report why not."""
@@ -305,7 +311,7 @@ class Exploration:
             self.report.equivalent += equivalent
             self.report.pending.update(map(str, faults))
 
-    def _schedule_faults(self, schedule: Schedule, changed_field: str) -> int:
+    def _schedule_faults(self, context: Context, changed_field: str) -> int:
         """Return the number of faults. The scenarios take turns."""
         reference, plans = self._cases[changed_field].reference, self._journal.plans
         normalizer = reference.expectations.normalizer
@@ -321,11 +327,11 @@ class Exploration:
             self._add_to_plan(faults, len(planned) - len(faults))
             plans[changed_field] = faults
         faults = [fault for fault in plans[changed_field] if str(fault) in self.report.pending]
-        for rank, fault in with_ranks(faults):
-            is_urgent = self._options.budget_s < math.inf and fault.type not in self._scheduled_types  # for a verdict
-            self._scheduled_types.add(fault.type)
-            weight = math.inf if is_urgent else 1 if changed_field else MAIN_WEIGHT
-            schedule.add_fault(rank / weight, partial(self._try_fault, fault))
+        counts: Counter[str] = Counter()
+        for fault in faults:
+            counts[fault.type] += 1
+            rank = counts[fault.type] / (1 if changed_field else MAIN_WEIGHT)
+            context.schedule.add(fault.type, rank, partial(self._try_fault, context, fault))
         return len(faults)
 
     def _faults_of(self, changed_field: str) -> list[Fault]:
@@ -377,7 +383,7 @@ class Exploration:
         if not differences or str(fault) in self._accepted:
             verdict: FaultVerdict = "accepted" if differences else "passed"
             return Outcome(str(fault), fault.describe(), verdict, differences=tuple(differences))
-        with self._replaying(fault, differences):
+        with self._replaying(case, fault, lambda: differences):
             return self._confirm_update(worker, case, variant, fault, direct)
 
     def _compare_with_creation(
@@ -399,28 +405,42 @@ class Exploration:
         creation, differences = self._compare_with_creation(case, fault, direct)
         if not differences:
             return Outcome(str(fault), fault.describe(), "passed")
-        timing = self._baseline.timing(case.quiet_s, self._replay_patience_s(differences))
-        replay = UpdateRun(worker.testbed, case.scenario.until(fault.step), self._cancelled, timing, creation).execute()
-        self._timers.note_replay(replay, self._options.least_patience_s, timing.patience_s)
+        replay = self._replay_update(worker, case, fault, creation, differences)
         if not replay.differences and max(replay.awaited_s, replay.longest_pause_s) >= case.quiet_s:  # only slow
-            return Outcome(str(fault), fault.describe(), "passed")
+            return passed(case, fault, replay)
         if not replay.differences:
-            return self._seen_once(fault, differences, "not reproduced")
+            return self._findings.seen_once(case, fault, differences, "not reproduced")
         if refusal := find_refusal(replay.steps, direct[0].steps):
             raise StepFailedError(fault.step, refusal)
-        finding = self._finding(case, fault, replay, replay.differences)
+        finding = self._findings.describe(case, fault, replay, replay.differences)
+        self._waits.note_finding(finding.cause, replay)
         return replace(finding, fault_free_timeline=timeline_of(direct[0])[: CREATION_STEP + 1])
+
+    def _replay_update(
+        self, worker: Worker, case: Case, fault: Fault, creation: DirectCreation, differences: list[Difference]
+    ) -> RunResult:
+        """Repeat an update, and once more if a restart shows that the operator's timer could complete it."""
+        runs = [replace(case.reference.runs[0], differences=differences, patience_s=0.0)]
+        cause = self._findings.describe(case, fault, runs[0], differences).cause
+        while runs[-1].differences and (patience_s := self._waits.patience_s(cause, runs)) > runs[-1].patience_s:
+            timing = self._baseline.timing(case.quiet_s, patience_s)
+            run = UpdateRun(worker.testbed, case.scenario.until(fault.step), self._cancelled, timing, creation)
+            runs.append(run.execute(restarts=self._waits.needs_restart))
+            self._waits.note_repair(runs[-1])
+        return runs[-1]
 
     def _confirm_crash(self, worker: Worker, case: Case, fault: Fault, scenario: Scenario) -> Outcome | None:
         """Return a finding if the operator crashes again in this scenario of a changed field."""
         crash = scenario.without_ignored([Difference("operator", "", "", "crashed")])
         if not crash or not (replay := self._baseline.run(worker, scenario, case.quiet_s)).crash:
             return None
-        description = f"{fault.changed_field} changes, without any fault"
+        change = case.scenario.change
+        change = change.reversed() if change and fault.step == REVERSAL_STEP else change
+        description = f"an update changes {change or fault.changed_field}, without any fault"
         after = scenario.describe_step(len(scenario.steps))
-        return replace(self._finding(case, fault, replay, crash), description=description, after=after)
+        return replace(self._findings.describe(case, fault, replay, crash), description=description, after=after)
 
-    def _try_fault(self, fault: Fault, worker: Worker) -> None:
+    def _try_fault(self, context: Context, fault: Fault, worker: Worker) -> None:
         case = self._cases[fault.changed_field]
         if fault.type == "429" and self._skips_equivalents and self._retries.are_automatic:
             with self._report_lock:
@@ -429,112 +449,40 @@ class Exploration:
             return
         may_resume = case.scenario.is_resumable and not case.has_hidden_state and not self._replayed
         may_end_early = may_resume and self._skips_equivalents and self._later_steps.are_covered(fault)
-        patience_s = self._first_patience_s(case)
-        first = self._run_fault(worker, case, fault, patience_s, may_resume=may_resume, may_end_early=may_end_early)
-        self._later_steps.note(fault, first)
-        self._retries.note(first.steps, has_passed=not first.differences)
-        struck_during_work = first.fired and case.reference.has_work_during(fault)
-        if not first.differences:
-            verdict: FaultVerdict = "passed" if first.fired else "not triggered"
-            self._add(Outcome(str(fault), fault.describe(), verdict, struck_during_work=struck_during_work))
-            return
-        with self._confirming, self._replaying(fault, first.differences):
-            outcome = self._confirm(worker, case, fault, first)
-            case.has_hidden_state |= first.is_resumed and outcome.verdict == "not reproduced"
-            self._add(replace(outcome, struck_during_work=struck_during_work))
-
-    def _first_patience_s(self, case: Case) -> float:
-        limit_s = max(self._options.least_patience_s, case.quiet_s)
-        return min(SLOW_FACTOR * case.quiet_s, limit_s) + case.timer_s
-
-    def _replay_patience_s(self, differences: Sequence[Difference]) -> float:
-        """A user who sets the patience knows how slow the operator is."""
-        return self._options.patience_s or max(self._options.least_patience_s, self._timers.patience_s(differences))
+        trial = Trial(context, case, fault, worker)
+        with contextlib.closing(trial), self._replaying(case, fault, lambda: trial.differences):
+            first = trial.run_first(may_resume=may_resume, may_end_early=may_end_early)
+            self._later_steps.note(fault, first)
+            self._retries.note(first.steps, has_passed=not first.differences)
+            if first.differences:
+                outcome = trial.confirm(first)
+            elif first.fired:
+                outcome = passed(case, fault, first)
+            else:
+                outcome = self._findings.without_finding(case, fault, "not triggered")
+        case.has_hidden_state |= first.is_resumed and outcome.verdict == "not reproduced"
+        self._note(fault.changed_field, case.reference.excuses)
+        self._add(replace(outcome, struck_during_work=first.fired and case.reference.has_work_during(fault)))
 
     @contextlib.contextmanager
-    def _replaying(self, fault: Fault, differences: Sequence[Difference]) -> Iterator[None]:
+    def _replaying(self, case: Case, fault: Fault, differences: Callable[[], Sequence[Difference]]) -> Iterator[None]:
         """Report the differences even if the exploration ends before their replay does."""
         try:
             yield
         except CancelledError:
-            self._add(self._seen_once(fault, differences, "unconfirmed"))
+            if differences():
+                self._add(self._findings.seen_once(case, fault, differences(), "unconfirmed"))
             raise
 
-    def _seen_once(self, fault: Fault, differences: Sequence[Difference], verdict: FaultVerdict) -> Outcome:
-        ordered, replay = tuple(sorted(differences, key=causes.harm_of)), self._replay_command(str(fault))
-        return Outcome(str(fault), fault.describe(), verdict, differences=ordered, replay=replay)
-
-    def _run_fault(self, worker: Worker, case: Case, fault: Fault, patience_s: float, **shortcuts: bool) -> RunResult:
+    def _run_fault(self, worker: Worker, case: Case, fault: Fault, patience_s: float, **options: Any) -> RunResult:
         run_type = DependentRun if fault.type in DEPENDENT_FAULT_TYPES else FaultRun
         timing = self._baseline.timing(case.quiet_s, patience_s)
         run = run_type(worker.testbed, case.scenario, self._cancelled, timing, case.reference, fault)
-        result = run.execute(**shortcuts)
+        result = run.execute(**options)
         self._journal.requests.extend(result.requests)
         self._note(fault.changed_field, *result.excused.values())
         self._note_panic(result, str(fault))
         return result
-
-    def _confirm(self, worker: Worker, case: Case, fault: Fault, first: RunResult) -> Outcome:
-        """Replay a fault whose first run has differed, unless the result is accepted or known."""
-        first_patience_s = self._first_patience_s(case)
-        finding = self._finding(case, fault, first, first.differences)
-        effects = [(known.after, known.differences) for known in self.report.findings]
-        if self._is_accepted(finding) or (first.fired and (finding.after, finding.differences) in effects):
-            return finding
-        runs, attempts = [first], REPLAYS
-        while len(runs) <= attempts:
-            patience_s = max(self._replay_patience_s(runs[-1].differences or first.differences), first_patience_s)
-            replay = self._run_fault(worker, case, fault, patience_s)
-            self._timers.note_replay(replay, self._options.least_patience_s, patience_s)
-            seen = [difference for run in runs for difference in case.reference.unexcused(run)]
-            was_slow = replay.longest_pause_s >= first_patience_s and all(each.message != REPLACED for each in seen)
-            if replay.fired and not replay.differences and (was_slow or not seen):
-                return Outcome(str(fault), fault.describe(), "passed")
-            if replay.fired and replay.distant_retry_s > 0:
-                reason = f"the operator will retry in {replay.distant_retry_s:.0f} s; raise --patience to wait for that"
-                return Outcome(str(fault), fault.describe(), "slow", reason=reason)
-            if replay.fired and places_of(replay.differences) & places_of(seen):
-                self._baseline.allow_for_timer(worker, case, len(replay.steps) - 1, replay.differences)
-                self._note(fault.changed_field, case.reference.excuses)
-                if differences := case.reference.unexcused(replay):
-                    return self._finding(case, fault, replay, differences)
-            if replay.differences and not case.reference.unexcused(replay):  # the later steps have yet to be compared
-                attempts = len(runs) + REPLAYS
-            runs.append(replay)
-        seen = next(filter(None, map(case.reference.unexcused, reversed(runs))), first.differences)
-        return self._seen_once(fault, seen, "not reproduced")
-
-    def _finding(self, case: Case, fault: Fault | None, run: RunResult, differences: Sequence[Difference]) -> Outcome:
-        fault_free = case.reference.runs[0]
-        written = written_objects([*fault_free.steps, *run.steps], case.reference.expectations.normalizer)
-
-        def significance(difference: Difference) -> tuple[bool, bool]:
-            is_consequence = bool(difference.name) and (difference.resource, difference.name) not in written
-            return is_consequence, difference.path.startswith("status.")
-
-        def loss_first(difference: Difference) -> causes.Harm:
-            harm = min(causes.harm_of(difference), causes.Harm.OTHER)
-            is_derived = difference.resource in ("pods", "replicasets.apps") and significance(difference)[0]
-            return causes.Harm.OTHER if is_derived else harm
-
-        ordered = sorted(differences, key=significance)
-        fault_step = fault.last if fault and fault.type == "stale-restart" else fault.step if fault else 0
-        return Outcome(
-            fault=str(fault or ""),
-            description=fault.describe() if fault else "a check fails without any fault",
-            verdict="finding",
-            after=case.scenario.describe_step(len(run.steps) - 1),
-            differences=tuple(sorted(ordered, key=loss_first)),
-            cause=causes.cause_of(fault, ordered, has_invalid_write=has_invalid_write(run.steps[-1])) if fault else "",
-            writes=describe_writes(run, fault_step),
-            log=run.log,
-            timeline=timeline_of(run),
-            fault_free_timeline=timeline_of(fault_free),
-            replay=self._replay_command(str(fault)) if fault else "",
-        )
-
-    def _is_accepted(self, finding: Outcome) -> bool:
-        return not self._accepted.isdisjoint([finding.fault, finding.cause, finding.accepting_line])
 
     def _add(self, outcome: Outcome) -> None:
         with self._report_lock:
@@ -542,7 +490,7 @@ class Exploration:
                 return
             if outcome.verdict != "unconfirmed":
                 self.report.pending.discard(outcome.fault)
-            if outcome.verdict == "finding" and self._is_accepted(outcome):
+            if outcome.verdict == "finding" and self._findings.is_accepted(outcome):
                 outcome = replace(outcome, verdict="accepted")
             elif outcome.verdict == "finding":
                 outcome = replace(outcome, same_as=self.report.first_of_same_bug(outcome))

@@ -41,8 +41,9 @@ _WRITE_OUTCOMES = {
 }
 CREATION_STEP, CHANGE_STEP, REVERSAL_STEP = 1, 2, 3  # in the scenario of a changed field
 DELETION_STEP, RECREATION_STEP = 2, 3  # in the main scenario with generated steps
-# These types have found the bugs of docs/reference/real-projects.md, so they are tried this much more often.
-TYPE_WEIGHTS = {"kill": 8, "500": 4, "stale-restart": 4, "edited": 2}
+# The shares of the time, by default 1. They follow the bugs that a fault of each type reveals in the planted operators.
+# `kill`, `stale-restart` and `edited` get more, for the findings in real projects. See docs/reference/exploration.md.
+TYPE_WEIGHTS = {"kill": 8, "500": 4, "409": 4, "missed-events": 4, "stale-restart": 4, "stale-cache": 2, "edited": 2}
 AFTER_WRITE = ":after-write"
 MAX_HEARTBEAT_WRITES = 3  # in each step; faults in the later repeats of a heartbeat show nothing new
 
@@ -102,12 +103,15 @@ class Fault:
         fault_type = cast(messages.WriteFaultType, "500" if self.type == "read-error" else self.type)
         return WriteFault(fault_type, verb, resource, subresource, namespace, name, int(occurrence))
 
-    def describe(self) -> str:
+    def describe(self, change: str = "") -> str:
+        """`change` has the field and the values of an update or an edit."""
         steps = f"step {self.step}" if self.step == self.last else f"steps {self.step} to {self.last}"
         if self.type == "update":
-            return f"an update of {self.changed_field} ends in another state than creating the same spec directly"
+            subject = change or self.changed_field
+            return f"an update of {subject} ends in another state than creating the same spec directly"
         if self.type in DEPENDENT_FAULT_TYPES:
-            return f"after {steps}, {self.target.replace(':', ' ', 1)} is {self.type} by another client"
+            how = change and f", which changes {change}"
+            return f"after {steps}, {self.target.replace(':', ' ', 1)} is {self.type} by another client{how}"
         if self.type in REQUEST_FAULT_TYPES:
             write = self.write()
             resource, name = f"{write.resource}/{write.subresource}".strip("/"), f"{write.namespace}/{write.name}"
@@ -228,22 +232,15 @@ def plan_faults(
     types: Sequence[str],
     heartbeats: Collection[Identity] = (),
 ) -> list[Fault]:
-    """Return the faults to try. The types take turns, and the most promising faults of each type come first.
+    """Return the faults to try. The most promising faults of each type come first.
 
     `heartbeats` are the objects that the operator writes continually.
     """
     faults = [fault for fault in _write_faults(runs, normalizer) if not _is_late_heartbeat(fault.write(), heartbeats)]
-    faults += [*_view_faults(runs[0]), *_read_faults(runs, normalizer), *_dependent_faults(runs[0], normalizer)]
-    by_type = [fault for name in FAULT_TYPES if name in types for fault in faults if fault.type == name]
-    return [fault for _, fault in sorted(with_ranks(by_type), key=lambda ranked: ranked[0])]
-
-
-def with_ranks(faults: Sequence[Fault]) -> Iterator[tuple[float, Fault]]:
-    """Yield each fault with a rank, which is lower if it is more promising. Ranks compare across scenarios."""
-    counts: Counter[str] = Counter()
-    for fault in faults:
-        counts[fault.type] += 1
-        yield counts[fault.type] / TYPE_WEIGHTS.get(fault.type, 1), fault
+    # A wrong view of the first step has no earlier work of the operator that it could undo or leave behind.
+    faults += sorted(_view_faults(runs[0]), key=lambda fault: fault.step <= CREATION_STEP)
+    faults += [*_read_faults(runs, normalizer), *_dependent_faults(runs[0], normalizer)]
+    return [fault for name in FAULT_TYPES if name in types for fault in faults if fault.type == name]
 
 
 def _is_late_heartbeat(write: WriteFault, heartbeats: Collection[Identity]) -> bool:
@@ -315,7 +312,7 @@ def _view_faults(run: Sequence[StepTrace]) -> Iterator[Fault]:
     for step, trace in enumerate(run):
         writes, has_next = trace.writes, step < final
         if writes and reads_stale:
-            lasts = sorted({final, min(step + 1, final)})
+            lasts = sorted({final, min(step + 1, final)}, reverse=True)
             # Each resource has its own cache in the API server. If only the cause of the writes is stale, the
             # resourceVersions of their targets are current, and so do not protect them.
             in_order = sorted(trace.changes, key=itemgetter(1))

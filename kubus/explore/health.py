@@ -5,17 +5,21 @@ Such runs cannot be the reference: every fault would end in the same broken stat
 A handler that fails may leave no trace in the API, so the operator's output is a sign too. Its format is unknown, and
 correct operators log transient errors. An error therefore counts only if it recurs when the operator restarts in the
 settled state, or if the operator has created and deleted nothing. Output never causes a finding or a pass.
+
+Frameworks ask for more than they need, so a denied request is no such sign if the operator does its work afterwards.
 """
 
 import json
+import math
 import re
 from collections import Counter
 from collections.abc import Iterable, Sequence
 
 import msgspec
 
+from kubus.actors.apiserver.fault_injection.messages import RecordedRequest
 from kubus.explore.completion import left_unfinished, objects_of
-from kubus.explore.conduct import stuck_requests
+from kubus.explore.conduct import DENIED, is_action, place_of, stuck_requests
 from kubus.explore.connections import Target, unreached_targets
 from kubus.explore.faults import CREATION_STEP, StepTrace
 from kubus.explore.reference import RunResult
@@ -32,6 +36,7 @@ _ERROR_LINE = re.compile(
     r"|name or service not known)"
 )
 _CONFLICT = "the object has been modified"  # can recur in any reconcile that starts from a cache
+_DENIAL = re.compile(r"(?i)forbidden|\b403\b")
 _ROUTINE_ERROR = re.compile(r"(?i)not ?found|already ?exists|conflict")
 
 
@@ -99,7 +104,27 @@ def find_problems(runs: Sequence[RunResult]) -> list[Difference]:
     """Return the crashes and the unfinished work of any fault-free run, and the attempts that fail in all of them."""
     unfinished = {problem.place: problem for run in runs for problem in left_unfinished(run.steps)}
     connections = [target.problem for target in sorted(find_unreached(*(run.steps for run in runs)))]
-    return [*stuck_requests([run.requests for run in runs]), *connections, *find_crashes(runs), *unfinished.values()]
+    survived = survived_denials(runs)
+    stuck = [problem for problem in stuck_requests([run.requests for run in runs]) if problem not in survived]
+    return [*stuck, *connections, *find_crashes(runs), *unfinished.values()]
+
+
+def survived_denials(runs: Sequence[RunResult]) -> dict[Difference, bool]:
+    """Return the requests that each run is denied and survives, and whether they are part of the operator's work.
+
+    A read may only look for an optional feature. Without a write or a command, the reference lacks its effect.
+    """
+    first, *others = ({place_of(request): request for request in _denied_before_work(run)} for run in runs)
+    return {
+        problem: is_action(first[problem.place])
+        for problem in stuck_requests([run.requests for run in runs])
+        if problem.message == DENIED and all(problem.place in places for places in (first, *others))
+    }
+
+
+def _denied_before_work(run: RunResult) -> list[RecordedRequest]:
+    last_s = max((action.time for trace in run.steps[1:] or run.steps for action in trace.actions), default=-math.inf)
+    return [request for request in run.requests if request.code == 403 and request.resource and request.time < last_s]
 
 
 def find_unreached(*runs: Sequence[StepTrace]) -> set[Target]:
@@ -145,7 +170,9 @@ def recurring_errors(run: RunResult, restarted: RunResult, scenario: Scenario) -
 
 def errors_in(run: RunResult, step: int, scenario: Scenario) -> list[Difference]:
     """Return each distinct error once. A single error at the start is usually about an optional feature."""
+    denied = {request.resource for request in _denied_before_work(run)}  # the recording says more about these
     lines = _error_lines(run.steps[step])
+    lines = [line for line in lines if not (_DENIAL.search(line) and any(resource in line for resource in denied))]
     counts, examples = Counter(map(output_pattern, lines)), {output_pattern(line): line for line in lines}
     has_traceback = "Traceback (most recent call last)" in run.steps[step].output
     errors = [line for pattern, line in examples.items() if step or has_traceback or counts[pattern] > 1]

@@ -27,6 +27,10 @@ class RunResult:
     is_resumed: bool = False  # if so, the first steps are those of a fault-free run
     excused: dict[int, list[Excuse]] = field(default_factory=dict)  # what the last comparison of each step has needed
     memory_bytes: int = 0  # of the operator
+    patience_s: float = 0.0  # the quiet time that the differences have outlasted, or 0 if they needed no wait
+    waited_s: float = 0.0  # for a repair of the differences, including the operator's activity and announced retries
+    repair_s: float = 0.0  # the longest time until a state was as expected, beyond that of a fault-free step
+    is_repaired_by_restart: bool = False  # whether the differences were gone after a further restart of the operator
 
     @property
     def requests(self) -> list[RecordedRequest]:

@@ -43,6 +43,19 @@ class Outcome:
     fault_free_timeline: Timeline = ()
     reason: str = ""  # why the state could not be compared
     struck_during_work: bool = False  # whether the fault took effect in a step in which the operator has work to do
+    waited_s: float = 0.0  # in vain, for a repair of the differences
+    is_repaired_by_restart: bool = False
+    late_s: float = 0.0  # after which the operator has repaired the state, if that was late
+
+    @property
+    def wait(self) -> str:
+        """How long Kubus has waited for a repair, and how to wait longer. It is "" if no wait could help."""
+        if not self.waited_s:
+            return ""
+        restart = " A restart of the operator repairs it, so a slower resync may too." * self.is_repaired_by_restart
+        return (
+            f"Kubus waited {self.waited_s:.0f} s for a repair.{restart} If the operator needs longer, raise --patience."
+        )
 
     @property
     def suspect(self) -> causes.Suspect:
@@ -67,9 +80,10 @@ class Outcome:
             differences.append(f"and {len(self.differences) - MAX_DIFFERENCES} more")
         sections = {
             f"Difference after {self.after}": "\n".join(differences),
+            "Advice": self.wait,
+            "Replay": self.replay,
             "Writes of the operator": "\n".join(self.writes),
             "Last output of the operator": self.log,
-            "Replay": self.replay,
         }
         blocks = [f"  {title}:\n{textwrap.indent(text, '    ')}" for title, text in sections.items() if text]
         return "\n".join([f"FINDING: {self.description}", *blocks])
@@ -98,12 +112,13 @@ class FindingGroup:
 
     def instructions(self) -> list[str]:
         first, *others = self.findings
-        lines = [self.question, first.replay and f"Replay: {first.replay}"]
+        longest = max(self.findings, key=lambda finding: finding.waited_s)
+        lines = [self.question, longest.wait, first.replay and f"Replay: {first.replay}"]
+        lines += [f"To accept it, add to the file of --accepted: {line}" for line in self.accepting_lines]
         for other in others[:MAX_RELATED_FAULTS]:
             lines.append(f"Also {other.fault}: {causes.describe_loss(other.differences)}")
         if len(others) > MAX_RELATED_FAULTS:
             lines.append(f"Also {counted(len(others) - MAX_RELATED_FAULTS, 'further fault')}")
-        lines += [f"To accept it, add to the file of --accepted: {line}" for line in self.accepting_lines]
         return [line for line in lines if line]
 
     def as_json(self) -> dict[str, Any]:
@@ -128,6 +143,7 @@ class Report:
     advice: str = ""  # how to get a conclusive result
     is_cut_short: bool = False  # by the budget
     misses_running_jobs: bool = False  # whether there are Jobs, but no step begins while one is running
+    unplanned_fields: set[str] = field(default_factory=set)  # changed fields whose faults have yet to be chosen
 
     @property
     def tried_types(self) -> set[str]:
@@ -136,6 +152,14 @@ class Report:
     @property
     def seen_once(self) -> list[Outcome]:
         return [each for each in self.outcomes if each.verdict in ("not reproduced", "unconfirmed")]
+
+    @property
+    def _late(self) -> list[Outcome]:
+        return sorted((each for each in self.outcomes if each.late_s), key=lambda each: -each.late_s)
+
+    @property
+    def _unreached(self) -> list[str]:
+        return sorted(self.pending.difference(each.fault for each in self.outcomes))
 
     @property
     def untried(self) -> int:
@@ -214,6 +238,7 @@ class Report:
         counts = Counter(each.verdict for each in self.outcomes if each.verdict != "finding")
         parts = [counted(len(self.findings), "finding")]
         parts += [f"{count} {verdict}" for verdict, count in counts.most_common()]
+        parts += [f"{len(self._late)} repaired late"] * bool(self._late)
         parts += [f"{self.equivalent} skipped as equivalent"] * bool(self.equivalent)
         parts += [f"{self.untried} not tried"] * bool(self.untried)
         result = f"{counted(self.planned, 'fault')}: {', '.join(parts)}"
@@ -221,24 +246,40 @@ class Report:
             result += f" (warning: the number of {', '.join(self.unstable_counts)} varies even without a fault)"
         return result
 
-    def conclusion(self) -> str:
-        """Return each bug and each behaviour to confirm, the summary, and the verdict."""
+    def conclusion(self, *, with_conduct: bool = False) -> str:
+        """Return each bug and each behaviour to confirm, the advice, the details, the summary, and the verdict."""
         entries = [
             "\n  ".join([f"{title}: {group.headline}.", *group.instructions()]) + "\n"
             for title, group in self.titled_groups().items()
         ]
-        return "\n".join([*entries, *self.remarks(), self.summary(), str(self.verdict)])
+        conduct = [f"{self.conduct}\n"] if with_conduct and self.conduct else []
+        return "\n".join([*entries, *self.remarks(), *conduct, self.summary(), str(self.verdict)])
 
     def remarks(self) -> list[str]:
-        """Return paragraphs about the differences that are no findings, and the advice."""
+        """Return paragraphs with the advice, what was not reached, and the differences that are no findings."""
         once = [f"Seen once: {FindingGroup((each,)).headline}.\n  Replay: {each.replay}\n" for each in self.seen_once]
         excused = "".join(f"  {line}\n" for line in describe_excuses(self.excuses))
         panics = "".join(f"Recovered panic after {occasion}: {text}\n" for occasion, text in self.panics.items())
-        return [*once, *filter(None, [panics, excused and f"Excused differences:\n{excused}", self.advice])]
+        details = [*once, self._describe_late(), panics, excused and f"Excused differences:\n{excused}"]
+        return list(filter(None, [self.advice, self._describe_unreached(), *details]))
+
+    def _describe_late(self) -> str:
+        lines = [f"  after {each.late_s:.0f} s: {each.description}\n" for each in self._late[:MAX_RELATED_FAULTS]]
+        lines += [f"  and {len(self._late) - len(lines)} more\n"] * (len(self._late) > len(lines))
+        return "".join(["Late repairs, which count as passed:\n", *lines]) if lines else ""
+
+    def _describe_unreached(self) -> str:
+        counts = Counter(fault.partition(":")[0] for fault in self._unreached)
+        tried = Counter(each.fault.partition(":")[0] for each in self.outcomes)
+        types = ", ".join(f"{name} ({count} of {count + tried[name]})" for name, count in counts.most_common())
+        fields = ", ".join(sorted(self.unplanned_fields))
+        lines = [types and f"  Planned faults: {types}\n", fields and f"  All faults in changes of: {fields}\n"]
+        return "".join(["Not reached within --budget:\n", *lines]) if self.is_cut_short and any(lines) else ""
 
     def as_json(self) -> dict[str, Any]:
         outcomes = [
             {"fault": each.fault, "verdict": each.verdict, "differences": [str(one) for one in each.differences]}
+            | {name: round(value, 1) for name, value in (("waited_s", each.waited_s), ("late_s", each.late_s)) if value}
             for each in self.outcomes
         ]
         return {
@@ -253,6 +294,7 @@ class Report:
             "excuses": msgspec.to_builtins(sorted(self.excuses)),
             "panics": self.panics,
             "advice": self.advice,
+            "not_reached": {"faults": self._unreached, "fields": sorted(self.unplanned_fields)},
         }
 
     def __str__(self) -> str:

@@ -11,24 +11,21 @@ by then can end there. A replay takes neither shortcut.
 import re
 import threading
 import time
-from collections.abc import Collection, Sequence
+from collections.abc import Callable, Collection, Sequence
 from concurrent.futures import ThreadPoolExecutor, wait
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from kubus.actors.apiserver.fault_injection.messages import ALL_RESOURCES, InjectRequest, WatchFault
-from kubus.api.meta import Object
 from kubus.explore import completion, excuses
 from kubus.explore.causes import holds_data
 from kubus.explore.conduct import stuck_requests
-from kubus.explore.dependents import edit_of
 from kubus.explore.faults import AFTER_WRITE, CREATION_STEP, REQUEST_FAULT_TYPES, Fault, StepTrace, written_objects
 from kubus.explore.observer import MAX_ANNOUNCED_DELAY_S, RETRY_GRACE_S, Observer
 from kubus.explore.processes import resident_bytes
 from kubus.explore.reference import Reference, RunResult
 from kubus.explore.scenario import Action, ActionError, CancelledError, OperatorError, Scenario, StepFailedError
-from kubus.explore.states import REPLACED, Difference, Identity, Normalizer
+from kubus.explore.states import REPLACED, Difference, Identity, Normalizer, places_of
 from kubus.explore.testbed import Testbed
-from kubus.explore.updates import DirectCreation, records_history
 
 BRIEF_QUIET_S = 0.1  # ends a step whose state is as expected
 RECOVERY_QUIET_FRACTION = 0.5  # of the quiet period; replaces BRIEF_QUIET_S in the step of the fault
@@ -41,6 +38,7 @@ POLLING_ACTIVE_FACTOR = 4  # extends that for an operator without watches, which
 MAX_RETRYING_S = 200.0  # after a fault; three of kopf's default delays. An operator that needs more keeps failing.
 MAX_PAUSES = 2  # by which an unfinished step may exceed its timeout; a status may change in each futile attempt
 CHECK_INTERVAL_S = 1.0
+CHECK_FAILED = "check failed"
 WAITING_STEP_S = 1.0  # a step that takes longer may be waiting for the operator
 _RECOVERED_PANIC = re.compile(r'Observed a panic(?:.*?"?panic"?[:=]|.*?:) ?"?([^"\n]+)')  # by controller-runtime
 
@@ -74,11 +72,22 @@ class Run:
         self._earlier_output = ""
         self._examined: tuple[int, dict[Difference, str]] = -1, {}  # a version of the state, and its unfinished work
 
-    def execute(self, *, may_resume: bool = False, may_end_early: bool = False) -> RunResult:
-        """Raises ExplorationError if the scenario cannot run, and CancelledError."""
+    def execute(
+        self,
+        *,
+        may_resume: bool = False,
+        may_end_early: bool = False,
+        extend: Callable[[RunResult], float] = lambda result: 0.0,
+        restarts: Callable[[RunResult], bool] = lambda result: False,
+    ) -> RunResult:
+        """Raises ExplorationError if the scenario cannot run, and CancelledError.
+
+        When differences outlast the patience, `extend` can return a longer one. If the run ends with differences,
+        `restarts` decides whether to find out if a restart of the operator repairs them.
+        """
         if self._cancelled.is_set():
             raise CancelledError
-        began, self._may_end_early = time.monotonic(), may_end_early
+        began, self._may_end_early, self._extend = time.monotonic(), may_end_early, extend
         if not (may_resume and self._resume()):
             self._testbed.begin_run(self._cancelled, self._timing.command_timeout_s)
         self._testbed.is_resumable = False
@@ -101,13 +110,43 @@ class Run:
             self._result.memory_bytes = sum(map(resident_bytes, self._operator.pids()))
             self._result.panic = "".join(_RECOVERED_PANIC.findall(self._operator.output())[:1])
             self._result.log = self._crash_log or self._operator.log()
+            self._result.longest_pause_s = self._observer.longest_pause_s
+            self._result.periodic = self._observer.periodic
+            if self._result.differences and restarts(self._result):
+                self._result.is_repaired_by_restart = self._is_repaired_by_restart()
             self._testbed.is_resumable = self._scenario.is_resumable and self._has_ended_well()
         finally:
             if not self._testbed.is_resumable:
                 self._testbed.end_run()
-        self._result.longest_pause_s, self._result.periodic = self._observer.longest_pause_s, self._observer.periodic
         self._result.duration_s = time.monotonic() - began
         return self._result
+
+    def _gives_up(self, differences: list[Difference]) -> bool:
+        """Return whether the run ends with differences that have outlasted its patience, or gets a longer one."""
+        patience_s, waited_s = self._patience_s, self._observer.waited_s
+        self._patience_s = max(patience_s, self._extend(replace(self._result, differences=differences)))
+        if self._patience_s == patience_s:
+            self._result.differences, self._result.patience_s, self._result.waited_s = differences, patience_s, waited_s
+        return self._patience_s == patience_s
+
+    def _is_repaired_by_restart(self) -> bool:
+        """Restart the operator after the run's end. Neither its writes nor its excuses become part of the result."""
+        result, observer = self._result, self._observer
+        observer.trace = StepTrace()
+        self._result = replace(result, steps=[*result.steps, observer.trace], excused={})
+        self._take_operator_down()
+        self._start_operator()
+        while observer.quiet_s < self._quiet_s and observer.waited_s < self._timing.step_timeout_s:
+            self._poll()
+            if not observer.has_operator_started:
+                observer.begin_wait()
+        is_check = result.differences[0].path == CHECK_FAILED
+        remaining = self._failed_checks() if is_check else self._compare(len(result.steps) - 1)
+        self._result = result
+        return places_of(remaining).isdisjoint(places_of(result.differences))
+
+    def _compare(self, step: int) -> list[Difference]:
+        return []
 
     def _complete_trace(self) -> None:
         trace = self._observer.trace
@@ -255,17 +294,23 @@ class Run:
     def _run_checks(self) -> list[Difference]:
         self._observer.begin_wait()
         while True:
-            failures = []
-            for check in self._scenario.checks:
-                try:
-                    check.perform(self._testbed.cluster, self._cancelled, self._timing.command_timeout_s)
-                except ActionError as error:
-                    failures.append(Difference("", "", "check failed", str(error)))
-            if not failures or self._observer.waited_s >= self._patience_s:
+            if not (failures := self._failed_checks()):
+                self._result.repair_s = max(self._result.repair_s, self._observer.waited_s)
+                return []
+            if self._observer.waited_s >= self._patience_s and self._gives_up(failures):
                 return failures
             next_at = self._observer.waited_s + CHECK_INTERVAL_S
             while self._observer.waited_s < next_at:
                 self._poll()
+
+    def _failed_checks(self) -> list[Difference]:
+        failures = []
+        for check in self._scenario.checks:
+            try:
+                check.perform(self._testbed.cluster, self._cancelled, self._timing.command_timeout_s)
+            except ActionError as error:
+                failures.append(Difference("", "", CHECK_FAILED, str(error)))
+        return failures
 
 
 class FaultRun(Run):
@@ -425,8 +470,11 @@ class FaultRun(Run):
             if observer.quiet_s < BRIEF_QUIET_S and not is_overdue:
                 continue
             if version != observer.version:
-                version = observer.version
+                version, has_differed = observer.version, bool(differences)
                 differences = self._compare(step)
+                if has_differed and not differences:
+                    usual_s = min(run.steps[step].duration_s for run in self._reference.runs) - self._quiet_s
+                    result.repair_s = max(result.repair_s, observer.waited_s - usual_s)
             if self._awaits_poll(step, differences) and not is_overdue:
                 continue
             if not differences:
@@ -436,9 +484,9 @@ class FaultRun(Run):
             elif observer.quiet_s >= self._patience_s or is_overdue:
                 deadline = self._extended_deadline(deadline, began)
                 if time.monotonic() > deadline:
-                    result.differences = differences
                     result.distant_retry_s = 0.0 if deadline else max(self._pending_retries().values(), default=0.0)
-                    return False
+                    if self._gives_up(differences):
+                        return False
 
     def _extended_deadline(self, deadline: float, began: float) -> float:
         """Return until when the state may differ because of announced times, or 0. Only retries can extend it again."""
@@ -482,66 +530,3 @@ class FaultRun(Run):
         if fault.type in REQUEST_FAULT_TYPES and not observer.requests_since_fault:
             return min(RETRY_QUIET_FACTOR * self._quiet_s, self._patience_s)
         return RECOVERY_QUIET_FRACTION * self._quiet_s
-
-
-class DependentRun(FaultRun):
-    """Deletes or edits one of the operator's objects after a step, and ends when that object is as before.
-
-    Other objects are not compared, because the operator may rightly restart Pods or record the repair.
-    """
-
-    first_resumed_step = CREATION_STEP  # applying the samples again changes nothing, and the fault follows it
-
-    def _run_step(self, step: int) -> bool:
-        should_continue = super()._run_step(step)
-        if step < self._fault.step or self._result.differences:
-            return should_continue
-        normalizer = self._reference.expectations.normalizer
-        for (resource, _), obj in self._observer.objects.items():
-            if ":".join(normalizer.identity(resource, obj)) == self._fault.target:
-                self._disturb(resource, obj)
-                self._settle(step)
-                break
-        return False
-
-    def _perform_with_fault(self, step: int) -> None:
-        self._perform(step)
-
-    def _disturb(self, resource: str, obj: Object) -> None:
-        patch = edit_of(resource, obj) if self._fault.type == "edited" else None
-        if patch or self._fault.type == "deleted":
-            self._result.fired = self._testbed.disturb(resource, obj, patch)
-
-    def _compare(self, step: int) -> list[Difference]:
-        if not self._result.fired:
-            return super()._compare(step)
-        differences = self._reference.expectations.compare(step, self._observer.objects)
-        differences = [each for each in differences if f"{each.resource}:{each.name}" == self._fault.target]
-        excused = excuses.excuse(excuses.HISTORY, step, filter(records_history, differences))
-        excused += self._reference.excuses_for(step, self._result, differences)
-        differences, self._result.excused[step] = excuses.apply(self._scenario, step, differences, excused)
-        return differences
-
-
-class UpdateRun(Run):
-    """A run without faults whose last step must end in the same state as a direct creation."""
-
-    def __init__(
-        self, testbed: Testbed, scenario: Scenario, cancelled: threading.Event, timing: Timing, direct: DirectCreation
-    ) -> None:
-        super().__init__(testbed, scenario, cancelled, timing)
-        self._direct = direct
-
-    def _run_checks(self) -> list[Difference]:
-        observer, version, differences = self._observer, -1, list[Difference]()
-        began_s = observer.waited_s
-        while True:
-            if version != observer.version:
-                version = observer.version
-                step, compared = len(self._scenario.steps), self._direct.compare(self._result.steps, observer.objects)
-                differences, self._result.excused[step] = excuses.apply(self._scenario, step, *compared)
-            is_overdue = observer.waited_s > began_s + self._timing.step_timeout_s + self._patience_s
-            if not differences or observer.quiet_s >= self._patience_s or is_overdue:
-                observer.trace.snapshot = dict(observer.objects)
-                return differences
-            self._poll()

@@ -71,7 +71,8 @@ def _variant(base: Scenario, subjects: Sequence[Object], sample: Object, change:
         Action(f"change {name} back", partial(_patch, sample, change.reverse_patch(sample))),
     ]
     changed = [merge_patch(copy.deepcopy(obj), patch) if obj is sample else obj for obj in subjects]
-    return Variant(name, replace(base, steps=steps), replace(base, steps=[apply_action(changed)]), change.is_guess)
+    updated = replace(base, steps=steps, change=replace(change.applied_to(sample), field=name))
+    return Variant(name, updated, replace(base, steps=[apply_action(changed)]), change.is_guess)
 
 
 def _patch(sample: Object, patch: Object, cluster: Cluster) -> None:

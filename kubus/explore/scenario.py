@@ -22,6 +22,7 @@ from kubus.api.merge_patch import merge_patch
 from kubus.api.meta import Object
 from kubus.cluster.client.manifests import DISCOVERY_TIMEOUT_S, discover_resource, parse_manifest
 from kubus.errors import KubusError
+from kubus.explore.changes import FieldChange
 from kubus.explore.states import Difference
 from kubus.harness.cluster import Cluster
 from kubus.harness.guardian import start_guarded
@@ -144,6 +145,7 @@ class Scenario:
     variants: "Sequence[Variant] | None" = None  # set if the steps are generated
     # Whether the API objects are all the state that the steps leave, and the first step creates the samples.
     is_resumable: bool = False
+    change: FieldChange | None = None  # that the second step of a generated scenario makes
 
     def without_ignored(self, differences: Iterable[Difference]) -> list[Difference]:
         return [difference for difference in differences if not any(rule.matches(difference) for rule in self.ignore)]

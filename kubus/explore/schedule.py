@@ -1,30 +1,39 @@
 """Decides which task a free job runs next. A task can add further ones.
 
-Changed fields and faults take turns, so that both begin at once and both get a part of a small budget.
+Each type of fault has a queue, and so have the changed fields. The queues share the jobs' time by their weights. If
+they took turns instead, the faults after which an operator retries for a minute would use up a budget.
 """
 
+import contextlib
 import heapq
 import itertools
 import math
 import threading
 import time
 from collections import deque
-from collections.abc import Callable
-from contextlib import AbstractContextManager
-from dataclasses import dataclass
+from collections.abc import Callable, Collection, Iterator
+from concurrent.futures import Future
+from dataclasses import dataclass, field
+from functools import partial
+from typing import Any, Generic, TypeVar
 
 import psutil
 
+from kubus.explore.faults import TYPE_WEIGHTS
 from kubus.explore.workers import Worker
 from kubus.runtime.system.capacity import available_memory_bytes, usable_cores
 
-FAULTS_PER_CHANGE = 2  # a change needs two runs, so it costs about as much as this many faults
+CHANGES = "update"  # the queue of the changed fields, whose runs give the results of that type
+CHANGES_WEIGHT = 8  # as for the best type, because the faults in a changed field are planned only after its runs
+RUNS_PER_CHANGE = 2  # the update and the direct creation
+SLOW_TASK_S = 90.0  # beyond a fault-free run; enough for an operator's timer, or for one retry of kopf
 SAMPLE_S = 3.0  # over which the use of the CPUs is measured; about one run
 # A spare job starts only with this much capacity and work left. Its cluster takes seconds to start, and about 300 MB.
 MIN_IDLE_CPUS, MIN_FREE_BYTES = 0.3, 2 << 30
 MIN_TASKS_PER_JOB, MIN_REMAINING_S = 4, 30.0
 
 Task = Callable[[Worker], None]
+Result = TypeVar("Result")
 
 
 @dataclass
@@ -52,39 +61,110 @@ def format_duration(seconds: float) -> str:
     return f"{seconds:.0f} s" if seconds < 100 else f"{seconds / 60:.0f} min"
 
 
-class Schedule:
-    """No task starts after the deadline of `phase`, or while another job holds `gate`."""
+@dataclass
+class _Queue:
+    weight: float
+    guess_s: float  # the duration of a task, until one has finished
+    tasks: list[tuple[float, int, Task]] = field(default_factory=list)  # a heap
+    running: list[float] = field(default_factory=list)  # the times at which they began
+    finished: int = 0
+    spent_s: float = 0.0  # by the finished tasks
 
-    def __init__(self, phase: Phase, cancelled: threading.Event, gate: AbstractContextManager[object]) -> None:
+    def share_after_next(self, now: float) -> float:
+        """Return the time that the queue will have used after one more task, relative to its weight."""
+        task_s = self.spent_s / self.finished if self.finished else self.guess_s
+        return (self.spent_s + sum(max(now - began, task_s) for began in self.running) + task_s) / self.weight
+
+
+class Offer(Generic[Result]):
+    """Work that another job does if it becomes free in time."""
+
+    def __init__(self, work: Callable[[Worker], Result]) -> None:
+        self._work, self._taken, self._future = work, threading.Lock(), Future[Result]()
+
+    def take(self, worker: Worker) -> None:
+        if self._taken.acquire(blocking=False):
+            try:
+                self._future.set_result(self._work(worker))
+            except BaseException as error:
+                self._future.set_exception(error)
+                raise
+
+    def result(self, worker: Worker) -> Result:
+        """Wait for the job that has taken the work, or else do it."""
+        self.take(worker)
+        return self._future.result()
+
+
+class Schedule:
+    """No task starts after the deadline of `phase`. `run_s` is the duration of a fault-free run.
+
+    `tried_types` returns the types of fault that have a result. A pass needs one of each.
+    """
+
+    def __init__(
+        self,
+        phase: Phase,
+        cancelled: threading.Event,
+        jobs: int = 1,
+        run_s: float = 1.0,
+        tried_types: Callable[[], Collection[str]] = set,
+    ) -> None:
         self.phase = phase
-        self.changes: deque[Task] = deque()
-        self._faults: list[tuple[float, int, Task]] = []  # a heap
-        self._cancelled = cancelled
-        self._gate = gate
+        self._cancelled, self._jobs, self._run_s, self._tried_types = cancelled, jobs, run_s, tried_types
+        self._queues: dict[str, _Queue] = {}
+        self._offers: deque[Offer[Any]] = deque()
         self._changed = threading.Condition()
+        self._offering = threading.Lock()
         self._admission = threading.Lock()  # spare jobs start one at a time, so that each sample includes the last
         self._numbers = itertools.count()
-        self._running = self._faults_since_change = 0
+        self._running = 0
 
-    def add_change(self, task: Task) -> None:
+    def add(self, fault_type: str, rank: float, task: Task) -> None:
+        """Add a task, which comes before those of its type with a higher rank. Changed fields have the type CHANGES."""
+        is_change = fault_type == CHANGES
+        weight = CHANGES_WEIGHT if is_change else TYPE_WEIGHTS.get(fault_type, 1)
         with self._changed:
-            self.changes.append(task)
-            self.phase.total += 1
-
-    def add_fault(self, rank: float, task: Task) -> None:
-        """Add a task that runs or plans faults. The lowest rank comes first."""
-        with self._changed:
-            heapq.heappush(self._faults, (rank, next(self._numbers), task))
+            queue = self._queues.setdefault(
+                fault_type, _Queue(weight, self._run_s * (RUNS_PER_CHANGE if is_change else 1))
+            )
+            heapq.heappush(queue.tasks, (rank, next(self._numbers), task))
             self.phase.total += 1
             self._changed.notify_all()  # a spare job may be among those that wait
+
+    @contextlib.contextmanager
+    def turn_to_offer(self) -> Iterator[bool]:
+        """Yield whether the caller may offer work. Only one job may, so that the others remain to take it."""
+        has_turn = self._jobs > 1 and self._offering.acquire(blocking=False)
+        try:
+            yield has_turn
+        finally:
+            if has_turn:
+                with self._changed:
+                    self._offers.clear()
+                self._offering.release()
+
+    def offer(self, work: Callable[[Worker], Result]) -> Offer[Result]:
+        """Put work before all tasks, until the caller's turn ends."""
+        with self._changed:
+            self._offers.append(offer := Offer(work))
+            self._changed.notify_all()
+        return offer
+
+    def help(self, worker: Worker) -> None:
+        """Do the work that another job has offered."""
+        while True:
+            with self._changed:
+                if not self._offers:
+                    return
+                offer = self._offers.popleft()
+            offer.take(worker)
 
     def work(self, worker: Worker) -> None:
         """Run tasks until none is left and no running one can add any."""
         while task := self._take():
             try:
                 task(worker)
-                with self._changed:
-                    self.phase.done += 1
             except BaseException:
                 self._cancelled.set()  # before the waiting jobs wake up
                 raise
@@ -102,7 +182,7 @@ class Schedule:
                 with self._changed:
                     if self._changed.wait_for(self._is_ending, SAMPLE_S):
                         return
-                    has_backlog = len(self._faults) + len(self.changes) >= MIN_TASKS_PER_JOB * self._running
+                    has_backlog = self._waiting >= MIN_TASKS_PER_JOB * self._running
                 idle_cpus = (psutil.cpu_times().idle - idle_s) / SAMPLE_S - withheld_cpus
                 if has_backlog and idle_cpus >= MIN_IDLE_CPUS and available_memory_bytes() >= MIN_FREE_BYTES:
                     break
@@ -110,25 +190,39 @@ class Schedule:
         self.work(worker)
 
     def _is_ending(self) -> bool:
-        has_tasks = self._faults or self.changes or self._running
+        has_tasks = self._waiting or self._running
         return not has_tasks or self._cancelled.is_set() or time.monotonic() > self.phase.deadline - MIN_REMAINING_S
 
-    def _take(self) -> Task | None:
-        while True:
-            with self._gate, self._changed:
-                if self._cancelled.is_set() or time.monotonic() > self.phase.deadline:
-                    return None
-                if self._faults or self.changes:
-                    self._running += 1
-                    return self._pop()
-                if not self._running:
-                    return None
-            with self._changed:  # without the gate, which a running task may need
-                self._changed.wait_for(lambda: self._faults or not self._running)
+    @property
+    def _waiting(self) -> int:
+        return sum(len(queue.tasks) for queue in self._queues.values())
 
-    def _pop(self) -> Task:
-        if self.changes and (not self._faults or self._faults_since_change >= FAULTS_PER_CHANGE):
-            self._faults_since_change = 0
-            return self.changes.popleft()
-        self._faults_since_change += 1
-        return heapq.heappop(self._faults)[-1]
+    def _take(self) -> Task | None:
+        with self._changed:
+            self._changed.wait_for(lambda: self._offers or self._waiting or not self._running)
+            if self._cancelled.is_set() or (now := time.monotonic()) > self.phase.deadline:
+                return None
+            if not (self._offers or self._waiting):
+                return None
+            self._running += 1
+            if self._offers:
+                return self._offers.popleft().take
+            queue = self._next_queue(now)
+            queue.running.append(now)
+            return partial(self._run, queue, now, heapq.heappop(queue.tasks)[-1])
+
+    def _next_queue(self, now: float) -> _Queue:
+        """The types without a result come first once the remaining time may be needed for them."""
+        queues, tried = {name: queue for name, queue in self._queues.items() if queue.tasks}, self._tried_types()
+        untried = {name: queue for name, queue in queues.items() if name not in tried and not queue.running}
+        if untried and self.phase.deadline - now < math.ceil(len(untried) / self._jobs) * (self._run_s + SLOW_TASK_S):
+            return min(untried.values(), key=lambda queue: (queue.finished, -queue.weight / queue.guess_s))
+        return queues[min(queues, key=lambda name: (queues[name].share_after_next(now), name == CHANGES))]
+
+    def _run(self, queue: _Queue, began: float, task: Task, worker: Worker) -> None:
+        task(worker)
+        with self._changed:
+            queue.running.remove(began)
+            queue.finished += 1
+            queue.spent_s += time.monotonic() - began
+            self.phase.done += 1

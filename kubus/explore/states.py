@@ -416,13 +416,13 @@ def _describe_count(count: int, expected: int) -> str:
 
 
 def _describe_values(value: str | None, expected: str | None) -> str:
-    common = sum(itertools.takewhile(bool, map(operator.eq, value or "", expected or "")))  # the length of the prefix
-    if value and expected and common >= MAX_SHOWN_CHARS:
-        value, expected = (f"...{each[common - MAX_SHOWN_CHARS // 2 :]}" for each in (value, expected))
-    return f"is {_show(value)}, expected {_show(expected)}"
+    shown = zip((value, expected), shortened_pair(value or "", expected or ""), strict=True)
+    return "is {}, expected {}".format(*(UNSET if whole is None else json.dumps(text) for whole, text in shown))
 
 
-def _show(value: str | None) -> str:
-    if value is None:
-        return UNSET
-    return json.dumps(value if len(value) <= MAX_SHOWN_CHARS else f"{value[:MAX_SHOWN_CHARS]}...")
+def shortened_pair(*texts: str) -> list[str]:
+    """Shorten two texts so that the place where they differ remains."""
+    common = sum(itertools.takewhile(bool, map(operator.eq, *texts)))  # the length of the prefix
+    if common >= MAX_SHOWN_CHARS:
+        texts = tuple(f"...{text[common - MAX_SHOWN_CHARS // 2 :]}" for text in texts)
+    return [text if len(text) <= MAX_SHOWN_CHARS else f"{text[:MAX_SHOWN_CHARS]}..." for text in texts]

@@ -5,19 +5,20 @@ which is no bug. Waiting for the timer in each step would make the exploration t
 operator after each step, which shows where waiting is worthwhile, and another one waits there. Only the values that
 this second run reaches are excused, because a restart may also do harm.
 
-A fault can also leave such an operator behind until its timer fires. The replays of such differences wait that long.
+A fault can also leave such an operator behind until its timer fires. A timer or a resync reconciles an unchanged
+object, and so does a restart. If a restart repairs a difference, or a status lags, a replay waits for the timer.
 """
 
 import time
 from collections.abc import Sequence
 
+from kubus.explore.causes import question_about
 from kubus.explore.excuses import TIMER, Excuse, excuse
 from kubus.explore.reference import RunResult
 from kubus.explore.run import Run
-from kubus.explore.states import Difference, Expectations
+from kubus.explore.states import REPLACED, Difference, Expectations
 
 LONGEST_TIMER_S = 65.0  # most operators requeue within a minute
-MAX_FRUITLESS_WAITS = 2  # replays that wait that long in vain, after which the operator is taken to have no timer
 TIMER_MARGIN = 1.5  # for jitter, and for a timer that was partly over when its measurement began
 
 
@@ -26,24 +27,48 @@ def may_be_progress(differences: Sequence[Difference]) -> bool:
     return any(difference.path.startswith("status.") for difference in differences)
 
 
-class TimerDetection:
-    """Learns the period of the operator's timer. Jobs share an instance."""
+def may_be_repaired(differences: Sequence[Difference]) -> bool:
+    """No wait brings back an object that has been replaced."""
+    return all(difference.message != REPLACED for difference in differences)
 
-    def __init__(self) -> None:
-        self._period_s = 0.0
-        self._fruitless_waits = 0
 
-    def patience_s(self, differences: Sequence[Difference]) -> float:
-        """Return for how long a replay should wait for a timer to remove these differences, or 0."""
+class RepairWaits:
+    """Decides for how long a difference must last to be a finding. Jobs share an instance.
+
+    `chosen_s` is the patience that the user has set, who then knows how slow the operator is.
+    """
+
+    def __init__(self, chosen_s: float | None, least_s: float) -> None:
+        self._chosen_s, self._least_s = chosen_s, least_s
+        self._period_s = 0.0  # of the operator's timer, once it has repaired something
+        self._fruitless: set[str] = set()
+
+    def needs_restart(self, run: RunResult) -> bool:
+        """Return whether the patience for a run's differences depends on whether a restart repairs them."""
+        is_open = not (self._chosen_s or self._period_s or run.distant_retry_s) and may_be_repaired(run.differences)
+        return is_open and run.patience_s > 0
+
+    def patience_s(self, cause: str, runs: Sequence[RunResult]) -> float:
+        """Return the patience for the differences that these runs share."""
+        if self._chosen_s:
+            return self._chosen_s
         if self._period_s:
-            return self._period_s * TIMER_MARGIN
-        return LONGEST_TIMER_S if may_be_progress(differences) and self._fruitless_waits < MAX_FRUITLESS_WAITS else 0.0
+            return max(LONGEST_TIMER_S, self._period_s * TIMER_MARGIN)
+        has_sign = any(run.is_repaired_by_restart or may_be_progress(run.differences) for run in runs)
+        return LONGEST_TIMER_S if has_sign and _subject_of(cause) not in self._fruitless else self._least_s
 
-    def note_replay(self, replay: RunResult, usual_patience_s: float, patience_s: float) -> None:
-        if replay.differences:
-            self._fruitless_waits += patience_s >= LONGEST_TIMER_S
-        elif replay.longest_pause_s > usual_patience_s:
+    def note_repair(self, replay: RunResult) -> None:
+        if not replay.differences and replay.longest_pause_s > self._least_s:
             self._period_s = max(self._period_s, replay.longest_pause_s)
+
+    def note_finding(self, cause: str, run: RunResult) -> None:
+        if run.patience_s >= LONGEST_TIMER_S:
+            self._fruitless.add(_subject_of(cause))
+
+
+def _subject_of(cause: str) -> str:
+    """Each bug gets its own long wait. The behaviours to confirm are many, so those of one type share one."""
+    return question_about(cause) or cause
 
 
 class RestartingRun(Run):

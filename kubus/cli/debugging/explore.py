@@ -109,7 +109,7 @@ class _ExploreCommand(click.Command):
 @click.option(
     "--patience",
     type=_SECONDS,
-    help="Seconds without changes after which a different state is a finding. Default: 12, or up to 65 for a status.",
+    help="Seconds without changes after which a different state is a finding. Default: 12, or 65 for a likely timer.",
 )
 @click.option("--startup-timeout", type=_SECONDS, help="Seconds until the operator's first request. Default: 90.")
 @click.option("--step-timeout", type=_SECONDS, help="Seconds for which a step may keep changing objects. Default: 30.")
@@ -197,11 +197,11 @@ def _requested_outputs(given: dict[str, Any]) -> list[_Output]:
 
 def _publish(report: "Report", outputs: list[_Output]) -> None:
     if report.conduct is not None:
-        echo(f"\n{report.conduct}\n")
+        echo("")
     for output in outputs:
         if text := output.render(report):
             print_or_write(text, output.path, output.is_own, REPORT_FILE_MODE)
-    echo_data(report.conclusion())
+    echo_data(report.conclusion(with_conduct=True))
 
 
 def _interrupt(number: int, frame: object) -> None:

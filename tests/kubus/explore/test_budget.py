@@ -47,7 +47,7 @@ def test_repeated_runs_complete_the_plan_and_then_start_anew(explore, tmp_path):
 def test_a_continued_run_keeps_its_findings_and_repeats_an_unconfirmed_fault(explore, tmp_path):
     journal = tmp_path / "journal.json"
     assert explore(give_up_after_an_error, budget_s=12, journal=journal).seen_once
-    findings = explore(give_up_after_an_error, budget_s=22, journal=journal).findings
+    findings = explore(give_up_after_an_error, budget_s=76, journal=journal).findings
     assert findings and explore(give_up_after_an_error, budget_s=1, journal=journal).findings == findings
 
 

@@ -36,7 +36,7 @@ def test_a_retry_within_the_patience_passes_even_if_a_read_precedes_it(explore, 
             api.send("get")
             yield 0.1
 
-    assert [each.verdict for each in explore(script).outcomes] == [verdict]
+    assert [each.verdict for each in explore(script, patience_s=12).outcomes] == [verdict]
 
 
 @pytest.mark.parametrize("key", ["retry", "retry-{}"])
@@ -419,8 +419,8 @@ def test_faults_begin_before_the_fields_are_changed_and_a_field_is_repeated_only
 
 
 def test_a_free_job_waits_for_the_tasks_that_a_running_one_adds():
-    schedule, both = Schedule(Phase("", 0.0), threading.Event(), threading.Lock()), threading.Barrier(2, timeout=60)
-    schedule.add_change(lambda worker: [schedule.add_fault(0, lambda worker: both.wait()) for _ in range(2)])
+    schedule, both = Schedule(Phase("", 0.0), threading.Event()), threading.Barrier(2, timeout=60)
+    schedule.add("update", 0, lambda worker: [schedule.add("kill", 0, lambda worker: both.wait()) for _ in range(2)])
     with ThreadPoolExecutor(2) as jobs:
         list(jobs.map(schedule.work, [None, None]))
     assert (schedule.phase.done, schedule.phase.total) == (3, 3)
@@ -447,9 +447,9 @@ def test_a_spare_job_starts_only_with_capacity_and_a_backlog(monkeypatch, idle_c
     monkeypatch.setattr(schedule_module, "psutil", SimpleNamespace(cpu_times=cpu_times, cpu_count=lambda: 8))
     monkeypatch.setattr(schedule_module, "usable_cores", lambda: 2)
     monkeypatch.setattr(schedule_module, "available_memory_bytes", lambda: free_bytes)
-    schedule, spare = Schedule(Phase("", 0.0), threading.Event(), threading.Lock()), SimpleNamespace(prepare=list)
+    schedule, spare = Schedule(Phase("", 0.0), threading.Event()), SimpleNamespace(prepare=list)
     for _ in range(tasks):
-        schedule.add_fault(0, task)
+        schedule.add("kill", 0, task)
     with ThreadPoolExecutor(1) as jobs:
         regular = jobs.submit(schedule.work, None)
         assert is_busy.wait(60)
