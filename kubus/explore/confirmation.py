@@ -88,7 +88,8 @@ class Trial:
         while len(runs) <= attempts:
             replay = self._next_run(runs, patience_s)
             seen = [difference for run in runs for difference in self._case.reference.unexcused(run)]
-            was_slow = replay.longest_pause_s >= self._brief_s and all(each.message != REPLACED for each in seen)
+            pause_s = max(replay.longest_pause_s, replay.repair_s)  # a check can see a repair that changes no object
+            was_slow = pause_s >= self._brief_s and all(each.message != REPLACED for each in seen)
             if replay.fired and not replay.differences and (was_slow or not seen):
                 return passed(self._case, self._fault, replay)
             if replay.fired and replay.distant_retry_s > 0:
@@ -118,13 +119,12 @@ class Trial:
             self._offers.close()
             return replay
         self._context.schedule.help(self._worker)  # another trial is closer to its end
-        waits = self._context.waits
-        is_new = places_of([each for run in runs for each in run.differences]).isdisjoint
-        replay = self._run(
-            self._worker,
-            patience_s,
-            restarts=lambda run: waits.needs_restart(run) and is_new(places_of(run.differences)),
-        )
+        waits, known = self._context.waits, places_of([each for run in runs for each in run.differences])
+
+        def restarts(run: RunResult) -> bool:
+            return waits.needs_restart(run) and known.isdisjoint(places_of(run.differences))
+
+        replay = self._run(self._worker, patience_s, restarts=restarts)
         waits.note_repair(replay)
         return replay
 

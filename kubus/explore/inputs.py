@@ -123,7 +123,7 @@ def explore_in_test(
     if scenario is not None:
         loaded = load_scenario(Path(scenario))
         sections = {name: [*getattr(loaded, name), *getattr(actions, name)] for name in SECTIONS}
-        actions = Scenario(**sections, is_resumable=False)
+        actions = Scenario(**sections, is_resumable=False, change=None)
     operator = choose_operator(
         install,
         warnings.warn,

@@ -237,8 +237,8 @@ class Report:
     def summary(self) -> str:
         counts = Counter(each.verdict for each in self.outcomes if each.verdict != "finding")
         parts = [counted(len(self.findings), "finding")]
-        parts += [f"{count} {verdict}" for verdict, count in counts.most_common()]
-        parts += [f"{len(self._late)} repaired late"] * bool(self._late)
+        late = f" ({len(self._late)} late)" * bool(self._late)
+        parts += [f"{count} {verdict}{late * (verdict == 'passed')}" for verdict, count in counts.most_common()]
         parts += [f"{self.equivalent} skipped as equivalent"] * bool(self.equivalent)
         parts += [f"{self.untried} not tried"] * bool(self.untried)
         result = f"{counted(self.planned, 'fault')}: {', '.join(parts)}"

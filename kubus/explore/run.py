@@ -134,15 +134,19 @@ class Run:
         result, observer = self._result, self._observer
         observer.trace = StepTrace()
         self._result = replace(result, steps=[*result.steps, observer.trace], excused={})
-        self._take_operator_down()
-        self._start_operator()
-        while observer.quiet_s < self._quiet_s and observer.waited_s < self._timing.step_timeout_s:
-            self._poll()
-            if not observer.has_operator_started:
-                observer.begin_wait()
-        is_check = result.differences[0].path == CHECK_FAILED
-        remaining = self._failed_checks() if is_check else self._compare(len(result.steps) - 1)
-        self._result = result
+        try:
+            self._take_operator_down()
+            self._start_operator()
+            while observer.quiet_s < self._quiet_s and observer.waited_s < self._timing.step_timeout_s:
+                self._poll()
+                if not observer.has_operator_started:
+                    observer.begin_wait()
+            is_check = result.differences[0].path == CHECK_FAILED
+            remaining = self._failed_checks() if is_check else self._compare(len(result.steps) - 1)
+        except OperatorError:  # an operator that cannot start in this state repairs nothing
+            return False
+        finally:
+            self._result = result
         return places_of(remaining).isdisjoint(places_of(result.differences))
 
     def _compare(self, step: int) -> list[Difference]:

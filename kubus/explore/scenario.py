@@ -239,7 +239,7 @@ def build_scenario(directory: Path, **sections: Sequence[Function | Mapping[str,
                     parsed[section].append(_parse_entry(entry, directory))
             except (OSError, ValueError, msgspec.DecodeError) as error:
                 raise _InvalidEntryError(section, index, str(error)) from error
-    return Scenario(**parsed, is_resumable=False)
+    return Scenario(**parsed, is_resumable=False, change=None)
 
 
 def apply_action(objects: Sequence[Object]) -> Action:

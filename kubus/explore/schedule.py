@@ -99,7 +99,7 @@ class Offer(Generic[Result]):
 class Schedule:
     """No task starts after the deadline of `phase`. `run_s` is the duration of a fault-free run.
 
-    `tried_types` returns the types of fault that have a result. A pass needs one of each.
+    `tried_types` returns the types of fault that have a result, also from an exploration that this one continues.
     """
 
     def __init__(
@@ -212,11 +212,11 @@ class Schedule:
             return partial(self._run, queue, now, heapq.heappop(queue.tasks)[-1])
 
     def _next_queue(self, now: float) -> _Queue:
-        """The types without a result come first once the remaining time may be needed for them."""
+        """The first task of each type is urgent once the remaining time may be needed for those tasks."""
         queues, tried = {name: queue for name, queue in self._queues.items() if queue.tasks}, self._tried_types()
-        untried = {name: queue for name, queue in queues.items() if name not in tried and not queue.running}
+        untried = [queue for name, queue in queues.items() if not (name in tried or queue.running or queue.finished)]
         if untried and self.phase.deadline - now < math.ceil(len(untried) / self._jobs) * (self._run_s + SLOW_TASK_S):
-            return min(untried.values(), key=lambda queue: (queue.finished, -queue.weight / queue.guess_s))
+            return min(untried, key=lambda queue: queue.share_after_next(now))
         return queues[min(queues, key=lambda name: (queues[name].share_after_next(now), name == CHANGES))]
 
     def _run(self, queue: _Queue, began: float, task: Task, worker: Worker) -> None:

@@ -81,3 +81,16 @@ def test_all_jobs_fit_into_the_memory(monkeypatch, gigabytes, counts):
     pool.fit_into_memory(1 << 30)
     assert (before, len(set(pool.run([id] * 8)))) == counts
     pool.close()
+
+
+def test_the_report_says_what_the_budget_did_not_reach(explore):
+    def report_with(**options):
+        return report_of_variants(explore, on_each_spec(write_ten_times), "a", "b", fault="500 update", **options)
+
+    report = report_with(budget_s=40)
+    faults, fields = report.as_json()["not_reached"].values()
+    assert len(faults) == report.untried > 0 and fields == ["a"]  # the change of b causes the same writes
+    count = sum(fault.startswith("500") for fault in faults)
+    assert f"Not reached within --budget:\n  Planned faults: 500 ({count} of 10)" in report.conclusion()
+    assert "All faults in changes of: a\n" in report.conclusion()
+    assert report_with().as_json()["not_reached"] == {"faults": [], "fields": []}

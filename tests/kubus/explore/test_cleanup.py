@@ -13,6 +13,7 @@ from kubus.cli.debugging import explore
 from kubus.explore import operators
 from kubus.explore.operators import OperatorSpec
 from kubus.explore.report import Outcome, Report
+from kubus.explore.workers import Worker
 from kubus.harness.guardian import start_guarded
 from kubus.harness.launched_cluster import LaunchedCluster
 
@@ -86,6 +87,20 @@ def test_a_killed_custom_actor_loses_its_lease(monkeypatch, tmp_path, role, expe
     operator.leases.add(("default", "leader"))
     operator.kill()
     assert deleted == expected
+
+
+def test_a_paused_actor_is_resumed_before_its_cluster_ends(monkeypatch, tmp_path):
+    events, actors = [], {"databases@m1": SimpleNamespace(role="databases")}
+    monkeypatch.setattr(operators.os, "kill", lambda *arguments: events.append(arguments))
+    worker = Worker(None)
+    worker.cluster = SimpleNamespace(
+        status=lambda: actors, kill=lambda name, number: 77, data_dir=tmp_path, end=lambda: events.append("end")
+    )
+    operator = OperatorSpec(actor="databases").create(worker.cluster)
+    worker.created = SimpleNamespace(operator=operator, is_resumable=False)
+    operator.kill()
+    worker.close()
+    assert events == [(77, signal.SIGCONT), "end"]
 
 
 @pytest.mark.parametrize(

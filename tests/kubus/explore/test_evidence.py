@@ -204,3 +204,33 @@ def test_a_recovered_panic_prevents_a_pass(explore, line):
     report = report_of_variants(explore, on_each_spec(handle), "large", "empty")
     assert report.verdict.outcome == "inconclusive"
     assert report.remarks() == ["Recovered panic after a change of empty: runtime error: nil pointer\n"]
+
+
+def denied_at_the_start(verb, *, works=True, error="Forbidden: cannot list resource tables"):
+    def script(api):
+        for _ in range(2):
+            api.send(verb, "", resource="tables", code=403)
+            api.print(f"ERROR Request attempt failed: {error}")
+        yield 0.1
+        if works:
+            yield from CORRECT(api)
+
+    return script
+
+
+def test_a_denied_read_that_the_operator_survives_does_not_stop_the_exploration(explore):
+    report = explore(denied_at_the_start("list"), step=request_work)
+    assert report.verdict.passed and report.stuck_requests == ["tables default: list: is denied"]
+
+
+def test_a_denied_write_that_the_operator_survives_allows_faults_but_no_pass(explore):
+    report = explore(denied_at_the_start("create"), step=request_work)
+    assert [each.verdict for each in report.outcomes] == ["passed"]
+    assert report.verdict.outcome == "inconclusive" and "create: is denied" in report.verdict.reasons[0]
+    assert explore(denied_at_the_start("create"), step=request_work, ignore=offered_rules(report.verdict)).verdict
+
+
+@pytest.mark.parametrize("options", [{"works": False}, {"error": "Forbidden: the licence has expired"}])
+def test_a_denied_read_is_named_if_the_operator_is_idle_or_has_another_problem(explore, options):
+    report = explore(denied_at_the_start("list", **options), step=request_work)
+    assert not report.outcomes and "tables default: list: is denied" in report.verdict.reasons[0]

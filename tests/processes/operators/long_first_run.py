@@ -1,6 +1,7 @@
 """The first exploration of an operator that waits for something names it, and its advice uncovers the bug behind it."""
 
 import os
+import re
 import subprocess
 import sys
 from pathlib import Path
@@ -49,7 +50,8 @@ def test_the_advice_works_when_pasted(tmp_path, need):
     (tmp_path / "sample.yaml").write_text(SAMPLE)
     (tmp_path / "health").touch()  # for the server
 
-    *_, advice, verdict = explore(tmp_path, need, "--budget 90", status=7).split("\n\n")
+    *paragraphs, verdict = explore(tmp_path, need, "--budget 90", status=7).split("\n\n")
+    *_, advice = (text for text in paragraphs if re.match(r"(setup|responses|servers|ignore|nodes):", text))
     assert "databases.example.com default/db: completion" in verdict
     (tmp_path / "advice.yaml").write_text(
         advice.replace("SERVER --port", f"{sys.executable} -m http.server -b 127.0.0.1")

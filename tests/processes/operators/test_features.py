@@ -115,6 +115,20 @@ def test_an_operator_has_only_the_permissions_of_the_setup(tmp_path, option):
     assert "Denied requests: none" in explore(tmp_path, scenario, f"{option} --faults kill")
 
 
+def test_kopf_is_explored_although_it_may_not_list_crds(tmp_path):
+    group, rule = "rbac.authorization.k8s.io", {"apiGroups": ["", "example.com"], "resources": ["*"], "verbs": ["*"]}
+    common = {"apiVersion": f"{group}/v1", "metadata": {"name": "databases"}}
+    subject = {"kind": "ServiceAccount", "namespace": "default", "name": "kubus-explore"}
+    binding = {"roleRef": {"apiGroup": group, "kind": "ClusterRole", "name": "databases"}, "subjects": [subject]}
+    rbac = [common | {"kind": "ClusterRole", "rules": [rule]}, common | {"kind": "ClusterRoleBinding"} | binding]
+    (tmp_path / "scenario.yaml").write_text(yaml.safe_dump({"setup": [CRD, {"apply": rbac}], "steps": [CREATE]}))
+    words = ["explore", "scenario.yaml", "--own-rbac", "--faults=kill", "--jobs=2", "--"]
+    command = installed.command(*words, sys.executable, str(PLANTED / "generated_secret.py"), "fixed")
+    done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True)
+    assert done.returncode == 0, done.stdout + done.stderr
+    assert "Warning: customresourcedefinitions.apiextensions.k8s.io: list: is denied" in done.stdout
+
+
 def test_a_restart_with_an_older_state_is_found_replayed_and_fixed(tmp_path):
     scenario = {"setup": [CRD], "steps": [CREATE, scale(0), scale(1)]}
     output = explore(tmp_path, scenario, "--faults stale-restart --fail-fast --patience 3", "buggy", status=1)

@@ -49,8 +49,8 @@ def run(project: Path, command: str, status: int = 0) -> str:
     return done.stdout
 
 
-def without_generated_names(text: str) -> str:
-    return re.sub(r"db-password-\w{5}", "db-password-", text)
+def without_variable_parts(text: str) -> str:
+    return re.sub(r"(?<=db-password-)\w{5}|(?<=waited )\d+", "", text)
 
 
 @pytest.mark.long
@@ -64,7 +64,7 @@ def test_ordinary_tests_pass_despite_the_bug(project):
 def test_bug_is_found_replayed_and_fixed(project):
     assert "secrets default/db-password-*: 2 objects, expected 1" in run(project, FIND, status=1)
     replayed = run(project, REPLAY, status=1)
-    assert without_generated_names(FINDING) in without_generated_names(replayed)
+    assert without_variable_parts(FINDING.replace(" --fail-fast", "")) in without_variable_parts(replayed)
     assert REPLAY in replayed
 
     operator = project / "passwords.py"
