@@ -2,6 +2,7 @@
 
 import contextlib
 import os
+import re
 import subprocess
 import sys
 import tempfile
@@ -12,19 +13,21 @@ from pathlib import Path
 
 import psutil
 
+from tests.processes.operators.planted_bugs import ACTORS, PLANTED, SYMPTOMS
 from tests.support import installed
 
-PLANTED = Path(__file__).parents[2] / "processes" / "operators" / "planted"
 TARGET_S = 60.0
 MEASURED_OPERATOR = "terminating_pod"  # has Pods and volumes, so the controllers and the kubelet take part
 MEASURED_FAULTS = "kill,500"  # unlike the faults of watches, these are the same in each release
 
 
-def seconds_to_first_finding(name: str) -> float:
-    command = installed.command("explore", f"{name}.yaml", "--fail-fast", "--", sys.executable, f"{name}.py", "buggy")
-    began = time.monotonic()
-    done = subprocess.run(command, cwd=PLANTED, capture_output=True, text=True)
-    assert done.returncode == 1, done.stdout + done.stderr
+def seconds_to_first_finding(kubus: Sequence[str], name: str) -> float:
+    """`kubus` is the command of an installation, and `name` a planted operator."""
+    operator = ["--actor", f"{name}:Buggy"] if name in ACTORS else ["--", sys.executable, f"{name}.py", "buggy"]
+    command = [*kubus, "explore", f"{name}.yaml", "--fail-fast", "--fresh", *operator]
+    environment, began = os.environ | {"PATH": installed.search_path()}, time.monotonic()
+    done = subprocess.run(command, cwd=PLANTED, env=environment, capture_output=True, text=True)
+    assert done.returncode == 1 and re.search(SYMPTOMS[name], done.stdout), done.stdout + done.stderr
     return time.monotonic() - began
 
 
@@ -68,7 +71,8 @@ def _cpu_seconds(processes: dict[psutil.Process, str]) -> Counter[str]:
 
 
 def main() -> None:
-    print(f"first finding with kopf: {seconds_to_first_finding('generated_secret'):.0f} s, target {TARGET_S:.0f} s")
+    first_s = seconds_to_first_finding(installed.command(), "generated_secret")
+    print(f"first finding with kopf: {first_s:.0f} s, target {TARGET_S:.0f} s")
     seconds = cpu_seconds_per_fault(installed.command())
     shares = ", ".join(f"{name} {used * 1000:.0f}" for name, used in seconds.items())
     print(f"CPU time for one fault: {sum(seconds.values()) * 1000:.0f} ms ({shares})")

@@ -71,6 +71,7 @@ OTHER_PARTS = {
     "pools": "bench_node_pools",
     "pools-real": "bench_real_pool",
     "explore": "bench_explore",
+    "explore-release": "bench_explore_release",
     "problems": "bench_problems",
     "history": "bench_history",
     "traffic": "bench_traffic",
