@@ -112,11 +112,16 @@ def find_problems(runs: Sequence[RunResult]) -> list[Difference]:
 def survived_denials(runs: Sequence[RunResult]) -> dict[Difference, bool]:
     """Return the requests that each run is denied and survives, and whether they are part of the operator's work.
 
-    A read may only look for an optional feature. Without a write or a command, the reference lacks its effect.
+    Without a write or a command, the reference lacks its effect. A read may only look for an optional feature, unless
+    it leaves the operator blind to a resource that changes during the steps.
     """
+    reads = (request for request in runs[0].requests if request.code < 300 and not is_action(request))
+    unseen = {key[0] for trace in runs[0].steps[1:] for key, _ in trace.changes} - {
+        read.group_resource for read in reads
+    }
     first, *others = ({place_of(request): request for request in _denied_before_work(run)} for run in runs)
     return {
-        problem: is_action(first[problem.place])
+        problem: is_action(first[problem.place]) or problem.resource in unseen
         for problem in stuck_requests([run.requests for run in runs])
         if problem.message == DENIED and all(problem.place in places for places in (first, *others))
     }
