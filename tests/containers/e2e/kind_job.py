@@ -60,6 +60,7 @@ def run_job(terminal: Terminal) -> None:
         for step in steps:
             run(f"(PATH=$(cat runner/path):$PATH; {step['run']})")
         run("export KIND_CLUSTER_NAME=dev")
+        assert "already exist" in run("! kubus kind create cluster 2>&1")
         _check_settings(terminal)
         _check_system_objects(terminal)
         _check_static_pods(terminal)
