@@ -38,9 +38,9 @@ class PodRestarter:
         return pods
 
     async def find_successor(self, selection: PodSelection, pod: Object, earlier: Sequence[Object]) -> Object:
-        """Return the Pod that has replaced `pod`, which was one of the `earlier` ones."""
-        known = set(map(uid_of, earlier))
-        new = [each for each in await self.select(selection) if uid_of(each) not in known]
+        """Return the Pod that has replaced `pod`. Among the `earlier` Pods, only one of the same name can be that."""
+        others = {uid_of(each) for each in earlier if key_of(each) != key_of(pod)} | {uid_of(pod)}
+        new = [each for each in await self.select(selection) if uid_of(each) not in others]
         if not new:
             raise NoEffectError(f"nothing has replaced Pod {key_of(pod)}")
         return max(new, key=lambda each: (key_of(each) == key_of(pod), controller_of(each) == controller_of(pod)))
