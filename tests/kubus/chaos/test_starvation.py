@@ -8,9 +8,7 @@ from kubus.chaos.checks.observations import Outage, WorkloadRecord
 from kubus.chaos.checks.verdict import evaluate_timeline
 from kubus.chaos.history.checks import Anomaly, Judgement
 from kubus.chaos.observing import load
-from kubus.chaos.web.records import REFUSED, TIMED_OUT
-from tests.kubus.chaos.test_verdict import KILL, actor, struck
-from tests.kubus.chaos.web.test_causes import EARLY, NEW, failed, old, run_with
+from tests.kubus.chaos.timelines import KILL, actor, struck
 
 STARVED = "this machine was starved of CPU, with 45 runnable threads for each core"
 LATE, LOST = "no write was acknowledged in 60 s", Judgement((Anomaly("lost", "a write was lost"),))
@@ -66,13 +64,6 @@ def test_an_excused_outage_does_not_hide_a_shorter_one():
     assert judged(run, range(20, 30)).reasons == (
         "the probe failed for 3.00 s from 50.0 s; the limit is 2 s; last attempt: refused",
     )
-
-
-def test_starvation_excuses_requests_that_timed_out_but_not_those_that_a_stopped_server_refused():
-    timeout, refusal = failed(TIMED_OUT, 30, 40), failed(REFUSED, 11)
-    assert judged(run_with([old(), NEW], timeout), ()).outcome == "failed"
-    assert judged(run_with([old(), NEW], timeout), range(30, 40)).outcome == "inconclusive"
-    assert judged(run_with([EARLY, NEW], timeout, refusal)).outcome == "failed"
 
 
 def test_the_load_is_the_current_number_of_runnable_threads_or_else_the_load_average(tmp_path, monkeypatch):

@@ -13,7 +13,6 @@ from kubus.chaos.checks.observations import (
     RECENT_WORK_S,
     UNPROVED,
     ContainerCrash,
-    CustomActorRecord,
     Event,
     Outage,
     WorkloadRecord,
@@ -32,31 +31,13 @@ from kubus.chaos.history.checks import Anomaly, Judgement
 from kubus.chaos.recording.timeline import ProgressPrinter, Timeline
 from kubus.verdict import Evidence
 from tests.kubus.chaos.histories import read, write
-from tests.kubus.chaos.timelines import timeline
+from tests.kubus.chaos.timelines import KILL, actor, struck, timeline
 
-KILL = KillFault("sites@w1")
 POD_FAULT, POD_KILL = PodFault(PodSelection(("default",)), KillContainers()), PodKillFault("default", "app=db")
 CLUSTER_WORK, DATA_WORK = ("kept 2 acknowledged objects", "ran 3 rollouts"), ("acknowledged 10 writes",)
 APPLICATIONS = ["Deployment default/web", "StatefulSet default/db"]
 NAMES = [f"object-{number:02}" for number in range(MAX_LISTED_OBJECTS + 1)]
 LISTED = ", ".join(NAMES[:-1])
-
-
-def struck(*faults, **changes) -> Timeline:
-    """Return a run without a probe, whose faults are proved at 10 s, 20 s and so on, and reverted 5 s later."""
-    steps = [ScheduledFault(10.0 * number, fault) for number, fault in enumerate(faults, 1)]
-    stages = {FAULT_INJECTED: -1, FAULT_VERIFIED: 0, FAULT_REVERTED: 5}
-    events = [
-        Event(step.at_s + after_s, what, "", number)
-        for number, step in enumerate(steps)
-        for what, after_s in stages.items()
-    ]
-    return timeline(**{"steps": steps, "events": events, "probe": ""} | changes)
-
-
-def actor(name: str = "sites@w1", **changes) -> CustomActorRecord:
-    """Return a selected actor that has worked until the end."""
-    return replace(CustomActorRecord(name, is_selected=True, has_served=True, writes=2, last_work_s=99.0), **changes)
 
 
 def workload(selector: str = "app=db", unavailable: str = "", **check) -> dict:

@@ -2,11 +2,14 @@
 
 import random
 
+from msgspec.structs import replace
+
 from kubus.chaos.checks.observations import (
     FAULT_INJECTED,
     FAULT_REVERTED,
     FAULT_VERIFIED,
     RESTART_EVENT,
+    CustomActorRecord,
     Event,
     WorkloadRecord,
 )
@@ -16,6 +19,8 @@ from kubus.chaos.history.checks import judge
 from kubus.chaos.history.operations import History
 from kubus.chaos.recording.timeline import Timeline
 from tests.kubus.chaos.histories import read, write
+
+KILL = KillFault("sites@w1")
 
 
 def timeline(**changes) -> Timeline:
@@ -55,3 +60,20 @@ def timeline_with_loss(writes: int, text: str = "db-1") -> Timeline:
     )
     run.conclude(evaluate_timeline(run))
     return run
+
+
+def struck(*faults, **changes) -> Timeline:
+    """Return a run without a probe, whose faults are proved at 10 s, 20 s and so on, and reverted 5 s later."""
+    steps = [ScheduledFault(10.0 * number, fault) for number, fault in enumerate(faults, 1)]
+    stages = {FAULT_INJECTED: -1, FAULT_VERIFIED: 0, FAULT_REVERTED: 5}
+    events = [
+        Event(step.at_s + after_s, what, "", number)
+        for number, step in enumerate(steps)
+        for what, after_s in stages.items()
+    ]
+    return timeline(**{"steps": steps, "events": events, "probe": ""} | changes)
+
+
+def actor(name: str = "sites@w1", **changes) -> CustomActorRecord:
+    """Return a selected actor that has worked until the end."""
+    return replace(CustomActorRecord(name, is_selected=True, has_served=True, writes=2, last_work_s=99.0), **changes)

@@ -319,3 +319,14 @@ def test_a_replay_has_the_recorded_traffic_unless_it_had_headers():
     assert "hunter2" not in run.json()
     with pytest.raises(ValueError, match="body"):
         plan_replay(run)
+
+
+def test_starvation_excuses_requests_that_timed_out_but_not_those_that_a_stopped_server_refused():
+    def outcome(run, load):
+        run.load = [(30.0, 1.0), (40.0, load)]
+        return evaluate_timeline(run).outcome
+
+    timeout, refusal = failed(TIMED_OUT, 30, 40), failed(REFUSED, 11)
+    assert outcome(run_with([old(), NEW], timeout), 1.0) == "failed"
+    assert outcome(run_with([old(), NEW], timeout), 45.0) == "inconclusive"
+    assert outcome(run_with([EARLY, NEW], timeout, refusal), 45.0) == "failed"
