@@ -23,6 +23,7 @@ CLEANUP_FAILED_EVENT = "left"  # cleanup failed
 ACTOR_EVENT = "actor"  # a lifecycle event from the supervisor
 PROBE_EVENT = "probe"  # the probe has begun to fail, or succeeds again
 OMITTED_EVENT = "omitted"  # a machine that the run cannot reach; shown, and not recorded
+WARNING_EVENT = "warning"  # the run cannot pass; shown, and not recorded
 WAITING_EVENT = "waiting"  # a phase begins that can take long; shown as progress, and not recorded
 OPERATIONS_EVENT = "clients"  # the counts of the workload's operations; also only progress
 REPETITION_EVENT = "repeated"  # one of several runs of a schedule has ended; also only progress

@@ -15,8 +15,10 @@ def name_broken_promise(timeline: Observations) -> list[str]:
 
 
 def list_promises(timeline: Observations, outcome: str) -> tuple[str, ...]:
-    """Return a line for each promise that the test has planned to try."""
-    results = dict.fromkeys(_planned(timeline), "not tested") | dict.fromkeys(_begun(timeline), "held")
+    """Return a line for each promise of a thorough test. `outcome` is that of the steps that it has planned."""
+    if not (planned := _planned(timeline)):
+        return ()
+    results = dict.fromkeys([*planned, Promise.POWER_LOSS], "not tested") | dict.fromkeys(_begun(timeline), "held")
     if outcome != "passed":
         suspects = _suspects(timeline)
         results |= dict.fromkeys(suspects, "broken" if outcome == "failed" and len(suspects) == 1 else "in doubt")

@@ -22,6 +22,7 @@ from kubus.verdict import Evidence, Verdict, counted, decide
 
 MAX_LISTED_OBJECTS = 5  # maximum number of objects to list by name
 MAX_TALLIED_FAULTS = 10  # distinct ones; a thorough test has nine
+SKIPPED = "skipped: "
 STOPPED_EXIT_CODES = (0, 137, 143)  # of a container that a fault has stopped with SIGKILL or SIGTERM
 # What a result depends on, in the evidence of a fault
 POWER_LOSS_CONDITION = re.compile(rf"volume \S+ (?:{SPARED_VOLUME}|{SPARED_RENAMES})|{WRITE_BACK} \S+ s")
@@ -47,8 +48,9 @@ def evaluate_timeline(timeline: Observations) -> Verdict:
         failures[-1] += f"\n  Smallest counterexample ({shown.check}):{str(shown).removeprefix(shown.summary)}"
     notes, faults = list(dict.fromkeys(notes)), _faults_during_work(timeline)
     untested = [text for account in accounts.values() for text in account.untested] if outcome == "passed" else []
+    has_only_skipped = not failures and all(text.startswith(SKIPPED) for text in doubts)
     sections = {
-        "Promises": list_promises(timeline, outcome),
+        "Promises": list_promises(timeline, "passed" if has_only_skipped else outcome),
         "Tested": tally_faults(faults or ()) if outcome == "passed" else (),
         "Not tested": tuple(untested),
         "Notes": tuple(notes),
@@ -103,7 +105,7 @@ def _last_output(timeline: Observations) -> str:
 def account_for_steps(timeline: Observations) -> Account:
     """Everything that was asked for must have taken effect, have lasted for its whole time, and have been undone."""
     ending = (f"the test ended before its final checks: {timeline.interrupted}",) * bool(timeline.interrupted)
-    doubts = [*ending, *(f"skipped: {text}" for text in timeline.skipped)]
+    doubts = [*ending, *(SKIPPED + text for text in timeline.skipped)]
     proved = timeline.proofs()
     problems = {event.step: event.text for event in timeline.events if event.what == UNPROVED}
     omitted = 0

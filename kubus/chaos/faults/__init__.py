@@ -51,6 +51,7 @@ from kubus.thread_safety import prepared
 
 ONLY_DELETED = "deleted without a crash, because its kubelet takes no faults"  # in the evidence of a kill
 WRITERS_STOPPED = "; the writers had stopped"  # ends the evidence of a quiet step
+TWICE = " twice in a row"  # ends the description of a step that strikes each Pod twice
 OUTLASTED_GRACE = "had not stopped after a grace period of"  # in the evidence of a graceful restart
 RECOVERY_TIMEOUT_S = 90.0  # unless the user sets one; a Node may first become NotReady and recover
 MAX_FAULT_DURATION_S = 1e9  # as good as forever, but still valid for timers
@@ -519,7 +520,7 @@ class ScheduledFault(msgspec.Struct, frozen=True, omit_defaults=True):
     promise: Promise | None = None  # that the step tests, in a thorough test
 
     def __str__(self) -> str:
-        return self.block or str(self.fault) + " twice in a row" * (self.strikes > 1)
+        return self.block or str(self.fault) + TWICE * (self.strikes > 1)
 
     @property
     def effect(self) -> object:

@@ -4,7 +4,6 @@ Each waits for the recovery from the previous one, so the times of the restarts 
 """
 
 import itertools
-import random
 from collections.abc import Sequence
 
 from msgspec.structs import replace
@@ -64,8 +63,7 @@ def add_further_promises(
     Each fault strikes twice. The first strike meets a store that has run for a while, and the second one meets what
     the recovery from the first has left.
     """
-    rng = random.Random(seed)
-    majorities = [replace(pods, part="majority", seed=rng.getrandbits(32)) for _ in range(2 * (pod_count > 2))]
+    majorities = [replace(pods, part="majority", seed=each) for each in _seeds_of_majorities(seed, pod_count)]
     groups = [*majorities, pods, pods] if pod_count > 1 else []
     further = [
         ScheduledFault(0, PodFault(group, CrashPods()), after_recovery=True, promise=Promise.CRASH_OF_ALL)
@@ -75,6 +73,14 @@ def add_further_promises(
         busy = ScheduledFault(0, power_loss_of(pods), after_recovery=True, promise=Promise.POWER_LOSS)
         further += [busy, replace(busy, is_quiet=True), busy]
     return _extend([replace(step, promise=Promise.ONE_CRASH) for step in steps], further)
+
+
+def _seeds_of_majorities(seed: int, pod_count: int) -> list[int]:
+    """Return two seeds, the second of which chooses a Pod that the first spares. Two Pods have no lesser majority."""
+    if pod_count < 3:
+        return []
+    spared = shuffle(range(pod_count), seed)[-1]
+    return [seed, next(each for each in itertools.count(seed) if shuffle(range(pod_count), each)[0] == spared)]
 
 
 def power_loss_of(pods: PodSelection) -> PodFault:

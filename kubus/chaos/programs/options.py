@@ -78,10 +78,18 @@ class ChaosOptions(RecordingSettings, frozen=True):
             raise InvalidFaultsError("replayed faults and manifests keep their plan, so they cannot be made thorough")
         if not (self.pods and self.workload and self.has_members and self.workload.read):
             raise InvalidFaultsError("a thorough test needs a selector for Pods, and a workload with a read")
-        if not self.has_final_restarts or self.overlap or {"majority", "all"} & set(self.targets):
+        conflicts = {
+            "named faults or actions": self.faults is not None or self.actions,
+            "peers": self.peers,
+            "overlap": self.overlap,
+            "traffic": self.disrupts_once,
+            "the target majority or all": {"majority", "all"} & set(self.targets),
+            "leader as its only target": set(self.targets) == {"leader"},
+        }
+        if conflict := next(filter(conflicts.get, conflicts), ""):
             raise InvalidFaultsError(
-                "a thorough test begins with the default faults, which strike one member at a time; omit the faults, "
-                "actions, targets, peers, overlap and traffic"
+                f"a thorough test cannot have {conflict}, because it begins with the default faults, "
+                "which strike one member at a time"
             )
 
     def _validate_traffic(self) -> None:

@@ -22,6 +22,7 @@ from kubus.chaos.checks.observations import (
     REPETITION_EVENT,
     SHRINK_ATTEMPT_EVENT,
     WAITING_EVENT,
+    WARNING_EVENT,
     Event,
     Outcome,
 )
@@ -165,8 +166,10 @@ class ChaosRunner:
             fault.effect != PauseContainers() for fault in _pod_faults(steps)
         ):
             options = replace(options, notes=("the default fault pause cannot work here; name it to see why",))
-        if options.thorough and not any(step.promise is Promise.POWER_LOSS for step in steps):
-            options = replace(options, skipped=(*options.skipped, f"{Promise.POWER_LOSS}, which needs virtual disks"))
+        if options.thorough:
+            options, steps = await self._make_thorough(options, steps)
+        for text in options.skipped if any(step.promise for step in steps) else ():
+            on_event(Event(0.0, WARNING_EVENT, f"this test cannot pass, because it skips {text}"))
         if options.steps and not options.actors:
             options = replace(options, actors=self._infer_selection(steps))
         options = await self.resolve_subjects(options, steps)
@@ -289,19 +292,20 @@ class ChaosRunner:
             # Aiming can take minutes. A single member has no peer that would repair the damage, and has few restarts.
             aims = options.thorough or targets.pod_count == 1
             steps = add_final_restarts(steps, PodSelection((options.namespace,), options.pods), aims_at_files=aims)
-        return await self._make_thorough(options, steps) if options.thorough else steps
+        return steps
 
-    async def _make_thorough(self, options: ChaosOptions, steps: Sequence[ScheduledFault]) -> list[ScheduledFault]:
+    async def _make_thorough(
+        self, options: ChaosOptions, steps: Sequence[ScheduledFault]
+    ) -> tuple[ChaosOptions, list[ScheduledFault]]:
         """Without virtual disks, the crashes are still worth trying, although the test cannot pass."""
-        pods, can_lose_power = PodSelection((options.namespace,), options.pods), True
-        await self._pod_injector.validate(_pod_faults(steps))  # so that only the power loss can be refused below
+        pods = PodSelection((options.namespace,), options.pods)
         try:
             await self._pod_injector.validate([power_loss_of(pods)])
         except InvalidFaultsError as refusal:
-            warn_unused(f"this thorough test cannot pass, because it cannot {refusal}")
-            can_lose_power = False
+            cause = str(refusal).removeprefix(f"{power_loss_of(pods)}: ")
+            options = replace(options, skipped=(f"{Promise.POWER_LOSS} ({cause})",))
         count = len(await PodMembers(self._api, pods)())
-        return add_further_promises(options.seed, steps, pods, count, can_lose_power=can_lose_power)
+        return options, add_further_promises(options.seed, steps, pods, count, can_lose_power=not options.skipped)
 
     async def _count_pods(self, options: ChaosOptions) -> int:
         selectors = {options.pods, options.workload.members if options.workload else ""} - {""}

@@ -130,6 +130,7 @@ class ScheduleRunner:
         """Run the checks between two promises, because the harm of a later fault would hide which one is broken."""
         tested, self._promise = self._promise, step.promise
         if tested and tested != step.promise and not self._has_broken_promise:
+            await self._wait_for_application(step, must_catch_up=False)
             self.recording.recorder.report_progress(f"for the checks after {tested}")
             self._has_broken_promise = not await self.recording.check_promise(tested)
         if self._has_broken_promise:

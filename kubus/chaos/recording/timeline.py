@@ -22,10 +22,11 @@ from kubus.chaos.checks.observations import (
     SHRINK_ATTEMPT_EVENT,
     UNPROVED,
     WAITING_EVENT,
+    WARNING_EVENT,
     Event,
     Observations,
 )
-from kubus.chaos.faults import CustomFault
+from kubus.chaos.faults import TWICE, CustomFault
 from kubus.chaos.faults.processes import NoEffectError
 from kubus.chaos.history.export import to_edn, to_json_lines
 from kubus.chaos.history.operations import History
@@ -35,6 +36,7 @@ from kubus.runtime.printable import printable
 
 PROGRESS_FORMATS = {
     WAITING_EVENT: "Waiting {text} ...",
+    WARNING_EVENT: "Warning: {text}.",
     SHRINK_ATTEMPT_EVENT: "Shrinking: {text}",
     OMITTED_EVENT: "No faults strike the machine of {text}",
     REPETITION_EVENT: "{text}",
@@ -154,7 +156,7 @@ class ProgressPrinter:
 
     def __call__(self, event: Event) -> None:
         if event.what == FAULT_INJECTED:
-            self._faults[event.step] = event.text
+            self._faults[event.step] = event.text.removesuffix(TWICE)  # each strike gets a line
         elif event.what == FAULT_VERIFIED and event.pods:
             fault = "".join(event.text.partition(KILLED_AS)[1:]) or self._faults[event.step]
             self._print_line(f"{event.at_s:4.0f} s  {', '.join(event.pods)}: {fault}")

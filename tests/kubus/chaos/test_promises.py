@@ -71,9 +71,9 @@ def test_a_thorough_test_has_the_default_faults_and_then_the_stronger_ones(count
         ({"workload": None}, "a workload with a read"),
         ({"workload": Workload(print)}, "a workload with a read"),
         ({"steps": tuple(DEFAULT), "pods": ""}, "keep their plan"),
-        ({"faults": ("kill",)}, "begins with the default faults"),
-        ({"targets": ("one", "all")}, "one member at a time"),
-        ({"overlap": True}, "one member at a time"),
+        ({"faults": ("kill",)}, "cannot have named faults"),
+        ({"targets": ("one", "all")}, "cannot have the target majority or all"),
+        ({"overlap": True}, "cannot have overlap"),
     ],
 )
 def test_a_test_cannot_be_thorough_without_the_default_faults_of_a_store(changes, message):
@@ -83,9 +83,10 @@ def test_a_test_cannot_be_thorough_without_the_default_faults_of_a_store(changes
         msgspec.structs.replace(options, **changes).validate()
 
 
-def verdict_lines(begun: int, kept: Promise | None, *anomalies: Anomaly) -> list[str]:
-    steps = add_further_promises(0, DEFAULT, PODS, 2, can_lose_power=True)
+def verdict_lines(begun: int, kept: Promise | None, *anomalies: Anomaly, skipped=()) -> list[str]:
+    steps = add_further_promises(0, DEFAULT, PODS, 2, can_lose_power=not skipped)
     run = timeline(
+        skipped=list(skipped),
         steps=steps,
         events=[Event(step, what, "", step) for step in range(begun) for what in (FAULT_INJECTED, FAULT_VERIFIED)],
         probe="",
@@ -123,3 +124,16 @@ def test_a_thorough_pass_is_short_and_lists_what_it_has_tested():
         f"{ALL} (2 times)",
         "cut the power of the Pods with app=db (3 times)",
     ]
+
+
+def test_without_a_power_loss_the_other_promises_still_hold():
+    first, _, *promises = verdict_lines(6, Promise.ONE_CRASH, skipped=["a loss of power"])[:5]
+    assert first == "inconclusive: skipped: a loss of power"
+    assert [line.rpartition(": ")[2] for line in promises] == ["held", "held", "not tested"]
+
+
+@pytest.mark.parametrize("seed", range(8))
+def test_two_majorities_of_three_strike_every_member(seed):
+    pods = [{"metadata": {"name": name, "uid": name}} for name in "abc"]
+    steps = add_further_promises(seed, DEFAULT, PODS, 3, can_lose_power=False)[-4:-2]
+    assert len({pod["metadata"]["name"] for step in steps for pod in Members(step.fault.pods, pods, ()).pods}) == 3
