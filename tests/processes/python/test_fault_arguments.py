@@ -8,7 +8,7 @@ import contextlib
 import pytest
 
 import kubus
-from kubus.actors.kubelet import messages as kubelet
+from kubus.actors.kubelet.faults import messages as kubelet
 from kubus.chaos.faults import PodFault, PodSelection
 from kubus.chaos.programs import disk_faults, pod_faults
 from kubus.cluster.client import connection
