@@ -10,7 +10,8 @@ from tests.support.pages import PAGES, PART, ROOT, examples
 
 REFERENCE = ROOT / "docs/reference/python-api.md"
 DOTTED_NAME = re.compile(r"(?<![\w./-])(?:kubus|bus(?=\.[A-Z]))(?:\.[A-Za-z_]\w*)+")
-NOT_PYTHON = {"conf", "dev", "internal", "io", "local", "node", "yaml"}  # domains, labels and files, such as kubus.local
+# Domains, labels and files, such as kubus.local
+NOT_PYTHON = {"conf", "dev", "internal", "io", "local", "node", "yaml"}
 RAISED = re.compile(r"\b(?:[Rr]aises?|catch(?:es)?)\s+(?:an?\s+)?\[?`([A-Z][a-z]\w+)`")
 
 
