@@ -95,6 +95,12 @@ async def _is_voting_member(client: Client, endpoints: dict[str, str], name: str
         if status.term == 0 and name in status.members:
             return False  # an initial member cannot be added; its bootstrap reports a group that exists without it
         group = await members.call_leader(client, endpoints, MemberListRequest(), within_s=REPLY_TIMEOUT_S)
+        if status.cluster_id and group.leader in endpoints:
+            leader: StatusReply = await client.request(
+                endpoints[group.leader], StatusRequest(), timeout_s=REPLY_TIMEOUT_S
+            )
+            if leader.cluster_id != status.cluster_id:
+                return False  # it is about to learn of a reset, and then stops its machine with the right advice
     except (BusError, members.NoLeaderError):
         return False
     if all(member.name != name for member in group.members):
