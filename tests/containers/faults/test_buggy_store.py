@@ -5,7 +5,7 @@ import pytest
 from tests.containers.faults.buggy_store.matrix import Cell, run_cells
 from tests.support.real_tier import need_real
 
-pytestmark = [pytest.mark.real, pytest.mark.timeout(400)]
+pytestmark = [pytest.mark.real, pytest.mark.timeout(600)]
 
 
 def test_the_default_faults_fail_stores_that_lose_writes_in_a_restart_and_pass_a_correct_one(tmp_path):
@@ -13,7 +13,7 @@ def test_the_default_faults_fail_stores_that_lose_writes_in_a_restart_and_pass_a
     bugs = "RecoveryAbandonsLog", "ShutdownRepairsAbandonedLog", "SavedOnlyAtShutdown", "ShutdownCutsLog"
     bugs += "CompactionDeletesFirst", "ShutdownDeletesFirst"
     cells = [Cell("Pair", "functions-return-service"), *(Cell(name, "functions-raise-pods") for name in bugs)]
-    correct, *others = sorted(run_cells(cells, tmp_path))
+    correct, *others = sorted(run_cells(cells, tmp_path), key=lambda result: cells.index(result.cell))
     assert correct.is_right, correct
     for buggy in others:
         assert buggy.harm and buggy.verdict.startswith("failed") and "lost" in buggy.verdict, buggy

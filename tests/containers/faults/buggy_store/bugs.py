@@ -95,7 +95,7 @@ class ShutdownRepairsAbandonedLog(RecoveryAbandonsLog):
 class CompactionDeletesFirst(Store):
     """It deletes its log shortly before it writes the compacted one. A random crash rarely falls in between."""
 
-    period_records, gap_s = 600, 1.0
+    period_records, gap_s = 400, 2.0  # a busy machine also needs only a part of these to write and to kill
 
     def write(self, record):
         super().write(record)
