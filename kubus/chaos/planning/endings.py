@@ -60,8 +60,8 @@ def add_further_promises(
 ) -> list[ScheduledFault]:
     """Let the default steps test the first promise, and add those that only some stores promise to survive.
 
-    Each fault strikes twice. The first strike meets a store that has run for a while, and the second one meets what
-    the recovery from the first has left.
+    Each fault strikes at least twice. The first strike meets a store that has run for a while, and a later one meets
+    what the recovery has left.
     """
     majorities = [replace(pods, part="majority", seed=each) for each in _seeds_of_majorities(seed, pod_count)]
     groups = [*majorities, pods, pods] if pod_count > 1 else []
