@@ -15,7 +15,7 @@ from kubus.chaos.checks.observations import FAULT_REVERTED, UNPROVED, Account, C
 from kubus.chaos.checks.promises import list_promises, name_broken_promise
 from kubus.chaos.checks.starvation import missed_deadlines
 from kubus.chaos.checks.workload import account_for_probe, account_for_workload
-from kubus.chaos.faults import ONLY_DELETED, OUTLASTED_GRACE, ApplicationFault, FailpointFault
+from kubus.chaos.faults import NOT_WATCHED, ONLY_DELETED, OUTLASTED_GRACE, ApplicationFault, FailpointFault
 from kubus.chaos.history.operations import History, Status
 from kubus.chaos.web.account import account_for_traffic
 from kubus.verdict import Evidence, Verdict, counted, decide
@@ -127,7 +127,9 @@ def account_for_steps(timeline: Observations) -> Account:
         conditions.add(f"a Pod was also crashed at {counted(aimed, 'kind')} of change of its files")
     untested = list(timeline.untested)
     if slow := next((event.text for event in timeline.events if OUTLASTED_GRACE in event.text), ""):
-        untested.append(f"a complete shutdown, because {slow}")
+        untested.append(f"a complete shutdown, because {slow.partition(f'; {NOT_WATCHED}')[0]}")
+    if missed := next((event.text for event in timeline.events if NOT_WATCHED in event.text), ""):
+        untested.append(f"crashes at changes of files, because {missed[missed.index(NOT_WATCHED) :]}")
     unbegun = [f"{name}: the fault never began, because it needs a `with` block" for name in timeline.unbegun]
     (conditions.update if timeline.steps else doubts.extend)(unbegun)
     return Account(doubts=tuple(doubts), notes=(*sorted(conditions), *timeline.notes), untested=tuple(untested))

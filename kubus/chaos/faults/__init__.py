@@ -53,6 +53,7 @@ ONLY_DELETED = "deleted without a crash, because its kubelet takes no faults"  #
 WRITERS_STOPPED = "; the writers had stopped"  # ends the evidence of a quiet step
 TWICE = " twice in a row"  # ends the description of a step that strikes each Pod twice
 OUTLASTED_GRACE = "had not stopped after a grace period of"  # in the evidence of a graceful restart
+NOT_WATCHED = "the kubelet could not watch the Pod's files"  # in the evidence of a restart that aimed at them
 RECOVERY_TIMEOUT_S = 90.0  # unless the user sets one; a Node may first become NotReady and recover
 MAX_FAULT_DURATION_S = 1e9  # as good as forever, but still valid for timers
 

@@ -14,7 +14,7 @@ from kubus.actors.kubelet.faults.messages import (
 )
 from kubus.api.meta import Object
 from kubus.bus import BusError, Refused, RemoteError
-from kubus.chaos.faults.pod_injector import RENEWAL_TIMEOUT_S, PodInjector
+from kubus.chaos.faults.pod_injector import RENEWAL_TIMEOUT_S, PodInjector, is_temporary
 from kubus.chaos.faults.pod_selection import uid_of
 from kubus.chaos.faults.pods import POLL_INTERVAL_S
 from kubus.chaos.faults.processes import running
@@ -26,14 +26,15 @@ class Ambush:
         self._hold = HoldFaultRequest(uuid.uuid4().hex, metadata["namespace"], metadata["name"], uid_of(pod), effect)
         self._is_over = asyncio.Event()
         self.change = ""  # at which the Pod was killed
+        self.problem = ""  # why the kubelet did not watch the files, or stopped watching them
 
     @asynccontextmanager
     async def lying_in_wait(self) -> AsyncIterator[None]:
-        """Do nothing if the Pod has no persistent volume, or its kubelet lacks this fault. Raises BusError."""
+        """Only set `problem` if the kubelet rejects this fault. Raises BusError."""
         try:
             await self._send(self._hold)
-        except (RemoteError, Refused):
-            self._is_over.set()
+        except (RemoteError, Refused) as error:
+            self._give_up(error)
             yield
             return
         try:
@@ -48,10 +49,17 @@ class Ambush:
                 await self._is_over.wait()
 
     async def _keep_renewing(self) -> None:
-        while True:
+        while not self.problem:
             await asyncio.sleep(POLL_INTERVAL_S)
-            with suppress(BusError):  # the Pod is gone, and the release tells how it has ended
+            try:
                 await self._send(self._hold)
+            except BusError as error:
+                if not is_temporary(error):  # if the Pod is gone, the release tells how it has ended
+                    self._give_up(error)
+
+    def _give_up(self, error: BusError) -> None:
+        self.problem = str(error)
+        self._is_over.set()
 
     async def _send(self, request: HoldFaultRequest | ReleaseFaultRequest) -> None:
         status: FaultStatus = await self._injector.request(self._pod, request, RENEWAL_TIMEOUT_S)

@@ -123,7 +123,7 @@ class PodInjector:
         try:
             await self.request(pod, _hold_request("", fault, Assignment(pod), dry_run=True), SLOW_REQUEST_TIMEOUT_S)
         except (RemoteError, Refused) as error:
-            if not _is_temporary(error):
+            if not is_temporary(error):
                 raise InvalidFaultsError(f"{fault}: {_describe(pod, error)}") from None
 
     @asynccontextmanager
@@ -172,7 +172,7 @@ class PodInjector:
         try:
             await self.request(pod, _hold_request("", fault, Assignment(pod), dry_run=True), KUBELET_SEARCH_S)
         except (RemoteError, Refused) as error:
-            return _is_temporary(error)
+            return is_temporary(error)
         except BusError:
             return pod["spec"]["nodeName"] in self._configured_nodes
         return True
@@ -333,7 +333,7 @@ class _HeldFault:
             status: FaultStatus = await self._injector.request(pod, request, RENEWAL_TIMEOUT_S)
         except BusError as error:
             self._waiting_for = _describe(pod, error)
-            if not _is_temporary(error):
+            if not is_temporary(error):
                 self._report(self._waiting_for)
             elif isinstance(error, RemoteError):
                 self._stopped.add(uid)
@@ -384,7 +384,7 @@ def _hold_request(fault_id: str, fault: PodFault, assignment: Assignment, dry_ru
     return HoldFaultRequest(fault_id, namespace, name, uid_of(pod), fault.effect, destinations, sources, ports, dry_run)
 
 
-def _is_temporary(error: BusError) -> bool:
+def is_temporary(error: BusError) -> bool:
     return error.kind in (NOT_FOUND, NOT_RUNNING) if isinstance(error, RemoteError) else not isinstance(error, Refused)
 
 

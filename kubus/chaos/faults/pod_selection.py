@@ -12,7 +12,7 @@ from typing import Any, NamedTuple, TypeVar
 from kubus.actors.kubelet.faults.messages import EVERY_ADDRESS, DropPackets, PacketEffect
 from kubus.api.client import ApiClient
 from kubus.api.meta import Object, key_of
-from kubus.api.objects.pods import is_mirror, is_terminal, is_terminating, phase, pod_ips
+from kubus.api.objects.pods import is_mirror, is_terminal, is_terminating, phase, pod_ips, volume_claim_name
 from kubus.api.selectors import SelectorError, fields_match, from_labels, parse_field_selector, parse_label_selector
 from kubus.chaos.faults import PodFault, PodSelection
 
@@ -62,6 +62,10 @@ async def matching_pods(api: ApiClient, selection: PodSelection, pods: Sequence[
         )
 
     return sorted((pod for pod in pods if _is_running(pod) and matches(pod)), key=key_of)
+
+
+def has_claim(pod: Object) -> bool:
+    return any(volume_claim_name(pod["metadata"]["name"], volume) for volume in pod["spec"].get("volumes") or ())
 
 
 def _is_running(pod: Object) -> bool:

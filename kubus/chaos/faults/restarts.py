@@ -10,10 +10,10 @@ from kubus.api.errors import ApiError, none_if_not_found
 from kubus.api.meta import Object, controller_of, key_of
 from kubus.api.objects.rollout import replicas_of
 from kubus.bus import BusError
-from kubus.chaos.faults import OUTLASTED_GRACE, CrashPods, DeletePods, PodSelection
+from kubus.chaos.faults import NOT_WATCHED, OUTLASTED_GRACE, CrashPods, DeletePods, PodSelection
 from kubus.chaos.faults.ambush import Ambush
 from kubus.chaos.faults.pod_injector import PodInjector
-from kubus.chaos.faults.pod_selection import list_pods, matching_pods, uid_of
+from kubus.chaos.faults.pod_selection import has_claim, list_pods, matching_pods, uid_of
 from kubus.chaos.faults.pods import KILL_TIMEOUT_S, POLL_INTERVAL_S, delete_pod, has_owner
 from kubus.chaos.faults.processes import NoEffectError, event_loop_time
 from kubus.images.workloads import RESTARTED_AT
@@ -50,6 +50,8 @@ class PodRestarter:
 
         A crash waits for such a change. A graceful restart meets only those of the shutdown.
         """
+        if not has_claim(pod):
+            return await self.restart(pod), ""
         is_graceful = not isinstance(self._effect, CrashPods)
         ambush = Ambush(self._injector, pod, KillAtFileChange(tuple(spared), while_stopping=is_graceful))
         async with ambush.lying_in_wait():
@@ -58,6 +60,8 @@ class PodRestarter:
             evidence = await self.restart(pod)
         if ambush.change:
             evidence = f"{key_of(pod)}: {KILLED_AS} {ambush.change}" + " in its shutdown" * is_graceful
+        elif ambush.problem:
+            evidence += f"; {NOT_WATCHED}: {ambush.problem}"
         return evidence, ambush.change
 
     async def restart(self, pod: Object, down_s: float = 0.0) -> str:

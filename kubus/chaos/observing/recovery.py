@@ -14,7 +14,7 @@ from kubus.api.selectors import parse_label_selector
 from kubus.bus import BusError
 from kubus.chaos.checks.observations import extend_limit_s
 from kubus.chaos.faults import RECOVERY_TIMEOUT_S, CrashPods, Fault, PodFault, PodSelection, Promise, sides_of
-from kubus.chaos.faults.pod_selection import list_pods, matching_pods
+from kubus.chaos.faults.pod_selection import has_claim, list_pods, matching_pods
 from kubus.chaos.faults.pods import explain_selection, longest_back_off_s, working_pods
 from kubus.chaos.faults.processes import event_loop_time
 from kubus.chaos.observing.crashes import CrashCollector
@@ -189,9 +189,7 @@ class PodObserver(Observer):
             self._crashes.ignore(pods := await self._check.list_pods())
         except ApiError as error:
             raise NotSteady(f"cannot list the Pods: {error.message}") from error
-        self._has_claims = any(
-            "persistentVolumeClaim" in each for pod in pods for each in pod["spec"].get("volumes") or ()
-        )
+        self._has_claims = any(map(has_claim, pods))
         self._timeline.applications = self._check.workloads
 
     async def run(self) -> None:

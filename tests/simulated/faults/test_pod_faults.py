@@ -208,6 +208,19 @@ def test_the_final_restarts_take_each_pod_four_times_and_only_when_all_are_ready
     )
 
 
+@pytest.mark.parametrize("has_claim", [True, False])
+def test_a_pass_says_that_the_kubelet_could_not_aim_at_the_files(has_claim):
+    members = deployment_manifest() | {"kind": "StatefulSet", "metadata": {"name": "db", "namespace": "default"}}
+    members["spec"]["replicas"] = 1
+    if has_claim:
+        claim = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Mi"}}}
+        members["spec"]["volumeClaimTemplates"] = [{"metadata": {"name": "data"}, "spec": claim}]
+    steps = add_final_restarts([ScheduledFault(0, PodFault(APP, DeletePods()))], APP, aims_at_files=True)
+    run = disturb(ChaosOptions(0, 1.0, None, steps=tuple(steps)), objects=[members])
+    remark = "crashes at changes of files, because the kubelet could not watch the Pod's files: "
+    assert run and (remark in str(run.result).partition("Not tested:")[2]) == has_claim
+
+
 def test_a_crash_of_all_pods_leaves_no_remark_about_the_majority():
     deployment = deployment_manifest() | {"metadata": {"name": "app", "namespace": "default"}}
     steps = add_final_restarts([ScheduledFault(0, PodFault(APP, CrashPods()))], APP)
