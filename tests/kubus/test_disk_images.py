@@ -74,8 +74,12 @@ def test_a_shutdown_keeps_only_synced_writes(image: Path, monkeypatch: pytest.Mo
 
 def test_a_mount_that_is_replaced_meanwhile_is_never_taken_for_a_foreign_one(image: Path):
     def replace_mounts():
-        for _ in range(200):
-            unmount(mount(image))
+        for number in range(200):
+            target = mount(image)
+            if number == 0:  # on a busy machine, the other thread can miss every mount that ends at once
+                eventually(lambda: False in seen, "the mount was found")
+            unmount(target)
+        eventually(lambda: True in seen, "the missing mount was noticed")
 
     mount(image, "kept")
     seen = set()
