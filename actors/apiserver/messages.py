@@ -78,7 +78,7 @@ class ApiBatchReply(Record, frozen=True, array_like=True, gc=False):
 
 
 class ApiBatchRequest(Request, frozen=True, array_like=True, gc=False):
-    """Up to 64 creates, bindings or status patches of Pods. A request whose reply is null must be sent alone."""
+    """Up to 64 creates, bindings or status patches of Pods. If an item's reply is null, send it separately."""
 
     method: ClassVar[str] = "api.batch"
     roles: ClassVar[frozenset[str]] = frozenset({"controller-manager", "scheduler", "kubelet"})

@@ -12,7 +12,7 @@ LagSeconds = Annotated[float, Meta(ge=0, le=MAX_LAG_S)]
 
 
 class LagEndpointsRequest(Request, frozen=True, array_like=True, gc=False):
-    """A request to keep deleted Pods in their EndpointSlices for `lag_s`. It lasts 10 s, and a lag of 0 ends it."""
+    """A request to keep deleted Pods in their EndpointSlices for `lag_s`. The setting lasts 10 s, and 0 ends it."""
 
     method: ClassVar[str] = "controller-manager.lag_endpoints"
     roles: ClassVar[frozenset[str]] = frozenset({"cli"})

@@ -149,7 +149,7 @@ class ExecStreamRequest(Request, frozen=True, array_like=True, gc=False):
 
 
 class CheckStreamRequest(Request, frozen=True, array_like=True, gc=False):
-    """A request that fails as an exec of `command` would before it starts, or as an attach if that is empty."""
+    """A request to check whether an exec of `command` could start. An empty `command` checks an attach instead."""
 
     method: ClassVar[str] = "kubelet.check_stream"
     roles: ClassVar[frozenset[str]] = ALLOWED_CALLERS

@@ -222,7 +222,8 @@ class SchedulerConfig(msgspec.Struct, forbid_unknown_fields=True, frozen=True):
     # Custom plugins, by name. Each value is the "module:Class" of a kubus.FilterPlugin or kubus.ScorePlugin subclass.
     plugins: dict[str, str] = {}
     config: dict[str, Any] = {}  # A KubeSchedulerConfiguration, given inline.
-    # Path of a KubeSchedulerConfiguration, absolute or relative to the config file, with which it is read.
+    # Path of a KubeSchedulerConfiguration, absolute or relative to the config file. Kubus reads both files at the same
+    # time.
     config_file: str = ""
 
 
@@ -255,8 +256,8 @@ class KubeletConfig(msgspec.Struct, forbid_unknown_fields=True, frozen=True):
     status_period_s: float = 10.0
     max_pods: int = 110  # Maximum number of Pods on the node.
     max_container_restart_period_s: float = 300.0  # Maximum restart backoff of a crashing container, in seconds.
-    # Hard eviction thresholds by signal. Pods are evicted immediately when a signal falls below its threshold. While
-    # the whole map equals the default, the thresholds for disk space are at most 2 GiB.
+    # Hard eviction thresholds by signal. Pods are evicted immediately when a signal falls below its threshold. If you
+    # leave the whole map at its default, the thresholds for disk space are capped at 2 GiB.
     eviction_hard: dict[str, str] = msgspec.field(default_factory=lambda: dict(EVICTION_HARD))
     # Soft eviction thresholds by signal. Pods are evicted after a threshold has been met for
     # `eviction_soft_grace_period_s`.
@@ -425,8 +426,8 @@ class LoadBalancerConfig(msgspec.Struct, forbid_unknown_fields=True, frozen=True
     # Assign addresses to LoadBalancer Services. Set it to false to use another controller, such as MetalLB.
     enabled: bool = True
     # Address ranges from which each LoadBalancer Service gets one IP, such as [10.0.0.200-10.0.0.220, 10.0.1.0/28].
-    # Dual-stack clusters may add IPv6 ranges. If empty, the nodes' addresses are used by the first Service on each
-    # port, and later ones are published at their cluster IPs.
+    # Dual-stack clusters may add IPv6 ranges. If empty, the first Service on each port uses the nodes' addresses. Later
+    # Services on that port are published at their cluster IPs.
     addresses: list[str] = []
     # The loadBalancerClass to serve. If empty, Services without a class are served.
     class_name: str = msgspec.field(default="", name="class")
@@ -479,8 +480,9 @@ class RegistryProxyConfig(msgspec.Struct, forbid_unknown_fields=True, frozen=Tru
 
 
 class ClusterConfig(msgspec.Struct, forbid_unknown_fields=True, frozen=True):
-    # The cluster's nodes, by name. If not set, a new cluster gets m1 and w1. An existing one keeps its nodes, and also
-    # its pools, name, API port, networks, datastore backend, `python_path` and `private_host_paths` unless set.
+    # The cluster's nodes, by name. If not set, a new cluster gets m1 and w1. An existing cluster keeps its nodes. It
+    # then also keeps its pools, name, API port, networks, datastore backend, `python_path` and `private_host_paths`,
+    # unless the config sets them.
     nodes: dict[str, NodeConfig]
     pools: dict[str, PoolConfig] = {}  # Node pools, by name. The nodes of a pool are named NAME-xxxxx.
     name: str = "kubus"  # Name of the cluster.

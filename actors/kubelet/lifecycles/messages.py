@@ -41,7 +41,7 @@ class LifecyclesReply(Record, frozen=True, array_like=True, gc=False):
 
 
 class LifecyclesRequest(Request, frozen=True, array_like=True, gc=False):
-    """A request for the listening ports and stop signals of Pods, which the kubelet then records for 10 s more.
+    """A request for the listening ports and stop signals of Pods. The kubelet records them for 10 s more.
 
     Errors: BAD_REQUEST.
     """

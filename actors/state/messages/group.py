@@ -45,7 +45,7 @@ class HistoryAgesReply(Record, frozen=True, array_like=True, gc=False):
 
 
 class HistoryAgesRequest(Request, frozen=True, array_like=True, gc=False):
-    """A request of a restarted member for the ages of the revisions, from which it knows what to compact."""
+    """A request for the ages of the revisions. A restarted member uses them to decide what to compact."""
 
     method: ClassVar[str] = "state.history_ages"
     roles: ClassVar[frozenset[str]] = frozenset({"state"})

@@ -12,7 +12,7 @@ class StoredRoster(Record, frozen=True, array_like=True, gc=False):
 
 
 class RosterRequest(Request, frozen=True, array_like=True, gc=False):
-    """A request for a member's copy of the roster, which needs no quorum and has no secret.
+    """A request for a member's copy of the roster. The request needs no quorum, and the roster has no secrets.
 
     With `from_leader`, the result is current, and other members return NOT_LEADER.
     """

@@ -59,9 +59,9 @@ RECORDED_PARAMETERS = (*TARGET_PARAMETERS, "seed", "duration", "namespace", "man
 )
 @click.option(
     "--faults",
-    help="Fault types and failpoints to inject, separated by commas. Default: those of kill, pause and failpoint that "
-    "can affect the targets; kill and partition with a target; with a workload also pause, and finally two crashes, "
-    "a graceful restart and another crash of each Pod.",
+    help="Fault types and failpoints to inject, separated by commas. By default, the faults are kill, pause and "
+    "failpoint, as far as they can affect the selected actors or Pods. With a target, they are kill and partition. A "
+    "workload adds pause, and ends the test with two crashes, a graceful restart and another crash of each Pod.",
 )
 @click.option(
     "--thorough",
@@ -81,7 +81,8 @@ RECORDED_PARAMETERS = (*TARGET_PARAMETERS, "seed", "duration", "namespace", "man
 @click.option(
     "--recovery-timeout",
     type=click.FloatRange(0, MAX_DURATION_S, min_open=True),
-    help="Time to recover from a fault, in seconds. Default: that of the workload, and at least 90 for Pods.",
+    help="Time to recover from a fault, in seconds. By default, a workload uses its own recovery timeout, and Pods get "
+    "at least 90.",
 )
 @click.option(
     "--actor",

@@ -40,7 +40,8 @@ _OPTIONS = (
     click.option(
         "--workload",
         metavar="FILE:NAME",
-        help="Run and check this kubus.Workload from a Python file or module, or `datastore` for Kubus' own.",
+        help="Run and check this kubus.Workload from a Python file or module, or pass `datastore` to test Kubus' own "
+        "datastore.",
     ),
     click.option("--write", metavar="COMMAND", help="A workload's command that writes $VALUE to the member at $HOST."),
     click.option("--read", metavar="COMMAND", help="A workload's command that prints the values of that member."),

@@ -93,7 +93,8 @@ class _ExploreCommand(click.Command):
     "--faults",
     default="",
     metavar="TYPES",
-    help="Fault types to try, separated by commas. Default: all, but deleted, edited and update only with --sample.",
+    help="Fault types to try, separated by commas. Default: all. Without --sample, the default omits deleted, edited "
+    "and update.",
 )
 @click.option("--replay", default="", metavar="FAULT", help="Try only this fault, as a report names it.")
 @click.option("--fail-fast", "-x", is_flag=True, help="Stop at the first finding.")
@@ -101,7 +102,8 @@ class _ExploreCommand(click.Command):
     "--jobs",
     "-j",
     type=click.IntRange(1, 64),
-    help="Number of clusters. Default: two for each CPU and at most 8, and up to 24 while CPUs are idle.",
+    help="Number of clusters. Default: two for each CPU, but at most 8. While CPUs are idle, Kubus adds clusters "
+    "up to a total of 24.",
 )
 @click.option(
     "--quiet", type=_SECONDS, default=1.0, show_default=True, help="Seconds without changes after which a step is over."
@@ -109,7 +111,8 @@ class _ExploreCommand(click.Command):
 @click.option(
     "--patience",
     type=_SECONDS,
-    help="Seconds without changes after which a different state is a finding. Default: 12, or 65 for a likely timer.",
+    help="Seconds without changes after which a different state is a finding. Default: 12, or 65 if a timer of the "
+    "operator is likely to repair the state.",
 )
 @click.option("--startup-timeout", type=_SECONDS, help="Seconds until the operator's first request. Default: 90.")
 @click.option("--step-timeout", type=_SECONDS, help="Seconds for which a step may keep changing objects. Default: 30.")

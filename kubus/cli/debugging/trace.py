@@ -51,9 +51,9 @@ def command(
 ) -> None:
     """Show what happened because of a change.
 
-    Says whether an object works and why not, even if tracing is off. Then prints its latest change as a tree of steps,
-    each with its actor and time. An asterisk marks the critical path. Without an object, the command lists the latest
-    changes with their IDs.
+    Says whether an object works, and gives the reason if it does not. This part works even if tracing is off. Then
+    prints the object's latest change as a tree of steps, each with its actor and time. An asterisk marks the critical
+    path. Without an object, the command lists the latest changes with their IDs.
 
     \b
     kubus trace --on

@@ -40,9 +40,10 @@ def command() -> None:
 def stop(names: tuple[str, ...], data_dir: Path, timeout: float) -> None:
     """Stop actors gracefully, and keep them stopped.
 
-    Each of NAMES is an actor on any machine, such as scheduler@m1 or containerd@w1, a role that only one actor has, or
-    a node, which stands for all its actors. An actor stays stopped until `kubus actor start`, or until its machine's
-    supervisor starts again. All other actors, and the containers of Pods, keep running.
+    Each of NAMES is an actor, a role or a node. An actor, such as scheduler@m1 or containerd@w1, can be on any machine.
+    A role must have only one actor, and a node stands for all its actors. An actor stays stopped until
+    `kubus actor start`, or until its machine's supervisor starts again. All other actors, and the containers of Pods,
+    keep running.
     """
     _run(data_dir, names, "stopped", timeout)
 
@@ -79,9 +80,9 @@ def start(names: tuple[str, ...], data_dir: Path, timeout: float) -> None:
 def isolate(names: tuple[str, ...], peers: tuple[str, ...], direction: "Direction", data_dir: Path) -> None:
     """Cut actors off from the others until Ctrl-C.
 
-    Each of NAMES is an actor, a role or a node. Their actors keep running, and still reach each other. Only messages
-    between actors are dropped, and not those of kubectl or Pods. After Ctrl-C, the command waits until the actors work
-    again. If the command is killed, the partition ends within 10 s.
+    Each of NAMES is an actor, a role or a node. The selected actors keep running, and still reach each other. Only
+    messages between actors are dropped, and not those of kubectl or Pods. After Ctrl-C, the command waits until the
+    actors work again. If the command is killed, the partition ends within 10 s.
     """
     from kubus.chaos.faults.processes import ActorProcesses, NoEffectError
     from kubus.chaos.programs import actor_faults

@@ -45,8 +45,8 @@ def command(config: Path | None, data_dir: Path, output: str) -> None:
     keys and certificates are checked too, and its Docker daemon if it uses one. While that cluster runs, the firewall
     is also checked. Python libraries with published vulnerabilities are listed as degraded.
 
-    Each local node of a running cluster starts a test sandbox with a network. Without a running cluster, a temporary
-    cluster does so, unless a sandbox has started before with the same kernel and programs.
+    If the cluster is running, each of its local nodes starts a test sandbox with a network. Otherwise, a temporary
+    cluster starts the sandbox. That step is skipped if a sandbox has started before with the same kernel and programs.
 
     On macOS and with KUBUS_PROVIDER=docker, a new cluster runs in Docker, so the daemon is checked instead.
 

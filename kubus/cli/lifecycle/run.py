@@ -58,7 +58,7 @@ def command(
     that do not work.
 
     The exit status is that of COMMAND, or 128 plus the number of the signal that ended it. It is 127 if COMMAND is not
-    found, and that of `kubus up` if the cluster does not start.
+    found. If the cluster does not start, the exit status is that of `kubus up`.
     """
     from kubus.harness.suite import SuiteCluster
     from kubus.harness.suite_command import SignalExit

@@ -105,8 +105,8 @@ def trigger(data_dir: Path) -> None:
     """Take a scheduled snapshot now.
 
     The command saves a snapshot with the settings in the config's `snapshots` section, verifies it, removes the oldest
-    snapshots, and runs the command in `snapshots.hook`. An incomplete snapshot counts as a failure, and displaces no
-    complete one. The cluster runs this command on schedule; run it yourself to test the hook.
+    snapshots, and runs the command in `snapshots.hook`. An incomplete snapshot counts as a failure, and never causes
+    the removal of a complete snapshot. The cluster runs this command on schedule; run it yourself to test the hook.
     """
     from kubus.cluster.backup import schedule, schedule_status
     from kubus.cluster.backup.snapshot_writer import SaveError

@@ -128,8 +128,8 @@ def _node_keys(data_dir: Path, node: str) -> Collection[str]:
 def revoke(nodes: tuple[str, ...], data_dir: Path) -> None:
     """Revoke the keys of NODES on all machines.
 
-    All machines then stop using these nodes. For a control-plane node, first run `kubus member remove`. `kubus node
-    remove` takes all steps, also for a worker.
+    All machines then stop using these nodes. For a control-plane node, first run `kubus member remove`. To remove a
+    control-plane node or a worker in one step, use `kubus node remove` instead.
     """
     with admin_lock(data_dir, Scope.REPAIR):
         _revoke_keys(data_dir.absolute(), nodes)

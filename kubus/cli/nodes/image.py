@@ -79,7 +79,8 @@ def command() -> None:
 @click.option(
     "--restart/--no-restart",
     default=None,
-    help="Restart the workloads that run an earlier build of the image. Default: ask on a terminal, else list them.",
+    help="Restart the workloads that run an earlier build of the image. By default, the command asks in a terminal, "
+    "and otherwise only lists these workloads.",
 )
 def build(
     folder: Path,
@@ -266,9 +267,9 @@ def list_images(data_dir: Path) -> None:
 def remove_images(names: tuple[str, ...], data_dir: Path, force: bool) -> None:
     """Remove images from every node.
 
-    A tag removes only that tag, and the image with its last one. An ID removes the image with all its names. An image
-    that a running or stopped container uses is removed only with --force. On a node that uses Docker, --force has no
-    effect.
+    If you name a tag, only that tag is removed, and the image is removed together with its last tag. If you name an ID,
+    the image is removed with all its names. An image that a running or stopped container uses is removed only with
+    --force. On a node that uses Docker, --force has no effect.
     """
     from kubus.images import image_commands
 

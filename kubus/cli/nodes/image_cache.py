@@ -33,7 +33,7 @@ def cache() -> None:
 def list_images(data_dir: Path) -> None:
     """List the cached images, and the size and limit of the cache.
 
-    A layer that images share counts for the one that used it last.
+    If several images share a layer, its size counts towards the image that used the layer last.
     """
     from kubus.cluster.backup.inventory import format_size
 

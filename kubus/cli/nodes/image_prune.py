@@ -37,7 +37,7 @@ MIB = 1024 * 1024
 @click.option(
     "--workloads",
     type=PathType(dir_okay=False, exists=True),
-    help="Read the workloads from this JSON List, because a worker machine may not list them.",
+    help="Read the workloads from this JSON List, because a worker machine is not allowed to list them.",
 )
 @in_cluster_namespaces
 def prune(
@@ -52,9 +52,10 @@ def prune(
 ) -> None:
     """Remove old built and imported images from every node.
 
-    REPOSITORIES are image names without a tag. The default is all, after a confirmation on a terminal. An image that
-    has lost its name to a later build still belongs to its repository. An image stays if a container, a Pod, or a
-    workload's template or revision history names it. Custom resources and Dockerfiles are not searched.
+    REPOSITORIES are image names without a tag. Without them, the command prunes all repositories, and in a terminal it
+    first asks for confirmation. An image that has lost its name to a later build still belongs to its repository. An
+    image stays if a container, a Pod, or a workload's template or revision history names it. Custom resources and
+    Dockerfiles are not searched.
     """
     import asyncio
 

@@ -65,8 +65,8 @@ def add(name: str, data_dir: Path, timeout: float) -> None:
     The new datastore member joins as a non-voting learner, and starts to vote when it has caught up with the leader.
     `kubus up --join` starts a control-plane node and adds its member for you.
 
-    If a test keeps the actor down with `keep_down`, the command only adds the learner. A member that is replaced in
-    this way votes again when that block ends.
+    If a test keeps the actor down with `keep_down`, the command only adds the learner. The member starts to vote when
+    the test's `keep_down` block ends.
     """
     from kubus.actors.state.messages import MemberListRequest
     from kubus.cluster.client.machine import Machine

@@ -133,8 +133,8 @@ def remove(name: str, data_dir: Path, timeout: float, force: bool, yes: bool) ->
     If the node runs on another machine, its keys, certificates and tokens are revoked. Run `kubus down --purge` there
     to delete its data. A lost machine cannot confirm that its Pods have stopped, so removing it requires --force.
 
-    A control-plane node is removed from another control-plane machine. Its datastore member is removed too, unless
-    the others would have no quorum, and all machines stop using it.
+    To remove a control-plane node, run the command on another control-plane machine. The node's datastore member is
+    removed too, unless the other members would have no quorum. All machines then stop using the node.
     """
     from kubus.cluster.nodes import removal
     from kubus.cluster.purge.data_files import describe_kept_node_data
@@ -219,8 +219,8 @@ def uncordon(name: str, data_dir: Path) -> None:
 def image(output: Path | None) -> None:
     """Build the node image of --provider docker.
 
-    The command prints the image's name. An existing image of this installation is reused. $KUBUS_NODE_BASE_IMAGE
-    replaces the base image debian:trixie-slim.
+    The command prints the image's name. If the image has already been built for this installation of Kubus, it is
+    reused. $KUBUS_NODE_BASE_IMAGE replaces the base image debian:trixie-slim.
     """
     from kubus.cli.provider.lifecycle import exit_on_provider_error, print_note
     from kubus.cluster.provider import node_image

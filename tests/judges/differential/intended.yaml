@@ -147,7 +147,7 @@
 - id: revision-without-partition
   suite: scenarios
   reason: upstream-bug
-  summary: A StatefulSet without `rollingUpdate.partition` never re-creates a Pod that it is updating from the old revision.
+  summary: A StatefulSet without `rollingUpdate.partition` never uses the old revision to re-create a Pod that it is updating.
   evidence: "`newVersionedStatefulSetPod` in `pkg/controller/statefulset/stateful_set_utils.go` uses `status.currentReplicas` from a cache that can be stale"
 
 - id: stateful-set-after-stale-claim
@@ -278,7 +278,7 @@
 - id: resize-of-a-waiting-container
   suite: node
   reason: upstream-bug
-  summary: A resize changes the Pod's cgroup even if the container is not running, so it helps one that ran out of memory.
+  summary: A resize changes the Pod's cgroup even if the container is not running, so a resize can help a container that ran out of memory.
   evidence: "`computePodResizeAction` in `pkg/kubelet/kuberuntime/kuberuntime_manager.go` considers only running containers"
 
 - id: smaller-memory-limit-after-a-restart
