@@ -23,6 +23,7 @@ SLOW_SAMPLE = 3  # suffices for operations that are too slow for that
 BRIEF_WINDOW_S, MIN_WINDOW_S, MAX_WINDOW_S, FINAL_WINDOW_S = 1.0, 3.0, 15.0, 20.0
 STANDARD_ERRORS = 3  # by which a share of errors that was above 0 may grow by chance
 SLOWDOWN_FACTOR, SLOWDOWN_S = 10, 0.5  # a median latency may grow by either, because a busy machine does that
+RECOVERY_FACTOR = 2  # by which slow reads of a growing set must speed up
 
 
 class Behavior(msgspec.Struct, frozen=True):
@@ -93,7 +94,7 @@ def judge_recovery(
     has_samples = all(each.attempts >= min(samples[each.kind], most) for each in current)
     comparison = compare(baseline, current)
     for member in sorted(members) if value_read_s else ():
-        comparison.doubts.extend(_find_slow_set_reads(groups[member, Kind.READ][-SLOW_SAMPLE:], value_read_s))
+        comparison.doubts.extend(_find_slow_set_reads(groups[member, Kind.READ], value_read_s))
     return comparison if is_over or (now_s - first_s >= window_s and has_samples and not any(comparison)) else None
 
 
@@ -107,9 +108,19 @@ def time_per_value(operations: Iterable[Operation]) -> float:
 
 
 def _find_slow_set_reads(reads: Sequence[Operation], value_read_s: float) -> Iterator[str]:
-    if reads and all(each.size and _is_slower(each.end_s - each.start_s, each.size * value_read_s) for each in reads):
-        last = reads[-1]
-        yield _describe_slowdown(last.member, "read", last.end_s - last.start_s, last.size * value_read_s)
+    """The set grows during the wait, and with it the usual time. Reads that were slow must therefore become faster."""
+    first, last = [each for each in reads if each.size][:SLOW_SAMPLE], reads[-SLOW_SAMPLE:]
+    if not last or not all(each.size for each in last):
+        return
+    has_sped_up = min(map(_duration_s, last)) < min(map(_duration_s, first)) / RECOVERY_FACTOR
+    for sample in (last,) if has_sped_up else (last, first):
+        if all(_is_slower(_duration_s(each), each.size * value_read_s) for each in sample):
+            yield _describe_slowdown(last[-1].member, "read", _duration_s(last[-1]), sample[-1].size * value_read_s)
+            return
+
+
+def _duration_s(operation: Operation) -> float:
+    return operation.end_s - operation.start_s
 
 
 def _is_slower(latency_s: float, usual_s: float) -> bool:

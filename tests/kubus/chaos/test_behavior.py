@@ -72,6 +72,16 @@ def test_a_set_may_be_read_more_slowly_only_as_it_grows(size, doubts):
     assert (found.failures, len(found.doubts)) == ([], doubts)
 
 
+@pytest.mark.parametrize(("later_s", "doubts"), [(2, 1), (0.9, 0)])
+def test_slow_reads_do_not_recover_merely_because_the_set_grows(later_s, doubts):
+    reads = [
+        read([], at_s, at_s + (2 if at_s < 20 else later_s), key=None, member="0", size=400 + 40 * at_s)
+        for at_s in range(0, 100, 4)
+    ]
+    found = judge_recovery([Behavior("0", Kind.READ, 10, {}, 0)], reads, ["0"], 0, 100, 60, value_read_s=1e-4)
+    assert (found.failures, len(found.doubts)) == ([], doubts)
+
+
 @pytest.mark.parametrize(
     ("end_s", "is_brief", "has_recovered"), [(4, True, True), (4, False, False), (None, True, False)]
 )
