@@ -5,6 +5,7 @@ data directory, so clusters do not interfere and `kubus down --purge` can find a
 """
 
 import hashlib
+import re
 import zlib
 from collections import Counter
 from pathlib import Path
@@ -46,6 +47,13 @@ def loopback_label(instance: str) -> str:
 def load_balancer_label(instance: str) -> str:
     """Return the label of a cluster's load balancer addresses on the loopback interface."""
     return f"{loopback_label(instance)}-lb"
+
+
+def is_for_pods_or_services(label: str) -> bool:
+    """Return whether an address with this label or interface was added by any cluster for its Pods or Services."""
+    instance = f"[0-9a-f]{{{ID_LENGTH}}}"
+    patterns = (loopback_label(instance), load_balancer_label(instance), BRIDGE_PREFIX + instance)
+    return any(re.fullmatch(pattern, label) for pattern in patterns)
 
 
 def metric_of(label: str) -> int:

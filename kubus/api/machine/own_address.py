@@ -10,6 +10,7 @@ import socket
 import psutil
 
 from kubus.api.machine import ipv6
+from kubus.api.machine.network import is_for_pods_or_services
 
 ADDRESS_CHECK_PERIOD_S = 2.0
 
@@ -49,10 +50,14 @@ def has_address(address: str) -> bool:
 
 
 def own_address() -> str:
-    """Return the source address for outgoing traffic, or else any address, or else the loopback address."""
+    """Return the source address for outgoing traffic, or else any address, or else the loopback address.
+
+    The addresses that clusters add for their Pods and Services do not count. Their rules drop other traffic to them,
+    and they disappear with their cluster.
+    """
     if address := routed_address():
         return address
-    found = psutil.net_if_addrs()
+    found = {label: items for label, items in psutil.net_if_addrs().items() if not is_for_pods_or_services(label)}
     found["lo"] = found.pop("lo", [])  # check loopback last: its extra addresses serve only local Pods
     for addresses in found.values():
         for item in addresses:

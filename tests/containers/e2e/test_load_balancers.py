@@ -2,6 +2,7 @@
 
 import pytest
 
+from kubus.api.machine.network import loopback_label
 from tests.support.cluster import NODE_ADDRESS, Cluster
 from tests.support.pages import ROOT
 from tests.support.polling import eventually
@@ -50,7 +51,7 @@ def test_load_balancer_is_reachable_at_its_address(real_cluster: Cluster):
 
 @pytest.mark.timeout(240)
 def test_later_services_and_an_ingress_on_port_80_get_their_own_addresses():
-    """The machine has no address but 127.0.0.1, and the Service that comes first is the last in the alphabet."""
+    """The machine has only 127.0.0.1 and another cluster's address. The first Service is the last in the alphabet."""
 
     def wait_for_page(address: str, text: str) -> None:
         curl = ("curl", "-s", "--noproxy", "*", "-m", "2", f"http://{address}/")
@@ -63,7 +64,9 @@ def test_later_services_and_an_ingress_on_port_80_get_their_own_addresses():
     cluster = Cluster(real=True, config=(ROOT / "configs" / "single.yaml").read_text())
     try:
         cluster.run("ip", "address", "flush", "to", NODE_ADDRESS)
+        cluster.run("ip", "address", "add", "10.97.0.10/32", "dev", "lo", "label", loopback_label("0123abcd"))
         cluster.up()
+        assert "10.97.0.10" not in cluster.kubectl("get", "nodes", "-ojsonpath={..addresses}")
         for name in ("zebra", "ant"):
             cluster.apply(SERVED.replace("balanced", name).replace("here", name).replace(str(PORT), "80"))
             wait_for_page(address_of("service", name), name)
