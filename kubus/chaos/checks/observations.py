@@ -30,6 +30,7 @@ REPETITION_EVENT = "repeated"  # one of several runs of a schedule has ended; al
 RESTART_EVENT = "restart"  # a member of the application has restarted, or was replaced
 
 
+STOPPED_EXIT_CODES = (0, 137, 143)  # of a container that a fault or a probe has stopped with SIGKILL or SIGTERM
 RECENT_WORK_S = 1.0  # an actor is still considered to be working for this long after a write or a call
 
 
@@ -69,6 +70,11 @@ class ContainerCrash(msgspec.Struct, frozen=True):
     exit_code: int
     reason: str
     log: str
+
+    @property
+    def is_error(self) -> bool:
+        """Whether the program has failed, and was not stopped or lost by its node."""
+        return self.reason == "OOMKilled" or (self.exit_code not in STOPPED_EXIT_CODES and self.reason != "Unknown")
 
 
 class CustomActorRecord(msgspec.Struct):

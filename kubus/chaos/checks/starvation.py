@@ -1,6 +1,7 @@
 """Decides whether the machine was too busy for a missed deadline to say anything about the subject."""
 
 import itertools
+import math
 from collections.abc import Iterable
 
 from kubus.chaos.checks.observations import FAULT_INJECTED, Account, Observations
@@ -18,15 +19,36 @@ def missed_deadlines(timeline: Observations, failures: Iterable[str], period: Pe
     By default, that is the time of the last recovery, because no fault follows one from which the subject has not
     recovered.
     """
-    struck_s = max((event.at_s for event in timeline.events if event.what == FAULT_INJECTED), default=0.0)
     texts = tuple(filter(None, failures))
-    if not texts or (load := mean_load(timeline, period or (struck_s, timeline.watched_s))) < STARVED_LOAD:
+    if not texts or (load := mean_load(timeline, period or _last_recovery(timeline))) < STARVED_LOAD:
         return Account(failures=texts)
     cause = (
         f"this machine was starved of CPU, with {load:.0f} runnable threads for each core, so a missed deadline "
         "proves nothing; repeat the test when it is less busy"
     )
     return Account(doubts=(cause, *texts))
+
+
+def application_delays(timeline: Observations, failures: Iterable[str], period: Period | None = None) -> Account:
+    """Like `missed_deadlines`, but failures stand at any load if a container of the application crashed in the period.
+
+    A crash during a lasting fault does not count, because a program may exit on a full disk, for example.
+    """
+    start_s, end_s = period or (_last_recovery(timeline)[0], math.inf)  # the last look follows the end of the probe
+    faults = [
+        (event.at_s, event.at_s + timeline.steps[event.step].fault.for_s)
+        for event in timeline.events
+        if event.what == FAULT_INJECTED
+    ]
+    times_s = (crash.at_s for crash in timeline.crashes if crash.is_error and start_s <= crash.at_s <= end_s)
+    if any(not any(began_s <= at_s < ended_s for began_s, ended_s in faults) for at_s in times_s):
+        return Account(failures=tuple(filter(None, failures)))
+    return missed_deadlines(timeline, failures, period)
+
+
+def _last_recovery(timeline: Observations) -> Period:
+    struck_s = max((event.at_s for event in timeline.events if event.what == FAULT_INJECTED), default=0.0)
+    return struck_s, timeline.watched_s
 
 
 def mean_load(timeline: Observations, period: Period) -> float:

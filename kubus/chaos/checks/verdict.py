@@ -11,9 +11,16 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
 
 from kubus.actors.kubelet.faults.messages import KILLED_AS, SPARED_RENAMES, SPARED_VOLUME, WRITE_BACK
-from kubus.chaos.checks.observations import FAULT_REVERTED, UNPROVED, Account, CustomActorRecord, Observations
+from kubus.chaos.checks.observations import (
+    FAULT_REVERTED,
+    STOPPED_EXIT_CODES,
+    UNPROVED,
+    Account,
+    CustomActorRecord,
+    Observations,
+)
 from kubus.chaos.checks.promises import list_promises, name_broken_promise
-from kubus.chaos.checks.starvation import missed_deadlines
+from kubus.chaos.checks.starvation import application_delays, missed_deadlines
 from kubus.chaos.checks.workload import account_for_probe, account_for_workload
 from kubus.chaos.faults import NOT_WATCHED, ONLY_DELETED, OUTLASTED_GRACE, ApplicationFault, FailpointFault
 from kubus.chaos.history.operations import History, Status
@@ -23,7 +30,6 @@ from kubus.verdict import Evidence, Verdict, counted, decide
 MAX_LISTED_OBJECTS = 5  # maximum number of objects to list by name
 MAX_TALLIED_FAULTS = 10  # distinct ones; a thorough test has nine
 SKIPPED = "skipped: "
-STOPPED_EXIT_CODES = (0, 137, 143)  # of a container that a fault has stopped with SIGKILL or SIGTERM
 # What a result depends on, in the evidence of a fault
 POWER_LOSS_CONDITION = re.compile(rf"volume \S+ (?:{SPARED_VOLUME}|{SPARED_RENAMES})|{WRITE_BACK} \S+ s")
 
@@ -137,7 +143,7 @@ def account_for_steps(timeline: Observations) -> Account:
 
 def account_for_pods(timeline: Observations) -> Account:
     if timeline.unreplaced:
-        return missed_deadlines(timeline, [timeline.unreplaced])
+        return application_delays(timeline, [timeline.unreplaced])
     # To exit and be restarted is a valid way to recover.
     exits = Counter(crash.pod for crash in timeline.crashes if crash.exit_code not in STOPPED_EXIT_CODES)
     notes = tuple(
@@ -185,11 +191,10 @@ def account_for_custom_actors(timeline: Observations) -> Account:
     notes = tuple(f"{actor.name} may be stuck: {text}" for actor in judged for text in actor.unfinished_keys)
     notes += ("such work fails a test that has a recovery timeout",) * bool(notes)
     notes += tuple(_describe_struck_actor(actor) for actor in judged if not actor.is_selected)
-    crashes = (
-        f"{each.name} exited {counted(each.crashes, 'time')} without being killed" for each in judged if each.crashes
-    )
-    account = Account(work, tuple(crashes), tuple(_custom_actor_doubts(timeline)), notes)
-    return account.plus(missed_deadlines(timeline, _custom_actor_delays(timeline)))
+    problems = [problem for actor in timeline.custom_actors for problem in _custom_actor_problems(actor)]
+    errors = tuple(text for text, is_delay in problems if not is_delay)
+    account = Account(work, errors, tuple(_custom_actor_doubts(timeline)), notes)
+    return account.plus(missed_deadlines(timeline, (text for text, is_delay in problems if is_delay)))
 
 
 def _describe_struck_actor(actor: CustomActorRecord) -> str:
@@ -198,15 +203,15 @@ def _describe_struck_actor(actor: CustomActorRecord) -> str:
     return "; ".join([f"{actor.name} {work} after it was first struck", *actor.access_problems])
 
 
-def _custom_actor_delays(timeline: Observations) -> Iterator[str]:
-    for actor in timeline.custom_actors:
-        if actor.is_judged and actor.crashes:
-            continue
-        if actor.has_served and actor.down:
-            yield f"{actor.name} did not recover, and is {actor.down}"
-        elif actor.is_judged and not actor.access_problems:
-            yield from (f"{actor.name} is stuck: {work}" for work in actor.stuck_keys)
-            yield from (f"{actor.name} keeps failing to reconcile {failure}" for failure in actor.failing_keys)
+def _custom_actor_problems(actor: CustomActorRecord) -> Iterator[tuple[str, bool]]:
+    """Yield each failure, and whether it rests only on a deadline."""
+    if actor.is_judged and actor.crashes:
+        yield f"{actor.name} exited {counted(actor.crashes, 'time')} without being killed", False
+    elif actor.has_served and actor.down:
+        yield f"{actor.name} did not recover, and is {actor.down}", not actor.crashes
+    elif actor.is_judged and not actor.access_problems:
+        yield from ((f"{actor.name} is stuck: {work}", True) for work in actor.stuck_keys)
+        yield from ((f"{actor.name} keeps failing to reconcile {failure}", False) for failure in actor.failing_keys)
 
 
 def _custom_actor_doubts(timeline: Observations) -> Iterator[str]:

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 
 from kubus.chaos.checks.observations import RESTART_EVENT, Account, Observations, Outage, WorkloadRecord
 from kubus.chaos.checks.outages import write_outages
-from kubus.chaos.checks.starvation import missed_deadlines
+from kubus.chaos.checks.starvation import application_delays
 from kubus.chaos.history.operations import History, Kind, Status
 from kubus.verdict import counted
 
@@ -16,7 +16,7 @@ def account_for_workload(timeline: Observations) -> Account:
         return Account()
     check, history = workload.check, History(timeline.all_operations())
     failures = tuple(anomaly.summary for anomaly in check.anomalies)
-    delays = missed_deadlines(timeline, [workload.unavailable])
+    delays = application_delays(timeline, [workload.unavailable])
     doubts, notes = [*check.doubts, *filter(None, [workload.unexplained])], []
     outages = write_outages(timeline)
     if not workload.has_read:
@@ -63,7 +63,7 @@ def _describe_unjudged(workload: WorkloadRecord, history: History, outage: Outag
 
 def account_for_probe(timeline: Observations) -> Account:
     delays = _exceeded_gap(timeline, "the probe", timeline.outages)
-    delays = delays if any(delays) else missed_deadlines(timeline, [timeline.degraded_probe])
+    delays = delays if any(delays) else application_delays(timeline, [timeline.degraded_probe])
     times = f"longest outage {longest_outage(timeline).length_s:.2f} s, slowest {timeline.slowest_probe_s:.2f} s"
     work = f"passed {counted(len(timeline.answers), 'probe')} ({times})"
     omitted = "the recorded probe did not run; add --run-recorded-probe to run it, or replace it with --probe"
@@ -73,7 +73,7 @@ def account_for_probe(timeline: Observations) -> Account:
 def _exceeded_gap(timeline: Observations, subject: str, outages: Sequence[Outage]) -> Account:
     """Judge the longest outage, unless starvation explains it and not a shorter one."""
     accounts = [
-        missed_deadlines(timeline, [_describe_outage(timeline, subject, outage)], (outage.start_s, outage.end_s))
+        application_delays(timeline, [_describe_outage(timeline, subject, outage)], (outage.start_s, outage.end_s))
         for outage in sorted(outages, key=lambda outage: -outage.length_s)
         if not is_tolerated(timeline, outage)
     ]

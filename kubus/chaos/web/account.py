@@ -5,7 +5,7 @@ from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
 
 from kubus.chaos.checks.observations import FAULT_INJECTED, Account, Observations
-from kubus.chaos.checks.starvation import missed_deadlines
+from kubus.chaos.checks.starvation import application_delays
 from kubus.chaos.faults import Disrupt, PodFault
 from kubus.chaos.web.advice import advise
 from kubus.chaos.web.causes import Cause, Hazard, explain, was_killed
@@ -53,7 +53,7 @@ def account_for_traffic(timeline: Observations) -> Account:
         late = [request for request, hazard in dropped if _has_missed_deadline(request, hazard)]
         if not _exceeds([pair for pair in dropped if not _has_missed_deadline(*pair)], sent, allowed):
             period = min(each.start_s for each in late), max(each.end_s for each in late)
-            failed = missed_deadlines(timeline, failed.failures, period)
+            failed = application_delays(timeline, failed.failures, period)
     elif _exceeds(explained, sent, allowed):
         causes = _describe_causes(excused, record, lag_s)
         doubts.append(f"{len(excused):,} requests went to Pods that had stopped{causes}")
@@ -67,7 +67,7 @@ def account_for_traffic(timeline: Observations) -> Account:
     lasting = [each for each, hazard in explained if hazard is None and each in last]
     if not any(failed) and _exceeds(lasting, last, allowed + LASTING_ERROR_PERCENT):
         text = f"{len(lasting)} of {len(last)} requests still failed at the end ({_count_errors(lasting)})"
-        failed = missed_deadlines(timeline, [text])
+        failed = application_delays(timeline, [text])
     answered = [each.end_s - each.start_s for each in sent if not each.error]
     work = f"answered {len(answered):,} of {len(sent):,} requests (slowest {max(answered, default=0):.2f} s)"
     notes = () if failed.failures else tuple(_notes(record, lag_s))
