@@ -126,6 +126,7 @@ def test_a_replacement_that_gives_up_after_some_seconds_has_not_recovered(cluste
     cluster.advance(1)
     outcome, cause = cluster.run(check.wait()).splitlines()
     assert "had only 0 of 2 Pods ready" in outcome and "exited with status 1" in cause
+    assert outcome.count("Deployment default/rollout") == outcome.count("0 of 2") == 1
 
 
 def test_the_check_waits_for_a_container_that_exits_soon_after_the_faults(cluster: InProcessCluster):
