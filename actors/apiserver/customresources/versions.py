@@ -5,10 +5,10 @@ with the current defaults of its stored version, converted to the requested vers
 changes, and the view is the stored bytes.
 
 Events are queued in order while a webhook converts objects, the schema is compiled, or a thread converts a large
-object. Lists wait for the queue and fail if the webhook fails, and the next read retries. A single object is then
-converted alone. Watchers receive no events until the conversion succeeds. If the only revisions that fail have been
-replaced or deleted since, the watches end, and the cache starts again from the current objects. It makes no difference
-whether the webhook has refused them or is down.
+object. Lists wait for the queue and fail if the webhook fails, and the next read retries. A single object does not wait
+for a webhook's queue, and is converted alone. Watchers receive no events until the conversion succeeds. If the only
+revisions that fail have been replaced or deleted since, the watches end, and the cache starts again from the current
+objects. It makes no difference whether the webhook has refused them or is down.
 """
 
 import asyncio
@@ -107,9 +107,12 @@ class ServedVersion:
     async def wait_for_cache_sync(self) -> None:
         """Wait until this version's watch cache has converted all stored changes. Raises ApiError if the conversion
         webhook fails.
-
-        The first call converts the existing objects in batches, yielding to the event loop in between.
         """
+        await self._ensure_cache()
+        await self.cache.wait_until_synced()
+
+    async def _ensure_cache(self) -> None:
+        """The first call converts the existing objects in batches, yielding to the event loop in between."""
         if self._cache is None:
             if self._views is None:
                 self._views = asyncio.ensure_future(self._convert_existing_objects())
@@ -117,15 +120,17 @@ class ServedVersion:
             if self._cache is None:
                 self._create_cache(views)
             self._views = None
-        await self.cache.wait_until_synced()
 
     async def read(self, key: bytes) -> Entry | None:
         """Return an object in this version, or None. Raises ApiError only if this object cannot be converted."""
-        try:
-            await self.wait_for_cache_sync()
-        except ApiError:
+        await self._ensure_cache()
+        cache = self.cache  # a change of the CRD can close it during the call
+        if self.has_conversion_webhook and cache.has_queued_events:
             stored = self._stored.entries.get(key)
-            return None if stored is None else await self.convert_entry(stored)
+            view = None if stored is None else await self.convert_entry(stored)
+            cache.schedule_queue_processing(0)  # so that later reads need no call
+            return view
+        await cache.wait_until_synced()
         return self.cache.entries.get(key)
 
     async def _convert_existing_objects(self) -> ConvertedEntries:
@@ -296,6 +301,10 @@ class ConvertedObjectCache(ServedVersionCache):
         self._is_closed = False
         self._load_from_storage_version_cache(views)
 
+    @property
+    def has_queued_events(self) -> bool:
+        return bool(self._waiting)
+
     def close(self) -> None:
         self._is_closed = True
         if self._retry is not None:
@@ -320,7 +329,7 @@ class ConvertedObjectCache(ServedVersionCache):
         for i, event in enumerate(events):
             if not self._apply_event(event, None):
                 self._waiting = events[i:]
-                self._schedule_queue_processing(0)
+                self.schedule_queue_processing(0)
                 break
         self.publish()
 
@@ -419,10 +428,10 @@ class ConvertedObjectCache(ServedVersionCache):
         if done.cancelled() or done.exception() is None:
             return
         if self.watcher_count and not self._is_closed:
-            self._schedule_queue_processing(self._retry_s)
+            self.schedule_queue_processing(self._retry_s)
             self._retry_s = min(2 * self._retry_s, RETRY_MAX_S)
 
-    def _schedule_queue_processing(self, delay_s: float) -> None:
+    def schedule_queue_processing(self, delay_s: float) -> None:
         loop = asyncio.get_running_loop()
         if self._retry is not None:
             self._retry.cancel()

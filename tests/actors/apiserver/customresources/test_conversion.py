@@ -9,6 +9,7 @@ import orjson
 from kubus.actors.apiserver.admission.webhooks.errors import WebhookCallError
 from tests.actors.apiserver.api_harness import Api, with_api
 from tests.actors.apiserver.customresources.definitions import DEFINITIONS, definition, established, is_gone, version
+from tests.support.polling import until
 
 FIRST = "/apis/stable.example.com/v1/namespaces/default/crontabs"
 SECOND = "/apis/stable.example.com/v2/namespaces/default/crontabs"
@@ -162,6 +163,29 @@ async def test_conversion_recovers_after_webhook_failure(api: Api):
     client.down = False
     assert (await watch.next())[1]["spec"]["host"] == "x"
     await watch.close()
+
+
+@with_api()
+async def test_a_failing_get_calls_the_webhook_once(api: Api):
+    client = await converting(api)
+    await api.must("POST", FIRST, first("one"))
+    client.down = True
+    for _ in range(2):  # without a cache, and then with an outdated revision in its queue
+        client.calls = 0
+        assert ((await api.get(f"{SECOND}/one"))[0], client.calls) == (500, 1)
+        await api.patch(f"{FIRST}/one", {"spec": {"hostPort": "x:1"}})
+
+
+@with_api()
+async def test_gets_alone_fill_the_cache(api: Api):
+    async def needs_no_call() -> bool:
+        calls = client.calls
+        await api.must("GET", f"{SECOND}/one")
+        return client.calls == calls
+
+    client = await converting(api)
+    await api.must("POST", FIRST, first("one"))
+    await until(needs_no_call, "a GET is served from the cache")
 
 
 @with_api()
