@@ -11,6 +11,7 @@ from enum import StrEnum
 import msgspec
 
 from kubus.cluster import exits
+from kubus.runtime.printable import printable_lines
 
 MAX_LISTED_FAULTS = 3  # keeps the text of a pass on about one line; the evidence has all of them
 MAX_REASONS_WIDTH = 120  # if several reasons need more than a line together, each gets its own
@@ -103,7 +104,7 @@ class Verdict(msgspec.Struct, frozen=True):
             text += "\n    ".join([f"\n  {heading}:", *lines])
         if self.output:
             text += f"\n  Last output of {self.evidence.subject}:\n{textwrap.indent(self.output, '    ')}"
-        return text
+        return printable_lines(text)  # a reason can quote the subject
 
 
 def decide(

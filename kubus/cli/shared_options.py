@@ -15,7 +15,7 @@ from kubus.cli.parameter_types import PathType
 from kubus.cluster import exits, named_clusters
 from kubus.runtime import release
 from kubus.runtime.names import InvalidNameError
-from kubus.runtime.printable import printable
+from kubus.runtime.printable import printable_lines
 from kubus.runtime.supervisor.datadir import ROOTLESS_DIR, DataDirError, default_data_dir, has_provider, lock_holder_pid
 from kubus.runtime.system.output_files import OwnFilePredicate, check_can_overwrite, write_output_file
 from kubus.runtime.system.user_namespace import is_rootless
@@ -234,7 +234,7 @@ def print_or_write(text: str | bytes, output: Path | None, is_own: OwnFilePredic
 
 def fail(message: str, status: int = exits.FAILURE) -> NoReturn:
     """Print an error message and exit. It can quote a server or a Pod, so its control codes are shown as text."""
-    echo("\n".join(map(printable, f"kubus: {message}".expandtabs().split("\n"))), err=True)
+    echo(printable_lines(f"kubus: {message}".expandtabs()), err=True)
     raise SystemExit(status)
 
 

@@ -18,6 +18,7 @@ from typing import Any
 from kubus.bus.errors import BusError
 from kubus.client.commands import COMMAND_LINE, COMMAND_TIMEOUT_S, CommandFailedError, environment_for
 from kubus.harness.network import Namespace
+from kubus.runtime.printable import printable_lines
 from kubus.runtime.system import deletion
 
 STARTUP_TIMEOUT_S = 180.0  # includes a possible installation with apt
@@ -149,7 +150,7 @@ class LaunchedCluster:
                 continue
             warnings = [line for line in lines if '"info"' not in line]
             sections.append(f"$ {log.name}\n" + "\n".join(line[:1500] for line in warnings[-5:]))
-        return "\n".join(sections)
+        return printable_lines("\n".join(sections))
 
 
 # Exceptions that `eventually` treats as "not yet", because the component may still be starting.
