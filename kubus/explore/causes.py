@@ -37,6 +37,20 @@ _TYPES_BY_FAULT = {
     "edited": "edited",
     "update": "update",
 }
+# What a cause covers. Its resource is that of the request or of the first difference, and need not be the damaged one.
+_OCCASIONS = {
+    "interruption": "after an interrupted write of {}",
+    "write-error": "after a failed write of {}",
+    "read-error": "after a failed read of {}",
+    "missed-change": "after a missed change that affects {}",
+    "stale-view": "after an outdated view that affects {}",
+    "deleted": "after a deletion that affects {}",
+    "edited": "after an edit that affects {}",
+    "update": "after an update that affects {}",
+    REJECTED_UPDATE: "after a rejected update that affects {}",
+    CRASH: "if the operator crashes after a fault of type {}",
+    EXIT_AT_START: "if the {} exits during its start",
+}
 # Many operators deliberately leave existing objects alone, or give up on any error until they have started.
 _QUESTIONS = {
     EXIT_AT_START: "Is it intended that the operator exits after an error during its start, and relies on a restart?",
@@ -90,9 +104,16 @@ def cause_of(fault: Fault, differences: Sequence[Difference], *, has_invalid_wri
 def parse_cause(name: str) -> str:
     """Return the name if it is valid. Raises ExplorationError."""
     found = re.fullmatch(rf"{PREFIX}([\w-]+):[\w./-]+(:leak)?", name)
-    if found is None or found[1] not in (*_TYPES_BY_FAULT.values(), CRASH, REJECTED_UPDATE, EXIT_AT_START):
+    if found is None or found[1] not in _OCCASIONS:
         raise ExplorationError(f"{name} is not the name of a cause; copy the name from the report of an exploration")
     return name
+
+
+def explain_acceptance(line: str) -> str:
+    """Return a sentence on what a cause accepts as a line of the file of --accepted."""
+    cause_type, resource, *is_leak = line.removeprefix(PREFIX).split(":")
+    damage = "surplus objects of any kind" if is_leak else "any difference"
+    return f"This line accepts {damage} {_OCCASIONS[cause_type].format(resource)}."
 
 
 def question_about(cause: str) -> str:

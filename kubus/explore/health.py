@@ -25,6 +25,7 @@ from kubus.explore.faults import CREATION_STEP, StepTrace
 from kubus.explore.reference import RunResult
 from kubus.explore.scenario import IgnoreRule, Scenario
 from kubus.explore.states import Difference
+from kubus.runtime.printable import printable
 from kubus.verdict import counted
 
 JOBS = "jobs.batch"
@@ -50,7 +51,7 @@ def ignore_rule(problem: Difference) -> IgnoreRule:
 def ignore_entry(problem: Difference) -> str:
     """Return the entry of `ignore` that accepts a problem, as YAML."""
     fields = msgspec.structs.asdict(ignore_rule(problem))
-    quoted = {key: json.dumps(value, ensure_ascii=False) for key, value in fields.items() if value != "*"}
+    quoted = {key: printable(json.dumps(value, ensure_ascii=False)) for key, value in fields.items() if value != "*"}
     return "{" + ", ".join(f"{key}: {value}" for key, value in quoted.items()) + "}"
 
 
@@ -175,13 +176,20 @@ def recurring_errors(run: RunResult, restarted: RunResult, scenario: Scenario) -
 
 def errors_in(run: RunResult, step: int, scenario: Scenario) -> list[Difference]:
     """Return each distinct error once. A single error at the start is usually about an optional feature."""
-    denied = {request.resource for request in _denied_before_work(run)}  # the recording says more about these
+    denials = set(map(_denial_pattern, _denied_before_work(run)))  # the recording says more about these
     lines = _error_lines(run.steps[step])
-    lines = [line for line in lines if not (_DENIAL.search(line) and any(resource in line for resource in denied))]
+    lines = [line for line in lines if not (_DENIAL.search(line) and any(re.search(each, line) for each in denials))]
     counts, examples = Counter(map(output_pattern, lines)), {output_pattern(line): line for line in lines}
     has_traceback = "Traceback (most recent call last)" in run.steps[step].output
     errors = [line for pattern, line in examples.items() if step or has_traceback or counts[pattern] > 1]
     return scenario.without_ignored(Difference(OUTPUT, line, "", "") for line in errors)
+
+
+def _denial_pattern(request: RecordedRequest) -> str:
+    """Match the API server's message for a denied request, or its path. A resource's name alone can be any word."""
+    message = rf"(?<![\w.-]){re.escape(request.group_resource)}( \S+)? is forbidden"
+    prefix = f"/apis/{re.escape(request.group)}" if request.group else "/api"
+    return rf"{message}|{prefix}/v\w+/(namespaces/[^/]+/)?{re.escape(request.resource)}(?![\w.-])"
 
 
 def _error_lines(trace: StepTrace) -> list[str]:

@@ -16,6 +16,7 @@ from kubus.explore.conduct import ROUTINE_ERRORS, ConductReport
 from kubus.explore.excuses import Excuse, describe_excuses
 from kubus.explore.reference import RunResult
 from kubus.explore.states import Difference, Identity
+from kubus.runtime.printable import printable_lines
 from kubus.verdict import Evidence, Verdict, counted, decide, last_lines
 
 MAX_DIFFERENCES = MAX_RELATED_FAULTS = 10  # in the text; the JSON has all of them
@@ -68,11 +69,13 @@ class Outcome:
 
     def __str__(self) -> str:
         if self.verdict != "finding":
-            return f"{self.verdict}: {self.fault}" + (self.reason and f" ({self.reason})")
-        if self.same_as:
+            text = f"{self.verdict}: {self.fault}" + (self.reason and f" ({self.reason})")
+        elif self.same_as:
             differences = "".join(f"\n    {each}" for each in self.differences[:MAX_DIFFERENCES])
-            return f"FINDING: {self.fault} probably has the same cause as {self.same_as}{differences}"
-        return self.details()
+            text = f"FINDING: {self.fault} probably has the same cause as {self.same_as}{differences}"
+        else:
+            text = self.details()
+        return printable_lines(text)  # a difference can quote the output of a check
 
     def details(self) -> str:
         differences = [str(each) for each in self.differences[:MAX_DIFFERENCES]]
@@ -114,7 +117,8 @@ class FindingGroup:
         first, *others = self.findings
         longest = max(self.findings, key=lambda finding: finding.waited_s)
         lines = [self.question, longest.wait, first.replay and f"Replay: {first.replay}"]
-        lines += [f"To accept it, add to the file of --accepted: {line}" for line in self.accepting_lines]
+        for line in self.accepting_lines:
+            lines += [f"To accept it, add to the file of --accepted: {line}", f"  {causes.explain_acceptance(line)}"]
         for other in others[:MAX_RELATED_FAULTS]:
             lines.append(f"Also {other.fault}: {causes.describe_loss(other.differences)}")
         if len(others) > MAX_RELATED_FAULTS:
@@ -205,8 +209,11 @@ class Report:
         struck = tuple(each.fault for each in decided if each.struck_during_work)
         tried = sum(bool(each.fault) for each in self.outcomes)
         scope = f"tried {tried} of {counted(self.planned - self.equivalent, 'planned fault')}" * bool(self.planned)
-        scope += " before the budget ended" * bool(scope and self.is_cut_short)
+        scope += " before the budget ended" * bool(scope and self.is_cut_short and self.untried)
         scope += f", of which {len(self.seen_once)} differed once" * bool(self.seen_once)
+        if scope and self.is_cut_short and not self.untried:
+            rest = "further faults were planned" if self.unplanned_fields else "the remaining runs had finished"
+            scope += f", but the budget ended before {rest}"
         if scope and self.misses_running_jobs:
             scope += "; no change met a running Job, so the operator's code for that is untested"
         evidence = Evidence("the operator", self.work, struck, scope)
@@ -253,7 +260,7 @@ class Report:
             for title, group in self.titled_groups().items()
         ]
         conduct = [f"{self.conduct}\n"] if with_conduct and self.conduct else []
-        return "\n".join([*entries, *self.remarks(), *conduct, self.summary(), str(self.verdict)])
+        return printable_lines("\n".join([*entries, *self.remarks(), *conduct, self.summary(), str(self.verdict)]))
 
     def remarks(self) -> list[str]:
         """Return paragraphs with the advice, what was not reached, and the differences that are no findings."""

@@ -7,6 +7,7 @@ import pytest
 
 from kubus.explore import exploration, workers
 from kubus.explore.journal import journal_file
+from kubus.explore.report import Outcome, Report
 from tests.kubus.explore.scripts import give_up_after_an_error, on_each_spec, report_of_variants
 
 
@@ -94,3 +95,11 @@ def test_the_report_says_what_the_budget_did_not_reach(explore):
     assert f"Not reached within --budget:\n  Planned faults: 500 ({count} of 10)" in report.conclusion()
     assert "All faults in changes of: a\n" in report.conclusion()
     assert report_with().as_json()["not_reached"] == {"faults": [], "fields": []}
+
+
+@pytest.mark.parametrize(
+    ("fields", "rest"), [({"size"}, "further faults were planned"), (set(), "the remaining runs had finished")]
+)
+def test_a_budget_that_sufficed_for_the_planned_faults_says_what_it_cut_short(fields, rest):
+    report = Report([Outcome("kill:1", "", "passed")], planned=1, is_cut_short=True, unplanned_fields=fields)
+    assert report.verdict.evidence.scope == f"tried 1 of 1 planned fault, but the budget ended before {rest}"

@@ -7,9 +7,11 @@ from xml.etree import ElementTree
 
 import pytest
 
+from kubus.explore.report import Outcome, Report
 from kubus.explore.report_files import render_html, render_junit
 from kubus.explore.scenario import Action, ExplorationError, IgnoreRule, build_scenario
 from kubus.explore.schedule import Phase
+from kubus.explore.states import Difference
 from kubus.explore.workers import WorkerPool
 from tests.kubus.explore.fake_testbed import WIDGETS, request_work
 from tests.kubus.explore.scripts import CORRECT, offered_rules, on_each_spec, reconciling, report_of_variants
@@ -206,7 +208,7 @@ def test_a_recovered_panic_prevents_a_pass(explore, line):
     assert report.remarks() == ["Recovered panic after a change of empty: runtime error: nil pointer\n"]
 
 
-def denied_at_the_start(verb, *, works=True, error="Forbidden: cannot list resource tables"):
+def denied_at_the_start(verb, *, works=True, error='tables is forbidden: User "a" cannot list resource "tables"'):
     def script(api):
         for _ in range(2):
             api.send(verb, "", resource="tables", code=403)
@@ -218,8 +220,16 @@ def denied_at_the_start(verb, *, works=True, error="Forbidden: cannot list resou
     return script
 
 
-def test_a_denied_read_that_the_operator_survives_does_not_stop_the_exploration(explore):
-    report = explore(denied_at_the_start("list"), step=request_work)
+@pytest.mark.parametrize(
+    "error",
+    [
+        'tables is forbidden: User "a" cannot list resource "tables"',
+        r'{"message": "tables \"a\" is forbidden: exceeded quota"}',
+        "403, message='Forbidden', url='https://kubus/api/v1/namespaces/default/tables?limit=5'",
+    ],
+)
+def test_a_denied_read_that_the_operator_survives_does_not_stop_the_exploration(explore, error):
+    report = explore(denied_at_the_start("list", error=error), step=request_work)
     assert report.verdict.passed and report.stuck_requests == ["tables default: list: is denied"]
 
 
@@ -230,7 +240,34 @@ def test_a_denied_write_that_the_operator_survives_allows_faults_but_no_pass(exp
     assert explore(denied_at_the_start("create"), step=request_work, ignore=offered_rules(report.verdict)).verdict
 
 
-@pytest.mark.parametrize("options", [{"works": False}, {"error": "Forbidden: the licence has expired"}])
+@pytest.mark.parametrize(
+    "options",
+    [
+        {"works": False},
+        {"error": "Forbidden: the licence has expired"},
+        {"error": "Forbidden: the database user may not create tables"},
+        {"error": "403 from https://db/admin/tables"},
+        {"error": "timetables is forbidden"},
+    ],
+)
 def test_a_denied_read_is_named_if_the_operator_is_idle_or_has_another_problem(explore, options):
     report = explore(denied_at_the_start("list", **options), step=request_work)
     assert not report.outcomes and "tables default: list: is denied" in report.verdict.reasons[0]
+
+
+def test_the_controls_in_an_operators_output_are_shown_and_can_be_ignored(explore):
+    def script(api):
+        api.print("ERROR \x9bH\u202egnp.exe\n" * 2)
+        yield from CORRECT(api)
+
+    report = explore(script, step=request_work)
+    assert r"`ERROR \x9bH\u202egnp.exe`" in str(report.verdict)
+    assert not {"\x9b", "\u202e"} & set(str(report))
+    assert explore(script, step=request_work, ignore=offered_rules(report.verdict)).verdict
+
+
+def test_the_controls_in_a_checks_output_and_in_a_panic_are_shown():
+    failed_check = Difference("", "", "check", "exit status 1\r\x9bH\u202e")
+    finding = Outcome("", "a check fails", "finding", differences=(failed_check,))
+    report = Report([finding], panics={"a change": "\r\x9bH\u202e"})
+    assert str(report).count(r"\r\x9bH\u202e") == 2 and not set("\r\x9b\u202e") & set(str(report))

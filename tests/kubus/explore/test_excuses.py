@@ -6,7 +6,9 @@ from functools import partial
 import pytest
 
 from kubus.explore import excuses
+from kubus.explore.report import FindingGroup, Outcome
 from kubus.explore.scenario import Scenario
+from kubus.explore.states import SURPLUS, Difference
 from tests.kubus.explore.fake_testbed import WIDGETS
 from tests.kubus.explore.scripts import explore_variants, on_each_spec, set_spec
 
@@ -133,3 +135,15 @@ def test_pods_may_exchange_their_roles_in_an_update(explore, roles, verdict):
             api.put("pods", name, verb="patch", metadata={"labels": {"role": role}}, spec={})
 
     assert explore_variants(explore, on_each_spec(handle), "large")["update:2@large"] == verdict
+
+
+def test_each_offered_line_says_what_it_accepts():
+    leak = Difference("secrets", "default/a", "", SURPLUS)
+    causes = {"500:0": "cause:write-error:configmaps", "kill:0": "cause:interruption:pods/status"}
+    findings = [Outcome(fault, "", "finding", differences=(leak,), cause=cause) for fault, cause in causes.items()]
+    assert FindingGroup(tuple(findings)).instructions()[:4] == [
+        "To accept it, add to the file of --accepted: cause:interruption:pods/status:leak",
+        "  This line accepts surplus objects of any kind after an interrupted write of pods/status.",
+        "To accept it, add to the file of --accepted: cause:write-error:configmaps:leak",
+        "  This line accepts surplus objects of any kind after a failed write of configmaps.",
+    ]

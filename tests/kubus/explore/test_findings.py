@@ -87,7 +87,16 @@ def test_advice_comes_before_details():
 
     missing = (Difference("secrets", "default/a", "", MISSING),)
     finding = Outcome(
-        "kill:1", "", "finding", "", missing, ("a write",), "a log", "a command", "cause:x:y", waited_s=12
+        "kill:1",
+        "",
+        "finding",
+        "",
+        missing,
+        ("a write",),
+        "a log",
+        "a command",
+        "cause:interruption:secrets",
+        waited_s=12,
     )
     assert_order(str(finding), "is missing", "--patience", "a command", "a write", "a log")
     report = Report([finding, replace(finding, fault="kill:2")], conduct=ConductReport("", {}, {}, {}, []))
