@@ -1,5 +1,6 @@
 """Formats objects and text for test output, which CI systems publish, without the values of Secrets."""
 
+import functools
 import re
 from collections.abc import Iterable, Iterator
 
@@ -21,6 +22,8 @@ _NAME_INTRODUCTION = re.compile(
 MAX_INTRODUCTION_LENGTH = 32
 _TYPE_FIELDS = ("apiVersion", "kind")
 MIN_SECRET_LENGTH_IN_KEY = 20  # a shorter value, such as "password" or "metadata", can be the name of a field
+# Up to this number of values, a search in C for each is faster than one pass in Python. Each line of a file is a value.
+MAX_SEPARATE_SEARCHES = 300
 # Instructions for a terminal (ECMA-48), which a browser would display as text. A size limit can cut off the last one.
 _TERMINAL_CODES = re.compile(
     r"\x1b\[[0-?]*[ -/]*[@-~]?"  # colors and cursor movements
@@ -111,10 +114,31 @@ class Redactor:
         return _replace_spans(key, [(a, b) for a, b in self._all_spans(key) if b - a >= MIN_SECRET_LENGTH_IN_KEY])
 
     def _all_spans(self, text: str) -> list[tuple[int, int]]:
-        return [span for value in self._values if value in text for span in self._spans(value, text)]
+        found = self._find_values(text)
+        return [span for value, starts in found.items() for span in self._spans(value, starts, text)]
 
-    def _spans(self, value: str, text: str) -> Iterator[tuple[int, int]]:
-        """Yield where a value occurs, except in names."""
+    def _find_values(self, text: str) -> dict[str, list[int]]:
+        """Return the positions of each value that occurs. The time does not grow with the number of values."""
+        if len(self._values) <= MAX_SEPARATE_SEARCHES:
+            return {value: list(_positions(value, text)) for value in self._values if value in text}
+        found: dict[str, list[int]] = {}
+        for start in range(len(text)):
+            for length in self._lengths_by_prefix.get(text[start : start + MIN_SECRET_LENGTH], ()):
+                if start + length <= len(text) and (value := text[start : start + length]) in self._values:
+                    starts = found.setdefault(value, [])
+                    if not starts or starts[-1] + length <= start:
+                        starts.append(start)
+        return found
+
+    @functools.cached_property
+    def _lengths_by_prefix(self) -> dict[str, set[int]]:
+        lengths: dict[str, set[int]] = {}
+        for value in self._values:
+            lengths.setdefault(value[:MIN_SECRET_LENGTH], set()).add(len(value))
+        return lengths
+
+    def _spans(self, value: str, starts: Iterable[int], text: str) -> Iterator[tuple[int, int]]:
+        """Yield the occurrences of a value, except those in names."""
         self.keep_names_of(self._pods)  # deferred, because most texts contain no value
         self._pods = ()
         in_names = {
@@ -125,7 +149,7 @@ class Redactor:
             if name != value or _NAME_INTRODUCTION.search(text, max(0, start - MAX_INTRODUCTION_LENGTH), start)
             for offset in _positions(value, name)
         }
-        return ((start, start + len(value)) for start in _positions(value, text) if start not in in_names)
+        return ((start, start + len(value)) for start in starts if start not in in_names)
 
 
 def for_display(text: str) -> str:

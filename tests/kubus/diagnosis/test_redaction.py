@@ -17,6 +17,7 @@ from kubus.diagnosis.redaction import Redactor, format_object
 from kubus.harness.artifacts import Artifacts
 from tests.kubus.diagnosis.objects import app, create
 from tests.kubus.diagnosis.places import from_dashboard, from_trace, wait
+from tests.support.speed import growth_trials
 
 PASSWORD = "s3/cr&t+wörd"
 START_ERROR = "simulated.kubus.dev/start-error"
@@ -108,8 +109,22 @@ def test_the_saved_log_of_an_actor_stays_json(tmp_path):
     assert (json.loads(record), other) == ({"level": "info", "event": "got <redacted>"}, "ValueError: <redacted>")
 
 
-def test_no_part_of_a_value_survives_an_overlap_a_color_or_the_shortening_of_a_line():
-    redactor = Redactor([secret("abcdefgh", "efghijkl")])
+def test_the_time_for_a_long_secret_beside_a_long_log_grows_linearly(tmp_path):
+    for trial in growth_trials(10_000, 1.0):
+        lines = [f"entry {number:07} of the file" for number in range(trial.size)]
+        log = "".join(f"request {number:07} of the client was answered\n{line}\n" for number, line in enumerate(lines))
+        artifacts = Artifacts(tmp_path)
+        with trial.step():
+            artifacts._redactor = Redactor([secret("\n".join(lines))])
+            artifacts.write_actor_log("log", log)
+        saved = (tmp_path / "log").read_text()
+        assert saved.count("answered\n<redacted>\n") == trial.size
+
+
+@pytest.mark.parametrize("other_lines", [0, 1000])
+def test_no_part_of_a_value_survives_an_overlap_a_color_or_the_shortening_of_a_line(other_lines):
+    others = "\n".join(f"abcdef, line {number}" for number in range(other_lines))
+    redactor = Redactor([secret("abcdefgh", "efghijkl", others)])
     assert redactor.redact("abcdefghijkl abc\x1b[1mdefgh") == "<redacted> <redacted>"
     assert "abc" not in redactor.redact("x" * 595 + "abcdefgh")
 
