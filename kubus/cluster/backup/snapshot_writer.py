@@ -46,6 +46,7 @@ from kubus.cluster.compose import needs_containerd, uses_docker
 from kubus.cluster.control_plane.founders import members_with_data
 from kubus.cluster.keys import encryption
 from kubus.cluster.keys.masters import KeyChangeClient, KeyChangeError
+from kubus.cluster.named_clusters import cluster_name
 from kubus.cluster.placement import local_nodes
 from kubus.cluster.up.records import RESTORE_IN_PROGRESS_DIR, recorded_local_nodes
 from kubus.containerd.paths import containerd_paths
@@ -210,6 +211,7 @@ class _SaveJob:
         self.warnings: list[str] = []
         self._data_dir = data_dir
         self._config = config
+        self._cluster_name = cluster_name(data_dir.absolute()) or config.name
         self._nodes = local_nodes(config, self.here)
 
     def open_image_stores(self, stack: contextlib.ExitStack, *, is_required: bool) -> dict[Path, dict[str, int]]:
@@ -268,7 +270,7 @@ class _SaveJob:
             left_out |= dict.fromkeys(self._config.state.endpoints[:1], "the API objects in the external etcd")
         contents = replace(contents, has_state=False, left_out=left_out)
         return self._write_manifest_and_files(
-            ArchiveManifest(self._config.name, "", "", 0, 0, now_rfc3339(SystemClock()), contents)
+            ArchiveManifest(self._cluster_name, "", "", 0, 0, now_rfc3339(SystemClock()), contents)
         )
 
     def _write_stopped_state(self, contents: BackupInventory) -> ArchiveManifest:
@@ -326,7 +328,7 @@ class _SaveJob:
         self, chunk: bytes, manifest: ArchiveManifest | None, member: str, contents: BackupInventory
     ) -> ArchiveManifest:
         if manifest is None:
-            manifest = archive.manifest_from_first_chunk(chunk, self._config.name, member, now_rfc3339(SystemClock()))
+            manifest = archive.manifest_from_first_chunk(chunk, self._cluster_name, member, now_rfc3339(SystemClock()))
             manifest = self._write_manifest_and_files(replace(manifest, inventory=contents))
         self.volume_objects.add(chunk)
         self.output.add([StateChunk(chunk)])

@@ -17,6 +17,7 @@ from kubus.actors.state.wal import frames
 from kubus.api import shared_keys
 from kubus.cluster.backup import file_trees, image_stores, snapshot_restore
 from kubus.cluster.backup.restore_transaction import RestoreTransaction
+from kubus.cluster.named_clusters import CLUSTERS_DIRECTORY
 from tests.support import installed
 from tests.support.real_tier import need_real
 
@@ -273,3 +274,11 @@ def test_a_purge_on_a_terminal_prompts_first(stopped, options, typed, is_deleted
         done = subprocess.run(command, stdin=device, stdout=device, stderr=device, timeout=60)
         assert (b"Delete it?" in user.read(10_000)) == ("--yes" not in options)
     assert (done.returncode, data_dir.exists()) == ((0, False) if is_deleted else (1, True))
+
+
+def test_a_snapshot_of_a_named_cluster_has_that_name_and_not_that_of_its_config(stopped, kubus):
+    Path(CLUSTERS_DIRECTORY).mkdir()
+    named = stopped().rename(Path(CLUSTERS_DIRECTORY, "shop"))
+    kubus(f"snapshot save file --data-dir {named}")
+    assert "Verified file: shop as of " in kubus("snapshot verify file")
+    assert "Restored shop as of " in kubus("snapshot restore file --data-dir new")
