@@ -69,7 +69,9 @@ def write_base_image(archive: Path) -> None:
     need_program("debootstrap")
     with tempfile.TemporaryDirectory(dir=archive.parent) as work:
         root = Path(work, "root")
-        subprocess.run(["debootstrap", "--variant=minbase", "trixie", root], check=True, stdout=subprocess.DEVNULL)
+        # It mounts /proc in the new system, and leaves that mount behind if it is killed.
+        debootstrap = ["unshare", "--mount", "debootstrap", "--variant=minbase", "trixie", str(root)]
+        subprocess.run(debootstrap, check=True, stdout=subprocess.DEVNULL)
         for package in root.glob("var/cache/apt/archives/*.deb"):
             package.unlink()
         (root / "mirror").mkdir()
