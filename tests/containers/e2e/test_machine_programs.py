@@ -10,7 +10,6 @@ from pathlib import Path
 
 import pytest
 
-from kubus.actors.kubelet.volumes.nfs import has_kernel_client
 from kubus.containerd.paths import SHIM_PROGRAM
 from tests.conftest import brought_up
 from tests.containers.nodes.node_agents import container_id, in_pod, start
@@ -92,7 +91,8 @@ def test_pods_share_an_nfs_volume_while_other_servers_fail(cluster: Cluster, pro
     for pod, text in failures.items():
         wait_for_failure(cluster, pod, text)
     is_blamed = "kernel has no NFS client" in cluster.kubectl("events", "--for=pod/refusing")
-    assert is_blamed != has_kernel_client()
+    modules = Path("/lib/modules", os.uname().release).glob("kernel/fs/nfs/nfs.ko*")
+    assert is_blamed != ("\tnfs\n" in Path("/proc/filesystems").read_text() or any(modules))
     assert "kubernetes.io/nfs" in cluster.kubectl("get", "--raw", "/api/v1/nodes/w1/proxy/metrics")
     cluster.kubectl("delete", "pods,persistentvolumeclaims,persistentvolumes", "--all")
     assert (programs / "export/site/note").read_text() == "hello\n"

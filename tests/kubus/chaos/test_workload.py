@@ -1,11 +1,14 @@
 """Workloads: their arguments, their plans, and their clients against members that are files."""
 
+import asyncio
 import os
 import re
 import signal
 import socket
 from decimal import Decimal
 from pathlib import Path
+from types import SimpleNamespace
+from unittest.mock import AsyncMock
 
 import pytest
 
@@ -18,6 +21,7 @@ from kubus.chaos.faults.pods import FaultProof
 from kubus.chaos.planning.plan import TARGETS, Aim, FaultTargets, generate_schedule
 from kubus.chaos.programs.options import ChaosOptions
 from kubus.chaos.programs.replay import plan_replay, replay_options
+from kubus.chaos.programs.run import ChaosRunner
 from kubus.chaos.programs.scripted import ScriptedSteps
 from kubus.chaos.recording.timeline import Timeline, TimelineRecorder
 from kubus.chaos.workload.session import parse_value
@@ -112,7 +116,11 @@ def test_a_replay_uses_or_refuses_each_argument():
 @pytest.mark.parametrize(("targets", "has_restarts"), [((), True), (("leader", "one"), True), (("leader",), False)])
 def test_the_final_restarts_spare_the_pods_that_the_targets_exclude(targets, has_restarts):
     options = ChaosOptions(0, 1, None, pods="app=db", workload=Workload(print, print), leader="a=b", targets=targets)
-    assert options.has_final_restarts == has_restarts
+    runner = SimpleNamespace(_pod_injector=SimpleNamespace(can_inject=AsyncMock(return_value=True)))
+    aimed = FaultTargets((), pods=("db", "app=db"), is_restricted=True, aim=options.aim(), pod_count=3)
+    steps = asyncio.run(ChaosRunner._generate_schedule(runner, options, aimed))
+    parts = {step.fault.pods.part for step in steps}
+    assert "each" in parts if has_restarts else parts == {"leader"}
 
 
 def test_two_pods_have_no_minority():

@@ -157,6 +157,20 @@ def test_a_day_of_an_hourly_cron_job_has_all_its_jobs_on_time(cluster):
     assert events and min(events) >= created[-1]
 
 
+def test_a_reset_restores_a_deleted_job_until_its_ttl_has_ended_in_the_clusters_time(cluster):
+    cluster.apply(job("kept", {}, ttlSecondsAfterFinished=HOUR))
+    eventually(lambda: "completionTime" in cluster.get("jobs", "kept")["status"], "the Job has completed")
+    cluster.keep()
+    cluster.delete("jobs", "kept", propagation="Background")
+    cluster.clean()
+    assert [each["metadata"]["name"] for each in cluster.objects("jobs")] == ["kept"]
+    cluster.advance_time(2 * HOUR)
+    eventually(lambda: not cluster.objects("jobs") and not cluster.objects("pods"), "the Job has expired")
+    cluster.clean()  # would time out if it kept restoring what the controller deletes
+    assert not cluster.objects("jobs")
+    cluster.keep()
+
+
 def test_deadlines_ttls_and_grace_periods_end_when_they_are_due(cluster):
     slow_stop = pod("slow-stop", {"stop-seconds": str(DAY)}, terminationGracePeriodSeconds=HOUR)
     tolerations = [{"key": "drain", "effect": "NoExecute", "operator": "Exists", "tolerationSeconds": HOUR}]

@@ -1,10 +1,13 @@
 """The diagnosis of a failed NFS mount. tests/containers/e2e/test_machine_programs.py mounts shares."""
 
+import asyncio
 import os
+from unittest.mock import AsyncMock
 
 import pytest
 
 from kubus.actors.kubelet.volumes import nfs
+from kubus.runtime.system import command
 
 
 @pytest.mark.parametrize(
@@ -16,14 +19,19 @@ from kubus.actors.kubelet.volumes import nfs
         ("\text4\n", None, False),
     ],
 )
-def test_a_client_is_loaded_or_can_be_loaded(tmp_path, monkeypatch, file_systems, modules, has_client):
+def test_a_failed_mount_blames_only_a_kernel_without_a_client(tmp_path, monkeypatch, file_systems, modules, has_client):
     (tmp_path / "filesystems").write_text(file_systems)
     if modules:
         (tmp_path / os.uname().release).mkdir()
         (tmp_path / os.uname().release / "modules.dep").write_text(modules)
     monkeypatch.setattr(nfs, "KERNEL_FILE_SYSTEMS", tmp_path / "filesystems")
     monkeypatch.setattr(nfs, "KERNEL_MODULES", tmp_path)
-    assert nfs.has_kernel_client() == has_client
+    monkeypatch.setattr(command, "find_program", lambda name: name)
+    monkeypatch.setattr(command, "run", AsyncMock(side_effect=command.CommandError("exit status 32")))
+    monkeypatch.setattr(nfs, "is_rootless", lambda: False)
+    with pytest.raises(nfs.ConfigError, match="mount failed: ") as failure:
+        asyncio.run(nfs.mount(nfs.Share("nas.example", "/"), tmp_path / "target"))
+    assert ("kernel has no NFS client" in str(failure.value)) != has_client
 
 
 @pytest.mark.parametrize(

@@ -2,7 +2,9 @@
 
 import json
 import shlex
+from collections import defaultdict
 
+import click
 import msgspec
 import pytest
 from msgspec.structs import replace
@@ -12,7 +14,8 @@ from kubus.actors.kubelet.lifecycles.messages import ContainerStop
 from kubus.chaos.checks.observations import FAULT_INJECTED, FAULT_VERIFIED, Event
 from kubus.chaos.checks.verdict import evaluate_timeline
 from kubus.chaos.faults import Disrupt, PodFault, PodSelection, ScheduledFault
-from kubus.chaos.programs.replay import plan_replay
+from kubus.chaos.programs.options import ChaosOptions
+from kubus.chaos.programs.replay import plan_replay, replay_options
 from kubus.chaos.recording.timeline import Timeline
 from kubus.chaos.web.account import why_unsteady
 from kubus.chaos.web.application import read_settings
@@ -30,6 +33,7 @@ from kubus.chaos.web.records import (
     TrafficRecord,
 )
 from kubus.chaos.web.traffic import redact
+from kubus.cli.debugging.chaos import _plan_replay
 from tests.kubus.chaos.timelines import timeline
 from tests.support.advice import commands_in
 
@@ -304,6 +308,19 @@ def test_a_service_must_work_and_keep_up_before_the_faults():
     assert why_unsteady(traffic, sent) == ""
     assert "1 with status 404" in why_unsteady(traffic, [*sent, failed("status 404", 1)])
     assert "lower the rate" in why_unsteady(traffic, [replace(each, end_s=2 * each.start_s) for each in sent])
+
+
+def test_the_command_and_the_client_warn_about_a_replay_without_a_recorded_header(tmp_path, capsys):
+    run, traffic = run_with([]), Traffic("http://shop/", headers={"accept": "text/html"})
+    run.traffic.traffic = Traffic("http://shop/", headers={"Accept": "", "Authorization": ""})
+    warning = "the replay's requests lack these headers of the recorded ones: Authorization"
+    with pytest.warns(UserWarning, match=warning):
+        replay_options(run, ChaosOptions(0, 30.0, None, traffic=traffic), None, None)
+    (tmp_path / "run.json").write_text(run.json())
+    values, given = defaultdict(lambda: None, replay=tmp_path / "run.json"), defaultdict(lambda: None, traffic=traffic)
+    with click.Context(click.Command("chaos")):
+        _plan_replay(values, given)
+    assert capsys.readouterr().err == f"Warning: {warning}.\n"
 
 
 def test_a_replay_has_the_recorded_traffic_unless_it_had_headers():
