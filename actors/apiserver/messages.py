@@ -78,7 +78,7 @@ class ApiBatchReply(Record, frozen=True, array_like=True, gc=False):
 
 
 class ApiBatchRequest(Request, frozen=True, array_like=True, gc=False):
-    """Up to 64 creates, bindings or status patches of Pods. If an item's reply is null, send it separately."""
+    """Up to 64 creates, bindings, status patches or deletes of Pods. If an item's reply is null, send it separately."""
 
     method: ClassVar[str] = "api.batch"
     roles: ClassVar[frozenset[str]] = frozenset({"controller-manager", "scheduler", "kubelet"})

@@ -9,7 +9,7 @@ import asyncio
 from collections.abc import Sequence
 from functools import partial
 
-from kubus.actors.apiserver.admission.attributes import CREATE, UPDATE, AdmissionAttributes
+from kubus.actors.apiserver.admission.attributes import CREATE, DELETE, UPDATE, AdmissionAttributes
 from kubus.actors.apiserver.authorization.rules import Attributes
 from kubus.actors.apiserver.flowcontrol.pacing import RequestPacer
 from kubus.actors.apiserver.messages import RenewLeasesRequest
@@ -65,7 +65,7 @@ class _Batch:
 
     def _may_wait(self) -> bool:
         server, identity, info = self._server, self._calls[0].identity, self._infos[0]
-        operation = CREATE if info.verb == "create" else UPDATE
+        operation = {"create": CREATE, "delete": DELETE}.get(info.verb, UPDATE)
         attrs = AdmissionAttributes(server, identity, self._resource, info.namespace, "", info.subresource, operation)
         return server.hooks.may_have_matching_hooks(attrs) or server.quotas.applies_to(attrs)
 
@@ -125,13 +125,13 @@ class _Batch:
 
 
 class PodBatch(_Batch):
-    """Creates, bindings or status patches. A request of another kind or namespace than the first is declined."""
+    """Creates, bindings, status patches or deletes. A request that is not of the first one's route is declined."""
 
     def __init__(self, handler: RequestHandler, calls: Sequence[ApiCall]) -> None:
         """Raises Refused."""
         super().__init__(handler, calls, [parse_request_info(call.method, call.raw_path, "") for call in calls])
         info = self._infos[0]
-        supported = (("create", ""), ("create", "binding"), ("patch", "status"))
+        supported = (("create", ""), ("create", "binding"), ("patch", "status"), ("delete", ""))
         if info.group_resource != "pods" or (info.verb, info.subresource) not in supported:
             raise _unsupported(calls[0])
         self._route, self._pods = _route_of(info), PodWrites(self._server, self._resource)
@@ -143,13 +143,18 @@ class PodBatch(_Batch):
         if call.query or call.accept != JSON or len(call.body) > LARGE_OBJECT_BYTES:
             return None
         server.authorizer.check(call.identity, info)
-        if not info.subresource:
+        if info.verb == "create" and not info.subresource:
             if (pod := await self._pods.create(call, info)) is None:
                 return None
             key = self._resource.key(info.namespace, pod["metadata"]["name"])
             return server.store.start_write(self._resource, key, None, pod, call)
         if (entry := self._cached_entry(self._resource.key(info.namespace, info.name))) is None:
             return None
+        if info.verb == "delete":
+            write = await self._pods.delete(call, info, entry)
+            if write is None or (pod := write.obj or write.last) is None:
+                return None
+            return server.store.start_write(self._resource, entry.key, entry, pod, call, is_removal=write.obj is None)
         pod = await (self._pods.bind if info.verb == "create" else self._pods.patch_status)(call, info, entry)
         return None if pod is None else server.store.start_write(self._resource, entry.key, entry, pod, call)
 

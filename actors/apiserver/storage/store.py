@@ -104,6 +104,7 @@ class StartedWrite:
     replaced: Entry | None
     value: bytes
     reply: "asyncio.Future[TxnReply]"
+    is_removal: bool = False  # if so, `value` is the last state of the object, and is not stored
 
 
 UpdateFunction = Callable[[dict[str, Any], Entry], Awaitable[Write]]
@@ -252,23 +253,36 @@ class Store:
         raise errors.conflict(resource.group_resource, name, "the object is being changed too often; try again")
 
     def start_write(
-        self, resource: Resource, key: bytes, replaced: Entry | None, obj: dict[str, Any], call: ApiCall | None
+        self,
+        resource: Resource,
+        key: bytes,
+        replaced: Entry | None,
+        obj: dict[str, Any],
+        call: ApiCall | None,
+        *,
+        is_removal: bool = False,
     ) -> StartedWrite | None:
-        """Start to store a small object that does not expire and affects no other request. This needs no task.
+        """Start to store or remove a small object that does not expire and affects no other request.
 
-        Return None if the write would first have to read the Lease of its leader.
+        This needs no task. Return None if the write would first have to read the Lease of its leader.
         """
         value = encode_stored(obj)
         unchanged = Compare(key, "mod", "=", replaced.revision if replaced else 0)
-        txn = Txn([unchanged], [Put(key, value)], [] if replaced else [Range(key)])
+        txn = Txn([unchanged], [DeleteRange(key) if is_removal else Put(key, value)], [] if replaced else [Range(key)])
         fenced = txn if call is None or call.term is None else self._fence.with_known_guard(txn, call.term)
         if fenced is None:
             return None
-        return StartedWrite(key, replaced, value, asyncio.ensure_future(self._send(resource, call, fenced)))
+        return StartedWrite(key, replaced, value, asyncio.ensure_future(self._send(resource, call, fenced)), is_removal)
 
     def finish_write(self, resource: Resource, write: StartedWrite, call: ApiCall) -> Entry | None:
-        """Return the stored object, or None if another write came first. Raises the error of the write's reply."""
+        """Return the stored or removed object, or None if another write came first. Raises the reply's error."""
         reply = write.reply.result()
+        if reply.result.succeeded and write.is_removal:
+            assert write.replaced is not None, "only a stored object can be removed"
+            entry = Entry.from_stored(write.key, write.value, write.replaced.revision)
+            if self.history is not None:
+                self.history.record(resource, entry, write.replaced, call, reply.revision)
+            return entry
         if reply.result.succeeded:
             entry = Entry.from_stored(write.key, write.value, reply.revision)
         else:

@@ -1,4 +1,4 @@
-"""The writes that a batch can contain. Each returns the object that the ordinary verb would store, or None to decline.
+"""The writes that a batch can contain. Each returns what the ordinary verb would write, or None to decline.
 
 The replicas of a workload differ only in their identity and in a few generated values: the name of the token volume,
 the IP address and the container IDs. Defaulting, validation and field tracking treat all well-formed values of these
@@ -27,7 +27,8 @@ from kubus.actors.apiserver.resources.resource import Resource
 from kubus.actors.apiserver.resources.validation.metadata import remove_duplicate_owner_references
 from kubus.actors.apiserver.serializer.decode import STRICT
 from kubus.actors.apiserver.storage.cache.entry import Entry
-from kubus.actors.apiserver.verbs import create
+from kubus.actors.apiserver.storage.store import Write
+from kubus.actors.apiserver.verbs import create, delete
 from kubus.actors.apiserver.verbs.subresources import bind
 from kubus.actors.apiserver.verbs.update import ObjectUpdate, check_name
 from kubus.actors.apiserver.verbs.write_requests import read_object
@@ -88,6 +89,18 @@ class PodWrites:
         remove_duplicate_owner_references(pod["metadata"])
         create.prepare_new_object(self._server, attrs, call, info, pod, is_tracked=False)
         return pod
+
+    async def delete(self, call: ApiCall, info: RequestInfo, entry: Entry) -> Write | None:
+        """Decline a delete that needs two writes or none, or whose response would not be the Pod with status 200."""
+        server, options, pod = self._server, delete.read_delete_options(call, info), entry.decode()
+        if options.dry_run or options.ignores_read_errors or options.deletes_dependents:
+            return None
+        attrs = delete.delete_admission_attributes(
+            server, call, self._pods, info.namespace, info.name, options, info.verb
+        )
+        before = dict(pod["metadata"])
+        write = await delete.plan_deletion(server, attrs, options, pod, entry, call)
+        return None if write.may_remove or (write.obj is not None and pod["metadata"] == before) else write
 
     async def patch_status(self, call: ApiCall, info: RequestInfo, entry: Entry) -> Object | None:
         server, pods, old = self._server, self._pods, entry.decode()
@@ -161,8 +174,8 @@ def _status_patch_template(call: ApiCall, pod: Object) -> tuple[bytes, list[byte
             return b"", []
         if any(field not in _NO_IDENTITY or pod["metadata"][field] != value for field, value in preconditions.items()):
             return b"", []
-        generated, address = _token_volume_name(pod), status.get("podIP", "")
-        if _IPV4.fullmatch(address) and status["podIPs"] == [{"ip": address}]:
+        generated, patched = _token_volume_name(pod), pod["status"] | status
+        if _IPV4.fullmatch(address := patched.get("podIP", "")) and patched["podIPs"] == [{"ip": address}]:
             generated += _quoted_forms(address)
         for container in status.get("containerStatuses", ()):
             if _CONTAINER_ID.fullmatch(container.get("containerID", "")):

@@ -125,22 +125,9 @@ async def delete_object(
 
     async def build_write(obj: dict[str, Any], entry: Entry) -> Write:
         nonlocal awaits_removal
-        check_preconditions(resource, obj, options)
-        attrs.warnings.clear()
-        attrs.annotations.clear()
-        if not is_deletion_pending(obj, options):  # as in Kubernetes
-            await admit_delete(server.hooks, attrs, await _to_request_version(resource, obj, entry))
-        allocations, now = allocation_keys_of(resource, obj), server.clock.wall()
-        if record_reason is not None:
-            record_reason(obj, now)
-        # A kubelet's final delete does not store the grace period of 0 first, which saves a write for each Pod.
-        grace_s = obj["metadata"].get("deletionGracePeriodSeconds")
-        is_marked = "deletionTimestamp" in obj["metadata"] and (not grace_s or call is None or call.over_bus)
-        left = mark_for_deletion(resource, obj, options, now)
-        awaits_removal = left is None and resource.group_resource == "pods" and not (is_marked or options.dry_run)
-        if left is not None or awaits_removal:
-            return Write(obj, may_remove=awaits_removal)
-        return Write(None, releases=allocations, last=obj if "deletionTimestamp" in obj["metadata"] else None)
+        write = await plan_deletion(server, attrs, options, obj, entry, call, record_reason)
+        awaits_removal = write.may_remove
+        return write
 
     entry, stays = await server.store.update(
         resource, attrs.namespace, attrs.name, build_write, dry_run=options.dry_run, call=call
@@ -148,6 +135,35 @@ async def delete_object(
     if awaits_removal and stays:
         return await _remove_marked_pod(server, attrs, entry, call), False
     return entry, stays
+
+
+async def plan_deletion(
+    server: Server,
+    attrs: AdmissionAttributes,
+    options: DeleteOptions,
+    obj: dict[str, Any],
+    entry: Entry,
+    call: ApiCall | None,
+    record_reason: Callable[[dict[str, Any], float], None] | None = None,
+) -> Write:
+    """Admit the deletion of `obj`, which is decoded from `entry`, and return its first write. Raises ApiError."""
+    resource = attrs.resource
+    check_preconditions(resource, obj, options)
+    attrs.warnings.clear()
+    attrs.annotations.clear()
+    if not is_deletion_pending(obj, options):  # as in Kubernetes
+        await admit_delete(server.hooks, attrs, await _to_request_version(resource, obj, entry))
+    allocations, now = allocation_keys_of(resource, obj), server.clock.wall()
+    if record_reason is not None:
+        record_reason(obj, now)
+    # A kubelet's final delete does not store the grace period of 0 first, which saves a write for each Pod.
+    grace_s = obj["metadata"].get("deletionGracePeriodSeconds")
+    is_marked = "deletionTimestamp" in obj["metadata"] and (not grace_s or call is None or call.over_bus)
+    left = mark_for_deletion(resource, obj, options, now)
+    awaits_removal = left is None and resource.group_resource == "pods" and not (is_marked or options.dry_run)
+    if left is not None or awaits_removal:
+        return Write(obj, may_remove=awaits_removal)
+    return Write(None, releases=allocations, last=obj if "deletionTimestamp" in obj["metadata"] else None)
 
 
 async def _remove_marked_pod(server: Server, attrs: AdmissionAttributes, marked: Entry, call: ApiCall | None) -> Entry:

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any
 from kubus.actors.controller_manager.control_loop.actions import Action, Failure, RequeueAfter
 from kubus.actors.controller_manager.control_loop.controller import Controller, ControllerContext
 from kubus.actors.controller_manager.control_loop.discovery import ResourceType, discover_resources
+from kubus.actors.controller_manager.control_loop.execute import CONCURRENT_WRITES
 from kubus.actors.controller_manager.control_loop.triggers import describe_change
 from kubus.actors.controller_manager.garbage_collector.collect import OwnerState, collect_object
 from kubus.actors.controller_manager.garbage_collector.graph import GraphNode, OwnershipGraph, build_graph_node
@@ -49,6 +50,7 @@ ABSENT_OWNER_CACHE_SIZE = 5_000  # size of the FIFO cache of deleted owners' UID
 
 class GarbageCollector(Controller):
     name = "garbage-collector"
+    workers = CONCURRENT_WRITES  # a reconcile deletes one object, and concurrent deletes of Pods share a batch
     throttles_slow_keys = True  # an owner in foreground deletion is reconciled for each deleted dependent
 
     def __init__(self, context: ControllerContext):
@@ -225,7 +227,7 @@ class GarbageCollector(Controller):
                 self.queue.add_after(uid, OWNER_LOOKUP_DELAY_S)
         if self._synced and affected:
             change = describe_change(type_.resource, changed_key, old, new) if changed_key else None
-            self.triggers.enqueue(sorted(affected), change)
+            self.triggers.enqueue(self.graph.in_order_of_change(affected), change)
 
     def _awaits_owner(self, item: GraphNode) -> bool:
         """Return whether an owner may still reach the caches, because it is neither there nor known to be deleted."""

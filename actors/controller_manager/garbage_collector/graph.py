@@ -87,6 +87,10 @@ class OwnershipGraph:
         found = [self._items[dependent] for dependent in self._dependents.get(uid, ())]
         return sorted(found, key=lambda item: (item.resource, item.namespace, item.name))
 
+    def in_order_of_change(self, uids: Iterable[str]) -> list[str]:
+        """Replicas that last changed together have equal times, so the API server validates their statuses once."""
+        return sorted(uids, key=lambda uid: (item.resource_version if (item := self._items.get(uid)) else "", uid))
+
     def put(self, item: GraphNode) -> set[str]:
         """Add or update an object and return the UIDs to reconcile."""
         old = self._items.get(item.uid)

@@ -1,4 +1,4 @@
-"""Sends concurrent creates, bindings or status patches of Pods in one message."""
+"""Sends concurrent creates, bindings, status patches or deletes of Pods in one message."""
 
 import asyncio
 
@@ -9,8 +9,8 @@ from kubus.runtime.background import spawn
 
 BATCHED_FLOWS = {  # role -> (HTTP method, resource)
     "scheduler": {("POST", "pods/binding")},
-    "kubelet": {("PATCH", "pods/status")},
-    "controller-manager": {("POST", "pods")},
+    "kubelet": {("PATCH", "pods/status"), ("DELETE", "pods")},
+    "controller-manager": {("POST", "pods"), ("DELETE", "pods")},
 }
 PAUSE_AFTER_REFUSAL_S = 60.0  # an API server refuses batches until it is upgraded or reconfigured
 
@@ -22,13 +22,14 @@ class RequestBatcher:
     def __init__(self, servers: Servers) -> None:
         self._servers = servers
         self._unsent: dict[_BatchKey, list[_Item]] = {}
-        self._paused_until_s = float("-inf")
+        self._paused_until_s: dict[str, float] = {}  # by HTTP method, because 1.0.0 refuses only batches of deletes
 
     def add(self, request: ApiRequest, deadline_s: float) -> "asyncio.Future[ApiReply | None]":
         """Return a future for the response or BusError. None means that the request had no effect: send it alone."""
         loop = asyncio.get_running_loop()
         response: asyncio.Future[ApiReply | None] = loop.create_future()
-        if loop.time() < self._paused_until_s:
+        is_of_collection = request.verb == "DELETE" and request.path.endswith("/pods")
+        if is_of_collection or loop.time() < self._paused_until_s.get(request.verb, float("-inf")):
             response.set_result(None)
             return response
         key = request.verb, request.path.partition("/namespaces/")[2].partition("/")[0], request.service_account
@@ -55,7 +56,7 @@ class RequestBatcher:
             if len(items) > 1:
                 reply = await self._servers.request(batch, min(deadlines_s) - loop.time(), repeat=False)
         except Refused:
-            self._paused_until_s = loop.time() + PAUSE_AFTER_REFUSAL_S
+            self._paused_until_s[key[0]] = loop.time() + PAUSE_AFTER_REFUSAL_S
         except BusError as error:
             for response in responses:
                 if not response.cancelled():

@@ -82,6 +82,10 @@ def creation(name, path=PODS, **spec):
     return ApiRequest("POST", path, "", JSON, JSON, orjson.dumps(pod))
 
 
+def deletion(name, **options):
+    return ApiRequest("DELETE", f"{PODS}/{name}", "", JSON, JSON, orjson.dumps(options))
+
+
 def lease_version(cluster, node):
     return node, int(get(cluster, f"{LEASES}/{node}")["metadata"]["resourceVersion"])
 
@@ -124,6 +128,82 @@ def test_a_status_is_not_accepted_because_that_of_another_replica_was(cluster):
         )
     ]
     assert statuses(cluster, KUBELET, *requests) == [200, None, None, None, None, None, 200]
+
+
+def test_a_later_status_keeps_the_address_of_each_replica(cluster):
+    cluster.advance(1 - cluster.now_s % 1)
+    names = [create_pod(cluster, nodeName="w1") for _ in range(3)]
+    running = [status_patch(name, status=running_status(number)) for number, name in enumerate(names, 2)]
+    assert statuses(cluster, KUBELET, *running) == [200] * 3
+    requests = [status_patch(name, status={"phase": "Failed"}) for name in names]
+    cluster.advance(1 - cluster.now_s % 1)
+    expected = [dry_run(cluster, KUBELET, request) for request in requests]
+    bodies = [reply.body for reply in send_now(cluster, KUBELET, ApiBatchRequest(requests)).replies]
+    assert list(map(without_version, bodies)) == list(map(without_version, expected))
+    assert [orjson.loads(body)["status"]["podIP"] for body in bodies] == ["10.0.0.2", "10.0.0.3", "10.0.0.4"]
+
+
+@pytest.mark.parametrize("finalizers", [[], ["example.com/hold"]])
+def test_a_pod_is_marked_and_removed_as_by_single_deletes(cluster, finalizers):
+    cluster.advance(1 - cluster.now_s % 1)
+    batched, single = names = [create_pod(cluster, nodeName="w1") for _ in range(2)]
+    for name in names:
+        cluster.run(cluster.api.patch("pods", name, {"metadata": {"finalizers": finalizers}}, "default"))
+
+    def comparable(body):
+        return without_version(re.sub(rb"\bp-\w{5}\b|kube-api-access-\w+|[-0-9a-f]{36}", b"", body))
+
+    for sender, options in ((CONTROLLERS, {}), (KUBELET, {"gracePeriodSeconds": 0})):
+        (reply,) = send(cluster, sender, ApiBatchRequest([deletion(batched, **options)])).replies
+        expected = send_now(cluster, sender, deletion(single, **options))
+        assert (reply.status, comparable(reply.body)) == (200, comparable(expected.body))
+    assert [cluster.request("GET", f"{PODS}/{name}").status for name in names] == [200 if finalizers else 404] * 2
+    first, second = (
+        [(each.user, each.is_deleted, comparable(each.body)) for each in history(cluster, name)] for name in names
+    )
+    assert first == second and first[0][1] == (not finalizers)
+
+
+def test_a_delete_that_is_rejected_or_is_not_one_write_is_declined(cluster):
+    own, marked, foreign = (create_pod(cluster, nodeName=node) for node in ("w1", "w1", "w2"))
+    assert statuses(cluster, KUBELET, deletion(marked)) == [200]
+    declined = [
+        (deletion(foreign), 403),
+        (deletion("missing"), 404),
+        (deletion(own, preconditions={"uid": "other"}), 409),
+        (deletion(own, preconditions={"resourceVersion": "1"}), 409),
+        (deletion(own, propagationPolicy="Never"), 422),
+        (deletion(own, dryRun=["All"]), 200),
+        (deletion(marked), 200),
+        (deletion(own, gracePeriodSeconds=0), 200),
+    ]
+    requests, codes = zip(*declined, strict=True)
+    before = [get(cluster, request.path) for request in requests]
+    assert statuses(cluster, KUBELET, *requests) == [None] * len(requests)
+    assert [get(cluster, request.path) for request in requests] == before
+    assert tuple(send(cluster, KUBELET, request).status for request in requests) == codes
+
+
+def test_a_pod_that_has_changed_since_the_cached_version_is_not_removed(cluster):
+    name = create_pod(cluster, nodeName="w1")
+    assert statuses(cluster, KUBELET, deletion(name)) == [200]
+    assert statuses(cluster, KUBELET, *(deletion(name, gracePeriodSeconds=each) for each in (5, 0))) == [200, None]
+    assert get(cluster, f"{PODS}/{name}")["metadata"]["deletionGracePeriodSeconds"] == 5
+
+
+def test_the_client_batches_the_deletes_of_pods_but_not_that_of_their_collection(cluster):
+    names, server = [create_pod(cluster, nodeName="w1") for _ in range(3)], cluster.actors[SERVER].server
+    cluster.advance(1)
+    api = ApiClient(cluster.client_process.create_client(CONTROLLERS), [cluster.directory.work(SERVER)])
+
+    async def delete_all():
+        collection = api.delete_collection("pods", "default", label_selector="no=pod")
+        return await asyncio.gather(collection, *(api.delete("pods", name, "default") for name in names))
+
+    before = server.traffic[CONTROLLERS]
+    assert [result["kind"] for result in cluster.run(delete_all())] == ["PodList", "Pod", "Pod", "Pod"]
+    after = server.traffic[CONTROLLERS]
+    assert [after.get(method, 0) - before.get(method, 0) for method in ("api.batch", "api.request")] == [1, 1]
 
 
 def test_replicas_are_created_as_dry_runs_predict_each_with_its_own_identity(cluster):
@@ -342,7 +422,7 @@ def test_a_plugin_in_the_table_applies_to_a_resource_that_had_none(cluster, add_
 
 
 def test_an_admission_policy_applies_to_batches(cluster):
-    group, pod = "admissionregistration.k8s.io", create_pod(cluster)
+    group, pod, bound = "admissionregistration.k8s.io", create_pod(cluster), create_pod(cluster, nodeName="w1")
     rule = {
         "apiGroups": ["*"],
         "apiVersions": ["*"],
@@ -356,7 +436,8 @@ def test_an_admission_policy_applies_to_batches(cluster):
             cluster.api.create(f"validatingadmission{suffix}.{group}", {"metadata": {"name": "deny"}, "spec": spec})
         )
     try:
-        for sender, request in ((SCHEDULER, binding(pod)), (CONTROLLERS, creation("denied"))):
+        writes = (SCHEDULER, binding(pod)), (CONTROLLERS, creation("denied")), (CONTROLLERS, deletion(bound))
+        for sender, request in writes:
             assert (statuses(cluster, sender, request), send(cluster, sender, request).status) == ([None], 422)
         assert send(cluster, KUBELET, RenewLeasesRequest([lease_version(cluster, "w1")], RENEW_TIME)).revisions == [0]
     finally:

@@ -104,7 +104,7 @@ def test_write_that_waits_until_leadership_is_lost_is_not_sent():
         term = Term(api, LeaderTerm("kube-system", "scheduler", "u", "scheduler@m1", ""), lambda: True)
         count = api_client.MAX_REQUESTS_IN_FLIGHT + 1
         with TermScope(term):
-            writes = [asyncio.ensure_future(api.delete("pods", f"p{number}", "default")) for number in range(count)]
+            writes = [asyncio.ensure_future(api.patch("pods", f"p{number}", {}, "default")) for number in range(count)]
         await asyncio.sleep(0)
         term.end()
         bus.pods_may_finish.set()
