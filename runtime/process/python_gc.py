@@ -6,7 +6,8 @@ actor would retain 2 MB of garbage. The threshold therefore follows the number o
 collection, and the amount of garbage found. A busy API server, for example, finds almost none.
 
 A collection pauses the process for a time that is proportional to the objects that it examines. Full collections are
-therefore frequent, and when many objects survive one, they are frozen, so that later collections skip them. Reference
+therefore frequent, and when many objects survive one, they are frozen, so that later collections skip them. From then
+on, the survivors of any collection are frozen, because each older generation would examine them once more. Reference
 counting still frees frozen objects. Those in reference cycles need a collection of the whole heap, which Python cannot
 divide. It runs only if the heap has grown, because otherwise no garbage is accumulating.
 """
@@ -110,12 +111,11 @@ def collect_frozen_garbage() -> None:
 
 
 def _on_gc_event(phase: str, info: dict[str, int]) -> None:
-    is_full = info["generation"] == 2
-    if phase == "start":
-        if is_full and _state.frozen_objects and time.monotonic() - _state.checked_s >= UNFREEZE_INTERVAL_S:
+    if phase == "start":  # of any generation, because each freeze postpones the next full collection
+        if _state.frozen_objects and time.monotonic() - _state.checked_s >= UNFREEZE_INTERVAL_S:
             _unfreeze_if_heap_has_grown()
         return
-    if is_full:
+    if info["generation"] == 2 or _state.frozen_objects:
         _freeze_if_many_survived()
     _state.threshold = next_gc_threshold(_state.threshold, info["collected"], *_state.bounds)
     _state.collected_cpu_s = time.process_time()

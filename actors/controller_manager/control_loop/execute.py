@@ -39,7 +39,7 @@ from kubus.actors.controller_manager.control_loop.expectations import (
     UNKNOWN_OUTCOME_TIMEOUT_S,
     Expectations,
 )
-from kubus.api.client import ApiClient
+from kubus.api.client.api_client import ApiClient, ignore_response
 from kubus.api.errors import OVERLOAD_CODES, ApiError
 from kubus.api.merge_patch import merge_patch
 from kubus.api.meta import is_terminating, key_of
@@ -190,6 +190,7 @@ class ActionExecutor:
             resource_version=write.resource_version or None,
             grace_period_s=write.grace_period_s,
             propagation=write.propagation,
+            decode=ignore_response,
         )
 
     async def _delete_collection(self, key: str, action: DeleteCollection) -> ExecutionOutcome | None:

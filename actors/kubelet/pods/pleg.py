@@ -231,7 +231,7 @@ class Pleg:
 
     async def _consume_events(self, events: AsyncIterator[RuntimeEvent]) -> None:
         async for event in events:
-            if event.id not in self._suppressed and not self._is_known_start(event):
+            if event.id not in self._suppressed and not self._is_known(event):
                 self._start_status_poll(event)
 
     def _start_status_poll(self, event: RuntimeEvent) -> None:
@@ -239,8 +239,14 @@ class Pleg:
             task = self._status_polls[event_key] = spawn(self._poll_until_status_matches(event), f"event of {event.id}")
             task.add_done_callback(partial(self._on_status_poll_done, event_key))
 
-    def _is_known_start(self, event: RuntimeEvent) -> bool:
-        return event.kind is EventKind.STARTED and is_running(self._containers.get(event.id))
+    def _is_known(self, event: RuntimeEvent) -> bool:
+        """Return whether the cache already shows the change, as it does after the kubelet's own actions."""
+        container = self._containers.get(event.id)
+        if event.kind is EventKind.REMOVED:
+            return container is None and event.id not in self._sandboxes and event.id not in self._expected
+        if event.kind is EventKind.EXITED:
+            return has_exited(container)
+        return event.kind is EventKind.STARTED and is_running(container)
 
     def _on_status_poll_done(self, event_key: tuple[EventKind, str], _: asyncio.Task[None]) -> None:
         del self._status_polls[event_key]

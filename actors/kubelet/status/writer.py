@@ -8,7 +8,9 @@ Failed writes are retried until the Pod no longer exists.
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, TypedDict
+
+import msgspec
 
 from kubus.actors.kubelet.pods import pod as pods
 from kubus.actors.kubelet.pods.events import RecordEvent
@@ -24,6 +26,7 @@ from kubus.runtime.background import spawn
 from kubus.runtime.failpoint import trigger_if_armed
 from kubus.runtime.objects import ReadOnlyObject
 from kubus.runtime.workqueue import RetryLimiter
+from kubus.thread_safety import prepared
 
 if TYPE_CHECKING:
     from structlog.typing import FilteringBoundLogger
@@ -36,6 +39,20 @@ OWN_CONDITIONS = ("PodResizePending", "PodResizeInProgress", *KUBELET_OWNED_COND
 # Status fields that other components own.
 EXTERNAL_FIELDS = ("nominatedNodeName", "resourceClaimStatuses", "extendedResourceClaimStatus", "resize")
 NULL_TIMES: PodCondition = {"lastProbeTime": None, "lastTransitionTime": None}
+
+
+class _Version(TypedDict, total=False):
+    resourceVersion: str
+
+
+class _StoredStatus(TypedDict, total=False):
+    """The part of a response that the writer reads. The rest of a Pod would take three times as long to decode."""
+
+    metadata: _Version
+    status: dict[str, Any]
+
+
+_decode_stored_status = msgspec.json.Decoder(prepared(_StoredStatus)).decode
 
 
 class _PendingStatus:
@@ -134,9 +151,12 @@ class StatusWriter:
                 if patch is None:
                     return False
                 with self._tracer.resume(entry.step):
-                    response = await self._api.patch(PODS, name, patch, namespace, subresource="status")
+                    stored = await self._api.patch(
+                        PODS, name, patch, namespace, subresource="status", decode=_decode_stored_status
+                    )
             trigger_if_armed("kubelet.status-written")
             self.writes += 1
+            response: Pod = {**entry.pod, **stored, "metadata": entry.pod["metadata"] | stored["metadata"]}
             entry.pod = _newer_pod_version(response, entry.pod)  # a tie keeps the informer's copy
             if sent is None or not _were_conditions_overwritten(sent, entry.pod):
                 entry.written = sent

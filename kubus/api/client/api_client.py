@@ -268,6 +268,7 @@ class ApiClient:
         *,
         subresource: str | None = None,
         kind: Literal["json", "merge", "strategic"] = "merge",
+        decode: Decode = orjson.loads,
     ) -> ObjectT:
         """Patch an object, and return its new state. Raises ApiError.
 
@@ -278,9 +279,10 @@ class ApiClient:
             namespace: Its namespace. Omit it for a cluster-scoped resource.
             subresource: A subresource to address instead of the object, such as "status".
             kind: The format of the patch: JSON Patch, JSON Merge Patch or strategic merge patch.
+            decode: The function that parses the response.
         """
         path = object_path(resource, namespace, name, subresource)
-        return await self.call("PATCH", path, body=patch, content_type=PATCH_TYPES[kind])
+        return await self.call("PATCH", path, body=patch, content_type=PATCH_TYPES[kind], decode=decode)
 
     @overload
     async def apply(
@@ -321,6 +323,7 @@ class ApiClient:
         resource_version: str | None = None,
         grace_period_s: int | None = None,
         propagation: Propagation | None = None,
+        decode: Decode = orjson.loads,
     ) -> Object:
         """Delete an object, without waiting until it is gone.
 
@@ -332,6 +335,7 @@ class ApiClient:
             resource_version: Delete the object only if it has this resourceVersion.
             grace_period_s: The seconds that a Pod gets to stop, instead of those in its spec.
             propagation: How its dependents are deleted: "Background", "Foreground" or "Orphan".
+            decode: The function that parses the response.
         """
         options: Object = {"kind": "DeleteOptions", "apiVersion": "v1"}
         preconditions = {"uid": uid, "resourceVersion": resource_version}
@@ -343,7 +347,7 @@ class ApiClient:
             options["gracePeriodSeconds"] = grace_period_s
         if propagation is not None:
             options["propagationPolicy"] = propagation
-        return await self.call("DELETE", object_path(resource, namespace, name), body=options)
+        return await self.call("DELETE", object_path(resource, namespace, name), body=options, decode=decode)
 
     async def delete_collection(
         self,
@@ -479,6 +483,11 @@ def check_selector_types(*selectors: str) -> None:
     for selector in selectors:
         if selector and not isinstance(selector, str):
             raise bad_request(f'a selector must be a string such as "app=web,tier=db", not {selector!r}')
+
+
+def ignore_response(body: bytes) -> Object:
+    """A `decode` for a caller that does not read the response. Parsing a Pod costs more than sending its request."""
+    return {}
 
 
 def resource_of_path(path: str) -> str:

@@ -27,6 +27,9 @@ MANAGED_FIELDS = "managedFields"
 SHARED_RESOURCES = ("pods", "nodes")  # numerous and similar, and with no other top-level fields than `RawObject`
 MIN_SHARED_OBJECTS = 500  # in a smaller collection, the decoder's table would take more memory than it saves
 
+# The object of such an event has the collection's type, so one pass over the line decodes both.
+_CHANGE_PREFIXES = (b'{"type":"ADDED"', b'{"type":"MODIFIED"', b'{"type":"DELETED"')
+
 Item = TypeVar("Item")
 Decode = Callable[[bytes], Any]
 
@@ -38,13 +41,13 @@ class _ListPage(TypedDict, Generic[Item], total=False):
     items: list[Item] | None
 
 
-class _RawEvent(msgspec.Struct, gc=False):
+class _Event(msgspec.Struct, Generic[Item], gc=False):
     type: str
-    object: msgspec.Raw
+    object: Item
 
 
 _decode_raw_page = msgspec.json.Decoder(_ListPage[msgspec.Raw]).decode
-_decode_raw_event = msgspec.json.Decoder(_RawEvent).decode
+_decode_raw_event = msgspec.json.Decoder(_Event[RawObject]).decode
 _decode_raw_object = msgspec.json.Decoder(RawObject).decode
 
 
@@ -76,6 +79,7 @@ class ListWatch(Generic[ObjectT]):
         if shape is not None:
             self._convert_to_shape = partial(msgspec.convert, type=prepared(shape))
             self._decode_shaped = msgspec.json.Decoder(prepared(shape)).decode
+            self._decode_shaped_event = msgspec.json.Decoder(prepared(_Event[shape])).decode
         self._size = 0  # approximate number of objects in the collection
         self._sharing: SharingDecoder | None = None
 
@@ -163,8 +167,10 @@ class ListWatch(Generic[ObjectT]):
             path = path_of(self._resource, self._namespace)
             async for chunk in self._api.stream(path, query, unhurried=self._unhurried):
                 for line in io.BytesIO(chunk):  # several times as fast as `splitlines`, which tests each byte
-                    if self._decode_shaped is not None:
-                        yield self._parse_shaped_watch_event(line, self._decode_shaped)
+                    if not line.startswith(_CHANGE_PREFIXES):
+                        yield self._parse_watch_event(orjson.loads(line))
+                    elif self._decode_shaped is not None:
+                        yield self._parse_shaped_watch_event(line)
                     elif self._sharing is None:
                         yield self._parse_watch_event(orjson.loads(line))
                     else:
@@ -188,20 +194,15 @@ class ListWatch(Generic[ObjectT]):
             found = self._convert_to_shape(found)
         return key_of(found), None if kind == "DELETED" else found, version
 
-    def _parse_shaped_watch_event(self, line: bytes, decode: Callable[[msgspec.Raw], Any]) -> tuple[str, Any, str]:
-        event = _decode_raw_event(line)
-        if event.type not in ("ERROR", "BOOKMARK"):
-            found = decode(event.object)
-            if version := found["metadata"].get("resourceVersion"):  # a shape may leave it out
-                found["metadata"].pop(MANAGED_FIELDS, None)
-                return key_of(found), None if event.type == "DELETED" else found, version
+    def _parse_shaped_watch_event(self, line: bytes) -> tuple[str, Any, str]:
+        found = (event := self._decode_shaped_event(line)).object
+        if version := found["metadata"].get("resourceVersion"):  # a shape may leave it out
+            found["metadata"].pop(MANAGED_FIELDS, None)
+            return key_of(found), None if event.type == "DELETED" else found, version
         return self._parse_watch_event(orjson.loads(line))
 
     def _parse_shared_watch_event(self, line: bytes, sharing: SharingDecoder) -> tuple[str, Any, str]:
-        event = _decode_raw_event(line)
-        if event.type in ("ERROR", "BOOKMARK"):
-            return self._parse_watch_event(orjson.loads(line))
-        raw = _decode_raw_object(event.object)
+        raw = (event := _decode_raw_event(line)).object
         if event.type == "DELETED":
             return _key_of_raw(raw), None, _metadata_field(raw, "resourceVersion")
         raw.metadata.pop(MANAGED_FIELDS, None)

@@ -98,6 +98,21 @@ def test_survivors_of_a_large_collection_are_skipped_until_they_are_unfrozen(
     assert frozen() is None
 
 
+def test_frozen_garbage_is_freed_in_a_process_whose_heap_keeps_growing(untouched: None, monkeypatch) -> None:
+    gc.freeze()
+    python_gc.enable_adaptive_gc()
+    survivor, living = Cycle(), [[] for _ in range(100_000)]
+    frozen = weakref.ref(survivor)
+    del survivor
+    living += ([] for _ in range(100_000))
+    assert frozen() is not None
+    monkeypatch.setattr(python_gc, "UNFREEZE_INTERVAL_S", 0.0)
+    monkeypatch.setattr(python_gc.sys, "getallocatedblocks", lambda: len(living))
+    while frozen() is not None and len(living) < 500_000:
+        living += ([] for _ in range(10_000))
+    assert frozen() is None
+
+
 def test_a_command_delays_only_its_first_collection(monkeypatch):
     at_exit, before = [], (gc.get_threshold(), list(gc.callbacks))
     monkeypatch.setattr(python_gc.atexit, "register", at_exit.append)

@@ -40,7 +40,7 @@ class GracePeriod:
     def __init__(self, seconds: float, clock: Clock):
         self._clock = clock
         self._deadline = clock.monotonic() + min(seconds, pods.MAX_GRACE_PERIOD_S)
-        self._shortened = asyncio.Event()
+        self._interruptions: list[asyncio.Timeout] = []
 
     @property
     def remaining_s(self) -> float:
@@ -50,11 +50,23 @@ class GracePeriod:
         deadline = self._clock.monotonic() + seconds
         if deadline < self._deadline:
             self._deadline = deadline
-            self._shortened.set()
+            for interruption in self._interruptions:
+                if not interruption.expired():
+                    interruption.reschedule(0)
 
-    async def wait_shortened(self) -> None:
-        await self._shortened.wait()
-        self._shortened.clear()
+    async def run_unless_shortened(self, work: Awaitable[Any]) -> bool:
+        """Await `work`. If the period is shortened meanwhile, cancel it and return False."""
+        self._interruptions.append(interruption := asyncio.timeout(None))
+        try:
+            async with interruption:
+                await work
+        except TimeoutError:
+            if not interruption.expired():
+                raise
+            return False
+        finally:
+            self._interruptions.remove(interruption)
+        return True
 
 
 class StopListener(Protocol):
@@ -128,16 +140,8 @@ class ContainerTerminator:
         """Stop a container, and repeat the runtime call whenever the grace period is shortened."""
         while True:
             left_s = max(grace.remaining_s, MIN_GRACE_S)
-            stopping = asyncio.ensure_future(self._driver.stop_container(container_id, left_s, signal))
-            shortened = asyncio.ensure_future(grace.wait_shortened())
-            try:
-                await asyncio.wait((stopping, shortened), return_when=asyncio.FIRST_COMPLETED)
-                if stopping.done():
-                    stopping.result()
-                    return
-            finally:
-                stopping.cancel()
-                shortened.cancel()
+            if await grace.run_unless_shortened(self._driver.stop_container(container_id, left_s, signal)):
+                return
 
     async def _run_pre_stop_hook(
         self,
@@ -149,9 +153,8 @@ class ContainerTerminator:
     ) -> None:
         target = ProbeTarget(status.container.id, container, self._pod_ips(pod))
         running = asyncio.ensure_future(run_hook(self._driver, target, hook, grace.remaining_s))
-        shortened = asyncio.ensure_future(grace.wait_shortened())
         try:
-            await asyncio.wait((running, shortened), return_when=asyncio.FIRST_COMPLETED)
+            await grace.run_unless_shortened(asyncio.wait((running,)))
             if not running.done():  # the hook's own timeout is now too long
                 await _wait_within_grace_period((running,), grace)
             if running.done() and (warning := running.result()):
@@ -161,7 +164,6 @@ class ContainerTerminator:
             self._log.warning("a preStop hook failed", pod=pods.key(pod), container=container["name"], error=str(error))
         finally:
             running.cancel()
-            shortened.cancel()
 
     def _pod_ips(self, pod: Pod) -> Sequence[str]:
         sandbox = self._pleg.pod(pods.uid(pod)).ready_sandbox
@@ -172,14 +174,11 @@ async def _wait_within_grace_period(tasks: Collection[asyncio.Task[Any]], grace:
     """Wait until the tasks have finished, or the grace period ends. Raises their exceptions."""
     left = set(tasks)
     while left and grace.remaining_s > 0:
-        shortened = asyncio.ensure_future(grace.wait_shortened())
         try:
             async with cluster_time.timeout(grace.remaining_s):
-                await asyncio.wait({*left, shortened}, return_when=asyncio.FIRST_COMPLETED)
+                await grace.run_unless_shortened(asyncio.wait(left, return_when=asyncio.FIRST_COMPLETED))
         except TimeoutError:
             return  # rounding can leave a remainder that is too small for the clock
-        finally:
-            shortened.cancel()
         for end in [item for item in left if item.done()]:
             end.result()
             left.discard(end)

@@ -16,6 +16,7 @@ from kubus.actors.kubelet.pods.pod_workers.dependencies import INTERMEDIATE_STAT
 from kubus.actors.kubelet.pods.pod_workers.pod_state import PodState
 from kubus.actors.kubelet.pods.pod_workers.stray_processes import kill_stray_processes
 from kubus.actors.kubelet.status.container_status import DEADLINE_EXCEEDED, has_initialized
+from kubus.api.client.api_client import ignore_response
 from kubus.api.errors import ApiError
 from kubus.api.meta import is_terminating
 from kubus.api.objects.pods import is_terminal
@@ -136,10 +137,9 @@ class PodTermination:
     async def _delete_from_api(self) -> None:
         uid = self._state.pod["metadata"]["uid"]
         await self._deps.writer.wait_until_written(uid)
+        name, namespace = pods.name(self._state.pod), pods.namespace(self._state.pod)
         try:
-            await self._deps.api.delete(
-                "pods", pods.name(self._state.pod), pods.namespace(self._state.pod), uid=uid, grace_period_s=0
-            )
+            await self._deps.api.delete("pods", name, namespace, uid=uid, grace_period_s=0, decode=ignore_response)
         except ApiError as error:
             if error.reason not in ("NotFound", "Conflict"):
                 raise
