@@ -7,6 +7,9 @@ from kubus.cli import overview
 from kubus.cluster import exits
 from kubus.runtime.process import python_gc
 
+# These commands talk only to the bus and to Unix sockets, and run no code of the user.
+COMMANDS_WITHOUT_TLS = frozenset({"status", "call", "kill"})
+
 
 def main() -> None:
     """Entry point of the console script."""
@@ -41,9 +44,21 @@ def _run_command_line() -> None:
     if len(sys.argv) == 2 and sys.argv[1] in overview.HELP_OPTIONS:
         print(overview.format_help(), flush=True)
         return
+    if not COMMANDS_WITHOUT_TLS.isdisjoint(sys.argv[1:2]):
+        _import_asyncio_without_tls()
     from kubus.cli.root import kubus
 
     kubus.main(prog_name="kubus")
+
+
+def _import_asyncio_without_tls() -> None:
+    """Import asyncio as a Python without OpenSSL does, which saves a quarter of its cost. `ssl` stays usable."""
+    if "ssl" not in sys.modules:
+        sys.modules["ssl"] = None  # type: ignore[assignment]  # makes its import fail
+        try:
+            import asyncio  # noqa: F401
+        finally:
+            del sys.modules["ssl"]
 
 
 def __getattr__(name: str) -> object:

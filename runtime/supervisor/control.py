@@ -129,10 +129,11 @@ class SupervisorControlServer:
     async def _handle_status(self, request: StatusRequest, context: Context) -> Status:
         supervisor = self._supervisor
         children = list(supervisor.core.children.values())
-        leads = await asyncio.gather(*map(self._is_leader, children)) if request.leaders else [None] * len(children)
         pids = [os.getpid(), supervisor.link.pid if supervisor.link is not None else 0]
         pids += [child.pid for child in children]
-        memory = await asyncio.to_thread(_memory_mb, pids) if request.memory else [0.0] * len(pids)
+        measured = asyncio.get_running_loop().run_in_executor(None, _memory_mb, pids) if request.memory else None
+        leads = await asyncio.gather(*map(self._is_leader, children)) if request.leaders else [None] * len(children)
+        memory = await measured if measured else [0.0] * len(pids)
         now = supervisor.clock.monotonic()
         itself = SupervisorStatus(
             pid=pids[0],

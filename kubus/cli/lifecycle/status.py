@@ -3,7 +3,6 @@
 import contextlib
 import json
 import re
-import shutil
 import sys
 import time
 from pathlib import Path
@@ -127,6 +126,8 @@ def _watch(cluster: "Cluster", output: str, interval_s: float) -> None:
 
 
 def _print_frame(document: dict[str, Any]) -> None:
+    import shutil
+
     if sys.stdout.isatty():
         width, height = shutil.get_terminal_size()
         echo(CLEAR_SCREEN + "\n".join(fit_to_screen(document, width, height - 1)))  # the cursor takes the last line

@@ -33,10 +33,14 @@ StatusDocument = dict[str, Any]
 
 async def fetch_cluster_status(connection: AsyncConnection) -> StatusDocument:
     """Raises BusError if the supervisor of this machine does not respond."""
-    survey = await connection._machines.survey(StatusRequest())
-    findings = await asyncio.gather(*(_fetch_findings(connection.data_dir, each) for each in survey))
-    document = merge_statuses(survey, findings)
-    datastore, tolerance = await fetch_control_plane_health(connection, survey)
+    survey = await connection._machines.survey()
+    # A supervisor takes as long to measure memory and to find the leaders as the checks take, and they need neither.
+    detailed, findings, (datastore, tolerance) = await asyncio.gather(
+        connection._machines.ask_again(survey, StatusRequest()),
+        asyncio.gather(*(_fetch_findings(connection.data_dir, each) for each in survey)),
+        fetch_control_plane_health(connection, survey),
+    )
+    document = merge_statuses(detailed, findings)
     document |= msgspec.to_builtins({"datastore": datastore, "control_plane": tolerance})
     config = recorded_config_if_readable(connection.data_dir)
     document["simulation"] = describe_simulation(config) if config else ""

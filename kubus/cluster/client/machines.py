@@ -81,6 +81,14 @@ class Machines:
             found[key] = replace(first, machine=replace(first.machine, nodes=nodes))
         return list(found.values())
 
+    async def ask_again(self, survey: Sequence[MachineStatus], request: StatusRequest) -> list[MachineStatus]:
+        """Repeat a survey with another request, without waiting again for the machines that did not respond."""
+
+        async def ask(found: MachineStatus) -> MachineStatus:
+            return await self._ask(found.machine, request) if found.status else found
+
+        return await asyncio.gather(*map(ask, survey))
+
     async def arrivals(self, present: Sequence[Machine]) -> AsyncIterator[Machine]:
         """Yield each other machine once, when it has joined or started and responds. The iterator never ends."""
         nodes = {node for machine in present for node in machine.nodes}

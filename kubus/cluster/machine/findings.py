@@ -5,6 +5,7 @@
 
 import asyncio
 import datetime
+import functools
 import pwd
 import sys
 import time
@@ -86,6 +87,7 @@ async def _find_runtime_problems(data_dir: Path, status: Status) -> list[str]:
     return await find_runtime_problems(data_dir, kubelets & real)
 
 
+@functools.cache  # actors share a user, and a lookup that fails asks every source of users
 def _user_name(user: int) -> str:
     try:
         return pwd.getpwuid(user).pw_name

@@ -71,6 +71,12 @@ atexit.register(lambda: print(*(name for name in {*sys.modules} - before if hasa
     packages = [name.partition(".")[0] for name in modules if not name.startswith("_")]
     assert set(packages) - sys.stdlib_module_names <= {"kubus", *libraries}
     assert 0 < packages.count("kubus") <= max_own_modules
+    assert words[0] == SCRIPT or {"ssl", "shutil"}.isdisjoint(packages)
+
+
+def test_ssl_can_be_imported_after_a_command_that_left_it_out(temporary):
+    report = "import atexit; atexit.register(lambda: print(__import__('ssl').__name__))\n"
+    assert temporary.run(PYTHON, "-I", "-c", report + COMMAND, "status").splitlines()[-1] == "ssl"
 
 
 @pytest.mark.parametrize("setup", ["pass", "gc.disable()", "gc.freeze()"])

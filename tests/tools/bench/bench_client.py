@@ -1,6 +1,7 @@
 """What a script or a shell waits for: Kubus' client and commands, beside the usual tools on the same cluster.
 
 The commands run from the wheel, because an editable installation adds an import hook to each start of Python.
+`status_ratio` is the time of `kubus status` divided by that of importing its libraries. Its target is at most 1.7.
 """
 
 import itertools
@@ -54,11 +55,12 @@ def request_figures(cluster: kubus.Cluster, official: kubernetes.client.CoreV1Ap
 def command_figures(cluster: kubus.Cluster) -> Figures:
     environment = cluster.environment() | {"PATH": installed.search_path(wheel=True)}
     environment["KUBECACHEDIR"] = str(installed.temporary_directory())
+    environment.pop("PYTHONDONTWRITEBYTECODE", None)  # libraries without bytecode would make every ratio look good
 
     def run(*words: str) -> None:
         subprocess.run(words, env=environment, cwd=installed.WORKING_DIRECTORY, stdout=subprocess.DEVNULL, check=True)
 
-    yield from in_turns(
+    turns = in_turns(
         STARTS,
         help=partial(run, "kubus", "--help"),
         kubectl=partial(run, "kubectl", "get", "nodes"),
@@ -66,6 +68,9 @@ def command_figures(cluster: kubus.Cluster) -> Figures:
         libraries=partial(run, "python", "-c", "import click, msgspec, zmq"),
         script=partial(run, "python", "-c", SCRIPT),
     )
+    durations_ms = dict(turns)
+    yield from durations_ms.items()
+    yield "status_ratio", durations_ms["status_ms"] / durations_ms["libraries_ms"]
 
 
 def figures() -> Figures:
