@@ -8,9 +8,36 @@ import os
 import resource
 import subprocess
 import sys
+import time
+from collections.abc import Mapping
 from pathlib import Path
 
 import psutil
+
+IDLE_CORES = 0.25  # more than the heartbeats of thousands of simulated nodes need
+IDLE_WINDOW_S, IDLE_TIMEOUT_S = 1.0, 300.0
+
+
+def process_cpu_s(processes: Mapping[str, psutil.Process]) -> dict[str, float]:
+    return {name: sum(process.cpu_times()[:2]) for name, process in processes.items()}
+
+
+def machine_cpu_s() -> float:
+    """Return the CPU time of the kernel and of all processes, including those that have exited."""
+    times = psutil.cpu_times()
+    return float(times.user + times.nice + times.system + times.irq + times.softirq)
+
+
+def wait_until_idle(processes: Mapping[str, psutil.Process]) -> None:
+    """Wait until processes have finished their earlier work, so that a measurement does not pay for it."""
+    deadline_s = time.monotonic() + IDLE_TIMEOUT_S
+    while True:
+        before_s = sum(process_cpu_s(processes).values())
+        time.sleep(IDLE_WINDOW_S)
+        cores = (sum(process_cpu_s(processes).values()) - before_s) / IDLE_WINDOW_S
+        if cores < IDLE_CORES:
+            return
+        assert time.monotonic() < deadline_s, f"{', '.join(processes)} still use {cores:.2f} cores"
 
 
 class Spent:

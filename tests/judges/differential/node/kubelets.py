@@ -26,7 +26,7 @@ from kubus.containerd.paths import ContainerdPaths, containerd_paths
 from kubus.node.images import builtin
 from kubus.node.machine import CGROUP_ROOT
 from tests.judges.conformance.access import Api
-from tests.judges.differential.reference import feature_set, need
+from tests.judges.differential.reference import VERSION, feature_set, need
 from tests.support.cluster import NODE_ADDRESS, STARTUP_TIMEOUT_S, Cluster
 from tests.support.polling import eventually
 from tests.support.real_tier import need_real
@@ -80,30 +80,32 @@ class Nodes:
 
 
 @contextlib.contextmanager
-def started() -> Iterator[Nodes]:
-    """Yield the cluster once both Nodes are ready."""
-    kubelet = need("kubelet")
+def started(*, with_reference: bool = True) -> Iterator[Nodes]:
+    """Yield the cluster once its Nodes are ready. Without the reference, it needs no program of Kubernetes."""
+    kubelet = need("kubelet") if with_reference else None
+    version = feature_set().version if with_reference else VERSION
     need_real()
     with contextlib.ExitStack() as stack:
         directory = Path(tempfile.mkdtemp(prefix="kubus-reference-", dir="/var/tmp"))
         stack.callback(shutil.rmtree, directory)
         directory.chmod(0o755)
         (directory / "resolv.conf").write_text(RESOLV_CONF)
-        cluster = Cluster(real=True, config=_cluster_config(directory))
+        cluster = Cluster(real=True, config=_cluster_config(directory, version))
         stack.callback(cluster.forget)
         stack.callback(cluster.purge)
         cluster.up()
         nodes = Nodes(cluster, Api(cluster), directory)
-        stack.enter_context(_reference_kubelet(kubelet, nodes))
+        if kubelet:
+            stack.enter_context(_reference_kubelet(kubelet, nodes))
         yield nodes
 
 
-def _cluster_config(directory: Path) -> str:
+def _cluster_config(directory: Path, version: str) -> str:
     kubelet = {"clusterDNS": [CLUSTER_DNS], "resolvConf": str(directory / "resolv.conf")}
     return yaml.safe_dump(
         {
             "name": "nodes",
-            "kubernetes_version": feature_set().version,
+            "kubernetes_version": version,
             "feature_gates": dict.fromkeys(FEATURE_GATES, True),
             "apiserver": {"bind": NODE_ADDRESS, "kubelet_certificate_authority": str(directory / "kubelet-ca.crt")},
             "nodes": {
