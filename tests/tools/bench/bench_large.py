@@ -35,28 +35,16 @@ DEPLOYMENTS = "/apis/apps/v1/namespaces/{}/deployments"
 POD_SPEC = {"containers": [{"name": "app", "image": "app", "resources": {"requests": {"cpu": "100m"}}}]}
 
 
-class Observed:
-    """A running simulated cluster, and measurements of its processes and nodes."""
+class ObservedApi:
+    """Measurements of the Pods and nodes of any cluster."""
 
-    def __init__(self, cluster: Cluster, ready_s: float = 0.0) -> None:
-        self.cluster = cluster
-        self.ready_s = ready_s  # the duration of `kubus up`
-        self.target = Target(cluster.data_dir / "kubeconfig")
+    def __init__(self, target: Target) -> None:
+        self.target = target
         self._ready_since = self._ready_conditions()
 
     def call(self, method: str, path: str, body: Object | None = None) -> Object:
         with contextlib.closing(Connection(self.target)) as connection:
             return connection.call(method, path, body)
-
-    def processes(self) -> dict[str, psutil.Process]:
-        return {actor["name"]: psutil.Process(actor["pid"]) for actor in self.cluster.status()["actors"]}
-
-    def restarts(self) -> int:
-        return sum(actor["restarts"] for actor in self.cluster.status()["actors"])
-
-    def health(self) -> Figures:
-        yield "restarts", self.restarts()
-        yield "not_ready", self.nodes_that_were_not_ready()
 
     def available_pods(self) -> int:
         deployments = self.call("GET", DEPLOYMENTS.format("default"))["items"]
@@ -79,6 +67,25 @@ class Observed:
             for condition in node["status"]["conditions"]
             if condition["type"] == "Ready"
         }
+
+
+class Observed(ObservedApi):
+    """A running simulated cluster of Kubus, whose processes can be measured too."""
+
+    def __init__(self, cluster: Cluster, ready_s: float = 0.0) -> None:
+        super().__init__(Target(cluster.data_dir / "kubeconfig"))
+        self.cluster = cluster
+        self.ready_s = ready_s  # the duration of `kubus up`
+
+    def processes(self) -> dict[str, psutil.Process]:
+        return {actor["name"]: psutil.Process(actor["pid"]) for actor in self.cluster.status()["actors"]}
+
+    def restarts(self) -> int:
+        return sum(actor["restarts"] for actor in self.cluster.status()["actors"])
+
+    def health(self) -> Figures:
+        yield "restarts", self.restarts()
+        yield "not_ready", self.nodes_that_were_not_ready()
 
 
 @contextlib.contextmanager

@@ -62,13 +62,14 @@ def current_setup() -> dict[str, str]:
         "system": platform.freedesktop_os_release()["PRETTY_NAME"],
         "kernel": ".".join(platform.release().split(".")[:2]),
         "python": platform.python_version(),
-        "kubernetes": _version(reference.need("kube-apiserver")),
-        "etcd": _version(etcd_programs.need("etcd")),
-        "containerd": _version("containerd"),
+        "kubernetes": version_of(reference.need("kube-apiserver")),
+        "etcd": version_of(etcd_programs.need("etcd")),
+        "containerd": version_of("containerd"),
+        "kwok": version_of(kwok) if (kwok := reference.find("kwok")) else "not installed",
     }
 
 
-def _version(program: str) -> str:
+def version_of(program: str) -> str:
     return re.findall(r"\d+\.\d+\.\d+", _output(program, "--version"))[0]
 
 
