@@ -1,4 +1,4 @@
-"""Renders the benchmarks page and the README's figures from the results file: python -m tests.tools.bench.page
+"""Renders the benchmarks page and the other pages' figures from the results file: python -m tests.tools.bench.page
 
 In the templates, `{PART.FIGURE UNIT}` is a median, `{PART.FIGURE / PART.FIGURE}` is a ratio of medians, and `{NAME}` is
 a fact about the run or a generated table. Their prose must hold whatever the figures are.
@@ -11,21 +11,29 @@ from pathlib import Path
 from tests.support.pages import ROOT
 from tests.tools.bench import results
 from tests.tools.bench.figures import rounded
+from tests.tools.bench.parts import PAGE_PARTS
 from tests.tools.bench.results import Run
 
 TEMPLATES = Path(__file__).parent / "templates"
-PAGE, README = ROOT / "docs/reference/benchmarks.md", ROOT / "README.md"
+PAGE = ROOT / "docs/reference/benchmarks.md"
+# The templates of single sections. Each replaces the section that has its heading.
+SECTIONS = {ROOT / "README.md": "headlines.md", ROOT / "docs/getting-started/comparison.md": "comparison.md"}
+OPTIONAL_SIDES = ("rollout.kwok.", "kubelet.reference.")  # a part leaves them out if their programs are missing
 PLACEHOLDER = re.compile(r"\{([\w.-]+)(?: / ([\w.-]+)|([^{}]*))\}")
-README_SECTION = re.compile(r"^## Performance\n.*?(?=\n## )", re.M | re.S)
 MISSING = "not measured"
 RATIO_DIGITS = 2
 HEADLINE_DIGITS = 2  # a third digit would be less than the variation between runs
 
 
 def median(run: Run, reference: str) -> float | None:
-    """Return None for a figure that a failed part did not reach. Raises KeyError for one that does not exist."""
+    """Return None for a figure that the run did not reach or left out. Raises KeyError for one that does not exist."""
     part_name, _, figure = reference.partition(".")
+    if part_name in PAGE_PARTS.keys() - run.parts.keys():  # the part is newer than the run
+        return None
     part = run.parts[part_name]
+    measured_sides = {name.partition(".")[0] for name in part.samples}
+    if reference.startswith(OPTIONAL_SIDES) and figure.partition(".")[0] not in measured_sides:
+        return None
     return statistics.median(part.samples[figure]) if part.is_complete or figure in part.samples else None
 
 
@@ -68,16 +76,17 @@ def fill(template: str, run: Run, digits: int = 3) -> str:
 
 
 def render(run: Run) -> dict[Path, str]:
-    """Return the content that the page and the README must have."""
-    before, after = README_SECTION.split(README.read_text())
-    return {
-        PAGE: fill((TEMPLATES / "benchmarks.md").read_text(), run),
-        README: before + fill((TEMPLATES / "headlines.md").read_text(), run, HEADLINE_DIGITS) + after,
-    }
+    """Return the content that each page must have."""
+    pages = {PAGE: fill((TEMPLATES / "benchmarks.md").read_text(), run)}
+    for path, template in SECTIONS.items():
+        section = fill((TEMPLATES / template).read_text(), run, HEADLINE_DIGITS)
+        before, after = re.split(rf"(?ms)^{re.escape(section.splitlines()[0])}\n.*?(?=\n## )", path.read_text())
+        pages[path] = before + section + after
+    return pages
 
 
 def write(run: Run, directory: Path | None = None) -> None:
-    """Update the page and the README, or write copies of them into a directory."""
+    """Update the pages, or write copies of them into a directory."""
     for path, text in render(run).items():
         destination = directory / path.name if directory else path
         destination.write_text(text)

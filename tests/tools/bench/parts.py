@@ -23,6 +23,7 @@ PAGE_PARTS = {
     "fault-cost": "bench_release:fault_figures",
     "size": "bench_size:figures",
     "client": "bench_client:figures",
+    "kubelet": "bench_kubelet:figures",
     "operations": "bench_kubernetes:operations_figures",
     "distinct": "bench_kubernetes:distinct_figures",
     "requests": "bench_requests:figures",
@@ -30,6 +31,7 @@ PAGE_PARTS = {
     "scheduling": "bench_kubernetes:scheduling_figures",
     "image-cache": "bench_image_cache:figures",
     "rest": "bench_paired:rest_figures",
+    "rollout": "bench_rollout:figures",
     "large-release": "bench_release:release_figures",
     "large": "bench_release:checkout_figures",
 }
@@ -58,7 +60,6 @@ OTHER_PARTS = {
     "state-group": "bench_state_group",
     "beside": "bench_beside_etcd",
     "scheduler": "bench_scheduler",
-    "kubelet": "bench_kubelet",
     "readiness": "bench_readiness",
     "redaction": "bench_redaction",
     "docker": "bench_docker",
