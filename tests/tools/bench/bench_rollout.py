@@ -9,6 +9,7 @@ left out unless tests/tools/bench/kwok.py finds its programs.
 """
 
 import argparse
+import asyncio
 import contextlib
 import time
 from collections.abc import Callable, Mapping, Sequence
@@ -16,6 +17,7 @@ from collections.abc import Callable, Mapping, Sequence
 import psutil
 
 from tests.support.cluster import Cluster
+from tests.support.polling import until
 from tests.tools.bench import kwok
 from tests.tools.bench.bench_large import DEPLOYMENTS, GIVE_UP_S, REPLICAS, ObservedApi, deployment, simulated_cluster
 from tests.tools.bench.bench_release import InstalledCluster, installed_release
@@ -31,18 +33,18 @@ Processes = Mapping[str, psutil.Process]
 
 
 def phase(name: str, processes: Processes, begin: Callable[[], object], is_done: Callable[[], bool]) -> Figures:
-    def resident_mb() -> float:
-        return sum(process.memory_info().rss for process in processes.values()) / 1e6
+    resident_mb: list[float] = []
 
-    peak_mb, before_s, begin_s = resident_mb(), process_cpu_s(processes), time.perf_counter()
+    def sample_and_check() -> bool:
+        resident_mb.append(sum(process.memory_info().rss for process in processes.values()) / 1e6)
+        return is_done()
+
+    before_s, begin_s = process_cpu_s(processes), time.perf_counter()
     begin()
-    while not is_done():
-        assert time.perf_counter() - begin_s < GIVE_UP_S, f"the Pods are not {name} after {GIVE_UP_S:.0f} s"
-        time.sleep(POLL_S)
-        peak_mb = max(peak_mb, resident_mb())
+    asyncio.run(until(sample_and_check, f"the Pods are {name}", GIVE_UP_S, interval_s=POLL_S))
     duration_s, after_s = time.perf_counter() - begin_s, process_cpu_s(processes)
     yield f"{name}_s", duration_s
-    yield f"{name}_peak_mb", peak_mb
+    yield f"{name}_peak_mb", max(resident_mb)
     yield f"{name}_cpu_s", sum(after_s.values()) - sum(before_s.values())
     for process, cpu_s in after_s.items():
         yield f"{name}_cpu_s.{process}", cpu_s - before_s[process]
