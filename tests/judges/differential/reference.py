@@ -140,7 +140,7 @@ class Reference:
     `namespace` names an existing network namespace to run in. `flags` adds flags by program name, as in
     `{"kube-controller-manager": ["--node-monitor-grace-period=1h"]}`; they override the defaults. The bearer token in
     `token` and in `kubeconfig` belongs to the group system:masters. With `for_benchmarks`, etcd syncs its writes to
-    disk and the Go runtime keeps its default settings, as in production.
+    disk and the Go runtime keeps its default settings, as in production. `etcd` replaces the usual program.
     """
 
     def __init__(
@@ -151,10 +151,11 @@ class Reference:
         namespace: str = "",
         flags: Mapping[str, Sequence[str]] | None = None,
         for_benchmarks: bool = False,
+        etcd: str = "",
     ) -> None:
         wanted = {"kube-apiserver": True, "kube-controller-manager": controllers, "kube-scheduler": scheduler}
         self._programs = {name: need(name) for name, is_wanted in wanted.items() if is_wanted}
-        self._programs["etcd"] = etcd_programs.need("etcd")
+        self._programs["etcd"] = etcd or etcd_programs.need("etcd")
         self._flags = flags or {}
         self._for_benchmarks = for_benchmarks
         self._processes: dict[str, subprocess.Popen[bytes]] = {}

@@ -16,16 +16,15 @@ from packaging.version import Version
 
 from kubus.harness import network
 from tests.judges.differential import reference
-from tests.support import etcd_programs
 from tests.support.polling import eventually
 from tests.tools.bench.bench_api import Target
 from tests.tools.bench.connection import Connection, Object, send_all
 from tests.tools.bench.results import version_of
 
 CONTROL_PLANE = ("kube-apiserver", "kube-controller-manager", "kube-scheduler")
-# With an older etcd, the API server rejects the streaming lists of KWOK's informers. KWOK then renews each Lease from
-# an outdated copy, which fails with a conflict.
-OLDEST_ETCD = "3.5.13"
+# With etcd 3.5.1, which the other benchmarks use, the API server rejects the streaming lists of KWOK's informers. KWOK
+# then renews each Lease from an outdated copy, which fails with a conflict.
+OLDEST_ETCD = "3.6"
 LEASE_S = 200  # it is renewed after a quarter of this time
 WORKERS = 32  # KWOK's default of 4 would wait for one response after the other
 NODES_TIMEOUT_S = 600.0
@@ -59,7 +58,7 @@ def obstacle() -> str:
     """Return why KWOK cannot run here, or an empty string."""
     if missing := [name for name in ("kwok", *CONTROL_PLANE) if reference.find(name) is None]:
         return f"$KUBUS_REFERENCE_BIN and the PATH lack {', '.join(missing)}"
-    etcd = etcd_programs.find("etcd")
+    etcd = reference.find("etcd")
     if etcd is None or Version(version_of(etcd)) < Version(OLDEST_ETCD):
         return f"it needs etcd {OLDEST_ETCD} or newer in $KUBUS_REFERENCE_BIN"
     return "" if os.geteuid() == 0 else "its network namespace needs root"
@@ -131,7 +130,8 @@ def started(nodes: int) -> Iterator[Kwok]:
         namespace = network.plain(f"kubus-kwok-{os.getpid()}")
         stack.callback(namespace.remove)
         stack.enter_context(reference.entered(namespace.name))
-        plane = reference.Reference(controllers=True, scheduler=True, flags=FLAGS, for_benchmarks=True)
+        etcd = reference.need("etcd")
+        plane = reference.Reference(controllers=True, scheduler=True, flags=FLAGS, for_benchmarks=True, etcd=etcd)
         directory = stack.enter_context(plane).directory
         (directory / "kwok.yaml").write_text(yaml.safe_dump_all(_config()))
         log = stack.enter_context((directory / "kwok.log").open("wb"))

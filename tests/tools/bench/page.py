@@ -11,7 +11,6 @@ from pathlib import Path
 from tests.support.pages import ROOT
 from tests.tools.bench import results
 from tests.tools.bench.figures import rounded
-from tests.tools.bench.parts import PAGE_PARTS
 from tests.tools.bench.results import Run
 
 TEMPLATES = Path(__file__).parent / "templates"
@@ -28,8 +27,6 @@ HEADLINE_DIGITS = 2  # a third digit would be less than the variation between ru
 def median(run: Run, reference: str) -> float | None:
     """Return None for a figure that the run did not reach or left out. Raises KeyError for one that does not exist."""
     part_name, _, figure = reference.partition(".")
-    if part_name in PAGE_PARTS.keys() - run.parts.keys():  # the part is newer than the run
-        return None
     part = run.parts[part_name]
     measured_sides = {name.partition(".")[0] for name in part.samples}
     if reference.startswith(OPTIONAL_SIDES) and figure.partition(".")[0] not in measured_sides:

@@ -66,6 +66,7 @@ def current_setup() -> dict[str, str]:
         "etcd": version_of(etcd_programs.need("etcd")),
         "containerd": version_of("containerd"),
         "kwok": version_of(kwok) if (kwok := reference.find("kwok")) else "not installed",
+        "kwok_etcd": version_of(etcd) if (etcd := reference.find("etcd")) else "not installed",
     }
 
 

@@ -29,9 +29,8 @@ def test_a_failed_part_keeps_its_values_and_is_repeated_alone(tmp_path):
         page.fill("{large.misspelled}", results.load(path))
 
 
-def test_a_newer_part_and_a_side_without_its_program_are_not_measured():
+def test_a_side_without_its_program_is_not_measured():
     template = "{rollout.checkout.gone_s}, {rollout.kwok.gone_s}"
-    assert page.fill(template, Run("", SETUP, {})) == "not measured, not measured"
     part = PartResult({"checkout.gone_s": [2]}, is_complete=True)
     run = Run("", SETUP, {"rollout": part})
     assert page.fill(template, run) == "2, not measured"
@@ -64,5 +63,5 @@ def test_the_pages_show_the_recorded_run():
     for path, text in page.render(run).items():
         assert path.read_text() == text, "edit tests/tools/bench/templates, and run `python -m tests.tools.bench.page`"
     # An earlier release that fails at full size cannot be repaired.
-    unfinished = {name for name, part in run.parts.items() if not part.is_complete} - {"large-release"}
+    unfinished = {name for name in parts.PAGE_PARTS if not run.parts[name].is_complete} - {"large-release"}
     assert not unfinished, "run `tox -e bench -- --resume`"
