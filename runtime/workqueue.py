@@ -3,7 +3,7 @@
 It gives the same guarantees as client-go's. A key is never processed by two workers concurrently. A key that is added
 while it is being processed is queued again afterwards. Adding a waiting key has no effect. Delays are independent of
 adds: a key keeps its earliest delay however often it is processed meanwhile. Otherwise each event would replace a
-pending retry with a later one.
+pending retry with a later one. Only `follow_up` withdraws a delay, and only one that it or `retry` has set.
 
 While tracing is on, the time from `get` to `done` is a step, with the causes of the steps that have added the key.
 """
@@ -11,7 +11,7 @@ While tracing is on, the time from `get` to `done` is a step, with the causes of
 import asyncio
 from collections import deque
 from collections.abc import Hashable
-from typing import Any
+from typing import Any, NamedTuple
 
 from kubus.errors import KubusError
 from kubus.runtime import cluster_time, tracing
@@ -50,6 +50,14 @@ class RetryLimiter:
         self._failures.pop(key, None)
 
 
+class _Slot(NamedTuple):
+    """Of the delays in one slot, the earliest applies."""
+
+    key: Any
+    pace: Pace = Pace.DEADLINE  # an advance skips some paces
+    is_follow_up: bool = False
+
+
 class WorkQueue:
     """A queue of keys to reconcile. A worker calls `key = await get()`, processes the key and calls `done(key)`.
 
@@ -64,7 +72,7 @@ class WorkQueue:
         self._dirty: dict[Any, float] = {}  # when each key was added, the oldest first
         self.tracker = WorkTracker(name, self._backlog)
         self._working = self.tracker.running
-        self._timers: dict[tuple[Any, Pace], tuple[float, cluster_time.Timer]] = {}  # an advance skips some paces
+        self._timers: dict[_Slot, tuple[float, cluster_time.Timer]] = {}
         self._waiters: deque[asyncio.Future[None]] = deque()
         self._closed = self._is_paused = False
         self._name, self._tracer = name, tracing.of_process()
@@ -111,6 +119,24 @@ class WorkQueue:
 
         `pace` says how the timer behaves when a test advances the clock. See `Pace`.
         """
+        self._schedule(_Slot(key, pace), delay_s)
+
+    def follow_up(self, key: Any, delay_s: float | None) -> None:
+        """Replace the key's pending follow-up or retry with one after `delay_s`, or with none."""
+        slot = _Slot(key, is_follow_up=True)
+        if waiting := self._timers.pop(slot, None):
+            waiting[1].cancel()
+            self._timer_causes.pop(key, None)
+        if delay_s is not None:
+            self._schedule(slot, delay_s)
+
+    def retry(self, key: Any) -> None:
+        """Like `add_rate_limited`, but `follow_up` replaces this delay."""
+        self.keep_causes(key)
+        self._schedule(_Slot(key, is_follow_up=True), self._limiter.delay_s(key))
+
+    def _schedule(self, slot: _Slot, delay_s: float) -> None:
+        key = slot.key
         if delay_s <= 0:
             self.add(key)
             return
@@ -119,13 +145,13 @@ class WorkQueue:
         if self._tracer.is_on:
             self._timer_causes.add(key, self._tracer.causes())
         due = self._clock.monotonic() + delay_s
-        waiting = self._timers.get((key, pace))
+        waiting = self._timers.get(slot)
         if waiting is not None:
             if waiting[0] <= due:
                 return
             waiting[1].cancel()
-        timer = cluster_time.call_later(delay_s, self._on_timer, key, pace, pace=pace)
-        self._timers[key, pace] = (due, timer)
+        timer = cluster_time.call_later(delay_s, self._on_timer, slot, pace=slot.pace)
+        self._timers[slot] = (due, timer)
 
     def keep_causes(self, key: Any) -> None:
         """Pass the causes of the running step on to the next processing of a key, which must follow."""
@@ -134,9 +160,9 @@ class WorkQueue:
 
     def add_delayed_keys_now(self) -> None:
         """Add all keys that are waiting for a delay or a backoff."""
-        for (key, pace), (_, timer) in list(self._timers.items()):
+        for slot, (_, timer) in list(self._timers.items()):
             timer.cancel()
-            self._on_timer(key, pace)
+            self._on_timer(slot)
 
     def add_rate_limited(self, key: Any) -> None:
         """Add `key` after an exponential backoff, which doubles with each failure until `forget` resets it."""
@@ -205,8 +231,9 @@ class WorkQueue:
         now_s = self._clock.monotonic()
         return Backlog(len(self._dirty), now_s - next(iter(self._dirty.values()), now_s))
 
-    def _on_timer(self, key: Any, pace: Pace) -> None:
-        self._timers.pop((key, pace), None)
+    def _on_timer(self, slot: _Slot) -> None:
+        self._timers.pop(slot, None)
+        key = slot.key
         if self._timer_causes:
             self._causes.add(key, self._timer_causes.pop(key, ()))
         self.add(key)

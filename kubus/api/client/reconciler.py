@@ -151,8 +151,7 @@ class Reconciler:
             self.errors.pop(key, None)
             self._failures.pop(key, None)
             self._queue.forget(key)
-            if requeue_after_s is not None:
-                self._queue.add_after(key, requeue_after_s)
+            self._queue.follow_up(key, requeue_after_s)  # a program may take the next call for the end of this delay
 
     def _retry(self, key: str, description: str) -> None:
         """Record the exception that is being handled, and queue the key with backoff."""
@@ -160,4 +159,4 @@ class Reconciler:
         first_s = self._failures[key].first_s if key in self._failures else now_s
         self._failures[key] = _Failure(first_s, now_s, location_in_traceback(traceback.format_exc()))
         self.errors[key] = description
-        self._queue.add_rate_limited(key)
+        self._queue.retry(key)

@@ -89,6 +89,49 @@ def test_the_given_queue_keeps_its_keys_for_the_next_term(blocking):
     assert actor.begun == ["interrupted", "waiting", "default", "interrupted", "between terms"]
 
 
+@pytest.mark.parametrize(
+    ("results", "own_delay_s", "times"),
+    [
+        pytest.param([8, 8], None, [0, 4, 12], id="a later delay"),
+        pytest.param([8, None], None, [0, 4], id="no delay"),
+        pytest.param([8, None], 6, [0, 4, 6], id="the delay of add_after stays"),
+    ],
+)
+def test_the_latest_result_of_work_replaces_the_earlier_delay(blocking, results, own_delay_s, times):
+    async def work(key):
+        calls.append(actor.clock.monotonic())
+        if len(calls) == 1:
+            actor.spawn(change_later(key), "change")
+            if own_delay_s:
+                actor.queue.add_after(key, own_delay_s)
+        return next(remaining, None)
+
+    async def change_later(key):
+        await actor.clock.sleep(4)
+        actor.queue.add(key)
+
+    (cluster, actor), calls, remaining = blocking, [], iter(results)
+    actor.work = work
+    cluster.run(actor.begin_term(1))
+    cluster.advance(30)
+    assert [round(call - calls[0]) for call in calls] == times
+
+
+def test_a_success_replaces_the_pending_retry(blocking):
+    async def work(key):
+        calls.append(actor.clock.monotonic())
+        if len(calls) == 1:
+            actor.queue.add(key)  # as the change does that has caused a conflict
+            raise KeyError(key)
+        return 8 if len(calls) == 2 else None
+
+    (cluster, actor), calls = blocking, []
+    actor.work = work
+    cluster.run(actor.begin_term(1))
+    cluster.advance(30)
+    assert [round(call - calls[0]) for call in calls] == [0, 0, 8]
+
+
 def test_data_error_is_retried_and_another_exception_ends_the_actor(start_cluster):
     cluster = start_cluster(CONFIG)
     actor = cluster.actors["failing@m1"]
