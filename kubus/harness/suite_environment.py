@@ -43,6 +43,11 @@ def redirected(environment: Mapping[str, str], kubeconfig: Path, read_context: C
     return result | dict.fromkeys(KUBECONFIG_VARIABLES, str(kubeconfig))
 
 
+def is_redirected(name: str) -> bool:
+    """Return whether a variable selects a cluster, so that `redirected` can change or remove it."""
+    return _matches(name, (*KUBECONFIG_VARIABLES, *KUBECONFIG_PATTERNS, *CONTEXT_PATTERNS, *REMOVED_PATTERNS))
+
+
 def named_kubeconfigs(environment: Mapping[str, str]) -> list[str]:
     """Return the paths that the variables of any client name."""
     patterns = (*KUBECONFIG_VARIABLES, *KUBECONFIG_PATTERNS, "KUBE_CONFIG_PATHS")

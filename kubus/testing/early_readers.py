@@ -17,9 +17,12 @@ from types import ModuleType
 
 import pytest
 
+from kubus.harness.suite_environment import is_redirected
+
 # The variables of suite_environment.py, the default path, and the functions that read them.
 _CLUSTER_SETTING = re.compile(r"KUBE_?(CONFIG|CONTEXT|CTX|HOST)|KUBERNETES_|K8S_|HELM_|\.kube\b|load_kube_config")
 _WORDS = (b"KUBE", b"K8S_", b"HELM_", b".kube", b"load_kube_config")  # a quick test before the pattern
+_LITERAL_NAME = re.compile(r"(?<=[(\[])'(\w+)'(?=[,)\]])")  # a whole first argument or subscript, after `ast.unparse`
 _HARMLESS_PACKAGES = {"__main__", "kubus", "pytest", "_pytest", "pluggy", *sys.stdlib_module_names}
 
 
@@ -70,5 +73,10 @@ def _reads_early(node: ast.AST) -> bool:
     if isinstance(node, ast.Call | ast.Subscript):
         subject = ast.unparse(node.func if isinstance(node, ast.Call) else node.value)
         if re.search(r"(environ|environ\.get|getenv|load_kube_config)$", subject):
-            return bool(_CLUSTER_SETTING.search(ast.unparse(node)))
+            return bool(_CLUSTER_SETTING.search(_without_unchanged_names(ast.unparse(node))))
     return any(map(_reads_early, ast.iter_child_nodes(node)))
+
+
+def _without_unchanged_names(source: str) -> str:
+    """A variable such as HELM_BINARY has the same value in the suite, so it is never read too early."""
+    return _LITERAL_NAME.sub(lambda match: match[0] if is_redirected(match[1]) else "", source)
