@@ -3,6 +3,9 @@
 The command stays in this process group, where the terminal and signals to the group reach it directly. A signal to this
 process alone is forwarded. This process stops when the command stops. Under a shell, it also ends by the signal that
 ended the command.
+
+Release 1.0.0 forwarded six signals to the command's descendants too, unless it ran on a terminal. A caller that is no
+shell, such as a CI runner that cancels its job, keeps that behavior.
 """
 
 import contextlib
@@ -23,6 +26,7 @@ from kubus.harness.signal_witness import CATCHABLE_SIGNALS, SignalWitness
 SIGNAL_STATUS_BASE = 128  # as in a shell
 SHELLS = frozenset({"sh", "bash", "dash", "ash", "busybox", "ksh", "ksh93", "mksh", "zsh", "fish"})
 UNWINDING_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
+TREE_SIGNALS = (*UNWINDING_SIGNALS, signal.SIGQUIT, signal.SIGUSR1, signal.SIGUSR2)
 
 
 class CommandResult(NamedTuple):
@@ -117,9 +121,18 @@ def _follow(process: "subprocess.Popen[bytes]", witness: SignalWitness) -> set[i
 def _forward(number: int, pid: int, *, was_sent_to_group: bool) -> None:
     with contextlib.suppress(ProcessLookupError, PermissionError):  # it has exited, or changed its user
         if not was_sent_to_group:
-            os.kill(pid, number)
+            reaches_tree = number in TREE_SIGNALS and not (_is_child_of_shell() or _has_terminal())
+            (_signal_tree if reaches_tree else os.kill)(pid, number)
         elif (group := os.getpgid(pid)) != os.getpgrp():  # a program such as `timeout` has made a group of its own
             os.killpg(group, number)
+
+
+def _has_terminal() -> bool:
+    try:
+        os.close(os.open(os.ctermid(), os.O_RDONLY))
+    except OSError:
+        return False
+    return True
 
 
 def _wait_for_signal() -> int | None:
@@ -140,14 +153,14 @@ def _take_default_action(number: int) -> None:
         signal.pthread_sigmask(signal.SIG_SETMASK, signal.pthread_sigmask(signal.SIG_UNBLOCK, {number}))
 
 
-def _kill_tree(pid: int) -> None:
-    """Kill a process and its descendants. Those that have left its group, such as other guardians, stay."""
+def _signal_tree(pid: int, number: int) -> None:
+    """Signal a process and its descendants. Those that have left its group, such as other guardians, stay."""
     group, root = os.getpgid(pid), psutil.Process(pid)
     for process in [root, *root.children(recursive=True)]:
         with contextlib.suppress(ProcessLookupError, psutil.Error):
             if os.getpgid(process.pid) == group:
-                process.kill()
+                process.send_signal(number)
 
 
 if __name__ == "__main__":  # the guardian's command
-    _kill_tree(int(sys.argv[1]))
+    _signal_tree(int(sys.argv[1]), signal.SIGKILL)

@@ -69,6 +69,25 @@ def test_every_signal_arrives_once(job: Job):
             assert job.received() == [number], (target, number)
 
 
+@pytest.mark.parametrize(("caller", "reaches_child"), [((), True), (("sh", "-c", '"$@"; exit $?', "sh"), False)])
+def test_only_a_caller_that_is_no_shell_also_signals_the_children_of_the_command(caller, reaches_child):
+    """Release 1.0.0 did so for every caller without a terminal."""
+    script = 'trap "echo trapped >&2" USR1; "$@" & while :; do wait; done'
+    words = [*caller, sys.executable, "-c", WRAPPER, "sh", "-c", script, "sh", sys.executable, "-c", PRINTER]
+    pipes = {"stdout": subprocess.PIPE, "stderr": subprocess.PIPE}
+    with subprocess.Popen(words, **pipes, text=True, start_new_session=True) as process:
+        try:
+            child = psutil.Process(int(process.stdout.readline()))
+            wrapper = child.parent().parent()
+            wrapper.send_signal(signal.SIGUSR1)
+            assert process.stderr.readline() == "trapped\n"
+            if not reaches_child:
+                child.send_signal(LAST_SIGNAL)
+            assert int(process.stdout.readline()) == (signal.SIGUSR1 if reaches_child else LAST_SIGNAL)
+        finally:
+            os.killpg(process.pid, signal.SIGKILL)
+
+
 def test_a_stop_and_its_end_reach_both_processes(job: Job):
     for number in (signal.SIGTSTP, signal.SIGSTOP):
         for stopped, continued in (
