@@ -101,10 +101,12 @@ def judge_recovery(
 def time_per_value(operations: Iterable[Operation]) -> float:
     """Return how long the faster reads of a set need for each value, or 0 without such reads.
 
-    It includes a read's fixed cost, so it overestimates the time for a larger set.
+    It includes a read's fixed cost, so it overestimates the time for a larger set. On a busy machine, that cost
+    dominates the reads of a small set, so the larger half of the reads is also judged alone.
     """
-    times_s = sorted((each.end_s - each.start_s) / each.size for each in operations if each.size)
-    return times_s[len(times_s) // 4] if times_s else 0.0
+    reads = sorted((each for each in operations if each.size), key=attrgetter("size"))
+    samples = (sorted(_duration_s(each) / each.size for each in part) for part in (reads, reads[len(reads) // 2 :]))
+    return min(times_s[len(times_s) // 4] for times_s in samples) if reads else 0.0
 
 
 def _find_slow_set_reads(reads: Sequence[Operation], value_read_s: float) -> Iterator[str]:

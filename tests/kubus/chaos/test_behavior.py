@@ -72,6 +72,11 @@ def test_a_set_may_be_read_more_slowly_only_as_it_grows(size, doubts):
     assert (found.failures, len(found.doubts)) == ([], doubts)
 
 
+def test_the_fixed_cost_of_reading_a_small_set_hardly_counts():
+    reads = [read([], 0, 0.08, key=None, size=size) for size in range(25, 425, 25)]
+    assert time_per_value(reads) == 0.08 / 350
+
+
 @pytest.mark.parametrize(("later_s", "doubts"), [(2, 1), (0.9, 0)])
 def test_slow_reads_do_not_recover_merely_because_the_set_grows(later_s, doubts):
     reads = [
