@@ -46,7 +46,7 @@ class _Version(TypedDict, total=False):
 
 
 class _StoredStatus(TypedDict, total=False):
-    """The part of a response that the writer reads. The rest of a Pod would take three times as long to decode."""
+    """The part of a response that the writer reads. The rest of the Pod is not decoded."""
 
     metadata: _Version
     status: dict[str, Any]

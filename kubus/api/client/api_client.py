@@ -486,7 +486,7 @@ def check_selector_types(*selectors: str) -> None:
 
 
 def ignore_response(body: bytes) -> Object:
-    """A `decode` for a caller that does not read the response. Parsing a Pod costs more than sending its request."""
+    """A `decode` for a caller that does not read the response."""
     return {}
 
 
