@@ -82,4 +82,6 @@ def test_safe(run_example, example, check):
 
 def test_change_of_members(run_example):
     verdict = run_example("etcd_members.py", Outcome.PASSED)
-    assert re.search(r"linearizable.*2 faults struck meanwhile \(drop the packets.*; remove the isolated", verdict)
+    assert re.search(
+        r"linearizable.*2 faults struck meanwhile\s+Tested:\s+drop the packets.*\s+remove the isolated", verdict
+    )
