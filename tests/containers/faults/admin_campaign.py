@@ -60,6 +60,7 @@ FIRST_SECRETS = 50
 SECRETS_PREFIX = b"/registry/secrets/default/"
 RECOVERY_S = 120.0  # for a cluster on a busy machine to serve again after a restart
 KILLED = 137
+LOCK_WAIT = "Waiting for another administrative command"
 
 
 class Command(NamedTuple):
@@ -248,7 +249,7 @@ class Campaign:
         printed = self.hosts[step.machine].run(f'{{ {step.line} 2>&1 & {fault} wait $!; echo "exit $?"; }}')
         output, _, status = printed.rpartition("exit ")
         assert "Traceback" not in output, f"{step.line}: {output}"
-        if step.fault == "none" and int(status) == 0 and "Waiting for" not in output:
+        if step.fault == "none" and int(status) == 0 and LOCK_WAIT not in output:
             self._durations_s[step.command] = time.monotonic() - began
         return int(status), output
 
