@@ -3,7 +3,7 @@
 It gives the same guarantees as client-go's. A key is never processed by two workers concurrently. A key that is added
 while it is being processed is queued again afterwards. Adding a waiting key has no effect. Delays are independent of
 adds: a key keeps its earliest delay however often it is processed meanwhile. Otherwise each event would replace a
-pending retry with a later one. Only `follow_up` withdraws a delay, and only one that it or `retry` has set.
+pending retry with a later one. `follow_up` withdraws only a delay that it or `retry` has set.
 
 While tracing is on, the time from `get` to `done` is a step, with the causes of the steps that have added the key.
 """
@@ -124,11 +124,19 @@ class WorkQueue:
     def follow_up(self, key: Any, delay_s: float | None) -> None:
         """Replace the key's pending follow-up or retry with one after `delay_s`, or with none."""
         slot = _Slot(key, is_follow_up=True)
-        if waiting := self._timers.pop(slot, None):
-            waiting[1].cancel()
-            self._timer_causes.pop(key, None)
+        self._cancel(slot)
         if delay_s is not None:
             self._schedule(slot, delay_s)
+
+    def cancel_delays(self, key: Any) -> None:
+        """Withdraw the delays of `add_after` and `add_rate_limited`, for a key whose object is gone."""
+        for pace in Pace:
+            self._cancel(_Slot(key, pace))
+
+    def _cancel(self, slot: _Slot) -> None:
+        if waiting := self._timers.pop(slot, None):
+            waiting[1].cancel()
+            self._timer_causes.pop(slot.key, None)
 
     def retry(self, key: Any) -> None:
         """Like `add_rate_limited`, but `follow_up` replaces this delay."""

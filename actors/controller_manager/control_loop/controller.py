@@ -128,6 +128,7 @@ class Controller:
         self._handlers: list[tuple[Informer, Handler]] = []
         self._handlers_after_sync: list[tuple[Informer, Handler]] = []
         self._failures: dict[str, Failure] = {}
+        self._deleted: set[str] = set()  # keys whose object was deleted since their last reconcile began
         self.waits: dict[str, list[Wait]] = {}  # by key; the reconcile after a deletion removes the entry
         self._throttled: dict[str, asyncio.TimerHandle] = {}
         self._turns = Turns(MAX_LARGE_BATCHES, self._on_turn_granted)
@@ -227,6 +228,8 @@ class Controller:
                 return
             ordered = sorted(affected) if isinstance(affected, set | frozenset) else affected  # for reproducible runs
             if keys := [*ordered, *sorted(self.expectations.observe(resource, name, new))]:
+                if new is None and name in keys:
+                    self._deleted.add(name)
                 is_change = informer.has_synced and not self._is_replaying
                 self.triggers.enqueue(keys, describe_change(resource, name, old, new) if is_change else None)
 
@@ -301,6 +304,9 @@ class Controller:
             self.queue.keep_causes(key)
             self.queue.add_after(key, wait_s, Pace.CLEANUP)  # almost always, the awaited event comes first
             return 0.0
+        if key in self._deleted:  # its deadline could be a year away; this reconcile sets what is still needed
+            self._deleted.remove(key)
+            self.queue.cancel_delays(key)
         began, cpu_s, decided_s = self.clock.monotonic(), environment.cpu_time(), 0.0
         has_turn, is_deferred, trigger = self._turns.holds(key), False, self.triggers.take(key)
         try:

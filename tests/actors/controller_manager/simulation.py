@@ -109,6 +109,9 @@ class SimulatedQueue:
         due = self.clock.monotonic() + delay_s
         self.timers[key] = min(due, self.timers.get(key, due))
 
+    def cancel_delays(self, key: str) -> None:
+        self.timers.pop(key, None)
+
     def add_rate_limited(self, key: str) -> None:
         self.add_after(key, self.limiter.delay_s(key))
 
