@@ -107,6 +107,8 @@ tested:
   - actors/kubelet/volumes/test_static_data.py::test_a_pod_waits_only_for_data_that_its_node_should_have
   Host mounts:
   - actors/kubelet/volumes/test_cluster_keys.py::test_keys_are_masked_when_a_parent_directory_is_mounted
+  Unresponsive nodes:
+  - simulated/limitations/test_cluster_limitations.py::test_node_is_not_ready_before_kubernetes_grace_period_ends
   Node annotations:
   - simulated/limitations/test_cluster_limitations.py::test_nodes_have_no_ttl_annotation
   Rejected Pods:

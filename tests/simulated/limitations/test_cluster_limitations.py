@@ -3,11 +3,14 @@
 The tests share one in-process cluster, and each uses objects with its own names.
 """
 
+import signal
 from collections.abc import Iterator
+from datetime import datetime
 
 import jwt
 import pytest
 
+from kubus.api.meta import get_condition
 from kubus.simulation.cluster import InProcessCluster
 from tests.actors.apiserver.api_harness import pod
 from tests.judges.conformance.pods import Space
@@ -63,6 +66,19 @@ def test_etcd_metrics_are_absent(space):
 
 def test_kubeadm_finds_no_cluster_info(space):
     assert not Space(space.api, "kube-public").has("configmaps", "cluster-info")
+
+
+def test_node_is_not_ready_before_kubernetes_grace_period_ends():
+    with InProcessCluster(nodes=1, seed=SEED) as cluster:
+        machine = cluster.machines["w1"]
+        for process in (machine.processes["kubelet@w1"], machine.supervisor.process):
+            process.send_signal(signal.SIGSTOP)
+        cluster.advance(60)
+        whole = spaces_of(cluster)[1]
+        ready = get_condition(whole.get("nodes", "w1")["status"]["conditions"], "Ready")
+        lease = Space(whole.api, "kube-node-lease").get("coordination.k8s.io/v1/leases", "w1")
+    silence = datetime.fromisoformat(ready["lastTransitionTime"]) - datetime.fromisoformat(lease["spec"]["renewTime"])
+    assert ready["status"] == "Unknown" and 39 <= silence.total_seconds() < 48
 
 
 def test_nodes_have_no_ttl_annotation(whole):
