@@ -49,7 +49,9 @@ ALERTS = (
     "kubernetes_healthcheck == 0",
     "aggregator_unavailable_apiservice == 1",
     "apiserver_request_terminations_total > 0",
-    'apiserver_request_total{code=~"5.."} > 0',
+    # As in Kubernetes, /readyz fails while the server starts, and `kubus up` may have asked then.
+    'apiserver_request_total{code=~"5..", subresource!="/readyz"} > 0',
+    'changes(apiserver_request_total{code=~"5.."}[1h]) > 0',
     'rest_client_requests_total{code=~"5.."} > 0',
     "histogram_quantile(0.01, apiserver_client_certificate_expiration_seconds_bucket) < 7 * 86400",
 )
