@@ -165,7 +165,8 @@ def test_command_coverage_records_only_real_runs_of_the_installed_script(tmp_pat
     script, other, log = tmp_path / "kubus", tmp_path / "other", tmp_path / "log"
     for program in (script, other):
         program.write_text(f"import site; site.addsitedir({str(tmp_path)!r})")
+    (link := tmp_path / "link").symlink_to(script)
     command_coverage.start(tmp_path, script, log)
-    for words in ([script, "snapshot", "save"], [script, "up", "--help"], [other, "down"]):
+    for words in ([script, "snapshot", "save"], [script, "up", "--help"], [other, "down"], [link, "list"]):
         assert subprocess.run([sys.executable, *words], capture_output=True, check=True).stderr == b""
-    assert log.read_text() == "snapshot save\n"
+    assert log.read_text() == "snapshot save\nlist\n"

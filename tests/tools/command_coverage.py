@@ -18,14 +18,16 @@ from tests.support import installed
 LOG = Path(sys.prefix) / "kubus-commands.log"
 HOOK = (
     "import os, sys; words = sys.orig_argv[1:]; "
-    "words[:1] == [{script!r}] and not {{'-h', '--help'}} & set(words) and os.access({log!r}, os.W_OK) "
+    # The GitHub action calls the script through a link. A relative path could not be resolved in a deleted directory.
+    "words and os.path.isabs(words[0]) and os.path.realpath(words[0]) == {script!r} "
+    "and not {{'-h', '--help'}} & set(words) and os.access({log!r}, os.W_OK) "
     "and (log := open({log!r}, 'a')) and (log.write(' '.join(words[1:4]) + '\\n'), log.close())\n"
 )
 
 
 def start(site_packages: Path, script: Path, log: Path) -> None:
     log.write_text("")
-    (site_packages / "kubus_command_coverage.pth").write_text(HOOK.format(script=str(script), log=str(log)))
+    (site_packages / "kubus_command_coverage.pth").write_text(HOOK.format(script=str(script.resolve()), log=str(log)))
 
 
 def commands(group: click.Group = kubus) -> Iterator[str]:
