@@ -7,9 +7,12 @@ from kubus.simulation.campaign.seeded_run import run_seed
 from tests.kubus.simulation.seeds import membership_options
 from tests.support.seeds import tiered
 
+# 0 runs the whole cluster. With 16, a cut-off master rules out every change, so only long_seeds.py runs that seed.
+SEEDS = [*range(1, 8), 0, *range(8, 16), *range(17, 21)]
+
 
 @pytest.mark.parametrize("is_liveness", [False, True], ids=["passing faults", "permanent faults"])
-@pytest.mark.parametrize("seed", tiered([*range(1, 8), 0, *range(8, 20)], in_ci=8))  # 0 runs the whole cluster
+@pytest.mark.parametrize("seed", tiered(SEEDS, in_ci=8))
 def test_the_members_change_safely(seed, is_liveness):
     result = run_seed(membership_options(is_liveness=is_liveness), seed)
     mode = "--membership --liveness" if is_liveness else "--membership"
