@@ -19,7 +19,6 @@ import contextlib
 import json
 import os
 import socket
-import struct
 from collections.abc import Callable, Collection, Iterable
 from ipaddress import ip_address, ip_network
 from pathlib import Path
@@ -41,6 +40,7 @@ from kubus.api.machine import nftables
 from kubus.api.machine.network import instance_id, proxy_table
 from kubus.api.machine.port_claims import Claim, PortClaims
 from kubus.api.objects import ingress
+from kubus.runtime.linux.sockets import peer_pid
 from kubus.runtime.objects import Object
 from kubus.runtime.system.command import CommandError, run
 from kubus.runtime.system.files import write_if_changed
@@ -197,7 +197,7 @@ class RootlessPortClaims:
         """Return whether a cluster of root serves a port, for which it binds no socket. Raises OSError."""
         with socket.socket(socket.AF_UNIX) as api:
             api.connect(str(self._api_socket))
-            pid = struct.unpack("3i", api.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, 12))[0]
+            pid = peer_pid(api)
         # RootlessKit runs on the host. Its PID is 0 if this node has a PID namespace of its own.
         return bool(pid) and f" @{_lock_name(port)}\n".encode() in Path(f"/proc/{pid}/net/unix").read_bytes()
 

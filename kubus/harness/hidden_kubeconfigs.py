@@ -42,6 +42,11 @@ class HidingError(Exception):
 class HiddenKubeconfigs:
     """Hides the kubeconfigs that this process's environment leads to, until `close`. Raises HidingError."""
 
+    # mypy cannot infer these for macOS, where their assignments are unreachable.
+    variables: dict[str, str]
+    _process: subprocess.Popen[str]
+    _prefix: list[str]
+
     def __init__(self, kubeconfig: Path, scratch_dir: Path) -> None:
         if sys.platform != "linux":
             raise HidingError("that needs the mount namespaces of Linux")
