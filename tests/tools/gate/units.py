@@ -71,8 +71,8 @@ REQUIRED = [
     ),
     on_current("provider", 15, f"{PROVIDER} {E2E}/test_provider_files.py", workers=3, splits_files=True),
     # Earlier releases
-    on_current("compatibility", 8, "compatibility", workers=4, splits_files=True),
-    Unit("upgrade", 3, each(UPGRADE + "::*[{}]", f"0.1.0 {releases.LATEST}"), workers=2, splits_files=True),
+    on_current("compatibility", 8, "compatibility", workers=7, splits_files=True),
+    Unit("upgrade", 3, each(UPGRADE + "::*[{}]", f"0.1.0 {releases.LATEST}"), workers=3, splits_files=True),
     # The verdicts of the testing features, with planted bugs
     Unit(
         "buggy-store",
@@ -83,7 +83,7 @@ REQUIRED = [
         splits_files=True,
     ),
     # The first seed with which all members of etcd lose power at once
-    Unit("databases", 4, f"{FAULTS}/long_examples.py", seeds=[seed(3)], workers=4, splits_files=True),
+    Unit("databases", 4, f"{FAULTS}/long_examples.py", seeds=[seed(3)], workers=5, splits_files=True),
     Unit("operators", 15, f"{OPERATORS}/long_planted_bugs.py", is_timing_dependent=True, workers=4, splits_files=True),
     # Outside judges
     Unit(
@@ -92,7 +92,7 @@ REQUIRED = [
         "judges/apps",
         # No package index has these programs.
         allowed_skips=[f"judges/apps/long_test_tools.py::*{tool}*" for tool in ("skaffold", "kuttl", "chainsaw")],
-        workers=2,
+        workers=4,
     ),
     Unit("api", 6, f"{DIFFERENTIAL}/api/long_api.py", seeds=[seed(877700)]),
     Unit("libraries", 6, f"{LIBRARIES}::*[1.37]", seeds=[seed(479753)]),
