@@ -4,7 +4,7 @@ import signal
 
 import pytest
 
-from tests.tools.gate.unit import owners
+from tests.tools.gate.unit import matches, owners
 from tests.tools.gate.units import all_units
 
 
@@ -18,8 +18,12 @@ def pytest_sessionstart(session: pytest.Session) -> None:
         signal.signal(signal.SIGINT, lambda *_: None)
 
 
+@pytest.hookimpl(trylast=True)  # after conftest.py has sorted the tests
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    units = all_units().values()
+    by_name = all_units()
+    units = by_name.values()
     deselected = {item for item in items if config.option.unit not in owners(item.nodeid, units)}
     config.hook.pytest_deselected(items=list(deselected))
     items[:] = [item for item in items if item not in deselected]
+    if first := by_name[config.option.unit].first:
+        items.sort(key=lambda item: not matches(first, item.nodeid))

@@ -42,6 +42,7 @@ class Unit:
     allowed_skips: Sequence[str] = ()  # selectors
     workers: int = 1  # pytest processes, which take whole files; clusters mostly wait, so several fit on a core
     splits_files: bool = False  # the workers take single tests, which must not depend on each other
+    first: str = ""  # the selector of a file with many short tests, which the order by timeouts would leave to the end
 
     @property
     def paths(self) -> list[str]:

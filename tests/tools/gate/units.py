@@ -59,7 +59,13 @@ REQUIRED = [
     on_current(
         "e2e", 17, f"{CONTROL_PLANE_EXAMPLE} {E2E}/long_data_safety.py::*[private-*", takes_the_rest=True, workers=5
     ),
-    Unit("nodes", 11, f"containers/nodes {FAULTS} {E2E}/long_virtual_disks.py", workers=5),
+    Unit(
+        "nodes",
+        11,
+        f"containers/nodes {FAULTS} {E2E}/long_virtual_disks.py",
+        workers=5,
+        first=f"{FAULTS}/test_disk_faults.py",
+    ),
     on_current(
         "endurance",
         5,
