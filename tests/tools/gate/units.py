@@ -78,7 +78,7 @@ REQUIRED = [
     on_current("provider", 15, f"{PROVIDER} {E2E}/test_provider_files.py", workers=3, splits_files=True),
     # Earlier releases
     on_current("compatibility", 8, "compatibility", workers=7, splits_files=True),
-    Unit("upgrade", 3, each(UPGRADE + "::*[{}]", f"0.1.0 {releases.LATEST}"), workers=3, splits_files=True),
+    Unit("upgrade", 3, each(UPGRADE + "::*[{}]", f"0.1.0 {releases.LATEST}"), workers=2, splits_files=True),
     # The verdicts of the testing features, with planted bugs
     Unit(
         "buggy-store",
