@@ -47,71 +47,71 @@ def booted(name: str, minutes: float, classes: str, *preparations: str) -> Unit:
 
 REQUIRED = [
     # In one process, from seeds
-    Unit("components", 5, "simulated actors/controller_manager", workers=3, splits_files=True),
+    Unit("components", 4, "simulated actors/controller_manager", workers=3, splits_files=True),
     Unit(
         "simulation",
-        11,
+        7,
         each(SIMULATION + "::test_{}", "seeds_pass liveness_seeds_pass some_membership_seeds_pass")
         + each("kubus/simulation/test_{}.py", "liveness membership"),
         seeds=[Seeds("KUBUS_SIM_SEEDS", 0, 50)],
     ),
     # Clusters
     on_current(
-        "e2e", 17, f"{CONTROL_PLANE_EXAMPLE} {E2E}/long_data_safety.py::*[private-*", takes_the_rest=True, workers=5
+        "e2e", 25, f"{CONTROL_PLANE_EXAMPLE} {E2E}/long_data_safety.py::*[private-*", takes_the_rest=True, workers=5
     ),
     Unit(
         "nodes",
-        11,
+        9,
         f"containers/nodes {FAULTS} {E2E}/long_virtual_disks.py",
         workers=5,
         first=f"{FAULTS}/test_disk_faults.py",
     ),
     on_current(
         "endurance",
-        5,
+        4,
         f"containers/soak {RUNS_ONCE}",
         seeds=[seed(1)],
         allowed_skips=[f"{RUNS_ONCE}::*frozen*"],  # that test needs cgroup v1
         workers=3,
         splits_files=True,
     ),
-    on_current("provider", 15, f"{PROVIDER} {E2E}/test_provider_files.py", workers=3, splits_files=True),
+    on_current("provider", 16, f"{PROVIDER} {E2E}/test_provider_files.py", workers=3, splits_files=True),
     # Earlier releases
-    on_current("compatibility", 8, "compatibility", workers=7, splits_files=True),
+    on_current("compatibility", 7, "compatibility", workers=4, splits_files=True),
     Unit("upgrade", 3, each(UPGRADE + "::*[{}]", f"0.1.0 {releases.LATEST}"), workers=2, splits_files=True),
     # The verdicts of the testing features, with planted bugs
     Unit(
         "buggy-store",
-        10,
+        14,
         each(STORE + "::test_verdicts[{}]", "functions-raise-pods commands-return-service"),
         seeds=[seed(0)],
         workers=2,
         splits_files=True,
     ),
     # The first seed with which all members of etcd lose power at once
-    Unit("databases", 4, f"{FAULTS}/long_examples.py", seeds=[seed(3)], workers=5, splits_files=True),
-    Unit("operators", 15, f"{OPERATORS}/long_planted_bugs.py", is_timing_dependent=True, workers=4, splits_files=True),
+    Unit("databases", 4, f"{FAULTS}/long_examples.py", seeds=[seed(3)], workers=4, splits_files=True),
+    Unit("operators", 8, f"{OPERATORS}/long_planted_bugs.py", is_timing_dependent=True, workers=4, splits_files=True),
     # Outside judges
     Unit(
         "apps",
-        5,
+        3,
         "judges/apps",
         # No package index has these programs.
         allowed_skips=[f"judges/apps/long_test_tools.py::*{tool}*" for tool in ("skaffold", "kuttl", "chainsaw")],
-        workers=4,
+        workers=2,
     ),
-    Unit("api", 6, f"{DIFFERENTIAL}/api/long_api.py", seeds=[seed(877700)]),
-    Unit("libraries", 6, f"{LIBRARIES}::*[1.37]", seeds=[seed(479753)]),
+    Unit("api", 4, f"{DIFFERENTIAL}/api/long_api.py", seeds=[seed(877700)]),
+    Unit("libraries", 3, f"{LIBRARIES}::*[1.37]", seeds=[seed(479753)]),
     Unit(
         "life-cycles",
-        4,
+        3,
         each(DIFFERENTIAL + "/{}", "scenarios/long_scenarios.py::test_generated* node/long_node.py::test_pods_agree"),
         seeds=[Seeds("KUBUS_SCENARIO_SEEDS", 8820000, 100), Seeds("KUBUS_NODE_SEEDS", 145686920, 30)],
         workers=2,
     ),
     # Both ends of the supported Pythons and libraries
     Unit("python-oldest", 5, commands=with_readme("lowest")),
-    Unit("python-newest", 10, commands=with_readme("newest")),
+    Unit("python-newest", 6, commands=with_readme("newest")),
 ]
 
 ON_DOCKER = f"KUBUS_TEST_RUNTIME=docker {PYTEST}"
