@@ -17,7 +17,12 @@ from kubus.actors.controller_manager.control_loop.discovery import ResourceType,
 from kubus.actors.controller_manager.control_loop.execute import CONCURRENT_WRITES
 from kubus.actors.controller_manager.control_loop.triggers import describe_change
 from kubus.actors.controller_manager.garbage_collector.collect import OwnerState, collect_object
-from kubus.actors.controller_manager.garbage_collector.graph import GraphNode, OwnershipGraph, build_graph_node
+from kubus.actors.controller_manager.garbage_collector.graph import (
+    GraphNode,
+    OwnershipGraph,
+    build_graph_node,
+    group_and_kind,
+)
 from kubus.api.errors import ApiError, none_if_not_found
 from kubus.api.meta import Object
 from kubus.bus import BusError
@@ -112,7 +117,7 @@ class GarbageCollector(Controller):
             return (OwnerState.DELETING_DEPENDENTS if owner.is_deleting_dependents else OwnerState.EXISTS), True
         if owner is not None and owner.namespace not in ("", item.namespace):
             self._report_invalid_owner(item, reference)
-        type_ = self._kinds.get((reference["apiVersion"].rpartition("/")[0], reference["kind"]))
+        type_ = self._kinds.get(group_and_kind(reference["apiVersion"], reference["kind"]))
         if type_ is not None and type_.namespaced and not item.namespace:
             return OwnerState.UNRESOLVABLE, True
         if uid in self._absent:
@@ -172,11 +177,16 @@ class GarbageCollector(Controller):
         except (ApiError, BusError) as error:
             self.log.info("discovery failed", error=str(error))
             return False
-        self._kinds |= {(type_.api_version.rpartition("/")[0], type_.kind): type_ for type_ in discovered.types}
+        served = {group_and_kind(type_.api_version, type_.kind): type_ for type_ in discovered.types}
+        self._kinds |= served
         wanted = {type_.resource: type_ for type_ in discovered.types if _supports_garbage_collection(type_)}
         if not discovered.failures:  # a group whose discovery failed may still exist
             for resource in sorted(self._types.keys() - wanted.keys()):
                 self._stop_watching_resource(resource)
+            if vanished := self._kinds.keys() - served.keys():
+                # The dependents of a deleted CRD's objects still need its kind, to find that their owners are gone.
+                for kind in vanished - self.graph.kinds_of_missing_owners():
+                    del self._kinds[kind]
         added = [type_ for resource, type_ in wanted.items() if resource not in self._types]
         informers = [self._watch_metadata(type_) for type_ in added]
         await self._wait_for_sync(informers)

@@ -71,6 +71,10 @@ def build_graph_node(resource: str, api_version: str, kind: str, obj: ReadOnlyOb
     )
 
 
+def group_and_kind(api_version: str, kind: str) -> tuple[str, str]:
+    return api_version.rpartition("/")[0], kind
+
+
 class OwnershipGraph:
     def __init__(self) -> None:
         self._items: dict[str, GraphNode] = {}
@@ -135,6 +139,16 @@ class OwnershipGraph:
 
     def uids_of_resource(self, resource: str) -> list[str]:
         return [item.uid for item in self._items.values() if item.resource == resource]
+
+    def kinds_of_missing_owners(self) -> set[tuple[str, str]]:
+        """Return the group and kind of each owner that a dependent names, but that is not in the graph."""
+        return {
+            group_and_kind(reference["apiVersion"], reference["kind"])
+            for owner in self._dependents.keys() - self._items.keys()
+            for dependent in self._dependents[owner]
+            for reference in self._items[dependent].owners
+            if reference["uid"] == owner
+        }
 
     def _is_live_owner(self, item: GraphNode, reference: OwnerReference) -> bool:
         owner = self._items.get(reference["uid"])
