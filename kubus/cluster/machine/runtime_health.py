@@ -20,6 +20,7 @@ from pathlib import Path
 from kubus.containerd.container_processes import read_proc_file
 from kubus.containerd.installed_runtimes import is_shim
 from kubus.containerd.paths import ContainerdPaths, containerd_paths, shim_socket
+from kubus.runtime.linux.sockets import peer_pid
 from kubus.runtime.supervisor import process
 from kubus.runtime.supervisor.child import is_cpu_starved
 from kubus.runtime.supervisor.spec import RestartPolicy
@@ -29,7 +30,6 @@ MAX_RESPONSE_BYTES = 4096  # closing a connection with unread data would make th
 DOCKER_REQUEST = b"GET /_ping HTTP/1.0\r\n\r\n"
 # A ttrpc request that names no method, which a shim answers with an error. Its methods can wait for a slow runc.
 SHIM_REQUEST = struct.pack("!IIBB", 8, 1, 1, 0) + b"\x0a\x06health"  # length, stream, type, flags; the service
-PEER_CREDENTIALS = struct.Struct("3i")  # PID, user ID and group ID
 
 
 async def find_runtime_problems(data_dir: Path, nodes: Collection[str]) -> list[str]:
@@ -102,10 +102,7 @@ def _connect(path: str) -> Iterator[socket.socket]:
 def _daemon_pid(connection: socket.socket) -> int:
     if sys.platform != "linux":
         return 0
-    pid: int
-    pid, _, _ = PEER_CREDENTIALS.unpack(
-        connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, PEER_CREDENTIALS.size)
-    )
+    pid = peer_pid(connection)
     if pid != 1:
         return pid
     # systemd has created the socket, and has passed it to the daemon.
