@@ -66,7 +66,9 @@ def run(unit: Unit, lock: int, *, exit_first: bool = False) -> Result:
     environment["PATH"] = os.pathsep.join([str(Path(sys.executable).parent), os.environ["PATH"]])
     environment[report.VARIABLE] = str(report_file.resolve())
     began_s = time.monotonic()
-    with log.open("w") as output, tempfile.TemporaryDirectory(prefix="kubus-gate-") as scratch:
+    with log.open("w") as output, tempfile.TemporaryDirectory(prefix="kubus-gate-", dir="/var/tmp") as scratch:
+        # Otherwise each test file of each worker would build the provider's images. They are too large for a tmpfs.
+        environment.setdefault("KUBUS_TEST_NODE_CACHE", f"{scratch}/node-cache")
         process = subprocess.Popen(
             ["bash", "-exc", script_of(unit, exit_first=exit_first)],
             stdin=subprocess.DEVNULL,

@@ -166,6 +166,12 @@ def test_skips_and_excuses_are_recorded_and_limited():
     assert recorded("excuses") == {"listed": {"retries": 2}, "unlisted": {}, "excessive": {"retries": 3}}
 
 
+def test_a_unit_starts_with_the_file_that_it_names_as_first():
+    define("Unit('a', 1, 'long_b.py long_c.py', first='long_c.py')", b="pass", c="pass")
+    gate()
+    assert re.findall(r"long_(.).py::test_it PASSED", Path(".gate/a.log").read_text()) == ["c", "b"]
+
+
 def test_a_parallel_unit_names_each_failure_once():
     define(
         "Unit('a', 1, 'long_crash.py long_skip.py', workers=2)",
