@@ -5,10 +5,11 @@ of those parts and a template that it shares with the others. Unlike decompressi
 operation that holds the GIL. A thread can therefore unpack all documents without waiting for the event loop each time.
 """
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Sequence
 from functools import cached_property
 from itertools import compress
-from operator import and_, eq, not_
+from operator import and_, attrgetter, eq, not_
+from typing import TypeVar
 
 from kubus.runtime.time_slice import Steps
 
@@ -17,8 +18,12 @@ DOCUMENT_BYTES = range(1024, 64 << 10)  # smaller ones save too little, and larg
 MAX_OWN_FRACTION = 0.25  # of a document; if more of it differs, it begins a new template
 MAX_LENGTHS = 64  # different numbers of tokens, at which a packer forgets all its patterns
 MAX_VARIANTS = 4  # patterns of one length; equally long replicas can still be too unlike for one template
-KEYS_PER_STEP, DOCUMENTS_PER_STEP = 4096, 4  # to examine and to pack without yielding; a document takes up to 2 ms
+# Packing waits for this many changes, because the first few documents of each workload only give the template.
+DOCUMENTS_PER_BATCH = 4096
+DOCUMENTS_PER_STEP = 4  # to pack without yielding; a document takes up to 2 ms
 _SEPARATOR = b'"'
+
+HolderT = TypeVar("HolderT")
 
 
 def unpack(template: bytes, parts: bytes) -> bytes:
@@ -26,17 +31,17 @@ def unpack(template: bytes, parts: bytes) -> bytes:
 
 
 def pack_in_steps(
-    keys: Iterable[bytes], is_due: Callable[[bytes], bool], pack: Callable[[bytes, "Packer"], None]
+    holders: Sequence[HolderT], is_due: Callable[[HolderT], bool], pack: Callable[[HolderT, "Packer"], None]
 ) -> Steps[None]:
-    """Call `pack` for each of the present keys that `is_due`. The collection may change whenever this yields."""
-    packer, packed = Packer(), 0
-    for examined, key in enumerate(list(keys), 1):
-        if is_due(key):
-            pack(key, packer)
-            packed += 1
-        if packed == DOCUMENTS_PER_STEP or examined % KEYS_PER_STEP == 0:
-            packed = 0
-            yield
+    """Call `pack` for each holder of a document that `is_due`. Sorting by key brings the replicas together."""
+    packer = Packer()
+    for first in range(0, len(holders), DOCUMENTS_PER_BATCH):
+        due = sorted(filter(is_due, holders[first : first + DOCUMENTS_PER_BATCH]), key=attrgetter("key"))
+        for number, holder in enumerate(due, 1):
+            pack(holder, packer)
+            if number % DOCUMENTS_PER_STEP == 0:
+                yield
+        yield
 
 
 class _Pattern:

@@ -122,6 +122,7 @@ from kubus.runtime.actor import Actor, CannotServe
 from kubus.runtime.clock import ClusterClock
 from kubus.runtime.exposition import Collector
 from kubus.runtime.histograms import DurationHistograms
+from kubus.runtime.linux import libc
 from kubus.runtime.problems import add_permanent_problem
 from kubus.runtime.process import logging
 from kubus.runtime.system.files import write_if_changed
@@ -132,7 +133,7 @@ from kubus.runtime.user_files.files import UserFileError
 
 EVENTS_STORAGE_PREFIX = b"/registry/events/"  # shared by the core and events.k8s.io groups
 LEASES_STORAGE_PREFIX = b"/registry/coordination.k8s.io/leases/"
-PACKING_TICK_S = 10.0  # between two searches for old Pods in the cache
+PACKING_TICK_S = 4.0  # the changed Pods of this time stay unpacked, which is about 30 MB at the highest write rate
 BOOKMARK_TICK_S = 5.0  # granularity of the bookmark period
 
 
@@ -286,7 +287,7 @@ class ApiServerActor(Actor):
         self.spawn(self._https.close_idle_connections(), "connection sweep")
         self.spawn(self._handler.deadlines.run_sweep_loop(), "request timeouts")
         self.spawn(self._send_bookmarks(), "bookmarks")
-        self.spawn(self._pack_old_pods(), "packing")
+        self.spawn(self._pack_pods(), "packing")
         self.spawn(self._extensions.run(), "custom resources")
         self.spawn(
             DefaultConfigReconciler(self.cache, self.clock, self._write_as_apiserver).run(), "flow control objects"
@@ -573,11 +574,12 @@ class ApiServerActor(Actor):
             else:
                 return
 
-    async def _pack_old_pods(self) -> None:
+    async def _pack_pods(self) -> None:
         """Only Pods are numerous and similar enough."""
         while True:
             await asyncio.sleep(PACKING_TICK_S)
-            await run_in_slices(self.cache.for_prefix(PODS_PREFIX).pack_old_entries())
+            if await run_in_slices(self.cache.for_prefix(PODS_PREFIX).pack_entries()):
+                libc.release_free_memory()
 
     async def _send_bookmarks(self) -> None:
         while True:

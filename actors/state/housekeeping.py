@@ -22,10 +22,11 @@ from kubus.bus.periodic import next_period
 from kubus.bus.record import Empty
 from kubus.runtime import cluster_time
 from kubus.runtime.clock import Clock
+from kubus.runtime.linux import libc
 from kubus.runtime.time_slice import run_in_slices
 
-# Above this size of superseded versions, only the last SHORT_HISTORY_RETENTION_S are retained. The history also keeps
-# the recent current versions from being packed, so it costs more memory than its own size.
+# Above this size of superseded versions, only the last SHORT_HISTORY_RETENTION_S are retained. Both limits apply to
+# the unpacked size, which is the same on all members.
 HISTORY_SOFT_LIMIT_BYTES = 128 << 20
 SHORT_HISTORY_RETENTION_S = 30.0  # longer than the lag of a healthy reader
 HISTORY_HARD_LIMIT_BYTES = 512 << 20  # above this size, no history is retained
@@ -89,14 +90,14 @@ class Housekeeping:
         self._committer = service.committer
         self._clock = clock
         self._log = log
-        self._compacted = asyncio.Event()
-        self._compacted.set()  # a compaction before the restart may have left something to free
+        self._may_free_memory = asyncio.Event()
+        self._may_free_memory.set()  # a compaction before the restart may have left something to free
         self._expiry_changed = asyncio.Event()
         self._committer.leadership_listeners.append(lambda leads: self._expiry_changed.set())
 
     def on_applied(self, applied: AppliedCommand) -> None:
         if isinstance(applied.command, CompactCommand):
-            self._compacted.set()
+            self._may_free_memory.set()
         elif isinstance(applied.command, GrantCommand):
             self._expiry_changed.set()
 
@@ -134,6 +135,8 @@ class Housekeeping:
         store, wanted = self._store, 0
         for tick in itertools.count(1):
             await next_period(COMPACTION_TICK_S)
+            if store.is_packing_due:
+                self._may_free_memory.set()
             if tick == AGES_REQUEST_TICK:
                 await self._adopt_history_ages(peers)
             due = self._compactor.tick(
@@ -167,12 +170,13 @@ class Housekeeping:
                 self._compactor.adopt(self._clock.monotonic(), ages)
 
     async def free_compacted_history(self) -> None:
-        """Free the compacted revisions and pack the old values, in small steps so that requests are not delayed."""
+        """Free the compacted revisions and pack the values, in small steps so that requests are not delayed."""
         while True:
-            await self._compacted.wait()
-            self._compacted.clear()
+            await self._may_free_memory.wait()
+            self._may_free_memory.clear()
             if self._store.history.prune(PRUNE_BATCH_SIZE):
-                self._compacted.set()
+                self._may_free_memory.set()
                 await asyncio.sleep(0)
-            else:
-                await run_in_slices(self._store.pack_old_values())
+            elif self._store.is_packing_due:
+                await run_in_slices(self._store.pack_values())
+                libc.release_free_memory()

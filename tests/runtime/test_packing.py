@@ -2,6 +2,7 @@
 
 import random
 
+import msgspec
 import orjson
 import pytest
 
@@ -9,7 +10,7 @@ from kubus.actors.apiserver.storage.cache.entry import Entry, PackedEntry
 from kubus.actors.apiserver.storage.cache.resource_cache import WINDOW_S, ResourceCache
 from kubus.actors.state.messages import Range
 from kubus.actors.state.mvcc.keyspace_hash import collect_versions_to_hash
-from kubus.actors.state.mvcc.store import PackedKeyValue
+from kubus.actors.state.mvcc.versions import PackedKeyValue
 from kubus.actors.state.snapshots import image
 from kubus.actors.state.state_machine.machine import StateMachine
 from kubus.runtime import packing
@@ -21,6 +22,7 @@ PREFIX = b"/registry/pods/"
 def every_collection_is_large(monkeypatch):
     monkeypatch.setattr(packing, "MIN_COLLECTION_BYTES", 0)
     monkeypatch.setattr(packing, "DOCUMENTS_PER_STEP", 3)
+    monkeypatch.setattr(packing, "DOCUMENTS_PER_BATCH", 20)
 
 
 def replica(number: int, phase: str = "Running") -> bytes:
@@ -63,11 +65,16 @@ def test_unlike_documents_stay_unpacked():
     assert not any(packer.pack(orjson.dumps({"data": rng.randbytes(1000).hex()})) for _ in range(20))
 
 
+def read_history(history, key, revision):
+    changes = history.changes_since(revision), history.changes_between(revision, 7)
+    return changes, history.versions_since(key, revision), history.superseded_bytes
+
+
 @pytest.mark.parametrize("seed", range(5))
 def test_a_store_that_packs_answers_like_one_that_does_not(every_collection_is_large, seed):
     rng, machines = random.Random(seed), [StateMachine(), StateMachine()]
     packs, plain = stores = [machine.store for machine in machines]
-    steps, most_packed = iter(()), 0
+    steps, most_packed, most_packed_past = iter(()), 0, 0
     for turn in range(400):
         number = rng.randrange(40)
         key = b"/%d" % number
@@ -78,15 +85,20 @@ def test_a_store_that_packs_answers_like_one_that_does_not(every_collection_is_l
             assert packs.put(key, value) == plain.put(key, value)
         changes = [store.commit() for store in stores]
         assert packs.previous_version(changes[0][0]) == plain.previous_version(changes[1][0])
-        if turn % 30 == 29:
+        if turn % 50 == 49:
             for store in stores:
-                store.compact(store.revision - 5)
-            steps = packs.pack_old_values()
-        next(steps, None)  # so writes also happen during the packing
+                store.compact(store.revision - 35)
+                store.history.prune(turn // 5)
+        if next(steps, "ended") == "ended":  # so writes also happen during the packing
+            steps = packs.pack_values()
         revision, target = rng.randint(plain.compact_revision, plain.revision), rng.choice(["key", "value"])
         for wanted in (Range(key, revision=revision), Range(b"/", b"0", revision=revision, sort_target=target)):
             assert packs.range(wanted) == plain.range(wanted)
+        assert read_history(packs.history, key, revision) == read_history(plain.history, key, revision)
+        past = [kv for versions in packs.history._past.values() for kv in versions]
+        most_packed_past = max(most_packed_past, sum(isinstance(kv, PackedKeyValue) for kv in past))
         most_packed = max(most_packed, sum(isinstance(kv, PackedKeyValue) for kv in packs._live.values()))
+    assert most_packed_past >= 15
     assert most_packed >= 15 and any(isinstance(kv, PackedKeyValue) for kv in packs._live.values())
     assert (packs.live_bytes, packs.current_key_values()) == (plain.live_bytes, plain.current_key_values())
     assert collect_versions_to_hash(packs).hash() == collect_versions_to_hash(plain).hash()
@@ -105,18 +117,35 @@ def old_cache() -> tuple[ResourceCache, list[Entry]]:
 
 def test_a_cache_serves_and_deletes_packed_entries(every_collection_is_large):
     cache, entries = old_cache()
-    steps = cache.pack_old_entries()
+    bodies = [each.body for each in entries]
+    steps = cache.pack_entries()
     next(steps)
     cache.put(changed := Entry.from_stored(entries[10].key, replica(10, "Failed"), 21))
     cache.delete(entries[11].key, 22)
     list(steps)
-    expected = [*entries[:10], changed, *entries[12:]]
-    assert [(each.body, each.revision) for each in cache.entries.values()] == [(e.body, e.revision) for e in expected]
+    bodies[10:12] = [changed.body]
+    assert [each.body for each in cache.entries.values()] == bodies
     assert sum(isinstance(each, PackedEntry) for each in cache.entries.values()) == 16
-    assert cache.delete(entries[19].key, 23).entry.body == entries[19].at_revision(23).body
+    assert cache.delete(entries[19].key, 23).entry.body == Entry.from_stored(b"", replica(19), 23).body
+
+
+def test_a_cache_packs_its_window_once_it_has_a_batch_of_changes(every_collection_is_large):
+    cache, bodies = ResourceCache(PREFIX, {}), []
+    for revision in range(1, 21):
+        assert list(cache.pack_entries()) == []
+        entry = Entry.from_stored(PREFIX + b"%d" % (revision % 2), replica(revision), revision)
+        bodies.append(entry.body)
+        cache.put(entry)
+    list(cache.pack_entries())
+    events = cache.events_since(0)
+    assert [event.entry.body for event in events] == bodies
+    assert [event.previous.body for event in events[2:]] == bodies[:-2]
+    packed = [event.previous for event in events if isinstance(event.previous, PackedEntry)]
+    assert len(packed) == 16, "all but the two that give the template"
+    assert not any(each in bodies for entry in packed for each in msgspec.structs.astuple(entry))
 
 
 def test_a_small_cache_is_not_packed():
     cache, entries = old_cache()
-    list(cache.pack_old_entries())
-    assert list(cache.entries.values()) == entries
+    list(cache.pack_entries())
+    assert not any(isinstance(each, PackedEntry) for each in entries)

@@ -13,8 +13,9 @@ from operator import attrgetter, itemgetter
 from sortedcontainers import SortedList
 
 from kubus.actors.state.messages import KeyValue
+from kubus.actors.state.mvcc.versions import StoredVersion, unpacked
 
-PRUNE_BATCH_SIZE = 1_000  # changes freed per step, about 1 ms of work
+PRUNE_BATCH_SIZE = 1_000  # changes freed per step, about 1 ms of work, or 4 ms if they are packed
 
 _mod_revision = attrgetter("mod_revision")
 _first_item = itemgetter(0)
@@ -26,8 +27,8 @@ class RevisionHistory:
     def __init__(self) -> None:
         self.compact_revision = 0
         self.superseded_bytes = 0  # size of superseded keys and values, which compaction can free
-        self._changes: list[KeyValue] = []  # in order; several may have one revision; tombstones have version 0
-        self._past: dict[bytes, list[KeyValue]] = {}  # versions before the latest, oldest first; then a tombstone
+        self._changes: list[StoredVersion] = []  # in order; several may have one revision; tombstones have version 0
+        self._past: dict[bytes, list[StoredVersion]] = {}  # versions before the latest, oldest first; then a tombstone
         self._gone: SortedList = SortedList()  # keys in _past that are currently deleted
         self._pruned = 0  # revision up to which _past has been freed
 
@@ -37,9 +38,9 @@ class RevisionHistory:
         """Record a new version of a key."""
         self._changes.append(kv)
 
-    def record_replaced_version(self, old: KeyValue) -> None:
+    def record_replaced_version(self, old: StoredVersion, value_bytes: int) -> None:
         """Record a version that is no longer the latest of its key."""
-        self.superseded_bytes += len(old.key) + len(old.value)
+        self.superseded_bytes += len(old.key) + value_bytes
         versions = self._past.get(old.key)
         if versions is None:
             self._past[old.key] = [old]
@@ -57,6 +58,14 @@ class RevisionHistory:
         if key in self._past:
             self._gone.remove(key)
 
+    def replace_version(self, old: StoredVersion, equal: StoredVersion) -> None:
+        """Hold another form of a version, if it is still in the history."""
+        for versions in (self._changes, self._past.get(old.key, [])):
+            first = bisect_left(versions, old.mod_revision, key=_mod_revision)
+            for position in range(first, bisect_right(versions, old.mod_revision, first, key=_mod_revision)):
+                if versions[position] is old:
+                    versions[position] = equal
+
     # Reading
 
     @property
@@ -73,7 +82,7 @@ class RevisionHistory:
         if position == 0:
             return None
         kv = versions[position - 1]
-        return kv if kv.version else None
+        return unpacked(kv) if kv.version else None
 
     def merge_deleted_keys(self, keys: Iterable[bytes], bounds: tuple[bytes, bytes | None], descending: bool):
         """Merge sorted existing keys with the keys in the same range that were deleted but are still in the history."""
@@ -82,11 +91,15 @@ class RevisionHistory:
 
     def versions_since(self, key: bytes, revision: int) -> list[KeyValue]:
         """Return superseded versions and tombstones of one key from a revision on."""
-        versions = self._past.get(key)
-        return versions[bisect_left(versions, revision, key=_mod_revision) :] if versions is not None else []
+        versions = self._past.get(key, [])
+        return list(map(unpacked, versions[bisect_left(versions, revision, key=_mod_revision) :]))
 
     def changes_since(self, revision: int) -> list[KeyValue]:
         """Return all changes at or after a revision, which must not have been compacted."""
+        return list(map(unpacked, self.stored_changes_since(revision)))
+
+    def stored_changes_since(self, revision: int) -> list[StoredVersion]:
+        """Like `changes_since`, but without unpacking, which takes too long for a whole history."""
         changes = self._changes
         if not changes or changes[-1].mod_revision < revision:
             return []
@@ -101,7 +114,7 @@ class RevisionHistory:
         last = first + limit
         while last < len(changes) and changes[last].mod_revision == changes[last - 1].mod_revision:
             last += 1
-        return changes[first:last]
+        return list(map(unpacked, changes[first:last]))
 
     def count_since(self, revision: int) -> int:
         return len(self._changes) - bisect_left(self._changes, revision, key=_mod_revision)
@@ -131,7 +144,7 @@ class RevisionHistory:
         del changes[: bisect_left(changes, self._pruned, key=_mod_revision)]
         return self._pruned < self.compact_revision
 
-    def _prune_key(self, change: KeyValue) -> None:
+    def _prune_key(self, change: StoredVersion) -> None:
         """Free the version that a compacted change superseded, and the change itself if it is a tombstone.
 
         A tombstone at the compaction revision is kept, because a watch can still start at that revision.
@@ -143,7 +156,7 @@ class RevisionHistory:
             keep = bisect_left(versions, change.mod_revision, key=_mod_revision)
         else:
             keep = bisect_right(versions, change.mod_revision, key=_mod_revision)
-        self.superseded_bytes -= sum(len(kv.key) + len(kv.value) for kv in versions[:keep])
+        self.superseded_bytes -= sum(len(kv.key) + len(unpacked(kv).value) for kv in versions[:keep])
         if keep < len(versions):
             del versions[:keep]
             return
@@ -153,7 +166,7 @@ class RevisionHistory:
 
     # Snapshots
 
-    def oldest_versions(self) -> Iterator[KeyValue]:
+    def oldest_versions(self) -> Iterator[StoredVersion]:
         """Yield the oldest retained version or tombstone of each key. Compacted history must already be pruned."""
         assert self._pruned == self.compact_revision, "not pruned yet"
         return map(_first_item, self._past.values())
@@ -162,7 +175,7 @@ class RevisionHistory:
         """Initialize an empty history with a snapshot's compaction revision and the changes at that revision."""
         assert not self._changes, "a snapshot can be loaded only into an empty history"
         self.compact_revision = self._pruned = compact_revision
-        self._changes = changes
+        self._changes = list(changes)
         for kv in changes:
             if kv.version == 0:
                 self.superseded_bytes += len(kv.key)

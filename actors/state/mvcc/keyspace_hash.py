@@ -11,8 +11,8 @@ from operator import attrgetter
 import msgspec
 from crc32c import crc32c
 
-from kubus.actors.state.messages import KeyValue
-from kubus.actors.state.mvcc.store import Store, StoredVersion, unpacked
+from kubus.actors.state.mvcc.store import Store
+from kubus.actors.state.mvcc.versions import StoredVersion, unpacked
 
 
 @dataclass(frozen=True, slots=True)
@@ -22,12 +22,12 @@ class KeyVersionsToHash:
     revision: int
     compact_revision: int
     base: list[StoredVersion]
-    changes: list[KeyValue]
+    changes: list[StoredVersion]
 
     def hash(self) -> int:
         """Return the CRC32C of the versions. This is slow for a large store, so call it in a thread."""
         checksum = 0
-        for kv in chain(map(unpacked, sorted(self.base, key=attrgetter("key"))), self.changes):
+        for kv in map(unpacked, chain(sorted(self.base, key=attrgetter("key")), self.changes)):
             checksum = crc32c(msgspec.msgpack.encode(kv), checksum)
         return checksum
 
@@ -36,7 +36,7 @@ def collect_versions_to_hash(store: Store, revision: int = 0) -> KeyVersionsToHa
     """Return the key versions to hash, up to `revision` (0 means all). Raises FUTURE_REVISION or COMPACTED."""
     store.check_readable(revision)
     compact_revision = store.compact_revision
-    changes = store.history.changes_since(compact_revision + 1)
+    changes = store.history.stored_changes_since(compact_revision + 1)
     if 0 < revision < store.revision:
         changes = [kv for kv in changes if kv.mod_revision <= revision]
     return KeyVersionsToHash(revision or store.revision, compact_revision, store.versions_at_compaction(), changes)

@@ -6,19 +6,19 @@ not been compacted. The cost of a put is logarithmic in the number of keys and i
 The store never reads a clock or blocks. Only `txn` and `machine` write to it, in log order, with any number of `put`
 and `delete` calls followed by `commit`. These methods do not validate, because `txn` checks a whole transaction first.
 
-A large store packs the values that have not changed since the last compaction. That affects only its memory, so each
-member does it at its own time.
+A large store packs its values, including those of the history. That affects only its memory, so each member does it at
+its own time.
 """
 
 from itertools import islice
 
-import msgspec
 from sortedcontainers import SortedList
 
 from kubus.actors.state import errors
 from kubus.actors.state.messages import KeyValue, Range, RangeResult
 from kubus.actors.state.mvcc.history import RevisionHistory
 from kubus.actors.state.mvcc.lease import LeaseTable
+from kubus.actors.state.mvcc.versions import StoredVersion, packed, unpacked
 from kubus.runtime import packing
 from kubus.runtime.time_slice import Steps
 
@@ -50,28 +50,6 @@ class InconsistentSnapshotError(Exception):
     """The keys, changes and leases of a snapshot contradict each other."""
 
 
-class PackedKeyValue(msgspec.Struct, frozen=True, gc=False):
-    """A KeyValue whose value is packed. Only snapshots and hashes see it, and unpack one at a time."""
-
-    key: bytes
-    template: bytes
-    parts: bytes
-    create_revision: int
-    mod_revision: int
-    version: int
-    lease: int
-
-
-StoredVersion = KeyValue | PackedKeyValue
-
-
-def unpacked(kv: StoredVersion) -> KeyValue:
-    if isinstance(kv, KeyValue):
-        return kv
-    value = packing.unpack(kv.template, kv.parts)
-    return KeyValue(kv.key, value, kv.create_revision, kv.mod_revision, kv.version, kv.lease)
-
-
 class Store:
     """The in-memory MVCC key-value store, with the revision history and the leases of its keys."""
 
@@ -82,7 +60,7 @@ class Store:
         self.live_bytes = 0  # size of the current keys and values
         self._live: dict[bytes, StoredVersion] = {}
         self._keys: SortedList = SortedList()  # of _live
-        self._packed_revision = 0  # older versions have been packed, unless they are unlike the others
+        self._packed_revision = 0  # versions up to it have been packed, unless they are unlike the others
 
     def __len__(self) -> int:
         return len(self._live)
@@ -179,8 +157,8 @@ class Store:
         return list(islice(found, limit) if limit else found)
 
     def _count_at_past_revision(self, bounds: KeyBounds, revision: int) -> int:
-        count = self._count_keys(bounds)
-        for key in {kv.key for kv in self.history.changes_since(revision + 1) if is_within_bounds(kv.key, bounds)}:
+        count, later = self._count_keys(bounds), self.history.stored_changes_since(revision + 1)
+        for key in {kv.key for kv in later if is_within_bounds(kv.key, bounds)}:
             count += (self._version_at_revision(key, revision) is not None) - (key in self._live)
         return count
 
@@ -227,17 +205,18 @@ class Store:
             self.live_bytes += len(key) + len(value)
         else:
             kv = KeyValue(old.key, value, old.create_revision, revision, old.version + 1, lease)
-            self.history.record_replaced_version(old)
+            self.history.record_replaced_version(self._live[key], len(old.value))
             self.live_bytes += len(value) - len(old.value)
         self._live[kv.key] = kv
         self.history.record_change(kv)
         return old
 
     def _remove_live_key(self, key: bytes) -> KeyValue:
-        old = unpacked(self._live.pop(key))
+        stored = self._live.pop(key)
+        old = unpacked(stored)
         self._keys.remove(key)
         self.live_bytes -= len(key) + len(old.value)
-        self.history.record_replaced_version(old)
+        self.history.record_replaced_version(stored, len(old.value))
         self.history.record_deletion(KeyValue(old.key, b"", 0, self.revision + 1, 0))
         return old
 
@@ -262,23 +241,29 @@ class Store:
         self.revision = revision
         self.history.compact(revision)
 
-    def pack_old_values(self) -> Steps[None]:
-        """Pack the values from before the compaction revision. The store may change whenever this yields."""
-        if self.live_bytes < packing.MIN_COLLECTION_BYTES:
+    @property
+    def is_packing_due(self) -> bool:
+        first = self._packed_revision + 1
+        return self.live_bytes >= packing.MIN_COLLECTION_BYTES and (
+            first < self.compact_revision or self.history.count_since(first) >= packing.DOCUMENTS_PER_BATCH
+        )
+
+    def pack_values(self) -> Steps[None]:
+        """If packing is due, pack the versions since the last time. The store may change whenever this yields."""
+        if not self.is_packing_due:
             return
-        revisions, self._packed_revision = range(self._packed_revision, self.compact_revision), self.compact_revision
+        first = self._packed_revision + 1
+        versions = self.history.stored_changes_since(max(first, self.compact_revision))
+        if first < self.compact_revision:  # the history no longer names all changed keys
+            versions += self._live.values()
+        self._packed_revision = self.revision
+        yield from packing.pack_in_steps(versions, lambda kv: kv.mod_revision >= first, self._pack_version)
 
-        def is_due(key: bytes) -> bool:
-            return key in self._live and self._live[key].mod_revision in revisions
-
-        def pack(key: bytes, packer: packing.Packer) -> None:
-            kv = unpacked(self._live[key])
-            if packed := packer.pack(kv.value):
-                self._live[key] = PackedKeyValue(
-                    key, *packed, kv.create_revision, kv.mod_revision, kv.version, kv.lease
-                )
-
-        yield from packing.pack_in_steps(self._keys, is_due, pack)
+    def _pack_version(self, kv: StoredVersion, packer: packing.Packer) -> None:
+        if isinstance(kv, KeyValue) and (smaller := packed(kv, packer)):
+            if self._live.get(kv.key) is kv:
+                self._live[kv.key] = smaller
+            self.history.replace_version(kv, smaller)
 
     # Snapshots
 

@@ -13,13 +13,8 @@ from itertools import islice
 import msgspec
 
 from kubus.actors.state.messages import KeyValue
-from kubus.actors.state.mvcc.store import (
-    InconsistentSnapshotError,
-    Store,
-    StoredVersion,
-    unpacked,
-    was_current_at_compaction,
-)
+from kubus.actors.state.mvcc.store import InconsistentSnapshotError, Store, was_current_at_compaction
+from kubus.actors.state.mvcc.versions import StoredVersion, unpacked
 from kubus.actors.state.state_machine.machine import StateMachine
 from kubus.actors.state.state_machine.response_cache import CachedResponse
 from kubus.bus.record import Record
@@ -74,7 +69,7 @@ class StateSnapshot:
 
     head: SnapshotHeader  # `base_count` is filled in during encoding
     oldest: list[StoredVersion]  # versions of all keys; the base is among them
-    changes: list[KeyValue]
+    changes: list[StoredVersion]
     answers: CachedResponsesChunk
 
     def chunks(self, rest: Callable[[], None] = lambda: None) -> Iterator[bytes]:
@@ -92,7 +87,7 @@ class StateSnapshot:
         yield _encoder.encode(msgspec.structs.replace(self.head, base_count=len(base)))
         for kvs in _split_by_size(map(unpacked, base)):
             yield _encoder.encode(OldestKeyVersionsChunk(kvs))
-        for kvs in _split_by_size(self.changes):
+        for kvs in _split_by_size(map(unpacked, self.changes)):
             yield _encoder.encode(KeyChangesChunk(kvs))
         responses = self.answers.answers
         for at in range(0, max(1, len(responses)), RESPONSES_PER_CHUNK):
@@ -111,7 +106,7 @@ def capture_state(
     """Return an in-memory snapshot of the state machine. `term` is the term of its last applied entry."""
     store = machine.store
     oldest = store.latest_and_oldest_versions()
-    changes = store.history.changes_since(store.compact_revision)
+    changes = store.history.stored_changes_since(store.compact_revision)
     head = SnapshotHeader(
         machine.applied,
         term,

@@ -67,6 +67,8 @@ class Entry(msgspec.Struct, gc=False, eq=False):
     body: bytes
     revision: int
     _traits: Traits | None = None
+    _template: bytes = b""  # of a PackedEntry, whose layout must be the same
+    _parts: bytes = b""
 
     @classmethod
     def from_stored(cls, key: bytes, value: bytes, revision: int) -> "Entry":
@@ -99,10 +101,15 @@ class Entry(msgspec.Struct, gc=False, eq=False):
         later._traits = self._traits
         return later
 
-    def packed(self, packer: packing.Packer) -> "Entry":
-        """Return an equal entry that needs less memory, or this one."""
-        packed = packer.pack(self.body)
-        return PackedEntry(self.key, b"", self.revision, self._traits, *packed) if packed else self
+    def pack(self, packer: packing.Packer) -> None:
+        """Become a PackedEntry if that saves memory. Events and views refer to the entry, so a copy would save none.
+
+        Threads read `body` meanwhile, so it is valid after each statement.
+        """
+        if not self._template and (packed := packer.pack(self.body)):
+            self._template, self._parts = packed
+            self.__class__ = PackedEntry
+            vars(Entry)["body"].__set__(self, b"")
 
     def traits(self, fields: Fields) -> Traits:
         """Return the selectable fields and the labels for read-only use, computing them on first use."""
@@ -118,14 +125,11 @@ class Entry(msgspec.Struct, gc=False, eq=False):
 
 
 class PackedEntry(Entry, gc=False, eq=False):
-    """An entry of a large collection that has not changed for some time. Each use of `body` unpacks it again."""
-
-    template: bytes = b""
-    parts: bytes = b""
+    """An entry of a large collection. Each use of `body` unpacks it again."""
 
     @property  # type: ignore[misc]
     def body(self) -> bytes:  # type: ignore[override]
-        return packing.unpack(self.template, self.parts)
+        return packing.unpack(self._template, self._parts)
 
 
 def trait_index(fields: Fields, name: str) -> int:

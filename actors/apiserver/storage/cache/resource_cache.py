@@ -37,7 +37,6 @@ MIN_WINDOW_BYTES = 16 << 20  # memory that the window of any resource may use; e
 MAX_WINDOW_BYTES = 160 << 20  # about 30,000 changes of Pods, which is half a minute at the highest write rate
 EVENT_OVERHEAD_BYTES = 500  # memory of an event and its entry, apart from the JSON
 WINDOW_S = 300.0  # maximum age of an event, matching the etcd compaction interval in Kubernetes
-OBJECTS_PER_UNPACKED_REVISION = 32  # packing examines all objects, so it waits for a proportional number of revisions
 MAX_REVISION_VIEWS = 16  # about the number of lists in progress; a view that was dropped is rebuilt from the window
 NAME_FIELD = "metadata.name"
 NODE_FIELD = "spec.nodeName"
@@ -203,21 +202,19 @@ class ResourceCache:
         for revision in [each for each in self._views if each < self.horizon]:
             del self._views[revision]
 
-    def pack_old_entries(self) -> Steps[None]:
-        """Pack the entries of a large cache that have left the window. The cache may change whenever this yields."""
-        revisions, entries = range(self._packed_revision + 1, self.horizon + 1), self.entries
-        has_enough_changes = len(revisions) * OBJECTS_PER_UNPACKED_REVISION >= len(entries)
-        if self._object_bytes < packing.MIN_COLLECTION_BYTES or not has_enough_changes:
-            return
-        self._packed_revision = self.horizon
-
-        def is_due(key: bytes) -> bool:
-            return key in entries and entries[key].revision in revisions
-
-        def pack(key: bytes, packer: packing.Packer) -> None:
-            entries[key] = entries[key].packed(packer)
-
-        yield from packing.pack_in_steps(entries, is_due, pack)
+    def pack_entries(self) -> Steps[bool]:
+        """Pack a large cache's new entries, and return whether that was due. The cache may change at each yield."""
+        if self._object_bytes < packing.MIN_COLLECTION_BYTES:
+            return False
+        first = self._packed_revision + 1
+        entries = [event.entry for event in self.events_since(max(first - 1, self.horizon)) or ()]
+        if first <= self.horizon:  # the window no longer names all changed objects
+            entries += dict.values(self.entries)  # in key order, this would take ten times as long
+        elif len(entries) < packing.DOCUMENTS_PER_BATCH:
+            return False
+        self._packed_revision = self.changed_revision
+        yield from packing.pack_in_steps(entries, lambda entry: entry.revision >= first, Entry.pack)
+        return True
 
     def restore_history(self, events: Iterable[CacheEvent]) -> None:
         """Add earlier events to a rebuilt cache, so that watches can resume from before the rebuild."""

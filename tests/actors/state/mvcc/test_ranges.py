@@ -8,7 +8,8 @@ from crc32c import crc32c
 
 from kubus.actors.state.messages import KeyValue, Range
 from kubus.actors.state.mvcc.keyspace_hash import collect_versions_to_hash
-from kubus.actors.state.mvcc.store import SORT_TARGETS, PackedKeyValue, Store, unpacked
+from kubus.actors.state.mvcc.store import SORT_TARGETS, Store
+from kubus.actors.state.mvcc.versions import PackedKeyValue, unpacked
 from kubus.bus.errors import RemoteError
 from kubus.runtime import packing
 from tests.actors.state.mvcc.sample_history import LAST, sample, through_snapshot
@@ -193,12 +194,12 @@ def replica(number):
 
 
 def packed_keys(store):
-    for _ in store.pack_old_values():
+    for _ in store.pack_values():
         pass
-    return sorted(kv.key for kv in store.latest_and_oldest_versions() if isinstance(kv, PackedKeyValue))
+    return sorted({kv.key for kv in store.latest_and_oldest_versions() if isinstance(kv, PackedKeyValue)})
 
 
-def test_a_large_store_packs_the_values_from_before_the_compaction_and_reads_them_unchanged(monkeypatch):
+def test_a_large_store_packs_its_values_and_reads_them_unchanged(monkeypatch):
     store, keys = Store(), [b"%d" % number for number in range(8)]
     store.leases.grant(7, 60)
     for key in (*keys, b"4", *keys[5:]):  # revisions 2 to 13
@@ -209,7 +210,7 @@ def test_a_large_store_packs_the_values_from_before_the_compaction_and_reads_the
     monkeypatch.setattr(packing, "MIN_COLLECTION_BYTES", store.live_bytes + 1)
     assert packed_keys(store) == []
     monkeypatch.setattr(packing, "MIN_COLLECTION_BYTES", store.live_bytes)
-    assert packed_keys(store) == keys[2:6], "the first two give the template"
+    assert packed_keys(store) == keys[2:], "the first two give the template"
     assert store.current_key_values() == list(map(store.get, keys)) == before
     for wanted in (Range(b"0", b"9"), Range(b"0", b"9", sort_target="create"), Range(b"0", b"7", revision=12)):
         assert store.range(wanted).kvs == before[: 7 if wanted.revision else 8]
@@ -225,8 +226,12 @@ def test_a_key_can_be_deleted_while_the_store_is_packed(monkeypatch):
         store.put(b"%d" % number, replica(number))
     store.commit()
     store.skip_to_revision(9)
-    steps = store.pack_old_values()
+    store.history.prune(3)
+    steps = store.pack_values()
     next(steps)
-    store.delete(b"1")
-    assert len(list(steps)) == 1
-    assert list(store.pack_old_values()) == [], "no value is examined twice"
+    deleted = store.delete(b"2")
+    store.commit()
+    assert list(steps)
+    assert store.get(b"2") is None
+    assert store.range(Range(b"2", revision=9)).kvs == [deleted]
+    assert list(store.pack_values()) == [], "no value is examined twice"
