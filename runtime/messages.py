@@ -48,7 +48,7 @@ class ListenRequest(Request, frozen=True, array_like=True, gc=False):
 
 
 class SetPeersRequest(Request, frozen=True, array_like=True, gc=False):
-    """A request to replace the actor's directory, after nodes on other machines have joined or left the cluster.
+    """A request to replace the actor's list of peers, after nodes on other machines have joined or left.
 
     `nodes` has the config of each node that has changed since the supervisor started, or None if it was removed.
     """
@@ -145,7 +145,7 @@ class UndoneFaults(Record, frozen=True, array_like=True, gc=False):
 
 
 class KeepFaultsRequest(Request, frozen=True, array_like=True, gc=False):
-    """A request to exempt the actor's present faults from `control.undo_faults`, except those that have a lease."""
+    """A request that `control.undo_faults` skip the current faults. It still ends those that have a time limit."""
 
     method: ClassVar[str] = "control.keep_faults"
     roles: ClassVar[frozenset[str]] = frozenset({"cli", "chaos"})
@@ -153,7 +153,7 @@ class KeepFaultsRequest(Request, frozen=True, array_like=True, gc=False):
 
 
 class UndoFaultsRequest(Request, frozen=True, array_like=True, gc=False):
-    """A request to end all faults that the actor itself applies, such as clock shifts, failpoints and those of Pods."""
+    """A request to end all faults that the actor itself applies, such as clock shifts, failpoints and Pod faults."""
 
     method: ClassVar[str] = "control.undo_faults"
     roles: ClassVar[frozenset[str]] = frozenset({"cli", "chaos"})
@@ -175,7 +175,7 @@ class Progress(Record, frozen=True, array_like=True, gc=False):
 
 
 class ProgressRequest(Request, frozen=True, array_like=True, gc=False):
-    """Return the length, the oldest work and the stuck keys of each work queue."""
+    """Return each work queue's length, the age of its oldest item, and its stuck keys."""
 
     method: ClassVar[str] = "control.progress"
     roles: ClassVar[frozenset[str]] = ANYONE
@@ -222,7 +222,7 @@ class TrafficRequest(Request, frozen=True, array_like=True, gc=False):
 
 
 class SetTimeRequest(Request, frozen=True, array_like=True, gc=False):
-    """A request to raise the offset of the actor's cluster time. Timers fire only at the next `control.activity`."""
+    """A request to move the actor's clock to `offset_s` ahead. Timers fire only at the next `control.activity`."""
 
     method: ClassVar[str] = "control.set_time"
     roles: ClassVar[frozenset[str]] = frozenset({"supervisor"})
@@ -253,7 +253,7 @@ class Activity(Record, frozen=True, array_like=True, gc=False):
 
 
 class ActivityRequest(Request, frozen=True, array_like=True, gc=False):
-    """A request for the actor's work in progress, which waits briefly for the actor to become idle.
+    """A request for the actor's work in progress. Before it replies, the actor waits briefly to become idle.
 
     With `fire_timers`, the actor first fires the timers that are due in cluster time. `has_changes` indicates that API
     objects have changed since the previous step of the advance.
@@ -302,7 +302,7 @@ class Spans(Record, frozen=True, array_like=True, gc=False):
 
 
 class SpansRequest(Request, frozen=True, array_like=True, gc=False):
-    """A request for an actor's spans. To skip those of an earlier reply, pass its `since_s` and `count`."""
+    """A request for an actor's trace spans. To get only new spans, pass `since_s` and `count` of the last reply."""
 
     method: ClassVar[str] = "control.spans"
     roles: ClassVar[frozenset[str]] = frozenset({"cli"})
@@ -317,7 +317,7 @@ class TracingState(Record, frozen=True, array_like=True, gc=False):
 
 
 class TracingRequest(Request, frozen=True, array_like=True, gc=False):
-    """A request to turn tracing on or off, which outlasts a restart. Without `enabled`, it only returns the state."""
+    """Turn tracing on or off. The setting survives a restart. Without `enabled`, only return the setting."""
 
     method: ClassVar[str] = "control.tracing"
     roles: ClassVar[frozenset[str]] = frozenset({"cli"})

@@ -78,7 +78,7 @@ class ApiBatchReply(Record, frozen=True, array_like=True, gc=False):
 
 
 class ApiBatchRequest(Request, frozen=True, array_like=True, gc=False):
-    """Up to 64 creates, bindings, status patches or deletes of Pods. If an item's reply is null, send it separately."""
+    """Up to 64 creates, bindings, status patches or deletes of Pods. Resend separately any whose reply is null."""
 
     method: ClassVar[str] = "api.batch"
     roles: ClassVar[frozenset[str]] = frozenset({"controller-manager", "scheduler", "kubelet"})
@@ -92,7 +92,7 @@ class RenewLeasesReply(Record, frozen=True, array_like=True, gc=False):
 
 
 class RenewLeasesRequest(Request, frozen=True, array_like=True, gc=False):
-    """Sets `renewTime` in up to 512 node Leases. A Lease whose new revision is 0 needs an ordinary update."""
+    """Set `renewTime` in up to 512 node Leases. If the reply has 0 for a Lease, renew it with an ordinary update."""
 
     method: ClassVar[str] = "api.renew_leases"
     roles: ClassVar[frozenset[str]] = frozenset({"kubelet"})
@@ -157,7 +157,7 @@ class StreamPorts(Record, frozen=True, array_like=True, gc=False):
 
 
 class StreamPortsRequest(Request, frozen=True, array_like=True, gc=False):
-    """Yield the source ports of the HTTPS connections from `host` that carry a stream, and then their changes."""
+    """Yield the source ports of the streaming HTTPS connections from `host`, and then each change to that set."""
 
     method: ClassVar[str] = "apiserver.stream_ports"
     roles: ClassVar[frozenset[str]] = frozenset({"balancer"})
@@ -237,7 +237,7 @@ class KeyUsageReply(Record, frozen=True, array_like=True, gc=False):
 
 
 class KeyUsageRequest(Request, frozen=True, array_like=True, gc=False):
-    """A request for the encryption keys that one page of stored objects, of any resource, is encrypted with."""
+    """Read one page of the stored objects of all resources, and return which keys they are encrypted with."""
 
     method: ClassVar[str] = "apiserver.key_usage"
     roles: ClassVar[frozenset[str]] = frozenset({"cli"})

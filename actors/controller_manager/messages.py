@@ -12,7 +12,7 @@ LagSeconds = Annotated[float, Meta(ge=0, le=MAX_LAG_S)]
 
 
 class LagEndpointsRequest(Request, frozen=True, array_like=True, gc=False):
-    """A request to keep deleted Pods in their EndpointSlices for `lag_s`. The setting lasts 10 s, and 0 ends it."""
+    """Keep deleted Pods in their EndpointSlices for `lag_s` seconds. This setting lasts 10 s. A lag of 0 ends it."""
 
     method: ClassVar[str] = "controller-manager.lag_endpoints"
     roles: ClassVar[frozenset[str]] = frozenset({"cli"})
@@ -25,7 +25,7 @@ class LagEndpointsRequest(Request, frozen=True, array_like=True, gc=False):
 
 
 class PauseControllerRequest(Request, frozen=True, array_like=True, gc=False):
-    """A request that a controller of this process start no reconcile until `resume`, or until the process restarts."""
+    """Pause a controller of this process. It starts no reconcile until you call `resume` or the process restarts."""
 
     method: ClassVar[str] = "controller-manager.pause"
     roles: ClassVar[frozenset[str]] = frozenset({"cli"})

@@ -7,7 +7,7 @@ from kubus.bus.record import Record, Request
 
 
 class LookupsRequest(Request, frozen=True, array_like=True, gc=False):
-    """A request for the names that some addresses have recently looked up."""
+    """A request for the names that the clients at `ips` have recently looked up."""
 
     method: ClassVar[str] = "dns.lookups"
     roles: ClassVar[frozenset[str]] = frozenset({"kubelet"})

@@ -223,7 +223,7 @@ class HttpResponse(Record, frozen=True, array_like=False):
 
 
 class ScriptRequest(Request, frozen=True, array_like=True):
-    """A request to replace the responses of this kubelet's simulated Pods to commands and to HTTP requests."""
+    """A request to replace the responses that this kubelet's simulated Pods give to commands and HTTP requests."""
 
     method: ClassVar[str] = "kubelet.script"
     roles: ClassVar[frozenset[str]] = frozenset({"cli"})
@@ -258,7 +258,7 @@ class CheckSandboxReply(Record, frozen=True, array_like=True, gc=False):
 
 
 class CheckSandboxRequest(Request, frozen=True, array_like=True, gc=False):
-    """A request to start and remove a sandbox with a network, unless this machine and runtime have passed before."""
+    """Start and remove a Pod sandbox with a network, unless this machine and runtime have passed that test before."""
 
     method: ClassVar[str] = "kubelet.check_sandbox"
     roles: ClassVar[frozenset[str]] = frozenset({"cli"})
@@ -357,7 +357,7 @@ class FindVolumeRequest(Request, frozen=True, array_like=True, gc=False):
 
 
 class AdoptVolumeRequest(Request, frozen=True, array_like=True, gc=False):
-    """A request to move a directory from an earlier release into the volume store. Errors: NOT_FOUND, FAILED."""
+    """Move a volume directory that an earlier release created into the volume store. Errors: NOT_FOUND, FAILED."""
 
     method: ClassVar[str] = "kubelet.adopt_volume"
     roles: ClassVar[frozenset[str]] = frozenset({"controller-manager"})

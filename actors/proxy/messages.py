@@ -20,7 +20,7 @@ class IsolateRequest(Request, frozen=True, array_like=True, gc=False):
 
 
 class BlockedFlowsRequest(Request, frozen=True, array_like=True, gc=False):
-    """A request for the traffic from and to some addresses that the rules have recently dropped or rejected."""
+    """A request for the traffic from or to `ips` that the proxy's rules have recently dropped or rejected."""
 
     method: ClassVar[str] = "proxy.blocked_flows"
     roles: ClassVar[frozenset[str]] = frozenset({"kubelet"})

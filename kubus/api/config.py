@@ -66,7 +66,8 @@ class OidcConfig(msgspec.Struct, forbid_unknown_fields=True, frozen=True):
     issuer_url: str  # HTTPS URL of the provider. It must equal the tokens' `iss` claim.
     client_id: str  # Audience that tokens must be issued for.
     username_claim: str = "sub"  # JWT claim to use as the user name.
-    # Prefix for user names. If empty, the issuer URL and "#", except for the `email` claim. "-" disables the prefix.
+    # Prefix for user names. "-" disables the prefix. If empty, the prefix is the issuer URL followed by "#", but names
+    # from the `email` claim get no prefix.
     username_prefix: str = ""
     groups_claim: str = ""  # JWT claim that lists the user's groups. If empty, groups are not read from tokens.
     groups_prefix: str = ""  # Prefix for group names.
@@ -78,7 +79,8 @@ class OidcConfig(msgspec.Struct, forbid_unknown_fields=True, frozen=True):
 class DnsConfig(msgspec.Struct, forbid_unknown_fields=True, frozen=True):
     """The cluster DNS server. It forwards queries for external names to nameservers, given as IP or IP:port."""
 
-    # Run the cluster DNS server. If no node has the `dns` role, one worker with a proxy on each machine runs it.
+    # Run the cluster DNS server. If no node has the `dns` role, each machine runs the server on one of its workers that
+    # have the `proxy` role.
     enabled: bool = True
     # Cluster IP of the kube-system/kube-dns Service. If empty, the tenth address of the Service CIDR.
     address: str = ""
@@ -122,11 +124,12 @@ class ApiServerConfig(msgspec.Struct, forbid_unknown_fields=True, frozen=True):
     admission: AccessConfig | None = None  # An AdmissionConfiguration with the settings of admission plugins.
     # Optional admission plugins to enable.
     enable_admission_plugins: list[OptionalAdmissionPlugin] = []
-    # Extend the ServiceAccount tokens that Pods get by default to one year, for clients that never reload them.
+    # Make the default ServiceAccount tokens of Pods valid for one year, for clients that never reload their token.
     service_account_extend_token_expiration: bool = True
     audit: AuditConfig | None = None
-    # Number of processes per API server. They share its port. Each has its own cache and datastore watch.
-    # If not set, `kubus up` chooses up to 4 for a cluster of at least 500 nodes on one machine with at least 4 cores.
+    # Number of processes per API server. They share its port. Each has its own cache and datastore watch. If not set,
+    # `kubus up` chooses up to 4 processes for a large cluster, which means at least 500 nodes on one machine that has
+    # at least 4 cores.
     processes: int = 1
     # Seconds for which a stopping API server keeps serving after it reports not ready, so load balancers can react.
     shutdown_delay_s: float = 0.0
@@ -142,7 +145,8 @@ class ApiServerConfig(msgspec.Struct, forbid_unknown_fields=True, frozen=True):
     # Issuer of ServiceAccount tokens. If not set, https://kubernetes.default.svc.DOMAIN. A change invalidates existing
     # tokens.
     service_account_issuer: str | msgspec.UnsetType = msgspec.UNSET
-    # Audiences that the API server accepts, and that tokens get by default. If not set, tokens get the issuer.
+    # Audiences that the API server accepts, and that tokens get by default. If not set, the default audience of a token
+    # is the issuer.
     api_audiences: list[str] | msgspec.UnsetType = msgspec.UNSET
 
     @staticmethod
@@ -204,7 +208,7 @@ class ControllerConfig(msgspec.Struct, forbid_unknown_fields=True, frozen=True):
     pod_eviction_toleration_s: int = 300
     # Seconds between evaluations of each HorizontalPodAutoscaler.
     horizontal_pod_autoscaler_sync_period_s: float = 15.0
-    # Seconds without a renewal of the leader Lease after which another candidate takes over. It is rounded up.
+    # Seconds without a renewal of the leader Lease after which another candidate takes over. The value is rounded up.
     lease_duration_s: float = 15.0
     renew_deadline_s: float = 10.0  # Seconds after which a leader that cannot renew its Lease gives up leadership.
     # Seconds between attempts to acquire or renew the leader Lease. By default, a leader that has no standby and no
@@ -222,8 +226,8 @@ class SchedulerConfig(msgspec.Struct, forbid_unknown_fields=True, frozen=True):
     # Custom plugins, by name. Each value is the "module:Class" of a kubus.FilterPlugin or kubus.ScorePlugin subclass.
     plugins: dict[str, str] = {}
     config: dict[str, Any] = {}  # A KubeSchedulerConfiguration, given inline.
-    # Path of a KubeSchedulerConfiguration, absolute or relative to the config file. Kubus reads both files at the same
-    # time.
+    # Path of a KubeSchedulerConfiguration, absolute or relative to the config file. Kubus reads this file when it reads
+    # the config, and saves the content with the config.
     config_file: str = ""
 
 
@@ -298,14 +302,14 @@ class KubeletConfig(msgspec.Struct, forbid_unknown_fields=True, frozen=True):
     pod_manifests: str = ""  # Directory of static Pod manifests. If empty, the node runs no static Pods.
     # Seconds that Pods have to terminate when the kubelet stops. With 0, Pods keep running.
     shutdown_grace_period_s: float = 0.0
-    # Seconds of `shutdown_grace_period_s` that are reserved for critical Pods.
+    # The part of `shutdown_grace_period_s` that is reserved for critical Pods, in seconds.
     shutdown_grace_period_critical_pods_s: float = 0.0
     # Shutdown grace periods by Pod priority, as an alternative to `shutdown_grace_period_s` and
     # `shutdown_grace_period_critical_pods_s`.
     shutdown_grace_period_by_pod_priority: list[PriorityGrace] = []
-    # HTTPS port of the kubelet API. By default, a machine's first kubelet uses 10250, the second uses 10350 and so on,
-    # and simulated nodes do not listen. If the port is 0 or in use, a free port is selected and reported in the Node's
-    # status.
+    # HTTPS port of the kubelet API. By default, a machine's first kubelet uses 10250, the second uses 10350, and so on.
+    # Simulated nodes do not listen by default. If the port is 0 or in use, a free port is selected and reported in the
+    # Node's status.
     port: int | None = None
     start_latency_ms: int = 50  # Milliseconds that a Pod on a simulated node takes from sandbox creation to running.
     # Number of images that the Node's status lists, the largest first. -1 means all. If not set, 50.
@@ -317,8 +321,8 @@ class KubeletConfig(msgspec.Struct, forbid_unknown_fields=True, frozen=True):
     # Path of containerd's socket inside a node with `private_host_paths`. Its directory must contain nothing else. If
     # not set, /run/containerd/containerd.sock.
     container_runtime_endpoint: str | msgspec.UnsetType = msgspec.UNSET
-    # Serve the journal and log files by service, as in `/api/v1/nodes/NAME/proxy/logs/?query=SERVICE&tailLines=10`.
-    # If not set, false.
+    # Allow queries for the journal entries and log files of a system service, as in
+    # `/api/v1/nodes/NAME/proxy/logs/?query=SERVICE&tailLines=10`. If not set, false.
     enable_system_log_query: bool | msgspec.UnsetType = msgspec.field(
         default=msgspec.UNSET, name="enableSystemLogQuery"
     )
@@ -341,11 +345,11 @@ class KubeletConfig(msgspec.Struct, forbid_unknown_fields=True, frozen=True):
 
 
 class MountConfig(msgspec.Struct, forbid_unknown_fields=True, frozen=True):
-    """A file or directory of the machine that a node's hostPath volumes can reach despite `private_host_paths`."""
+    """A file or directory of the machine that a node's hostPath volumes can reach even with `private_host_paths`."""
 
     host_path: str  # Absolute path on the machine. If it does not exist, a directory is created at the first use.
-    node_path: str  # Absolute path under which volumes refer to it.
-    read_only: bool = False  # Mount it read-only in every container.
+    node_path: str  # Absolute path by which the node's volumes refer to the file or directory.
+    read_only: bool = False  # Mount the file or directory read-only in every container.
 
 
 class PortMappingConfig(msgspec.Struct, forbid_unknown_fields=True, frozen=True):
@@ -371,8 +375,8 @@ class NodeConfig(msgspec.Struct, forbid_unknown_fields=True, frozen=True):
     # Number of nodes that a simulated kubelet represents. Multiple nodes are named NAME-0, NAME-1 and so on.
     count: int = 1
     labels: dict[str, str] = {}  # Labels of the Node.
-    # Taints of a newly registered Node. [] means no taints. By default, if other machines have workers, the Nodes on a
-    # control-plane machine get the control-plane taint, which keeps Pods away from the cluster's keys.
+    # Taints of a newly registered Node. [] means no taints. By default, the Nodes on a control-plane machine get the
+    # control-plane taint if other machines have workers. That taint keeps Pods away from the cluster's keys.
     taints: list[dict[str, str]] | None = None
     # Address at which other machines reach this node. All nodes without an address run on the same machine.
     address: str = ""
@@ -382,11 +386,13 @@ class NodeConfig(msgspec.Struct, forbid_unknown_fields=True, frozen=True):
     bus_port: int = 7440  # First TCP port of the range that this node's components use for the message bus.
     capacity: dict[str, str] = {}  # Overrides of the Node's capacity, such as cpu: "32", memory: 64Gi, pods: "110".
     kubelet: KubeletConfig = KubeletConfig()
-    # Socket of the Docker daemon for `runtime: docker`. If not set, the socket in DOCKER_HOST at the first start,
-    # or /var/run/docker.sock.
+    # Socket of the Docker daemon for `runtime: docker`. If not set, Kubus uses the socket that DOCKER_HOST named at the
+    # first start, or else /var/run/docker.sock.
     docker_socket: str | msgspec.UnsetType = msgspec.UNSET
-    mounts: list[MountConfig] | msgspec.UnsetType = msgspec.UNSET  # Paths of the machine that the node shares.
-    port_mappings: list[PortMappingConfig] | msgspec.UnsetType = msgspec.UNSET  # Ports that lead to the node.
+    # Files and directories of the machine that the node's hostPath volumes can reach.
+    mounts: list[MountConfig] | msgspec.UnsetType = msgspec.UNSET
+    # Ports of the machine that are forwarded to the node.
+    port_mappings: list[PortMappingConfig] | msgspec.UnsetType = msgspec.UNSET
 
 
 class PoolConfig(msgspec.Struct, forbid_unknown_fields=True, frozen=True):
@@ -426,8 +432,8 @@ class LoadBalancerConfig(msgspec.Struct, forbid_unknown_fields=True, frozen=True
     # Assign addresses to LoadBalancer Services. Set it to false to use another controller, such as MetalLB.
     enabled: bool = True
     # Address ranges from which each LoadBalancer Service gets one IP, such as [10.0.0.200-10.0.0.220, 10.0.1.0/28].
-    # Dual-stack clusters may add IPv6 ranges. If empty, the first Service on each port uses the nodes' addresses. Later
-    # Services on that port are published at their cluster IPs.
+    # Dual-stack clusters may add IPv6 ranges. If the list is empty, the first Service that asks for a port uses the
+    # nodes' addresses. A later Service that asks for the same port gets its cluster IP as its external address.
     addresses: list[str] = []
     # The loadBalancerClass to serve. If empty, Services without a class are served.
     class_name: str = msgspec.field(default="", name="class")
@@ -447,7 +453,7 @@ class SnapshotsConfig(msgspec.Struct, forbid_unknown_fields=True, frozen=True):
     # Absolute path of the snapshot directory, outside the data directory. If empty, the data directory's path with the
     # suffix -snapshots.
     directory: str = ""
-    volumes: bool = False  # Include volumes in scheduled snapshots. Their Pods are paused during each copy.
+    volumes: bool = False  # Include volumes in scheduled snapshots. The Pods that use them are paused during each copy.
     images: bool = False  # Include container images in scheduled snapshots.
     hook: list[str] = []  # Command that runs after each snapshot, with the file's path as its last argument.
     hook_timeout_s: float = 3600.0  # Seconds after which the hook is killed and the snapshot is reported as failed.
@@ -456,16 +462,17 @@ class SnapshotsConfig(msgspec.Struct, forbid_unknown_fields=True, frozen=True):
 class RegistryConfig(msgspec.Struct, forbid_unknown_fields=True, frozen=True):
     """How nodes pull from one image registry. Paths are absolute or relative to the config file."""
 
-    # URLs that nodes try in order before the registry itself. A mirror's certificates and credentials are set under its
-    # own host in `registries`.
+    # URLs that nodes try in order before the registry itself. To set a mirror's certificates and credentials, add an
+    # entry for the mirror's host to `registries`.
     mirrors: list[str] = []
-    # Connect without TLS. If not set, true for a registry on localhost that has no TLS setting, and otherwise false.
+    # Connect without TLS. The default is false. For a registry on localhost that has no TLS setting, the default is
+    # true.
     plain_http: bool | None = None
     ca_file: str = ""  # PEM file of CAs that verify the registry's certificate, in addition to the system's CAs.
     insecure_skip_verify: bool = False  # Accept any certificate from the registry.
     cert_file: str = ""  # PEM file of the client certificate that nodes present to the registry.
     key_file: str = ""  # PEM file of the client certificate's private key.
-    username: str = ""  # User name for pulls of Pods that have no matching image pull Secret.
+    username: str = ""  # User name with which nodes pull an image if the Pod has no matching image pull Secret.
     password_file: str = ""  # File that contains the user's password or access token.
 
 
@@ -480,9 +487,9 @@ class RegistryProxyConfig(msgspec.Struct, forbid_unknown_fields=True, frozen=Tru
 
 
 class ClusterConfig(msgspec.Struct, forbid_unknown_fields=True, frozen=True):
-    # The cluster's nodes, by name. If not set, a new cluster gets m1 and w1. An existing cluster keeps its nodes. It
-    # then also keeps its pools, name, API port, networks, datastore backend, `python_path` and `private_host_paths`,
-    # unless the config sets them.
+    # The cluster's nodes, by name. If not set, a new cluster gets the nodes m1 and w1. If you omit this key for an
+    # existing cluster, the cluster keeps its nodes. In that case, it also keeps its pools, name, API port, networks,
+    # datastore backend, `python_path` and `private_host_paths`, unless the config sets them.
     nodes: dict[str, NodeConfig]
     pools: dict[str, PoolConfig] = {}  # Node pools, by name. The nodes of a pool are named NAME-xxxxx.
     name: str = "kubus"  # Name of the cluster.
@@ -499,12 +506,13 @@ class ClusterConfig(msgspec.Struct, forbid_unknown_fields=True, frozen=True):
     dns: DnsConfig = DnsConfig()
     log: LogConfig = LogConfig()
     # Linux user ID that the control plane and the DNS server run as when root starts the cluster. 0 means root. The ID
-    # need not be in /etc/passwd. Defaults to 60643, or to root if that user cannot read a file that the config names.
+    # need not be in /etc/passwd. The default is 60643. If user 60643 cannot read a file that the config names, the
+    # default is root.
     control_plane_user: int | None = None
     # Settings for scheduled snapshots.
     snapshots: SnapshotsConfig | msgspec.UnsetType = msgspec.UNSET
-    # The first user ID that [custom actors](../guides/python.md#users-and-permissions) run as. Each type of custom
-    # actor gets the next ID, and 0 means root. Defaults to 60706.
+    # The first user ID that [custom actors](../guides/python.md#users-and-permissions) run as. Each further role of
+    # custom actor gets the next ID. With 0, all of them run as root. Defaults to 60706.
     custom_actor_user: int | msgspec.UnsetType = msgspec.UNSET
     # Serve the [metrics](../guides/monitoring.md#metrics-of-the-other-components) of the scheduler, controller manager,
     # proxy and DNS server on their node's address. Defaults to true.
@@ -519,17 +527,18 @@ class ClusterConfig(msgspec.Struct, forbid_unknown_fields=True, frozen=True):
     manifests: list[str] | msgspec.UnsetType = msgspec.UNSET
     # Run the built-in [Ingress controller](../guides/ingress.md) when an Ingress needs it. If not set, true.
     ingress_controller: bool | msgspec.UnsetType = msgspec.UNSET
-    # Further Ingress classes that the built-in controller serves, such as `nginx`, unless another controller has an
-    # IngressClass of that name.
+    # Further Ingress classes that the built-in controller serves, such as `nginx`. A class is not served if another
+    # controller has an IngressClass of that name.
     ingress_classes: list[str] | msgspec.UnsetType = msgspec.UNSET
-    # The [Kubernetes version](../guides/versions.md), such as "1.33". If not set, a cluster keeps its version, and a
-    # new one gets the default.
+    # The [Kubernetes version](../guides/versions.md), such as "1.33". If not set, an existing cluster keeps its
+    # version, and a new cluster gets Kubus' default version.
     kubernetes_version: str | float | msgspec.UnsetType = msgspec.UNSET
     # Values of [feature gates](feature-gates.md), by name.
     feature_gates: dict[str, bool] | msgspec.UnsetType = msgspec.UNSET
     # Beta APIs to serve, such as resource.k8s.io/v1beta2: true.
     runtime_config: dict[str, bool] | msgspec.UnsetType = msgspec.UNSET
-    # Give each node its own file tree for hostPath and local volumes. If not set, they use the machine's files.
+    # Give each node its own file tree for hostPath and local volumes. If not set, these volumes use the machine's
+    # files.
     private_host_paths: bool | msgspec.UnsetType = msgspec.UNSET
     # Show the actors as mirror Pods in kube-system. If not set, false.
     mirror_pods: bool | msgspec.UnsetType = msgspec.UNSET
@@ -537,7 +546,8 @@ class ClusterConfig(msgspec.Struct, forbid_unknown_fields=True, frozen=True):
     cluster_info: bool | msgspec.UnsetType = msgspec.UNSET
     # The volumeBindingMode with which the built-in StorageClasses are created. If not set, Immediate.
     volume_binding_mode: Literal["Immediate", "WaitForFirstConsumer"] | msgspec.UnsetType = msgspec.UNSET
-    # Serve metrics.k8s.io, which `kubectl top` and autoscaling need, without metrics-server. If not set, true.
+    # Serve the API metrics.k8s.io without metrics-server. `kubectl top` and autoscaling need this API. If not set,
+    # true.
     resource_metrics: bool | msgspec.UnsetType = msgspec.UNSET
     # The name under which [`kubus kind`](../guides/kind.md) created the cluster.
     kind_name: str | msgspec.UnsetType = msgspec.UNSET
@@ -547,7 +557,8 @@ class ClusterConfig(msgspec.Struct, forbid_unknown_fields=True, frozen=True):
     scheduler: SchedulerConfig | msgspec.UnsetType = msgspec.UNSET
     # The built-in [StorageClass](../guides/storage.md) to make the default. If not set, a new cluster has `standard`.
     default_storage_class: Literal["standard", "virtual-disk"] | msgspec.UnsetType = msgspec.UNSET
-    # The type of new volumes of the built-in classes. [Backup agents](stock.md#volumes) skip the default, hostPath.
+    # The type of the PersistentVolumes that the built-in StorageClasses create. The default is hostPath, which
+    # [backup agents](stock.md#volumes) skip.
     volume_type: Literal["hostPath", "local"] | msgspec.UnsetType = msgspec.UNSET
     # Create the [workloads](stock.md#system-pods) coredns and kube-proxy. Requires `mirror_pods`. If not set, false.
     system_workloads: bool | msgspec.UnsetType = msgspec.UNSET

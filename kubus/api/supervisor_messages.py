@@ -71,7 +71,7 @@ class TimeProgress(Record, frozen=True, array_like=True, gc=False):
 
 
 class AdvanceTimeRequest(Request, frozen=True, array_like=True, gc=False):
-    """A request to advance the time of a simulated cluster. Each step yields an item. Closing the stream stops it."""
+    """Advance the time of a simulated cluster, and yield an item for each step. Close the stream to stop early."""
 
     method: ClassVar[str] = "supervisor.advance_time"
     roles: ClassVar[frozenset[str]] = frozenset({"cli"})

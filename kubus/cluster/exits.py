@@ -12,6 +12,6 @@ INTERRUPTED = 130  # interrupted by Ctrl-C; the shell convention
 
 EXIT_STATUS_HELP = """\
 Exit status: 0 success; 1 failure; 2 invalid usage; 3 no cluster is running on this data directory;
-4 a cluster is already running on it; 5 the config is invalid; 6 the cluster did not become ready in time;
-7 a test is inconclusive, for example because a fault did not take effect;
+4 a cluster is already running on this data directory; 5 the config is invalid;
+6 the cluster did not become ready in time; 7 a test is inconclusive, for example because a fault did not take effect;
 130 interrupted by Ctrl-C, unless that is how the command normally ends."""

@@ -56,7 +56,7 @@ class HoldRequest(Request, frozen=True, array_like=True, gc=False):
 
 
 class RenewRequest(Request, frozen=True, array_like=True, gc=False):
-    """A request to renew the lease of a hold. Fails with NO_SUCH_HOLD if the hold has ended."""
+    """A request to renew the time limit of a hold. Fails with NO_SUCH_HOLD if the hold has ended."""
 
     method: ClassVar[str] = "supervisor.renew"
     roles: ClassVar[frozenset[str]] = OPERATOR_ROLES
@@ -66,7 +66,7 @@ class RenewRequest(Request, frozen=True, array_like=True, gc=False):
 
 
 class ReleaseRequest(Request, frozen=True, array_like=True, gc=False):
-    """A request to end a hold, if it exists. Children without another hold resume, or start without backoff."""
+    """End a hold, if it exists. Each child that has no other hold resumes, or starts without backoff."""
 
     method: ClassVar[str] = "supervisor.release"
     roles: ClassVar[frozenset[str]] = OPERATOR_ROLES
@@ -152,7 +152,7 @@ class RunsReply(Record, frozen=True, array_like=True, gc=False):
 
 
 class RunsRequest(Request, frozen=True, array_like=True, gc=False):
-    """A request for the health and the last runs of each actor, from which kubelets build mirror Pods."""
+    """A request for each actor's health and its latest starts and exits. Kubelets build mirror Pods from them."""
 
     method: ClassVar[str] = "supervisor.runs"
     roles: ClassVar[frozenset[str]] = frozenset({"cli", "kubelet"})
@@ -207,7 +207,7 @@ class RelayedHint(Record, frozen=True, array_like=True, gc=False):
 
 
 class EventsRequest(Request, frozen=True, array_like=True, gc=False):
-    """A request for the hints of this machine's actors under a topic prefix. An empty hint confirms the start."""
+    """Stream this machine's bus events whose topic starts with `topic`. An empty event confirms the subscription."""
 
     method: ClassVar[str] = "supervisor.events"
     roles: ClassVar[frozenset[str]] = frozenset({"cli"})

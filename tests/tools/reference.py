@@ -52,11 +52,16 @@ COMMANDS = """\
 This page lists every `kubus` command and option. `kubus COMMAND --help` describes one command.
 
 Except for `kubus kind`, every command that works on a cluster has the options `--name NAME` and `--data-dir DIRECTORY`,
-which [select the cluster](../guides/clusters.md#select-a-cluster). Without them, it uses `$KUBUS_DATA_DIR`, then
-`$KUBUS_NAME`, and then the default cluster in `/var/lib/kubus` for root or `~/.local/share/kubus` for other users.
+which [select the cluster](../guides/clusters.md#select-a-cluster). Without these options, a command uses
+`$KUBUS_DATA_DIR`, then `$KUBUS_NAME`, and then the default cluster. The default cluster is in `/var/lib/kubus` for
+root, and in `~/.local/share/kubus` for other users.
 
-`kubus start` is an alias of `kubus up --detach`, `kubus stop` of `kubus down`, `kubus image load` of
-`kubus image import`, and `kubus --version` of `kubus version`.
+These commands are aliases:
+
+- `kubus start` means `kubus up --detach`.
+- `kubus stop` means `kubus down`.
+- `kubus image load` means `kubus image import`.
+- `kubus --version` means `kubus version`.
 
 ## Exit statuses
 
@@ -66,17 +71,17 @@ which [select the cluster](../guides/clusters.md#select-a-cluster). Without them
 
 ## Environment variables
 
-The options below name further variables that set them.
+Some options can also be set with a variable, which the description of the option names.
 
 | Variable | Effect |
 |---|---|
 | `KUBUS_DATA_DIR`, `KUBUS_NAME` | Select the cluster. |
 | `KUBUS_IMAGE_CACHE` | The absolute path of the [image cache](../guides/registries.md#the-image-cache), or `off`. |
 | `KUBUS_DATA_HOME` | Replaces the parent directory of the default and [named clusters](../guides/clusters.md). |
-| `KUBUS_CPU_CORES` | Replaces the detected number of cores, from which Kubus derives its numbers of processes. |
+| `KUBUS_CPU_CORES` | Replaces the detected number of cores, which determines how many processes Kubus starts. |
 | `KUBUS_LOCK_TIMEOUT` | Sets how long an administrative command [waits](../guides/keys.md#concurrent-commands). |
 | `KUBUS_KIND_SETTINGS` | Adds Kubus' own settings to the clusters of [`kubus kind`](../guides/kind.md). |
-| `KUBUS_SUITE_DATA_DIR` | Is set by `kubus run`, and selects the cluster of `kubus kind`. |
+| `KUBUS_SUITE_DATA_DIR` | Tells `kubus kind` which temporary cluster a test suite runs on. `kubus run` sets it. |
 | `KUBUS_EXPLORE_REPLAY` | Replays one finding of an [exploration](exploration.md). |
 | `NO_COLOR` | Turns colours off. |
 """
@@ -90,6 +95,11 @@ specifies the wire format.
 A *unary* method returns one response. A *stream* returns a sequence of records, and a *bidirectional stream* also
 accepts records from the client. The types have Python's syntax. In JSON, a record is an object, and `bytes` is a string
 or `{"base64": "..."}`. A field with a default is optional.
+
+A *child* is a process that a [supervisor](../concepts/actors.md) runs. A *hold* keeps children paused or stopped. A
+*failpoint* is a named point in an actor's code at which a test can inject a fault. The parameter `lease_s` is the time
+limit of a fault or a hold, and is unrelated to Kubernetes' Leases. The
+[*roster*](../internals/state.md#the-roster) has the addresses and public keys of the control-plane nodes.
 """
 
 

@@ -88,7 +88,7 @@ class RecordRequest(Request, frozen=True, array_like=True, gc=False):
 
 
 class InjectRequest(Request, frozen=True, array_like=True, gc=False):
-    """A request to replace the faults of the recorded user. The requests of a `blocked` user have no effect."""
+    """Replace the faults for the user of `apiserver.record`. With `blocked`, that user's requests have no effect."""
 
     method: ClassVar[str] = "apiserver.inject"
     roles: ClassVar[frozenset[str]] = frozenset({"cli"})
@@ -118,7 +118,7 @@ class RecordingReply(Record, frozen=True, gc=False):
 
 
 class RecordingRequest(Request, frozen=True, array_like=True, gc=False):
-    """A request for the newly recorded requests, and for the changes after `revision`, or all objects if it is 0."""
+    """Return the newly recorded requests and the changes after `revision`. For revision 0, return all objects."""
 
     method: ClassVar[str] = "apiserver.recording"
     roles: ClassVar[frozenset[str]] = frozenset({"cli"})

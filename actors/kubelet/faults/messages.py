@@ -161,7 +161,7 @@ class FaultStatus(Record, frozen=True, array_like=True, gc=False):
 
 
 class HoldFaultRequest(Request, frozen=True, array_like=True, gc=False):
-    """A request to inject a fault into a Pod, or to renew its lease of 10 s. The kubelet reverts it when that expires.
+    """Inject a fault into a Pod, or renew the fault. The kubelet reverts the fault 10 s after the last request.
 
     Errors: UNSUPPORTED if the fault cannot work in this Pod, BAD_REQUEST, NOT_FOUND, NOT_RUNNING and FAILED.
     """
@@ -182,7 +182,7 @@ class HoldFaultRequest(Request, frozen=True, array_like=True, gc=False):
 
 
 class ReleaseFaultRequest(Request, frozen=True, array_like=True, gc=False):
-    """A request to revert a fault of a Pod, which returns its last status if it was still held. Errors: FAILED."""
+    """Revert a fault of a Pod. If the fault was still in effect, return its last status. Errors: FAILED."""
 
     method: ClassVar[str] = "kubelet.release_fault"
     roles: ClassVar[frozenset[str]] = frozenset({"cli"})

@@ -41,7 +41,7 @@ class LifecyclesReply(Record, frozen=True, array_like=True, gc=False):
 
 
 class LifecyclesRequest(Request, frozen=True, array_like=True, gc=False):
-    """A request for the listening ports and stop signals of Pods. The kubelet records them for 10 s more.
+    """Return the listening ports and stop signals of Pods. The kubelet keeps recording for 10 s after each request.
 
     Errors: BAD_REQUEST.
     """

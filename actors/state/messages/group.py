@@ -32,7 +32,7 @@ class StatusReply(Record, frozen=True, array_like=True, gc=False):
 
 
 class StatusRequest(Request, frozen=True, array_like=True, gc=False):
-    """A request for one member's local view of the group."""
+    """A request for one member's local view of the Raft group."""
 
     method: ClassVar[str] = "state.status"
     roles: ClassVar[frozenset[str]] = READER_ROLES
@@ -71,7 +71,7 @@ class DelayedSyncs(Record, frozen=True, array_like=True, gc=False):
 
 
 class SlowDiskRequest(Request, frozen=True, array_like=True, gc=False):
-    """A request to delay each sync of this member's files. A delay of 0 ends that."""
+    """A request to delay each sync of this member's files. A `delay_s` of 0 removes the delay."""
 
     method: ClassVar[str] = "state.slow_disk"
     roles: ClassVar[frozenset[str]] = frozenset({"cli", "chaos"})
@@ -117,7 +117,7 @@ class MembersReply(Record, frozen=True, array_like=True, gc=False):
 
 
 class MemberListRequest(Request, frozen=True, array_like=True, gc=False):
-    """A request for the leader's list of members. Other members return NOT_LEADER."""
+    """A request for the list of members. A member that is not the leader returns NOT_LEADER."""
 
     method: ClassVar[str] = "state.member_list"
     roles: ClassVar[frozenset[str]] = READER_ROLES
@@ -125,7 +125,7 @@ class MemberListRequest(Request, frozen=True, array_like=True, gc=False):
 
 
 class MemberAddRequest(Request, frozen=True, array_like=True, gc=False):
-    """A request to add a learner. Unless `as_learner` is set, the reply follows its promotion to voter."""
+    """Add a member as a learner. Unless `as_learner` is set, reply only after the member has become a voter."""
 
     method: ClassVar[str] = "state.member_add"
     roles: ClassVar[frozenset[str]] = OPERATOR_ROLES

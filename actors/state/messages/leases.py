@@ -15,7 +15,7 @@ class LeaseReply(Record, frozen=True, array_like=True, gc=False):
 
 
 class LeaseGrantRequest(Request, frozen=True, array_like=True, gc=False):
-    """A request for a lease of `ttl_s` seconds. With `lease` 0, the store picks the ID. Retries are deduplicated."""
+    """Grant a lease of `ttl_s` seconds. If `lease` is 0, the store picks the ID. Retries are deduplicated."""
 
     method: ClassVar[str] = "state.lease_grant"
     roles: ClassVar[frozenset[str]] = WRITER_ROLES

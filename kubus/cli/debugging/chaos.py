@@ -55,34 +55,41 @@ RECORDED_PARAMETERS = (*TARGET_PARAMETERS, "seed", "duration", "namespace", "man
     default=30.0,
     show_default=True,
     help="Total duration of the fault injection, in seconds. A test of a workload takes longer, because it injects "
-    "each kind of fault and waits for recoveries. If you set it, it also limits the faults of --filename.",
+    "each kind of fault and waits for recoveries. If you set this option, it also limits the duration of the "
+    "faults in --filename.",
 )
 @click.option(
     "--faults",
-    help="Fault types and failpoints to inject, separated by commas. By default, the faults are kill, pause and "
-    "failpoint, as far as they can affect the selected actors or Pods. With a target, they are kill and partition. A "
-    "workload adds pause, and ends the test with two crashes, a graceful restart and another crash of each Pod.",
+    help="Fault types and failpoints to inject, separated by commas. The defaults are kill, pause and failpoint, "
+    "without any type that cannot affect the selected actors or Pods. With --target or --leader, the defaults "
+    "are kill and partition. With a workload, they are kill, partition and pause, and at the end each Pod is "
+    "crashed twice, restarted gracefully and crashed again.",
 )
 @click.option(
     "--thorough",
     is_flag=True,
-    help="After the default faults of a workload, also crash all members at once, and cut their power. A failure "
-    "names the promise that is broken. The power loss needs virtual disks.",
+    help="After the default faults of a workload, also crash all members at once, and cut their power. A failed "
+    "test says which of these the application did not survive: one crash, a crash of all members, or a power "
+    "loss. The power loss needs virtual disks.",
 )
 @click.option(
     "--action",
     "actions",
     multiple=True,
     metavar="NAME=COMMAND|FILE:NAME",
-    help="Your own fault, in addition to --faults: a shell command, or a Python function or kubus.Action. Can be "
-    "repeated.",
+    help="Your own fault, which is injected in addition to --faults. It is a shell command, a Python function or a "
+    "kubus.Action. Can be repeated.",
 )
-@click.option("--overlap", is_flag=True, help="Inject a second fault during partitions and similar faults of Pods.")
+@click.option(
+    "--overlap",
+    is_flag=True,
+    help="Inject a second fault during each fault of Pods that leaves the containers running, such as a partition.",
+)
 @click.option(
     "--recovery-timeout",
     type=click.FloatRange(0, MAX_DURATION_S, min_open=True),
-    help="Time to recover from a fault, in seconds. By default, a workload uses its own recovery timeout, and Pods get "
-    "at least 90.",
+    help="Seconds to wait for the recovery from a fault. By default, Kubus waits for a workload as long as the "
+    "workload's own recovery timeout, and for Pods at least 90 seconds.",
 )
 @click.option(
     "--actor",
@@ -95,21 +102,22 @@ RECORDED_PARAMETERS = (*TARGET_PARAMETERS, "seed", "duration", "namespace", "man
 @click.option(
     "--peers",
     metavar="SELECTOR",
-    help="Let network faults affect the packets between --pods and these Pods. The default fault is then partition.",
+    help="Let network faults affect the packets between these Pods and the Pods that --pods selects. With this "
+    "option, the default of --faults is `partition`.",
 )
 @click.option(
     "--port",
     "ports",
     type=click.IntRange(1, 65535),
     multiple=True,
-    help="Let network faults of --pods affect only the packets from or to this port. Can be repeated.",
+    help="Let the network faults of the selected Pods affect only the packets from or to this port. Can be repeated.",
 )
 @click.option(
     "-n",
     "--namespace",
     default="default",
     show_default=True,
-    help="Namespace of --pods, of --peers, and of manifests that name none.",
+    help="Namespace in which --pods and --peers select Pods. It is also the default for manifests.",
 )
 @click.option(
     "-f",
@@ -117,8 +125,8 @@ RECORDED_PARAMETERS = (*TARGET_PARAMETERS, "seed", "duration", "namespace", "man
     "manifests",
     type=PathType(),
     multiple=True,
-    help="Inject the faults of the Chaos Mesh manifests in this file or directory. With --simulate, apply the "
-    "manifests of any kind instead. Can be repeated.",
+    help="Inject the faults of the Chaos Mesh manifests in this file or directory. With --simulate, the manifests "
+    "can be of any kind, and are applied to the simulated cluster. Can be repeated.",
 )
 @with_traffic_options
 @with_workload_options
@@ -131,7 +139,8 @@ RECORDED_PARAMETERS = (*TARGET_PARAMETERS, "seed", "duration", "namespace", "man
 @click.option(
     "--gap",
     type=click.FloatRange(0),
-    help="Longest tolerated outage of --probe, or of a workload without a read, in seconds.",
+    help="Longest tolerated outage of the probe, in seconds. A workload that only writes is judged as a probe, so "
+    "the limit also applies to it.",
 )
 @click.option(
     "--probe-timeout",
@@ -146,7 +155,8 @@ RECORDED_PARAMETERS = (*TARGET_PARAMETERS, "seed", "duration", "namespace", "man
 @click.option(
     "--run-recorded-probe",
     is_flag=True,
-    help="Let --replay run the shell command that the file has as its probe. Without it, such a replay cannot pass.",
+    help="If the probe in the file of --replay is a shell command, allow that command to run. Without this option, "
+    "such a replay cannot pass.",
 )
 @click.option(
     "--repeat", type=click.IntRange(1), default=1, help="Run the faults this many times, and count the failures."
@@ -158,7 +168,7 @@ RECORDED_PARAMETERS = (*TARGET_PARAMETERS, "seed", "duration", "namespace", "man
     "--history",
     type=PathType(dir_okay=False),
     help="Write the workload's operations to this file as a Jepsen history: EDN for *.edn, otherwise JSON Lines. "
-    "With {key} in its name, each register gets a file.",
+    "If the file name contains {key}, each key of a register workload gets its own file.",
 )
 @click.option("-v", "--verbose", is_flag=True, help="Print every event of the run, with the evidence of each fault.")
 @with_simulation
@@ -169,9 +179,13 @@ def command(
     """Inject faults and check that the cluster or an application survives them.
 
     The seed determines the faults. While they are injected, the command creates objects and repeatedly rolls out a
-    Deployment in a dedicated namespace, and runs the probe. The run passes if no acknowledged write is lost, the last
-    rollout converges, and the probe never fails for longer than --gap. Even after Ctrl-C, every fault is reverted
-    and the reports are written. With a workload, the writes go to your application instead.
+    Deployment in a dedicated namespace. It also runs the probe that --probe sets. The run passes if no acknowledged
+    write is lost, the last rollout converges, and no outage of the probe exceeds the time that --gap sets. Even after
+    Ctrl-C, every fault is reverted and the reports are written.
+
+    Here, a workload means the functions or commands that write and read your application's data, which you pass with
+    --workload or --write. If a test has a workload, its writes go to your application instead. The members of a
+    workload are the Pods to which it connects.
 
     \b
     kubus chaos --pods app=shop --url http://shop/
@@ -185,9 +199,14 @@ def command(
     kubus chaos --simulate --seeds 0:100
     kubus chaos --simulate --config cluster.yaml -f app.yaml --actor sites --check checks:check_sites
 
-    The exit status is 1 if a check failed, and 7 if the run is inconclusive: a fault did not take effect, a selected
-    custom actor did no work, a member could not be read, a recorded probe did not run, or only a deadline was missed
-    on a starved machine.
+    The exit status is 1 if a check failed, and 7 if the run is inconclusive. A run is inconclusive in these cases:
+
+    \b
+    - A fault did not take effect.
+    - A selected custom actor did no work.
+    - The workload could not read from a member.
+    - A replay did not run the recorded probe.
+    - The only failure was a missed deadline while the machine was short of CPU.
     """
     _check_usage(click.get_current_context().params)
     from kubus.chaos.faults import InvalidFaultsError

@@ -57,20 +57,23 @@ _OPTIONS = (
     click.option(
         "--simulate",
         is_flag=True,
-        help="Use a deterministic simulation instead of a running cluster. The following options need this one.",
+        help="Use a deterministic simulation instead of a running cluster. The options after this one require "
+        "--simulate.",
     ),
-    click.option("--seeds", type=_SeedRange(), help="Run the seeds from A up to, but not including, B."),
+    click.option(
+        "--seeds", type=_SeedRange(), help="A range of seeds, as A:B. Run the seeds from A up to, but not including, B."
+    ),
     click.option(
         "--liveness",
         is_flag=True,
-        help="Keep a majority of the control-plane nodes healthy, make all faults permanent, and require progress. "
-        "By default, odd seeds have five control-plane nodes.",
+        help="Keep a majority of the control-plane nodes healthy, make all faults permanent, and require that the "
+        "cluster still makes progress. By default, a run with an odd seed has five control-plane nodes.",
     ),
     click.option(
         "--membership",
         is_flag=True,
-        help="Add, promote, remove and replace members of the datastore during the faults. By default, odd seeds "
-        "begin with five control-plane nodes.",
+        help="Add, promote, remove and replace members of the datastore during the faults. By default, a run with "
+        "an odd seed begins with five control-plane nodes.",
     ),
     click.option("--config", type=PathType(), help="Simulate the nodes, custom actors and manifests of this config."),
     click.option("--nodes", type=click.IntRange(1, MAX_NODES), default=3, show_default=True, help="Number of workers."),
@@ -91,11 +94,17 @@ _OPTIONS = (
     click.option(
         "--check-timeout",
         type=click.FloatRange(1, 3600),
-        help="Virtual time that custom actors have to recover and to meet the checks, in seconds. Default: 60.",
+        help="Seconds of virtual time within which custom actors must recover and the checks must pass. Default: 60.",
     ),
     click.option("--jobs", type=click.IntRange(1, 1024), help="Number of seeds to run at once. Default: one per core."),
-    click.option("--keep", type=_FaultNumbers(), help="Inject only these faults of the seed, such as 2,5 or none."),
-    click.option("--no-shrink", is_flag=True, help="Report a failure without searching for its fewest faults."),
+    click.option(
+        "--keep",
+        type=_FaultNumbers(),
+        help="Inject only the seed's faults with these numbers, such as 2,5. With `none`, inject no fault.",
+    ),
+    click.option(
+        "--no-shrink", is_flag=True, help="Report a failure without searching for the fewest faults that reproduce it."
+    ),
     click.option("--trace", is_flag=True, help="Print the logs of all actors and the changes of all objects."),
 )
 

@@ -13,13 +13,18 @@ _OPTIONS = (
     click.option(
         "--url",
         metavar="URL",
-        help="Send steady HTTP traffic to this Service, Ingress or frontend of --pods, and explain dropped requests. "
-        "The default faults are then one rollout, scale-down and drain.",
+        help="Send steady HTTP traffic to this URL, and explain dropped requests. The URL names a Service of the "
+        "selected Pods, an Ingress, or an application that calls those Pods. With this option, the default "
+        "faults are one rollout, one scale-down and one drain.",
     ),
     click.option("--request-method", metavar="METHOD", help="HTTP method of the requests to --url. Default: GET."),
     click.option("--request-body", metavar="TEXT", help="Body of each request. Set its Content-Type with --header."),
     click.option("--request-rate", type=float, help="Requests to --url per second. Default: 50."),
-    click.option("--request-timeout", type=float, help="Seconds after which a request is dropped. Default: 10."),
+    click.option(
+        "--request-timeout",
+        type=float,
+        help="Seconds after which an unanswered request counts as dropped. Default: 10.",
+    ),
     click.option(
         "-H",
         "--header",
@@ -32,8 +37,8 @@ _OPTIONS = (
     click.option(
         "--endpoint-lag",
         type=float,
-        help="Seconds for which a deleted Pod still gets traffic in a rollout, scale-down or drain. Default: 2. "
-        "If you set it with --url, it also applies to --action.",
+        help="Seconds for which a deleted Pod still gets traffic in a rollout, scale-down or drain. Default: 2. If "
+        "you set both this option and --url, the lag also applies during the faults of --action.",
     ),
 )
 FIELDS = {

@@ -25,17 +25,20 @@ _OPTIONS = (
     click.option(
         "--target",
         "targets",
-        help="Which of --pods a fault strikes: one, leader, minority, majority or all, separated by commas.",
+        help="Which of the selected Pods a fault strikes: one, leader, minority, majority or all. Separate several "
+        "values with commas.",
     ),
     click.option(
         "--leader",
         metavar="SELECTOR|FILE:NAME",
-        help="The leader's label, or a Python function that recognizes it. The default target is then leader.",
+        help="A label selector or a Python function that identifies the leader among the Pods. With this option, "
+        "the default of --target is `leader`.",
     ),
     click.option(
         "--fault-duration",
         metavar="SECONDS|MIN:MAX",
-        help="How long each fault lasts. Default: 10:20 with a workload or a target, otherwise at most 8.",
+        help="How long each fault lasts. With a workload, --target or --leader, the default is 10 to 20 seconds. "
+        "Otherwise, it is at most 8 seconds.",
     ),
     click.option(
         "--workload",
@@ -44,7 +47,11 @@ _OPTIONS = (
         "datastore.",
     ),
     click.option("--write", metavar="COMMAND", help="A workload's command that writes $VALUE to the member at $HOST."),
-    click.option("--read", metavar="COMMAND", help="A workload's command that prints the values of that member."),
+    click.option(
+        "--read",
+        metavar="COMMAND",
+        help="A workload's command that prints the values that the member at $HOST has stored.",
+    ),
     click.option(
         "--model",
         type=click.Choice(["set", "register", "queue"]),
@@ -59,7 +66,11 @@ _OPTIONS = (
         multiple=True,
         help="An exit status or HTTP status of --write that means that nothing was written. Can be repeated.",
     ),
-    click.option("--members", metavar="SELECTOR", help="The Pods to which the workload connects. Default: --pods."),
+    click.option(
+        "--members",
+        metavar="SELECTOR",
+        help="The Pods to which the workload connects. Default: those that --pods selects.",
+    ),
     click.option(
         "--route",
         "routes",
@@ -68,10 +79,20 @@ _OPTIONS = (
         help="What the workload calls: pods (the default), service/NAME or ingress/NAME. Can be repeated.",
     ),
     click.option("--setup", metavar="COMMAND", help="A command that runs once before --write."),
-    click.option("--read-check", metavar="NAME", multiple=True, help="A check of --read. Can be repeated."),
-    click.option("--clients", type=int, help="The writers for each member. Default: 2."),
+    click.option(
+        "--read-check",
+        metavar="NAME",
+        multiple=True,
+        help="A check to run on the results of --read, such as lost. Can be repeated.",
+    ),
+    click.option("--clients", type=int, help="Number of clients that write to each member. Default: 2."),
     click.option("--rate", type=float, help="The operations per second of each client. Default: 25."),
-    click.option("--operation-timeout", "timeout_s", type=float, help="The seconds for one command. Default: 5."),
+    click.option(
+        "--operation-timeout",
+        "timeout_s",
+        type=float,
+        help="Seconds that each command of the workload may take. Default: 5.",
+    ),
 )
 
 

@@ -52,7 +52,8 @@ class _ExploreCommand(click.Command):
     "--install",
     type=PathType(exists=True),
     multiple=True,
-    help="File or directory with the operator's manifests. COMMAND stands in for their Deployment. Repeatable.",
+    help="File or directory with the operator's manifests. COMMAND runs in place of the Deployment in these "
+    "manifests. Repeatable.",
 )
 @click.option(
     "--sample",
@@ -62,21 +63,28 @@ class _ExploreCommand(click.Command):
     help="File or directory with custom resources from which to generate steps. Repeatable.",
 )
 @click.option("--changes", type=click.IntRange(0), help="Number of the samples' fields to change. Default: 20.")
-@click.option("--no-sandbox", is_flag=True, help="With --install, run COMMAND in the machine's network, in one job.")
+@click.option(
+    "--no-sandbox",
+    is_flag=True,
+    help="With --install, run COMMAND in the machine's network instead of a sandbox. The default of --jobs is then 1.",
+)
 @click.option("--actor", default="", metavar="NAME", help="Test this actor: a role in the config, or MODULE:CLASS.")
 @click.option(
     "--deployment",
     default="",
     metavar="[NAMESPACE/]NAME",
-    help="Test this Deployment of the setup, or select one of --install.",
+    help="Test this Deployment, which the scenario's setup applies. With --install, select the Deployment that "
+    "COMMAND replaces.",
 )
 @click.option(
     "--service-account",
     default="",
     metavar="[NAMESPACE/]NAME",
-    help="Run the command as this ServiceAccount of the setup, with only its permissions.",
+    help="Run COMMAND as this ServiceAccount from the scenario's setup, with only that account's permissions.",
 )
-@click.option("--own-rbac", is_flag=True, help="Give the operator only the permissions that the setup grants.")
+@click.option(
+    "--own-rbac", is_flag=True, help="Give the operator only the permissions that the scenario's setup grants."
+)
 @click.option("--config", type=_FILE, help="Config of the temporary clusters. Default: one worker.")
 @click.option(
     "--kubernetes-version", type=KUBERNETES_VERSION, help="Kubernetes version of the temporary clusters, such as 1.33."
@@ -93,8 +101,8 @@ class _ExploreCommand(click.Command):
     "--faults",
     default="",
     metavar="TYPES",
-    help="Fault types to try, separated by commas. Default: all. Without --sample, the default omits deleted, edited "
-    "and update.",
+    help="Fault types to try, separated by commas. Default: all. Without --sample, the default omits the types "
+    "`deleted`, `edited` and `update`.",
 )
 @click.option("--replay", default="", metavar="FAULT", help="Try only this fault, as a report names it.")
 @click.option("--fail-fast", "-x", is_flag=True, help="Stop at the first finding.")
@@ -102,8 +110,8 @@ class _ExploreCommand(click.Command):
     "--jobs",
     "-j",
     type=click.IntRange(1, 64),
-    help="Number of clusters. Default: two for each CPU, but at most 8. While CPUs are idle, Kubus adds clusters "
-    "up to a total of 24.",
+    help="Number of clusters that run at the same time. Default: two for each CPU, but at most 8. With the "
+    "default, Kubus adds more clusters while CPUs are idle, up to a total of 24.",
 )
 @click.option(
     "--quiet", type=_SECONDS, default=1.0, show_default=True, help="Seconds without changes after which a step is over."
@@ -111,33 +119,46 @@ class _ExploreCommand(click.Command):
 @click.option(
     "--patience",
     type=_SECONDS,
-    help="Seconds without changes after which a different state is a finding. Default: 12, or 65 if a timer of the "
-    "operator is likely to repair the state.",
+    help="Seconds that the operator gets to repair a state that differs from the fault-free run. Only time without "
+    "changes counts. Default: 12, or 65 if a timer of the operator is likely to repair the state.",
 )
-@click.option("--startup-timeout", type=_SECONDS, help="Seconds until the operator's first request. Default: 90.")
+@click.option("--startup-timeout", type=_SECONDS, help="Seconds to wait for the operator's first request. Default: 90.")
 @click.option("--step-timeout", type=_SECONDS, help="Seconds for which a step may keep changing objects. Default: 30.")
 @click.option("--command-timeout", type=_SECONDS, help="Seconds for each command of the scenario. Default: 600.")
 @click.option(
-    "--budget", type=click.IntRange(1), metavar="SECONDS", help="Stop after this time. The same command then continues."
+    "--budget",
+    type=click.IntRange(1),
+    metavar="SECONDS",
+    help="Stop after this time. To continue the exploration, run the same command again.",
 )
 @click.option("--fresh", is_flag=True, help="Discard the results of an unfinished exploration of the same inputs.")
-@click.option("--shards", type=click.IntRange(1), default=1, help="Divide the faults among this many commands.")
-@click.option("--shard", type=click.IntRange(1), default=1, help="The part of the faults to try, from 1 to --shards.")
 @click.option(
-    "--accepted", type=_FILE, help="File with the causes or faults whose findings are known, one on each line."
+    "--shards",
+    type=click.IntRange(1),
+    default=1,
+    help="Divide the faults into this many parts, each for a separate `kubus explore` command.",
 )
-@click.option("--rbac", type=_FILE, help="Write the least RBAC that the operator needs to this YAML file.")
+@click.option(
+    "--shard", type=click.IntRange(1), default=1, help="The part of the faults to try, from 1 to the value of --shards."
+)
+@click.option(
+    "--accepted",
+    type=_FILE,
+    help="File that lists causes or faults, one on each line. Their findings are accepted as known.",
+)
+@click.option("--rbac", type=_FILE, help="Write the minimal RBAC rules that the operator needs to this YAML file.")
 @click.option("--json", "json_file", type=_FILE, help="Write the result of each fault to this JSON file.")
 @click.option("--junit", type=_FILE, help="Write the result of each fault to this JUnit XML file.")
 @click.option("--html", type=_FILE, help="Write the findings, each beside the fault-free run, to this HTML file.")
 def command(**given: Any) -> None:
     """Find the faults that an operator does not survive.
 
-    The command starts temporary clusters, and runs the operator through SCENARIO without faults and then once for each
-    fault: a crash, a failed write, a stale cache or a missed change. A fault that changes the resulting objects is a
-    finding. COMMAND finds its cluster through $KUBECONFIG, or through the placeholder {kubeconfig} in an argument.
+    The command starts temporary clusters, and runs the operator through SCENARIO without faults. It then repeats the
+    scenario once for each fault. A fault is a crash, a failed write, a stale cache or a missed change. A fault that
+    changes the resulting objects is a finding. COMMAND finds its cluster through $KUBECONFIG, or through the
+    placeholder {kubeconfig} in an argument.
 
-    With --sample, the steps are generated, and SCENARIO is optional.
+    With --sample, Kubus generates the steps of the scenario from your custom resources, and SCENARIO is optional.
 
     \b
     kubus explore --install install.yaml --sample my-resource.yaml -- ./manager
@@ -145,8 +166,9 @@ def command(**given: Any) -> None:
     kubus explore scenario.yaml --actor my_operator:Operator
     kubus explore scenario.yaml --deployment operators/my-operator
 
-    The exit status is 1 if there is a finding, 2 if the exploration could not run, and 7 if the result is
-    inconclusive: the operator does not finish its work even without faults, or a type of fault was not tried.
+    The exit status is 1 if there is a finding, 2 if the exploration could not run, and 7 if the result is inconclusive.
+    The result is inconclusive if the operator does not finish its work even without faults, or if a type of fault was
+    not tried.
     """
     began = time.monotonic()  # the budget includes the imports and the reading of the inputs
     from kubus.bus import BusError

@@ -35,9 +35,9 @@ LEVEL_COLORS = {"debug": "blue", "info": "green", "warning": "yellow", "error": 
 def command(actor: str, data_dir: Path, follow: bool, tail: int | None) -> None:
     """Print the log of an actor.
 
-    ACTOR is a name such as state@m1, containerd@w1, supervisor or supervisor@w1, or a role. A role selects its
-    actors on this machine, or all of them if none runs here. Their entries are merged by time, or with --follow printed
-    as they arrive, and --tail applies to each actor.
+    ACTOR is a role, or a name such as state@m1, containerd@w1, supervisor or supervisor@w1. A role selects the actors
+    that have this role on this machine. If there are none, it selects those on all machines. The entries of several
+    actors are merged by time. With --follow, they are printed as they arrive. --tail applies to each actor separately.
 
     A terminal shows each entry with its time in UTC, its level and its fields. A pipe or a file receives the JSON lines
     of the log.

@@ -29,12 +29,13 @@ def command(namespace: str | None, output: str, data_dir: Path) -> None:
     """List the objects that do not work, and why.
 
     Checks nodes, workloads, Pods, claims, Services, Ingresses, autoscalers and custom resources. A workload is listed
-    in place of its Pods. A working workload is listed too if a NetworkPolicy drops its packets. `kubus trace TYPE/NAME`
-    shows more about one object. A custom actor is listed if it keeps crashing, or if its reconcile keeps raising
-    exceptions. A degraded control plane is mentioned, but does not change the exit status. For its details, and for
-    injected faults, use `kubus status`.
+    in place of its Pods. If a NetworkPolicy drops a workload's packets, the workload is listed even if it works.
+    `kubus trace TYPE/NAME` shows more about one object. A custom actor is listed if it keeps crashing, or if its
+    reconcile keeps raising exceptions. A degraded control plane is mentioned, but does not change the exit status. Use
+    `kubus status` to see the details of the control plane, and any injected faults.
 
-    The exit status is 0 if everything works, 1 if something has failed, and 7 if objects are only progressing.
+    The exit status is 0 if everything works, 1 if something has failed, and 7 if nothing has failed but some objects do
+    not work yet.
     """
     import msgspec
 

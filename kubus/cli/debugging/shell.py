@@ -21,7 +21,7 @@ def command(words: tuple[str, ...], node: str | None, data_dir: Path) -> None:
     """Run a command in the Pod network, or inside a node.
 
     Without COMMAND, it starts your shell. The addresses of a rootless cluster exist only in the cluster's network
-    namespace, and the command runs there as user 0. For any other cluster, the command runs on the host.
+    namespace, so the command runs in that namespace, as user ID 0. For any other cluster, the command runs on the host.
     """
     data_dir = data_dir.absolute()
     require_running_cluster(data_dir)

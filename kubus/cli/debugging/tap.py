@@ -20,8 +20,8 @@ def command(topic: str, data_dir: Path) -> None:
     """Print the events that actors publish on the bus.
 
     Prints each event whose topic starts with TOPIC as a line of JSON, until you press Ctrl-C. Without TOPIC, it prints
-    all events. In a terminal, it then omits the events that each Lease renewal causes, which are the requests for
-    Leases and `state.commits`.
+    all events. In that case, if the output is a terminal, the command omits two kinds of event that every Lease renewal
+    causes: API requests for Leases, and `state.commits`.
     """
     from kubus.cli.running_cluster import connect_to_machines, with_machines
 

@@ -24,7 +24,9 @@ HEALTH_COLORS = {"working": "green", "progressing": "yellow", "failed": "red"}
 @click.argument("target", required=False, metavar="[TYPE/NAME | ID]")
 @click.option("-n", "--namespace", type=ANY_TEXT, help="Namespace of the object. The default is `default`.")
 @click.option("--on/--off", "enabled", default=None, help="Start recording, or stop and discard the traces.")
-@click.option("--all", "unfolded", is_flag=True, help="Show every step on a terminal too, not only one screen.")
+@click.option(
+    "--all", "unfolded", is_flag=True, help="Show every step. By default, a terminal shows only one screen of steps."
+)
 @click.option("--events", is_flag=True, help="Also show the writes of Events.")
 @click.option(
     "-o", "--output", type=click.Choice(["text", "json"]), default="text", show_default=True, help="Output format."
@@ -35,8 +37,8 @@ HEALTH_COLORS = {"working": "green", "progressing": "yellow", "failed": "red"}
     flag_value="",
     type=ANY_TEXT,
     metavar="[URL]",
-    help="Send the trace to an OpenTelemetry collector, by default at $OTEL_EXPORTER_OTLP_ENDPOINT. Without an object, "
-    "keep sending all traces.",
+    help="Send the trace to an OpenTelemetry collector, by default at $OTEL_EXPORTER_OTLP_ENDPOINT. If you name no "
+    "object, the command keeps running and sends all traces.",
 )
 @data_dir_option
 def command(
@@ -51,9 +53,9 @@ def command(
 ) -> None:
     """Show what happened because of a change.
 
-    Says whether an object works, and gives the reason if it does not. This part works even if tracing is off. Then
-    prints the object's latest change as a tree of steps, each with its actor and time. An asterisk marks the critical
-    path. Without an object, the command lists the latest changes with their IDs.
+    Says whether an object works, and gives the reason if it does not. This part works even if tracing is off. The
+    command then prints the object's latest change as a tree of steps, each with its actor and time. An asterisk marks
+    the critical path. Without an object, the command lists the latest changes with their IDs.
 
     \b
     kubus trace --on

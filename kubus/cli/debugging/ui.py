@@ -21,8 +21,8 @@ def command(data_dir: Path, port: int, opens: bool) -> None:
     """Serve a web dashboard for the cluster.
 
     The dashboard is a live diagram of the nodes, their actors and Pods, and the requests between the actors. It shows
-    an object's history, why a Pod is pending or crashing, and the trace of a change, and has buttons to kill actors and
-    partition nodes. It runs until you press Ctrl-C.
+    an object's history, the reason why a Pod is pending or crashing, and the trace of a change. It also has buttons to
+    kill actors and partition nodes. The command runs until you press Ctrl-C.
 
     The printed URL contains a secret token. Anyone who has the URL can use the dashboard with your permissions.
     """

@@ -25,8 +25,9 @@ if TYPE_CHECKING:
 def command() -> None:
     """Check when the cluster's certificates expire, and renew them.
 
-    A running cluster renews a certificate automatically when a third of its lifetime remains. `kubus up` renews those
-    that became due while the cluster was stopped. The key that signs ServiceAccount tokens is rotated every year.
+    A running cluster renews a certificate automatically when a third of its lifetime remains. `kubus up` renews the
+    certificates that became due while the cluster was stopped. The key that signs ServiceAccount tokens is rotated
+    every year.
     """
 
 

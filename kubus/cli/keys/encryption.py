@@ -27,7 +27,7 @@ def command() -> None:
 @command.command("status")
 @data_dir_option
 def status(data_dir: Path) -> None:
-    """Show which keys each API server writes with and can read."""
+    """Show the keys that each API server encrypts and decrypts with."""
     from kubus.cli.running_cluster import run_with_key_client
 
     async def print_key_status(key_client: "KeyChangeClient") -> None:

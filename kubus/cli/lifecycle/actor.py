@@ -41,7 +41,7 @@ def stop(names: tuple[str, ...], data_dir: Path, timeout: float) -> None:
     """Stop actors gracefully, and keep them stopped.
 
     Each of NAMES is an actor, a role or a node. An actor, such as scheduler@m1 or containerd@w1, can be on any machine.
-    A role must have only one actor, and a node stands for all its actors. An actor stays stopped until
+    You can name a role only if exactly one actor has it. A node stands for all its actors. An actor stays stopped until
     `kubus actor start`, or until its machine's supervisor starts again. All other actors, and the containers of Pods,
     keep running.
     """
@@ -55,7 +55,8 @@ def stop(names: tuple[str, ...], data_dir: Path, timeout: float) -> None:
 def start(names: tuple[str, ...], data_dir: Path, timeout: float) -> None:
     """Start stopped actors, and wait until they serve.
 
-    NAMES start at the same time, so they may depend on each other. An actor that a fault keeps down stays down.
+    The actors in NAMES start at the same time, so you can name actors that depend on each other. If an injected fault
+    keeps an actor down, this command does not start it.
     """
     _run(data_dir, names, "serving", timeout)
 
@@ -74,15 +75,15 @@ def start(names: tuple[str, ...], data_dir: Path, timeout: float) -> None:
     type=click.Choice(["both", "to", "from"]),
     default="both",
     show_default=True,
-    help="Drop the messages that NAMES send to the others, those that they receive from them, or both.",
+    help="Drop the messages that NAMES send (to), the messages that NAMES receive (from), or both.",
 )
 @data_dir_option
 def isolate(names: tuple[str, ...], peers: tuple[str, ...], direction: "Direction", data_dir: Path) -> None:
     """Cut actors off from the others until Ctrl-C.
 
     Each of NAMES is an actor, a role or a node. The selected actors keep running, and still reach each other. Only
-    messages between actors are dropped, and not those of kubectl or Pods. After Ctrl-C, the command waits until the
-    actors work again. If the command is killed, the partition ends within 10 s.
+    messages between actors are dropped. The traffic of kubectl and Pods is not affected. After Ctrl-C, the command
+    waits until the actors work again. If the command is killed, the partition ends within 10 s.
     """
     from kubus.chaos.faults.processes import ActorProcesses, NoEffectError
     from kubus.chaos.programs import actor_faults

@@ -41,14 +41,17 @@ COLOR_BY_VERDICT = {"ok": "green", "degraded": "yellow", "missing": "red"}
 def command(config: Path | None, data_dir: Path, output: str) -> None:
     """Check whether this machine can run containers.
 
-    Lists each missing or degraded prerequisite, with the cause and a fix. If the data directory holds a cluster, its
-    keys and certificates are checked too, and its Docker daemon if it uses one. While that cluster runs, the firewall
-    is also checked. Python libraries with published vulnerabilities are listed as degraded.
+    Lists each missing or degraded prerequisite, with the cause and a fix. If the data directory holds a cluster, the
+    command also checks that cluster's keys and certificates. If the cluster uses a Docker daemon, the daemon is checked
+    too. While that cluster runs, the firewall is also checked. Python libraries with published vulnerabilities are
+    listed as degraded.
 
-    If the cluster is running, each of its local nodes starts a test sandbox with a network. Otherwise, a temporary
-    cluster starts the sandbox. That step is skipped if a sandbox has started before with the same kernel and programs.
+    If the cluster is running, each of its local nodes starts a Pod sandbox with a network, as a test. Otherwise, a
+    temporary cluster starts the sandbox. This test is skipped if a sandbox has started before with the same kernel and
+    programs.
 
-    On macOS and with KUBUS_PROVIDER=docker, a new cluster runs in Docker, so the daemon is checked instead.
+    On macOS, or if you set KUBUS_PROVIDER=docker, a new cluster runs in Docker. The command then checks the Docker
+    daemon instead of this machine.
 
     The exit status is 1 if this machine cannot run real nodes. Simulated nodes run on any machine.
     """

@@ -128,7 +128,7 @@ def _print_users_files(data_dir: Path) -> bool:
 @click.command("down")
 @data_dir_option
 @click.option("--stop-pods", is_flag=True, help="Also stop the Pods, and release ports and mounts. All data is kept.")
-@click.option("--purge", is_flag=True, help="Also remove containers, networks, rules, and the data directory.")
+@click.option("--purge", is_flag=True, help="Also remove containers, networks, network rules, and the data directory.")
 @click.option(
     "--only", type=NODE_NAME, metavar="NODE", help="With --purge, remove only this node's containers and data."
 )
@@ -154,12 +154,13 @@ def command(
 ) -> None:
     """Stop the cluster.
 
-    By default, containers keep running and the next `kubus up` resumes the cluster. With --purge, volumes are
-    deleted too. The command first lists the volumes, and in a terminal it prompts for confirmation before it stops the
-    cluster. An interrupted purge can be run again.
+    By default, containers keep running and the next `kubus up` resumes the cluster. With --purge, the containers and
+    the volumes are deleted. The command first lists these volumes, and in a terminal it prompts for confirmation before
+    it stops the cluster. An interrupted purge can be run again.
 
-    With --stop-pods, each Pod gets its preStop hooks and its grace period, but at most --timeout. The next `kubus up`
-    starts the Pods as after a reboot. If the cluster is already stopped, containers get only SIGTERM and up to 30 s.
+    With --stop-pods, each Pod gets its preStop hooks and its grace period, but no more time than --timeout allows. The
+    next `kubus up` starts the Pods as after a reboot. If the cluster is already stopped, no hooks run, and containers
+    get SIGTERM and up to 30 s to exit.
     """
     data_dir = data_dir.absolute()
     with contextlib.suppress(FileNotFoundError):

@@ -19,13 +19,18 @@ if TYPE_CHECKING:
 
 @click.command("restart")
 @click.argument("names", type=ACTOR_NAME, nargs=-1)
-@click.option("--masters", is_flag=True, help="Restart all control-plane nodes on this machine or in its containers.")
+@click.option(
+    "--masters",
+    is_flag=True,
+    help="Restart all control-plane nodes on this machine, including nodes that are Docker containers.",
+)
 @data_dir_option
 def command(names: tuple[str, ...], masters: bool, data_dir: Path) -> None:
     """Restart actors gracefully, one at a time.
 
-    Each of NAMES is an actor such as scheduler@m1, a role, or a node. A role selects its actors on this machine, or
-    all of them if none runs here. A node selects its components except containerd and custom actors.
+    Each of NAMES is an actor such as scheduler@m1, a role, or a node. A role selects the actors that have this role on
+    this machine. If there are none, it selects those on all machines. A node selects its components except containerd
+    and custom actors.
 
     Each actor must be serving again before the next one is stopped, so `kubus restart m1 m2 m3` restarts three
     control-plane nodes without a failed request. If an actor fails to start or keeps crashing, the command prints the

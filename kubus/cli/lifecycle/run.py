@@ -49,13 +49,14 @@ def command(
 ) -> None:
     """Run a command on a temporary cluster.
 
-    For example, `kubus run -- make e2e` starts a cluster, runs the tests, and removes the cluster. In the environment
-    of COMMAND, kubectl, Helm, the client libraries and kubus find this cluster. Your kubeconfig is not changed, so a
-    program that opens it by a fixed path still reaches your own cluster, unless you pass --hide-kubeconfigs. If COMMAND
-    sends no request to the temporary cluster, the last line says so. The default config is stock.
+    For example, `kubus run -- make e2e` starts a cluster, runs the tests, and removes the cluster. COMMAND gets
+    environment variables that direct kubectl, Helm, the client libraries and kubus to this cluster. Your kubeconfig is
+    not changed, so a program that opens that file by a fixed path still reaches your own cluster. To prevent that, pass
+    --hide-kubeconfigs. If COMMAND sends no request to the temporary cluster, the last line of the output says so. By
+    default, the cluster has the built-in config `stock`.
 
-    Input, output and signals are passed on, and Kubus writes only to stderr. If COMMAND fails, Kubus lists the objects
-    that do not work.
+    Kubus passes on the input, output and signals of COMMAND, and writes its own messages only to stderr. If COMMAND
+    fails, Kubus lists the objects that do not work.
 
     The exit status is that of COMMAND, or 128 plus the number of the signal that ended it. It is 127 if COMMAND is not
     found. If the cluster does not start, the exit status is that of `kubus up`.

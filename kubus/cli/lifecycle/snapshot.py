@@ -48,7 +48,8 @@ def command() -> None:
 @click.option(
     "--volumes",
     is_flag=True,
-    help="Include this machine's volumes and its nodes' own files. Their Pods are paused during the copy.",
+    help="Include this machine's volumes, and the files of nodes with private_host_paths. The Pods that use them "
+    "are paused during the copy.",
 )
 @click.option("--images", is_flag=True, help="Include the container images of this machine's nodes.")
 @in_cluster_namespaces
@@ -71,7 +72,8 @@ def verify(file: Path) -> None:
     """Check that FILE is complete and can be restored.
 
     The command decrypts every API object, and reads every volume and image. It needs no cluster and changes nothing.
-    The exit status is 1 if anything cannot be read, or if a snapshot with volumes lacks one of its machine's volumes.
+    The exit status is 1 if anything cannot be read, or if the snapshot was saved with volumes but one of the machine's
+    volumes is missing.
     """
     from kubus.cluster.backup import inventory, verification
     from kubus.cluster.backup.snapshot_restore import RestoreError
@@ -252,7 +254,11 @@ def _print_save_summary(file: Path, data_dir: Path, saved: "SaveResult") -> None
 )
 @click.option("--state-from", type=SNAPSHOT_FILE, help="Take the API objects from this snapshot instead of FILE.")
 @click.option("--no-images", is_flag=True, help="Do not restore the container images.")
-@click.option("--volumes-only", is_flag=True, help="Restore only volumes and images, before joining a running cluster.")
+@click.option(
+    "--volumes-only",
+    is_flag=True,
+    help="Restore only volumes and images. Use this before the machine joins a running cluster.",
+)
 def restore(
     file: Path,
     data_dir: Path,
@@ -267,8 +273,8 @@ def restore(
     `kubus up` then starts the cluster as it was saved. With --config, the restored cluster can have different datastore
     members than the saved one. Each member starts with the saved API objects.
 
-    If the cluster spans several machines, restore each machine's own snapshot on it, and give the same --state-from on
-    every control-plane machine.
+    If the cluster spans several machines, restore each machine from its own snapshot. Pass the same snapshot to
+    --state-from on every control-plane machine.
     """
     from kubus.cluster.backup import snapshot_restore
     from kubus.cluster.backup.image_stores import ImageStoreError

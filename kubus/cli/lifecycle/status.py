@@ -62,23 +62,29 @@ def command(data_dir: Path, output: str, is_local: bool, watch: bool, interval: 
 
     The table lists each actor's process ID, health, leadership, uptime, restarts, memory as proportional set size
     (PSS), and user. On a control-plane machine, the command covers all machines, and checks that the datastore has
-    quorum and that no member lags. With several control-plane nodes, it says how many of them can fail now without
-    stopping the cluster. This number takes into account which API servers each machine can reach. The command then
-    lists the Service and Ingress ports at 127.0.0.1, and warns if a firewall blocks Pods.
+    quorum and that no member lags. If the cluster has several control-plane nodes, the command says how many of them
+    can fail now without stopping the cluster. This number takes into account which API servers each machine can reach.
+    The command then lists the Service and Ingress ports at 127.0.0.1, and warns if a firewall blocks Pods.
 
     An actor is `degraded` while part of its work keeps failing, for example because a port is in use, or because RBAC
     denies the requests of a custom actor. The command prints the causes. A degraded actor counts as serving. For actors
     that are not degraded, the command prints the warnings and errors that they have logged in about the last five
     minutes. For an actor that has crashed or hung, it prints the exception or the line of code.
 
-    The exit status is 1 if an actor is not serving, the supervisor is paused or cannot repair something, the datastore
-    has no quorum, or one of its members is unhealthy. It is also 1 if a Pod's containerd shim, a node's Docker daemon
-    or the machine of a Node does not respond.
+    The exit status is 1 in any of these cases:
 
-    With --watch, CPU is the share of one core, and REQ/S counts the bus and HTTPS requests that an actor receives.
-    QUEUED is the work that waits in its queues. OLDEST is the age of the oldest work that waits or runs, with its
-    queue. A dash means that there is no measurement. The JSON output has one line for each refresh. If the terminal is
-    too small, the table omits PSS and some healthy actors.
+    \b
+    - An actor is not serving.
+    - The supervisor is paused, or cannot repair something.
+    - The datastore has no quorum, or one of its members is unhealthy.
+    - A Pod's containerd shim, a node's Docker daemon or a Node's machine
+      does not respond.
+
+    With --watch, the table shows the load of each actor. CPU is the share of one core, and REQ/S counts the bus and
+    HTTPS requests that the actor receives. QUEUED is the number of items that wait in the actor's work queues. OLDEST
+    shows the age of the oldest waiting or running item, and the name of its queue. A dash means that there is no
+    measurement. The JSON output has one line for each refresh. If the terminal is too small, the table omits PSS and
+    some healthy actors.
     """
     if not watch and click.get_current_context().get_parameter_source("interval") is not ParameterSource.DEFAULT:
         raise click.UsageError("--interval requires --watch")

@@ -80,28 +80,29 @@ CONFIG_PARAMETERS = ("config", "nodes", "port", "kubernetes_version")
     type=click.Choice(node_choice.PROVIDERS),
     envvar=node_choice.PROVIDER_VARIABLE,
     show_envvar=True,
-    help="Where the nodes of a new cluster run: on this machine, or as Docker containers. Default: native, but docker "
-    "on macOS if a daemon responds.",
+    help="Where the nodes of a new cluster run: on this machine, or as Docker containers. The default is native. "
+    "On macOS, it is docker if a Docker daemon responds.",
 )
 @click.option(
     "--node-image",
     type=ANY_TEXT,
     metavar="IMAGE",
-    help="Image of the containers, from `kubus node image`. Default: $KUBUS_NODE_IMAGE.",
+    help="Image in which the nodes of --provider docker run, as built by `kubus node image`. Default: "
+    "$KUBUS_NODE_IMAGE.",
 )
 def command(data_dir: Path, provider: str | None, node_image: str | None, quiet: bool, **options: Any) -> None:
     """Start the cluster.
 
     Without --config, the command starts the cluster that last ran in the data directory. In a new data directory, it
-    uses the built-in config `single`. The file that you pass with --bundle contains the config, and selects the nodes
-    that run on this machine.
+    uses the built-in config `single`. With --bundle, the bundle file provides the config and selects the nodes that run
+    on this machine.
 
-    A new cluster gets free ports and CIDRs for the keys that its config does not set. With --name, the command also
-    adds the context kubus-NAME to your kubeconfig.
+    If the config of a new cluster does not set a port or a CIDR, Kubus chooses a free one. With --name, the command
+    also adds the context kubus-NAME to your kubeconfig.
 
     The command prints each actor as it becomes ready, and then how to use kubectl. It stays in the foreground until you
-    press Ctrl-C, which stops the actors gracefully. Containers keep running, and the next `kubus up` adopts them.
-    With --provider docker, the nodes' containers stop, and with them all Pods.
+    press Ctrl-C, which stops the actors gracefully. Containers keep running, and the next `kubus up` adopts them. With
+    --provider docker, however, Ctrl-C also stops the Docker containers in which the nodes run, and therefore all Pods.
     """
     begun = time.monotonic()
     from kubus.cluster.up.notify import create_console_report

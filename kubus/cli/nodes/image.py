@@ -47,7 +47,9 @@ def command() -> None:
 @click.argument("folder", type=PathType(file_okay=False, exists=True))
 @click.argument("name", required=False)
 @data_dir_option
-@click.option("--tag", "-t", "tags", multiple=True, metavar="NAME", help="NAME as an option, as in `docker build`.")
+@click.option(
+    "--tag", "-t", "tags", multiple=True, metavar="NAME", help="Another way to pass NAME, as in `docker build`."
+)
 @click.option(
     "--file",
     "-f",

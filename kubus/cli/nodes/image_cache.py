@@ -24,7 +24,8 @@ SIZE_PATTERN = re.compile(r"0|[0-9]{1,15}(\.[0-9]{1,15})? ?(k|Ki|[MGT]i?)B?")
 def cache() -> None:
     """Manage the cache of pulled images that your clusters share.
 
-    The selected cluster matters only if its nodes are Docker containers, which keep their cache in a volume.
+    Selecting a cluster matters only if the cluster's nodes are Docker containers, because such nodes keep their cache
+    in a Docker volume.
     """
 
 
@@ -66,8 +67,8 @@ def clear(data_dir: Path) -> None:
 def limit(size: str, data_dir: Path) -> None:
     """Set the size limit of the cache, also for running clusters.
 
-    SIZE has a unit, as in 20G or 500Mi. The least recently used layers are removed first. 0 empties the cache and
-    switches it off.
+    SIZE has a unit, as in 20G or 500Mi. The least recently used layers are removed first. A SIZE of 0 empties the cache
+    and switches it off.
     """
     from kubus.api.quantity import parse_quantity
 

@@ -37,7 +37,8 @@ MIB = 1024 * 1024
 @click.option(
     "--workloads",
     type=PathType(dir_okay=False, exists=True),
-    help="Read the workloads from this JSON List, because a worker machine is not allowed to list them.",
+    help="Read the cluster's workloads from this file, which is a List in JSON. Use this on a worker machine, "
+    "which is not allowed to list workloads.",
 )
 @in_cluster_namespaces
 def prune(
@@ -52,10 +53,10 @@ def prune(
 ) -> None:
     """Remove old built and imported images from every node.
 
-    REPOSITORIES are image names without a tag. Without them, the command prunes all repositories, and in a terminal it
-    first asks for confirmation. An image that has lost its name to a later build still belongs to its repository. An
-    image stays if a container, a Pod, or a workload's template or revision history names it. Custom resources and
-    Dockerfiles are not searched.
+    REPOSITORIES are image names without a tag. If you name none, the command prunes all repositories, and in a terminal
+    it first asks for confirmation. If a later build has taken over an image's name, the older image still belongs to
+    that repository. An image stays if a container or a Pod refers to it, or if a workload's template or revision
+    history does. The command does not look for references in custom resources or Dockerfiles.
     """
     import asyncio
 

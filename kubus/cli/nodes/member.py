@@ -65,8 +65,8 @@ def add(name: str, data_dir: Path, timeout: float) -> None:
     The new datastore member joins as a non-voting learner, and starts to vote when it has caught up with the leader.
     `kubus up --join` starts a control-plane node and adds its member for you.
 
-    If a test keeps the actor down with `keep_down`, the command only adds the learner. The member starts to vote when
-    the test's `keep_down` block ends.
+    If a Python test keeps the actor stopped with `keep_down`, the command adds the learner and does not wait for it.
+    The member starts to vote when the test's `keep_down` block ends.
     """
     from kubus.actors.state.messages import MemberListRequest
     from kubus.cluster.client.machine import Machine
@@ -100,8 +100,8 @@ def add(name: str, data_dir: Path, timeout: float) -> None:
 def remove(name: str, data_dir: Path) -> None:
     """Remove the member NAME from the datastore.
 
-    The request is rejected if the remaining members would have no quorum. The node's other actors keep running, and
-    `kubus member add` makes it a member again. `kubus node remove` removes the whole node.
+    The request is rejected if the remaining members would have no quorum. The node's other actors keep running.
+    `kubus member add` adds the member again. `kubus node remove` removes the whole node.
     """
     from kubus.cluster.control_plane import members
 

@@ -80,7 +80,11 @@ def list_(data_dir: Path, output: str) -> None:
 @click.argument("name", type=NODE_NAME)
 @data_dir_option
 @click.option(
-    "--like", type=NODE_NAME, metavar="NODE", help="The node whose config is copied. Default: the first of its kind."
+    "--like",
+    type=NODE_NAME,
+    metavar="NODE",
+    help="The node whose config is copied. By default, it is the first worker. With --control-plane, the default "
+    "is this machine's first control-plane node.",
 )
 @click.option("--control-plane", is_flag=True, help="Add a control-plane node on another machine instead of a worker.")
 @click.option("--address", metavar="IP", default="", help="IP address of the other machine that will run the node.")
@@ -90,10 +94,12 @@ def add(name: str, data_dir: Path, like: str | None, control_plane: bool, addres
 
     Nothing is restarted, and the node persists across `kubus down` and `kubus up`.
 
-    With --address, or if the config places NAME on another machine, the command prints a bundle. Run `kubus up --bundle
-    FILE` on that machine to join it. Keep the bundle secret. Creating another bundle for NAME revokes the previous one.
+    With --address, or if the config places NAME on another machine, the command prints a bundle. To join that machine
+    to the cluster, run `kubus up --bundle FILE` on it. Keep the bundle secret. Creating another bundle for NAME revokes
+    the previous one.
 
-    With --control-plane, all machines learn of the new node, and its datastore member joins when that machine starts.
+    With --control-plane, all machines learn of the new node. The node's datastore member joins when you start Kubus on
+    the node's machine.
     """
     data_dir = data_dir.absolute()
     with admin_lock(data_dir):
@@ -126,12 +132,12 @@ def remove(name: str, data_dir: Path, timeout: float, force: bool, yes: bool) ->
     """Drain the node NAME, stop it, and remove it from the cluster.
 
     If the node belongs to a node pool, the pool creates a replacement. If a config file defines the node, `kubus up
-    --config FILE` creates the node again. The command lists the volumes that no other node can use. The data of those
-    volumes and the node's own files stay on the machine, unless a node pool deletes the machine. A new node with the
-    same name finds them.
+    --config FILE` creates the node again. The command lists the volumes that no other node can use. The node's own
+    files and the data of those volumes stay on the machine, unless a node pool deletes the machine. A new node with the
+    same name finds these files and data.
 
     If the node runs on another machine, its keys, certificates and tokens are revoked. Run `kubus down --purge` there
-    to delete its data. A lost machine cannot confirm that its Pods have stopped, so removing it requires --force.
+    to delete its data. A lost machine cannot confirm that its Pods have stopped, so removing its node requires --force.
 
     To remove a control-plane node, run the command on another control-plane machine. The node's datastore member is
     removed too, unless the other members would have no quorum. All machines then stop using the node.

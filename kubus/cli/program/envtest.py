@@ -33,8 +33,8 @@ def command(
 ) -> None:
     """Run envtest suites on Kubus.
 
-    Runs COMMAND, such as make test, with replacements for etcd and kube-apiserver, at the Kubernetes version that the
-    project requests. Fails if COMMAND fails or starts no control plane on Kubus.
+    Runs COMMAND, such as `make test`, with replacements for etcd and kube-apiserver. They have the Kubernetes version
+    that your project requests. Fails if COMMAND fails or starts no control plane on Kubus.
 
     Without COMMAND, prints a directory with the replacements and kubectl, for use as KUBEBUILDER_ASSETS.
     """

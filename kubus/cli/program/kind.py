@@ -53,13 +53,16 @@ image_option = click.option(
 )
 set_option = click.option(
     "--set", "overrides", multiple=True, metavar="YAML",
-    help="A map of Kubus' config keys, which override the translation and $KUBUS_KIND_SETTINGS. Repeatable.",
+    help="A map of Kubus' config keys. They override $KUBUS_KIND_SETTINGS and the values that come from the kind "
+"config. Repeatable.",
 )  # fmt: skip
 kubeconfig_option = click.option(
     "--kubeconfig", type=OPTIONAL_PATH, default="", help="The file to update instead of $KUBECONFIG or ~/.kube/config."
 )
 internal_option = click.option(
-    "--internal", is_flag=True, help="Use the address on the Docker network kind. The nodes must be containers."
+    "--internal",
+    is_flag=True,
+    help="Use the API server's address on the Docker network named `kind`. The nodes must be containers.",
 )
 nodes_option = click.option(
     "--nodes", "node_lists", multiple=True, type=ANY_TEXT,
@@ -77,7 +80,7 @@ def command() -> None:
 @click.argument("directory", type=PathType(file_okay=False))
 @click.option("--install-missing", is_flag=True, help="Also install the prerequisites of real nodes, with apt.")
 def install(directory: Path, install_missing: bool) -> None:
-    """Install this command as DIRECTORY/kind. Another program of that name is never overwritten."""
+    """Install `kubus kind` as DIRECTORY/kind. Another program of that name is never overwritten."""
     from kubus.kind import script
     from kubus.runtime.system.output_files import own_file_predicate_by_prefix, write_output_file
 
@@ -154,7 +157,11 @@ def create() -> None:
 @kubeconfig_option
 @click.option("--retain", is_flag=True, help="Keep the cluster and its logs if it fails to start.")
 @click.option(
-    "--wait", "duration", default="0", callback=_parse_wait, help="Allow the nodes at least this long, such as 5m."
+    "--wait",
+    "duration",
+    default="0",
+    callback=_parse_wait,
+    help="Give the nodes at least this long to become ready, such as 5m.",
 )
 def create_cluster(
     name: str, config: str, image: str, overrides: Sequence[str], kubeconfig: str, retain: bool, duration: float
@@ -204,7 +211,7 @@ def delete_cluster(name: str | None, kubeconfig: str) -> None:
 
 @delete.command("clusters")
 @click.argument("names", nargs=-1)
-@click.option("--all", "-A", "is_all", is_flag=True, help="Delete all clusters that this command created.")
+@click.option("--all", "-A", "is_all", is_flag=True, help="Delete all clusters that `kubus kind` created.")
 @kubeconfig_option
 def delete_clusters(names: Sequence[str], is_all: bool, kubeconfig: str) -> None:
     """Delete several clusters."""
@@ -232,7 +239,7 @@ def get() -> None:
 
 @get.command("clusters")
 def get_clusters() -> None:
-    """List the clusters that this command created."""
+    """List the clusters that `kubus kind` created."""
     from kubus.kind import clusters
 
     _print_names(clusters.cluster_names(), "No kind clusters found.")

@@ -51,7 +51,11 @@ class KindCommand(click.Command):
         self.params += [
             click.Option(["--quiet", "-q"], is_flag=True, callback=_set_quiet, help="Print only results.", **shared),
             click.Option(
-                ["--verbosity", "-v"], type=int, callback=_set_verbosity, help="From 1, list the actors.", **shared
+                ["--verbosity", "-v"],
+                type=int,
+                callback=_set_verbosity,
+                help="With 1 or more, print each actor as it becomes ready.",
+                **shared,
             ),
         ]
 
