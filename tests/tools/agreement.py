@@ -40,7 +40,7 @@ def render(page: str, results: Mapping[str, record.Result]) -> str:
     recorded = [unit for unit in units if unit.name in results]
     text = "\n| Unit | Input | Result | Commit |\n|---|---|---|---|\n"
     text += "".join(row(unit, results[unit.name]) for unit in recorded)
-    text += f"\nThey ran on {' and on '.join(sorted({results[unit.name].machine for unit in recorded}))}.\n"
+    text += f"\nThe units ran on {' and on '.join(sorted({results[unit.name].machine for unit in recorded}))}.\n"
     if missing := [f"`{unit.name}`" for unit in units if unit.name not in results]:
         text += f"\nThese units have no recorded run: {', '.join(missing)}.\n"
     before, after = SECTION.split(page)

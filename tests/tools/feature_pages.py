@@ -13,7 +13,9 @@ This page is generated from the tables in `kubus/api/features/`. It lists what t
 
 ## Gates
 
-Each cell has the stage and the default. A gate cannot be changed in a version in which it is locked or absent.
+Each cell has the gate's stage and default in one Kubernetes version. An empty cell means that the version does not have
+the gate. "Not supported" means that the gate needs an API that Kubus does not serve in that version. You cannot change
+a gate that is locked or absent.
 
 {gates}
 
@@ -23,12 +25,13 @@ Each cell has the stage and the default. A gate cannot be changed in a version i
 
 ## Gates that Kubus does not follow
 
-These tables omit the gates that select between implementations inside Kubernetes, and those for Windows and cloud
+These tables omit the gates that select between implementations inside Kubernetes, and the gates for Windows and cloud
 providers. Kubus lacks the features of the following gates:
 
 {missing}
 
-The features of the following gates are also active in earlier versions, and cannot be switched off:
+In Kubus, the features of the following gates are always active, even in versions before the one in the first column.
+You cannot switch them off:
 
 {early}
 """

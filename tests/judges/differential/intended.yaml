@@ -14,7 +14,7 @@
 - id: custom-resource-numbers
   suite: api
   reason: upstream-bug
-  summary: Custom resource validation rejects an integer that violates a fractional constraint, such as 1 for a `minimum` of 1.5. Writing the value 2.0 again does not count as a change.
+  summary: Custom resource validation rejects an integer that violates a fractional constraint, such as 1 for a `minimum` of 1.5. If an update sends the value 2.0 again, the field does not count as changed.
   evidence: "`MinimumNativeType` in kube-openapi's `pkg/validation/validate/values.go` converts to the type of the value"
   patterns:
     - '^b (Schema|Value) .*(greater than or equal to 1\.5|Unsupported value: (1|1\.5): supported values: ("a", |"null", )*"1(\.5)?")'
@@ -23,7 +23,7 @@
 - id: custom-resource-types
   suite: api
   reason: upstream-bug
-  summary: A custom resource field of type `string` rejects an array even if it has a `format`.
+  summary: A custom resource field of type `string` rejects an array, even if the field has a `format`.
   evidence: kube-openapi's `pkg/validation/validate/type.go`
   patterns: ['^b (Schema|Value) .*"format".*must be of type string: "array"']
 
@@ -51,7 +51,7 @@
 - id: integer-overflow-in-patches
   suite: api
   reason: upstream-bug
-  summary: A strategic merge patch or an apply with a number that overflows a 32-bit field is rejected, not truncated.
+  summary: If a number in a strategic merge patch or an apply overflows a 32-bit field, the request is rejected. The number is not truncated.
   evidence: kube-apiserver 1.34.3 stores 4294967297 as 1
   patterns: ['^[be] \w+ (strategic-merge|apply\S*) .*\b(2147483648|4294967297|9223372036854775807)\b']
 
@@ -59,28 +59,28 @@
   suite: api
   reason: upstream-bug
   summary: Quantities are always stored in canonical form, so `+1` becomes `1`.
-  evidence: kube-apiserver 1.34.3 keeps the sign, although the API reference says that it is omitted
+  evidence: kube-apiserver 1.34.3 keeps the sign, although the API reference says that the sign is omitted
   patterns: ['^[dm] .* = .*"\+1".* => ']
 
 - id: table-cells
   suite: api
   reason: upstream-bug
-  summary: "`kubectl get` shows the age of IPAddresses, and the parameter selector of a policy binding in selector syntax."
-  evidence: kube-apiserver 1.34.3 sends a cell without a column, and a dump of a Go struct
+  summary: "`kubectl get` shows the age of IPAddresses. It also shows the parameter selector of an admission policy binding in selector syntax."
+  evidence: kube-apiserver 1.34.3 sends the age as a cell without a column, and the selector as a dump of a Go struct
   patterns: ['^[dz] IPAddress .*columnDefinitions\[2]', '^d ValidatingAdmissionPolicyBinding .*&LabelSelector\{']
 
 - id: daemon-set-generation-annotation
   suite: api
   reason: upstream-bug
-  summary: The annotation `deprecated.daemonset.template.generation` appears in Table responses, and `managedFields` does not assign it to the client that created the DaemonSet.
-  evidence: kube-apiserver 1.34.3 adds and removes it when it converts between its internal and external forms
+  summary: The annotation `deprecated.daemonset.template.generation` appears in Table responses. `managedFields` does not assign the annotation to the client that created the DaemonSet.
+  evidence: kube-apiserver 1.34.3 adds and removes the annotation when it converts between its internal and external forms
   patterns: ['^[dmz] DaemonSet .* => \S*(rows\[\d+]\.object|managedFields)\S*deprecated\.daemonset\.template\.generation']
 
 - id: unnamed-secret-references
   suite: api
   reason: upstream-bug
   summary: A ServiceAccount keeps its `managedFields` when an entry of `secrets` has no name.
-  evidence: kube-apiserver 1.34.3 fails to compute them and drops them all
+  evidence: kube-apiserver 1.34.3 fails to compute `managedFields` and drops all its entries
   patterns: ['^m ServiceAccount \S+ secrets.* => \S*managedFields.*\| .<absent>.$']
 
 - id: watch-as-metadata-list
@@ -141,8 +141,8 @@
 - id: outdated-desired-replicas
   suite: scenarios
   reason: upstream-bug
-  summary: A rollout proceeds if its only active ReplicaSet has the right size, but an outdated annotation `desired-replicas`.
-  evidence: "`scale` in `pkg/controller/deployment/sync.go` returns without updating the annotation, so every later sync is taken for a scaling"
+  summary: If a Deployment's only active ReplicaSet has the right size but an outdated `desired-replicas` annotation, the rollout still proceeds.
+  evidence: "`scale` in `pkg/controller/deployment/sync.go` returns without updating the annotation, so the controller treats every later sync as a scaling event"
 
 - id: revision-without-partition
   suite: scenarios
@@ -153,7 +153,7 @@
 - id: stateful-set-after-stale-claim
   suite: scenarios
   reason: upstream-bug
-  summary: A StatefulSet creates a Pod as soon as the PersistentVolumeClaim that was deleted together with the previous Pod is gone.
+  summary: If a PersistentVolumeClaim is deleted together with its Pod, the StatefulSet creates the next Pod as soon as the claim is gone.
   evidence: "`processReplica` in `pkg/controller/statefulset/stateful_set_control.go` stops without a retry"
 
 - id: stateful-set-claim-of-predecessor
@@ -165,7 +165,7 @@
 - id: dependent-of-deleting-owner
   suite: scenarios
   reason: upstream-bug
-  summary: The garbage collector also processes a dependent that is added, or loses another owner, during the foreground deletion of its owner.
+  summary: During the foreground deletion of an owner, a dependent can be added or can lose another of its owners. The garbage collector also processes such a dependent.
   evidence: "`pkg/controller/garbagecollector/graph_builder.go` does not queue such a dependent; kube-controller-manager 1.34.3 leaves it unchanged"
 
 - id: endpoint-of-finished-pod
@@ -202,18 +202,18 @@
   suite: scenarios
   reason: upstream-bug
   summary: The scheduler counts Pod-level requests when it scores Nodes, as it does when it filters them.
-  evidence: "`NewFit` in `pkg/scheduler/framework/plugins/noderesources/fit.go` enables them only for the filter"
+  evidence: "`NewFit` in `pkg/scheduler/framework/plugins/noderesources/fit.go` enables Pod-level requests only for the filter"
 
 - id: retry-after-anti-affine-pod
   suite: scenarios
   reason: upstream-bug
-  summary: A pending Pod is retried as soon as the Pod whose anti-affinity rejected it is deleted.
+  summary: If another Pod's anti-affinity keeps a Pod pending, the scheduler retries the pending Pod as soon as the other Pod is deleted.
   evidence: "`isSchedulableAfterPodChange` in `pkg/scheduler/framework/plugins/interpodaffinity/plugin.go` checks only the pending Pod's terms"
 
 - id: anti-affinity-of-nominated-pod
   suite: scenarios
   reason: upstream-bug
-  summary: The anti-affinity of a nominated Pod also keeps Pods that have no affinity terms of their own off the nominated node.
+  summary: The anti-affinity of a nominated Pod keeps other Pods off the nominated node, even if those Pods have no affinity terms.
   evidence: "`PreFilter` in `pkg/scheduler/framework/plugins/interpodaffinity/filtering.go` skips the filter for such Pods"
 
 - id: failure-of-a-later-claim
@@ -225,8 +225,8 @@
 - id: reserved-volume-without-access-mode
   suite: scenarios
   reason: upstream-bug
-  summary: The scheduler does not choose a volume that is reserved for a claim but lacks the claim's access modes, because such a volume can never be bound.
-  evidence: "`FindMatchingVolume` in `k8s.io/component-helpers/storage/volume/pv_helpers.go` returns it unchecked"
+  summary: If a volume is reserved for a claim but lacks the claim's access modes, it can never be bound. The scheduler does not choose such a volume.
+  evidence: "`FindMatchingVolume` in `k8s.io/component-helpers/storage/volume/pv_helpers.go` returns a reserved volume without checking its access modes"
 
 # Nodes. A difference is described as "STAGE: only in SIDE: FACT", followed by the situation of the container or Pod
 # in parentheses; see `is_intended` in node/campaign.py.
@@ -235,32 +235,32 @@
   suite: node
   reason: upstream-bug
   summary: A container that has restarted keeps its `lastState`.
-  evidence: "`convertToAPIContainerStatuses` in `pkg/kubelet/kubelet_pods.go` needs the previous instance, which is removed when the next one exits, and sometimes while that one starts"
+  evidence: "`convertToAPIContainerStatuses` in `pkg/kubelet/kubelet_pods.go` needs the container's previous instance. That instance is removed when the next instance exits, and sometimes while the next instance starts"
   patterns: ['only in kubus: status\.\w+\[\d+]\.lastState\..* [(]exited after a restart[)]']
 
 - id: address-of-finished-pod
   suite: node
   reason: upstream-bug
   summary: A finished Pod keeps its `podIP`, even when its kubelet restarts.
-  evidence: "`getPodIPs` in `pkg/kubelet/pleg/generic.go` takes the address of a stopped sandbox from a cache in memory, which also loses it if the sandbox is read while it stops"
+  evidence: "`getPodIPs` in `pkg/kubelet/pleg/generic.go` takes the address of a stopped sandbox from a cache in memory. The cache also loses the address if the kubelet reads the sandbox while the sandbox stops"
   patterns: ['only in kubus: status\.podIP.* [(]ended without a sandbox for the new kubelet[)]$']
 
 - id: state-of-unstarted-container-after-a-restart
   suite: node
   reason: upstream-bug
   summary: In a Pod that ended during its last init container, the other containers stay `waiting` when the kubelet restarts.
-  evidence: "`TerminatePod` in `pkg/kubelet/status/status_manager.go` runs again, takes an exit with 0 after the stop signal for a complete initialization, and changes them to `ContainerStatusUnknown`"
+  evidence: "`TerminatePod` in `pkg/kubelet/status/status_manager.go` runs again. If the init container exited with 0 after the stop signal, the function considers the initialization complete, and changes the other containers to `ContainerStatusUnknown`"
 
 - id: restart-count-of-init-containers
   suite: node
   reason: upstream-bug
-  summary: Init containers and sidecars keep their restart counts and `lastState` when their Pod gets a new sandbox, and the Pod does not succeed before all of them have run there.
+  summary: Init containers and sidecars keep their restart counts and `lastState` when their Pod gets a new sandbox. The Pod succeeds only after all of them have run in the new sandbox.
   evidence: "`purgeInitContainers` in `pkg/kubelet/kuberuntime/kuberuntime_container.go` removes the containers that hold the counts, and the phase then follows their old statuses"
 
 - id: waiting-sidecar-after-success
   suite: node
   reason: upstream-bug
-  summary: A sidecar that has exited with 0 and cannot restart yet is `waiting` with the reason, such as `CrashLoopBackOff` or a missing image.
+  summary: If a sidecar has exited with 0 and cannot restart yet, its state is `waiting`. The state gives the reason, such as `CrashLoopBackOff` or a missing image.
   evidence: "`convertToAPIContainerStatuses` in `pkg/kubelet/kubelet_pods.go` assumes that no init container restarts after a success, so the sidecar stays `Completed`"
 
 - id: shortened-grace-period
@@ -272,8 +272,8 @@
 - id: status-while-a-volume-is-missing
   suite: node
   reason: upstream-bug
-  summary: A Pod's status follows changes of its spec while one of its volumes is missing, and the Pod starts as soon as the ConfigMap or Secret exists.
-  evidence: "`SyncPod` in `pkg/kubelet/kubelet.go` blocks in `WaitForAttachAndMount` for two minutes, and the mount's backoff grows as long"
+  summary: While the ConfigMap or Secret of a volume is missing, the Pod's status still follows changes of its spec. The Pod starts as soon as the ConfigMap or Secret exists.
+  evidence: "`SyncPod` in `pkg/kubelet/kubelet.go` blocks in `WaitForAttachAndMount` for two minutes, and the mount's backoff also grows to two minutes"
 
 - id: resize-of-a-waiting-container
   suite: node
@@ -285,7 +285,7 @@
   suite: node
   reason: upstream-bug
   summary: The memory limit of a container that has restarted can be lowered in place.
-  evidence: '`validateMemoryResizeAction` in `pkg/kubelet/kuberuntime/kuberuntime_manager.go` also wants the usage of the exited instance, and reports "missing container memory usage"'
+  evidence: '`validateMemoryResizeAction` in `pkg/kubelet/kuberuntime/kuberuntime_manager.go` also needs the memory usage of the exited instance, and reports "missing container memory usage"'
 
 - id: lost-sandbox-with-container-restart-policy
   suite: node
@@ -296,7 +296,7 @@
 - id: termination-message-of-deleted-pod
   suite: node
   reason: upstream-bug
-  summary: With `FallbackToLogsOnError`, the message of a deleted Pod's container comes from its log.
+  summary: With `FallbackToLogsOnError`, a container's termination message comes from its log even if the Pod is being deleted.
   evidence: Kubelet 1.34.3 sometimes removes the log first, and reports "Error on reading termination message from logs"
 
 - id: conditions-of-deleted-pending-pod
@@ -313,7 +313,7 @@
 - id: too-few-spdy-streams
   suite: node
   reason: upstream-bug
-  summary: An exec or attach that opens fewer SPDY streams than its URL requests fails after 30 seconds.
+  summary: If a client opens fewer SPDY streams than the URL of its exec or attach requests, the session fails after 30 seconds.
   evidence: With kubelet 1.34.3, nothing runs, and the session stays open without an error
   patterns:
     - "^streams: kubus .* [(]lacking.*: (ended is True|status is '(Failure BadRequest|the client did not open .*)', not '')"
@@ -321,7 +321,7 @@
 - id: too-many-spdy-streams
   suite: node
   reason: upstream-bug
-  summary: An exec or attach that opens more SPDY streams than its URL requests gets its output.
+  summary: If a client opens more SPDY streams than the URL of its exec or attach requests, the client still gets the output.
   evidence: With kubelet 1.34.3, a race decides which streams are connected, and the session outlives its command
   patterns:
     - "^streams: kubus .*surplus.*: (std(out|err) is .*, not ''|container is 'received')"
@@ -332,7 +332,7 @@
   suite: node
   reason: upstream-bug
   summary: An attach works even if its `tty` option differs from that of the container.
-  evidence: With kubelet 1.34.3, it hangs, loses a stream or fails with an internal error
+  evidence: With kubelet 1.34.3, the attach hangs, loses a stream or fails with an internal error
   patterns:
     - "^streams: .*wrong-tty.*: (std(out|err) is .*, not ''|container is 'received'|code is .*, not 500)"
     - "^streams: .* websocket offer=v5.*wrong-tty.*: (ended is|code is 500|status is '(Success)?', not 'Failure Internal)"

@@ -27,10 +27,11 @@ PAGE = """\
 # Missing Kubernetes changes
 
 This page lists the changes in the release notes of Kubernetes {versions} that Kubus lacks. It is generated from the
-ledger in `tests/simulated/upstream_changes/ledger/`, which is model-labelled and names a test for each implemented
-change.
+ledger in `tests/simulated/upstream_changes/ledger/`. The ledger is model-labelled, and names a test for each
+implemented change.
 
-Numbers refer to pull requests of [kubernetes/kubernetes](https://github.com/kubernetes/kubernetes/pulls).
+The column *Change* says what changed in Kubernetes. Numbers refer to pull requests of
+[kubernetes/kubernetes](https://github.com/kubernetes/kubernetes/pulls).
 
 | Version | Implemented | Not applicable | Missing |
 |---|---|---|---|
