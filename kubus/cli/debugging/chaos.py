@@ -4,7 +4,7 @@ import os
 import random
 import signal
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -32,6 +32,7 @@ from kubus.thread_safety import prepared
 if TYPE_CHECKING:
     from kubus.chaos.checks.observations import Event
     from kubus.chaos.planning.workflows import Plan
+    from kubus.chaos.programs.options import ChaosOptions
     from kubus.chaos.recording.timeline import Timeline
 
 MAX_DURATION_S = 3600.0
@@ -212,12 +213,6 @@ def command(
     from kubus.chaos.faults import InvalidFaultsError
     from kubus.chaos.observing.probe import InvalidProbeError
     from kubus.chaos.programs.options import ChaosOptions
-    from kubus.chaos.programs.run import run_chaos
-    from kubus.chaos.recording.observer import NotSteady
-    from kubus.chaos.recording.timeline import ProgressPrinter
-    from kubus.cli.running_cluster import exit_on_bus_error
-    from kubus.cluster.client.connection import create_blocking_client, open_run_dir
-    from kubus.cluster.client.method_calls import NotRunning
 
     runs: list[Timeline] = []
     fields = read_workload_options(values) | read_traffic_options(values)
@@ -236,22 +231,33 @@ def command(
     _install_signal_handlers()
     if not options.disrupts_once:
         echo(f"seed {options.seed}")
-    data_dir, on_event = Path(os.path.abspath(data_dir)), _print_event if verbose else ProgressPrinter(echo)
+    found = _run_on_cluster(Path(os.path.abspath(data_dir)), options, _reporting_early_end(runs, report), verbose)
+    raise SystemExit(report(found, shrink=shrink))
+
+
+def _run_on_cluster(
+    data_dir: Path, options: "ChaosOptions", reporting: AbstractContextManager[None], verbose: bool
+) -> "Timeline":
+    """Run the test inside `reporting`, and exit if it cannot run."""
+    from kubus.chaos.faults import InvalidFaultsError
+    from kubus.chaos.observing.probe import InvalidProbeError
+    from kubus.chaos.programs.run import run_chaos
+    from kubus.chaos.recording.observer import NotSteady
+    from kubus.chaos.recording.timeline import ProgressPrinter
+    from kubus.cli.running_cluster import exit_on_bus_error
+    from kubus.cluster.client.connection import create_blocking_client, open_run_dir
+    from kubus.cluster.client.method_calls import NotRunning
+
+    on_event = _print_event if verbose else ProgressPrinter(echo)
     try:
-        with (
-            _reporting_early_end(runs, report),
-            open_run_dir(data_dir) as run_dir,
-            create_blocking_client(data_dir) as bus,
-            exit_on_bus_error(),
-        ):
-            found = bus.run(lambda client: run_chaos(client, data_dir, run_dir, options, on_event))
+        with reporting, open_run_dir(data_dir) as run_dir, create_blocking_client(data_dir) as bus, exit_on_bus_error():
+            return bus.run(lambda client: run_chaos(client, data_dir, run_dir, options, on_event))
     except (InvalidFaultsError, InvalidProbeError) as error:
         fail(str(error), exits.USAGE)
     except NotRunning as error:
         fail(str(error), exits.NOT_RUNNING)
     except NotSteady as error:
         fail(f"no faults were injected: {error}", exits.NOT_READY)
-    raise SystemExit(report(found, shrink=shrink))
 
 
 @contextmanager

@@ -111,6 +111,11 @@ tested:
   - simulated/limitations/test_cluster_limitations.py::test_node_is_not_ready_before_kubernetes_grace_period_ends
   Node annotations:
   - simulated/limitations/test_cluster_limitations.py::test_nodes_have_no_ttl_annotation
+  Removal of a Pod:
+  - simulated/limitations/test_cluster_limitations.py::test_removed_pod_keeps_its_grace_period
+  Events in a burst:
+  - kubus/api/client/test_events.py::test_a_few_go_out_at_once_and_a_rush_at_a_steady_pace
+  - kubus/api/client/test_events.py::test_recorders_of_a_process_share_the_pace_and_a_full_queue_drops
   Rejected Pods:
   - simulated/limitations/test_cluster_limitations.py::test_rejected_pod_gets_no_container_statuses_after_a_change
   Steps of a rollout:

@@ -14,6 +14,7 @@ from kubus.api.meta import get_condition
 from kubus.simulation.cluster import InProcessCluster
 from tests.actors.apiserver.api_harness import pod
 from tests.judges.conformance.pods import Space
+from tests.judges.conformance.watching import watching
 from tests.support.in_process import SEED, spaces_of
 from tests.support.in_process_api import InProcessApi
 
@@ -91,6 +92,14 @@ def test_simulated_node_runs_no_command(space):
     space.settle()
     assert space.get("pods", "simulated")["status"]["containerStatuses"][0]["ready"]
     assert space.log("simulated") == ""
+
+
+def test_removed_pod_keeps_its_grace_period(space):
+    space.create("pods", pod("removed"))
+    space.settle()
+    with watching(space.api, space.path("pods")) as watch:
+        space.delete("pods", "removed", grace_s=7)
+        assert watch.until("DELETED", "removed")["metadata"]["deletionGracePeriodSeconds"] == 7
 
 
 def test_rejected_pod_gets_no_container_statuses_after_a_change(space):
