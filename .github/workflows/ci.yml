@@ -21,7 +21,10 @@ jobs:
           fetch-depth: 0 # upgrade tests install earlier releases from the history
       - uses: actions/setup-go@v5
         with:
-          go-version: "1.26"
+          go-version: "1.27"
+      - uses: actions/setup-python@v5
+        with:
+          python-version-file: .python-version
       - uses: mamba-org/setup-micromamba@v2
       - run: sudo git config --system --add safe.directory '*' # root does not own the checkout
       - run: sudo env "PATH=$PATH" .ci/run
@@ -50,7 +53,7 @@ jobs:
       - uses: actions/checkout@v4
       - uses: actions/setup-python@v5
         with:
-          python-version: "3.11"
+          python-version-file: .python-version
       - run: pip install --constraint constraints.txt '.[kubectl]'
       - name: Roll out a Deployment in a simulated cluster
         working-directory: ${{ runner.temp }}

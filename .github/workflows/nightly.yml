@@ -31,10 +31,10 @@ jobs:
       - uses: actions/checkout@v4
       - uses: actions/setup-go@v5
         with:
-          go-version: "1.26"
+          go-version: "1.27"
       - uses: actions/setup-python@v5
         with:
-          python-version: "3.11"
+          python-version-file: .python-version
       - run: pip install --constraint constraints.txt .
       - run: go install sigs.k8s.io/hydrophone@v0.7.0
       - name: Start a cluster
@@ -69,7 +69,7 @@ jobs:
       - uses: actions/checkout@v4
       - uses: actions/setup-python@v5
         with:
-          python-version: "3.11"
+          python-version-file: .python-version
       - run: pip install --constraint constraints.txt . pytest
       - id: list
         shell: bash
@@ -95,7 +95,7 @@ jobs:
           fetch-depth: 0 # upgrade tests install earlier releases from the history
       - uses: actions/setup-go@v5
         with:
-          go-version: "1.26"
+          go-version: "1.27"
       - uses: actions/setup-python@v5
         with:
           python-version: |
