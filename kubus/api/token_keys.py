@@ -38,7 +38,8 @@ class TokenKeys:
     def sign(self, claims: dict[str, Any]) -> str:
         import jwt  # slow to import, and key generation at startup does not need it
 
-        return jwt.encode(claims, self.signing, algorithm_of(self.verifying[self.key_id]), headers={"kid": self.key_id})
+        algorithm = algorithm_of(self.verifying[self.key_id])
+        return jwt.encode(claims, as_jwt_key(self.signing, algorithm), algorithm, headers={"kid": self.key_id})
 
     def claims_of(self, token: str, **options: Any) -> dict[str, Any]:
         """Verify a token and return its JWT claims. Raises jwt.PyJWTError if the token is invalid."""
@@ -47,7 +48,15 @@ class TokenKeys:
         key = self.verifying.get(jwt.get_unverified_header(token).get("kid", ""))
         if key is None:
             raise jwt.InvalidSignatureError("the token was not signed by any of the cluster's keys")
-        return jwt.decode(token, key, algorithms=[algorithm_of(key)], **options)
+        algorithm = algorithm_of(key)
+        return jwt.decode(token, as_jwt_key(key, algorithm), algorithms=[algorithm], **options)
+
+
+def as_jwt_key(key: Any, algorithm: str) -> Any:
+    """Wrap a key of `cryptography` for PyJWT. Its version 3 will refuse bare keys, and 2.15 has no wrapper."""
+    import jwt
+
+    return jwt.Key.load(key, algorithm) if hasattr(jwt, "Key") else key
 
 
 def algorithm_of(public_key: object) -> str:

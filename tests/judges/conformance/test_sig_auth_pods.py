@@ -35,7 +35,7 @@ def get(path):
 found = get("/.well-known/openid-configuration")
 keys = get("/" + found["jwks_uri"].split("/", 3)[3])
 key = jwt.PyJWKSet.from_dict(keys)[jwt.get_unverified_header(token)["kid"]]
-claims = jwt.decode(token, key.key, algorithms=found["id_token_signing_alg_values_supported"],
+claims = jwt.decode(token, key, algorithms=found["id_token_signing_alg_values_supported"],
                     issuer=found["issuer"], options={"verify_aud": False})
 print(claims["sub"], claims["kubernetes.io"]["pod"]["name"])
 """

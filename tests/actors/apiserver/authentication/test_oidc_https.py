@@ -19,6 +19,7 @@ from kubus.actors.apiserver.authorization.webhook_authorizer import (
     parse_decision,
 )
 from kubus.api.config import ApiServerConfig, ClusterConfig, NodeConfig, OidcConfig
+from kubus.api.token_keys import as_jwt_key
 from kubus.cluster.keys.pki import ensure_pki
 from kubus.runtime.clock import SystemClock
 from tests.actors.apiserver.authentication.provider_keys import provider_key
@@ -65,7 +66,7 @@ def test_keys_are_fetched_and_tokens_verified(pki):
             )
             await tokens.run()
             claims = {"iss": url, "aud": "kubus", "sub": "jane", "exp": 4_000_000_000}
-            token = jwt.encode(claims, provider_key("one"), "RS256", headers={"kid": "one"})
+            token = jwt.encode(claims, as_jwt_key(provider_key("one"), "RS256"), "RS256", headers={"kid": "one"})
             assert tokens.authenticate(token).user == f"{url}#jane"
 
     asyncio.run(check())

@@ -15,7 +15,7 @@ from kubus.actors.apiserver.request.call import AUTHENTICATED, Identity
 from kubus.actors.controller_manager.auth.tokens.service_account import ACCOUNT_NAME_ANNOTATION, SECRET_TYPE, reconcile
 from kubus.api.config import OidcConfig
 from kubus.api.meta import rfc3339
-from kubus.api.token_keys import public_key_pem
+from kubus.api.token_keys import as_jwt_key, public_key_pem
 from kubus.runtime.clock import ManualClock
 from tests.actors.apiserver.api_harness import pod, with_account, with_api
 from tests.actors.apiserver.authentication.provider_keys import provider_key
@@ -244,7 +244,7 @@ class Provider:
         now = int(self.clock.wall())
         claims = {"iss": ISSUER, "aud": "kubus", "sub": "jane", "exp": now + 300, "groups": ["dev"]} | changed
         claims = {name: value for name, value in claims.items() if value is not None}
-        return jwt.encode(claims, provider_key(key), "RS256", headers={"kid": signed_as or key})
+        return jwt.encode(claims, as_jwt_key(provider_key(key), "RS256"), "RS256", headers={"kid": signed_as or key})
 
 
 @pytest.mark.parametrize(

@@ -21,6 +21,7 @@ from kubus.actors.apiserver.authentication.oidc import OidcAuthenticator, Provid
 from kubus.actors.apiserver.authorization.webhook_authorizer import WebhookError, parse_decision
 from kubus.actors.apiserver.customresources.webhook import WebhookConverter
 from kubus.api.errors import ApiError
+from kubus.api.token_keys import as_jwt_key
 from kubus.runtime.clock import ManualClock
 from tests.actors.apiserver.authentication.provider_keys import provider_key
 
@@ -144,6 +145,8 @@ def test_malformed_oidc_claims_are_handled():
     for claims in (right, *spoilt(right)):
         if not isinstance(claims, dict):
             continue
-        token = jwt.api_jws.encode(in_json(claims), provider_key("one"), "RS256", headers={"kid": "one"})
+        token = jwt.api_jws.encode(
+            in_json(claims), as_jwt_key(provider_key("one"), "RS256"), "RS256", headers={"kid": "one"}
+        )
         identity = found.authenticate(token)
         assert identity is not None or claims != right

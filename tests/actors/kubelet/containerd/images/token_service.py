@@ -12,6 +12,7 @@ from urllib.parse import parse_qs, urlsplit
 
 import jwt
 
+from kubus.api.token_keys import as_jwt_key
 from tests.actors.kubelet.containerd.images.private_registry import PASSWORD, USER, create_credentials
 
 
@@ -28,7 +29,8 @@ def token_service(directory: Path) -> Iterator[str]:
             names = [scope.split(":")[1] for scope in query["scope"] if is_user or ":public/" in scope]
             access = [{"type": "repository", "name": name, "actions": ["pull"]} for name in names]
             claims = {"iss": "t", "aud": query["service"][0], "exp": int(time.time()) + 600, "access": access}
-            token = jwt.encode(claims, (directory / "tls.key").read_text(), "ES256", {"x5c": chain})
+            key = as_jwt_key((directory / "tls.key").read_text(), "ES256")
+            token = jwt.encode(claims, key, "ES256", {"x5c": chain})
             self.send_response_only(200)
             self.end_headers()
             self.wfile.write(json.dumps({"token": token}).encode())
