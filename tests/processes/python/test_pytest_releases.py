@@ -32,9 +32,10 @@ def python(request: pytest.FixtureRequest) -> Path:
     """An interpreter with pytest and Kubus, but without the dependencies of Kubus."""
     home = installed.temporary_directory()
     installed.run(sys.executable, "-m", "venv", "--without-pip", home)
-    install = (*installed.PIP, "--python", home / "bin/python", "install", "--quiet", "--no-compile")
-    installed.run("env", "-u", "PIP_CONSTRAINT", *install, *request.param.split())
-    installed.run(*install, "--no-deps", installed.built_wheel())
+    install = (*installed.PIP, "--python", home / "bin/python", "install", "--quiet")
+    # From Python 3.14, compiling an old pluggy prints a SyntaxWarning, which must not happen in the test's run.
+    installed.run("env", "-u", "PIP_CONSTRAINT", *install, "--compile", *request.param.split())
+    installed.run(*install, "--no-compile", "--no-deps", installed.built_wheel())
     return home / "bin/python"
 
 

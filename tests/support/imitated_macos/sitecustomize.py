@@ -114,6 +114,8 @@ del sys.platform
 sys.__getattr__ = get_platform
 for linux_module, linux_names in LINUX_ONLY_NAMES.items():
     hide(linux_module, linux_names.split())
+if hasattr(os, "process_cpu_count"):  # as on macOS; the Linux version calls sched_getaffinity
+    os.process_cpu_count = os.cpu_count
 if os.environ.get("IMITATED_MACOS_HAS_WAITID"):
     os.waitid = waitid
 sys.addaudithook(refuse_linux_interfaces)
