@@ -21,6 +21,7 @@ from kubus.containerd import snapshotter
 from kubus.containerd.paths import ContainerdPaths
 from kubus.node.errors import ContainerRuntimeError
 from kubus.runtime.linux import libc
+from kubus.runtime.system import presence
 from kubus.runtime.system.command import find_program
 
 CHUNK_BYTES = 1 << 20
@@ -102,7 +103,7 @@ def open_image_store(paths: ContainerdPaths) -> Iterator[Path]:
 
 
 def has_image_store(paths: ContainerdPaths) -> bool:
-    return (paths.root / _METADATA_DB_PATH).exists()
+    return presence.exists(paths.root / _METADATA_DB_PATH)
 
 
 def is_containerd_installed() -> bool:

@@ -29,6 +29,7 @@ from kubus.cluster.rootless.prerequisites import RootlessFacts
 from kubus.containerd import handlers
 from kubus.containerd.paths import containerd_paths
 from kubus.node.machine import CGROUP_ROOT, has_capability, parse_version
+from kubus.runtime.system import presence
 from kubus.runtime.system.command import find_program
 
 PROGRAM_TIMEOUT_S = 5.0  # for one `--version`
@@ -159,7 +160,7 @@ def _test_crun() -> handlers.CrunSelfTestResult:
 
 def _nearest_existing_path(path: Path) -> Path:
     """Return the path, or its nearest parent that exists."""
-    return next(candidate for candidate in (path.absolute(), *path.absolute().parents) if candidate.exists())
+    return next(candidate for candidate in (path.absolute(), *path.absolute().parents) if presence.exists(candidate))
 
 
 def _file_system_type(path: Path) -> str:

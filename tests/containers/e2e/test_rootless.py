@@ -103,6 +103,7 @@ def test_a_user_without_subordinate_ids_gets_simulated_nodes_and_keeps_them():
 def test_commands_name_a_data_directory_that_the_user_cannot_reach():
     with user_session() as session:
         (session.home / "private").mkdir(mode=0o700)
-        for command in ("doctor", "status", "down", "up --detach --config simulated"):
+        others = ("image list", "certs check-expiration", "kubectl")
+        for command in ("doctor", "status", "down", "up --detach --config simulated", *others):
             output = session.type(f"kubus {command} --data-dir private/cluster 2>&1; test $? = 1")
             assert re.fullmatch(r"kubus: .*private/cluster.*: Permission denied", output.strip()), command

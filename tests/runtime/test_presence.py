@@ -1,0 +1,20 @@
+"""A file whose status cannot be read does not count as missing, on any version of Python."""
+
+import pytest
+
+from kubus.runtime.system import presence
+
+
+def test_files_directories_and_missing_paths(tmp_path):
+    (tmp_path / "file").touch()
+    (tmp_path / "loop").symlink_to("loop")
+    (tmp_path / "dangling").symlink_to("missing")
+    names = (".", "file", "file/below", "loop", "dangling", "missing")
+    assert [name for name in names if presence.exists(tmp_path / name)] == [".", "file"]
+    assert [name for name in names if presence.is_directory(tmp_path / name)] == ["."]
+
+
+@pytest.mark.parametrize("check", [presence.exists, presence.is_directory])
+def test_another_error_is_raised(tmp_path, check):
+    with pytest.raises(OSError, match="name too long"):  # root can provoke this error too
+        check(tmp_path / ("x" * 256))
