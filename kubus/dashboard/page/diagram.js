@@ -165,8 +165,10 @@ function makeFrame(group) {
 
 function makeCard(id, title, description, members) {
   const [status, rate] = [box("span", "status"), box("span", "rate")];
+  rate.ariaHidden = true; // the name would change with every measurement
   const name = box("strong", "", title, members.length > 1 && ` ×${members.length}`);
-  const element = box("button", "card", name, box("span", "description", description), box("span", "state", status, rate));
+  const state = box("span", "state", members.length && box("span", "spoken", `${id}:`), status, rate);
+  const element = box("button", "card", name, box("span", "description", description), state);
   Object.assign(element, { type: "button", title: description });
   Object.assign(element.dataset, { id, role: members.length ? title : CLIENTS });
   element.addEventListener("click", () => select("actor", id));
@@ -269,7 +271,6 @@ function drawCard(card, rate) {
   setText(card.rate, rate ? formatRate(rate) : "");
   setAttribute(card.status, "class", `status ${tone}`);
   setAttribute(card.element, "data-tone", tone);
-  setAttribute(card.element, "aria-label", card.members.length ? `${card.id}: ${text}` : "Clients");
   setAttribute(card.element, "aria-pressed", [card.id, ...card.members].some((name) => isSelected("actor", name)));
 }
 

@@ -60,8 +60,8 @@ function makeStep(step, lifelines) {
   element.style.setProperty("--first", Math.min(step.from, step.to));
   element.style.setProperty("--last", Math.max(step.from, step.to));
   const route = `${lifelines[step.from]} to ${step.actor}`;
-  const words = [formatDuration(step.start_s), route, stepTitle(step), outcome.textContent, step.critical && "critical path"];
-  Object.assign(element, { id: `step-${step.id}`, role: "option", ariaLabel: words.filter(Boolean).join(", ") });
+  element.append(box("span", "spoken", step.critical ? `${route}, critical path` : route));
+  Object.assign(element, { id: `step-${step.id}`, role: "option" });
   element.addEventListener("click", () => onChoose(step.id));
   return element;
 }

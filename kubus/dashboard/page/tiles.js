@@ -76,18 +76,19 @@ export class TileGrid {
   #tileOf(key, item) {
     const tile = this.#tiles.get(key) ?? this.#makeTile(key);
     const { name, note, label } = this.describe(key, item);
-    setText(tile.firstChild.firstChild, name.slice(0, -KEPT_SUFFIX));
-    setText(tile.firstChild.lastChild, name.slice(-KEPT_SUFFIX));
-    setText(tile.lastChild, note);
+    const [shownName, shownNote, spoken] = tile.children;
+    setText(shownName.firstChild, name.slice(0, -KEPT_SUFFIX));
+    setText(shownName.lastChild, name.slice(-KEPT_SUFFIX));
+    setText(shownNote, note);
+    setText(spoken, label);
     setAttribute(tile, "class", `tile ${this.tone(key, item)}`);
     setAttribute(tile, "title", label);
-    setAttribute(tile, "aria-label", label);
     setAttribute(tile, "aria-pressed", this.isChosen(key));
     return tile;
   }
 
   #makeTile(key) {
-    const tile = box("button", "", box("span", "name", make("span"), make("span")), box("span", "note"));
+    const tile = box("button", "", box("span", "name", make("span"), make("span")), box("span", "note"), box("span", "spoken"));
     tile.type = "button";
     tile.addEventListener("click", () => this.choose(key));
     tile.addEventListener("focus", () => {
