@@ -16,7 +16,7 @@ MS_UNBINDABLE, MS_SLAVE, MS_SHARED = 1 << 17, 1 << 19, 1 << 20
 MNT_DETACH, UMOUNT_NOFOLLOW = 2, 8
 MOUNT_ATTR_RDONLY = 1
 SYS_OPEN_TREE, SYS_MOVE_MOUNT, SYS_MOUNT_SETATTR = 428, 429, 442  # the same on all architectures
-SYS_FSOPEN, SYS_FSCONFIG, SYS_FSMOUNT = 430, 431, 432
+SYS_FSOPEN, SYS_FSCONFIG, SYS_FSMOUNT, SYS_PIDFD_OPEN = 430, 431, 432, 434
 FSOPEN_CLOEXEC, FSMOUNT_CLOEXEC, FSCONFIG_SET_FLAG, FSCONFIG_SET_STRING, FSCONFIG_CMD_CREATE = 1, 1, 0, 1, 6
 OPEN_TREE_CLONE, MOVE_MOUNT_F_EMPTY_PATH = 1, 4
 AT_FDCWD, AT_RECURSIVE = -100, 0x8000  # <linux/fcntl.h>
@@ -144,6 +144,10 @@ def setns(descriptor: int, name: Path | str, required_type: int = 0) -> None:
 
 
 # -- processes
+
+
+def pidfd_open(pid: int) -> int:
+    return _call("syscall", SYS_PIDFD_OPEN, pid, 0, action="pidfd_open")
 
 
 def kill_on_parent_death() -> None:

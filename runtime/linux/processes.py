@@ -10,9 +10,11 @@ from kubus.runtime.linux import unavailable
 
 def open_process(pid: int) -> int:
     """Return a pidfd, which becomes readable when the process exits."""
-    if sys.platform != "linux" or not hasattr(os, "pidfd_open"):  # a Python built for an old kernel lacks it
-        raise unavailable("pidfd_open")
-    return os.pidfd_open(pid)
+    if sys.platform == "linux" and hasattr(os, "pidfd_open"):
+        return os.pidfd_open(pid)
+    from kubus.runtime.linux import libc  # a Python built for an old kernel, such as conda-forge's, lacks the function
+
+    return libc.pidfd_open(pid)
 
 
 def set_all_ids(user: int, group: int) -> None:

@@ -2,6 +2,7 @@
 
 import asyncio
 import os
+import sys
 import time
 
 import pytest
@@ -52,6 +53,14 @@ def test_command_works_without_pidfd(monkeypatch):
         raise PermissionError
 
     monkeypatch.setattr(os, "pidfd_open", forbidden, raising=False)  # some builds of Python have none
+    assert asyncio.run(run("cat", text="x")) == "x"
+
+
+@pytest.mark.processes
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux has pidfds")
+def test_waiting_needs_no_thread_if_python_lacks_pidfd_open(monkeypatch):
+    monkeypatch.delattr(os, "pidfd_open", raising=False)
+    monkeypatch.delattr(asyncio, "to_thread")
     assert asyncio.run(run("cat", text="x")) == "x"
 
 
