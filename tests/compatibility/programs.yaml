@@ -160,5 +160,6 @@ not_run:
   '^ci.md#Dev containers': It downloads an image.
   '#Use Tilt': It is for Tilt. The tests of today's page use the same flags of `kubus image`.
   '\nkind: NetworkChaos': It is no object of the API. Today's tests pass it to `kubus chaos`.
+  'backup-operator/go\.(mod|sum)': It compiles for minutes. The unit go-operator builds the example with it.
   '^gateway-api.md': It downloads Traefik and the definitions of Gateway API.
   '^course.md[^\n]*\n# (binding|slice).yaml': It is valid only at its step of the course, which today's tests follow.

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from tests import releases
 from tests.support import installed, pages
 
 BUILD_TIMEOUT_S = 1800
@@ -63,6 +64,16 @@ def test_the_example_operator_passes_its_test(tmp_path: Path):
     _, excerpt = pages.examples("envtest.md", "Control the cluster from a test")
     source = (tmp_path / "examples/go/backup-operator/main_test.go").read_text()
     assert " ".join(excerpt.split()) in " ".join(source.split())
+
+
+def test_the_example_operator_passes_with_the_libraries_of_earlier_releases(tmp_path: Path):
+    shell("kubus examples", tmp_path)
+    example = "examples/go/backup-operator"
+    for name in (f"{example}/go.mod", f"{example}/go.sum"):
+        earlier = subprocess.check_output(["git", "-C", pages.ROOT, "show", f"{releases.COMMITS['1.0.0']}:{name}"])
+        (tmp_path / name).write_bytes(earlier)
+    output = shell("kubus envtest --controllers=cronjob,garbage-collector -- make test", tmp_path / example)
+    assert "--- PASS: TestBackup" in output
 
 
 def test_a_project_adds_the_module(tmp_path: Path):
