@@ -66,6 +66,10 @@ scenarios:
     - {take: '^images.md#Build an image\nFROM', into: site/Dockerfile, run: echo hello >site/index.html}
     - {take: '^images.md#Build an image\nkubus', prints: '\n1\.0\n'}
     - {take: '^images.md#(Rebuild and restart|Move an image|Times, digests)[^\n]*\nkub', prints: "site:3 +sha256"}
+  image-of-programs:
+    - *real
+    - {take: ^examples/chaos/build-image, run: sh examples/chaos/build-image flock}
+    - {run: "kubectl run flock --image localhost/flock:local --restart Never --attach -- flock --version", prints: util-linux}
   tutorial:
     - {take: ^tutorial.md#}
   python-guide:

@@ -78,7 +78,8 @@ def programs(own_real_cluster: Cluster, tmp_path_factory: pytest.TempPathFactory
     library, nginx = Path("/usr/lib") / PYTHON.resolve().name, debian / "usr/sbin/nginx"
     shutil.copytree(library, f"{root}{library}", ignore=shutil.ignore_patterns("config-*", "test"))
     linked = subprocess.check_output(["ldd", PYTHON, nginx, *library.glob("lib-dynload/*.so")], text=True)
-    installed.run("cp", "--dereference", "--parents", PYTHON, *set(re.findall(r"(/\S+) \(0x", linked)), root)
+    files = {PYTHON, "/etc/ld.so.cache", *re.findall(r"(/\S+) \(0x", linked)}
+    installed.run("cp", "--dereference", "--parents", *files, root)
     shutil.copy(nginx, root / "usr/bin")
     (root / "var/lib/nginx").mkdir(parents=True)
     for name, text in {

@@ -73,14 +73,15 @@ def create_context(directory: Path, programs: Path) -> None:
     done = subprocess.run([*install, "--no-deps", "--compile"], capture_output=True, text=True, timeout=LIMIT_S)
     assert done.returncode == 0, done.stderr
     options = subprocess.run([programs / "pg_config", "--pkglibdir", "--sharedir"], capture_output=True, text=True)
-    trees = [*map(Path, options.stdout.split()), Path(sysconfig.get_path("stdlib"))]
+    trees = [*map(Path, options.stdout.split()), Path(sysconfig.get_path("stdlib")).resolve()]
     for tree in trees:
         shutil.copytree(tree, root / tree.relative_to("/"), ignore=UNUSED, ignore_dangling_symlinks=True)
     executables = [python, *(programs / name for name in PROGRAMS)]
     modules = [Path("/", path.relative_to(root)) for path in root.rglob("*.so")]
     wheels = list((directory / "patroni").rglob("*.so"))
     libraries = {each for each in _libraries([*executables, *modules, *wheels]) if directory not in each.parents}
-    for file in {*executables, *libraries}:
+    # The loader finds libraries outside its default directories through its cache.
+    for file in {*executables, *libraries, *Path("/etc").glob("ld.so.cache")}:
         target = root / os.path.normpath(file).lstrip("/")
         target.parent.mkdir(parents=True, exist_ok=True)
         shutil.copy2(file, target)
