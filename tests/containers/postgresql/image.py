@@ -17,7 +17,7 @@ import pytest
 
 # Patroni and what its daemon imports. Its other dependencies, for patronictl and Consul, would double the files.
 PACKAGES = (
-    "patroni==4.1.5",
+    "patroni==4.1.6",
     "psutil==7.2.2",
     "psycopg==3.3.11",
     "psycopg-binary==3.3.11",
@@ -53,7 +53,9 @@ RUN echo postgres:x:999:999::/home/postgres:/bin/sh >>/etc/passwd && echo postgr
 ENV PATH={programs}:/usr/bin:/bin PYTHONPATH=/opt/patroni
 USER 999
 # fsGroup makes the volume group-writable for each new Pod, so PostgreSQL images restore the mode when they start.
-CMD test ! -d /data/postgresql || chmod 0700 /data/postgresql; exec {python} -m patroni /config/patroni.yaml
+# With Python 3.14, `-m patroni` fails as process 1, because its child cannot import the main module.
+CMD test ! -d /data/postgresql || chmod 0700 /data/postgresql; \\
+    exec {python} /opt/patroni/bin/patroni /config/patroni.yaml
 """
 
 
