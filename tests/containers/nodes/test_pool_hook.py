@@ -5,7 +5,6 @@ import os
 import shutil
 import socketserver
 import subprocess
-import sys
 import tempfile
 import threading
 from collections.abc import Iterator
@@ -108,7 +107,8 @@ def install_hook(folder: Path, data_dir: Path) -> str:
     """Write the page's hook and the command `cloud`, and return the cluster's config."""
     path = f"PATH={folder}:{installed.bin_directory()}:$PATH"
     (folder / "machines.sh").write_text(HOOK.replace("/var/lib/kubus", f"{data_dir} {path}"))
-    (folder / "cloud").write_text(CLIENT.format(python=sys.executable, path=str(folder / "socket")))
+    python = installed.bin_directory() / "python"  # the control plane may not see another environment
+    (folder / "cloud").write_text(CLIENT.format(python=python, path=str(folder / "socket")))
     for each in (folder, folder / "machines.sh", folder / "cloud"):
         each.chmod(0o755)
     config = yaml.safe_load(TIMEOUTS + POOLS.replace("/etc/kubus", str(folder)).replace("10.0.0.", "10.77.0."))
