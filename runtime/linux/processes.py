@@ -12,7 +12,8 @@ def open_process(pid: int) -> int:
     """Return a pidfd, which becomes readable when the process exits."""
     if sys.platform == "linux" and hasattr(os, "pidfd_open"):
         return os.pidfd_open(pid)
-    from kubus.runtime.linux import libc  # a Python built for an old kernel, such as conda-forge's, lacks the function
+    # A Python that was built for an old kernel, such as conda-forge's, lacks the function.
+    from kubus.runtime.linux import libc
 
     return libc.pidfd_open(pid)
 
