@@ -182,7 +182,7 @@ ROTATING = [
     Unit("libraries-more", 26, LIBRARIES, seeds=[seed(479753)]),
     Unit("written-cases", 16, DIFFERENTIAL),
     on_current("streams", 5, f"{DIFFERENTIAL}/node/long_streams.py"),
-    Unit("go-operator", 12, "processes/envtest/long_go.py"),
+    Unit("go-operator", 7, "processes/envtest/long_go.py"),
     Unit("generated-files", 7, commands=["python -m tests.tools.apigen --check"]),
     # Platforms
     Unit("python-between", 24, commands=[f"python -m tox run -e py3{minor}" for minor in (12, 13, 14)]),
