@@ -1,7 +1,7 @@
-"""Tests for files that raise OSError if the answer is unknown, as with a denied access or a failing disk.
+"""Checks whether a path exists, and raises OSError if that is unknown, as with a denied access or a failing disk.
 
 From Python 3.14, `Path.exists` and `Path.is_dir` return False for every error. Use these functions where a missing file
-means that Kubus creates it anew, leaves it out of a backup, or tells the user that there is no cluster.
+means that Kubus creates a new one, leaves it out of a backup, or reports that there is no cluster.
 """
 
 import errno
