@@ -26,7 +26,7 @@ from kubus.node.images.image_names import PAUSE_IMAGE, full_name_of
 from kubus.node.images.pull_records import PullRecords
 from kubus.node.paths import PULL_RECORDS_DIR
 from kubus.node.records import Container, Image, image_ids_in_use
-from kubus.runtime.system import presence
+from kubus.runtime.system.files import is_directory
 
 if TYPE_CHECKING:
     from kubus.actors.kubelet.docker.images import DockerImages
@@ -56,7 +56,7 @@ def find_containerd_nodes(data_dir: Path, *, allow_docker_only: bool = False) ->
     With `allow_docker_only`, the list may be empty if a node runs on Docker.
     """
     directory = data_dir / "nodes"
-    entries = directory.iterdir() if presence.is_directory(directory) else []
+    entries = directory.iterdir() if is_directory(directory) else []
     names = sorted(path.name for path in entries if path.is_dir())
     nodes = [paths for paths in (containerd_paths(data_dir, name) for name in names) if paths.socket.is_socket()]
     if not nodes and docker_images_by_node(data_dir):

@@ -1,4 +1,4 @@
-"""Atomic, durable file writes, and detection of changed files.
+"""Atomic, durable file writes, and detection of missing or changed files.
 
 A file that was written and renamed can be empty after a power loss, because the rename may reach the disk before the
 content. These functions sync the content first and then the directory. Use them for any file whose existence signals
@@ -9,6 +9,7 @@ import contextlib
 import errno
 import fcntl
 import os
+import stat
 import sys
 from collections.abc import Iterable, Iterator
 from pathlib import Path
@@ -112,6 +113,29 @@ def _fsync_path(path: Path) -> None:
         os.fsync(descriptor)
     finally:
         os.close(descriptor)
+
+
+def path_exists(path: Path) -> bool:
+    """Return whether a path exists. Raises OSError if that is unknown, as with a denied access or a failing disk.
+
+    From Python 3.14, `Path.exists` returns False for every error. Use this function where a missing file means that
+    Kubus creates a new one, leaves it out of a backup, or reports that there is no cluster.
+    """
+    return _mode(path) is not None
+
+
+def is_directory(path: Path) -> bool:
+    """Return whether a path is a directory. Like `path_exists`, it raises OSError if that is unknown."""
+    return stat.S_ISDIR(_mode(path) or 0)
+
+
+def _mode(path: Path) -> int | None:
+    try:
+        return path.stat().st_mode
+    except OSError as error:
+        if error.errno in (errno.ENOENT, errno.ENOTDIR, errno.ELOOP):
+            return None
+        raise
 
 
 def file_fingerprint(path: Path) -> Fingerprint:

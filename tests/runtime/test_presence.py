@@ -2,7 +2,7 @@
 
 import pytest
 
-from kubus.runtime.system import presence
+from kubus.runtime.system.files import is_directory, path_exists
 
 
 def test_files_directories_and_missing_paths(tmp_path):
@@ -10,11 +10,11 @@ def test_files_directories_and_missing_paths(tmp_path):
     (tmp_path / "loop").symlink_to("loop")
     (tmp_path / "dangling").symlink_to("missing")
     names = (".", "file", "file/below", "loop", "dangling", "missing")
-    assert [name for name in names if presence.exists(tmp_path / name)] == [".", "file"]
-    assert [name for name in names if presence.is_directory(tmp_path / name)] == ["."]
+    assert [name for name in names if path_exists(tmp_path / name)] == [".", "file"]
+    assert [name for name in names if is_directory(tmp_path / name)] == ["."]
 
 
-@pytest.mark.parametrize("check", [presence.exists, presence.is_directory])
+@pytest.mark.parametrize("check", [path_exists, is_directory])
 def test_another_error_is_raised(tmp_path, check):
     with pytest.raises(OSError, match="name too long"):  # root can provoke this error too
         check(tmp_path / ("x" * 256))

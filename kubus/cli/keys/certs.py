@@ -16,7 +16,7 @@ from kubus.cli.shared_options import (
     format_table,
     require_running_cluster,
 )
-from kubus.runtime.system import presence
+from kubus.runtime.system.files import is_directory
 
 if TYPE_CHECKING:
     from kubus.cluster.keys.expiry import CertificateExpiry
@@ -163,7 +163,7 @@ def rotate_token_key(data_dir: Path) -> None:
 def _read_expiries(data_dir: Path) -> "list[CertificateExpiry]":
     from kubus.cluster.keys.expiry import read_expiries
 
-    if not presence.is_directory(data_dir / "pki"):
+    if not is_directory(data_dir / "pki"):
         fail(f"there are no certificates in {data_dir}; run `kubus up` to create them")
     with exit_on_error(OSError, ValueError):
         return read_expiries(data_dir)

@@ -10,7 +10,7 @@ from kubus.cli.parameter_types import ANY_TEXT
 from kubus.cli.shared_options import data_dir_option, fail
 from kubus.cluster import exits, named_clusters
 from kubus.cluster.machine import kubectl
-from kubus.runtime.system import presence
+from kubus.runtime.system.files import path_exists
 
 
 @click.command("kubectl", context_settings={"ignore_unknown_options": True, "allow_interspersed_args": False})
@@ -26,7 +26,7 @@ def command(data_dir: Path, arguments: tuple[str, ...]) -> None:
     if (program := kubectl.find_extra() or kubectl.find_kubectl()) is None:
         fail(f"kubectl is not installed: {kubectl.INSTALL_ADVICE}")
     kubeconfig = data_dir.absolute() / "kubeconfig"
-    if not presence.exists(kubeconfig):  # kubectl would fall back to localhost:8080, or to the cluster of its own Pod
+    if not path_exists(kubeconfig):  # kubectl would fall back to localhost:8080, or to the cluster of its own Pod
         if data_dir.exists():
             fail(f"{kubeconfig} does not exist; `kubus up` writes it on a control-plane machine", exits.NOT_RUNNING)
         fail(named_clusters.describe_not_running(data_dir.absolute()), exits.NOT_RUNNING)

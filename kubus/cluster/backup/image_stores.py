@@ -21,8 +21,8 @@ from kubus.containerd import snapshotter
 from kubus.containerd.paths import ContainerdPaths
 from kubus.node.errors import ContainerRuntimeError
 from kubus.runtime.linux import libc
-from kubus.runtime.system import presence
 from kubus.runtime.system.command import find_program
+from kubus.runtime.system.files import path_exists
 
 CHUNK_BYTES = 1 << 20
 START_TIMEOUT_S = 60.0  # containerd may have to be read from a cold, slow disk
@@ -103,7 +103,7 @@ def open_image_store(paths: ContainerdPaths) -> Iterator[Path]:
 
 
 def has_image_store(paths: ContainerdPaths) -> bool:
-    return presence.exists(paths.root / _METADATA_DB_PATH)
+    return path_exists(paths.root / _METADATA_DB_PATH)
 
 
 def is_containerd_installed() -> bool:

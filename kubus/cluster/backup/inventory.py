@@ -12,7 +12,7 @@ from kubus.api.objects.local_volumes import BUILTIN_PROVISIONERS, PROVISIONED_BY
 from kubus.api.objects.static_volumes import data_path, written_on
 from kubus.cluster.backup.file_trees import disk_usage
 from kubus.runtime.supervisor.datadir import NEW_FILESYSTEM_ENTRIES
-from kubus.runtime.system import presence
+from kubus.runtime.system.files import is_directory
 
 PV_PREFIX = b"/registry/persistentvolumes/"
 
@@ -39,7 +39,7 @@ def list_volumes_directory(data_dir: Path) -> list[str]:
     directory = data_dir / VOLUMES
     return (
         sorted(path.name for path in directory.iterdir() if path.name not in NEW_FILESYSTEM_ENTRIES)
-        if presence.is_directory(directory)
+        if is_directory(directory)
         else []
     )
 

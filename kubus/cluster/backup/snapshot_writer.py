@@ -53,7 +53,7 @@ from kubus.containerd.paths import containerd_paths
 from kubus.node import disk_images
 from kubus.runtime.clock import SystemClock
 from kubus.runtime.supervisor import datadir, rundir
-from kubus.runtime.system import presence
+from kubus.runtime.system.files import path_exists
 from kubus.runtime.system.output_files import check_can_overwrite, open_output_file, own_file_predicate_by_prefix
 
 NO_API_SERVER_WARNING = (
@@ -163,7 +163,7 @@ def save(
             job.trim_disks(disks)  # before they are measured, and before Pods are paused
         contents = BackupInventory(
             list(job.here),
-            added.read_bytes() if presence.exists(added) else b"",
+            added.read_bytes() if path_exists(added) else b"",
             inventory.volume_sizes(data_dir),
             {name: size for listing in listings for name, size in listing.items()},
             has_volumes=volumes,
@@ -238,7 +238,7 @@ class _SaveJob:
     def trim_disks(self, names: set[str]) -> None:
         """Remove deleted files from this machine's virtual disks. A damaged one must not prevent the snapshot."""
         for name in sorted(names.intersection(inventory.volume_names(self._data_dir))):
-            if not presence.exists(image := self._data_dir / VOLUMES / name / DISK_IMAGE):
+            if not path_exists(image := self._data_dir / VOLUMES / name / DISK_IMAGE):
                 self.warnings.append(f"the data of volume {name} is missing: {image} does not exist")
                 continue
             try:

@@ -22,8 +22,7 @@ from kubus.api.shared_keys import (
     is_encryption_enabled,
     render_encryption_file,
 )
-from kubus.runtime.system import presence
-from kubus.runtime.system.files import atomic_write
+from kubus.runtime.system.files import atomic_write, path_exists
 
 FILE_MODE = 0o600
 KEY_BYTES = 32
@@ -74,7 +73,7 @@ def newest_key_name(keys: Keys) -> str:
 def read(pki: Path) -> str:
     """Return the text of the cluster's encryption config, or an empty string if the file does not exist."""
     path = pki / ENCRYPTION_FILE
-    return path.read_text() if presence.exists(path) else ""
+    return path.read_text() if path_exists(path) else ""
 
 
 def write(pki: Path, text: str) -> None:

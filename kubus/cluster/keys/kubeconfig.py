@@ -24,8 +24,7 @@ from kubus.api.config import ClusterConfig
 from kubus.cluster.keys import kubeconfig_merge
 from kubus.cluster.keys.pki_files import ADMIN_RSA, PkiPaths
 from kubus.cluster.named_clusters import cluster_name, kind_name
-from kubus.runtime.system import presence
-from kubus.runtime.system.files import make_directory, write_if_changed
+from kubus.runtime.system.files import make_directory, path_exists, write_if_changed
 from kubus.runtime.user_files.files import UserFileError, decode_text
 from kubus.runtime.user_files.writing import dump_yaml
 
@@ -157,7 +156,7 @@ def _merge_user_additions(target: Path, content: str) -> str:
     kubectl adds entries when $KUBECONFIG names that file. A file that cannot be merged is saved in the directory
     `admin` instead.
     """
-    existing = target.read_bytes() if presence.exists(target) else b""
+    existing = target.read_bytes() if path_exists(target) else b""
     if not existing or existing == content.encode():
         return content
     try:

@@ -33,8 +33,7 @@ from kubus.api.pem import pem_blocks
 from kubus.api.token_keys import public_key_pem, split_pem_blocks
 from kubus.cluster.keys import encryption
 from kubus.cluster.keys.pki_files import ADMIN_RSA, PkiPaths
-from kubus.runtime.system import presence
-from kubus.runtime.system.files import atomic_write
+from kubus.runtime.system.files import atomic_write, path_exists
 
 LEAF_LIFETIME_DAYS = 365  # the same as in kubeadm
 RENEW_BEFORE_DAYS = LEAF_LIFETIME_DAYS // 3  # a wide margin for machines that are off for a long time
@@ -80,7 +79,7 @@ def ensure_pki(data_dir: Path, config: ClusterConfig, options: RenewalOptions | 
     pki.directory.mkdir(mode=0o755, parents=True, exist_ok=True)
     when = options or RenewalOptions(datetime.datetime.now(datetime.UTC))
     # Enable encryption only for a new cluster, and only if the user has not supplied encryption keys.
-    is_new = not presence.exists(pki.ca_key) and not any(Path(data_dir).glob(ENCRYPTION_IN_USE.pattern))
+    is_new = not path_exists(pki.ca_key) and not any(Path(data_dir).glob(ENCRYPTION_IN_USE.pattern))
     if is_new and not encryption.read(pki.directory):
         encryption.write(pki.directory, encryption.initial_config(when.now))
     ca = _ensure_ca(pki, "ca", "kubus-ca", when)
@@ -167,7 +166,7 @@ def _ensure_etcd_certificates(pki: PkiPaths, config: ClusterConfig, when: Renewa
 def _ensure_ca(pki: PkiPaths, name: str, common_name: str, when: RenewalOptions) -> _Issuer:
     path, key, now = pki.crt(name), _load_or_create_key(pki.key(name)), when.now
     subject = _subject_name(common_name)
-    if presence.exists(path):
+    if path_exists(path):
         ca = _load_certificate(path)
         if ca.public_key() != key.public_key():
             raise PkiError(f"{path} does not match the private key {path.with_suffix('.key')}")
@@ -203,7 +202,7 @@ def _ensure_leaf_certificate(ca: _Issuer, name: str, subject: x509.Name, hosts: 
         if file.exists() and not file.stat().st_size:
             file.unlink()
     path, key = ca.pki.crt(name), _load_or_create_any_key(ca.pki.key(name), is_rsa=name == ADMIN_RSA)
-    if path not in ca.when.wanted and presence.exists(path):
+    if path not in ca.when.wanted and path_exists(path):
         old = _load_certificate(path)
         is_same = old.public_key() == key.public_key() and old.subject == subject
         if is_same and _certificate_matches(old, ca, hosts) and not _needs_renewal(old, ca.certificate, ca.when.now):
@@ -286,7 +285,7 @@ def _ensure_token_signing_key(pki: PkiPaths) -> None:
     The public key file also retains earlier keys, so that their tokens stay valid until they expire.
     """
     own = public_key_pem(_load_or_create_key(pki.sa_key))
-    known = split_pem_blocks(pki.sa_pub.read_bytes()) if presence.exists(pki.sa_pub) else []
+    known = split_pem_blocks(pki.sa_pub.read_bytes()) if path_exists(pki.sa_pub) else []
     if own not in known:
         atomic_write(pki.sa_pub, b"".join([own, *known]), CERTIFICATE_MODE)
 
@@ -299,7 +298,7 @@ def _load_or_create_key(path: Path) -> ec.EllipticCurvePrivateKey:
 
 def _load_or_create_any_key(path: Path, *, is_rsa: bool) -> PrivateKey:
     """Load the private key at `path`, or generate it if it is missing."""
-    if not presence.exists(path):
+    if not path_exists(path):
         generated = _generate_key(is_rsa=is_rsa)
         atomic_write(path, private_key_pem(generated), KEY_MODE)
         return generated

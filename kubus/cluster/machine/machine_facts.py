@@ -29,8 +29,8 @@ from kubus.cluster.rootless.prerequisites import RootlessFacts
 from kubus.containerd import handlers
 from kubus.containerd.paths import containerd_paths
 from kubus.node.machine import CGROUP_ROOT, has_capability, parse_version
-from kubus.runtime.system import presence
 from kubus.runtime.system.command import find_program
+from kubus.runtime.system.files import path_exists
 
 PROGRAM_TIMEOUT_S = 5.0  # for one `--version`
 KERNEL_FEATURES = ("overlay", "veth", "bridge", "nf_tables", "nft_fib_ipv4", "br_netfilter")
@@ -160,7 +160,7 @@ def _test_crun() -> handlers.CrunSelfTestResult:
 
 def _nearest_existing_path(path: Path) -> Path:
     """Return the path, or its nearest parent that exists."""
-    return next(candidate for candidate in (path.absolute(), *path.absolute().parents) if presence.exists(candidate))
+    return next(candidate for candidate in (path.absolute(), *path.absolute().parents) if path_exists(candidate))
 
 
 def _file_system_type(path: Path) -> str:

@@ -10,8 +10,7 @@ from kubus.api.config import ClusterConfig
 from kubus.bus.address import Directory, socket_file_name
 from kubus.bus.errors import Unavailable
 from kubus.cluster.placement import actor_names, is_multi_machine, possible_kubelet_processes
-from kubus.runtime.system import presence
-from kubus.runtime.system.files import file_fingerprint, write_if_changed
+from kubus.runtime.system.files import file_fingerprint, path_exists, write_if_changed
 from kubus.thread_safety import prepared
 
 CONFIG_RECORD = "cluster.json"  # the config that the cluster last ran with
@@ -51,7 +50,7 @@ def update_recorded_nodes(data_dir: Path, config: ClusterConfig, here: Collectio
 def last_config_path(data_dir: Path) -> Path | None:
     """Return the path of the config that was last requested for `data_dir`, or None if no cluster has run there."""
     records = (data_dir / REQUESTED_CONFIG_RECORD, data_dir / CONFIG_RECORD)
-    return next((path for path in records if presence.exists(path)), None)
+    return next((path for path in records if path_exists(path)), None)
 
 
 def recorded_local_nodes(data_dir: Path) -> tuple[str, ...]:
@@ -89,7 +88,7 @@ def running_config(data_dir: Path) -> ClusterConfig:
 
 def config_if_started(data_dir: Path) -> ClusterConfig | None:
     """Return the recorded config, or None if no start has written the records yet. Raises LostConfigError."""
-    has_records = any(presence.exists(data_dir / name) for name in (CONFIG_RECORD, LOCAL_NODES_RECORD))
+    has_records = any(path_exists(data_dir / name) for name in (CONFIG_RECORD, LOCAL_NODES_RECORD))
     return running_config(data_dir) if has_records else None
 
 

@@ -21,8 +21,7 @@ from kubus.actors.apiserver.storage.encryption.configuration import Provider, Ru
 from kubus.actors.apiserver.storage.encryption.selection import CipherSelector
 from kubus.bus.periodic import next_period
 from kubus.runtime.clock import Clock
-from kubus.runtime.system import presence
-from kubus.runtime.system.files import Fingerprint, file_fingerprint
+from kubus.runtime.system.files import Fingerprint, file_fingerprint, path_exists
 
 MANAGED_CONFIG_FILE = "encryption.yaml"  # in DATA/pki
 POLL_INTERVAL_S = 2.0  # interval between checks for changed files; Kubernetes uses a minute
@@ -122,8 +121,8 @@ class Keyring:
         return [file_fingerprint(path) for path in (self._own_file, self._named) if path is not None]
 
     def _load_ciphers(self) -> CipherSelector:
-        is_required = self._named is None and self._marker is not None and presence.exists(self._marker)
-        has_own = is_required or presence.exists(self._own_file)
+        is_required = self._named is None and self._marker is not None and path_exists(self._marker)
+        has_own = is_required or path_exists(self._own_file)
         own = configuration.read_encryption_rules(self._own_file) if has_own else ()
         named = None if self._named is None else configuration.read_encryption_rules(self._named)
         selection = select_ciphers(own, named, self._core, self._ciphers_for_provider)
