@@ -236,7 +236,11 @@ class _SaveJob:
         return stores
 
     def trim_disks(self, names: set[str]) -> None:
-        """Remove deleted files from this machine's virtual disks. A damaged one must not prevent the snapshot."""
+        """Remove deleted files from this machine's virtual disks.
+
+        A damaged file system must not prevent the snapshot, because its image can still be copied. An image that cannot
+        be examined cannot be copied either, and raises OSError.
+        """
         for name in sorted(names.intersection(inventory.volume_names(self._data_dir))):
             if not path_exists(image := self._data_dir / VOLUMES / name / DISK_IMAGE):
                 self.warnings.append(f"the data of volume {name} is missing: {image} does not exist")
