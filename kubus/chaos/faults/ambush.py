@@ -6,6 +6,7 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 
 from kubus.actors.kubelet.faults.messages import (
+    FAULT_LEASE_S,
     KILLED_AS,
     FaultStatus,
     HoldFaultRequest,
@@ -17,7 +18,7 @@ from kubus.bus import BusError, Refused, RemoteError
 from kubus.chaos.faults.pod_injector import RENEWAL_TIMEOUT_S, PodInjector, is_temporary
 from kubus.chaos.faults.pod_selection import uid_of
 from kubus.chaos.faults.pods import POLL_INTERVAL_S
-from kubus.chaos.faults.processes import running
+from kubus.chaos.faults.processes import event_loop_time, running
 
 
 class Ambush:
@@ -49,12 +50,16 @@ class Ambush:
                 await self._is_over.wait()
 
     async def _keep_renewing(self) -> None:
+        renewed_s = event_loop_time()
         while not self.problem:
             await asyncio.sleep(POLL_INTERVAL_S)
             try:
                 await self._send(self._hold)
+                renewed_s = event_loop_time()
             except BusError as error:
-                if not is_temporary(error):  # if the Pod is gone, the release tells how it has ended
+                # If the kubelet answers that the Pod is gone, the release tells how it has ended.
+                has_lapsed = not isinstance(error, RemoteError) and event_loop_time() - renewed_s >= FAULT_LEASE_S
+                if has_lapsed or not is_temporary(error):
                     self._give_up(error)
 
     def _give_up(self, error: BusError) -> None:
