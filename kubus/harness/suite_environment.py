@@ -24,6 +24,7 @@ REMOVED_PATTERNS = (
 )
 PROXY_VARIABLES = ("https_proxy", "http_proxy", "all_proxy")
 API_HOST = "127.0.0.1"
+DEFAULT_KUBECONFIG = "~/.kube/config"
 
 
 def redirected(environment: Mapping[str, str], kubeconfig: Path, read_context: Callable[[], str]) -> dict[str, str]:
@@ -46,6 +47,12 @@ def redirected(environment: Mapping[str, str], kubeconfig: Path, read_context: C
 def is_redirected(name: str) -> bool:
     """Return whether a variable selects a cluster, so that `redirected` can change or remove it."""
     return _matches(name, (*KUBECONFIG_VARIABLES, *KUBECONFIG_PATTERNS, *CONTEXT_PATTERNS, *REMOVED_PATTERNS))
+
+
+def selects_cluster(environment: Mapping[str, str]) -> bool:
+    """Return whether a client could find a cluster through one of these variables, or at the default path."""
+    has_variable = any(value and is_redirected(name) for name, value in environment.items())
+    return has_variable or os.path.exists(os.path.expanduser(DEFAULT_KUBECONFIG))
 
 
 def named_kubeconfigs(environment: Mapping[str, str]) -> list[str]:

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, NoReturn
 
 import pytest
 
-from kubus.harness import python_clients
+from kubus.harness import python_clients, suite_environment
 from kubus.harness.cluster_usage import UNUSED_NOTICE
 from kubus.harness.hidden_kubeconfigs import HidingError
 from kubus.harness.suite import DEFAULT_CONFIG, StartError, SuiteCluster
@@ -114,12 +114,15 @@ class RedirectedSuite:
         """Return whether it is too late to redirect this process. Raises UsageError if no restart is possible."""
         if restart.can_restart(self._config):
             return self._hides or early_readers.has_possible_readers()
-        advice = "; start pytest as a command, or run this program with `kubus run` instead of --kubus"
+        remedy = "start pytest as a command, or run this program with `kubus run` instead of --kubus"
         if self._hides:
-            raise pytest.UsageError(f"{options.HIDING_OPTION} cannot act inside another program{advice}")
+            raise pytest.UsageError(f"{options.HIDING_OPTION} cannot act inside another program; {remedy}")
         is_worker = "PYTEST_XDIST_WORKER" in os.environ and "KUBUS_DATA_DIR" in os.environ  # it is redirected already
         if not is_worker and (plugin := early_readers.find_reading_plugin(self._config)):
-            raise pytest.UsageError(f"--kubus: the plugin {plugin} has already read the settings of a cluster{advice}")
+            problem = f"the plugin {plugin} has already read the settings of a cluster"
+            if suite_environment.selects_cluster(os.environ):
+                raise pytest.UsageError(f"--kubus: {problem}; {remedy}")
+            self.notices.append(f"{problem}, and found none; if it needs the temporary cluster, {remedy}")
         return False
 
     def _restart(self) -> NoReturn:
@@ -170,7 +173,7 @@ class RedirectedSuite:
         self.fallback_reason = "" if provider else obstacle
         if not is_listing:  # programs read those lists
             self.nodes = options.describe_nodes(nodes, provider, obstacle)
-            self.notices = [line for line in notices if line not in (fallback, describe_simulation(simulated))]
+            self.notices += [line for line in notices if line not in (fallback, describe_simulation(simulated))]
 
     def _redirect_clients(self) -> None:
         environment = self.cluster.redirect(os.environ) if self._is_restarted else self.cluster.prepare_environment()

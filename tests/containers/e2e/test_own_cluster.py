@@ -75,11 +75,22 @@ def test_a_restarted_pytest_keeps_its_cluster_and_its_status(project: Project):
     project.run(f"sh -ec 'kubus status --data-dir {data_dir}; kubus down --purge --data-dir {data_dir}'")
 
 
+def test_an_early_plugin_that_has_found_no_other_cluster_causes_only_a_notice(project: Project):
+    project.write("early.py", EARLY_PLUGIN)
+    project.write("test_it.py", "import os\ndef test_it(): assert os.system('kubectl create configmap once') == 0")
+    project.write("program.py", "import pytest; raise SystemExit(pytest.main('-p kubus -p early --kubus'.split()))")
+    assert "the plugin early has already read" in project.run("python program.py")[0]
+    (project.directory / ".kube").mkdir(exist_ok=True)
+    project.write(".kube/config", "")
+    assert "the plugin early has already read" in project.run("python program.py", 4)[1]
+
+
 @pytest.mark.parametrize(
     ("options", "message"),
     [("-p early", "the plugin early has already read"), ("--kubus-hide-kubeconfigs", "inside another program")],
 )
 def test_a_program_that_cannot_be_restarted_is_refused(project: Project, options: str, message: str):
+    project.environment["KUBECONFIG"] = str(project.directory / "of-the-developer")
     project.write("early.py", EARLY_PLUGIN)
     program = f"import pytest; raise SystemExit(pytest.main({f'-p kubus --kubus {options}'.split()}))"
     project.write("program.py", program)
