@@ -1,5 +1,6 @@
-"""The types of the names and paths that commands take. An invalid value is a usage error."""
+"""The types of the names, paths and durations that commands take. An invalid value is a usage error."""
 
+import math
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
@@ -9,6 +10,7 @@ import click
 from kubus.runtime import names
 
 FOREIGN_COMMAND_PARAMETER = "words"  # the command line of another program, which is passed on unchanged
+FOREVER_S = 1e9  # about 30 years; it replaces longer times such as `inf`, which a deadline on the bus cannot express
 
 
 class NameType(click.ParamType):
@@ -34,6 +36,16 @@ class PathType(click.Path):
         if value == "":
             self.fail("the path is empty", param, ctx)
         return super().convert(value, param, ctx)
+
+
+class SecondsRange(click.FloatRange):
+    """A duration within bounds. click would accept `nan`, because it is neither below nor above any bound."""
+
+    def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> float:
+        number: float = super().convert(value, param, ctx)
+        if math.isnan(number):
+            self.fail(f"{value!r} is not a number.", param, ctx)
+        return min(number, FOREVER_S)
 
 
 class TextType(click.types.StringParamType):

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 import click
 
-from kubus.cli.parameter_types import ACTOR_NAME
+from kubus.cli.parameter_types import ACTOR_NAME, SecondsRange
 from kubus.cli.shared_options import data_dir_option, echo_data, fail
 from kubus.cluster import exits
 
@@ -30,7 +30,7 @@ FINITE_STREAMS = {
 @click.argument("argument", default="{}", metavar="[JSON]")
 @data_dir_option
 @click.option(
-    "--timeout", type=click.FloatRange(0.001), default=10.0, show_default=True, help="Seconds to wait for the reply."
+    "--timeout", type=SecondsRange(0.001), default=10.0, show_default=True, help="Seconds to wait for the reply."
 )
 def command(actor: str, method: str | None, argument: str, data_dir: Path, timeout: float) -> None:
     """Call a bus method of an actor, or list its methods.

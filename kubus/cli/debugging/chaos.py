@@ -15,7 +15,7 @@ from kubus.cli.debugging.chaos_help import ChaosCommand
 from kubus.cli.debugging.chaos_simulation import MAX_SEED, given_parameters, refuse_given, with_simulation
 from kubus.cli.debugging.chaos_traffic import read_traffic_options, with_traffic_options
 from kubus.cli.debugging.chaos_workload import read_workload_options, with_workload_options
-from kubus.cli.parameter_types import PathType
+from kubus.cli.parameter_types import PathType, SecondsRange
 from kubus.cli.shared_options import (
     check_output_path,
     data_dir_option,
@@ -52,7 +52,7 @@ RECORDED_PARAMETERS = (*TARGET_PARAMETERS, "seed", "duration", "namespace", "man
 )
 @click.option(
     "--duration",
-    type=click.FloatRange(1, MAX_DURATION_S),
+    type=SecondsRange(1, MAX_DURATION_S),
     default=30.0,
     show_default=True,
     help="Total duration of the fault injection, in seconds. A test of a workload takes longer, because it injects "
@@ -88,7 +88,7 @@ RECORDED_PARAMETERS = (*TARGET_PARAMETERS, "seed", "duration", "namespace", "man
 )
 @click.option(
     "--recovery-timeout",
-    type=click.FloatRange(0, MAX_DURATION_S, min_open=True),
+    type=SecondsRange(0, MAX_DURATION_S, min_open=True),
     help="Seconds to wait for the recovery from a fault. By default, Kubus waits for a workload as long as the "
     "workload's own recovery timeout, and for Pods at least 90 seconds.",
 )
@@ -139,13 +139,13 @@ RECORDED_PARAMETERS = (*TARGET_PARAMETERS, "seed", "duration", "namespace", "man
 )
 @click.option(
     "--gap",
-    type=click.FloatRange(0),
+    type=SecondsRange(0),
     help="Longest tolerated outage of the probe, in seconds. A workload that only writes is judged as a probe, so "
     "the limit also applies to it.",
 )
 @click.option(
     "--probe-timeout",
-    type=click.FloatRange(0, min_open=True),
+    type=SecondsRange(0, min_open=True),
     help="Time after which one attempt of --probe fails, in seconds. Default: 30.",
 )
 @click.option(

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 import click
 from click.core import ParameterSource
 
-from kubus.cli.parameter_types import PathType
+from kubus.cli.parameter_types import PathType, SecondsRange
 from kubus.cli.shared_options import echo, echo_data, fail
 from kubus.cluster import exits
 
@@ -93,7 +93,7 @@ _OPTIONS = (
     ),
     click.option(
         "--check-timeout",
-        type=click.FloatRange(1, 3600),
+        type=SecondsRange(1, 3600),
         help="Seconds of virtual time within which custom actors must recover and the checks must pass. Default: 60.",
     ),
     click.option("--jobs", type=click.IntRange(1, 1024), help="Number of seeds to run at once. Default: one per core."),

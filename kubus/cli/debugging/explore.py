@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 import click
 
-from kubus.cli.parameter_types import KUBERNETES_VERSION, PathType
+from kubus.cli.parameter_types import KUBERNETES_VERSION, PathType, SecondsRange
 from kubus.cli.shared_options import check_output_path, echo, echo_data, fail, print_or_write
 from kubus.cluster import exits
 from kubus.runtime.system.output_files import own_file_predicate_by_content
@@ -31,7 +31,7 @@ REPORT_FILE_MODE = 0o666  # reports hold no secrets, so the umask decides
 STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 _OUTPUT_OPTIONS = ("rbac", "json_file", "junit", "html")
 _FILE = PathType(dir_okay=False)
-_SECONDS = click.FloatRange(0, 3600, min_open=True)
+_SECONDS = SecondsRange(0, 3600, min_open=True)
 
 
 class _ExploreCommand(click.Command):

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 
 import click
 
-from kubus.cli.parameter_types import ACTOR_NAME
+from kubus.cli.parameter_types import ACTOR_NAME, SecondsRange
 from kubus.cli.shared_options import data_dir_option, echo, exit_on_error
 from kubus.cluster import exits
 
@@ -24,7 +24,7 @@ FAULT_CHECK_INTERVAL_S = 1.0
 
 names_argument = click.argument("names", type=ACTOR_NAME, nargs=-1, required=True)
 timeout_option = click.option(
-    "--timeout", type=click.FloatRange(0), default=60.0, show_default=True, help="Seconds to wait for each actor."
+    "--timeout", type=SecondsRange(0), default=60.0, show_default=True, help="Seconds to wait for each actor."
 )
 
 

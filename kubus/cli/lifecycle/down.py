@@ -13,7 +13,7 @@ from click.core import ParameterSource
 from kubus.cli.admin_lock import Scope, admin_lock
 from kubus.cli.lifecycle import down_pods
 from kubus.cli.nodes.image_cache import describe_kept_cache
-from kubus.cli.parameter_types import NODE_NAME
+from kubus.cli.parameter_types import NODE_NAME, SecondsRange
 from kubus.cli.shared_options import (
     NAME_KEY,
     data_dir_option,
@@ -135,7 +135,7 @@ def _print_users_files(data_dir: Path) -> bool:
 @click.option("--keep-files", is_flag=True, help="With --only, keep the node's hostPath and local volumes.")
 @click.option(
     "--timeout",
-    type=click.FloatRange(0),
+    type=SecondsRange(0),
     default=60.0,
     show_default=True,
     help="Seconds to wait for the cluster to stop.",

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any
 import click
 from click.core import ParameterSource
 
+from kubus.cli.parameter_types import SecondsRange
 from kubus.cli.shared_options import (
     data_dir_option,
     echo,
@@ -55,7 +56,7 @@ COLOR_BY_HEALTH = {
 @click.option("--local", "is_local", is_flag=True, help="Check only this machine and the datastore.")
 @click.option("--watch", "-w", is_flag=True, help="Refresh until Ctrl-C, and show the load of each actor.")
 @click.option(
-    "--interval", type=click.FloatRange(0.1, 3600), default=2.0, show_default=True, help="Seconds between refreshes."
+    "--interval", type=SecondsRange(0.1, 3600), default=2.0, show_default=True, help="Seconds between refreshes."
 )
 def command(data_dir: Path, output: str, is_local: bool, watch: bool, interval: float) -> None:
     """Show the health of each actor.
@@ -65,6 +66,9 @@ def command(data_dir: Path, output: str, is_local: bool, watch: bool, interval: 
     quorum and that no member lags. If the cluster has several control-plane nodes, the command says how many of them
     can fail now without stopping the cluster. This number takes into account which API servers each machine can reach.
     The command then lists the Service and Ingress ports at 127.0.0.1, and warns if a firewall blocks Pods.
+
+    The health of an actor is that of the supervisor's last checks, so an actor that hangs is shown as `serving` for a
+    few more seconds.
 
     An actor is `degraded` while part of its work keeps failing, for example because a port is in use, or because RBAC
     denies the requests of a custom actor. The command prints the causes. A degraded actor counts as serving. For actors

@@ -11,7 +11,7 @@ import click
 
 from kubus.cli.admin_lock import Scope, admin_lock
 from kubus.cli.nodes import member_reset
-from kubus.cli.parameter_types import ACTOR_NAME
+from kubus.cli.parameter_types import ACTOR_NAME, SecondsRange
 from kubus.cli.shared_options import (
     data_dir_option,
     echo,
@@ -54,7 +54,7 @@ def list_(data_dir: Path, output: str) -> None:
 @data_dir_option
 @click.option(
     "--timeout",
-    type=click.FloatRange(1),
+    type=SecondsRange(1),
     default=600.0,
     show_default=True,
     help="Seconds to wait for the member to catch up.",

@@ -12,7 +12,7 @@ import click
 
 from kubus.api.objects.node_pools import POOL_LABEL
 from kubus.cli.admin_lock import admin_lock
-from kubus.cli.parameter_types import NODE_NAME, PathType
+from kubus.cli.parameter_types import NODE_NAME, PathType, SecondsRange
 from kubus.cli.shared_options import (
     check_output_path,
     data_dir_option,
@@ -48,7 +48,7 @@ def command() -> None:
 
 timeout_option = click.option(
     "--timeout",
-    type=click.FloatRange(1),
+    type=SecondsRange(1),
     default=300.0,
     show_default=True,
     help="Seconds to wait for the operation to finish.",
