@@ -37,3 +37,13 @@ async def run_to_completion(work: Awaitable[T]) -> T:
     except asyncio.CancelledError:
         await asyncio.wait((working,))
         raise
+
+
+async def result_of(task: asyncio.Future[T]) -> T:
+    """Await a task that outlives a cancelled caller. Whoever owns the task must then handle its exception.
+
+    From Python 3.14, `asyncio.shield` would report that exception as unhandled, even if the owner handles it.
+    """
+    if not task.done():
+        await asyncio.wait((task,))
+    return task.result()

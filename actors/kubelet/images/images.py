@@ -23,6 +23,7 @@ from kubus.node.images.image_names import (
 )
 from kubus.node.images.pull_records import PullRecords
 from kubus.runtime.clock import Clock
+from kubus.runtime.offload import result_of
 
 if TYPE_CHECKING:
     from kubus.api_types.core_v1 import Container, Pod
@@ -148,7 +149,7 @@ class ImagePuller:
         if task is None:
             task = self._pulling[reference] = asyncio.ensure_future(self._pull_trying_all_credentials(reference, ()))
             task.add_done_callback(lambda done: self._on_pull_done(reference, done))
-        return await asyncio.shield(task)
+        return await result_of(task)
 
     def _on_pull_done(self, reference: str, task: asyncio.Task[str]) -> None:
         self._pulling.pop(reference, None)

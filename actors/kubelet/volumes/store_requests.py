@@ -28,6 +28,7 @@ from kubus.actors.kubelet.volumes.node_filesystem import NodeFilesystem
 from kubus.actors.kubelet.volumes.store import VolumeStore
 from kubus.api.machine.volume_store import STORES, is_volume_name
 from kubus.bus import Context, Empty, RemoteError, Server
+from kubus.runtime.offload import result_of
 from kubus.runtime.system.deletion import NotOwnedError, remove_tree
 from kubus.runtime.system.ownership import find_data_dir_below
 
@@ -140,7 +141,7 @@ class VolumeStoreHandlers:
             self._operations[key] = asyncio.ensure_future(_run_store_operation(function, *arguments))
         operation: asyncio.Future[T] = self._operations[key]
         try:
-            return await asyncio.shield(operation)
+            return await result_of(operation)
         finally:
             if operation.done():
                 self._operations.pop(key, None)

@@ -39,6 +39,7 @@ from kubus.cluster.up.records import update_recorded_nodes
 from kubus.runtime.config import ConfigError, LoadedConfig
 from kubus.runtime.forkserver.messages import PrivilegeDropSpec
 from kubus.runtime.names import InvalidNameError, parse_node_name
+from kubus.runtime.offload import result_of
 from kubus.runtime.problems import set_problem
 from kubus.runtime.supervisor.shell import Supervisor
 from kubus.runtime.system import deletion
@@ -131,7 +132,7 @@ class LocalNodeManager:
         task = asyncio.create_task(run_with_node_lock(), name=f"change of node {name}")
         self._tasks.add(task)
         task.add_done_callback(partial(self._on_change_done, name))
-        await asyncio.shield(task)
+        await result_of(task)
         return Empty()
 
     def _on_change_done(self, name: str, task: "asyncio.Task[None]") -> None:

@@ -28,6 +28,7 @@ from kubus.cluster.time_advance import quiet
 from kubus.cluster.time_advance.reach import Reach
 from kubus.runtime import cluster_time
 from kubus.runtime.messages import Activity, ActivityRequest, NextTimer, SetTimeRequest
+from kubus.runtime.offload import run_to_completion
 from kubus.runtime.supervisor.child import SupervisedChild
 from kubus.runtime.supervisor.messages import ACTOR_STOP_PREFIX, SUPERVISOR_NAME, ActiveFault
 from kubus.runtime.supervisor.shell import Supervisor
@@ -104,7 +105,8 @@ class TimeStepper:
                 self._steps_by_timer["the end" if is_last_step or timer is None else timer.name] += 1
                 request = ActivityRequest(fire_timers=True, has_changes=has_changes, is_last_step=sends_heartbeats)
                 step = self._step(end_s if timer is None else min(timer.due_s, end_s), request)
-                reports = await self._wait_until_quiet(await _finish_despite_cancellation(asyncio.ensure_future(step)))
+                # A step that stopped halfway would leave the actors with different times.
+                reports = await self._wait_until_quiet(await run_to_completion(step))
                 if sends_heartbeats and self._is_kubelet_cut_off:
                     reports = await self._request_from_all(ActivityRequest(ends_roll_call=True))
                     reports = await self._wait_until_quiet(reports)
@@ -221,12 +223,3 @@ async def catch_up_after_pause(cluster: SteppedCluster, child: SupervisedChild) 
                 await asyncio.sleep(RETRY_DELAY_S)
             else:
                 return
-
-
-async def _finish_despite_cancellation(step: "asyncio.Future[dict[str, Activity]]") -> dict[str, Activity]:
-    """Await a step. A step that stopped halfway would leave the actors with different times."""
-    try:
-        return await asyncio.shield(step)
-    except asyncio.CancelledError:
-        await asyncio.wait((step,))
-        raise
