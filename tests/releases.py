@@ -47,17 +47,11 @@ def current() -> Installation:
 
 def earlier(version: str, directory: Path) -> Installation:
     """Install an earlier release into an empty directory. It shares the dependencies that are installed already."""
-    commit = COMMITS[version]
-    archive = subprocess.run(["git", "-C", ROOT, "archive", commit], capture_output=True, timeout=LIMIT_S)
-    if archive.returncode:
-        give_up = pytest.fail if os.environ.get("CI") else pytest.skip
-        give_up(f"this clone lacks commit {commit}; run `git fetch --unshallow`: {archive.stderr.decode().strip()}")
+    archive = _read_history("archive", COMMITS[version])
     source, packages = directory / "source", directory / "packages"
     source.mkdir()
-    subprocess.run(["tar", "-x", "-C", source, "--exclude=tests"], input=archive.stdout, check=True, timeout=LIMIT_S)
-    setup = ConfigParser()
-    setup.read(source / "setup.cfg")
-    lacking = [each for each in setup["options"]["install_requires"].strip().splitlines() if not _is_installed(each)]
+    subprocess.run(["tar", "-x", "-C", source, "--exclude=tests"], input=archive, check=True, timeout=LIMIT_S)
+    lacking = [each for each in requirements(version) if not _is_installed(each)]
     install = [sys.executable, "-m", "pip", "install", "--quiet", "--no-deps", "--no-compile", "--target", packages]
     done = subprocess.run([*install, source, *lacking], capture_output=True, text=True, timeout=LIMIT_S)
     assert done.returncode == 0, done.stderr
@@ -65,6 +59,20 @@ def earlier(version: str, directory: Path) -> Installation:
     launcher.write_text(f'#!/bin/sh\nPYTHONPATH="{packages}" exec "{packages}/bin/kubus" "$@"\n')
     launcher.chmod(0o755)
     return Installation(directory, is_current=False)
+
+
+def requirements(version: str) -> list[str]:
+    setup = ConfigParser()
+    setup.read_string(_read_history("show", f"{COMMITS[version]}:setup.cfg").decode())
+    return setup["options"]["install_requires"].strip().splitlines()
+
+
+def _read_history(command: str, revision: str) -> bytes:
+    done = subprocess.run(["git", "-C", ROOT, command, revision], capture_output=True, timeout=LIMIT_S)
+    if done.returncode:
+        give_up = pytest.fail if os.environ.get("CI") else pytest.skip
+        give_up(f"this clone lacks {revision}; run `git fetch --unshallow`: {done.stderr.decode().strip()}")
+    return done.stdout
 
 
 def _is_installed(line: str) -> bool:

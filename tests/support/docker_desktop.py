@@ -27,11 +27,15 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
+from packaging.requirements import Requirement
+from packaging.utils import canonicalize_name
+
 from kubus.cluster.provider import node_image
 from kubus.cluster.provider.resources import KERNEL_MODULES
 from kubus.harness import network
 from kubus.harness.network import Namespace
 from kubus.runtime.linux import libc
+from tests import releases
 from tests.support import installed
 from tests.support.docker_daemon import DockerDaemon
 from tests.support.ordinary_user import isolate_mounts
@@ -43,6 +47,7 @@ BASE_IMAGE = "tests.local/debian:trixie"
 USER = pwd.getpwnam("nobody")
 LIMIT_S = 900.0  # for one command, which may build the node image
 FORWARD_INTERVAL_S = 0.2
+BUILT_RELEASES = ("0.7.0", "0.8.0", "0.9.0")  # the tests of upgrades build their node images
 IMITATED_MACOS = Path(__file__).parent / "imitated_macos"
 
 # Runs in the new system. It downloads what the Dockerfile installs, and makes those files the only sources of apt and
@@ -53,6 +58,7 @@ apt-get install -qq --download-only --no-install-recommends $PACKAGES
 cp /var/cache/apt/archives/*.deb /mirror/
 apt-get install -qq --no-install-recommends python3-pip apt-utils >/dev/null
 pip download --quiet --cert /mirror/ca.crt --dest /mirror --requirement /mirror/requirements.txt
+xargs -r -d '\\n' -n 1 pip download --quiet --cert /mirror/ca.crt --dest /mirror </mirror/earlier.txt
 cd /mirror && apt-ftparchive packages . >Packages
 """
 OVERLAY_SCRIPT = """
@@ -62,6 +68,19 @@ mount --bind root/mirror merged/mirror && mount --rbind /dev merged/dev && mount
 cp --remove-destination /etc/resolv.conf /etc/hosts merged/etc/
 exec env -i PATH=/usr/sbin:/usr/bin DEBIAN_FRONTEND=noninteractive PACKAGES="$1" chroot merged sh -ec "$2"
 """
+
+
+def requirements_of_earlier_images() -> list[str]:
+    """Return what the node images of earlier releases need besides the libraries of today's image."""
+    pins = [Requirement(line) for line in node_image.requirements()]
+    versions = {canonicalize_name(pin.name): next(iter(pin.specifier)).version for pin in pins}
+
+    def is_met(wanted: Requirement) -> bool:
+        version = versions.get(canonicalize_name(wanted.name))
+        return version is not None and version in wanted.specifier
+
+    lines = {line for release in BUILT_RELEASES for line in releases.requirements(release)}
+    return sorted(line for line in lines if not is_met(Requirement(line)))
 
 
 def write_base_image(archive: Path) -> None:
@@ -76,6 +95,7 @@ def write_base_image(archive: Path) -> None:
             package.unlink()
         (root / "mirror").mkdir()
         (root / "mirror/requirements.txt").write_text("\n".join(node_image.requirements()))
+        (root / "mirror/earlier.txt").write_text("\n".join(requirements_of_earlier_images()))
         shutil.copy("/etc/ssl/certs/ca-certificates.crt", root / "mirror/ca.crt")
         script = ["sh", "-ec", OVERLAY_SCRIPT, "sh", " ".join(node_image.PACKAGES), DOWNLOAD_SCRIPT]
         subprocess.run(["unshare", "--mount", "--pid", "--fork", *script], cwd=work, check=True)
