@@ -3,6 +3,7 @@
 import json
 import os
 import signal
+import sys
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -317,6 +318,9 @@ def test_nodes_have_namespaces_without_root(flags: str):
         session.type("kubus down && kubus up --detach")
         script = "hostname; cat /var/log/containers/agent*" + ("; nsenter -t 1 -m ls /opt" if is_private else "")
         output = eventually(lambda: session.type(f"kubectl exec agent -- sh -ec '{script}'"), "the Pod responds")
+        for prefix in map(Path, (sys.prefix, sys.base_prefix)):  # a node also has the machine's Python
+            if prefix.parts[1:2] == ("opt",):
+                output = output.replace(f"\n{prefix.parts[2]}\n", "\n")
         assert output.startswith("w1\n") and output.endswith("runs on w1\ncni\ncontainerd\n" if is_private else "w1\n")
         assert session.type("kubectl get pods -o jsonpath={..restartCount}") == "0 0"
         assert session.type("kubus shell --node w1 sh -c 'hostname; ls /opt/cni/bin/ptp'") == "w1\n/opt/cni/bin/ptp\n"
