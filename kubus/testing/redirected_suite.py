@@ -122,7 +122,7 @@ class RedirectedSuite:
             problem = f"the plugin {plugin} has already read the settings of a cluster"
             if suite_environment.selects_cluster(os.environ):
                 raise pytest.UsageError(f"--kubus: {problem}; {remedy}")
-            self.notices.append(f"{problem}, and found none; if it needs the temporary cluster, {remedy}")
+            self.notices.append(f"{problem}; if it needs the temporary cluster, {remedy}")
         return False
 
     def _restart(self) -> NoReturn:
