@@ -130,16 +130,22 @@ class _Observer:
         has_signal, self._has_continued_parent = is_pending or self._has_continued_parent, False
         if not has_signal or self._command is None:
             return False
-        return not (_has_pending_stop(self._command) or _is_stopped(self._command))  # our SIGSTOP may have come later
+        return _keeps_running(self._command)  # our SIGSTOP may have come later
 
     def _align_stops(self) -> None:
-        if self._command is None or not _is_stopped(self._parent) or _is_stopped(self._command):
+        if self._command is None or not _is_stopped(self._parent) or not _keeps_running(self._command):
+            return
+        if not _is_stopped(self._parent):  # the group was continued between the two readings
             return
         if self._is_stop_shared:
             self._has_continued_parent = True
             self._parent.resume()
         else:
             self._command.suspend()
+
+
+def _keeps_running(process: psutil.Process) -> bool:
+    return not (_has_pending_stop(process) or _is_stopped(process))
 
 
 def _is_stopped(process: psutil.Process) -> bool:

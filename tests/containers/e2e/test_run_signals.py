@@ -5,6 +5,7 @@ import signal
 import subprocess
 import sys
 from collections.abc import Iterator
+from pathlib import Path
 
 import psutil
 import pytest
@@ -172,5 +173,30 @@ os.waitpid = stop_and_wait
             eventually(lambda: job.command.status() == psutil.STATUS_STOPPED, "the command stops")
             job.send(signal.SIGCONT, "process")
             assert job.received() == [signal.SIGCONT]
+        finally:
+            os.killpg(process.pid, signal.SIGKILL)
+
+
+def test_a_sigcont_between_two_readings_of_the_witness_arrives_once(tmp_path: Path):
+    """The witness has seen `kubus run` stopped, and sees the command after the group has been continued."""
+    os.mkfifo(barrier := tmp_path / "barrier")
+    race = f"""
+import os, signal
+from kubus.harness import signal_witness
+def continue_group_after_reading(process, is_stopped=signal_witness._is_stopped, parent=os.getpid()):
+    answer = is_stopped(process)
+    if answer and process.pid == parent and any(is_stopped(each) for each in process.children()):
+        os.killpg(0, signal.SIGCONT)
+        open({str(barrier)!r}).close()
+    return answer
+signal_witness._is_stopped = continue_group_after_reading
+"""
+    with start(sys.executable, "-c", race + WRAPPER, sys.executable, "-c", PRINTER, is_wrapped=False) as process:
+        try:
+            job = Job(process)
+            job.send(signal.SIGSTOP, "process")
+            assert int(process.stdout.readline()) == signal.SIGCONT
+            barrier.write_text("")
+            assert job.received() == []
         finally:
             os.killpg(process.pid, signal.SIGKILL)
