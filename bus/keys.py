@@ -38,7 +38,8 @@ class Keyring:
         self.name = name
         self._names: dict[bytes, str] = {}  # trusted names by public key
         self._trusted: frozenset[str] = frozenset()
-        self._seen: tuple[int, int] | None = None  # the directory's mtime and inode at the last load
+        # At the last load: the directory's mtime and inode, and its entries if the mtime had not settled.
+        self._seen: tuple[tuple[int, int], dict[str, int] | None] | None = None
 
     def secret(self) -> bytes:
         """Return this actor's secret key. Raises BadKeys if it is missing or invalid."""
@@ -64,15 +65,16 @@ class Keyring:
         except FileNotFoundError:
             self._names, self._trusted, self._seen = {}, frozenset(), None
             return
-        state = status.st_mtime_ns, status.st_ino
-        if state == self._seen:
+        stamp = status.st_mtime_ns, status.st_ino
+        if self._seen == (stamp, None):
             return
-        self._names = _names_by_public_key(self.directory)
-        self._trusted = frozenset(self._names.values())
-        # File timestamps have millisecond granularity, so a recently changed directory can change again with the same
-        # mtime.
+        # File timestamps are coarse, so a recently changed directory can change again with the same mtime. Its entries
+        # reveal that. Reading the keys themselves would add milliseconds to every message.
         is_settled = abs(time.time_ns() - status.st_mtime_ns) > MTIME_SETTLE_NS
-        self._seen = state if is_settled else None
+        state = stamp, None if is_settled else _inodes_by_name(self.directory)
+        if state != self._seen:
+            self._names = _names_by_public_key(self.directory)
+            self._trusted, self._seen = frozenset(self._names.values()), state
 
 
 def generate_key_pair() -> tuple[bytes, bytes]:
@@ -178,6 +180,15 @@ def _names_by_public_key(directory: Path) -> dict[bytes, str]:
         if ACTOR_NAME_PATTERN.fullmatch(name) and names.setdefault(public, name) != name:
             shared_keys.add(public)
     return {public: name for public, name in names.items() if public not in shared_keys}
+
+
+def _inodes_by_name(directory: Path) -> dict[str, int]:
+    """A key file is replaced by renaming, which gives its name another inode."""
+    try:
+        with os.scandir(directory) as entries:
+            return {entry.name: entry.inode() for entry in entries}
+    except OSError:  # no key is trusted then, because `_names_by_public_key` finds none
+        return {}
 
 
 def _key_path(directory: Path, name: str, suffix: str) -> Path:

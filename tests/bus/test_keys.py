@@ -4,6 +4,7 @@ import os
 import shutil
 import stat
 import time
+from pathlib import Path
 
 import pytest
 import zmq
@@ -139,6 +140,17 @@ def test_a_keyring_relies_on_an_unchanged_timestamp_only_if_that_is_not_recent(
     keys.revoke_keys(directory, "b@m2")
     os.utime(directory, ns=(0, changed_ns))
     assert keyring.believes("b@m2") != reads_again
+
+
+def test_a_recent_timestamp_does_not_make_a_keyring_read_its_keys_for_every_message(directory, monkeypatch):
+    keyring, changed_ns, reads = Keyring(directory, "a@m1"), directory.stat().st_mtime_ns, []
+    monkeypatch.setattr(time, "time_ns", lambda: changed_ns)
+    assert keyring.name_of(OTHER) == "b@m2"
+    monkeypatch.setattr(Path, "read_bytes", lambda path, read=Path.read_bytes: reads.append(path) or read(path))
+    assert (keyring.name_of(OTHER), keyring.believes("b@m2"), reads) == ("b@m2", True, [])
+    keys.trust_key(directory, "b@m2", THIRD)
+    os.utime(directory, ns=(0, changed_ns))
+    assert (keyring.name_of(OTHER), keyring.name_of(THIRD)) == ("", "b@m2")
 
 
 def test_a_keyring_notices_another_timestamp_or_another_directory_with_the_same(directory):
