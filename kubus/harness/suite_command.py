@@ -4,8 +4,8 @@ The command stays in this process group, where the terminal and signals to the g
 process alone is forwarded. This process stops when the command stops. Under a shell, it also ends by the signal that
 ended the command.
 
-Release 1.0.0 forwarded six signals to the command's descendants too, unless it ran on a terminal. A caller that is no
-shell, such as a CI runner that cancels its job, keeps that behavior.
+Without a terminal, the TREE_SIGNALS are forwarded to the command's descendants too. Scripts and CI runners rely on that
+to cancel a whole suite.
 """
 
 import contextlib
@@ -121,8 +121,7 @@ def _follow(process: "subprocess.Popen[bytes]", witness: SignalWitness) -> set[i
 def _forward(number: int, pid: int, *, was_sent_to_group: bool) -> None:
     with contextlib.suppress(ProcessLookupError, PermissionError):  # it has exited, or changed its user
         if not was_sent_to_group:
-            reaches_tree = number in TREE_SIGNALS and not (_is_child_of_shell() or _has_terminal())
-            (_signal_tree if reaches_tree else os.kill)(pid, number)
+            (_signal_tree if number in TREE_SIGNALS and not _has_terminal() else os.kill)(pid, number)
         elif (group := os.getpgid(pid)) != os.getpgrp():  # a program such as `timeout` has made a group of its own
             os.killpg(group, number)
 

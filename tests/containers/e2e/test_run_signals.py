@@ -70,9 +70,9 @@ def test_every_signal_arrives_once(job: Job):
             assert job.received() == [number], (target, number)
 
 
-@pytest.mark.parametrize(("caller", "reaches_child"), [((), True), (("sh", "-c", '"$@"; exit $?', "sh"), False)])
-def test_only_a_caller_that_is_no_shell_also_signals_the_children_of_the_command(caller, reaches_child):
-    """Release 1.0.0 did so for every caller without a terminal."""
+@pytest.mark.parametrize("caller", [(), ("sh", "-c", '"$@"; exit $?', "sh")])
+def test_a_caller_without_a_terminal_also_signals_the_children_of_the_command(caller):
+    """Release 1.0.0 did so."""
     script = 'trap "echo trapped >&2" USR1; "$@" & while :; do wait; done'
     words = [*caller, sys.executable, "-c", WRAPPER, "sh", "-c", script, "sh", sys.executable, "-c", PRINTER]
     pipes = {"stdout": subprocess.PIPE, "stderr": subprocess.PIPE}
@@ -82,9 +82,7 @@ def test_only_a_caller_that_is_no_shell_also_signals_the_children_of_the_command
             wrapper = child.parent().parent()
             wrapper.send_signal(signal.SIGUSR1)
             assert process.stderr.readline() == "trapped\n"
-            if not reaches_child:
-                child.send_signal(LAST_SIGNAL)
-            assert int(process.stdout.readline()) == (signal.SIGUSR1 if reaches_child else LAST_SIGNAL)
+            assert int(process.stdout.readline()) == signal.SIGUSR1
         finally:
             os.killpg(process.pid, signal.SIGKILL)
 
