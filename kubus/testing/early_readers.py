@@ -11,7 +11,7 @@ import os
 import re
 import sys
 import warnings
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from pathlib import Path
 from types import ModuleType
 
@@ -23,6 +23,11 @@ from kubus.harness.suite_environment import is_redirected
 _CLUSTER_SETTING = re.compile(r"KUBE_?(CONFIG|CONTEXT|CTX|HOST)|KUBERNETES_|K8S_|HELM_|\.kube\b|load_kube_config")
 _WORDS = (b"KUBE", b"K8S_", b"HELM_", b".kube", b"load_kube_config")  # a quick test before the pattern
 _LITERAL_NAME = re.compile(r"(?<=[(\[])'(\w+)'(?=[,)\]])")  # a whole first argument or subscript, after `ast.unparse`
+# After `ast.unparse`: $KUBECONFIG, whose fallback is empty or the default path.
+_STORED_PATH = re.compile(
+    r"(os\.)?(environ\[|environ\.get\(|getenv\()'KUBECONFIG'"
+    r"(, (None|''|'~/\.kube/config'|os\.path\.expanduser\('~/\.kube/config'\)))?[\])]"
+)
 _HARMLESS_PACKAGES = {"__main__", "kubus", "pytest", "_pytest", "pluggy", *sys.stdlib_module_names}
 
 
@@ -33,17 +38,20 @@ def has_possible_readers() -> bool:
 
 
 def find_reading_plugin(config: pytest.Config) -> str:
-    """Return a plugin that uses such a setting when it is imported or defines its options, or ""."""
+    """Return a plugin that uses such a setting when it is imported or defines its options, or "".
+
+    A plugin that merely stores $KUBECONFIG where `replace_inherited_path` finds it has not used it.
+    """
     for module in _plugin_modules(config):
         if source := _relevant_source(module):
             with warnings.catch_warnings(action="ignore"):  # the import has shown them
-                if _reads_early(ast.parse(source)):
+                if _uses_setting(ast.parse(source)):
                     return module.__name__
     return ""
 
 
 def replace_inherited_path(config: pytest.Config, old: str, new: str) -> None:
-    """Give the options and plugins of an xdist worker its own kubeconfig in place of that of the main process."""
+    """Replace a kubeconfig's path in the options, and in the global variables of the plugins."""
     for values in (vars(config.option), *map(vars, _plugin_modules(config))):
         for name, value in list(values.items()):
             if isinstance(value, str | Path) and str(value) == old:
@@ -65,7 +73,25 @@ def _relevant_source(module: object) -> bytes:
     return source if is_relevant else b""
 
 
-def _reads_early(node: ast.AST) -> bool:
+def _uses_setting(module: ast.Module) -> bool:
+    variables, statements = set[str](), []
+    for statement in module.body:
+        match statement:
+            case ast.Assign([ast.Name(name)], value) | ast.AnnAssign(ast.Name(name), _, value) if _is_path(value):
+                variables.add(name)
+            case _:
+                statements.append(statement)
+    return any(_reads_early(statement, variables) for statement in statements)
+
+
+def _is_path(node: ast.AST | None) -> bool:
+    return node is not None and _STORED_PATH.fullmatch(ast.unparse(node)) is not None
+
+
+def _reads_early(node: ast.AST, variables: Collection[str]) -> bool:
+    """`variables` are the module's own copies of $KUBECONFIG."""
+    if isinstance(node, ast.Name):
+        return node.id in variables
     if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef) and node.name != "pytest_addoption":
         return False
     if isinstance(node, ast.Lambda) or (isinstance(node, ast.keyword) and node.arg == "help"):
@@ -73,8 +99,15 @@ def _reads_early(node: ast.AST) -> bool:
     if isinstance(node, ast.Call | ast.Subscript):
         subject = ast.unparse(node.func if isinstance(node, ast.Call) else node.value)
         if re.search(r"(environ|environ\.get|getenv|load_kube_config)$", subject):
-            return bool(_CLUSTER_SETTING.search(_without_unchanged_names(ast.unparse(node))))
-    return any(map(_reads_early, ast.iter_child_nodes(node)))
+            return bool(_CLUSTER_SETTING.search(_without_unchanged_names(ast.unparse(node)))) or any(
+                isinstance(each, ast.Name) and each.id in variables for each in ast.walk(node)
+            )
+    children = list(ast.iter_child_nodes(node))
+    if isinstance(node, ast.Call) and ast.unparse(node.func).endswith(".addoption"):
+        for default in (each for each in node.keywords if each.arg == "default"):
+            if _is_path(default.value) or isinstance(default.value, ast.Name):
+                children.remove(default)
+    return any(_reads_early(child, variables) for child in children)
 
 
 def _without_unchanged_names(source: str) -> str:

@@ -38,7 +38,8 @@ class RedirectedSuite:
         self.nodes = self.fallback_reason = ""
         self.notices: list[str] = []
         self._hides = bool(options.optional(config, options.HIDING_OPTION))
-        self._inherited_kubeconfig = os.environ.get("KUBECONFIG", "")
+        self._inherited_kubeconfig = os.environ.get("KUBECONFIG")
+        self._can_restart = restart.can_restart(config)
         self._last_lines: list[str] = []
         self._is_used_by_worker = False
         handover = restart.take_handover(shares_cluster=self._hides)
@@ -66,8 +67,12 @@ class RedirectedSuite:
 
     @pytest.hookimpl(tryfirst=True)
     def pytest_configure(self, config: pytest.Config) -> None:
-        if hasattr(config, "workerinput") and self._inherited_kubeconfig:
-            early_readers.replace_inherited_path(config, self._inherited_kubeconfig, str(self.cluster.kubeconfig))
+        """In a process that cannot be restarted, such as an xdist worker, plugins may have stored the former path."""
+        if hasattr(config, "workerinput") or not (self._can_restart or self._is_restarted):
+            default = suite_environment.DEFAULT_KUBECONFIG
+            inherited = self._inherited_kubeconfig
+            for path in [inherited] if inherited else [default, os.path.expanduser(default)]:
+                early_readers.replace_inherited_path(config, path, str(self.cluster.kubeconfig))
 
     @pytest.hookimpl(optionalhook=True)
     def pytest_testnodedown(self, node: Any) -> None:
@@ -112,14 +117,14 @@ class RedirectedSuite:
 
     def _needs_restart(self) -> bool:
         """Return whether it is too late to redirect this process. Raises UsageError if no restart is possible."""
-        if restart.can_restart(self._config):
+        if self._can_restart:
             return self._hides or early_readers.has_possible_readers()
         remedy = "start pytest as a command, or run this program with `kubus run` instead of --kubus"
         if self._hides:
             raise pytest.UsageError(f"{options.HIDING_OPTION} cannot act inside another program; {remedy}")
         is_worker = "PYTEST_XDIST_WORKER" in os.environ and "KUBUS_DATA_DIR" in os.environ  # it is redirected already
         if not is_worker and (plugin := early_readers.find_reading_plugin(self._config)):
-            problem = f"the plugin {plugin} has already read the settings of a cluster"
+            problem = f"the plugin {plugin} has already used the settings of a cluster"
             if suite_environment.selects_cluster(os.environ):
                 raise pytest.UsageError(f"--kubus: {problem}; {remedy}")
             self.notices.append(f"{problem}; if it needs the temporary cluster, {remedy}")

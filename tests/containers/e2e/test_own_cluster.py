@@ -26,6 +26,8 @@ AT_IMPORT = os.environ.get("KUBECONFIG")
 def pytest_addoption(parser):
     parser.addoption("--cluster-file", default=os.environ.get("KUBECONFIG"))
 """
+USING_PLUGIN = f'{EARLY_PLUGIN}\nFILES = (AT_IMPORT or "").split(":")'
+PROGRAM = "import pytest; raise SystemExit(pytest.main('-p kubus -p early --kubus'.split()))"
 EARLY_TEST = """
 import os, early
 
@@ -75,23 +77,33 @@ def test_a_restarted_pytest_keeps_its_cluster_and_its_status(project: Project):
     project.run(f"sh -ec 'kubus status --data-dir {data_dir}; kubus down --purge --data-dir {data_dir}'")
 
 
-def test_an_early_plugin_that_has_found_no_other_cluster_causes_only_a_notice(project: Project):
-    project.write("early.py", EARLY_PLUGIN)
-    project.write("test_it.py", "import os\ndef test_it(): assert os.system('kubectl create configmap once') == 0")
-    project.write("program.py", "import pytest; raise SystemExit(pytest.main('-p kubus -p early --kubus'.split()))")
-    assert "the plugin early has already read" in project.run("python program.py")[0]
+@pytest.mark.parametrize("variables", ["KUBECONFIG=of-the-developer", ""])
+def test_the_path_that_a_plugin_has_stored_is_replaced_inside_a_program(project: Project, variables: str):
     (project.directory / ".kube").mkdir(exist_ok=True)
     project.write(".kube/config", "")
-    assert "the plugin early has already read" in project.run("python program.py", 4)[1]
+    project.write("early.py", EARLY_PLUGIN.replace('"KUBECONFIG"', '"KUBECONFIG", "~/.kube/config"'))
+    project.write("test_it.py", EARLY_TEST)
+    project.write("program.py", PROGRAM)
+    assert " passed in " in last_line(project, f"env {variables} python program.py")
+
+
+def test_an_early_plugin_that_has_found_no_other_cluster_causes_only_a_notice(project: Project):
+    project.write("early.py", USING_PLUGIN)
+    project.write("test_it.py", "import os\ndef test_it(): assert os.system('kubectl create configmap once') == 0")
+    project.write("program.py", PROGRAM)
+    assert "the plugin early has already used" in project.run("python program.py")[0]
+    (project.directory / ".kube").mkdir(exist_ok=True)
+    project.write(".kube/config", "")
+    assert "the plugin early has already used" in project.run("python program.py", 4)[1]
 
 
 @pytest.mark.parametrize(
     ("options", "message"),
-    [("-p early", "the plugin early has already read"), ("--kubus-hide-kubeconfigs", "inside another program")],
+    [("-p early", "the plugin early has already used"), ("--kubus-hide-kubeconfigs", "inside another program")],
 )
 def test_a_program_that_cannot_be_restarted_is_refused(project: Project, options: str, message: str):
     project.environment["KUBECONFIG"] = str(project.directory / "of-the-developer")
-    project.write("early.py", EARLY_PLUGIN)
+    project.write("early.py", USING_PLUGIN)
     program = f"import pytest; raise SystemExit(pytest.main({f'-p kubus --kubus {options}'.split()}))"
     project.write("program.py", program)
     assert message in project.run("python program.py", 4)[1]

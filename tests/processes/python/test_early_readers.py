@@ -1,4 +1,4 @@
-"""Under `pytest.main()`, `--kubus` refuses only a plugin that has read a setting which Kubus would change."""
+"""Under `pytest.main()`, `--kubus` refuses only a plugin that has used a setting which Kubus would change."""
 
 from types import ModuleType, SimpleNamespace
 
@@ -23,9 +23,33 @@ from kubus.testing.early_readers import find_reading_plugin
     ],
 )
 def test_only_the_settings_of_a_cluster_count(tmp_path, expression, is_refused):
-    source = tmp_path / "early.py"
-    source.write_text(f"VALUE = {expression}")
+    assert reading_plugin(tmp_path, f"VALUE = connect({expression})") == ("early" if is_refused else "")
+
+
+@pytest.mark.parametrize(
+    ("text", "is_refused"),
+    [
+        ('PATH = os.environ["KUBECONFIG"]\ndef fixture(): return connect(PATH)', False),
+        ('PATH: str = os.getenv("KUBECONFIG", os.path.expanduser("~/.kube/config"))', False),
+        ('def pytest_addoption(parser): parser.addoption("--file", default=os.environ.get("KUBECONFIG"))', False),
+        ('PATH = getenv("KUBECONFIG")\ndef pytest_addoption(parser): parser.addoption("--file", default=PATH)', False),
+        ('PATH = os.environ["KUBECONFIG"]\nCLIENT = connect(PATH)', True),
+        ('PATH = os.environ["KUBECONFIG"]\nPATHS = [os.getenv("OTHER", PATH)]', True),
+        ('PATHS = os.environ["KUBECONFIG"].split(":")', True),
+        ('PATH = os.getenv("KUBECONFIG", "admin.conf")', True),
+        ('CONTEXT = os.getenv("HELM_KUBECONTEXT")', True),
+        ('class Settings: path = os.getenv("KUBECONFIG")', True),
+        ('def pytest_addoption(parser): parser.addini("file", "", default=os.getenv("KUBECONFIG"))', True),
+    ],
+)
+def test_a_path_that_is_stored_where_it_can_be_replaced_is_no_use(tmp_path, text, is_refused):
+    assert reading_plugin(tmp_path, text) == ("early" if is_refused else "")
+
+
+def reading_plugin(directory, text):
+    source = directory / "early.py"
+    source.write_text(text)
     plugin = ModuleType("early")
     plugin.__file__ = str(source)
     config = SimpleNamespace(pluginmanager=SimpleNamespace(get_plugins=lambda: [plugin]))
-    assert find_reading_plugin(config) == ("early" if is_refused else "")
+    return find_reading_plugin(config)
