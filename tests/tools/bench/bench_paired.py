@@ -103,6 +103,13 @@ def scheduling(program: Path) -> Figures:
         yield "binding_ms", 1000 / bench_kubernetes.scheduling(plane)["bindings"]
 
 
+def cold_start(program: Path) -> Figures:
+    with MeasuredCluster(program, bench_cluster.config_of(real=True), real=True) as cluster:
+        begin = time.perf_counter()
+        cluster.up()
+        yield "ready_s", time.perf_counter() - begin
+
+
 def pod_starts(program: Path) -> Figures:
     with MeasuredCluster(program, bench_cluster.config_of(real=True), real=True) as cluster:
         cluster.up()
@@ -130,6 +137,7 @@ def in_turns(measure: Callable[[Path], Figures], programs: Programs) -> Figures:
 MEASUREMENTS = {
     "rest": rest,
     "scheduling": partial(in_turns, scheduling),
+    "start": partial(in_turns, cold_start),
     "pods": partial(in_turns, pod_starts),
     "failover": partial(in_turns, failover),
 }

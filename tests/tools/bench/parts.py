@@ -38,7 +38,7 @@ PAGE_PARTS = {
 # Modules, with their arguments, that only print their results. Each docstring gives the method and the prerequisites.
 OTHER_PARTS = {
     "limits": "bench_limits",
-    "paired": "bench_paired scheduling pods failover",
+    "paired": "bench_paired scheduling start pods failover",
     "pull-networks": "bench_pull_networks",
     "run": "bench_run",
     "stock": "bench_stock",
