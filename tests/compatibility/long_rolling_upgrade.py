@@ -59,10 +59,11 @@ spec:
 """
 
 
-def aborted_connections(hosts: Hosts) -> list[str]:
-    """A balancer also aborts the connections of a healthy API server that an overloaded machine has not scheduled."""
-    logs = (log for name in WORKERS for log in hosts[name].disk.glob("kubus/logs/balancer@*.log"))
-    return [line for log in logs for line in log.read_text().splitlines() if re.search(r'"connections": [1-9]', line)]
+def aborts_and_stalls(hosts: Hosts) -> str:
+    """A balancer also aborts the connections of a healthy API server whose machine is busy."""
+    logs = (log for host in hosts.values() for log in host.disk.glob("kubus/logs/*@*.log"))
+    lines = (line for log in logs for line in log.read_text(errors="replace").splitlines())
+    return "\n".join(line for line in lines if re.search(r'"connections": [1-9]|the event loop stalled', line))
 
 
 def upgrade_under_load(hosts: Hosts, names: tuple[str, ...], door: Door, version: str) -> None:
@@ -71,7 +72,7 @@ def upgrade_under_load(hosts: Hosts, names: tuple[str, ...], door: Door, version
         for name in names:
             assert f"last ran with Kubus {version} and now runs with Kubus {VERSION}" in upgrade(hosts[name])
     assert history.acknowledged
-    assert history.failures == [], aborted_connections(hosts)
+    assert history.failures == [], aborts_and_stalls(hosts)
     assert history.wrong(clients.stored()) == []
 
 
