@@ -81,7 +81,17 @@ def _uses_setting(module: ast.Module) -> bool:
                 variables.add(name)
             case _:
                 statements.append(statement)
+    # A function or class that leads to such a variable can use it as soon as the module names that function or class.
+    definitions = [
+        each for each in statements if isinstance(each, ast.FunctionDef | ast.AsyncFunctionDef | ast.ClassDef)
+    ]
+    while users := {each.name for each in definitions if _mentions(each, variables)} - variables:
+        variables |= users
     return any(_reads_early(statement, variables) for statement in statements)
+
+
+def _mentions(node: ast.AST, names: Collection[str]) -> bool:
+    return any(isinstance(each, ast.Name) and each.id in names for each in ast.walk(node))
 
 
 def _is_path(node: ast.AST | None) -> bool:
@@ -89,24 +99,27 @@ def _is_path(node: ast.AST | None) -> bool:
 
 
 def _reads_early(node: ast.AST, variables: Collection[str]) -> bool:
-    """`variables` are the module's own copies of $KUBECONFIG."""
+    """`variables` are the module's names that lead to its copies of $KUBECONFIG."""
     if isinstance(node, ast.Name):
         return node.id in variables
     if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef) and node.name != "pytest_addoption":
-        return False
-    if isinstance(node, ast.Lambda) or (isinstance(node, ast.keyword) and node.arg == "help"):
+        return any(_mentions(each, variables) for each in (node.args, *node.decorator_list))
+    if isinstance(node, ast.Lambda):
+        return _mentions(node, variables)
+    if isinstance(node, ast.keyword) and node.arg == "help":
         return False
     if isinstance(node, ast.Call | ast.Subscript):
         subject = ast.unparse(node.func if isinstance(node, ast.Call) else node.value)
         if re.search(r"(environ|environ\.get|getenv|load_kube_config)$", subject):
-            return bool(_CLUSTER_SETTING.search(_without_unchanged_names(ast.unparse(node)))) or any(
-                isinstance(each, ast.Name) and each.id in variables for each in ast.walk(node)
-            )
+            names_setting = _CLUSTER_SETTING.search(_without_unchanged_names(ast.unparse(node)))
+            return bool(names_setting) or _mentions(node, variables)
     children = list(ast.iter_child_nodes(node))
     if isinstance(node, ast.Call) and ast.unparse(node.func).endswith(".addoption"):
-        for default in (each for each in node.keywords if each.arg == "default"):
-            if _is_path(default.value) or isinstance(default.value, ast.Name):
-                children.remove(default)
+        keywords = {each.arg: each for each in node.keywords}
+        keeps_path = "type" not in keywords or ast.unparse(keywords["type"].value) == "str"
+        default = keywords.get("default")
+        if keeps_path and default and (_is_path(default.value) or isinstance(default.value, ast.Name)):
+            children.remove(default)
     return any(_reads_early(child, variables) for child in children)
 
 
