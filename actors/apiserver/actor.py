@@ -114,7 +114,7 @@ from kubus.api.config import ApiServerConfig, AuditConfig, ClusterConfig
 from kubus.api.live_config import live_config
 from kubus.api.machine.added_nodes import AddedNodes
 from kubus.api.machine.free_port import free_port
-from kubus.api.machine.state_inventory import ENCRYPTION_IN_USE, REQUESTED_CONFIG
+from kubus.api.machine.state_inventory import ENCRYPTION_IN_USE
 from kubus.api.monitoring.collectors import ProcessMetrics, RestClientMetrics, WorkQueueMetrics
 from kubus.bus import BusError
 from kubus.runtime import environment
@@ -179,7 +179,6 @@ class ApiServerActor(Actor):
             tokens=self._load_token_keys(config, pki),
             data_dir=data_dir,
             cache_dir=data_dir / "cache",
-            is_fallback=(data_dir / REQUESTED_CONFIG.pattern).exists(),
             static_tokens=StaticTokenAuthenticator(pki / "tokens.csv"),
             issuers=tuple(map(self._create_oidc_authenticator, access.issuers)),
             anonymous_paths=cluster_info.anonymous_paths(config, access.anonymous_paths),

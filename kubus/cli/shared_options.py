@@ -154,28 +154,21 @@ def join_cluster_namespaces(data_dir: Path, *, files_only: bool = False) -> None
         join(data_dir.absolute(), lambda message: echo(message, err=True))
 
 
-def choose_runtime(
-    config: "ClusterConfig",
-    data_dir: Path,
-    *,
-    install_missing: bool,
-    report: Callable[[str], None],
-    must_be_real: bool = False,
-) -> "ClusterConfig":
-    """Return the config with simulated nodes if this user cannot run containers, or exit. May create namespaces."""
-    from kubus.cluster.machine.runtime_choice import RealNodesUnavailableError, with_supported_runtime
+def prepare_real_nodes(
+    config: "ClusterConfig", data_dir: Path, *, install_missing: bool, report: Callable[[str], None]
+) -> str:
+    """Return why this user cannot run the config's containers, or "". May create namespaces."""
+    from kubus.cluster.machine import runtime_choice
 
     if os.geteuid() == 0:
         join_cluster_namespaces(data_dir)  # the checks must see the cgroups that `ip netns exec` hides
-    with exit_on_error(RealNodesUnavailableError, DataDirError):
-        chosen = with_supported_runtime(
-            config, install_missing=install_missing, report=report, data_dir=data_dir, must_be_real=must_be_real
-        )
+    with exit_on_error(DataDirError):
+        obstacle = runtime_choice.prepare_real_nodes(config, data_dir, install_missing=install_missing, report=report)
     if is_rootless_data_dir(data_dir):
         from kubus.cluster.rootless import namespaces
 
         click.get_current_context().call_on_close(functools.partial(namespaces.discard_if_unused, data_dir))
-    return chosen
+    return obstacle
 
 
 def in_cluster_namespaces(function: Function) -> Function:

@@ -331,7 +331,7 @@ class _Deployment(Operator):
     def __init__(self, spec: OperatorSpec, cluster: Cluster) -> None:
         super().__init__(spec, cluster)
         if not cluster.real:
-            raise ExplorationError(f"a Deployment cannot run on simulated nodes. {cluster.fallback_reason}".strip())
+            raise ExplorationError("a Deployment cannot run on simulated nodes")
         self._namespace, self._name = _split_name(spec.deployment)
         self._deployment: Object = {}
         self._ended_pods: set[str] = set()  # UIDs of those that have crashed, or that `kill` has ended

@@ -15,7 +15,7 @@ from kubus.api.config import ClusterConfig
 from kubus.api.errors import ApiError
 from kubus.api.meta import Object
 from kubus.bus import Client, Request
-from kubus.cluster.machine.node_choice import NodesUnavailableError
+from kubus.cluster.machine.node_choice import NodesUnavailableError, with_remedies
 from kubus.explore.operators import CLASS_ROLE, OperatorSpec
 from kubus.explore.pod_proxy import PodProxy
 from kubus.explore.scenario import Action, ActionError, ExplorationError, PodLabels, Scenario, apply_leniently
@@ -63,7 +63,7 @@ def start_cluster(config: ClusterConfig, *, real: bool) -> Cluster:
     try:
         return start_on_chosen_nodes(Cluster, nodes, msgspec.to_builtins(config), docker_obstacle=obstacle)
     except NodesUnavailableError as error:
-        raise ExplorationError(f"real nodes are required, but {error}") from error
+        raise ExplorationError(with_remedies(f"real nodes are required, but {error}", simulation="")) from error
     except CommandFailedError as error:
         raise ExplorationError(f"cannot start a cluster: {error}") from error
 

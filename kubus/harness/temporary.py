@@ -1,7 +1,6 @@
 """`kubus.temporary_cluster()`: a cluster that exists only as long as the program that has started it."""
 
 import contextlib
-import logging
 import os
 from collections.abc import Mapping
 from pathlib import Path
@@ -12,8 +11,7 @@ import msgspec
 from kubus.api.config import ClusterConfig
 from kubus.chaos.recording.blocks import end_blocks
 from kubus.client.cluster import Cluster
-from kubus.cluster.machine import runtime_choice
-from kubus.cluster.machine.node_choice import NodeChoice, NodesUnavailableError, choose_nodes
+from kubus.cluster.machine.node_choice import NodesUnavailableError, choose_nodes, with_remedies
 from kubus.cluster.machine.simulate import has_real_nodes, with_simulated_nodes
 from kubus.cluster.up.default_nodes import with_default_nodes
 from kubus.cluster.up.kubernetes_version import version_of, with_version
@@ -27,8 +25,6 @@ from kubus.runtime.config import parse
 
 ConfigKeys = Mapping[str, object]  # the content of a config file
 AnyCluster = TypeVar("AnyCluster", bound="TemporaryCluster")
-
-logger = logging.getLogger("kubus")
 
 
 def load_cluster_config(
@@ -70,7 +66,6 @@ class TemporaryCluster(Cluster):
     """A `kubus.Cluster` that `end` or the end of a `with` block removes. So does the death of this process.
 
     kubernetes_version  the version that the cluster serves
-    fallback_reason     why the nodes are simulated although real ones were requested, or ""
     """
 
     def __init__(
@@ -107,8 +102,7 @@ class TemporaryCluster(Cluster):
                 self._pull_proxy = PullProxy(wanted, self._launched.network.path)
                 self._cleanup.callback(self._pull_proxy.close)
                 self._pull_proxy.open_ports()
-            lines = self._launched.up(in_docker=in_docker).splitlines()
-            self.fallback_reason = next((line for line in lines if line.endswith(runtime_choice.FALLBACK_NOTICE)), "")
+            self._launched.up(in_docker=in_docker)
             super().__init__(self._launched.data_dir)
             self._async._enter_network = self._launched.inside([])
         except BaseException:
@@ -118,7 +112,7 @@ class TemporaryCluster(Cluster):
     def _connect_to_running(self, data_dir: Path) -> None:
         """Replace `__init__` for a running cluster that its owner removes."""
         self.kubernetes_version = version_of(running_config(data_dir))
-        self.fallback_reason, self._pull_proxy, self._cleanup = "", None, None
+        self._pull_proxy = self._cleanup = None
         super().__init__(data_dir)
 
     def end(self) -> None:
@@ -162,20 +156,8 @@ def start_on_chosen_nodes(
 ) -> AnyCluster:
     """Start a cluster on the nodes of `choose_nodes`. Raises its errors, ConfigError and CommandFailedError."""
     wanted = load_cluster_config(config, root, kubernetes_version)
-
-    def start(choice: NodeChoice) -> AnyCluster:
-        real, in_docker = choice.provider is not None, choice.provider == "docker"
-        return cluster_class(real=real, config=wanted, in_docker=in_docker)
-
-    cluster = start(choice := choose_nodes(nodes, wanted, docker_obstacle=docker_obstacle))
-    if notice := cluster.fallback_reason.removesuffix(runtime_choice.FALLBACK_NOTICE).rstrip(". "):
-        cluster.fallback_reason = obstacle = notice[0].lower() + notice[1:]
-        if nodes == "real":  # only a start shows whether the namespaces of a rootless cluster work
-            cluster.end()
-            return start(choose_nodes(nodes, wanted, native_obstacle=obstacle, docker_obstacle=docker_obstacle))
-    elif choice.provider is None:
-        cluster.fallback_reason = choice.obstacle
-    return cluster
+    provider = choose_nodes(nodes, wanted, docker_obstacle=docker_obstacle).provider
+    return cluster_class(real=provider is not None, config=wanted, in_docker=provider == "docker")
 
 
 def temporary_cluster(
@@ -186,18 +168,15 @@ def temporary_cluster(
 ) -> TemporaryCluster:
     """Start a cluster in a temporary directory, for use with `with`. Several can run on one machine.
 
-    `config` is a file, its content as a dict, or a name such as "ha". With `nodes="auto"`, containers run if this
-    machine allows it. With "real", they run on this machine or else in Docker. With "docker", the nodes are Docker
+    `config` is a file, its content as a dict, or a name such as "ha". With `nodes="auto"`, the nodes are those of the
+    config. With "real", containers run on this machine or else in Docker. With "docker", the nodes are Docker
     containers. With "simulated", none run. `kubernetes_version`, such as "1.34", replaces that of the config.
 
-    Raises RuntimeError if `nodes` is "real" or "docker" but no containers can run, ConfigError for an invalid config,
+    Raises RuntimeError if the nodes need containers but none can run, ConfigError for an invalid config,
     and AssertionError with the output of `kubus up` if the cluster does not start.
     """
     path = config if config is None or isinstance(config, Mapping) else Path(config)
     try:
-        cluster = start_on_chosen_nodes(TemporaryCluster, nodes, path, kubernetes_version=kubernetes_version)
+        return start_on_chosen_nodes(TemporaryCluster, nodes, path, kubernetes_version=kubernetes_version)
     except NodesUnavailableError as error:
-        raise NodesUnavailableError(f"nodes is {nodes}, but {error}") from None
-    if cluster.fallback_reason:
-        logger.warning("kubus: the nodes are simulated, and Pods run no containers: %s", cluster.fallback_reason)
-    return cluster
+        raise NodesUnavailableError(with_remedies(f"nodes is {nodes}, but {error}", 'nodes="simulated"')) from None

@@ -38,7 +38,6 @@ class Cluster(cluster.Cluster):
 class AttachedCluster(Cluster):
     """The fixtures' client for the cluster of `--kubus`, which has started before them and outlasts them."""
 
-    def __init__(self, data_dir: Path, fallback_reason: str) -> None:
+    def __init__(self, data_dir: Path) -> None:
         self._connect_to_running(data_dir)
-        self.fallback_reason = fallback_reason
         self._prepare_resets()

@@ -74,18 +74,24 @@ def cluster_config_path(config: pytest.Config) -> Path | None:
     return Path(named) if named.isalpha() and not is_config_file(resolve_config_path(path)) else path
 
 
-def describe_nodes(nodes: str, provider: str | None, obstacle: str) -> str:
+def describe_nodes(nodes: str, provider: str | None) -> str:
     """Return which nodes a cluster has, and why."""
     from kubus.cluster.machine.node_choice import NO_CONTAINER_RUNTIME
 
     if nodes != "auto":
         reason = f"kubus_nodes is {nodes}"
     else:
-        reason = "this machine can run containers" if provider else obstacle or NO_CONTAINER_RUNTIME
+        reason = "this machine can run containers" if provider else NO_CONTAINER_RUNTIME
     if provider is None:
         return f"simulated nodes (Pods run no containers), because {reason}"
     place = " in Docker containers" if provider == "docker" else " (rootless)" if os.geteuid() else ""
     return f"real nodes{place}, because {reason}"
+
+
+def explain_unavailable_nodes(nodes: str, error: Exception) -> str:
+    from kubus.cluster.machine.node_choice import with_remedies
+
+    return with_remedies(f"kubus_nodes is {nodes}, but {error}", "--kubus-nodes simulated")
 
 
 def explain_broken_installation(module: str) -> str:
@@ -104,6 +110,6 @@ def predict_nodes(config: pytest.Config) -> str:
 
     try:
         nodes, cluster_config = node_type(config), load_cluster(cluster_config_path(config)).value
-        return describe_nodes(nodes, *choose_nodes(nodes, cluster_config))
+        return describe_nodes(nodes, choose_nodes(nodes, cluster_config).provider)
     except (pytest.UsageError, ConfigError, NodesUnavailableError):
         return ""

@@ -29,7 +29,7 @@ def pytest_addoption(parser: pytest.Parser, pluginmanager: pytest.PytestPluginMa
     group.addoption(
         "--kubus-nodes",
         choices=options.NODE_TYPES,
-        help="Node type: real runs containers, simulated does not, auto selects real if possible, and docker runs real "
+        help="Node type: real runs containers, simulated does not, auto follows the config, and docker runs real "
         "nodes as Docker containers.",
     )
     group.addoption(

@@ -35,7 +35,7 @@ class RedirectedSuite:
     def __init__(self, config: pytest.Config) -> None:
         self._config = config
         self._failures = 0
-        self.nodes = self.fallback_reason = ""
+        self.nodes = ""
         self.notices: list[str] = []
         self._hides = bool(options.optional(config, options.HIDING_OPTION))
         self._inherited_kubeconfig = os.environ.get("KUBECONFIG")
@@ -49,7 +49,7 @@ class RedirectedSuite:
         self._cleanup.callback(self._remove_cluster)
         config.add_cleanup(self.close)
         if handover:
-            self.nodes, self.fallback_reason, self.notices = handover["nodes"], handover["reason"], handover["notices"]
+            self.nodes, self.notices = handover["nodes"], handover["notices"]
         elif options.option(config, "help") or options.option(config, "version"):
             self.cluster.skip_start()
         elif problem := options.explain_broken_installation("kubus.harness.temporary"):
@@ -132,7 +132,7 @@ class RedirectedSuite:
 
     def _restart(self) -> NoReturn:
         """Exit at once afterwards, so that a tool such as coverage does not overwrite the results of the child."""
-        description = {"nodes": self.nodes, "reason": self.fallback_reason, "notices": self.notices}
+        description = {"nodes": self.nodes, "notices": self.notices}
         try:
             if self._hides:
                 self.cluster.hide_kubeconfigs()
@@ -145,7 +145,6 @@ class RedirectedSuite:
 
     def _start_cluster(self) -> None:
         from kubus.cluster.machine.node_choice import NodesUnavailableError, choose_nodes
-        from kubus.cluster.machine.runtime_choice import FALLBACK_NOTICE
         from kubus.cluster.machine.simulate import describe_simulation, with_simulated_nodes
         from kubus.harness.temporary import load_cluster_config
         from kubus.runtime.config import ConfigError
@@ -160,25 +159,17 @@ class RedirectedSuite:
             wanted = load_cluster_config(
                 options.cluster_config_path(config) or DEFAULT_CONFIG, config.rootpath, *versions
             )
-            provider, obstacle = choose_nodes(nodes, wanted)
+            provider = choose_nodes(nodes, wanted).provider
             simulated = with_simulated_nodes(wanted)
             path.write_bytes(_encode_config(wanted if provider else simulated))
-            arguments = [
-                f"--config={path}",
-                f"--provider={provider or 'native'}",
-                *["--real-nodes"] * (nodes == "real"),
-            ]
-            self.cluster.start(arguments, notices.append)
+            self.cluster.start([f"--config={path}", f"--provider={provider or 'native'}"], notices.append)
         except NodesUnavailableError as error:
-            raise pytest.UsageError(f"kubus_nodes is {nodes}, but {error}") from error
+            raise pytest.UsageError(options.explain_unavailable_nodes(nodes, error)) from error
         except (ConfigError, StartError) as error:
             raise pytest.UsageError("\n".join([f"--kubus: {error}", *notices])) from error
-        if fallback := next((line for line in notices if line.endswith(FALLBACK_NOTICE)), ""):
-            provider, obstacle = None, fallback[0].lower() + fallback[1:].removesuffix(FALLBACK_NOTICE).rstrip(". ")
-        self.fallback_reason = "" if provider else obstacle
         if not is_listing:  # programs read those lists
-            self.nodes = options.describe_nodes(nodes, provider, obstacle)
-            self.notices += [line for line in notices if line not in (fallback, describe_simulation(simulated))]
+            self.nodes = options.describe_nodes(nodes, provider)
+            self.notices += [line for line in notices if line != describe_simulation(simulated)]
 
     def _redirect_clients(self) -> None:
         environment = self.cluster.redirect(os.environ) if self._is_restarted else self.cluster.prepare_environment()

@@ -164,17 +164,17 @@ class ClusterManager:
 
         if self._suite:
             self.nodes = self._suite.nodes
-            return AttachedCluster(self._suite.cluster.data_dir, self._suite.fallback_reason)
+            return AttachedCluster(self._suite.cluster.data_dir)
         config, version = self._config, self.kubernetes_version
         try:
             nodes, path = options.node_type(config), options.cluster_config_path(config)
             cluster = start_on_chosen_nodes(Cluster, nodes, path, root=config.rootpath, kubernetes_version=version)
         except NodesUnavailableError as error:
-            fault = f"kubus_nodes is {nodes}, but {error}"
+            fault = options.explain_unavailable_nodes(nodes, error)
         except (pytest.UsageError, ConfigError, CommandFailedError) as error:
             fault = str(error)
         else:
             provider = "docker" if has_provider(cluster.data_dir) else "native" if cluster.real else None
-            self.nodes = options.describe_nodes(nodes, provider, cluster.fallback_reason)
+            self.nodes = options.describe_nodes(nodes, provider)
             return cluster
         pytest.fail(fault, pytrace=False)

@@ -37,14 +37,14 @@ def new_record(data_dir: Path) -> record.Record:
     ("platform", "variable", "working", "auto", "real"),
     [
         ("linux", "", "native docker", "native", "native"),
-        ("linux", "", "docker", None, "docker"),
-        ("linux", "", "", None, "error"),
-        ("linux", "native", "docker", None, "error"),
+        ("linux", "", "docker", "error", "docker"),
+        ("linux", "", "", "error", "error"),
+        ("linux", "native", "docker", "error", "error"),
         ("linux", "docker", "native docker", "docker", "docker"),
         ("linux", "docker", "native", "error", "error"),
         ("linux", "podman", "native docker", "error", "error"),
         ("darwin", "", "docker", "docker", "docker"),
-        ("darwin", "", "", None, "error"),
+        ("darwin", "", "", "error", "error"),
     ],
 )
 def test_real_nodes_run_containers_by_any_provider_or_fail(monkeypatch, platform, variable, working, auto, real):
@@ -63,7 +63,9 @@ def test_real_nodes_run_containers_by_any_provider_or_fail(monkeypatch, platform
     assert (choose("auto"), choose("real"), choose("simulated")) == (auto, real, None)
     assert choose("docker") == ("docker" if "docker" in working else "error")
     assert [choose(nodes, "simulated") for nodes in ("auto", "real", "docker")] == [None, "error", "error"]
-    assert choose("real", native_obstacle="its start failed", docker_obstacle="unsupported") == "error"
+    assert choose("real", docker_obstacle="unsupported") == (
+        "native" if "native" in working and variable != "podman" else "error"
+    )
 
 
 @pytest.mark.parametrize(

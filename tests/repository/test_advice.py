@@ -58,7 +58,7 @@ FOLLOWED = {
         "tracing/reader.py:find_trace",
     ],
     "kubus/kind/test_commands.py::test_a_missing_program_is_installed_without_starting_another_cluster": [
-        "cli/program/kind_lifecycle.py:report_obstacle"
+        "cli/program/kind_lifecycle.py:_start"
     ],
     "kubus/kind/test_commands.py::test_up_recognizes_the_configs_of_kind_and_k3d": [
         "cluster/up/plan.py:_describe_foreign_config"
@@ -255,7 +255,7 @@ FOLLOWED = {
 # These mention a command without proposing it as a remedy, or propose one that only displays something.
 NO_REMEDY = [
     "controller_manager/ingress/controller.py:_port_conflict_warnings",
-    "cluster/machine/runtime_choice.py:with_supported_runtime",
+    "cluster/machine/node_choice.py:with_remedies",
     "api/shared_keys.py:FILE_HEADER",
     "cluster/backup/schedule.py:next_snapshot_path",
     "chaos/programs/run_lock.py:_lock",

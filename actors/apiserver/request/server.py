@@ -70,7 +70,6 @@ class Server(Dependencies):
     advertised_address: str = ""  # host and port
     data_dir: Path = Path()
     cache_dir: Path | None = None  # keeps the OpenAPI documents across restarts
-    is_fallback: bool = False  # the user asked for real nodes, and got simulated ones
     static_tokens: StaticTokenAuthenticator | None = None
     issuers: tuple[OidcAuthenticator, ...] = ()
     # additional paths that accept anonymous requests; None for all

@@ -16,19 +16,15 @@ from kubus.api.objects.pods import is_helm_hook
 NODES = b"simulated nodes run no containers, although their Pods appear as Running"
 LOG = b"the Pod's node is simulated, so no container has run or written a log"
 USAGE = b"usage on simulated nodes is not measured; it is taken from the requests or annotations of their Pods"
-WORKLOADS = b"Kubus could not start real nodes, so these workloads are simulated and run no containers"
 HOOK = "on a simulated node it ends without running a container, so no test runs in it"
 HOOK_RESOURCES = frozenset({"pods", "jobs.batch"})
-WORKLOAD_RESOURCES = frozenset({"pods", "jobs.batch", "deployments.apps", "statefulsets.apps", "daemonsets.apps"})
 _MARKER = f'"containerRuntimeVersion":"{SIMULATED_RUNTIME_NAME}:'.encode()  # saves decoding thousands of Nodes
 
 
 def warn_about_table(server: Server, call: ApiCall, resource: str, name: str | None) -> None:
-    """Users who chose simulated nodes need no reminder for each workload, so only a fallback causes that warning."""
+    """The user has chosen simulated nodes, and needs no reminder for each workload."""
     if resource == "nodes":
         warn_if_simulated(server, call, NODES, [name] if name else None)
-    elif server.is_fallback and resource in WORKLOAD_RESOURCES:
-        warn_if_simulated(server, call, WORKLOADS)
 
 
 def warn_if_simulated(server: Server, call: ApiCall, warning: bytes, names: Iterable[str] | None = None) -> None:

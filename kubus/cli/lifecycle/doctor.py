@@ -91,8 +91,8 @@ def command(config: Path | None, data_dir: Path, output: str) -> None:
     checks += key_checks.run_credential_checks(data_dir.absolute(), datetime.datetime.now(datetime.UTC))
     if is_up:
         checks += [doctor.Check("firewall", doctor.Verdict.DEGRADED, each) for each in _firewall_problems(data_dir)]
-    if existing and (running := recorded_config_if_readable(data_dir)):
-        checks += doctor.check_simulation(running, existing)
+    if running := recorded_config_if_readable(data_dir):
+        checks += doctor.check_simulation(running)
     _report(checks, output)
 
 

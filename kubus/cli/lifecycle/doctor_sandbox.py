@@ -85,6 +85,6 @@ def _check_temporary_cluster(runtime: dict[str, str]) -> Check:
     finally:
         cluster.purge()
         cluster.forget()
-    if not checks:  # the cluster did not start, or its first line explains why its nodes are simulated
-        return _failure(" ".join(up.stderr.split()) or up.stdout.partition("\n")[0])
+    if not checks:  # the cluster did not start
+        return _failure(" ".join(up.stderr.split()))
     return Check(NAME, Verdict.OK, "started in a temporary cluster") if checks[0].verdict is Verdict.OK else checks[0]

@@ -11,13 +11,13 @@ import click
 from kubus.cli.admin_lock import Scope, admin_lock
 from kubus.cli.parameter_types import NODE_NAME, PathType
 from kubus.cli.shared_options import (
-    choose_runtime,
     data_dir_option,
     echo,
     exit_on_error,
     fail,
     in_cluster_namespaces,
     join_cluster_namespaces,
+    prepare_real_nodes,
 )
 from kubus.cli.snapshot_contents import print_contents
 from kubus.cluster import exits
@@ -299,7 +299,7 @@ def restore(
         options = snapshot_restore.RestoreOptions(wanted, only, state_from, not no_images, volumes_only, set_keys)
         plan = snapshot_restore.plan_restore(file, data_dir, options)
         if os.geteuid() != 0:  # containers' files have owners that exist only in a rootless cluster's user namespace
-            choose_runtime(plan.config, data_dir, install_missing=False, report=_print_runtime_notice)
+            _start_user_namespace(plan.config, data_dir)
         join_cluster_namespaces(data_dir)
         with admin_lock(data_dir, Scope.MACHINE), explain_full_disk(data_dir, DISK_FULL_REMEDY):
             snapshot_restore.execute_restore(plan)
@@ -334,10 +334,13 @@ def _warn_about_missing_keys_and_files(plan: "RestorePlan") -> None:
         echo(f"Warning: {problem}.", err=True)
 
 
-def _print_runtime_notice(message: str) -> None:
-    from kubus.cluster.machine.runtime_choice import FALLBACK_NOTICE
+def _start_user_namespace(config: "ClusterConfig", data_dir: Path) -> None:
+    from kubus.cluster.machine.node_choice import with_remedies
 
-    echo(message.replace(FALLBACK_NOTICE, "The restored cluster will start with simulated nodes."), err=True)
+    if obstacle := prepare_real_nodes(
+        config, data_dir, install_missing=False, report=lambda line: echo(line, err=True)
+    ):
+        fail(with_remedies(obstacle, "--config simulated"))
 
 
 def _print_restore_summary(plan: "RestorePlan") -> None:

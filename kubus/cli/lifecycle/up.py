@@ -12,7 +12,7 @@ import click
 from click.core import ParameterSource
 
 from kubus.cli.parameter_types import ANY_TEXT, KUBERNETES_VERSION, NODE_NAME, PathType
-from kubus.cli.shared_options import choose_runtime, data_dir_option, exit_on_error, fail, join_cluster_namespaces
+from kubus.cli.shared_options import data_dir_option, exit_on_error, fail, join_cluster_namespaces, prepare_real_nodes
 from kubus.cluster import exits
 from kubus.cluster.machine import node_choice
 from kubus.runtime.supervisor.datadir import has_provider
@@ -45,7 +45,7 @@ CONFIG_PARAMETERS = ("config", "nodes", "port", "kubernetes_version")
 @click.option(
     "--nodes", type=click.IntRange(1), help="Number of workers. They are simulated if the config has simulated nodes."
 )
-@click.option("--real-nodes", is_flag=True, help="Fail instead of starting with only simulated nodes.")
+@click.option("--real-nodes", is_flag=True, help="Fail if the config has no node that runs containers.")
 @click.option("--simulated-nodes", is_flag=True, help="Simulate the nodes of the config, so that no containers run.")
 @click.option(
     "--port", type=click.IntRange(0, 65535), help="Port of the API server or its load balancer. 0 selects a free port."
@@ -81,7 +81,7 @@ CONFIG_PARAMETERS = ("config", "nodes", "port", "kubernetes_version")
     envvar=node_choice.PROVIDER_VARIABLE,
     show_envvar=True,
     help="Where the nodes of a new cluster run: on this machine, or as Docker containers. The default is native. "
-    "On macOS, it is docker if a Docker daemon responds.",
+    "On macOS, it is docker.",
 )
 @click.option(
     "--node-image",
@@ -96,6 +96,8 @@ def command(data_dir: Path, provider: str | None, node_image: str | None, quiet:
     Without --config, the command starts the cluster that last ran in the data directory. In a new data directory, it
     uses the built-in config `single`. With --bundle, the bundle file provides the config and selects the nodes that run
     on this machine.
+
+    If this machine cannot run containers, the command fails and says why. With --simulated-nodes, it needs only Python.
 
     If the config of a new cluster does not set a port or a CIDR, Kubus chooses a free one. With --name, the command
     also adds the context kubus-NAME to your kubeconfig.
@@ -129,9 +131,6 @@ def command(data_dir: Path, provider: str | None, node_image: str | None, quiet:
 
 
 def _check_can_simulate(data_dir: Path, provider: str | None, options: dict[str, Any]) -> None:
-    from kubus.cluster.machine.simulate import has_real_nodes
-    from kubus.cluster.up.records import recorded_config_if_readable
-
     is_typed = click.get_current_context().get_parameter_source("provider") is ParameterSource.COMMANDLINE
     conflicts = {
         "--real-nodes": options["real_nodes"],
@@ -140,10 +139,22 @@ def _check_can_simulate(data_dir: Path, provider: str | None, options: dict[str,
     }
     for option in filter(conflicts.get, conflicts):
         fail(f"--simulated-nodes cannot be combined with {option}", exits.USAGE)
-    recorded = recorded_config_if_readable(data_dir)
-    if has_provider(data_dir) or (recorded and has_real_nodes(recorded)):
-        message = f"--simulated-nodes: the cluster in {data_dir} has real nodes; choose another one with --name"
+    _refuse_simulation_of_real_cluster(data_dir)
+
+
+def _refuse_simulation_of_real_cluster(data_dir: Path) -> None:
+    """Its Jobs, such as backups, would complete without running."""
+    if _has_run_containers(data_dir):
+        message = f"the cluster in {data_dir} has real nodes; for simulated ones, choose another cluster with --name"
         fail(message, exits.BAD_CONFIG)
+
+
+def _has_run_containers(data_dir: Path) -> bool:
+    from kubus.cluster.machine.simulate import has_real_nodes
+    from kubus.cluster.up.records import recorded_config_if_readable
+
+    recorded = recorded_config_if_readable(data_dir)
+    return has_provider(data_dir) or (recorded is not None and has_real_nodes(recorded))
 
 
 def _with_simulated_nodes(load: "ConfigLoader") -> "ConfigLoader":
@@ -173,7 +184,8 @@ def _uses_containers(
         nodes = "real" if options["real_nodes"] else "auto"
         choice = node_choice.choose_nodes(nodes, _config_for_containers(load, options)[0], data_dir)
     except node_choice.NodesUnavailableError as error:
-        fail(str(error), error.status)
+        is_config = str(error) == node_choice.NO_CONTAINER_RUNTIME
+        fail(str(error) if is_config else node_choice.with_remedies(error), error.status)
     if choice.obstacle:
         report.note(f"Warning: {choice.obstacle}")
     return choice.provider == "docker"
@@ -247,7 +259,7 @@ def _start_on_this_machine(
     from kubus.cluster.up.kubernetes_version import resolve_version, version_of
     from kubus.cluster.up.options import UpOptions
     from kubus.cluster.up.plan import check_local_nodes, with_absolute_paths, with_overrides
-    from kubus.cluster.up.records import REQUESTED_CONFIG_RECORD, last_config_path, recorded_local_nodes
+    from kubus.cluster.up.records import last_config_path, recorded_local_nodes
     from kubus.runtime.config import ConfigError
 
     from_bundle = _read_bundle(bundle) if config is None and bundle is not None else None
@@ -258,32 +270,22 @@ def _start_on_this_machine(
             from_bundle[0] if from_bundle else with_machine_defaults(load(path), data_dir, port, nodes, report)
         )
         requested = resolve_version(requested, data_dir, kubernetes_version, is_from_bundle=from_bundle is not None)
-        requested = with_overrides(requested, private_host_paths=private_host_paths)
         keeps_nodes = recorded_path is not None or (config is not None and load(path).is_completed)
-        supported = choose_runtime(
-            requested, data_dir, install_missing=install_missing, report=report.note, must_be_real=real_nodes
-        )
-        unsupported = with_overrides(requested, nodes=nodes, port=port) if supported is not requested else None
-        if unsupported and keeps_nodes and (data_dir / REQUESTED_CONFIG_RECORD).exists():
-            supported = _with_substitutes_of_last_start(supported, data_dir)
-        wanted = with_overrides(supported, nodes=nodes, port=port)
+        wanted = with_overrides(requested, nodes=nodes, port=port, private_host_paths=private_host_paths)
         here = only or (from_bundle[1] if from_bundle else recorded_local_nodes(data_dir) if keeps_nodes else ())
         check_local_nodes(wanted, here)
         if config is not None:
-            _warn_about_dropped_keys(load(config), unsupported or wanted, data_dir, report)
+            _warn_about_dropped_keys(load(config), wanted, data_dir, report)
     except ConfigError as error:
         hint = "; this is the recorded config of the last start; specify another with --config" if recorded_path else ""
         fail(f"{error}{hint}", exits.BAD_CONFIG)
+    _require_nodes(wanted, data_dir, report, install_missing=install_missing, must_be_real=real_nodes)
     _provide_kubectl(report, version_of(wanted), install_missing=install_missing, is_one_of_many=bool(bundle or here))
-    if unsupported and not recorded_path and sys.platform == "linux" and shutil.which("docker"):
-        report.note("For real nodes in Docker containers, create a new cluster with --provider docker.")
     if recorded_path:
         report.progress(f"No --config given; using the config of the last start, {recorded_path}.")
     bundle = bundle.absolute() if bundle is not None else None  # a detached process has a different working directory
     join = join or bool(from_bundle and from_bundle[2])
-    up_options = UpOptions(
-        wanted, data_dir, begun, detached=detach, here=here, join=join, bundle=bundle, requested_config=unsupported
-    )
+    up_options = UpOptions(wanted, data_dir, begun, detached=detach, here=here, join=join, bundle=bundle)
     enter_node_namespaces_and_cgroup(wanted, data_dir, report)
     if detach:
         from kubus.cluster.up.detach import run_detached
@@ -292,14 +294,24 @@ def _start_on_this_machine(
     raise SystemExit(serve(up_options, report))
 
 
-def _with_substitutes_of_last_start(config: "ClusterConfig", data_dir: Path) -> "ClusterConfig":
-    """Return the config with the simulated nodes that ran instead of the real ones, because the Pods are on those."""
-    import msgspec
+def _require_nodes(
+    config: "ClusterConfig", data_dir: Path, report: "ConsoleReport", *, install_missing: bool, must_be_real: bool
+) -> None:
+    """Exit unless the nodes can run as the config describes them."""
+    from kubus.cluster.machine.simulate import describe_simulation, has_real_nodes
 
-    from kubus.cluster.up.records import CONFIG_RECORD
-    from kubus.runtime.config import load
-
-    return msgspec.structs.replace(config, nodes=load(data_dir / CONFIG_RECORD, type(config)).value.nodes)
+    if describe_simulation(config) and not has_real_nodes(config):
+        _refuse_simulation_of_real_cluster(data_dir)
+    if must_be_real and not has_real_nodes(config):
+        fail(f"--real-nodes: {node_choice.NO_CONTAINER_RUNTIME}")
+    if not (obstacle := prepare_real_nodes(config, data_dir, install_missing=install_missing, report=report.note)):
+        return
+    if _has_run_containers(data_dir):
+        fail(node_choice.with_remedies(obstacle, "--simulated-nodes and another --name"))
+    message = node_choice.with_remedies(obstacle)
+    if sys.platform == "linux" and shutil.which("docker"):
+        message += "\nFor real nodes in Docker containers, pass --provider docker."
+    fail(message)
 
 
 def _warn_about_dropped_keys(

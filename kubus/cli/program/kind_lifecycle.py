@@ -19,7 +19,7 @@ import click
 
 from kubus.api.config import ClusterConfig
 from kubus.cli.program.kind_conventions import VERBOSITY_KEY, log
-from kubus.cli.shared_options import DATA_DIR_KEY, choose_runtime, exit_on_error, fail
+from kubus.cli.shared_options import DATA_DIR_KEY, exit_on_error, fail, prepare_real_nodes
 from kubus.cluster import exits
 from kubus.cluster.keys import kubeconfig, user_kubeconfig
 from kubus.cluster.machine import confinement, node_choice
@@ -109,7 +109,6 @@ def uses_containers() -> bool:
 def _start(loaded: LoadedConfig[ClusterConfig], data_dir: Path, wait_s: float, in_docker: bool) -> None:
     begun = time.monotonic()
     from kubus.cli.lifecycle import up
-    from kubus.cluster.machine.runtime_choice import FALLBACK_NOTICE
     from kubus.cluster.up.detach import run_detached
     from kubus.cluster.up.kubernetes_version import with_version
     from kubus.cluster.up.options import UpOptions
@@ -126,13 +125,9 @@ def _start(loaded: LoadedConfig[ClusterConfig], data_dir: Path, wait_s: float, i
         config = with_version(with_absolute_paths(up.with_machine_defaults(loaded, data_dir, None, None, report)))
     except ConfigError as error:
         fail(str(error))
-
-    def report_obstacle(message: str) -> None:
-        installation = "kubus kind install DIRECTORY --install-missing"
-        log(message.removesuffix(FALLBACK_NOTICE).replace("kubus up --install-missing", installation))
-
-    if choose_runtime(config, data_dir, install_missing=False, report=report_obstacle) is not config:
-        fail("this machine cannot run containers")  # a suite for kind must not pass on simulated nodes
+    if obstacle := prepare_real_nodes(config, data_dir, install_missing=False, report=log):
+        message = node_choice.with_remedies(f"this machine cannot run containers: {obstacle}", simulation="")
+        fail(message.replace("kubus up --install-missing", "kubus kind install DIRECTORY --install-missing"))
     up.enter_node_namespaces_and_cgroup(config, data_dir, report)
     if is_rootless():
         log(NODE_ADDRESS_ADVICE)

@@ -8,7 +8,8 @@ collisions                finds routes that overlap the cluster's CIDRs
 install, kubectl          install missing programs
 libraries                 finds dependencies with published vulnerabilities
 node_choice               chooses between the providers and simulated nodes
-runtime_choice, simulate  fall back to simulated nodes
+runtime_choice            checks that containers can run
+simulate                  converts a config's nodes to simulated ones
 confinement               root inside a container or `ip netns exec`
 service                   the systemd unit
 relocation, disks         moved data directories, and disks mounted in them

@@ -14,7 +14,7 @@ from kubus.api.machine.resolver import is_unreachable
 from kubus.cluster.machine import confinement, kubectl, libraries
 from kubus.cluster.machine.install import installation_command, prerequisites_for
 from kubus.cluster.machine.machine_facts import KERNEL_FEATURES, MachineFacts
-from kubus.cluster.machine.simulate import describe_simulation, has_real_nodes
+from kubus.cluster.machine.simulate import describe_simulation
 from kubus.cluster.rootless import prerequisites
 from kubus.containerd import handlers
 from kubus.node.machine import CAP_SYS_RESOURCE, parse_full_version
@@ -92,14 +92,10 @@ def check_docker_provider(facts: MachineFacts, kubernetes_version: str) -> list[
     return [*(checks or [usable]), _check_kubectl(facts, kubernetes_version)]
 
 
-def check_simulation(running: ClusterConfig, requested: ClusterConfig) -> list[Check]:
-    """Name the simulated nodes of an existing cluster. They are a defect only if the user asked for real ones."""
-    if not (notice := describe_simulation(running).removesuffix(".")):
-        return []
-    reason = notice[0].lower() + notice[1:]
-    if has_real_nodes(requested) and not has_real_nodes(running):
-        return [Check("cluster", Verdict.DEGRADED, f"real nodes could not run at the last start, so {reason}")]
-    return [Check("cluster", Verdict.OK, reason)]
+def check_simulation(config: ClusterConfig) -> list[Check]:
+    """Name the simulated nodes of an existing cluster."""
+    notice = describe_simulation(config).removesuffix(".")
+    return [Check("cluster", Verdict.OK, notice[0].lower() + notice[1:])] if notice else []
 
 
 def check_libraries(vulnerable: dict[str, str]) -> Check:

@@ -15,6 +15,7 @@ NODE_TYPES = ("auto", "real", "simulated", "docker")
 PROVIDERS = ("native", "docker")
 PROVIDER_VARIABLE = "KUBUS_PROVIDER"
 NO_CONTAINER_RUNTIME = "the cluster config has no node with a container runtime"
+SIMULATION_OPTION = "--simulated-nodes"
 
 
 class NodesUnavailableError(RuntimeError, KubusError):
@@ -30,6 +31,16 @@ class NodeChoice(NamedTuple):
     obstacle: str = ""  # why the preferred provider was not chosen
 
 
+def with_remedies(obstacle: object, simulation: str = SIMULATION_OPTION) -> str:
+    """Return why containers cannot run, and what to do. `simulation` requests simulated nodes, or is "" if none can."""
+    lines = [str(obstacle)]
+    if sys.platform == "linux":
+        lines.append("`kubus doctor` checks all prerequisites, and `kubus up --install-missing` installs missing ones.")
+    if simulation:
+        lines.append(f"For simulated nodes, which need only Python but whose Pods run nothing, pass {simulation}.")
+    return "\n".join(lines)
+
+
 def preferred_provider() -> str:
     """Raises NodesUnavailableError."""
     provider = os.environ.get(PROVIDER_VARIABLE) or ("docker" if sys.platform == "darwin" else "native")
@@ -43,17 +54,15 @@ def choose_nodes(
     config: "ClusterConfig | None",
     data_dir: Path = Path(os.devnull),
     *,
-    native_obstacle: str | None = None,
     docker_obstacle: str = "",
 ) -> NodeChoice:
     """Return the provider for one of the NODE_TYPES. Creates nothing. Raises NodesUnavailableError or ValueError.
 
     "real" takes the first provider that works. "auto" tries only the preferred one, because on Linux nobody expects a
-    default to build an image and start privileged containers, and otherwise simulates the nodes. If the user's variable
-    names a provider, the other one is not tried, and a failure of Docker is an error.
+    default to build an image and start privileged containers. If the user's variable names a provider, the other one is
+    not tried. The nodes are simulated only for "simulated", and for "auto" with a config that has no real nodes.
 
-    A caller that knows more passes an obstacle, which replaces the check of that provider. Without `config`, only the
-    machine is checked.
+    `docker_obstacle` replaces the check of that provider. Without `config`, only the machine is checked.
     """
     from kubus.cluster.machine import runtime_choice, simulate  # `kubus up --help` needs only the constants
 
@@ -72,14 +81,12 @@ def choose_nodes(
     obstacles, status = list[str](), exits.FAILURE
     for provider in providers:
         if provider == "native":
-            obstacle = runtime_choice.explain_real_nodes_unavailable() if native_obstacle is None else native_obstacle
+            obstacle = runtime_choice.explain_real_nodes_unavailable()
         else:
             obstacle, status = (docker_obstacle, status) if docker_obstacle else _check_docker(config, data_dir)
         if not obstacle:
             return NodeChoice(provider, "".join(obstacles))
         obstacles.append(obstacle)
-    if nodes == "auto" and named != "docker":
-        return NodeChoice(None, obstacles[0])
     raise NodesUnavailableError(", and ".join(obstacles), status)
 
 

@@ -1,4 +1,4 @@
-"""Falls back to simulated nodes, with an explanation, if this machine cannot run containers."""
+"""Checks that this machine and this user can run the containers of a cluster."""
 
 import os
 import sys
@@ -6,53 +6,33 @@ from collections.abc import Callable
 from pathlib import Path
 
 from kubus.api.config import ClusterConfig
-from kubus.cluster.machine.node_choice import NO_CONTAINER_RUNTIME
-from kubus.cluster.machine.simulate import has_real_nodes, with_simulated_nodes
-from kubus.cluster.up.records import CONFIG_RECORD, REQUESTED_CONFIG_RECORD, recorded_config_if_readable
+from kubus.cluster.machine.simulate import has_real_nodes
+from kubus.cluster.up.records import CONFIG_RECORD, recorded_config_if_readable
 from kubus.runtime.supervisor.datadir import ROOTLESS_DIR
 
-FALLBACK_NOTICE = "Starting with simulated nodes: Pods will not run containers."
 KEEPS_SIMULATED_NODES_MESSAGE = (
-    "This cluster was created with simulated nodes and keeps them; for real nodes, delete it with `kubus down --purge` "
+    "this cluster was created with simulated nodes and keeps them; for real nodes, delete it with `kubus down --purge` "
     "and run `kubus up` again"
 )
 
 
-class RealNodesUnavailableError(Exception):
-    """Containers cannot run, and simulated nodes are no substitute. The message is for the user."""
-
-
-def with_supported_runtime(
-    config: ClusterConfig,
-    *,
-    install_missing: bool,
-    report: Callable[[str], None],
-    data_dir: Path | None = None,
-    must_be_real: bool = False,
-) -> ClusterConfig:
-    """Return the config, with simulated nodes if this machine or this user cannot run real ones.
+def prepare_real_nodes(
+    config: ClusterConfig, data_dir: Path, *, install_missing: bool, report: Callable[[str], None]
+) -> str:
+    """Return why the config's real nodes cannot run, or "". Raises DataDirError.
 
     For an ordinary user, this starts the namespaces of the cluster in `data_dir`, which is the only complete check that
-    they work. Raises RealNodesUnavailableError or DataDirError.
+    they work.
     """
     if not has_real_nodes(config):
-        if must_be_real:
-            raise RealNodesUnavailableError(f"--real-nodes: {NO_CONTAINER_RUNTIME}")
-        return config
-    if sys.platform == "linux" and os.geteuid() != 0 and data_dir is not None:
-        obstacle = _start_rootless(config, data_dir, install_missing, report)
-    else:
-        obstacle = why_real_nodes_cannot_run(install_missing, report)
-    if not obstacle:
-        return config
-    if must_be_real:
-        raise RealNodesUnavailableError(f"--real-nodes: {obstacle}. `kubus doctor` checks all prerequisites")
-    report(f"{obstacle[:1].upper()}{obstacle[1:]}. {FALLBACK_NOTICE}")
-    return with_simulated_nodes(config)
+        return ""
+    if sys.platform == "linux" and os.geteuid() != 0:
+        return _start_rootless(config, data_dir, install_missing, report)
+    return why_real_nodes_cannot_run(install_missing, report)
 
 
 def _start_rootless(config: ClusterConfig, data_dir: Path, install_missing: bool, report: Callable[[str], None]) -> str:
-    """Start the namespaces of a rootless cluster. Return "" on success, or why a new cluster cannot be rootless."""
+    """Start the namespaces of a rootless cluster. Return "" on success, or why the cluster cannot be rootless."""
     from kubus.cluster.rootless import namespaces, prerequisites
 
     is_existing = os.path.exists(data_dir / ROOTLESS_DIR) and os.path.exists(data_dir / CONFIG_RECORD)
@@ -67,15 +47,10 @@ def _start_rootless(config: ClusterConfig, data_dir: Path, install_missing: bool
             obstacle = f"real nodes cannot run without root: {error}"
             if not is_existing:
                 namespaces.remove_state(data_dir)
-    if obstacle and is_existing:
-        raise RealNodesUnavailableError(obstacle)
     return obstacle
 
 
 def _is_simulated_cluster(data_dir: Path) -> bool:
-    """Return whether a cluster has run in `data_dir` with simulated nodes, as a fallback or by its config."""
-    if os.path.exists(data_dir / REQUESTED_CONFIG_RECORD):
-        return True
     recorded = recorded_config_if_readable(data_dir) if os.access(data_dir / CONFIG_RECORD, os.R_OK) else None
     return recorded is not None and not has_real_nodes(recorded)
 

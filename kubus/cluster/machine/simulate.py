@@ -1,4 +1,4 @@
-"""Converts real nodes to simulated ones, for a machine that cannot run containers.
+"""Converts real nodes to simulated ones, for a user who requests that.
 
 Their Pods go through the usual phases, but no containers run. The proxy and DNS roles are removed.
 """

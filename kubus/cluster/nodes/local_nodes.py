@@ -35,7 +35,7 @@ from kubus.cluster.up import control_plane_user
 from kubus.cluster.up.changes import store_bridge_numbers
 from kubus.cluster.up.checks import check
 from kubus.cluster.up.pool_nodes import without_pool_nodes
-from kubus.cluster.up.records import update_recorded_nodes
+from kubus.cluster.up.records import write_config_records
 from kubus.runtime.config import ConfigError, LoadedConfig
 from kubus.runtime.forkserver.messages import PrivilegeDropSpec
 from kubus.runtime.names import InvalidNameError, parse_node_name
@@ -365,7 +365,7 @@ class LocalNodeManager:
                 log.unlink(missing_ok=True)
 
     def store_config(self, config: ClusterConfig, here: Collection[str]) -> None:
-        update_recorded_nodes(self._supervisor.cluster.data_dir, config, here)
+        write_config_records(self._supervisor.cluster.data_dir, config, here)
         self._config, self._here = config, tuple(here)
 
     def _validate_new_node(self, wanted: ClusterConfig, name: str) -> None:

@@ -405,7 +405,7 @@ class Cluster:
 
     def save(self) -> None:
         record.save(self._data_dir, self.record)
-        write_config_records(self._data_dir, layout.config_for_clients(self.record), (), None)
+        write_config_records(self._data_dir, layout.config_for_clients(self.record), ())
 
     def plan(self, *, is_port_fixed: bool = False, preferred_subnet: str = "") -> None:
         """Create the network, and choose the addresses and ports of the machines."""

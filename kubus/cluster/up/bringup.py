@@ -300,7 +300,7 @@ def _prepare_data_dir(data_dir: Path, up_options: UpOptions, report: Callable[[s
     _record_kubus_version(data_dir, report)
     if warning := libraries.warning_for(config):
         report(warning)
-    write_config_records(data_dir, config, here, up_options.requested_config)
+    write_config_records(data_dir, config, here)
     # The event loop's imports take as long as the child process, so do them while it runs.
     importlib.import_module("kubus.cluster.up.supervise")
     making.wait()

@@ -18,5 +18,4 @@ class UpOptions:
     join: bool = False  # new control-plane nodes join an existing cluster instead of bootstrapping one
     joining: tuple[str, ...] = ()  # the state actors that join
     bundle: Path | None = None  # the bundle file with this machine's credentials
-    requested_config: ClusterConfig | None = None  # the requested config, if this machine cannot run it unchanged
     min_ready_timeout_s: float = 0.0  # extends the time that the cluster has to become ready

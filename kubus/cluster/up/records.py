@@ -16,7 +16,7 @@ from kubus.thread_safety import prepared
 CONFIG_RECORD = "cluster.json"  # the config that the cluster last ran with
 RESTORE_IN_PROGRESS_DIR = "restoring"  # a directory that exists while a snapshot is being restored
 FORK_IN_PROGRESS_DIR = "forking"  # a directory that exists until the copy that `kubus fork` creates is ready
-REQUESTED_CONFIG_RECORD = "asked.json"  # the requested config, if this machine could not run it unchanged
+REQUESTED_CONFIG_RECORD = "asked.json"  # the user's config, if an earlier release simulated its nodes instead
 LOCAL_NODES_RECORD = "here.json"  # the nodes that ran on this machine; empty means all
 
 
@@ -24,27 +24,11 @@ class LostConfigError(Unavailable):
     """The recorded config is missing or damaged, so the cluster's actors cannot be found."""
 
 
-def write_config_records(
-    data_dir: Path, config: ClusterConfig, here: Collection[str], requested: ClusterConfig | None
-) -> None:
-    """Save the effective config, the config that the user requested, and the names of this machine's nodes."""
-    records = {CONFIG_RECORD: config, REQUESTED_CONFIG_RECORD: requested, LOCAL_NODES_RECORD: list(here)}
-    for name, content in records.items():
-        if content is None:
-            (data_dir / name).unlink(missing_ok=True)
-            continue
+def write_config_records(data_dir: Path, config: ClusterConfig, here: Collection[str]) -> None:
+    """Save the config, and the names of this machine's nodes."""
+    for name, content in {CONFIG_RECORD: config, LOCAL_NODES_RECORD: list(here)}.items():
         write_if_changed(data_dir / name, msgspec.json.format(msgspec.json.encode(content), indent=2))
-
-
-def update_recorded_nodes(data_dir: Path, config: ClusterConfig, here: Collection[str]) -> None:
-    """Record the cluster's current nodes, and which of them run on this machine."""
-    requested, before = None, recorded_config_if_readable(data_dir)
-    if before is not None and (data_dir / REQUESTED_CONFIG_RECORD).exists():
-        requested = msgspec.json.decode((data_dir / REQUESTED_CONFIG_RECORD).read_bytes(), type=prepared(ClusterConfig))
-        gone = before.nodes.keys() - config.nodes.keys()  # one simulated node may replace several requested nodes
-        kept = {name: node for name, node in requested.nodes.items() if name not in gone}
-        requested = msgspec.structs.replace(requested, nodes=kept)
-    write_config_records(data_dir, config, here, requested)
+    (data_dir / REQUESTED_CONFIG_RECORD).unlink(missing_ok=True)
 
 
 def last_config_path(data_dir: Path) -> Path | None:

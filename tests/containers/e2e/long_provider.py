@@ -507,8 +507,8 @@ def test_only_the_first_cluster_in_a_daemon_tests_its_container_runtime(laptop: 
 
 def test_a_linux_machine_without_real_nodes_suggests_containers(laptop: Laptop):
     linux = "unset PYTHONPATH"  # this user has no subordinate IDs, which a rootless cluster needs
-    output = laptop.type(f"{linux}; kubus up --detach; kubus down --purge")
-    assert "simulated nodes" in output and "create a new cluster with --provider docker" in output
+    output = laptop.type(f"{linux}; ! kubus up --detach 2>&1")
+    assert "--simulated-nodes" in output and "pass --provider docker" in output
     assert "w1 is ready in the container" in laptop.type(f"{linux}; kubus up --detach --provider docker")
 
 

@@ -134,8 +134,8 @@ def test_the_host_loopback_address_is_reachable_for_the_node_but_not_for_pods(se
 
 
 def test_the_features_that_need_root_are_reported(session: UserSession):
-    output = session.type("kubus up --detach --config docker && kubus down --purge")
-    assert "need root with `runtime: docker`" in output and "Starting with simulated nodes" in output
+    output = session.type("! kubus up --detach --config docker 2>&1")
+    assert "need root with `runtime: docker`" in output and "--simulated-nodes" in output
     assert "a Docker node needs root" in session.type("! kubus doctor --config docker")
 
     session.type("kubus up --detach")
@@ -193,11 +193,8 @@ def test_a_long_data_directory_works_and_a_second_cluster_cannot_take_its_port(s
 
 
 def test_a_simulated_cluster_is_replaced_by_a_rootless_one(session: UserSession):
-    ranges = session.subordinate_ids_file.read_text()
-    session.subordinate_ids_file.write_text("")
-    session.type("kubus up --detach && kubus down")
-    session.subordinate_ids_file.write_text(ranges)
-    purge, up = commands_in(session.type("kubus up --detach").splitlines()[0])
+    session.type("kubus up --detach --simulated-nodes && kubus down")
+    purge, up = commands_in(session.type("! kubus up --detach --config single 2>&1").splitlines()[0])
     session.type(f"{purge} && {up} --detach")
     assert "containerd@w1" in session.type("kubus status")
 

@@ -123,10 +123,11 @@ def test_the_tour_runs_in_a_container_on_overlayfs_and_the_purge_leaves_nothing(
     [((), "need CAP_SYS_ADMIN and CAP_NET_ADMIN"), (PRIVILEGED, "write to /sys/fs/cgroup, which is read-only")],
     ids=["no capabilities", "read-only cgroups"],
 )
-def test_an_unprivileged_container_gets_simulated_nodes_with_the_reason(docker: DockerDaemon, options, reason: str):
+def test_an_unprivileged_container_gets_simulated_nodes_only_on_request(docker: DockerDaemon, options, reason: str):
     container = Container(docker, *options)
-    first_line = container.type("kubus up --detach").splitlines()[0]
-    assert reason in first_line and "--privileged" in first_line and "Starting with simulated nodes" in first_line
+    output = container.type("! kubus up --detach 2>&1")
+    assert reason in output and "--privileged" in output and "--simulated-nodes" in output
+    container.type("kubus up --detach --simulated-nodes")
     container.type("kubus down --purge")
 
 

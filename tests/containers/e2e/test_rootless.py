@@ -78,26 +78,22 @@ def test_an_ordinary_user_runs_the_tour_and_the_purge_leaves_nothing():
         assert not session.data_dir.exists()
 
 
-def test_a_user_without_subordinate_ids_gets_simulated_nodes_and_keeps_them():
+def test_a_user_without_subordinate_ids_gets_simulated_nodes_only_on_request_and_keeps_them():
     with user_session() as session:
         ranges = session.subordinate_ids_file.read_text()
         session.subordinate_ids_file.write_text("other:100000:65536\n")
-        output = session.type("kubus up --detach")
-        assert "`usermod --add-subuids 165536-231071 nobody`" in output and "Starting with simulated nodes" in output
+        output = session.type("! kubus up --detach 2>&1")
+        assert "`usermod --add-subuids 165536-231071 nobody`" in output and "--simulated-nodes" in output
+        session.type("kubus up --detach --simulated-nodes")
         checks = json.loads(session.type("kubus doctor -o json || test $? = 1"))
         missing = [check["name"] for check in checks if check["verdict"] == "missing"]
         assert missing == ["subordinate user IDs", "subordinate group IDs"]
-        assert [check["verdict"] for check in checks if "nodes are simulated" in check["why"]] == ["degraded"]
-        kubectl = f"kubectl --kubeconfig {session.data_dir}/kubeconfig"
-        for resources in ("pods", "jobs", "all"):
-            assert session.type(f"{kubectl} get {resources} 2>&1 >/dev/null").count("are simulated") == 1
-        session.type(f"{kubectl} --warnings-as-errors get pods -o json")
+        assert [check["verdict"] for check in checks if "nodes are simulated" in check["why"]] == ["ok"]
         session.type("kubus down")
 
         session.subordinate_ids_file.write_text(ranges)
         session.type("kubus doctor")
-        assert "created with simulated nodes and keeps them" in session.type("kubus up --detach --config single")
-        assert "containerd" not in session.type("kubus status")
+        assert "created with simulated nodes and keeps them" in session.type("! kubus up -d --config single 2>&1")
 
 
 def test_commands_name_a_data_directory_that_the_user_cannot_reach():

@@ -73,7 +73,7 @@ def test_code_and_tables_name_the_same_gates():
 def test_only_a_new_cluster_gets_the_default_version(tmp_path):
     def start(requested: str | None = None, is_from_bundle: bool = False, **keys: object) -> str:
         config = resolve_version(ClusterConfig({}, **keys), tmp_path, requested, is_from_bundle=is_from_bundle)
-        write_config_records(tmp_path, config, (), None)
+        write_config_records(tmp_path, config, ())
         return version_of(config)
 
     assert [start(), start(kubernetes_version=1.33), start()] == ["1.37", "1.33", "1.33"]

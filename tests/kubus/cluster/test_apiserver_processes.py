@@ -65,7 +65,7 @@ def test_cluster_on_several_machines_gets_one_process(load):
 
 
 def test_restart_without_a_config_keeps_the_recorded_number(load, tmp_path):
-    write_config_records(tmp_path, load(LARGE, 64), (), None)
+    write_config_records(tmp_path, load(LARGE, 64), ())
     assert load(tmp_path / CONFIG_RECORD, 2).apiserver.processes == 2
 
 

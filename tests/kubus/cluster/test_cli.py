@@ -294,7 +294,7 @@ def test_without_a_config_the_cluster_comes_up_as_it_last_did(kubus):
     (kubus.data_dir / "asked.json").write_text(before.replace('"count": 5', '"count": 6'))
     kubus.run("up", "--detach")
     assert json.loads((kubus.data_dir / "cluster.json").read_text())["nodes"]["w1"]["count"] == 6
-    assert not (kubus.data_dir / "asked.json").exists(), "this machine has all requested actors"
+    assert not (kubus.data_dir / "asked.json").exists(), "only earlier releases write this record"
     kubus.run("down")
     (kubus.data_dir / "cluster.json").write_text('{"nodes": 7}')
     refused = kubus.run("up", "--detach", check=5)

@@ -11,7 +11,6 @@ from kubus.cluster import exits
 from kubus.cluster.machine import kubectl, runtime_choice
 from kubus.cluster.machine.doctor import check_simulation
 from kubus.cluster.up import bringup
-from kubus.cluster.up.default_nodes import existing_config
 from kubus.cluster.up.plan import load_cluster
 from kubus.cluster.up.records import CONFIG_RECORD, recorded_config, recorded_local_nodes, write_config_records
 from kubus.harness.temporary import load_cluster_config
@@ -38,7 +37,7 @@ class Machine:
 
     def serve(self, options, report) -> int:
         self.data_dir.mkdir(exist_ok=True)
-        write_config_records(self.data_dir, options.config, options.here, options.requested_config)
+        write_config_records(self.data_dir, options.config, options.here)
         return exits.OK
 
     def up(self, config: str, *flags: str, status: int = exits.OK) -> str:
@@ -66,14 +65,12 @@ def test_a_new_cluster_gets_the_nodes_of_the_default_config(machine):
     assert load_cluster_config({"tracing": True}, Path()).nodes == load_cluster(None).value.nodes
 
 
-@pytest.mark.parametrize("obstacle", ["", "no containerd"])
 @pytest.mark.parametrize(
     "words",
     [["single", "--nodes=3"], ["simulated", "--nodes=300"], ["ha"], [MACHINES, "--only=b"], [PRIVATE_WITH_POOL]],
     ids=["workers", "simulated", "ha", "machines", "pool"],
 )
-def test_an_existing_cluster_gains_and_loses_a_setting_and_keeps_its_nodes(machine, words, obstacle):
-    machine.obstacle = obstacle
+def test_an_existing_cluster_gains_and_loses_a_setting_and_keeps_its_nodes(machine, words):
     machine.up(*words)
     assert "Warning" not in machine.up(*words)
     before = recorded_config(machine.data_dir), recorded_local_nodes(machine.data_dir)
@@ -89,9 +86,7 @@ def test_only_the_omitted_keys_of_a_section_are_named(machine):
     assert "lacks them: apiserver.enable_admission_plugins.\n" in output
 
 
-@pytest.mark.parametrize("obstacle", ["", "no containerd"])
-def test_a_config_with_nodes_names_the_settings_that_it_drops(machine, obstacle):
-    machine.obstacle = obstacle
+def test_a_config_with_nodes_names_the_settings_that_it_drops(machine):
     nodes = f"nodes: {{m1: {{{CONTROL_PLANE}}}, w1: {{roles: [kubelet, proxy], %s}}}}"
     machine.up(f"{SETTING}\n{nodes % 'labels: {disk: ssd}'}", "--private-host-paths")
     (warning,) = (line for line in machine.up(nodes % "").splitlines() if line.startswith("Warning"))
@@ -105,14 +100,10 @@ def test_a_setting_that_a_flag_changes_is_not_named(machine, config):
     assert "Warning" not in machine.up(config, "--nodes=3", "--private-host-paths")
 
 
-@pytest.mark.parametrize(
-    ("config", "obstacle", "verdicts"),
-    [("single", "", []), ("simulated", "", ["ok"]), ("single", "no containerd", ["degraded"])],
-)
-def test_doctor_names_simulated_nodes(machine, config, obstacle, verdicts):
-    machine.obstacle = obstacle
+@pytest.mark.parametrize(("config", "verdicts"), [("single", []), ("simulated", ["ok"])])
+def test_doctor_names_simulated_nodes(machine, config, verdicts):
     machine.up(config)
-    checks = check_simulation(recorded_config(machine.data_dir), existing_config(machine.data_dir))
+    checks = check_simulation(recorded_config(machine.data_dir))
     assert [check.verdict.value for check in checks if "the nodes are simulated" in check.why] == verdicts
 
 
@@ -127,7 +118,7 @@ def test_unknown_nodes_are_not_replaced_by_the_default_ones(machine, damage):
 def test_real_nodes_are_demanded_before_anything_is_created(machine):
     assert "no node with a container runtime" in machine.up("simulated", "--real-nodes", status=exits.FAILURE)
     machine.obstacle = "no containerd"
-    assert "--real-nodes: no containerd. `kubus doctor" in machine.up("single", "--real-nodes", status=exits.FAILURE)
+    assert "no containerd\n`kubus doctor" in machine.up("single", "--real-nodes", status=exits.FAILURE)
     assert not machine.data_dir.exists()
     machine.obstacle = ""
     machine.up("single", "--real-nodes")

@@ -88,7 +88,7 @@ def test_an_unreachable_daemon_is_reported(directory: Path, monkeypatch: pytest.
 def test_an_existing_cluster_is_checked_with_its_recorded_socket(directory: Path, monkeypatch: pytest.MonkeyPatch):
     with fake_daemon(directory):
         daemon.prepare_node(directory / "data", "w1", "")
-        write_config_records(directory / "data", load_cluster(Path("docker")).value, (), None)
+        write_config_records(directory / "data", load_cluster(Path("docker")).value, ())
         monkeypatch.setenv("DOCKER_HOST", f"unix://{directory}/other")
         assert f"ok: version 20.10.24 at {directory}/socket" in docker_check(directory)
 

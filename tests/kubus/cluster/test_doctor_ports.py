@@ -29,5 +29,5 @@ def test_a_taken_default_port_matters_only_to_a_cluster_that_has_it(tmp_path: Pa
     monkeypatch.setattr(doctor, "evaluate_machine", lambda facts, version: [])
     (port,) = checked_ports()
     assert port != 6443
-    records.write_config_records(tmp_path, load_cluster(None).value, (), None)
+    records.write_config_records(tmp_path, load_cluster(None).value, ())
     assert checked_ports() == [6443]

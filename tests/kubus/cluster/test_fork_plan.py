@@ -75,7 +75,7 @@ def test_the_copy_gets_a_valid_config_with_free_networks_of_the_same_size(networ
     config = config_with(network=network)
     taken = ["10.245.0.0/16", "10.211.0.0/24"]
     moved = choose(config, *taken)
-    write_config_records(tmp_path, fork_config.with_addresses(config, moved), (), None)
+    write_config_records(tmp_path, fork_config.with_addresses(config, moved), ())
     copy = load_cluster(tmp_path / "cluster.json").value
     own, used = addresses.networks_of(copy), [*addresses.networks_of(config), *map(ip_network, taken)]
     assert [(a, b) for a in own for b in (*used, *own) if a is not b and a.version == b.version and a.overlaps(b)] == []
@@ -204,7 +204,7 @@ def test_a_failed_fork_purges_only_its_own_copy(is_replaced: bool, tmp_path: Pat
 def test_no_new_cluster_starts_in_the_directory_of_a_running_fork(tmp_path: Path):
     with forking._unfinished_copy(tmp_path, print):
         assert "is in progress" in marker.why_cannot_start(tmp_path)
-        write_config_records(tmp_path, config_with(), (), None)
+        write_config_records(tmp_path, config_with(), ())
         assert marker.why_cannot_start(tmp_path) == ""
 
 

@@ -38,7 +38,7 @@ current-context: production
 def new_cluster(data_dir: Path, name: str = "kubus") -> Path:
     config = ClusterConfig(name=name, nodes={"m1": NodeConfig(roles=["state", "apiserver"])})
     pki.ensure_pki(data_dir, config)
-    records.update_recorded_nodes(data_dir, config, ())
+    records.write_config_records(data_dir, config, ())
     kubeconfig.write(data_dir, config)
     return data_dir
 

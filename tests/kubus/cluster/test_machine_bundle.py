@@ -193,7 +193,7 @@ def test_an_introduction_of_replaced_keys_discards_the_old_secret_keys(founder, 
 
 
 def create_bundle(founder, *words):
-    records.update_recorded_nodes(founder, CONFIG, ["m1"])
+    records.write_config_records(founder, CONFIG, ["m1"])
     return CliRunner().invoke(main.kubus, ["bundle", "create", "m2", "--data-dir", str(founder), *map(str, words)])
 
 

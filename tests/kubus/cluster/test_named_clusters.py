@@ -165,7 +165,7 @@ def record(name: str, config: ClusterConfig) -> Path:
     data_dir = data_dir_for(name)
     data_dir.mkdir(parents=True)
     (data_dir / "kubus-data-dir").touch()
-    write_config_records(data_dir, config, (), None)
+    write_config_records(data_dir, config, ())
     return data_dir
 
 

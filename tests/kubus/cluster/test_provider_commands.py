@@ -56,11 +56,12 @@ def test_a_start_that_cannot_work_creates_nothing(kubus, tmp_path: Path):
     assert not (tmp_path / "data").exists()
 
 
-def test_macos_falls_back_without_a_daemon_and_an_existing_cluster_keeps_its_provider(kubus):
+def test_macos_fails_without_a_daemon_and_an_existing_cluster_keeps_its_provider(kubus):
     macos = {"PYTHONPATH": str(ROOT / "tests/support/imitated_macos")}
     try:
-        output = kubus("up --detach --port 0", **macos)
-        assert "the daemon is down" in output and "Starting with simulated nodes" in output
+        output = kubus("up --detach --port 0", status=1, **macos)
+        assert "the daemon is down" in output and "--simulated-nodes" in output
+        kubus("up --detach --port 0 --simulated-nodes", **macos)
         assert "in use" in kubus("up --detach", status=4, KUBUS_PROVIDER="docker", **macos)
         assert "does not run in containers" in kubus("up --provider docker", status=5)
     finally:

@@ -49,7 +49,7 @@ def kind(line: str, status: int = 0, **options) -> Result:
 def stopped_cluster(name: str, data_dir: Path | None = None) -> Path:
     data_dir = data_dir or clusters.data_dir_of(name)
     DataDir(data_dir).close()
-    write_config_records(data_dir, translation.translate(schema.DEFAULT_CLUSTER, name, "", {}).loaded.value, (), None)
+    write_config_records(data_dir, translation.translate(schema.DEFAULT_CLUSTER, name, "", {}).loaded.value, ())
     return data_dir
 
 

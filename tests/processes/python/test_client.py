@@ -334,6 +334,8 @@ def test_real_nodes_are_never_replaced_in_silence(monkeypatch):
     monkeypatch.setattr(runtime_choice, "explain_real_nodes_unavailable", lambda: "crun is missing")
     with pytest.raises(RuntimeError, match="nodes is real, but crun is missing"):
         kubus.temporary_cluster(nodes="real")
+    with pytest.raises(RuntimeError, match=r'(?s)crun is missing.*--install-missing.*nodes="simulated"'):
+        kubus.temporary_cluster()
     with pytest.raises(ValueError, match="expected one of auto, real, simulated"):
         kubus.temporary_cluster(nodes="fake")
 

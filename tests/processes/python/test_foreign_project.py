@@ -132,6 +132,8 @@ def said_of(python: Path, place: Path, files: Mapping[str, str], *, ordinary: bo
     home = Path(tempfile.mkdtemp(dir=place))
     write(home, files)
     who: dict[str, Any] = {"env": {"HOME": str(home), "PATH": "/usr/sbin:/usr/bin:/sbin:/bin"}}
+    if ordinary or os.geteuid() != 0:
+        who["env"]["PYTEST_ADDOPTS"] = "--kubus-nodes=simulated"
     if ordinary and os.geteuid() == 0:
         user = pwd.getpwnam("nobody")
         who["preexec_fn"] = functools.partial(become, user, [str(python.parents[1]), sys.prefix, sys.base_prefix])
@@ -161,7 +163,7 @@ def test_guide_examples_run_in_a_separate_project(python, place, ordinary):
 @pytest.mark.timeout(LIMIT_S)
 @pytest.mark.parametrize("ordinary", BOTH or [True])
 def test_readme_examples_run_in_a_separate_project(python, place, ordinary):
-    """An ordinary user's nodes are simulated; root's run containers."""
+    """An ordinary user requests simulated nodes; root's run containers."""
     assert "2 passed" in said_of(python, place, readme_project(), ordinary=ordinary)
 
 

@@ -54,7 +54,7 @@ def test_apply_rejects_a_document_that_is_not_an_object(manifest: Any, said: str
     ("fixture", "option", "obstacle", "header"),
     [
         ("kubus_cluster", "--kubus-nodes=auto", "", "kubus: real nodes*, because this machine can run containers"),
-        ("kubus_cluster", "--kubus-nodes=auto", "crun is missing", "kubus: simulated nodes*, because crun is missing"),
+        ("kubus_cluster", "--kubus-nodes=auto", "crun is missing", None),
         ("kubus_cluster", "--kubus-nodes=simulated", "", "kubus: simulated nodes*, because kubus_nodes is simulated"),
         ("kubus_cluster", "--kubus-config=simulated", "", "kubus: simulated nodes*, because the cluster config has *"),
         ("", "--kubus-nodes=auto", "", None),

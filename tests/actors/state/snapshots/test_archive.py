@@ -207,4 +207,5 @@ def test_a_restore_prints_why_the_cluster_cannot_be_rootless(tmp_path, monkeypat
     monkeypatch.setattr(runtime_choice, "why_real_nodes_cannot_run", lambda *_: "real nodes need containerd")
     options = ["--config", "single", "--data-dir", str(tmp_path / "data")]
     done = CliRunner().invoke(main.kubus, ["snapshot", "restore", str(file), *options])
-    assert "Real nodes need containerd. The restored cluster will start with simulated nodes." in done.output
+    assert done.exit_code == 1 and "real nodes need containerd" in done.output and "--config simulated" in done.output
+    assert not (tmp_path / "data" / "cluster.json").exists()
