@@ -25,6 +25,7 @@ COMMITS = {
     "0.8.0": "bb335c36",
     "0.9.0": "b1873cd5",
     "1.0.0": "554bf2a1",
+    "1.1.0": "c786e0dd",
 }
 LATEST = list(COMMITS)[-1]
 LIMIT_S = 300.0

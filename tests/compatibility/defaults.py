@@ -1,16 +1,17 @@
 """Describe the default values in a release's interface, which its record from interface.py only marks with `=`.
 
-A program can rely on a default by omitting the argument, or by passing the documented value. The file of a release
-lists only the defaults that no earlier release had. To write it, run this in a checkout of the release:
+A program can rely on a default by omitting the argument, or by passing the documented value. To record the defaults
+of a release, write its record with interface.py, and then run this in the same checkout:
 
     PYTHONPATH=. python tests/compatibility/defaults.py VERSION-COMMIT
 """
 
+import contextlib
 import enum
 import inspect
 import os
 import sys
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from pathlib import Path, PurePath
 
 import click
@@ -67,9 +68,12 @@ def _of_command(command: click.Command) -> Iterator[tuple[str, object]]:
             yield name, None if is_absent else each.default
 
 
-def current(names: Iterable[str]) -> Defaults:
-    """Return today's defaults of these Python names, and those of all commands, config keys and bus messages."""
-    sources = {name: of_callable(interface.resolve(name)) for name in names if ":" in name}
+def current(record: interface.Interface) -> Defaults:
+    """Return today's defaults of the callables in a record, and of all options, config keys and bus messages."""
+    sources = {"pytest plugin": interface.pytest_defaults().items()}
+    for name in (name for name in record if ":" in name and record[name] != [interface.NOT_CALLABLE]):
+        with contextlib.suppress(AttributeError, ImportError):  # the comparison of signatures reports a missing name
+            sources[name] = of_callable(interface.resolve(name))
     sources |= {name: _of_command(command) for name, command in interface.click_commands()}
     sources |= {name: _of_struct(kind) for name, kind in (*interface.config_structs(), *interface.bus_structs())}
     return {f"{name} {parameter}": describe(value) for name, pairs in sources.items() for parameter, value in pairs}
@@ -82,6 +86,5 @@ def load(path: Path) -> Defaults:
 if __name__ == "__main__":
     sys.path[0] = os.getcwd()
     output = DIRECTORY / f"{sys.argv[1]}.txt"
-    known = {row for path in DIRECTORY.glob("*.txt") if path != output for row in load(path).items()}
     rows = current(interface.load(RECORDS / output.name)).items()
-    output.write_text("".join(f"{key} = {value}\n" for key, value in rows if (key, value) not in known))
+    output.write_text("".join(f"{key} = {value}\n" for key, value in rows))

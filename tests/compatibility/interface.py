@@ -1,8 +1,8 @@
 """Describe the interface that a release promises to programs, and compare today's with it.
 
 The interface is a map from a name to its parameters. It covers what the manual offers: the Python API, the options of
-the pytest plugin, the commands, the config keys, the HTTP routes and the bus methods. Releases up to 0.6.0 also
-promised every name in kubus/api/, so their records have more. To record a release, run this in a checkout of it:
+the pytest plugin, the commands, the config keys, the HTTP routes and the bus methods. To record a release, run this in
+a checkout of it:
 
     PYTHONPATH=. python tests/compatibility/interface.py >tests/compatibility/releases/VERSION-COMMIT.txt
 
@@ -32,15 +32,8 @@ import msgspec
 Interface = dict[str, list[str]]
 NOT_CALLABLE = "-"
 
-# The manual offers the `__all__` of these modules, and these single names, each with its public members.
-PROMISED_MODULES = ("kubus", "bus")
-PROMISED_NAMES = (
-    "kubus.bus:Client",
-    *(f"runtime.actor:{name}" for name in ("Actor", "CannotServe", "Setup", "run")),
-    "actors.api.client:ApiClient",
-    "actors.api.errors:ApiError",
-)
-FIXTURE_CLASS = "kubus.testing.cluster:Cluster"  # only the members that the manual names; the fixture constructs it
+BUS_CLIENT = "kubus.bus:Client"  # the only public name beside `kubus.__all__` and `kubus.api_types`
+FIXTURE_CLASS = "kubus.testing.cluster:Cluster"  # only the fixture constructs it
 PYTHON_API_PAGE = Path("docs/reference/python-api.md")
 ROUTE_PAGES = (Path("docs/reference/kubelet.md"), *Path("docs").glob("*/monitoring.md"))
 KUBELET_PROXY = "/api/v1/nodes/w1/proxy"
@@ -116,18 +109,25 @@ def resolve(name: str) -> object:
 
 
 def python_api() -> Interface:
-    """Return the Python names that a new release promises, with the members of classes."""
-    documented = set(re.findall(r"`(?:async )?(\w+)[`(]", PYTHON_API_PAGE.read_text()))
-    names = [f"{module}:{name}" for module in PROMISED_MODULES for name in importlib.import_module(module).__all__]
-    names += PROMISED_NAMES
-    for name in list(names):
+    """Return the public Python names, with those members and constructors of classes that the manual shows."""
+    code = _code_in_manual()
+    shown = set(re.findall(r"\w+", code))
+    listed = set(re.findall(r"`(?:async )?(\w+)[`(]", PYTHON_API_PAGE.read_text()))
+    names = [*(f"kubus:{name}" for name in importlib.import_module("kubus").__all__), BUS_CLIENT, FIXTURE_CLASS]
+    found = {name: parameters(resolve(name)) for name in (*names, *_api_types())}
+    for name in names:
         if inspect.isclass(kind := resolve(name)):
-            members = _class_members(kind) | (_instance_attributes(kind) & documented)
-            names += [f"{name}.{member}" for member in members]
-    fixture = resolve(FIXTURE_CLASS)
-    members = (_class_members(fixture) | _instance_attributes(fixture)) & documented
-    names += [*(f"{FIXTURE_CLASS}.{member}" for member in members), *_api_types()]
-    return {name: parameters(resolve(name)) for name in sorted(names)} | {FIXTURE_CLASS: [NOT_CALLABLE]}
+            members = (_class_members(kind) & shown) | (_instance_attributes(kind) & listed)
+            found |= {f"{name}.{member}": parameters(resolve(f"{name}.{member}")) for member in members}
+            if not re.search(rf"\b{kind.__name__}\(", code):
+                found[name] = [NOT_CALLABLE]
+    return dict(sorted(found.items()))
+
+
+def _code_in_manual() -> str:
+    pages = [Path("README.md"), *(page for page in Path("docs").rglob("*.md") if "internals" not in page.parts)]
+    spans = [span for page in pages for span in re.findall(r"(?s)```.*?```|`[^`]+`", page.read_text())]
+    return "\n".join([*spans, *(file.read_text() for file in Path("examples").rglob("*.py"))])
 
 
 def _api_types() -> Iterator[str]:
@@ -155,7 +155,7 @@ def _is_kubus(kind: type) -> bool:
 
 def click_commands() -> list[tuple[str, click.Command]]:
     """Return each command and subcommand with its name in a record."""
-    found = [("command kubus", importlib.import_module("actors.cluster.cli").kubus)]
+    found = [("command kubus", importlib.import_module("kubus.cli.root").kubus)]
     for name, command in found:
         if isinstance(command, click.Group):
             context = click.Context(command)
@@ -178,15 +178,21 @@ def commands() -> Interface:
 
 
 def pytest_options() -> Interface:
-    """Return the flags, ini keys and fixtures of the pytest plugin. It adds some only while pytest starts."""
+    """Return the flags, ini keys and fixtures of the pytest plugin."""
+    fixtures = [name for name in vars(importlib.import_module("kubus.testing.plugin")) if name.startswith("kubus")]
+    return {"pytest plugin": ["*", *(f"{name}=" for name in sorted([*pytest_defaults(), *fixtures]))]}
+
+
+def pytest_defaults() -> dict[str, object]:
+    """Return the default of each flag and ini key of the plugin. It adds some only while pytest starts."""
     plugin = importlib.import_module("kubus.testing.plugin")
     with mock.patch.dict(os.environ, PYTEST_DISABLE_PLUGIN_AUTOLOAD="1", PYTEST_ADDOPTS=""):
         arguments = ["--noconftest", "--capture=no", "--assert=plain", "-c", os.devnull]
         config = importlib.import_module("_pytest.config")._prepareconfig(arguments, [plugin])
     config._ensure_unconfigure()
-    flags = [name for option in config._parser.getgroup("kubus").options for name in option.names()]
-    names = [name for name in (*vars(plugin), *config._parser._inidict) if name.startswith("kubus")]
-    return {"pytest plugin": ["*", *(f"{name}=" for name in sorted([*flags, *names]))]}
+    options = config._parser.getgroup("kubus").options
+    flags = {name: getattr(config.option, option.dest) for option in options for name in option.names()}
+    return flags | {name: config.getini(name) for name in config._parser._inidict if name.startswith("kubus")}
 
 
 def api_routes(version: str, paths: Iterable[str]) -> Interface:
@@ -229,7 +235,7 @@ def config_keys() -> Interface:
 
 
 def config_structs() -> Iterator[tuple[str, object]]:
-    return _structs("config", msgspec.inspect.type_info(importlib.import_module("actors.api.config").ClusterConfig))
+    return _structs("config", msgspec.inspect.type_info(importlib.import_module("kubus.api.config").ClusterConfig))
 
 
 def bus_methods() -> Interface:
@@ -268,11 +274,8 @@ def _fields(kind) -> list[str]:
 
 
 def load(path: Path) -> Interface:
-    """Read a record. It never changes, so promised names that it omits are in a supplement."""
     rows = (line.removesuffix(")").partition("(") for line in path.read_text().splitlines())
-    record = {name: names.split(", ") if names else [] for name, _, names in rows}
-    supplement = path.parent / "supplements" / path.name
-    return load(supplement) | record if supplement.exists() else record
+    return {name: names.split(", ") if names else [] for name, _, names in rows}
 
 
 if __name__ == "__main__":

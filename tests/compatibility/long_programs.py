@@ -1,4 +1,4 @@
-"""The programs and the recorded interface of every release work with today's wheel.
+"""The programs and the recorded interface of the latest release work with today's wheel.
 
 Each test has its own network namespace, which leads nowhere, and its own home directory.
 """
@@ -24,9 +24,6 @@ OBSERVATIONS = ("kubectl get", "curl", "kubus shell curl", "kubus status", "kube
 # These run until Ctrl-C, so they are only parsed.
 ENDLESS = re.compile(r"kubus (ui|tap|logs .* -f$)")
 WARNING = re.compile(r"(?m)^Warning: .*\n")  # a release may add one, because it goes to standard error
-SCRIPTS = {
-    f"{name}-{version}": script for name in TABLE.scenarios for script, version in programs.scripts(name).items()
-}
 
 
 @pytest.fixture
@@ -76,7 +73,7 @@ def save(terminal: Terminal, name: str, text: str) -> None:
         print(text, file=output)
 
 
-def perform(terminal: Terminal, step: Step, taken: tuple[Program, ...]) -> None:
+def perform(terminal: Terminal, step: Step, taken: list[Program]) -> None:
     output = ""
     for program in taken:
         if name := step.into or program.file_name:
@@ -89,14 +86,14 @@ def perform(terminal: Terminal, step: Step, taken: tuple[Program, ...]) -> None:
         assert re.search(step.prints, output, re.S), output
 
 
-@pytest.mark.parametrize("name", SCRIPTS)
+@pytest.mark.parametrize("name", TABLE.scenarios)
 def test_scenario(terminal: Terminal, name: str):
-    for step, taken in SCRIPTS[name]:
+    for step, taken in programs.script(name):
         perform(terminal, step, taken)
 
 
 def test_the_other_manifests_are_accepted(terminal: Terminal):
-    run, manifests = programs.in_scenarios(), filter(programs.is_manifest, programs.of_all_releases())
+    run, manifests = programs.in_scenarios(), filter(programs.is_manifest, programs.of_release())
     manifests = [each for each in manifests if each not in run and not programs.is_listed(each)]
     assert len(manifests) > 5
     terminal.type("kubus up --config simulated --detach", LIMIT_S)

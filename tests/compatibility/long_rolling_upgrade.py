@@ -18,6 +18,7 @@ from tests.support.real_tier import need_real
 
 pytestmark = [pytest.mark.long, pytest.mark.real, pytest.mark.timeout(900)]
 
+FIRST_WITH_ROSTER = "1.1.0"
 FIRST_THAT_RELAYS = "0.8.0"  # from this release on, a supervisor passes on the commands of other machines
 CONTROL_PLANE, WORKERS = ("m1", "m2", "m3"), ("w1", "w2")
 
@@ -134,7 +135,7 @@ def restart(host: Host, installation: releases.Installation, watched_from: Host)
     eventually(lambda: watched_from.run("kubus status"), f"{host.name} has caught up", 60)
 
 
-@pytest.mark.parametrize("version", [releases.LATEST])
+@pytest.mark.parametrize("version", ["1.0.0", releases.LATEST])
 def test_a_worker_learns_the_masters_that_came_after_it_and_keeps_them_in_a_rollback(tmp_path: Path, version: str):
     need_real()
     previous = releases.earlier(version, tmp_path)
@@ -149,7 +150,8 @@ def test_a_worker_learns_the_masters_that_came_after_it_and_keeps_them_in_a_roll
         for name in CONTROL_PLANE:
             restart(hosts[name], releases.current(), watched_from=hosts["m1"])
         add = f"kubus node add m4 --control-plane --address {hosts['m4'].address}"
-        assert "an earlier release still runs on w1" in hosts["m1"].run(add, status=1)
+        if is_older(version, FIRST_WITH_ROSTER):
+            assert "an earlier release still runs on w1" in hosts["m1"].run(add, status=1)
         restart(hosts["w1"], releases.current(), watched_from=hosts["m1"])
         cluster.survive_loss_of("m1")
         hosts["m4"].installation = releases.current()

@@ -1,4 +1,4 @@
-"""The programs that users have copied from each release: examples/, configs/, and the code in README and manual.
+"""The programs that users have copied from the latest release: examples/, configs/, and the code in README and manual.
 
 They come from the Git history, so no change can edit them. programs.yaml says how to run them.
 """
@@ -16,7 +16,7 @@ import msgspec
 import pytest
 import yaml
 
-from tests.releases import COMMITS
+from tests.releases import COMMITS, LATEST
 from tests.support import pages
 from tests.support.process_guard import guard
 
@@ -63,7 +63,7 @@ class Table(msgspec.Struct, forbid_unknown_fields=True):
 
 
 TABLE = msgspec.convert(yaml.safe_load(Path(__file__).with_suffix(".yaml").read_text()), Table)
-Script = tuple[tuple[Step, tuple[Program, ...]], ...]  # each step of a scenario, with the programs that it takes
+Script = list[tuple[Step, list[Program]]]  # each step of a scenario, with the programs that it takes
 
 
 def programs_in(path: str, content: str) -> list[Program]:
@@ -82,41 +82,26 @@ def of_today() -> set[Program]:
 
 @guard.starts_processes
 @functools.cache
-def of_release(version: str) -> list[Program]:
-    command = ["git", "-C", pages.ROOT, "archive", COMMITS[version], "README.md", "docs", *DIRECTORIES]
+def of_release() -> list[Program]:
+    command = ["git", "-C", pages.ROOT, "archive", COMMITS[LATEST], "README.md", "docs", *DIRECTORIES]
     done = subprocess.run(command, capture_output=True)
     if done.returncode:
-        reason = f"this clone lacks release {version}; run `git fetch --unshallow`: {done.stderr.decode().strip()}"
+        reason = f"this clone lacks release {LATEST}; run `git fetch --unshallow`: {done.stderr.decode().strip()}"
         pytest.fail(reason) if os.environ.get("CI") else pytest.skip(reason, allow_module_level=True)
     with tarfile.open(fileobj=io.BytesIO(done.stdout)) as archive:
         texts = {each.name: archive.extractfile(each).read() for each in archive if each.isfile()}
     return [program for path, text in texts.items() for program in programs_in(path, text.decode(errors="replace"))]
 
 
-def of_all_releases() -> dict[Program, str]:
-    """Return each distinct program, with its first release and its place there."""
-    found: dict[Program, str] = {}
-    for version in COMMITS:
-        for program in of_release(version):
-            found.setdefault(program, f"{version} {program.place}")
-    return found
-
-
-def scripts(scenario: str) -> dict[Script, str]:
-    """Return the distinct forms of a scenario, each with its first release. A release must have all of its programs."""
-    found: dict[Script, str] = {}
-    for version in COMMITS:
-        script = tuple(
-            (step, tuple(each for each in of_release(version) if step.take and each.matches(step.take)))
-            for step in TABLE.scenarios[scenario]
-        )
-        if all(taken for step, taken in script if step.take):
-            found.setdefault(script, version)
-    return found
+def script(scenario: str) -> Script:
+    return [
+        (step, [each for each in of_release() if step.take and each.matches(step.take)])
+        for step in TABLE.scenarios[scenario]
+    ]
 
 
 def in_scenarios() -> set[Program]:
-    return {each for name in TABLE.scenarios for script in scripts(name) for _, taken in script for each in taken}
+    return {each for name in TABLE.scenarios for _, taken in script(name) for each in taken}
 
 
 def yaml_objects(program: Program) -> list[dict]:

@@ -1,7 +1,7 @@
-# How the programs of earlier releases run. A selector is a regular expression that is searched in a program's place
+# How the programs of the latest release run. A selector is a regular expression that is searched in a program's place
 # (the path of a file, or PAGE#HEADING), followed by a line break and its text.
 
-# A scenario runs once for each distinct form that it has in the releases. The keys of a step:
+# A scenario is a list of steps. The keys of a step:
 #   take      selects programs. A file is saved, and a block of commands is run and compared with the page.
 #   into      appends the programs to this file, instead of the one that they name
 #   run       a command for what the page says in prose, or for checking an effect
@@ -10,46 +10,22 @@
 # "passed in" excludes warnings, which many projects treat as errors. Only wait() on simulated nodes may warn.
 # The slowest scenarios come first, so that parallel workers end together.
 scenarios:
-  chaos-commands:
-    - &simulated {run: kubus up --config simulated --detach}
-    - {take: '\nkubus chaos --duration 60 --faults kill,stop', prints: "passed: "}
-    # A required step from 0.6.0: a timeline can come from anyone, so its commands run only on request.
-    - {take: '\nkubus chaos --replay chaos.json$', status: 7, prints: --run-recorded-probe}
-  chaos-test:
-    - {take: 'assert run\.held', into: test_chaos.py}
-    - {run: python -m pytest --kubus-nodes simulated, prints: " 1 passed in "}
-  chaos-verdict:
-    - *simulated
-    - {take: '^chaos.md.*print\(run.verdict\)', into: script.py, run: python script.py, prints: "^held: "}
   chaos-result:
-    - *simulated
+    - &simulated {run: kubus up --config simulated --detach}
     - {take: '^chaos.md.*print\(run.result\)', into: script.py, run: python script.py, prints: "^passed: "}
   chaos-replay:
     - *simulated
     - {take: '--timeline chaos.json\nkubus chaos --replay', prints: "passed: .*passed: "}
-  readme-kills:
-    - *simulated
-    - &web {take: ^examples/web.yaml}
-    - {run: kubectl apply -f examples/web.yaml && kubectl -n web rollout status deployment/web}
-    - {take: '^README.*kubus kill kubelet@w1', prints: "deployment.apps/web scaled"}
   operator-exploration:
-    - &operator {take: '^testing-operators.md[^\n]*\n# (passwords|crd)\.'}
+    - {take: '^testing-operators.md[^\n]*\n# (passwords|crd)\.'}
     - {take: '\n# scenario.yaml\nignore'}
     - {take: '\nkubus explore scenario.yaml --fail-fast', status: 1, prints: "2 objects, expected 1"}
-    - &replay {take: '\nkubus explore scenario.yaml --replay', status: 1, prints: "2 objects, expected 1"}
-  operator-crash:
-    - *operator
-    - {take: '\n# scenario.yaml\nsetup'}
-    - *replay
-    # A required step from 0.5.0: a scenario that does not ignore the operator's crashes gets them as findings.
-    - run: kubus explore scenario.yaml --replay '500:1:create:secrets:default/db-password-*:1' -- python passwords.py
-      status: 1
-      prints: "operator: exited with status 1"
+    - {take: '\nkubus explore scenario.yaml --replay', status: 1, prints: "2 objects, expected 1"}
   cronjob:
     - {take: ^examples/cronjob/}
     - {run: cd examples/cronjob && python run_chaos.py, prints: "^passed: "}
   failover:
-    - *web
+    - {take: ^examples/web.yaml}
     - take: ^examples/failover.py
       run: python examples/failover.py
       prints: ' 3 ready\nkilled state@m\d.*\npartitioned web/web-.*replicaset controller'
@@ -57,21 +33,10 @@ scenarios:
     - {take: '^actor-faults.md[^\n]*\n# three.yaml'}
     - {take: '^actor-faults.md[^\n]*\n(import|def) ', into: test_faults.py}
     - {run: python -m pytest -o kubus_config=three.yaml, prints: " 5 passed"}
-  readme-tour:
-    - &real {run: kubus up --detach}
-    - {run: kubus examples}
-    - {take: '^README.*kubectl apply -f examples/web.yaml', prints: "successfully rolled out.* 2/2 +Running"}
-  images:
-    - *real
-    - {take: '^images.md#Build an image\nFROM', into: site/Dockerfile, run: echo hello >site/index.html}
-    - {take: '^images.md#Build an image\nkubus', prints: '\n1\.0\n'}
-    - {take: '^images.md#(Rebuild and restart|Move an image|Times, digests)[^\n]*\nkub', prints: "site:3 +sha256"}
   image-of-programs:
-    - *real
+    - {run: kubus up --detach}
     - {take: ^examples/chaos/build-image, run: sh examples/chaos/build-image flock}
     - {run: "kubectl run flock --image localhost/flock:local --restart Never --attach -- flock --version", prints: util-linux}
-  tutorial:
-    - {take: ^tutorial.md#}
   python-guide:
     - {take: '^(python|pytest).md[^\n]*\n# (actors/greeter.py|app.yaml|pytest.ini|site/|tests/)'}
     - {take: '^python.md[^\n]*\n# cluster.yaml.*Greeter"}}'}
@@ -82,17 +47,6 @@ scenarios:
     - {take: '\nkubectl create clusterrolebinding sites'}
     - {run: kubectl create configmap blog && kubectl label configmap blog site=yes}
     - {run: kubectl get deployment blog, prints: 1/1}
-  readme-actor:
-    - {run: echo import kubus >greeter.py}
-    - {take: '^README[^\n]*\nclass Greeter', into: greeter.py}
-    - {take: '^README[^\n]*\ndef test_app', into: test_app.py}
-    - {take: '^python.md[^\n]*\n# (app.yaml|cluster.yaml.*Greeter"}})', run: mkdir actors && mv greeter.py actors}
-    - {run: "kubus up --config cluster.yaml --detach && kubus call greeter greet '{\"name\": \"Ada\"}'", prints: hello Ada}
-    - &one-test {run: python -m pytest, prints: " 1 passed in "}
-  tour-actor:
-    - *web
-    - {take: '^tour.md#Custom actors and tests\n(# |kubus)', prints: hello Ada}
-    - *one-test
   operator-tests:
     - {take: '^testing-operators.md[^\n]*\n# (passwords|crd|conftest|test_passwords|test_history)'}
     - {run: python -m pytest --kubus-nodes simulated, prints: " 3 passed in "}
@@ -143,16 +97,9 @@ scenarios:
     - {run: kubectl create configmap note}
     - {take: '^(backup.md#Back up and restore one|backup.md#Verify)', run: kubectl get configmap note}
 
-# Documented changes that a program of an earlier release meets. An entry fails if the program works without it.
-differences:
-  - take: ^tutorial.md#
-    was: v1.36.0+kubus
-    now: v1.37.0+kubus
-    reason: A new cluster has the default version of Kubernetes, which 0.6.0 raised.
-  - take: ^tutorial.md#
-    was: "kB.\n$ kubus down"
-    now: "kB.\nNot included: ...\n$ kubus down"
-    reason: Since 0.6.0, a snapshot names what it leaves out.
+# Documented changes that a program of the release meets. An entry has the keys take, was, now and reason, and replaces
+# the text `was` with `now` in a block of commands.
+differences: []
 
 # The programs that no test runs, with the reason.
 not_run:

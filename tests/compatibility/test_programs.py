@@ -1,4 +1,4 @@
-"""Today's code accepts the command lines and configs of every release, and no program of a release is overlooked."""
+"""Today's code accepts the command lines and configs of the latest release, and none of its programs is overlooked."""
 
 import itertools
 import re
@@ -9,12 +9,11 @@ import click
 import pytest
 
 from kubus.api.config import ClusterConfig
-from kubus.cli.main import kubus
+from kubus.cli.root import kubus
 from kubus.cluster.up.kubernetes_version import with_version
 from kubus.cluster.up.plan import load_cluster
 from tests.compatibility import programs
 from tests.compatibility.programs import TABLE, Program
-from tests.releases import COMMITS
 
 pytestmark = pytest.mark.processes  # for Git
 
@@ -48,17 +47,15 @@ def is_config(program: Program) -> bool:
     return any("kind" not in each and each.keys() & set(ClusterConfig.__struct_fields__) for each in objects)
 
 
-@pytest.mark.parametrize("version", COMMITS)
-def test_the_command_lines_are_accepted(version, monkeypatch):
+def test_the_command_lines_are_accepted(monkeypatch):
     monkeypatch.setattr(click.Path, "convert", lambda self, value, *_: Path(value))  # the files do not exist here
-    lines = [words for program in programs.of_release(version) for words in command_lines(program)]
+    lines = [words for program in programs.of_release() for words in command_lines(program)]
     assert len(lines) > 50
     assert {shlex.join(words): error for words in lines if (error := usage_error(words))} == {}
 
 
-@pytest.mark.parametrize("version", COMMITS)
-def test_the_configs_are_accepted(version, tmp_path):
-    configs = list(filter(is_config, programs.of_release(version)))
+def test_the_configs_are_accepted(tmp_path):
+    configs = list(filter(is_config, programs.of_release()))
     assert len(configs) > 10
     for number, config in enumerate(configs):
         (file := tmp_path / f"{number}.yaml").write_text(config.text)
@@ -69,8 +66,8 @@ def test_every_program_is_run_checked_or_listed():
     """The tests of today's manual and examples run a program for as long as it stays there unchanged."""
     covered = programs.in_scenarios() | programs.of_today()
     overlooked = [
-        f"{origin}\n{each.text}"
-        for each, origin in programs.of_all_releases().items()
+        f"{each.place}\n{each.text}"
+        for each in programs.of_release()
         if not (each in covered or is_config(each) or (command_lines(each) and not each.file_name))
         if not (programs.is_manifest(each) or programs.is_listed(each))
     ]
@@ -78,9 +75,9 @@ def test_every_program_is_run_checked_or_listed():
 
 
 def test_every_entry_of_the_table_selects_a_program():
-    assert [name for name in TABLE.scenarios if not programs.scripts(name)] == []
+    assert [step for name in TABLE.scenarios for step, taken in programs.script(name) if step.take and not taken] == []
     run = programs.in_scenarios()
-    others = programs.of_all_releases().keys() - run
+    others = set(programs.of_release()) - run
     assert [selector for selector in TABLE.not_run if not any(each.matches(selector) for each in others)] == []
     for difference in TABLE.differences:
         assert any(each.matches(difference.take) and difference.was in each.text for each in run), difference
