@@ -12,6 +12,7 @@ workload = kubus.Workload(
     write=lambda db, value: db.sadd("values", value),
     read=lambda db: db.smembers("values"),
     failures=(redis.ReadOnlyError,),  # a replica refuses writes
+    waive=["fresh-reads"],  # and lags behind the primary
 )
 faults: dict = {"faults": ["partition"], "leader": lambda db: db.role()[0] == b"master", "fault_duration_s": 15}
 with kubus.temporary_cluster(nodes="real") as cluster:

@@ -228,7 +228,7 @@ class FaultMethods(AsyncConnection):
         endpoint_lag_s: float | None = None,
         overlap: bool = False,
         recovery_timeout_s: float | None = None,
-        thorough: bool = False,
+        thorough: bool | None = None,
         timeout_s: float | None = None,
     ) -> Timeline:
         """Inject faults, and return the timeline, which is true if the test has passed. See docs/guides/chaos.md.
@@ -237,7 +237,7 @@ class FaultMethods(AsyncConnection):
         `fault_duration_s`, and `overlap` allows two at once. They strike the named `actors`, or the Pods in `namespace`
         that `pods` selects by label. `targets` says which of these, such as "one", and `leader` identifies the leader.
         `peers` and `ports` restrict network faults. In a rollout, a deleted Pod gets requests for `endpoint_lag_s`.
-        With `thorough`, crashes of all members and losses of power follow the default faults of a workload.
+        Unless `thorough` is false, the default faults of a workload also crash all members and cut their power.
 
         Meanwhile, a `workload` writes and reads, and `traffic` sends HTTP requests. A `probe` is a command, URL or
         function. It may fail for `gap_s`, and an attempt may take `probe_timeout_s`. `on_event` receives each event.

@@ -11,6 +11,7 @@ ambush         kills containers when they change their files
 stress_worker  the program that uses a container's CPU time and memory
 packets        drops, delays and throttles packets
 power_loss     halts a Pod, and discards what it has not synced
+torn_write     leaves its last write incomplete
 disks          stalls, throttles and fills virtual disks
 stall_worker   the program that keeps a virtual disk stalled
 queues         the queues of delayed and throttled packets

@@ -216,7 +216,7 @@ def _apply(target: Target, request: HoldFaultRequest) -> AbstractAsyncContextMan
         case Stress():
             return containers.stress(target, effect)
         case PowerLoss():
-            return power_loss.cut_power(target)
+            return power_loss.cut_power(target, effect)
         case StallDisk() | SlowDisk() | FillDisk():
             return disks.disturb(target, effect)
         case FailDns():

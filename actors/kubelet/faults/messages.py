@@ -16,6 +16,7 @@ MAX_DISK_IOPS, MAX_DISK_BYTES_S = 10_000, 2**30  # a higher limit cannot be told
 SPARED_VOLUME = "could not lose power, because it is no virtual disk"  # in evidence, after "volume NAME"
 WRITE_BACK = "the kernel writes unsynced data back after"  # in evidence, before "N s"
 SPARED_RENAMES = "hides a missing fsync before a rename, because it has ext4's auto_da_alloc"  # after "volume NAME"
+TORN = "the last write was torn in"  # in evidence, before the name of a file
 KILLED_AS = "killed as it"  # in evidence, before a change of a file
 PORTS_IN_USE = "the ports had traffic"  # in evidence, once a fault has met other packets than the kubelet's own
 SANDBOX_STOPPED = "the Pod's sandbox has stopped"  # a NOT_RUNNING after which a fault continues in the next sandbox
@@ -123,6 +124,7 @@ class PowerLoss(_Effect, frozen=True, tag="power-loss"):
     """Halt the Pod without closing its connections, and discard the unsynced writes of its virtual disks."""
 
     whole_node: bool = False  # also accept a Pod that has no virtual disk or no network of its own
+    torn: bool = False  # keep a part of the Pod's last write, if that appends to a file
 
 
 class StallDisk(_Effect, frozen=True, tag="disk-stall"):

@@ -1,7 +1,7 @@
 """Cuts the power of a Pod. The order of the steps keeps it from doing what a machine without power cannot do.
 
 1. Its processes are frozen, so none can acknowledge or sync a write, or react to a later step.
-2. Its packets are dropped, so the FIN and RST of its closing sockets do not leave.
+2. Its packets are dropped, so the FIN and RST of its closing sockets do not leave. A write can now be torn.
 3. Its processes are killed, and its virtual disks are shut down, which discards what was not synced.
 4. When the fault ends, its sandbox is stopped, because the closed sockets would still retransmit their FIN.
 
@@ -11,10 +11,18 @@ the guard reverts steps 1 and 2. No process can run on a disk that was shut down
 
 import asyncio
 from collections.abc import AsyncIterator, Iterator, Sequence
-from contextlib import AbstractAsyncContextManager, AsyncExitStack, ExitStack, asynccontextmanager, suppress
+from contextlib import (
+    AbstractAsyncContextManager,
+    AsyncExitStack,
+    ExitStack,
+    asynccontextmanager,
+    contextmanager,
+    suppress,
+)
+from functools import partial
 from pathlib import Path
 
-from kubus.actors.kubelet.faults import containers
+from kubus.actors.kubelet.faults import containers, torn_write
 from kubus.actors.kubelet.faults.disks import PodDisk, disks_of, select_disks
 from kubus.actors.kubelet.faults.guard import SharedContexts, reverting
 from kubus.actors.kubelet.faults.messages import SPARED_RENAMES, SPARED_VOLUME, WRITE_BACK, HoldFaultRequest, PowerLoss
@@ -27,6 +35,7 @@ from kubus.actors.kubelet.pods.pod_workers.reported import wait_until_reported_u
 from kubus.actors.kubelet.volumes.claims import claim_volumes
 from kubus.actors.kubelet.volumes.disk_recovery import unpowered_pods
 from kubus.bus import RemoteError
+from kubus.node.machine import read_text_or_empty
 from kubus.runtime import environment
 from kubus.runtime.linux.loop import UNSYNCED_RENAMES
 from kubus.runtime.system import deletion
@@ -47,12 +56,12 @@ def check(target: Target, effect: PowerLoss) -> None:
         target.require_own_network()
 
 
-def cut_power(target: Target) -> AbstractAsyncContextManager[Observer]:
-    return _outages.using(pods.uid(target.pod), _outage(target))
+def cut_power(target: Target, effect: PowerLoss) -> AbstractAsyncContextManager[Observer]:
+    return _outages.using(pods.uid(target.pod), _outage(target, effect))
 
 
 @asynccontextmanager
-async def _outage(target: Target) -> AsyncIterator[Observer]:
+async def _outage(target: Target, effect: PowerLoss) -> AsyncIterator[Observer]:
     uid, disks, sandbox = pods.uid(target.pod), disks_of(target), target.runtime.ready_sandbox
     if sandbox is None:
         raise RemoteError("the Pod has no sandbox yet", kind=NOT_RUNNING)
@@ -68,7 +77,10 @@ async def _outage(target: Target) -> AsyncIterator[Observer]:
             outage.callback(_halted.remove, uid)
             await _wait_for_other_users(target, disks)
             if not pods.is_host_network(target.pod):
+                tears = effect.torn and all(_users_of(target, disk) <= {uid} for disk in disks)
+                await asyncio.sleep(torn_write.BACKLOG_S * tears)
                 await outage.enter_async_context(_disconnected(target))
+                volumes += filter(None, [await _tear(cgroups, disks)] if tears else ())
             await asyncio.to_thread(_kill_and_shut_down, cgroups, disks)
             outage.push_async_callback(_reboot, target, sandbox.sandbox.id)
             target.node.files.refresh_volumes(uid)
@@ -100,24 +112,57 @@ async def _frozen(target: Target) -> AsyncIterator[list[Path]]:
     cgroups = [
         containers.container_cgroup(target, each.container, "freezer") for each in target.runtime.running_containers()
     ]
-    name, frozen, thawed = (
-        ("cgroup.freeze", "1", "0") if containers.is_unified() else ("freezer.state", "FROZEN", "THAWED")
-    )
+    name, frozen, thawed = _freezer()
     thaw = [
         ["sh", "-c", f'echo {thawed} 2>&- >"$0" || test ! -e "$0" || echo cannot thaw "$0" >&2', str(cgroup / name)]
         for cgroup in cgroups
     ]
     async with reverting(target.record.with_suffix(".thaw"), thaw):
-        for cgroup in cgroups:
-            with suppress(FileNotFoundError):  # the container has exited
-                (cgroup / name).write_text(frozen)
+        _set_freezer(cgroups, frozen)
         yield cgroups
 
 
+def _freezer() -> tuple[str, str, str]:
+    """Return the name of a cgroup's file, and the values that freeze and thaw it."""
+    return ("cgroup.freeze", "1", "0") if containers.is_unified() else ("freezer.state", "FROZEN", "THAWED")
+
+
+def _set_freezer(cgroups: Sequence[Path], value: str) -> None:
+    for cgroup in cgroups:
+        with suppress(FileNotFoundError):  # the container has exited
+            (cgroup / _freezer()[0]).write_text(value)
+
+
+def _are_frozen(cgroups: Sequence[Path]) -> bool:
+    name, line = ("cgroup.events", "frozen 1") if containers.is_unified() else ("freezer.state", "FROZEN")
+    return all(line in read_text_or_empty(cgroup / name).splitlines() for cgroup in cgroups if cgroup.exists())
+
+
+@contextmanager
+def _thawed(cgroups: Sequence[Path]) -> Iterator[None]:
+    _, frozen, thawed = _freezer()
+    try:
+        _set_freezer(cgroups, thawed)
+        yield
+    finally:
+        _set_freezer(cgroups, frozen)
+
+
+async def _tear(cgroups: Sequence[Path], disks: Sequence[PodDisk]) -> str:
+    with ExitStack() as stack:
+        roots = [stack.enter_context(opened).root for disk in disks if (opened := disk.open())]
+        return await torn_write.tear_next_write(roots, partial(_are_frozen, cgroups), partial(_thawed, cgroups))
+
+
+def _users_of(target: Target, disk: PodDisk) -> set[str]:
+    markers = KubeletPaths(target.record.parents[1]).volume_in_use_marker_files(disk.image.parent.name)
+    return {marker.parents[1].name for marker in markers}
+
+
 async def _wait_for_other_users(target: Target, disks: Sequence[PodDisk]) -> None:
-    paths, deadline_s = KubeletPaths(target.record.parents[1]), environment.monotonic() + SHARED_DISK_WAIT_S
+    deadline_s = environment.monotonic() + SHARED_DISK_WAIT_S
     for disk in disks:
-        while {marker.parents[1].name for marker in paths.volume_in_use_marker_files(disk.image.parent.name)} - _halted:
+        while _users_of(target, disk) - _halted:
             if environment.monotonic() > deadline_s:
                 message = f"another Pod uses volume {disk.volume}; select all of its Pods, which must be on one node"
                 raise RemoteError(message, kind=FAILED)

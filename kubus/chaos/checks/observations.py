@@ -117,6 +117,7 @@ class WorkloadRecord(msgspec.Struct):
     unexplained: str = ""  # a lasting slowdown, or errors of members that had also refused before or are new
     baseline: list[Behavior] = []  # how each member and route answered before the faults
     has_read: bool = True
+    checks: list[str] = []  # the built-in ones that it has
 
 
 class Outcome(StrEnum):
@@ -189,8 +190,12 @@ class Observations(msgspec.Struct):
     pod_starts: list[tuple[float, float]] | None = None
     unbegun: list[str] = []  # the faults that the user's code has built during a recording, and has not entered
     untested: list[str] = []  # what a pass does not cover, each with the way to test it
-    kept_promise: Promise | None = None  # in a thorough test, the last one after whose steps all checks have held
+    kept_promise: Promise | None = None  # only in the timelines of 1.1.0
     load: list[tuple[float, float]] = []  # times, each with the machine's runnable threads for each core
+    checked_steps: int = 0  # how many of the first steps were followed by checks that all held
+    waived: list[str] = []  # the names of the promises that the store does not make
+    no_power_loss: str = ""  # why a default test of a store could not cut the power
+    simulated_pods: list[str] = []  # the names of the application's Pods that run no program
 
     def proofs(self) -> dict[int, Event]:
         """Return the proof of each step that has one. A step that strikes Pods in turn has an event for each."""

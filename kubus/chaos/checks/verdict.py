@@ -19,7 +19,13 @@ from kubus.chaos.checks.observations import (
     CustomActorRecord,
     Observations,
 )
-from kubus.chaos.checks.promises import list_promises, name_broken_promise
+from kubus.chaos.checks.promises import (
+    advise_waiver,
+    describe_missing_power_loss,
+    list_promises,
+    list_untested_promises,
+    name_broken_promise,
+)
 from kubus.chaos.checks.starvation import application_delays, missed_deadlines
 from kubus.chaos.checks.workload import account_for_probe, account_for_workload
 from kubus.chaos.faults import NOT_WATCHED, ONLY_DELETED, OUTLASTED_GRACE, ApplicationFault, FailpointFault
@@ -28,7 +34,7 @@ from kubus.chaos.web.account import account_for_traffic
 from kubus.verdict import Evidence, Verdict, counted, decide
 
 MAX_LISTED_OBJECTS = 5  # maximum number of objects to list by name
-MAX_TALLIED_FAULTS = 10  # distinct ones; a thorough test has nine
+MAX_TALLIED_FAULTS = 12  # distinct ones; a default test of a store has ten
 SKIPPED = "skipped: "
 # What a result depends on, in the evidence of a fault
 POWER_LOSS_CONDITION = re.compile(rf"volume \S+ (?:{SPARED_VOLUME}|{SPARED_RENAMES})|{WRITE_BACK} \S+ s")
@@ -47,6 +53,9 @@ def evaluate_timeline(timeline: Observations) -> Verdict:
     outcome = "failed" if failures else "inconclusive" if doubts else "passed"
     if failures:
         failures[:0] = name_broken_promise(timeline)
+    if (missing := describe_missing_power_loss(timeline)) and (texts := failures or doubts or work):
+        first, newline, rest = texts[0].partition("\n")
+        texts[0] = f"{first} ({missing}){newline}{rest}"
     if timeline.repeats and (texts := failures or doubts or work):
         texts.append(f"{outcome} in {timeline.repeats.count(outcome)} of {counted(len(timeline.repeats), 'run')}")
     anomalies = timeline.workload.check.anomalies if timeline.workload else ()
@@ -57,6 +66,7 @@ def evaluate_timeline(timeline: Observations) -> Verdict:
     has_only_skipped = not failures and all(text.startswith(SKIPPED) for text in doubts)
     sections = {
         "Promises": list_promises(timeline, "passed" if has_only_skipped else outcome),
+        "If the store does not make this promise": advise_waiver(timeline) if failures else (),
         "Tested": tally_faults(faults or ()) if outcome == "passed" else (),
         "Not tested": tuple(untested),
         "Notes": tuple(notes),
@@ -131,13 +141,12 @@ def account_for_steps(timeline: Observations) -> Account:
         conditions.add(f"a Pod was {ONLY_DELETED}")
     if aimed := sum(KILLED_AS in event.text for event in timeline.events):
         conditions.add(f"a Pod was also crashed at {counted(aimed, 'kind')} of change of its files")
-    untested = list(timeline.untested)
+    untested = [*timeline.untested, *list_untested_promises(timeline)]
     if slow := next((event.text for event in timeline.events if OUTLASTED_GRACE in event.text), ""):
         untested.append(f"a complete shutdown, because {slow.partition(f'; {NOT_WATCHED}')[0]}")
     if missed := next((event.text for event in timeline.events if NOT_WATCHED in event.text), ""):
         untested.append(f"crashes at changes of files, because {missed[missed.index(NOT_WATCHED) :]}")
-    unbegun = [f"{name}: the fault never began, because it needs a `with` block" for name in timeline.unbegun]
-    (conditions.update if timeline.steps else doubts.extend)(unbegun)
+    doubts += [f"{name}: the fault never began, because it needs a `with` block" for name in timeline.unbegun]
     return Account(doubts=tuple(doubts), notes=(*sorted(conditions), *timeline.notes), untested=tuple(untested))
 
 
@@ -149,7 +158,16 @@ def account_for_pods(timeline: Observations) -> Account:
     notes = tuple(
         f"{pod} exited with an error {counted(count, 'time')}" for pod, count in exits.most_common(MAX_LISTED_OBJECTS)
     )
-    return Account(("recovered (without a workload, no data was checked)",) * (not timeline.interrupted), notes=notes)
+    work = ("recovered (without a workload, no data was checked)",) * (not timeline.interrupted)
+    return Account(work, doubts=tuple(_describe_simulated_pods(timeline)), notes=notes)
+
+
+def _describe_simulated_pods(timeline: Observations) -> Iterator[str]:
+    """They can serve in a test of something else: of a custom actor, or of what a recording's own code asserts."""
+    has_other_subject = timeline.selected_roles or timeline.workload or timeline.is_scripted
+    is_subject = (timeline.pods or _subject(timeline)[1] is account_for_pods) and not has_other_subject
+    if is_subject and (pods := timeline.simulated_pods):
+        yield f"{counted(len(pods), 'Pod')} under test ran no program, because the node of {pods[0]} is simulated"
 
 
 def account_for_cluster(timeline: Observations) -> Account:
@@ -188,12 +206,15 @@ def account_for_custom_actors(timeline: Observations) -> Account:
     writes, calls = sum(actor.writes for actor in actors), sum(actor.calls for actor in actors)
     work = (f"made {counted(writes, 'write')}",) * bool(writes) + (f"answered {counted(calls, 'call')}",) * bool(calls)
     judged = [actor for actor in timeline.custom_actors if actor.is_judged]
-    notes = tuple(f"{actor.name} may be stuck: {text}" for actor in judged for text in actor.unfinished_keys)
-    notes += ("such work fails a test that has a recovery timeout",) * bool(notes)
-    notes += tuple(_describe_struck_actor(actor) for actor in judged if not actor.is_selected)
+    notes = tuple(_describe_struck_actor(actor) for actor in judged if not actor.is_selected)
+    unfinished = [
+        f"{actor.name} may be stuck: {text}; if it may take so long, set stuck_after_s"
+        for actor in judged
+        for text in actor.unfinished_keys
+    ]
     problems = [problem for actor in timeline.custom_actors for problem in _custom_actor_problems(actor)]
     errors = tuple(text for text, is_delay in problems if not is_delay)
-    account = Account(work, errors, tuple(_custom_actor_doubts(timeline)), notes)
+    account = Account(work, errors, (*_custom_actor_doubts(timeline), *unfinished), notes)
     return account.plus(missed_deadlines(timeline, (text for text, is_delay in problems if is_delay)))
 
 

@@ -57,8 +57,6 @@ def _describe_unjudged(workload: WorkloadRecord, history: History, outage: Outag
     if refusing := [each for each in workload.baseline if each.error_share == 1]:
         names, kinds = sorted({each.member for each in refusing}), sorted({each.kind for each in refusing})
         yield f"{', '.join(names)} refused every {' or '.join(kinds)} before the faults"
-    if workload.check.stale:
-        yield f"the checks allow {counted(len(workload.check.stale), 'stale read')}"
 
 
 def account_for_probe(timeline: Observations) -> Account:

@@ -370,6 +370,8 @@ class PodFault(msgspec.Struct, frozen=True, omit_defaults=True, tag_field="fault
             case FailDns():
                 verb = "fail" if effect.answer == "error" else "falsify"
                 return f"{verb} DNS queries for {', '.join(effect.patterns) or 'all names'} in"
+            case PowerLoss(torn=True):
+                return "tear the last write and cut the power of"
             case PowerLoss():
                 return "cut the power of" + " the nodes of" * (effect.whole_node and not self.pods.all_namespaces)
             case StallDisk() | FillDisk():
@@ -499,11 +501,22 @@ class InvalidFaultsError(ValueError):
 
 
 class Promise(StrEnum):
-    """What a store can promise to survive, from the weakest to the strongest."""
+    """What a store can promise: the faults that it survives, from the weakest to the strongest, and its reads."""
 
     ONE_CRASH = "one crash"
     CRASH_OF_ALL = "a crash of all members"
     POWER_LOSS = "a loss of power"
+    FRESH_READS = "fresh reads"
+
+
+# The names by which a store declares that it does not make a promise
+WAIVERS = {"fresh-reads": Promise.FRESH_READS, "power-loss": Promise.POWER_LOSS, "crash-of-all": Promise.CRASH_OF_ALL}
+
+
+def waived_promises(names: Iterable[str]) -> set[Promise]:
+    """A loss of power is also a crash of all members."""
+    promises = {WAIVERS[name] for name in names if name in WAIVERS}
+    return promises | {Promise.POWER_LOSS} if Promise.CRASH_OF_ALL in promises else promises
 
 
 class ScheduledFault(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -518,7 +531,7 @@ class ScheduledFault(msgspec.Struct, frozen=True, omit_defaults=True):
     block: str = ""  # the description of the user's block that has held this fault of actors in a recording
     strikes: Literal[1, 2] = 1  # how often a step that takes each Pod in turn strikes one before it takes the next
     aims_at_files: bool = False  # whether such a step begins with crashes of one Pod at the changes of its files
-    promise: Promise | None = None  # that the step tests, in a thorough test
+    promise: Promise | None = None  # that the step tests, in a default test of a store
 
     def __str__(self) -> str:
         return self.block or str(self.fault) + TWICE * (self.strikes > 1)

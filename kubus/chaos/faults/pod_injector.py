@@ -89,14 +89,6 @@ class PodInjector:
             if fault.effect == NODE_POWER_LOSS:
                 await self._check_any_pod_has_disk(fault)
 
-    async def can_inject(self, fault: PodFault) -> bool:
-        """Return whether `validate` accepts a fault. Raises BusError."""
-        try:
-            await self.validate([fault])
-        except InvalidFaultsError:
-            return False
-        return True
-
     async def _check_any_pod_has_disk(self, fault: PodFault) -> None:
         """Without a virtual disk, no write could be lost, and a pass would mean nothing."""
         refusals = []

@@ -18,7 +18,7 @@ from msgspec.structs import replace
 from kubus.chaos.history.linearizability import SearchLimitError, find_counterexample
 from kubus.chaos.history.operations import History, Kind, Operation, Status, is_route, is_set_read
 from kubus.chaos.history.staleness import StaleRead, stale_register_reads, stale_set_reads
-from kubus.chaos.history.temporary_loss import cut_register_reads, temporary_losses
+from kubus.chaos.history.temporary_loss import cut_register_reads, temporary_losses, without_cut_answers
 from kubus.verdict import counted
 
 MIN_OPERATIONS = 10  # with fewer acknowledged writes, or reads for linearizability, a pass would say next to nothing
@@ -176,7 +176,8 @@ class _Checker:
         reads = sum(not read.final for each in self._objects.values() for read in each.reads)
         if reads < self._min_operations:
             yield f"the application answered only {counted(reads, 'read')}, of {self._min_operations} required"
-        if stale := self._stale_in_set:
+        operations = self._objects[None].operations if self._stale_in_set else []
+        if stale := without_cut_answers(self._stale_in_set, filter(is_set_read, operations), self._restarts):
             read, (missed, *_), *_ = max(stale, key=lambda each: each.read.start_s - each.missing[0].end_s)
             summary = (
                 f"{len(stale)} of {counted(reads, 'read')} were stale, by up to {read.start_s - missed.end_s:.3g} s"
@@ -261,9 +262,10 @@ BUILT_IN_CHECKS = {
     "linearizable": _Checker.find_nonlinearizable,
     "fresh": _Checker.find_stale,
 }
-SET_CHECKS = ("lost", "invented", "duplicated", "agree")
+SET_CHECKS = ("lost", "invented", "duplicated", "agree", "fresh")
 QUEUE_CHECKS = ("lost", "invented", "duplicated")
 REGISTER_CHECKS = ("lost", "invented", "agree", "linearizable")
+FRESHNESS_CHECKS = ("fresh", "linearizable")
 
 
 def validate_checks(checks: Sequence[Check]) -> None:

@@ -5,6 +5,7 @@ a crash may have cut the answer short. The second also applies to a register tha
 """
 
 import bisect
+import math
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from operator import attrgetter
@@ -14,6 +15,7 @@ from kubus.chaos.history.operations import History, Operation, Status, is_route
 from kubus.chaos.history.staleness import StaleRead
 
 NEAR_S = 3.0  # longer than a reader rests, and than it takes to notice a restart
+ROUTE_RESTART_S = 10.0  # from a crash until the Pod runs again, including the time for which a test keeps it down
 
 _by_start = attrgetter("start_s")
 
@@ -45,6 +47,30 @@ def temporary_losses(
         )
         if (is_repeated or not members.may_have_crashed_near(read)) and (writes := members.kept_by_nobody(suspect)):
             yield TemporaryLoss(read, writes)
+
+
+def without_cut_answers(
+    stale: Sequence[StaleRead], reads: Iterable[Operation], restarts: Iterable[tuple[str, float]]
+) -> list[StaleRead]:
+    """Omit each single stale read that was a member's last answer before a crash, which may have cut it short."""
+    by_client = defaultdict(list)
+    for read in sorted((each for each in reads if not each.final), key=_by_start):
+        by_client[read.client].append(read)
+    known, restarts = {(each.read.client, each.read.start_s) for each in stale}, list(restarts)
+
+    def may_be_cut(read: Operation) -> bool:
+        own = by_client[read.client]
+        index = bisect.bisect_left(own, read.start_s, key=_by_start)
+        if any((each.client, each.start_s) in known for each in own[max(index - 1, 0) : index + 2] if each is not read):
+            return False
+        next_failed = any(each.status is not Status.ACKNOWLEDGED for each in own[index + 1 : index + 2])
+        # Behind a route, the next read is answered by another Pod, long before the crashed one has started again.
+        until_s = own[index + 1].end_s + NEAR_S if index + 1 < len(own) else math.inf
+        until_s += ROUTE_RESTART_S * is_route(read.member)
+        crashed = {member for member, at_s in restarts if read.start_s < at_s < until_s}
+        return next_failed or read.member in crashed or bool(crashed and is_route(read.member))
+
+    return [each for each in stale if not may_be_cut(each.read)]
 
 
 def cut_register_reads(history: History) -> list[Operation]:

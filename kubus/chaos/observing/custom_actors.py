@@ -24,7 +24,7 @@ REQUEST_TIMEOUT_S = 1.0  # the actor may be paused
 RECOVERY_TIMEOUT_S = 30.0  # after the last fault; twice the time for which a dead leader's Lease stays valid
 RESTARTED_WORK_TIMEOUT_S = 5.0  # the part of that time for which an actor that serves and has no retries may be idle
 # The default of `stuck_after_s` suits a warning, but a correct reconcile can wait longer, for example for a rollout.
-# A test without a stated limit waits this long. It then fails for a deadlock, and only names other unfinished work.
+# A test without a stated limit waits this long. It then fails for a deadlock, and is inconclusive for other work.
 SLOW_WORK_TIMEOUT_S = 120.0
 
 

@@ -5,7 +5,6 @@ from collections import Counter
 from collections.abc import Sequence
 from contextlib import suppress
 
-from kubus.actors.kubelet.faults.messages import PowerLoss
 from kubus.api.client import ApiClient
 from kubus.api.errors import ApiError, none_if_not_found
 from kubus.api.meta import Object
@@ -13,14 +12,15 @@ from kubus.api.objects.pods import is_ready, is_terminal, is_terminating, phase
 from kubus.api.selectors import parse_label_selector
 from kubus.bus import BusError
 from kubus.chaos.checks.observations import extend_limit_s
-from kubus.chaos.faults import RECOVERY_TIMEOUT_S, CrashPods, Fault, PodFault, PodSelection, Promise, sides_of
-from kubus.chaos.faults.pod_selection import has_claim, list_pods, matching_pods
+from kubus.chaos.faults import RECOVERY_TIMEOUT_S, Fault, PodSelection, sides_of
+from kubus.chaos.faults.pod_selection import list_pods, matching_pods
 from kubus.chaos.faults.pods import explain_selection, longest_back_off_s, working_pods
 from kubus.chaos.faults.processes import event_loop_time
 from kubus.chaos.observing.crashes import CrashCollector
 from kubus.chaos.recording.observer import NotSteady, Observer
 from kubus.chaos.recording.timeline import TimelineRecorder
 from kubus.diagnosis.model import subject_of
+from kubus.diagnosis.observations import is_simulated
 from kubus.diagnosis.reader import Diagnostician, list_workloads
 
 POLL_INTERVAL_S = 0.2
@@ -177,7 +177,6 @@ class PodObserver(Observer):
         self._check, self._recorder, self._timeline = check, recorder, recorder.timeline
         self._min_uptime_s = min_uptime_s
         self._crashes = CrashCollector(api, recorder)
-        self._has_claims = False
         self._seen: set[str] = set()  # the names of Pods
         self._present: set[str] = set()
 
@@ -189,7 +188,7 @@ class PodObserver(Observer):
             self._crashes.ignore(pods := await self._check.list_pods())
         except ApiError as error:
             raise NotSteady(f"cannot list the Pods: {error.message}") from error
-        self._has_claims = any(map(has_claim, pods))
+        self._timeline.simulated_pods = [pod["metadata"]["name"] for pod in pods if is_simulated(pod)]
         self._timeline.applications = self._check.workloads
 
     async def run(self) -> None:
@@ -218,27 +217,16 @@ class PodObserver(Observer):
     async def watch_for_relapse(self) -> None:
         await self._wait(0.0)  # the workload's own limit counts from the recovery of its Pods
 
-    async def check_promise(self, promise: Promise) -> bool:
-        return await self._wait(self._min_uptime_s)
+    async def check_steps(self, count: int, *, ends_promise: bool) -> bool:
+        return await self._wait(self._min_uptime_s * ends_promise)
 
     async def settle(self) -> None:
+        if self._timeline.workload and self._timeline.workload.check.anomalies:  # the test has stopped early
+            await self._look()
+            return
         if self._check.workloads:
             self._recorder.report_progress("for the application to recover")
         await self._wait(self._min_uptime_s)
-
-    async def finish(self) -> None:
-        timeline = self._timeline
-        if any(step.promise for step in timeline.steps):
-            return
-        # Only a default test, which is the one that takes each Pod in turn, can be made thorough.
-        is_default = any(step.strikes_in_turn for step in timeline.steps)
-        if is_default and len(self._present) > 1 and not any(_crashes_a_majority(s.fault) for s in timeline.steps):
-            timeline.untested.append("a crash of all members, or of a majority; add --thorough")
-        if is_default and self._has_claims and not any(step.aims_at_files for step in timeline.steps):
-            timeline.untested.append("crashes in the middle of a flush, a compaction or a shutdown; add --thorough")
-        if timeline.workload and self._has_claims and not any(isinstance(s.effect, PowerLoss) for s in timeline.steps):
-            remedy = "add --thorough" if is_default else "add the fault power-loss"
-            timeline.untested.append(f"a loss of power, which reveals a missing fsync; use virtual disks, and {remedy}")
 
     async def _wait(self, min_uptime_s: float) -> bool:
         timeline = self._timeline
@@ -248,12 +236,6 @@ class PodObserver(Observer):
         if self._check.follows_changes and not timeline.unreplaced:
             timeline.retired = sorted(self._seen - self._present)
         return not timeline.unreplaced
-
-
-def _crashes_a_majority(fault: Fault) -> bool:
-    if not (isinstance(fault, PodFault) and isinstance(fault.effect, CrashPods)):
-        return False
-    return fault.pods.part in ("", "majority") and fault.pods.count is None
 
 
 def _find_shortfall(expected: Counter[str], ready: Counter[str]) -> tuple[str, str] | None:

@@ -82,8 +82,14 @@ class RecordingSettings(msgspec.Struct, frozen=True, kw_only=True):
         timeline.pods, timeline.actors = self.selected_pods, list(self.actors)
         timeline.leader = self.leader if isinstance(self.leader, str) else ""
         timeline.probe, timeline.omitted_probe = describe_probe(self.probe), self.omitted_probe
+        timeline.waived = self.waived
         timeline.gap_s, timeline.probe_timeout_s = self.gap_s, self.probe_timeout_s
         timeline.recovery_timeout_s, timeline.given_recovery_timeout_s = self.recovery_limit_s, self.recovery_timeout_s
+
+    @property
+    def waived(self) -> list[str]:
+        """The names of the promises that the store does not make."""
+        return list(dict.fromkeys(self.workload.waive)) if self.workload else []
 
     @property
     def expects_changes(self) -> bool:

@@ -419,6 +419,7 @@ POD_EFFECTS: dict[str, Callable[[Rng], Effect | Disrupt]] = {
     "cpu": lambda rng: Stress(cpu_workers=1),
     "memory": lambda rng: Stress(memory_bytes=2**20 * rng.choice(STRESS_MIB)),
     "power-loss": lambda rng: PowerLoss(),
+    "torn-write": lambda rng: PowerLoss(torn=True),
     "node-power-loss": lambda rng: PowerLoss(whole_node=True),
     "disk-stall": lambda rng: StallDisk(),
     "disk-slow": lambda rng: SlowDisk(iops=rng.choice(DISK_IOPS)),

@@ -7,7 +7,9 @@ from kubus.chaos.faults import (
     DISRUPTIONS,
     CustomFault,
     InvalidFaultsError,
+    Promise,
     ScheduledFault,
+    waived_promises,
 )
 from kubus.chaos.observing.settings import RecordingSettings
 from kubus.chaos.planning.fault_names import KINDS_BY_NAME
@@ -38,12 +40,14 @@ class ChaosOptions(RecordingSettings, frozen=True):
     fault_duration_s: float | tuple[float, float] | None = None
     repeat: int = 1  # how often the schedule runs
     skipped: tuple[str, ...] = ()  # the faults of a manifest that are not among `steps`, each with the reason
-    notes: tuple[str, ...] = ()  # for the verdict
+    untested: tuple[str, ...] = ()  # the default faults that cannot work here, each with the reason
+    no_power_loss: str = ""  # why the default power losses are missing from `steps`
     actions: tuple[Action, ...] = ()  # further kinds of fault, or the code of the custom faults among `steps`
     ports: tuple[int, ...] = ()  # if set, faults of packets affect only these
     overlap: bool = False  # whether a second fault strikes during each that leaves the containers running
     endpoint_lag_s: float | None = None  # replaces that of each rollout, scale-down, drain and action
-    thorough: bool = False  # whether crashes of all members and losses of power follow the default faults
+    # Whether the default faults of a store include those of all members. None includes them as far as they can work.
+    thorough: bool | None = None
 
     def validate(self) -> None:
         """Raises InvalidFaultsError, InvalidProbeError, or TypeError for a function with a wrong signature."""
@@ -72,24 +76,10 @@ class ChaosOptions(RecordingSettings, frozen=True):
         return [*super()._selectors(), self.peers]
 
     def _validate_thorough(self) -> None:
-        if not self.thorough:
-            return
-        if self.steps is not None:
-            raise InvalidFaultsError("replayed faults and manifests keep their plan, so they cannot be made thorough")
-        if not (self.pods and self.workload and self.has_members and self.workload.read):
-            raise InvalidFaultsError("a thorough test needs a selector for Pods, and a workload with a read")
-        conflicts = {
-            "named faults or actions": self.faults is not None or self.actions,
-            "peers": self.peers,
-            "overlap": self.overlap,
-            "traffic": self.disrupts_once,
-            "the target majority or all": {"majority", "all"} & set(self.targets),
-            "leader as its only target": set(self.targets) == {"leader"},
-        }
-        if conflict := next(filter(conflicts.get, conflicts), ""):
+        if self.thorough and not self.has_final_restarts:
             raise InvalidFaultsError(
-                f"a thorough test cannot have {conflict}, because it begins with the default faults, "
-                "which strike one member at a time"
+                "a thorough test needs a selector for Pods and a workload with a read, and chooses its own faults; "
+                "it cannot be a replay, or have named faults, actions, peers, a URL or leader as its only target"
             )
 
     def _validate_traffic(self) -> None:
@@ -141,6 +131,15 @@ class ChaosOptions(RecordingSettings, frozen=True):
         """They strike every Pod, so a test that is restricted to the leader has none."""
         has_reads = self.workload is not None and self.workload.read is not None
         return self.has_default_workload_faults and has_reads and set(self.targets) != {"leader"}
+
+    @property
+    def waived(self) -> list[str]:
+        names = super().waived
+        return list(dict.fromkeys([*names, "crash-of-all"])) if self.thorough is False else names
+
+    @property
+    def promises(self) -> set[Promise]:
+        return set(Promise) - waived_promises(self.waived)
 
     @property
     def expects_changes(self) -> bool:

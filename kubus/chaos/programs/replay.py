@@ -9,7 +9,7 @@ from typing import Any, NamedTuple
 import msgspec
 
 from kubus.chaos.checks.observations import Observations
-from kubus.chaos.faults import InvalidFaultsError
+from kubus.chaos.faults import WAIVERS, InvalidFaultsError
 from kubus.chaos.observing.probe import PROBE_TIMEOUT_S, InvalidProbeError, is_function, is_url
 from kubus.chaos.programs.options import ChaosOptions
 from kubus.chaos.recording.timeline import Timeline
@@ -80,6 +80,7 @@ def plan_replay(
         "workload": workload,
         "traffic": _replayed_traffic(recorded.traffic.traffic, traffic) if recorded.traffic else traffic,
         "skipped": tuple(recorded.skipped),
+        "no_power_loss": recorded.no_power_loss,
         "watched_pods": recorded.pods,
         "recovery_timeout_s": recovery_timeout_s or recorded.given_recovery_timeout_s,
     }
@@ -88,7 +89,8 @@ def plan_replay(
     elif record and (workload is None or workload is DATASTORE):
         raise InvalidFaultsError("the recorded run had a workload; pass the same one to the replay")
     elif record and workload:
-        options["workload"] = dataclasses.replace(workload, members=workload.members or record.selector)
+        waive = [*(name for name in recorded.waived if name in WAIVERS), *workload.waive]
+        options["workload"] = dataclasses.replace(workload, members=workload.members or record.selector, waive=waive)
         options["namespace"] = record.namespace
     warnings = [RECORDING_WARNING] if recorded.is_scripted else []
     if recorded.traffic and traffic:

@@ -12,7 +12,7 @@ from typing import Any, TypeVar
 
 from msgspec.structs import replace
 
-from kubus.actors.kubelet.faults.messages import PauseContainers
+from kubus.actors.kubelet.faults.messages import DropPackets, PauseContainers
 from kubus.api.client import ApiClient
 from kubus.api.meta import rfc3339
 from kubus.bus import BusError, Client
@@ -47,20 +47,15 @@ from kubus.chaos.faults.site import LocalClusterLayout, discover_cluster_layout
 from kubus.chaos.observing.load import read_load
 from kubus.chaos.observing.observers import EventListener, ObserverFactory, record_lifecycle_events
 from kubus.chaos.observing.settings import RecordingSettings
-from kubus.chaos.planning.endings import (
-    add_final_restarts,
-    add_further_promises,
-    add_pauses,
-    move_crashes_ahead,
-    power_loss_of,
-)
 from kubus.chaos.planning.fault_names import real_kinds
 from kubus.chaos.planning.plan import (
+    FAILOVER_DURATION_RANGE_S,
     FIRST_FAULT_DELAY_RANGE_S,
     MIN_WORK_TIME_S,
     FaultTargets,
     add_overlaps,
     add_quiet_power_losses,
+    append_step,
     default_fault_kinds,
     generate_schedule,
     minimize_failing_schedule,
@@ -69,6 +64,13 @@ from kubus.chaos.planning.plan import (
     shift_schedule_earlier,
     validate_schedule,
     validate_selection,
+)
+from kubus.chaos.planning.stores import (
+    add_final_restarts,
+    add_stronger_faults,
+    move_crashes_ahead,
+    power_loss_of,
+    strike_each_member,
 )
 from kubus.chaos.programs.actions import replace_blocks
 from kubus.chaos.programs.options import ChaosOptions
@@ -162,14 +164,10 @@ class ChaosRunner:
         steps = await self.build_schedule(options)
         if options.disrupts_once:
             options = replace(options, duration_s=steps[-1].at_s)
-        if options.has_default_workload_faults and all(
-            fault.effect != PauseContainers() for fault in _pod_faults(steps)
-        ):
-            options = replace(options, notes=("the default fault pause cannot work here; name it to see why",))
-        if options.thorough:
-            options, steps = await self._make_thorough(options, steps)
-        for text in options.skipped if any(step.promise for step in steps) else ():
-            on_event(Event(0.0, WARNING_EVENT, f"this test cannot pass, because it skips {text}"))
+        if options.has_default_workload_faults:
+            options, steps = await self._add_promised_faults(options, steps)
+        if options.no_power_loss:
+            on_event(Event(0.0, WARNING_EVENT, f"power loss cannot be tested, because {options.no_power_loss}"))
         if options.steps and not options.actors:
             options = replace(options, actors=self._infer_selection(steps))
         options = await self.resolve_subjects(options, steps)
@@ -253,7 +251,8 @@ class ChaosRunner:
                 targets = replace(targets, pod_count=await self._count_pods(options))
             steps = await self._generate_schedule(options, targets)
         else:
-            steps = replace_blocks(options.steps, options.actions)
+            promised = [step for step in options.steps if step.promise in (None, *options.promises)]
+            steps = replace_blocks(promised, options.actions)
             validate_schedule(steps, targets)
             validate_selection(steps, restrict_targets(targets, options.actors, None))
         selectors = {
@@ -279,33 +278,44 @@ class ChaosRunner:
         if options.has_final_restarts:
             steps = move_crashes_ahead(steps)
         if options.has_default_workload_faults:
-            pause = generate_schedule(options.seed, 0.0, ["pause"], targets)
-            if await self._pod_injector.can_inject(_pod_faults(pause)[0]):
-                steps = add_pauses(steps, pause[0], targets.pod_count)
+            shortest_s = (targets.aim.duration_range_s or FAILOVER_DURATION_RANGE_S)[0]
+            steps = strike_each_member(steps, targets.pod_count, DropPackets, shortest_s)
+            pause = generate_schedule(options.seed, 0.0, ["pause"], targets)[0]
+            if not await self._explain_refusal(_pod_faults([pause])[0]):
+                steps = strike_each_member(append_step(steps, pause), targets.pod_count, PauseContainers, shortest_s)
         if options.ports:
             steps = restrict_to_ports(steps, options.ports)
         if options.has_members:
             steps = add_quiet_power_losses(steps)
         if options.overlap:
             steps = add_overlaps(options.seed, steps)
-        if options.has_final_restarts:
-            # Aiming can take minutes. A single member has no peer that would repair the damage, and has few restarts.
-            aims = options.thorough or targets.pod_count == 1
-            steps = add_final_restarts(steps, PodSelection((options.namespace,), options.pods), aims_at_files=aims)
         return steps
 
-    async def _make_thorough(
-        self, options: ChaosOptions, steps: Sequence[ScheduledFault]
+    async def _add_promised_faults(
+        self, options: ChaosOptions, steps: list[ScheduledFault]
     ) -> tuple[ChaosOptions, list[ScheduledFault]]:
-        """Without virtual disks, the crashes are still worth trying, although the test cannot pass."""
-        pods = PodSelection((options.namespace,), options.pods)
+        """Complete the default faults of a store, and note in the options which of them cannot work here."""
+        pods, promises = PodSelection((options.namespace,), options.pods), options.promises
+        if no_pause := await self._explain_refusal(PodFault(pods, PauseContainers())):
+            options = replace(options, untested=(f"a pause, because {no_pause}",))
+        if not options.has_final_restarts:
+            return options, steps
+        if Promise.POWER_LOSS in promises and (cause := await self._explain_refusal(power_loss_of(pods, torn=True))):
+            promises.remove(Promise.POWER_LOSS)
+            skipped = (f"{Promise.POWER_LOSS} ({cause})",) if options.thorough else ()
+            options = replace(options, no_power_loss=cause, skipped=skipped)
+        if not (options.overlap or {"majority", "all"} & set(options.targets)):
+            steps = [replace(step, promise=Promise.ONE_CRASH) for step in steps]
+        steps, count = add_final_restarts(steps, pods, Promise.ONE_CRASH), len(await PodMembers(self._api, pods)())
+        return options, add_stronger_faults(options.seed, steps, pods, count, promises, can_pause=not no_pause)
+
+    async def _explain_refusal(self, fault: PodFault) -> str:
+        """Return why a fault cannot work, or ""."""
         try:
-            await self._pod_injector.validate([power_loss_of(pods)])
+            await self._pod_injector.validate([fault])
         except InvalidFaultsError as refusal:
-            cause = str(refusal).removeprefix(f"{power_loss_of(pods)}: ")
-            options = replace(options, skipped=(f"{Promise.POWER_LOSS} ({cause})",))
-        count = len(await PodMembers(self._api, pods)())
-        return options, add_further_promises(options.seed, steps, pods, count, can_lose_power=not options.skipped)
+            return str(refusal).removeprefix(f"{fault}: ")
+        return ""
 
     async def _count_pods(self, options: ChaosOptions) -> int:
         selectors = {options.pods, options.workload.members if options.workload else ""} - {""}
@@ -318,9 +328,8 @@ class ChaosRunner:
         """Inject the scheduled faults and return the test result. Raises InvalidProbeError, NotSteady or BusError."""
         leaders, actions = self._observers.leader_finder(options), {each.name: each for each in options.actions}
         actors = list(await self._processes.fetch_pids())
-        timeline = Timeline(
-            options.seed, options.duration_s, list(steps), notes=list(options.notes), skipped=list(options.skipped)
-        )
+        timeline = Timeline(options.seed, options.duration_s, list(steps), skipped=list(options.skipped))
+        timeline.untested, timeline.no_power_loss = list(options.untested), options.no_power_loss
         async with self.record(options, timeline, on_event) as recording:
             injectors = self._injector, self._pod_injector, Disruptor(self._api, self.layout, options.recovery_limit_s)
             schedule = ScheduleRunner(*injectors, leaders, recording, actions, self.layout.environment)

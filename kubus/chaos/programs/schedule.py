@@ -1,6 +1,8 @@
 """Injects the faults of a schedule when they are due, and records what becomes of them."""
 
 import asyncio
+import itertools
+import math
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from contextlib import AsyncExitStack, suppress
@@ -13,13 +15,13 @@ from kubus.bus import BusError
 from kubus.chaos.checks.observations import NO_FURTHER_FAULT, UNPROVED
 from kubus.chaos.faults import (
     WRITERS_STOPPED,
+    CrashPods,
     CustomFault,
     DeletePods,
     Disrupt,
     PodFault,
     PodKillFault,
     PodSelection,
-    Promise,
     ScheduledFault,
     fault_targets,
 )
@@ -27,13 +29,14 @@ from kubus.chaos.faults.injector import FaultInjector
 from kubus.chaos.faults.pod_injector import PodInjector
 from kubus.chaos.faults.pods import PodKiller
 from kubus.chaos.faults.processes import NoEffectError
-from kubus.chaos.faults.restarts import PodRestarter
+from kubus.chaos.faults.restarts import AMBUSH_WAIT_S, PodRestarter
+from kubus.chaos.history.behavior import FINAL_WINDOW_S
 from kubus.chaos.planning.plan import MIN_WORK_TIME_S
 from kubus.chaos.programs.actions import Action, performing
 from kubus.chaos.recording.session import Recording
 from kubus.chaos.recording.timeline import Prove, describe_end, struck_pods
 from kubus.chaos.web.disruptions import Disruptor
-from kubus.chaos.workload.members import LeaderFinder
+from kubus.chaos.workload.members import LeaderFinder, PodMembers
 from kubus.runtime.system.command import CommandError
 from kubus.verdict import counted
 
@@ -41,6 +44,8 @@ FAULT_ERRORS = (NoEffectError, ApiError, BusError, CommandError)  # they spoil o
 MAX_AIMED_CRASHES = 8  # in one step; files with random names would make each change look like a new kind
 # One member stays down for this long before its second crash. It then has to catch up, often from a snapshot.
 FALLING_BEHIND_S = 5.0
+# For the estimate of a test's duration: from the end of a fault to the next, and for the checks between promises
+USUAL_RECOVERY_S, USUAL_CHECK_S = 6.0, 12.0
 
 
 @dataclass
@@ -52,16 +57,13 @@ class ScheduleRunner:
     recording: Recording
     actions: Mapping[str, Action] = field(default_factory=dict)
     environment: Mapping[str, str] = field(default_factory=dict)  # of their commands
-    _promise: Promise | None = None  # that of the latest step
-    _has_broken_promise: bool = False
+    _previous: ScheduledFault | None = None  # the latest step that does not overlap another
+    _stopped: asyncio.Event = field(default_factory=asyncio.Event)  # set when the test has failed
+    _stop_reason: str = ""
 
     async def run(self, actors: Sequence[str]) -> None:
         timeline = self.recording.timeline
-        end_s = max([timeline.duration_s, *(step.at_s + step.fault.for_s for step in timeline.steps)])
-        estimate = "" if any(step.disruption for step in timeline.steps) else f", about {end_s:.0f} s"
-        if estimate and any(step.strikes_in_turn for step in timeline.steps):
-            estimate += ", plus the time for recoveries and restarts"
-        self.recording.recorder.report_progress(f"for {counted(len(timeline.steps), 'fault')}{estimate}")
+        self.recording.recorder.report_progress(f"for {counted(len(timeline.steps), 'fault')}{await self._estimate()}")
         locks: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
         async with asyncio.TaskGroup() as tasks:
             for group in _group_overlapping(timeline.steps):
@@ -69,13 +71,40 @@ class ScheduleRunner:
                 if timeline.steps[group[0]].block:  # the steps of a recording keep their order
                     targets.add("Pods")
                 tasks.create_task(self._run_when_due(group, [locks[name] for name in sorted(targets)]))
-            await asyncio.sleep(timeline.duration_s)
+            await self._sleep_unless_stopped(timeline.duration_s)
+
+    async def _estimate(self) -> str:
+        timeline = self.recording.timeline
+        if any(step.disruption for step in timeline.steps):
+            return ""
+        end_s = max([timeline.duration_s, *(step.at_s + step.fault.for_s for step in timeline.steps)])
+        if not any(step.after_recovery or step.strikes_in_turn for step in timeline.steps):
+            return f", about {end_s:.0f} s"
+        busy_s = FINAL_WINDOW_S + USUAL_CHECK_S * len(list(itertools.groupby(step.promise for step in timeline.steps)))
+        for step in (each for each in timeline.steps if not each.overlaps):
+            turns = 1
+            if step.strikes_in_turn and isinstance(step.fault, PodFault):
+                turns = step.strikes * len(await PodMembers(self.pod_injector.api, step.fault.pods)())
+            aiming_s = AMBUSH_WAIT_S * (step.aims_at_files and step.effect == CrashPods())
+            busy_s += turns * (step.fault.for_s + USUAL_RECOVERY_S) + aiming_s
+        stops_early = any(step.promise for step in timeline.steps)
+        return f", about {math.ceil(max(end_s, busy_s) / 60)} min" + " unless a promise breaks earlier" * stops_early
+
+    async def _sleep_unless_stopped(self, delay_s: float) -> None:
+        with suppress(TimeoutError):
+            async with asyncio.timeout(max(delay_s, 0)):
+                await self._stopped.wait()
+
+    def _stop(self, reason: str) -> NoEffectError:
+        self._stop_reason = self._stop_reason or reason
+        self._stopped.set()
+        return NoEffectError(f"{NO_FURTHER_FAULT}, because {self._stop_reason}")
 
     async def _run_when_due(self, group: Sequence[int], locks: Sequence[asyncio.Lock]) -> None:
         """Run a step at its time, once no other affects its targets. Those that overlap it keep their distance."""
         steps = self.recording.timeline.steps
         first, has_begun = steps[group[0]], asyncio.Event()
-        await asyncio.sleep(first.at_s - self.recording.recorder.elapsed_s())
+        await self._sleep_unless_stopped(first.at_s - self.recording.recorder.elapsed_s())
         async with AsyncExitStack() as stack, asyncio.TaskGroup() as tasks:
             for lock in locks:
                 await stack.enter_async_context(lock)
@@ -93,6 +122,7 @@ class ScheduleRunner:
     async def _run_step(self, number: int, has_begun: asyncio.Event) -> None:
         recorder = self.recording.recorder
         try:
+            await self._check_steps_before(number)
             step = await self._take_aim(recorder.timeline.steps[number])
         except FAULT_ERRORS as error:
             recorder.record_event(UNPROVED, describe_end(error), number)
@@ -109,7 +139,6 @@ class ScheduleRunner:
 
     async def _take_aim(self, step: ScheduledFault) -> ScheduledFault:
         """Wait for the application if the step asks for that, and put the leader's name into its fault."""
-        await self._check_promise_before(step)
         if step.strikes_in_turn:
             is_first = step is next(each for each in self.recording.timeline.steps if each.strikes_in_turn)
             if is_first:
@@ -126,22 +155,29 @@ class ScheduleRunner:
             return replace(step, fault=replace(fault, pods=leader))
         return step
 
-    async def _check_promise_before(self, step: ScheduledFault) -> None:
-        """Run the checks between two promises, because the harm of a later fault would hide which one is broken."""
-        tested, self._promise = self._promise, step.promise
-        if tested and tested != step.promise and not self._has_broken_promise:
+    async def _check_steps_before(self, number: int) -> None:
+        """Run the checks before each new kind of fault, whose harm would hide which promise is broken."""
+        if self._stop_reason:
+            raise self._stop(self._stop_reason)
+        if (step := self.recording.timeline.steps[number]).overlaps:
+            return
+        previous, self._previous = self._previous, step
+        if previous is None or not (previous.promise or step.promise):
+            return
+        ends_promise = previous.promise != step.promise
+        if ends_promise or type(previous.effect) is not type(step.effect):
             await self._wait_for_application(step, must_catch_up=False)
-            self.recording.recorder.report_progress(f"for the checks after {tested}")
-            self._has_broken_promise = not await self.recording.check_promise(tested)
-        if self._has_broken_promise:
-            raise NoEffectError(f"{NO_FURTHER_FAULT}, because a check has failed")
+            if ends_promise:
+                self.recording.recorder.report_progress(f"for the checks after {previous.promise or 'these faults'}")
+            if not await self.recording.check_steps(number, ends_promise=ends_promise):
+                raise self._stop("a check has failed")
 
     async def _wait_for_application(self, step: ScheduledFault, *, must_catch_up: bool = True) -> None:
         is_working = await self.recording.wait_until_working()
         if not is_working or (
             must_catch_up and step.may_restart_pods and not await self.recording.wait_until_caught_up()
         ):
-            raise NoEffectError(f"{NO_FURTHER_FAULT}, because the application has not recovered")
+            raise self._stop("the application has not recovered")
 
     async def _inject(self, step: ScheduledFault, prove: Prove) -> None:
         timeline = self.recording.timeline

@@ -2,7 +2,7 @@
 
 from contextlib import AbstractAsyncContextManager, nullcontext
 
-from kubus.chaos.faults import Fault, Promise
+from kubus.chaos.faults import Fault
 from kubus.errors import KubusError
 
 
@@ -35,8 +35,8 @@ class Observer:
     async def watch_for_relapse(self) -> None:
         """Watch the subject for as long as after the last step, because all of it is about to be restarted."""
 
-    async def check_promise(self, promise: Promise) -> bool:
-        """Return whether the subject has survived the steps so far, the last of which have tested this promise."""
+    async def check_steps(self, count: int, *, ends_promise: bool) -> bool:
+        """Return whether the subject has survived this many steps. With `ends_promise`, also wait for late harm."""
         return True
 
     async def expect(self, fault: Fault) -> None:

@@ -9,7 +9,7 @@ from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager
 
 from kubus.chaos.checks.verdict import evaluate_timeline
-from kubus.chaos.faults import Fault, Promise
+from kubus.chaos.faults import Fault
 from kubus.chaos.recording.observer import Observer
 from kubus.chaos.recording.timeline import Timeline, TimelineRecorder, describe_end
 
@@ -68,10 +68,10 @@ class Recording:
         for observer in self._observers:
             await observer.watch_for_relapse()
 
-    async def check_promise(self, promise: Promise) -> bool:
+    async def check_steps(self, count: int, *, ends_promise: bool) -> bool:
         """Return whether no check has failed so far. Otherwise, the timeline says which."""
         for observer in self._observers:
-            if not await observer.check_promise(promise):
+            if not await observer.check_steps(count, ends_promise=ends_promise):
                 return False
         return True
 

@@ -8,8 +8,15 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import KW_ONLY, dataclass, field
 from typing import Any, Literal
 
-from kubus.chaos.faults import check_selector
-from kubus.chaos.history.checks import QUEUE_CHECKS, REGISTER_CHECKS, SET_CHECKS, Check, validate_checks
+from kubus.chaos.faults import WAIVERS, Promise, check_selector, waived_promises
+from kubus.chaos.history.checks import (
+    FRESHNESS_CHECKS,
+    QUEUE_CHECKS,
+    REGISTER_CHECKS,
+    SET_CHECKS,
+    Check,
+    validate_checks,
+)
 
 MAX_CLIENTS = 32  # for each member; every client is a process
 PARAMETERS = {
@@ -59,6 +66,7 @@ class Workload:
     failures            the exception classes, exit statuses or HTTP statuses that mean that a write has had no effect;
                         after any other error or a timeout, its outcome is unknown
     checks              further checks, as functions of the `History`; names select among the built-in ones
+    waive               the promises that the store does not make: "fresh-reads", "power-loss" or "crash-of-all"
     clients             the number of writers for each member; registers have as many readers
     rate                the operations per second of each client, or None for no limit
     timeout_s           the time after which an operation is abandoned, and its process is killed
@@ -81,6 +89,7 @@ class Workload:
     rate: float | None = 25.0
     timeout_s: float = 5.0
     recovery_timeout_s: float = 60.0
+    waive: Sequence[str] = ()
 
     def __post_init__(self) -> None:
         if self.model not in PARAMETERS:
@@ -89,6 +98,8 @@ class Workload:
             raise ValueError(f"the model {self.model!r} needs a read")
         self._check_functions()
         self._check_checks()
+        if not isinstance(self.waive, list | tuple) or not all(str(name) in WAIVERS for name in self.waive):
+            raise ValueError(f"waive must be a list of {', '.join(WAIVERS)}, not {self.waive!r}")
         is_list = isinstance(self.routes, list | tuple) and self.routes
         if not is_list or not all(ROUTE.fullmatch(str(route)) for route in self.routes):
             raise ValueError(f"routes must be a list of pods, service/NAME or ingress/NAME, not {self.routes!r}")
@@ -123,13 +134,17 @@ class Workload:
                 check_function("a check", check, ("history",))
             elif self.read is None:
                 raise ValueError(f"the check {check!r} needs a read")
-            elif check not in DEFAULT_CHECKS[self.model] and (self.model, check) != ("set", "fresh"):
+            elif check not in DEFAULT_CHECKS[self.model]:
                 raise ValueError(f"the model {self.model!r} does not have the check {check!r}")
 
     @property
     def all_checks(self) -> list[Check]:
+        """To name "fresh" turns off no other check, because it says nothing about the writes."""
         built_in = () if self.read is None else DEFAULT_CHECKS[self.model]
-        return [*(() if any(check in built_in for check in self.checks) else built_in), *self.checks]
+        selects = any(check in built_in and check != "fresh" for check in self.checks)
+        checks = self.checks if selects else [*built_in, *(check for check in self.checks if check != "fresh")]
+        allows_stale = Promise.FRESH_READS in waived_promises(self.waive)
+        return [check for check in checks if not (allows_stale and check in FRESHNESS_CHECKS)]
 
 
 def locate(function: Callable[..., object] | str) -> str:

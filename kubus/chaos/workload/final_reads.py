@@ -29,15 +29,19 @@ class FinalReader:
     consume_error: str = ""  # that of a queue's read, which may have consumed values
     _consumed: dict[str, list[Value]] = field(default_factory=lambda: defaultdict(list))  # by member
 
-    async def read(self, settle_time_s: float) -> tuple[list[Operation], tuple[str, ...]]:
-        """Return the reads to judge, and the members that had to answer them."""
+    async def read(self, settle_time_s: float, *, awaits_all: bool = True) -> tuple[list[Operation], tuple[str, ...]]:
+        """Return the reads to judge, and the members that had to answer them.
+
+        Without `awaits_all`, a member that does not answer gets no more time than the others need to settle.
+        """
         application, is_queue = self.application, self.application.workload.model == "queue"
         began_s = changed_s = self._now_s()
         previous, relapses = None, []
         while True:
             reads, refusing = await self.read_round()
             result = reads, tuple(name for name in application.expected_members() if name not in refusing)
-            state = self._state_of([read for read in reads if read.member not in refusing])
+            awaited = (read for read in reads if read.member not in refusing and (awaits_all or not read.error))
+            state = self._state_of(list(awaited))
             if has_changed := state != previous:
                 relapses += [result] * (state is None and not is_queue)
                 changed_s, previous = self._now_s(), state

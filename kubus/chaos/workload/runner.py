@@ -20,9 +20,8 @@ from kubus.chaos.checks.observations import (
     RESTART_EVENT,
     WorkloadRecord,
 )
-from kubus.chaos.faults import Promise
 from kubus.chaos.history.behavior import judge_recovery, measure, time_per_value
-from kubus.chaos.history.checks import Judgement, judge
+from kubus.chaos.history.checks import judge
 from kubus.chaos.history.operations import History, Kind, Operation, Status, is_set_read
 from kubus.chaos.recording.observer import NotSteady, Observer
 from kubus.chaos.recording.timeline import TimelineRecorder
@@ -64,11 +63,11 @@ class WorkloadRunner(Observer):
         self._pool = ClientPool(self._application, self._keys)
         self._resting: AsyncExitStack | None = None  # holds the writers from the last restart on
         self._is_ending = False  # whether the final restarts have begun
-        self._interim = Judgement()  # of the last checks between two promises
         self._recovered_events = 0  # the number of events of faults from which the members have recovered
         # Without the check `agree`, members may be shards. The first comparison then shows whether they are replicas.
         self._are_replicas = True if "agree" in workload.all_checks else None
         record.has_read = workload.read is not None
+        record.checks = [check for check in workload.all_checks if isinstance(check, str)]
 
     async def prepare(self) -> None:
         self._recorder.report_progress("for the workload's self-test")
@@ -114,18 +113,22 @@ class WorkloadRunner(Observer):
             await self._wait_for_recovery(self._recorder.elapsed_s())
         self._is_ending = True
 
-    async def check_promise(self, promise: Promise) -> bool:
+    async def check_steps(self, count: int, *, ends_promise: bool) -> bool:
         """A read would consume the values of a queue, so the promises of a queue are judged together at the end."""
+        if self._workload.model == "queue":
+            return await self.wait_until_working()
         if not await self.wait_until_working():
             return False
-        if self._workload.model != "queue":
-            async with self.quiet():
-                reads, members = await self._read_end_state(self._create_reader(), has_settled=True)
-                history = self._history_of(members, reads)
-                self._interim = judge(history, self._workload.all_checks or None)
-            if not (self._interim.anomalies or self._interim.doubts or self._interim.unproved):
-                self._recorder.timeline.kept_promise = promise
-        return not self._interim.anomalies
+        async with self.quiet():
+            reads, members = await self._read_end_state(self._create_reader(), has_settled=True)
+            found = judge(self._history_of(members, reads), self._workload.all_checks or None)
+            if found.anomalies:  # these reads are the final ones, because later writes can hide the loss of a register
+                await self._pool.stop()
+                self._history.extend(reads)
+                self._record.members, self._record.check = members, found
+            elif not (found.doubts or found.unproved):
+                self._recorder.timeline.checked_steps = count
+        return not found.anomalies
 
     async def rest(self) -> None:
         self._resting = AsyncExitStack()
@@ -134,13 +137,15 @@ class WorkloadRunner(Observer):
     async def settle(self) -> None:
         if self._resting:
             await self._resting.aclose()
-        if not self._recorder.timeline.unreplaced:
+        if not (self._recorder.timeline.unreplaced or self._record.check.anomalies):
             await self._wait_for_recovery(None if self._resting else self._recorder.faults_ended_s)
         await self._pool.stop()
 
     async def finish(self) -> None:
         self._history.sort(key=attrgetter("start_s"))
         record, unread = self._record, ""
+        if record.check.anomalies:
+            return
         record.members = tuple(self._application.expected_members())
         if self._workload.read is not None:
             self._recorder.report_progress("for the final read from every member")
@@ -149,12 +154,10 @@ class WorkloadRunner(Observer):
             self._history.extend(reads)
             unread = reader.consume_error
         record.check = judge(self._history_of(record.members), self._workload.all_checks or None, unread=unread)
-        if self._interim.anomalies and not record.check.anomalies:  # later writes can hide the loss of a register
-            record.check = self._interim
 
     async def close(self) -> None:
-        if self._recorder.timeline.interrupted:  # the user's own checks expect final reads
-            checks = [check for check in self._workload.all_checks if isinstance(check, str)]
+        if self._recorder.timeline.interrupted and not self._record.check.anomalies:
+            checks = self._record.checks  # the user's own checks expect final reads
             self._record.check = replace(judge(self._history_of(()), checks or None), doubts=())
         timeline = self._recorder.timeline
         timeline.history = []
@@ -169,7 +172,8 @@ class WorkloadRunner(Observer):
             reads, members = await reader.read(0.0)
             if not judge(History([*self._history, *reads], members), ["lost"]).lost:
                 return reads, members
-        return await reader.read(SETTLE_TIME_S)
+        has_given_up = bool(self._record.unavailable or self._recorder.timeline.unreplaced)
+        return await reader.read(SETTLE_TIME_S, awaits_all=not has_given_up)
 
     def _create_reader(self) -> FinalReader:
         refusals = self._self_test.refusals

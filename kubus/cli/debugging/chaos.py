@@ -63,15 +63,15 @@ RECORDED_PARAMETERS = (*TARGET_PARAMETERS, "seed", "duration", "namespace", "man
     "--faults",
     help="Fault types and failpoints to inject, separated by commas. The defaults are kill, pause and failpoint, "
     "without any type that cannot affect the selected actors or Pods. With --target or --leader, the defaults "
-    "are kill and partition. With a workload, they are kill, partition and pause, and at the end each Pod is "
-    "crashed twice, restarted gracefully and crashed again.",
+    "are kill and partition. With a workload, they also pause and restart each Pod, crash all Pods, and cut their "
+    "power.",
 )
 @click.option(
-    "--thorough",
-    is_flag=True,
-    help="After the default faults of a workload, also crash all members at once, and cut their power. A failed "
-    "test says which of these the application did not survive: one crash, a crash of all members, or a power "
-    "loss. The power loss needs virtual disks.",
+    "--thorough/--no-thorough",
+    default=None,
+    help="Whether the default faults of a workload also crash all members at once, and cut their power. By default, "
+    "they do, and the verdict says if the Pods lack the virtual disks for a power loss. With --thorough, such a test "
+    "is inconclusive.",
 )
 @click.option(
     "--action",
@@ -206,6 +206,7 @@ def command(
     - A fault did not take effect.
     - A selected custom actor did no work.
     - The workload could not read from a member.
+    - The selected Pods are on simulated nodes.
     - A replay did not run the recorded probe.
     - The only failure was a missed deadline while the machine was short of CPU.
     """
@@ -341,9 +342,11 @@ def _report_result(
     """Write the reports, print the verdict, and return its exit status."""
     from kubus.chaos.checks.verdict import evaluate_timeline
     from kubus.chaos.reports.report import is_html_report, summarize
+    from kubus.runtime.printable import printable
     from kubus.verdict import Outcome, last_lines
 
     result = evaluate_timeline(found)
+    reasons = result.reasons or [result.evidence.summary]
     if history is not None:
         for key in {each.key for each in found.history} if "{key}" in history.name else [None]:
             text = found.export_history("edn" if history.suffix == ".edn" else "jsonl", key=key)
@@ -360,7 +363,9 @@ def _report_result(
             "fewest faults: "
             + (", ".join(str(step) for step in found.steps) or "none; the test also fails without faults")
         )
-    echo(str(result))
+    echo(text := str(result))
+    if "\n" in text:  # scripts and the logs of CI show only the last line
+        echo(printable(f"{result.outcome}: " + "; ".join(each.partition("\n")[0] for each in reasons)))
     return result.exit_status
 
 

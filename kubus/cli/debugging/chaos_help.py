@@ -32,6 +32,7 @@ FAULTS = {
         "cpu, memory": "Use a core or memory in its containers.",
         "rollout, scale-down, drain": "Stop Pods gracefully.",
         "power-loss, node-power-loss": "Discard the unsynced writes of virtual disks.",
+        "torn-write": "Cut the power in the middle of a write.",
         "disk-stall, disk-slow": "Block or throttle its virtual disks.",
         "disk-fill": "Fill its virtual disks.",
     },

@@ -78,6 +78,11 @@ _OPTIONS = (
         multiple=True,
         help="What the workload calls: pods (the default), service/NAME or ingress/NAME. Can be repeated.",
     ),
+    click.option(
+        "--waive",
+        metavar="PROMISES",
+        help="The promises that the store does not make, separated by commas: fresh-reads, power-loss or crash-of-all.",
+    ),
     click.option("--setup", metavar="COMMAND", help="A command that runs once before --write."),
     click.option(
         "--read-check",
@@ -125,19 +130,20 @@ def _read_workload(values: dict[str, Any]) -> "Workload | None":
     from kubus.chaos.workload.definition import Workload
 
     called = {name: values[name] for name in ("members", "routes") if values[name]}
+    waive = [word.strip() for word in values["waive"].split(",")] if values["waive"] is not None else []
     if (reference := values["workload"]) is None:
         if values["write"] is None:
-            refuse_given([*COMMAND_PARAMETERS, "members", "routes"], "needs a workload with --write")
+            refuse_given([*COMMAND_PARAMETERS, "members", "routes", "waive"], "needs a workload with --write")
             return None
         given = {name: values[name] for name in COMMAND_PARAMETERS if values[name] is not None}
-        return Workload(checks=given.pop("read_check"), **given, **called)
+        return Workload(checks=given.pop("read_check"), waive=waive, **given, **called)
     refuse_given(COMMAND_PARAMETERS, "cannot be used with --workload")
     if reference == DATASTORE_NAME:
-        refuse_given(["members", "routes"], "cannot be used with the datastore")
+        refuse_given(["members", "routes", "waive"], "cannot be used with the datastore")
         return DATASTORE
     if not isinstance(workload := _load_object("--workload", reference), Workload):
         raise TypeError(f"--workload: {reference} is a {type(workload).__name__}, not a kubus.Workload")
-    return dataclasses.replace(workload, **called)
+    return dataclasses.replace(workload, waive=[*workload.waive, *waive], **called)
 
 
 def _read_action(text: str) -> "Action":

@@ -155,9 +155,9 @@ def test_a_slow_reconcile_is_not_stuck(states, stuck_keys, waited_s):
 
 
 @pytest.mark.parametrize(("limit_s", "expected_wait_s"), [(None, 118), (50, 50)])
-def test_an_unfinished_reconcile_is_named_and_fails_only_a_test_with_a_limit(limit_s, expected_wait_s):
+def test_an_unfinished_reconcile_fails_a_test_with_a_limit_and_makes_any_other_inconclusive(limit_s, expected_wait_s):
     record, waited_s = observe({}, *reconciling(999), fault_s=1, limit_s=limit_s)
     account = account_for_custom_actors(Timeline(0, 1.0, [], custom_actors=[record]))
     expected = ((f"{NAME} is stuck: a",), ()) if limit_s else ((), (f"{NAME} may be stuck: a",))
-    assert (account.failures, account.notes[:1]) == expected
+    assert (account.failures, tuple(each.partition(";")[0] for each in account.doubts if "stuck" in each)) == expected
     assert waited_s == expected_wait_s

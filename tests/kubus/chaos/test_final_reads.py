@@ -55,7 +55,7 @@ def run_workload(monkeypatch):
             return data(written) if callable(data) else [*EARLIER, *written, *data]
 
         async def scenario() -> float:
-            workload = Workload("write", "read")
+            workload = Workload("write", "read", waive=["fresh-reads"])
             recorder = TimelineRecorder(run, now_s, lambda event: None)
             clients = WorkloadRunner(workload, run.workload, list_members, ClientEnvironment(), recorder)
             await clients.prepare()

@@ -7,10 +7,12 @@ import msgspec
 import pytest
 
 from kubus.chaos.history import checks
-from kubus.chaos.history.checks import REGISTER_CHECKS, SET_CHECKS, Anomaly, Judgement, judge
+from kubus.chaos.history.checks import REGISTER_CHECKS, Anomaly, Judgement, judge
 from kubus.chaos.history.export import to_edn, to_json_lines
 from kubus.chaos.history.operations import History, Operation, Status
 from tests.kubus.chaos.histories import cas, read, write
+
+END_STATE_CHECKS = ("lost", "invented", "duplicated", "agree")
 
 VALUES, UNKNOWN, FAILED = list(range(10)), 10, 11
 
@@ -45,7 +47,7 @@ def findings(judgement: Judgement) -> list[str]:
     ],
 )
 def test_the_end_state_of_a_set(a, b, failed):
-    assert findings(judge(history_of(None, a=a, b=b), SET_CHECKS)) == failed
+    assert findings(judge(history_of(None, a=a, b=b), END_STATE_CHECKS)) == failed
 
 
 @pytest.mark.parametrize(
@@ -66,7 +68,7 @@ def test_the_end_state_of_a_register(a, b, failed, lost):
 
 
 def test_a_loss_shows_the_first_lost_write_and_survives_json():
-    judgement = judge(history_of(None, a=VALUES[:7], b=VALUES[:7]), SET_CHECKS)
+    judgement = judge(history_of(None, a=VALUES[:7], b=VALUES[:7]), END_STATE_CHECKS)
     assert str(*judgement.anomalies).splitlines() == [
         "3 of 10 acknowledged writes were lost, written between 7.0 s and 9.5 s",
         "    7.0000-7.5000 s  client 0 on a: write 7: acknowledged",
@@ -77,17 +79,17 @@ def test_a_loss_shows_the_first_lost_write_and_survives_json():
 
 def test_only_the_last_final_read_of_a_member_counts():
     caught_up = read(VALUES, 22, 23, key=None, member="b", final=True)
-    assert findings(judge(history_of(None, caught_up, a=VALUES, b=[]), SET_CHECKS)) == []
+    assert findings(judge(history_of(None, caught_up, a=VALUES, b=[]), END_STATE_CHECKS)) == []
 
 
-@pytest.mark.parametrize("check", SET_CHECKS)
+@pytest.mark.parametrize("check", END_STATE_CHECKS)
 def test_an_unreadable_member_is_a_doubt(check):
     assert findings(judge(history_of(None, a=VALUES), [check])) == ["the end state of b could not be read"]
 
 
 def test_a_write_is_not_lost_while_an_unreadable_member_may_have_it():
     refused = read(None, 22, key=None, member="b", final=True, error="refused")
-    assert findings(judge(history_of(None, refused, a=VALUES[1:]), SET_CHECKS)) == [
+    assert findings(judge(history_of(None, refused, a=VALUES[1:]), END_STATE_CHECKS)) == [
         "the end state of b could not be read: refused",
         "the members that could be read lack 1 of 10 acknowledged writes",
     ]
@@ -99,7 +101,7 @@ def test_too_few_operations_are_a_doubt():
         "the application acknowledged only 0 writes, of 10 required; the most frequent error was NameError: db",
         "only 0 reads of a register returned a value, of 10 required",
     ]
-    assert judge(History(), SET_CHECKS).doubts
+    assert judge(History(), END_STATE_CHECKS).doubts
 
 
 def test_a_search_that_gives_up_is_a_doubt(monkeypatch):

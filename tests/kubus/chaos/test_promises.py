@@ -1,4 +1,4 @@
-"""The plan of a default and of a thorough test, and the promise that its verdict names."""
+"""The plan of a default test of a store, and the promise that its verdict names."""
 
 import itertools
 
@@ -6,22 +6,27 @@ import msgspec
 import pytest
 
 from kubus import Workload
+from kubus.actors.kubelet.faults.messages import SPARED_VOLUME, PauseContainers
 from kubus.chaos.checks.observations import FAULT_INJECTED, FAULT_VERIFIED, Event, WorkloadRecord
 from kubus.chaos.checks.verdict import evaluate_timeline
 from kubus.chaos.faults import CrashPods, InvalidFaultsError, PodFault, PodSelection, Promise, ScheduledFault
 from kubus.chaos.faults.pod_selection import Members
 from kubus.chaos.history.checks import Anomaly, Judgement
-from kubus.chaos.planning.endings import add_final_restarts, add_further_promises, add_pauses, move_crashes_ahead
 from kubus.chaos.planning.plan import Aim, FaultTargets, generate_schedule
+from kubus.chaos.planning.stores import add_final_restarts, add_stronger_faults, move_crashes_ahead, strike_each_member
 from kubus.chaos.programs.options import ChaosOptions
+from kubus.chaos.programs.replay import plan_replay
 from kubus.chaos.recording.timeline import Timeline
-from tests.kubus.chaos.histories import write
+from tests.kubus.chaos.histories import read, write
 from tests.kubus.chaos.timelines import timeline
 
 PODS = PodSelection(("default",), "app=db")
-DEFAULT = add_final_restarts([ScheduledFault(2, PodFault(PodSelection(("default",), count=1), CrashPods()))], PODS)
+ONE = ScheduledFault(2, PodFault(PodSelection(("default",), count=1), CrashPods()), promise=Promise.ONE_CRASH)
+DEFAULT = add_final_restarts([ONE], PODS, Promise.ONE_CRASH)
 ALL, MAJORITY = "kill the Pods with app=db", "kill a majority of the Pods with app=db"
 POWER = "cut the power of the Pods with app=db for 1 s"
+POWER_LOSSES = [POWER, f"tear the last write and {POWER}", POWER]
+LOST, STALE = Anomaly("lost", "a write was lost"), Anomaly("fresh", "a read was stale")
 
 
 def test_each_pod_crashes_twice_before_a_graceful_restart_can_repair_it():
@@ -42,98 +47,159 @@ def test_the_seeded_faults_keep_a_crash_and_every_partition_but_do_not_end_with_
     assert all(first.at_s + first.fault.for_s < second.at_s for first, second in itertools.pairwise(steps))
 
 
+def struck(step: ScheduledFault, count: int) -> set[int]:
+    pods = [{"metadata": {"name": str(number), "uid": str(number)}} for number in range(count)]
+    return {int(pod["metadata"]["name"]) for pod in Members(step.fault.pods, pods, ()).pods}
+
+
 @pytest.mark.parametrize("seed", range(6))
-def test_each_of_two_members_is_paused(seed):
+@pytest.mark.parametrize(("count", "expected"), [(1, 1), (2, 2), (3, 3), (9, 5)])
+def test_each_member_is_paused_once(seed, count, expected):
     targets = FaultTargets((), pods=("default", "app=db"), is_restricted=True, aim=Aim(("one",), (10, 20)))
-    (pause,) = generate_schedule(seed, 0, ["pause"], targets)
-    pods = [{"metadata": {"name": name, "uid": name}} for name in "ab"]
-    paused = [Members(step.fault.pods, pods, ()).pods for step in add_pauses(DEFAULT[:1], pause, 2)[1:]]
-    assert sorted(pod["metadata"]["name"] for (pod,) in paused) == ["a", "b"]
-    assert len(add_pauses(DEFAULT[:1], pause, 3)) == 2
+    steps = strike_each_member(generate_schedule(seed, 0, ["pause"], targets), count, PauseContainers, 10)
+    assert len(steps) == len(set().union(*(struck(step, count) for step in steps))) == expected
 
 
-@pytest.mark.parametrize(("count", "crashes"), [(1, []), (2, [ALL] * 2), (3, [MAJORITY] * 2 + [ALL] * 2)])
-def test_a_thorough_test_has_the_default_faults_and_then_the_stronger_ones(count, crashes):
-    steps = add_further_promises(0, DEFAULT, PODS, count, can_lose_power=True)
-    assert [(str(step), step.promise) for step in steps] == [
-        *((str(step), Promise.ONE_CRASH) for step in DEFAULT),
-        *((crash, Promise.CRASH_OF_ALL) for crash in crashes),
-        *[(POWER, Promise.POWER_LOSS)] * 3,
-    ]
-    assert [step.is_quiet for step in steps[-3:]] == [False, True, False]
-    assert sorted({step.at_s for step in steps}) == [step.at_s for step in steps]
-    assert add_further_promises(0, DEFAULT, PODS, count, can_lose_power=False) == steps[:-3]
+@pytest.mark.parametrize(("count", "crashes"), [(1, []), (2, [ALL] * 2), (3, [MAJORITY] * 3 + [ALL] * 2)])
+def test_the_strongest_promised_fault_comes_first_and_last(count, crashes):
+    def plan(*promises):
+        steps = add_stronger_faults(0, DEFAULT, PODS, count, promises, can_pause=False)
+        assert sorted({step.at_s for step in steps}) == [step.at_s for step in steps]
+        return steps
+
+    steps = plan(*Promise)
+    assert list(map(str, steps)) == [*POWER_LOSSES, *map(str, DEFAULT), *crashes, *POWER_LOSSES]
+    assert [step.is_quiet for step in steps[:3]] == [False, False, True]
+    assert list(map(str, plan(Promise.CRASH_OF_ALL))) == [*crashes[-1:], *map(str, DEFAULT), *crashes]
+    assert plan() == DEFAULT
+
+
+@pytest.mark.parametrize("seed", range(8))
+@pytest.mark.parametrize("count", [3, 5])
+def test_a_majority_crashes_while_each_other_member_is_paused(seed, count):
+    steps = add_stronger_faults(seed, DEFAULT, PODS, count, [Promise.CRASH_OF_ALL], can_pause=True)[5:-2]
+    for pause, crash in zip(steps[::2], steps[1::2], strict=True):
+        assert crash.overlaps and pause.at_s < crash.at_s < pause.at_s + pause.fault.for_s
+        assert len(struck(crash, count) - struck(pause, count)) == count // 2 + 1
+    assert set().union(*(struck(pause, count) for pause in steps[::2])) == set(range(count))
 
 
 @pytest.mark.parametrize(
-    ("changes", "message"),
-    [
-        ({"workload": None}, "a workload with a read"),
-        ({"workload": Workload(print)}, "a workload with a read"),
-        ({"steps": tuple(DEFAULT), "pods": ""}, "keep their plan"),
-        ({"faults": ("kill",)}, "cannot have named faults"),
-        ({"targets": ("one", "all")}, "cannot have the target majority or all"),
-        ({"overlap": True}, "cannot have overlap"),
-    ],
+    "changes",
+    [{"workload": None}, {"workload": Workload(print)}, {"steps": tuple(DEFAULT), "pods": ""}, {"faults": ("kill",)}],
 )
-def test_a_test_cannot_be_thorough_without_the_default_faults_of_a_store(changes, message):
+def test_a_test_cannot_be_thorough_without_the_default_faults_of_a_store(changes):
     options = ChaosOptions(0, 30.0, None, pods="app=db", workload=Workload(print, print), thorough=True)
     options.validate()
-    with pytest.raises(InvalidFaultsError, match=message):
+    with pytest.raises(InvalidFaultsError, match="a thorough test needs"):
         msgspec.structs.replace(options, **changes).validate()
+    msgspec.structs.replace(options, **changes, thorough=None).validate()
 
 
-def verdict_lines(begun: int, kept: Promise | None, *anomalies: Anomaly, skipped=()) -> list[str]:
-    steps = add_further_promises(0, DEFAULT, PODS, 2, can_lose_power=not skipped)
+@pytest.mark.parametrize(
+    ("waive", "thorough", "missing"),
+    [
+        ([], None, set()),
+        (["power-loss"], None, {Promise.POWER_LOSS}),
+        (["crash-of-all"], None, {Promise.POWER_LOSS, Promise.CRASH_OF_ALL}),
+        ([], False, {Promise.POWER_LOSS, Promise.CRASH_OF_ALL}),
+    ],
+)
+def test_a_store_promises_whatever_it_does_not_waive(waive, thorough, missing):
+    options = ChaosOptions(0, 30.0, None, workload=Workload(print, print, waive=waive), thorough=thorough)
+    assert set(Promise) - options.promises == missing
+
+
+@pytest.mark.parametrize(("model", "check"), [("set", "fresh"), ("register", "linearizable")])
+def test_reads_must_be_fresh_unless_that_is_waived(model, check):
+    checks = Workload("write", "read", model=model).all_checks
+    assert checks[-1] == check
+    assert Workload("write", "read", model=model, waive=["fresh-reads"]).all_checks == checks[:-1]
+
+
+def test_naming_the_check_fresh_keeps_the_others():
+    assert Workload("write", "read", checks=["fresh"]).all_checks == Workload("write", "read").all_checks
+
+
+@pytest.mark.parametrize("waive", ["power-loss", ["durability"], [None]])
+def test_an_unknown_promise_cannot_be_waived(waive):
+    with pytest.raises(ValueError, match="waive must be a list of fresh-reads, power-loss, crash-of-all"):
+        Workload("write", "read", waive=waive)
+
+
+def test_a_replay_keeps_the_waivers():
+    recorded = timeline(waived=["fresh-reads"], workload=WorkloadRecord("set", selector="app=db"))
+    replay = plan_replay(recorded, workload=Workload("write", "read", waive=["power-loss"]))
+    assert replay.options["workload"].waive == ["fresh-reads", "power-loss"]
+
+
+def verdict_lines(begun: int, checked: int, *anomalies: Anomaly, evidence="", **fields) -> list[str]:
+    """The steps are 3 power losses or 1 crash of all, 4 faults of one member, 2 crashes of all and 3 power losses."""
+    promises = set(Promise) - ({Promise.POWER_LOSS} if fields.get("no_power_loss") else set())
+    check = Judgement(anomalies, work=("acknowledged 1 write",), stale=(read([], 1, 2),) * (STALE in anomalies))
     run = timeline(
-        skipped=list(skipped),
-        steps=steps,
-        events=[Event(step, what, "", step) for step in range(begun) for what in (FAULT_INJECTED, FAULT_VERIFIED)],
+        steps=add_stronger_faults(0, DEFAULT, PODS, 2, promises, can_pause=True),
+        events=[Event(n, what, evidence, n) for n in range(begun) for what in (FAULT_INJECTED, FAULT_VERIFIED)],
         probe="",
-        kept_promise=kept,
+        checked_steps=checked,
         history=[write(1, 0, 0.1)],
-        workload=WorkloadRecord("set", selector="app=db", check=Judgement(anomalies, work=("acknowledged 1 write",))),
+        workload=WorkloadRecord("set", selector="app=db", check=check, checks=["lost", "fresh"]),
+        **fields,
     )
     return [line.strip() for line in str(evaluate_timeline(msgspec.json.decode(run.json(), type=Timeline))).split("\n")]
 
 
 @pytest.mark.parametrize(
-    ("begun", "kept", "broken", "results"),
+    ("begun", "checked", "broken", "results", "waiver"),
     [
-        (2, None, "one crash", ["broken", "not tested", "not tested"]),
-        (6, Promise.ONE_CRASH, "a crash of all members", ["held", "broken", "not tested"]),
-        (9, Promise.CRASH_OF_ALL, "a loss of power", ["held", "held", "broken"]),
-        (9, Promise.ONE_CRASH, "a crash of all members or a loss of power", ["held", "in doubt", "in doubt"]),
+        (3, 0, "a loss of power", ["not tested", "not tested", "broken"], "power-loss"),
+        (5, 3, "one crash", ["broken", "not tested", "held so far"], None),
+        (9, 7, "a crash of all members", ["held", "broken", "held so far"], "crash-of-all"),
+        (12, 9, "a loss of power", ["held", "held", "broken"], "power-loss"),
+        (12, 7, "a crash of all members or a loss of power", ["held", "in doubt", "in doubt"], "power-loss"),
     ],
 )
-def test_a_failure_names_the_promise_that_was_tried_since_the_checks_last_held(begun, kept, broken, results):
-    first, heading, *promises = verdict_lines(begun, kept, Anomaly("lost", "a write was lost"))
+def test_a_failure_names_the_promise_that_was_tried_since_the_checks_last_held(begun, checked, broken, results, waiver):
+    first, heading, *lines = verdict_lines(begun, checked, LOST)
     assert first == f"failed: the promise to survive {broken} is broken; a write was lost"
-    assert heading == "Promises:" and [line.rpartition(": ")[2] for line in promises] == results
+    assert heading == "Promises:" and [line.rpartition(": ")[2] for line in lines[:3]] == results
+    advice = [line for line in lines if "--waive" in line]
+    assert advice == [f'pass --waive {waiver}, or give the Workload waive=["{waiver}"]'] * bool(waiver)
 
 
-def test_a_thorough_pass_is_short_and_lists_what_it_has_tested():
-    assert verdict_lines(9, Promise.CRASH_OF_ALL)[:12] == [
-        "passed: the application acknowledged 1 write; 9 faults struck meanwhile",
+def test_stale_reads_break_their_own_promise_and_the_advice_keeps_earlier_waivers():
+    lines = verdict_lines(3, 0, STALE, waived=["crash-of-all"])
+    assert lines[0] == "failed: the promise of fresh reads is broken; a read was stale"
+    assert "fresh reads: broken" in lines and "a loss of power: waived" in lines
+    assert lines[-1].startswith("pass --waive crash-of-all,fresh-reads, ")
+    assert "a loss of power is broken" in verdict_lines(3, 0, LOST, STALE)[0]
+
+
+def test_a_pass_is_short_and_lists_what_it_has_tested():
+    assert verdict_lines(12, 9)[:14] == [
+        "passed: the application acknowledged 1 write; 12 faults struck meanwhile",
         "Promises:",
         "one crash, or another fault of one member: held",
         "a crash of all members, or of a majority: held",
         "a loss of power: held",
+        "fresh reads: held",
         "Tested:",
+        "cut the power of the Pods with app=db (4 times)",
+        "tear the last write and cut the power of the Pods with app=db (2 times)",
         *map(str, DEFAULT),
         f"{ALL} (2 times)",
-        "cut the power of the Pods with app=db (3 times)",
     ]
 
 
-def test_without_a_power_loss_the_other_promises_still_hold():
-    first, _, *promises = verdict_lines(6, Promise.ONE_CRASH, skipped=["a loss of power"])[:5]
-    assert first == "inconclusive: skipped: a loss of power"
-    assert [line.rpartition(": ")[2] for line in promises] == ["held", "held", "not tested"]
+@pytest.mark.parametrize(
+    ("anomalies", "skipped", "outcome"), [([], [], "passed"), ([LOST], [], "failed"), ([], ["it"], "inconclusive")]
+)
+def test_the_first_line_says_that_power_loss_could_not_be_tested(anomalies, skipped, outcome):
+    first, *lines = verdict_lines(7, 5, *anomalies, no_power_loss="the Pod has no disk", skipped=skipped)
+    assert first.startswith(outcome) and "(power loss could not be tested)" in first
+    assert "a loss of power: not tested" in lines
+    assert ("a loss of power, because the Pod has no disk" in lines) == (outcome == "passed")
 
 
-@pytest.mark.parametrize("seed", range(8))
-def test_two_majorities_of_three_strike_every_member(seed):
-    pods = [{"metadata": {"name": name, "uid": name}} for name in "abc"]
-    steps = add_further_promises(seed, DEFAULT, PODS, 3, can_lose_power=False)[-4:-2]
-    assert len({pod["metadata"]["name"] for step in steps for pod in Members(step.fault.pods, pods, ()).pods}) == 3
+def test_the_first_line_says_that_a_volume_has_kept_its_power():
+    assert "power loss could be tested only in part" in verdict_lines(12, 9, evidence=f"volume a {SPARED_VOLUME}")[0]

@@ -15,7 +15,7 @@ from tests.kubus.chaos.timelines import timeline
 URL = "http://localhost:8080/"
 UNRECORDED_OPTIONS = {
     *("faults", "pods", "peers", "namespace", "targets", "fault_duration_s"),  # the recorded steps are their result
-    *("shrink", "repeat", "omitted_probe", "notes"),  # the replay chooses them
+    *("shrink", "repeat", "omitted_probe", "untested"),  # the replay chooses them
     *("ports", "overlap", "endpoint_lag_s", "thorough"),  # they also only shape the steps
     *("actions", "on_verdict"),  # code
 }

@@ -86,6 +86,15 @@ def test_a_crash_excuses_only_one_short_answer_near_it(crash_s, reads, is_lost):
 
 
 @pytest.mark.parametrize(
+    ("crash_s", "reads", "is_stale"), [(25.5, 1, False), (26, 2, True), (23.5, 1, True), (40, 1, True)]
+)
+def test_only_the_last_answer_before_a_crash_may_lack_the_latest_write(crash_s, reads, is_stale):
+    history = history_of({"a": having(49, range(50, 50 + reads))})
+    for crashed in refusing_reads(history, "a", crash_s, crash_s + 1), replace(history, restarts=(("a", crash_s),)):
+        assert bool(judge(crashed, ["fresh"]).anomalies) == is_stale
+
+
+@pytest.mark.parametrize(
     ("crash_s", "empty_s", "unclear", "outcome"),
     [
         (11, [10.5], "nothing", "passed"),

@@ -175,9 +175,13 @@ def test_a_run_without_evidence_is_inconclusive(run, doubt):
 )
 def test_a_pass_names_its_subject_the_work_and_the_faults(faults, changes, subject, work):
     verdict = evaluate_timeline(struck(*faults, **changes))
-    scope = "1 of 1 acknowledged write met no restart" if work is DATA_WORK and subject != "the datastore" else ""
-    names = tuple(map(str, faults))
-    sections = (("Tested", names), ("Notes", (scope,)))[: 1 + bool(scope)]
+    note, untested = (
+        "1 of 1 acknowledged write met no restart",
+        "a loss of power and the other faults of a default test",
+    )
+    is_store, names = work is DATA_WORK and subject != "the datastore", tuple(map(str, faults))
+    scope = f"{note}; not tested: {untested}" * is_store
+    sections = (("Tested", names), ("Not tested", (untested,)), ("Notes", (note,)))[: 3 if is_store else 1]
     assert verdict.passed and verdict.evidence == Evidence(subject, work, names, scope, sections)
 
 

@@ -16,7 +16,7 @@ from kubus import History, Member, NotSteady, Workload
 from kubus.actors.kubelet.faults.messages import PowerLoss
 from kubus.chaos.checks.observations import FAULT_REVERTED, RESTART_EVENT, Event, WorkloadRecord
 from kubus.chaos.checks.verdict import evaluate_timeline
-from kubus.chaos.faults import CrashPods, PodFault, PodSelection, Promise
+from kubus.chaos.faults import CrashPods, PodFault, PodSelection
 from kubus.chaos.faults.pods import FaultProof
 from kubus.chaos.planning.plan import TARGETS, Aim, FaultTargets, generate_schedule
 from kubus.chaos.programs.options import ChaosOptions
@@ -116,11 +116,11 @@ def test_a_replay_uses_or_refuses_each_argument():
 @pytest.mark.parametrize(("targets", "has_restarts"), [((), True), (("leader", "one"), True), (("leader",), False)])
 def test_the_final_restarts_spare_the_pods_that_the_targets_exclude(targets, has_restarts):
     options = ChaosOptions(0, 1, None, pods="app=db", workload=Workload(print, print), leader="a=b", targets=targets)
-    runner = SimpleNamespace(_pod_injector=SimpleNamespace(can_inject=AsyncMock(return_value=True)))
+    runner = SimpleNamespace(_explain_refusal=AsyncMock(return_value=""))
     aimed = FaultTargets((), pods=("db", "app=db"), is_restricted=True, aim=options.aim(), pod_count=3)
     steps = asyncio.run(ChaosRunner._generate_schedule(runner, options, aimed))
-    parts = {step.fault.pods.part for step in steps}
-    assert "each" in parts if has_restarts else parts == {"leader"}
+    assert options.has_final_restarts == has_restarts
+    assert has_restarts or {step.fault.pods.part for step in steps} == {"leader"}
 
 
 def test_two_pods_have_no_minority():
@@ -223,15 +223,15 @@ class TestClients:
 
     def test_the_checks_between_two_promises_find_a_loss_even_if_the_data_returns_later(self):
         async def step(recording):
-            assert await recording.check_promise(Promise.ONE_CRASH)
+            assert await recording.check_steps(1, ends_promise=True)
             async with recording.quiet():
                 saved = self.file.read_text()
                 self.file.write_text("".join(saved.splitlines(keepends=True)[:-1]))
-                assert not await recording.check_promise(Promise.CRASH_OF_ALL)
+                assert not await recording.check_steps(2, ends_promise=True)
                 self.file.write_text(saved)
 
         run = record(Workload(append, read_all, clients=1, rate=500), lambda: self.running, step)
-        assert run.kept_promise == Promise.ONE_CRASH and "lost" in run.result.reasons[0]
+        assert run.checked_steps == 1 and "lost" in run.result.reasons[0]
 
     def test_the_verdict_counts_the_writes_after_the_last_restart(self):
         run = self.run()

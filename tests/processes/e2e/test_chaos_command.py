@@ -53,7 +53,8 @@ def test_documented_commands_work(shared_cluster: Cluster, tmp_path):
         short(together(DATASTORE, WITH_PROBE, " --page chaos.html --history chaos.edn --shrink")),
         tmp_path,
     )
-    assert said.startswith("seed 7\n") and "passed: the datastore" in said and "linearizable" in said
+    assert said.startswith("seed 7\n") and "  Tested:" in said
+    assert re.match("passed: the datastore .*linearizable", said.splitlines()[-1])
     assert ":type :ok, :f :write" in (tmp_path / "chaos.edn").read_text()
     assert "state.persisted" in ran(shared_cluster, FAILPOINTS, tmp_path)
     assert "kubectl get nodes" in (tmp_path / "chaos.html").read_text()
@@ -82,11 +83,9 @@ def test_documented_targets_limit_the_faults(shared_cluster: Cluster):
         assert "no ready Pod" in shared_cluster.kubus(*words, status=exits.USAGE).stderr
         shared_cluster.kubectl("create", "deployment", "shop", "--image=web", "-n", "shop")
         shared_cluster.kubectl("rollout", "status", "deployment/shop", "-n", "shop")
-        output = shared_cluster.kubus(*words).stdout
-        assert (
-            re.search(r"\(Pod shop/shop-\S+ was killed\)", output)
-            and "passed: Deployment shop/shop recovered" in output
-        )
+        output = shared_cluster.kubus(*words, status=exits.INCONCLUSIVE).stdout
+        assert re.search(r"\(Pod shop/shop-\S+ was killed\)", output)
+        assert output.splitlines()[-1].startswith("inconclusive: 1 Pod under test ran no program")
     finally:
         shared_cluster.kubectl("delete", "namespace", "shop", "--wait=false")
 

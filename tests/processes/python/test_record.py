@@ -90,7 +90,7 @@ def test_a_fault_without_a_with_block_is_named(cluster, deploy):
         cluster.rollout(**web)
     assert str(run.result).startswith("inconclusive: roll out the Pods") and "never began" in str(run.result)
     run = asyncio.run(forget_one_of_two())
-    assert run and run.unbegun == ["isolate()"] and "isolate(): the fault never began" in str(run.result)
+    assert run.unbegun == ["isolate()"] and str(run.result).startswith("inconclusive: isolate(): the fault never began")
 
 
 OPERATOR = """

@@ -17,7 +17,6 @@ from kubus.api.objects.pods import is_ready
 from kubus.chaos.checks.observations import FAULT_REVERTED, FAULT_VERIFIED, UNPROVED, Event
 from kubus.chaos.checks.verdict import evaluate_timeline
 from kubus.chaos.faults import (
-    CrashPods,
     DeletePods,
     InvalidFaultsError,
     PodFault,
@@ -31,7 +30,7 @@ from kubus.chaos.faults.processes import NoEffectError
 from kubus.chaos.faults.restarts import PodRestarter
 from kubus.chaos.observing.recovery import RecoveryCheck
 from kubus.chaos.observing.steady_state import deployment_manifest
-from kubus.chaos.planning.endings import add_final_restarts
+from kubus.chaos.planning.stores import add_final_restarts
 from kubus.chaos.programs.options import ChaosOptions
 from kubus.chaos.recording.observer import NotSteady
 from kubus.chaos.reports.report import summarize
@@ -51,6 +50,12 @@ def cluster(start_cluster) -> InProcessCluster:
 
 def pods_of(cluster: InProcessCluster) -> list[dict]:
     return cluster.run(cluster.api.list("pods", "default"))["items"]
+
+
+def as_if_real(run):
+    """Return the verdict that the run would have had on real nodes. On simulated ones, it cannot pass."""
+    assert run.result.outcome == "inconclusive" and "ran no program" in run.result.reasons[0]
+    return evaluate_timeline(msgspec.structs.replace(run, simulated_pods=[]))
 
 
 def test_a_fault_lasts_while_it_is_renewed_and_ends_with_its_lease(cluster: InProcessCluster):
@@ -146,9 +151,9 @@ def test_a_run_proves_each_fault_and_summarizes_them():
     steps = tuple(ScheduledFault(float(number), fault) for number, fault in enumerate(faults))
     deployment = deployment_manifest() | {"metadata": {"name": "app", "namespace": "default"}}
     run = disturb(ChaosOptions(0, 1.0, None, steps=steps), objects=[deployment])
-    assert run.result.passed, run.result
+    assert as_if_real(run).passed, run.result
     interrupted = msgspec.structs.replace(run, events=[*run.events, Event(2.0, UNPROVED, "it was interrupted", 1)])
-    assert evaluate_timeline(interrupted).reasons == (f"{faults[1]}: it was interrupted",)
+    assert as_if_real(interrupted).reasons == (f"{faults[1]}: it was interrupted",)
     heading, *lines = summarize(run)
     assert heading == "3 of 3 faults took effect:"
     assert all(map(str.endswith, lines, ("container sleeper exited)", "no container is running)", "deleted)")))
@@ -169,7 +174,7 @@ def test_faults_strike_their_target_and_the_verdict_names_the_application(target
     run = disturb(ChaosOptions(0, 1.0, ("kill",), repeat=2, **aim), objects=[members])
     (struck,) = [event.pods for event in run.events if event.pods]
     assert len(struck) == count and (target != "leader" or struck == ("db-3",))
-    assert str(run.result).startswith("passed: StatefulSet default/db recovered") and "in 2 of 2" in str(run.result)
+    assert str(as_if_real(run)).startswith("passed: StatefulSet default/db recovered") and len(run.repeats) == 2
 
 
 @pytest.mark.parametrize(
@@ -195,7 +200,7 @@ def test_the_final_restarts_take_each_pod_four_times_and_only_when_all_are_ready
     members["spec"]["template"]["spec"]["terminationGracePeriodSeconds"] = 30
     steps = add_final_restarts([ScheduledFault(0, PodFault(APP, DeletePods()))], APP)
     run = disturb(ChaosOptions(0, 1.0, None, steps=tuple(steps)), objects=[members])
-    assert run and len(run.result.evidence.faults) == 4 and ready == [count] * 4 * count
+    assert as_if_real(run) and len(run.result.evidence.faults) == 4 and ready == [count] * 4 * count
     _, double, graceful, crash = run.proofs().values()
     assert double.text.count("SIGKILL") == 2 * count
     if kind == "StatefulSet":
@@ -204,9 +209,6 @@ def test_the_final_restarts_take_each_pod_four_times_and_only_when_all_are_ready
         assert [name in originals for name in double.pods] == [True, False] * count
     assert graceful.text.count("stopped within") == crash.text.count("SIGKILL") == len(set(crash.pods)) == count
     assert (len(templates) > 1) == ("strategy" in spec), "only Recreate needs a rollout"
-    assert ("Not tested:\n    a crash of all members, or of a majority; add --thorough" in str(run.result)) == (
-        count > 1
-    )
 
 
 @pytest.mark.parametrize("has_claim", [True, False])
@@ -216,17 +218,10 @@ def test_a_pass_says_that_the_kubelet_could_not_aim_at_the_files(has_claim):
     if has_claim:
         claim = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Mi"}}}
         members["spec"]["volumeClaimTemplates"] = [{"metadata": {"name": "data"}, "spec": claim}]
-    steps = add_final_restarts([ScheduledFault(0, PodFault(APP, DeletePods()))], APP, aims_at_files=True)
+    steps = add_final_restarts([ScheduledFault(0, PodFault(APP, DeletePods()))], APP)
     run = disturb(ChaosOptions(0, 1.0, None, steps=tuple(steps)), objects=[members])
     remark = "crashes at changes of files, because the kubelet could not watch the Pod's files: "
-    assert run and (remark in str(run.result).partition("Not tested:")[2]) == has_claim
-
-
-def test_a_crash_of_all_pods_leaves_no_remark_about_the_majority():
-    deployment = deployment_manifest() | {"metadata": {"name": "app", "namespace": "default"}}
-    steps = add_final_restarts([ScheduledFault(0, PodFault(APP, CrashPods()))], APP)
-    run = disturb(ChaosOptions(0, 1.0, None, steps=tuple(steps)), objects=[deployment])
-    assert run and "majority" not in str(run.result)
+    assert (verdict := as_if_real(run)) and (remark in str(verdict).partition("Not tested:")[2]) == has_claim
 
 
 def test_a_serial_step_waits_for_a_predecessor_that_is_late():

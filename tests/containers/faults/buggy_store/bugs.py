@@ -13,7 +13,8 @@ import threading
 import time
 from pathlib import Path
 
-from tests.containers.faults.buggy_store.store import DATA, RECORD_BYTES, Store, encode, serve, values_of
+from tests.containers.faults.buggy_store.elected import ELECTION_BUGS, Elected
+from tests.containers.faults.buggy_store.store import DATA, RECORD_BYTES, Store, decode, encode, serve, values_of
 from tests.containers.faults.buggy_store.subtle_bugs import SUBTLE_BUGS
 
 LOADING_S = 5.0  # of the servers that answer too early
@@ -37,7 +38,7 @@ class StoreOnDisk(Store):
     faults = ("power-loss", "disk-fill")
 
 
-CORRECT = {server.__name__: server for server in (Store, Pair, PairOfRegisters, StoreOnDisk)}
+CORRECT = {server.__name__: server for server in (Store, Pair, PairOfRegisters, StoreOnDisk, Elected)}
 
 
 @bug
@@ -95,6 +96,7 @@ class ShutdownRepairsAbandonedLog(RecoveryAbandonsLog):
 class CompactionDeletesFirst(Store):
     """It deletes its log shortly before it writes the compacted one. A random crash rarely falls in between."""
 
+    waive = ("power-loss",)  # its new log is not synced, which a power loss would show sooner
     period_records, gap_s = 400, 2.0  # a busy machine also needs only a part of these to write and to kill
 
     def write(self, record):
@@ -152,6 +154,15 @@ class TornRecordPreventsStart(UnwrittenBuffer):
             self.witness.strike("it refuses to start")
             sys.exit("the last record of the log is incomplete")
         return super().recover()
+
+
+@bug
+class TornRecordStaysInLog(Store):
+    """It syncs each record, and skips an incomplete one, but then appends behind it. Only a torn write shows that."""
+
+    def recover(self):
+        lines = self.log_path.read_bytes().splitlines(keepends=True)
+        return decode(b"".join(line for line in lines if len(line) == RECORD_BYTES and line.endswith(b"\n")))
 
 
 @bug
@@ -242,8 +253,6 @@ class ReadsDuringReplay(Store):
 class DeferredSync(Store):
     """https://github.com/nats-io/nats-server/issues/7564"""
 
-    faults = ("power-loss",)
-
     def sync(self):
         if time.monotonic() > self.started_s + 120:
             self.started_s = time.monotonic()
@@ -253,8 +262,6 @@ class DeferredSync(Store):
 @bug
 class RenameWithoutSync(Store):
     """https://github.com/plur-ai/plur/issues/796. This one syncs the directory, but not the file."""
-
-    faults = ("power-loss",)
 
     def persist(self, record):
         (DATA / "new").write_bytes(self.log_path.read_bytes() + encode(record))
@@ -408,6 +415,7 @@ class StaleReadsInPartition(PairOfRegisters):
 class MirroredMemory(Pair):
     """Each member keeps the data in memory, and recovers from the other. It never promised to survive more."""
 
+    waive = ("power-loss",)
     patience_s = 5.0  # after which the primary takes the mirror for dead
 
     def start(self):
@@ -432,7 +440,7 @@ class MirroredMemory(Pair):
         return "\n".join(self.read(key)) if action == "dump" else super().respond(action, key, value)
 
 
-SERVERS = CORRECT | BUGS | SUBTLE_BUGS | {"MirroredMemory": MirroredMemory}
+SERVERS = CORRECT | BUGS | SUBTLE_BUGS | ELECTION_BUGS | {"MirroredMemory": MirroredMemory}
 
 if __name__ == "__main__":
     serve(SERVERS[sys.argv[1]](int(sys.argv[2])))

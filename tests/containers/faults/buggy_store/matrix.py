@@ -20,7 +20,7 @@ FIRST_PORT = 10_000  # each cell has its own, because the address of a killed Po
 class Cell(NamedTuple):
     server: str
     way: str
-    faults: str = ""  # "thorough" or one kind of fault, in place of those that the server asks for
+    faults: str = ""  # one kind of fault, in place of those that the server asks for
 
     def __str__(self) -> str:
         return "-".join(filter(None, self))
@@ -48,7 +48,7 @@ class Result(NamedTuple):
         return f"{'right' if self.is_right else 'WRONG'} {self.cell} [{self.harm or 'no harm'}] {self.verdict}"
 
 
-def deploy(cluster: kubus.Cluster, namespace: str, name: str, port: int, witness: Path, *, has_disk: bool) -> None:
+def deploy(cluster: kubus.Cluster, namespace: str, name: str, port: int, witness: Path) -> None:
     """The Pods use the machine's Python. A mount of its root would keep the disks of other cells busy."""
     server, labels = SERVERS[name], {"app": "store"}
     paths = {
@@ -76,9 +76,10 @@ def deploy(cluster: kubus.Cluster, namespace: str, name: str, port: int, witness
     }
     volumes = [{"name": mount["name"], "hostPath": {"path": paths[mount["mountPath"]]}} for mount in mounts]
     claim = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "16Mi"}}}
-    claim["storageClassName"] = "virtual-disk" if has_disk else "standard"
+    claim["storageClassName"] = "virtual-disk"
     members = {
         "replicas": server.replicas,
+        "podManagementPolicy": "Parallel" if server.replicas > 2 else "OrderedReady",
         "serviceName": "members",
         "selector": {"matchLabels": labels},
         "template": {"metadata": {"labels": labels}, "spec": {"containers": [container], "volumes": volumes}},
@@ -97,18 +98,16 @@ def run_cell(data_dir: Path, directory: Path, cell: Cell, port: int, seed: int, 
     server, namespace = SERVERS[cell.server], f"{cell.server.lower()}-{port}"
     directory.mkdir()
     (directory / "struck").touch()
-    workload = create_workload(cell.way, server.model, port, **options)
-    is_thorough = cell.faults == "thorough"
-    faults = None if is_thorough else [cell.faults] if cell.faults else server.faults
+    workload = create_workload(cell.way, server.model, port, waive=server.waive, **options)
+    faults = [cell.faults] if cell.faults else server.faults
     with kubus.connect(data_dir) as cluster:
-        deploy(cluster, namespace, cell.server, port, directory, has_disk=is_thorough or bool(server.faults))
+        deploy(cluster, namespace, cell.server, port, directory)
         try:
             run = cluster.chaos(
                 pods="app=store",
                 namespace=namespace,
                 workload=workload,
                 faults=faults,
-                thorough=is_thorough,
                 seed=seed + WAYS.index(cell.way),
                 on_event=lambda event: None,
             )

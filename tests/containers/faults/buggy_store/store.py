@@ -75,7 +75,8 @@ class Store:
     # How the test runs this server
     replicas = 1
     model = "set"
-    faults: tuple[str, ...] | None = None  # only for faults of disks, which are never a default
+    faults: tuple[str, ...] | None = None  # only for a full disk, which is never a default
+    waive: tuple[str, ...] = ()
 
     log_path = DATA / "log"
 
