@@ -191,7 +191,9 @@ class ScheduleRunner:
                 await self._restart_in_turn(step, fault.pods, PodRestarter(self.pod_injector, deletion), prove)
             case PodFault():
                 async with AsyncExitStack() as pause:
-                    if step.is_quiet:
+                    if step.is_quiet and step.promise and step is timeline.steps[-1]:
+                        await self.recording.rest()
+                    elif step.is_quiet:
                         await pause.enter_async_context(self.recording.quiet())
                     async with self.pod_injector.holding(fault) as proof:
                         await pause.aclose()

@@ -9,6 +9,7 @@ import os
 import pytest
 
 from tests.containers.faults.buggy_store.bugs import BUGS, CORRECT
+from tests.containers.faults.buggy_store.elected import ELECTION_BUGS
 from tests.containers.faults.buggy_store.matrix import Cell, run_cells
 from tests.containers.faults.buggy_store.subtle_bugs import SUBTLE_BUGS
 from tests.containers.faults.buggy_store.ways import WAYS
@@ -27,6 +28,10 @@ def test_verdicts(way, tmp_path):
 
 def test_subtle_bugs(tmp_path):
     check_verdicts(SUBTLE_BUGS, "functions-raise-pods", tmp_path)
+
+
+def test_bugs_of_elections(tmp_path):
+    check_verdicts(ELECTION_BUGS.keys() - {"VoteNotSaved"}, "functions-raise-pods", tmp_path)
 
 
 def test_the_default_finds_each_bug_that_one_of_its_kinds_of_fault_finds_alone(tmp_path):

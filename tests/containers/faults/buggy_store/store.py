@@ -6,11 +6,13 @@ its body, so the client sees no status.
 """
 
 import contextlib
+import fcntl
 import functools
 import os
 import signal
 import socket
 import socketserver
+import termios
 import threading
 import time
 from pathlib import Path
@@ -162,6 +164,16 @@ def _head(status: str, body: str) -> str:
     return f"HTTP/1.0 {status}\r\nContent-Length: {len(body)}"
 
 
+def is_delivered(connection: socket.socket) -> bool:
+    """A Pod whose write is about to be torn still answers, but nobody receives that."""
+    deadline_s = time.monotonic() + FORWARD_TIMEOUT_S
+    while any(fcntl.ioctl(connection, termios.TIOCOUTQ, bytes(4))):
+        if time.monotonic() > deadline_s:
+            return False
+        time.sleep(0.001)
+    return True
+
+
 def serve(store: Store) -> None:
     class Handler(socketserver.StreamRequestHandler):
         def handle(self) -> None:
@@ -175,7 +187,11 @@ def serve(store: Store) -> None:
             except OSError as error:
                 status, body = "503 Service Unavailable", f"cannot {action}: {error}"
             self.wfile.write((f"{_head(status, body)}\r\n\r\n" * is_http + body).encode())
-            if (action, body) == ("write", "OK") and b"Forwarded: by=store" not in headers:
+            if (
+                (action, body) == ("write", "OK")
+                and b"Forwarded: by=store" not in headers
+                and is_delivered(self.request)
+            ):
                 store.witness.acknowledge((key, value))
 
     class Server(socketserver.ThreadingTCPServer):
