@@ -14,6 +14,7 @@ From 0.9.0 on, the timelines include a recording, that node has mount slots and 
 `COMMIT-image-cache.tar.xz` has an image cache.
 From 1.0.0 on, `COMMIT-stock.tar.xz` has a cluster of the config `stock`, whose volume has the type `local`, and the
 recording includes a fault of an actor.
+From 1.1.0 on, `COMMIT-members.tar.xz` has the disks of three machines with a roster. 1.1.0 has no fixtures of Docker.
 
 CI starts the first fixture of each format. The others have the marker `long`, and run in the gate.
 """
@@ -26,19 +27,24 @@ import subprocess
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 
+import msgspec
 import pytest
 
 from kubus.actors.state.snapshots.archive import read_archive
 from kubus.chaos.programs.replay import read_timeline
 from kubus.cluster.backup import verification
+from kubus.cluster.control_plane.roster import decode_roster
+from kubus.cluster.control_plane.roster_store import read_copy
 from kubus.cluster.provider import container_layer, mount_slots, record
 from kubus.cluster.provider.layer_copy import Trees
 from kubus.cluster.provider.volume_listing import list_user_data
 from tests.actors.kubelet.containerd.images import private_registry
-from tests.compatibility import earlier_image_cache
-from tests.releases import COMMITS
+from tests.compatibility import earlier_image_cache, earlier_members
+from tests.containers.faults.changing_masters import DEPLOYMENT
+from tests.releases import COMMITS, current
 from tests.support import installed
 from tests.support.cluster import STARTUP_TIMEOUT_S, Cluster, undeclared_paths
+from tests.support.hosts import booted
 from tests.support.polling import eventually
 from tests.support.real_tier import need_real
 from tests.support.terminal import Terminal
@@ -57,6 +63,7 @@ WITHOUT_DISKS = {*WITHOUT_CANARIES, COMMITS["0.7.0"]}  # nor do their snapshots 
 WITH_DISKS = [commit for commit in COMMITS.values() if commit not in WITHOUT_DISKS]
 WITH_IMAGE_CACHE = [commit for commit in WITH_DISKS if commit != COMMITS["0.8.0"]]
 WITH_STOCK = [commit for commit in WITH_IMAGE_CACHE if commit != COMMITS["0.9.0"]]
+WITH_ROSTER = [commit for commit in WITH_STOCK if commit != COMMITS["1.0.0"]]
 CANARY_DIRECTORIES = ("data/claimed", "var/lib/inline", "mnt/disks/local")  # on w2; a canary has its directory's name
 PRIVATE_FILES = "nodes/w1/rootfs"
 FIRST_OF_EACH_FORMAT = {
@@ -161,6 +168,10 @@ def first_of_each_format(commits: Iterable[str]) -> list[object]:
     return [pytest.param(each, marks=() if each in FIRST_OF_EACH_FORMAT else pytest.mark.long) for each in commits]
 
 
+def with_docker(commits: Iterable[str]) -> list[str]:
+    return [commit for commit in commits if commit != COMMITS["1.1.0"]]
+
+
 def names_files_of(printed: str, node: str, commit: str) -> bool:
     return (f"{node}:/var/lib/" if commit in WITH_DISKS else f"nodes/{node}/rootfs") in printed
 
@@ -260,7 +271,7 @@ def test_a_stopped_data_directory_is_saved_with_its_volumes_before_its_first_sta
         assert (new / "nodes/w2/rootfs" / name / "canary").read_text() == f"{Path(name).name}\n"
 
 
-@pytest.mark.parametrize("commit", [commit for commit in COMMITS.values() if commit not in WITHOUT_CANARIES])
+@pytest.mark.parametrize("commit", with_docker(each for each in COMMITS.values() if each not in WITHOUT_CANARIES))
 def test_a_snapshot_of_the_docker_provider_is_whole_and_names_what_it_lacks(tmp_path: Path, commit: str):
     file = tmp_path / "file"
     file.write_bytes(lzma.decompress(ARCHIVE.with_name(f"{commit}-docker.snapshot.xz").read_bytes()))
@@ -271,7 +282,7 @@ def test_a_snapshot_of_the_docker_provider_is_whole_and_names_what_it_lacks(tmp_
     assert ("w1:/var/lib/inline  7 B" in included) == (commit in WITH_DISKS)
 
 
-@pytest.mark.parametrize("commit", WITH_DISKS)
+@pytest.mark.parametrize("commit", with_docker(WITH_DISKS))
 def test_the_files_of_a_docker_container_join_those_of_its_node(tmp_path: Path, commit: str):
     unpacked(tmp_path, archive=ARCHIVE.with_name(f"{commit}-docker.tar.xz"))
     recorded = record.load(tmp_path / "host")
@@ -294,7 +305,7 @@ def test_the_files_of_a_docker_container_join_those_of_its_node(tmp_path: Path, 
     assert "12 B  (claim default/data)" in "".join(list_user_data(tmp_path / "volume"))
 
 
-@pytest.mark.parametrize("commit", WITH_IMAGE_CACHE)
+@pytest.mark.parametrize("commit", with_docker(WITH_IMAGE_CACHE))
 def test_the_mounts_of_a_docker_container_lead_to_its_files(tmp_path: Path, commit: str):
     unpacked(tmp_path, archive=ARCHIVE.with_name(f"{commit}-docker.tar.xz"))
     (mount,) = record.load(tmp_path / "host").requested.nodes["w1"].mounts
@@ -347,3 +358,34 @@ def test_an_image_cache_keeps_its_limit_and_saves_every_download(real, registry_
     listing = terminal.type("KUBUS_IMAGE_CACHE=$PWD/cache kubus image cache list")
     assert "of 1.0 GB" in listing and earlier_image_cache.IMAGE in listing
     assert earlier_image_cache.use_image(terminal, registry_program) == 0
+
+
+@pytest.mark.parametrize("commit", WITH_ROSTER)
+def test_a_roster_is_read_without_loss(tmp_path: Path, commit: str):
+    unpacked(tmp_path, "w1", archive=earlier_members.archive_of(commit))
+    stored = read_copy(tmp_path / "w1/kubus")
+    roster = decode_roster(stored.data)
+    members = {name: (master.node.address, master.is_removed) for name, master in roster.masters.items()}
+    assert members == {"m1": ("10.77.0.1", True), "m2": ("10.77.0.2", False), "m3": ("10.77.0.3", False)}
+    assert roster.masters["m1"].void_keys and msgspec.to_builtins(roster) == json.loads(stored.data)
+
+
+@pytest.mark.long
+@pytest.mark.real
+@pytest.mark.timeout(600)
+@pytest.mark.parametrize("commit", WITH_ROSTER)
+def test_machines_find_the_members_of_their_roster(commit: str):
+    need_real()
+    with booted(earlier_members.MACHINES, current()) as hosts:
+        m2, m3, w1 = (hosts[name] for name in earlier_members.REMAINING)
+        unpacked(m2.disk.parent, archive=earlier_members.archive_of(commit))
+        recorded = decode_roster(read_copy(w1.disk / "kubus").data)
+        for master in (m2, m3):  # so that it has to come from the datastore
+            (master.disk / "kubus/cache/roster").unlink()
+
+        hosts.on_each(earlier_members.REMAINING, lambda host: host.run("kubus up --detach"))
+
+        eventually(lambda: decode_roster(read_copy(m3.disk / "kubus").data) == recorded, "m3 has the roster", 60)
+        m2.run("kubus kubeconfig -o admin.conf")
+        assert w1.run("kubectl get secret password -o jsonpath={.data.password} | base64 -d") == "correct horse"
+        w1.run("kubectl apply -f - && kubectl rollout status deployment/new", stdin=DEPLOYMENT.replace("NAME", "new"))
