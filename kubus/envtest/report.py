@@ -20,7 +20,7 @@ def append(kind: str, text: str) -> None:
 
 
 def summarize(content: str) -> tuple[list[str], bool]:
-    """Return the lines to print, and whether Kubus was used."""
+    """Return the lines to print, and whether the command has tested on Kubus and on nothing else."""
     counts = Counter(line.partition("\t")[::2] for line in content.splitlines())
     lines = []
     for (kind, text), count in sorted(counts.items()):
@@ -28,10 +28,12 @@ def summarize(content: str) -> tuple[list[str], bool]:
         if kind == STARTED:
             lines.append(f"{control_planes} ran on Kubus as Kubernetes {text}")
         elif kind == OTHER:
-            lines.append(f"warning: {control_planes} did not run on Kubus, because the suite selects {text}")
+            lines.append(f"{control_planes} did not run on Kubus, because the suite selects {text}")
         elif kind == UNSERVED and count > counts[SERVED_LATER, text]:
             lines.append(f"warning: the suite requested {text}, which was not served")
         elif kind == FAILED:
             lines.append(f"a control plane failed to start: {text}")
-    was_used = any(kind == STARTED for kind, _ in counts)
-    return lines if was_used else [*lines, "Kubus was not used: the command started no control plane on it"], was_used
+    kinds = {kind for kind, _ in counts}
+    if STARTED not in kinds:
+        lines.append("Kubus was not used: the command started no control plane on it")
+    return lines, STARTED in kinds and OTHER not in kinds

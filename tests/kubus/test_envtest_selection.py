@@ -90,5 +90,10 @@ def test_other_programs_and_failed_starts_do_not_count_as_a_use_of_kubus():
     lines, was_used = report.summarize("other\t/bin/kube-apiserver\n" + "failed\tetcd: unknown flag\n" * 5)
     assert not was_used and lines[:2] == [
         "a control plane failed to start: etcd: unknown flag",
-        "warning: 1 control plane did not run on Kubus, because the suite selects /bin/kube-apiserver",
+        "1 control plane did not run on Kubus, because the suite selects /bin/kube-apiserver",
     ]
+
+
+def test_a_command_fails_if_one_of_its_control_planes_was_not_kubus():
+    assert report.summarize("failed\tetcd: the port is in use\nstarted\t1.34\n")[1], "envtest retries a start"
+    assert not report.summarize("started\t1.34\nother\tan existing cluster\n")[1]

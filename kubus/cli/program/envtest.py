@@ -34,7 +34,7 @@ def command(
     """Run envtest suites on Kubus.
 
     Runs COMMAND, such as `make test`, with replacements for etcd and kube-apiserver. They have the Kubernetes version
-    that your project requests. Fails if COMMAND fails or starts no control plane on Kubus.
+    that your project requests. Fails if COMMAND fails, starts no control plane on Kubus, or uses another one.
 
     Without COMMAND, prints a directory with the replacements and kubectl, for use as KUBEBUILDER_ASSETS.
     """
@@ -65,7 +65,7 @@ def _run_tests(words: tuple[str, ...], directory: Path) -> int:
         status, content = runner.run(words, directory)
     except OSError as error:
         fail(f"cannot run {words[0]}: {error}")
-    lines, was_used = report.summarize(content)
+    lines, used_only_kubus = report.summarize(content)
     for line in lines:
         echo(f"kubus: {line}", err=True)
-    return status or (0 if was_used else exits.FAILURE)
+    return status or (0 if used_only_kubus else exits.FAILURE)

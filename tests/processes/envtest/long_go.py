@@ -92,7 +92,8 @@ def test_a_suite_that_downloads_the_programs_runs_on_kubus_and_keeps_them(tmp_pa
     (package / "download_test.go").write_text(DOWNLOADING_SUITE)
     (package / "Makefile").write_text("test:\n\tgo test .\n")
     (command,) = pages.examples("envtest.md", "Run a suite")
-    output = shell(command, package)
+    output = shell(command, package, status=1)  # for the control plane that is not Kubus
+    assert "FAIL" not in output
     assert "1.33 (requested by DownloadBinaryAssetsVersion)" in output
     assert "1.35 (requested by BinaryAssetsDirectory)" in output
     assert "did not run on Kubus, because the suite selects missing" in output
