@@ -8,6 +8,7 @@ workers      the threads, each with its own cluster
 schedule     the order of faults and changed fields, and their expected end
 journal      saves an unfinished exploration, and recognizes the same inputs
 baseline     the fault-free runs, and the proof that they can be the reference
+variation    judges the objects whose number differs between fault-free runs
 completion   decides whether an operator has finished a step
 connections  finds the servers that an operator has tried to reach in vain
 advice       the entries of a scenario that supply what an operator waits for

@@ -41,6 +41,7 @@ class Case:
     scenario: Scenario
     quiet_s: float
     reference: Reference
+    long_quiet_s: float = 0.0  # of the last fault-free run
     lock: threading.Lock = field(default_factory=threading.Lock)  # held while a timer is examined
     restart_effects: list[list[Difference]] | None = None  # by step
     waited_until: int = -1  # the last step in which the effect of a timer is known
@@ -81,14 +82,14 @@ class Baseline:
         tasks = [partial(run, quiet_s), partial(run, quiet_s), partial(run, SLOW_FACTOR * quiet_s, awaits_polls=True)]
         has_free_job = len(pool.workers[: self._options.jobs]) > len(tasks) and not self._options.replay
         *runs, slow = pool.run([*tasks, *[start_cluster] * has_free_job], self._options.jobs)[: len(tasks)]
-        expected = build_reference(runs).expectations
+        expected, long_quiet_s = build_reference(runs).expectations, SLOW_FACTOR * quiet_s
         if _needed_quiet_s(slow) > quiet_s and any(expected.compare(*step) for step in enumerate(slow.snapshots)):
             quiet_s = _needed_quiet_s(slow)
             runs = pool.run([partial(run, quiet_s)] * 2, self._options.jobs)
         reference = build_reference([*runs, slow])
         if self._scenario.is_resumable:  # both creations do the same, so what varies in one can vary in the other
             reference = build_reference(reference.runs, reference.expectations.varying)
-        self.cases[""] = Case(self._scenario, quiet_s, reference)
+        self.cases[""] = Case(self._scenario, quiet_s, reference, long_quiet_s)
         return self.cases[""]
 
     def find_problems(self, variants: Sequence[Variant], worker: Worker) -> list[Difference]:
@@ -135,7 +136,8 @@ class Baseline:
 
     def complete(self, case: Case, worker: Worker) -> None:
         """Add the further fault-free runs of a changed field."""
-        runs, slow = list(case.reference.runs), self.run(worker, case.scenario, SLOW_FACTOR * case.quiet_s)
+        case.long_quiet_s = SLOW_FACTOR * case.quiet_s
+        runs, slow = list(case.reference.runs), self.run(worker, case.scenario, case.long_quiet_s)
         if _needed_quiet_s(slow) > case.quiet_s:
             runs, case.quiet_s = [], _needed_quiet_s(slow)
         runs += [self.run(worker, case.scenario, case.quiet_s) for _ in range(2 - len(runs))]

@@ -16,7 +16,7 @@ from kubus.explore.states import MISSING, REPLACED, SKIPPED, SURPLUS, UNSET, Dif
 from kubus.verdict import counted
 
 PREFIX = "cause:"
-CRASH, REJECTED_UPDATE, EXIT_AT_START = "crash", "rejected-update", "exit-at-start"
+CRASH, REJECTED_UPDATE, EXIT_AT_START, NO_FAULT = "crash", "rejected-update", "exit-at-start", "no-fault"
 _ERROR_EXIT = "exited with status 1"  # also after an uncaught exception in Python or Java; a panic in Go has status 2
 # Each type of fault needs its own handling, and can have its own bug. The same effect after faults in this many
 # resources suggests a race that any delay provokes.
@@ -48,6 +48,7 @@ _OCCASIONS = {
     "edited": "after an edit that affects {}",
     "update": "after an update that affects {}",
     REJECTED_UPDATE: "after a rejected update that affects {}",
+    NO_FAULT: "if the number of {} varies without any fault",
     CRASH: "if the operator crashes after a fault of type {}",
     EXIT_AT_START: "if the {} exits during its start",
 }

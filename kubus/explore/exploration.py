@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Any
 
 from kubus.api.errors import ApiError
-from kubus.explore import causes, excuses, health, timers
+from kubus.explore import causes, excuses, health, timers, variation
 from kubus.explore.advice import advise
 from kubus.explore.baseline import SLOW_FACTOR, Baseline, Case, PendingRetryError
 from kubus.explore.change_runs import DependentRun, UpdateRun
@@ -54,10 +54,6 @@ from kubus.harness.cluster import Cluster
 GRACE_FACTOR = 1.05  # times the budget, after which the runs in progress are abandoned
 MAIN_WEIGHT = 3  # the main scenario has most of the writes, so it gets this many faults for each one of a changed field
 PLAN_DELAY = 1.5  # the further fault-free runs of a changed field come after the first runs of the next field
-UNSTABLE_COUNT_WARNING = (
-    "Warning: the number of {} differs between fault-free runs, so Kubus can miss duplicates that a fault causes. "
-    "Check whether the operator creates such an object again because its cache is stale."
-)
 TRYING_FAULTS = "trying faults"
 MAX_PROBLEMS = 5  # that an inconclusive verdict names; the advice has all of them
 
@@ -216,9 +212,6 @@ class Exploration:
             self._on_progress(f"Warning: the memory allows only {len(self._pool.workers)} of the jobs.")
         for denial in self._scenario.without_ignored(health.survived_denials(reference.runs)):
             self._on_progress(f"Warning: {denial}. The operator works nevertheless, so the exploration continues.")
-        self.report.unstable_counts = [" ".join(identity) for identity in reference.expectations.unstable_counts()]
-        for objects in self.report.unstable_counts:
-            self._on_progress(UNSTABLE_COUNT_WARNING.format(objects))
         workers, deadline = self._pool.workers, self._began + self._options.budget_s
         task_s = reference.runs[0].duration_s / self._options.jobs
         self._phase = Phase(TRYING_FAULTS, time.monotonic(), task_s=task_s, deadline=deadline)
@@ -228,7 +221,22 @@ class Exploration:
         self._schedule_changes(context)
         count, writes = self._schedule_faults(context, ""), sum(len(step.writes) for step in reference.runs[0].steps)
         self._on_progress(f"Writes of the operator without faults: {writes}. Faults to try: {count}.")
+        self._pool.run([partial(self._judge_variations, "")])
         self._pool.run([schedule.work if worker in regular else schedule.work_as_spare for worker in workers])
+
+    def _judge_variations(self, changed_field: str, worker: Worker) -> None:
+        """Report each object once, also if a continued exploration or another changed field shows it again."""
+        case, report = self._cases[changed_field], self.report
+        run_again = partial(self._baseline.run, worker, case.scenario, case.long_quiet_s)
+        for each in variation.find_variations(case, run_again):
+            report.unstable_counts = sorted({*report.unstable_counts, " ".join(each.identity)})
+            known = {(one.verdict, one.differences[0].place) for one in report.outcomes if not one.fault}
+            if each.verdict == "passed":
+                self._note(changed_field, [each.excuse])
+            elif known.isdisjoint(
+                (verdict, each.difference.place) for verdict in (each.verdict, "finding", "accepted")
+            ):
+                self._add(variation.outcome_of(each, case, self._findings))
 
     def _conclude(self, main: Case) -> None:
         report, runs = self.report, main.reference.runs
@@ -262,6 +270,7 @@ class Exploration:
             if not is_done and (case := self._baseline.run_change(variants[name], worker)):
                 self._baseline.complete(case, worker)
                 if self._is_finished(case, name):
+                    self._judge_variations(name, worker)
                     self._on_progress(f"Further faults to try for {name}: {self._schedule_faults(context, name)}.")
             self.report.unplanned_fields.discard(name)
 
@@ -490,7 +499,7 @@ class Exploration:
                 return
             if outcome.verdict != "unconfirmed":
                 self.report.pending.discard(outcome.fault)
-            if outcome.verdict == "finding" and self._findings.is_accepted(outcome):
+            if (outcome.verdict == "finding" or not outcome.fault) and self._findings.is_accepted(outcome):
                 outcome = replace(outcome, verdict="accepted")
             elif outcome.verdict == "finding":
                 outcome = replace(outcome, same_as=self.report.first_of_same_bug(outcome))

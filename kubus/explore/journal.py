@@ -35,7 +35,8 @@ class Journal(msgspec.Struct):
     def close(self, file: Path, say: Callable[[str], None], *, keep: bool) -> None:
         """Save or remove the journal. The file is private, because it has the operator's output."""
         distinct = {msgspec.structs.replace(request, time=0.0, uid="", revision=0) for request in self.requests}
-        final = [each for each in self.report.outcomes if each.fault and each.fault not in self.report.pending]
+        final = [each for each in self.report.outcomes if each.fault not in self.report.pending]
+        final = [each for each in final if each.fault or each.cause]  # a failed check is found again
         report = replace(self.report, outcomes=final, doubts=[], advice="", conduct=None)
         saved = msgspec.structs.replace(self, report=report, requests=list(distinct))
         try:

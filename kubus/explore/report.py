@@ -28,7 +28,7 @@ Timeline = tuple[tuple[tuple[float, str], ...], ...]  # for each step, the time 
 
 @dataclass(frozen=True)
 class Outcome:
-    """The result of one fault. `fault` is its name for a replay, and is empty if a check fails without any fault."""
+    """The result of one fault. `fault` is its name for a replay, and is empty for a result without any fault."""
 
     fault: str
     description: str
@@ -69,7 +69,7 @@ class Outcome:
 
     def __str__(self) -> str:
         if self.verdict != "finding":
-            text = f"{self.verdict}: {self.fault}" + (self.reason and f" ({self.reason})")
+            text = f"{self.verdict}: {self.fault or self.description}" + (self.reason and f" ({self.reason})")
         elif self.same_as:
             differences = "".join(f"\n    {each}" for each in self.differences[:MAX_DIFFERENCES])
             text = f"FINDING: {self.fault} probably has the same cause as {self.same_as}{differences}"
@@ -167,7 +167,7 @@ class Report:
 
     @property
     def untried(self) -> int:
-        return max(self.planned - len(self.outcomes) - self.equivalent, 0)
+        return max(self.planned - sum(bool(each.fault) for each in self.outcomes) - self.equivalent, 0)
 
     @property
     def findings(self) -> list[Outcome]:
@@ -210,7 +210,6 @@ class Report:
         tried = sum(bool(each.fault) for each in self.outcomes)
         scope = f"tried {tried} of {counted(self.planned - self.equivalent, 'planned fault')}" * bool(self.planned)
         scope += " before the budget ended" * bool(scope and self.is_cut_short and self.untried)
-        scope += f", of which {len(self.seen_once)} differed once" * bool(self.seen_once)
         if scope and self.is_cut_short and not self.untried:
             rest = "further faults were planned" if self.unplanned_fields else "the remaining runs had finished"
             scope += f", but the budget ended before {rest}"
@@ -231,12 +230,17 @@ class Report:
             return ["the operator has panicked (to accept that, add `{resource: operator, path: panic}` to `ignore`)"]
         if any(each.verdict == "unconfirmed" for each in self.outcomes):
             return ["the time ran out before the replay of a difference; raise --budget"]
+        if count := len(self.seen_once):
+            return [
+                f"{counted(count, 'difference')} {'were' if count > 1 else 'was'} seen only once, which may be a race"
+            ]
+        if slow := [each for each in self.outcomes if each.verdict == "slow"]:
+            return [f"after {slow[0].fault}, " * bool(slow[0].fault) + slow[0].reason]
         if self.outcomes and (types := {fault.partition(":")[0] for fault in self.pending} - self.tried_types):
             return [f"the time ran out before any fault of type {', '.join(sorted(types))}; raise --budget"]
-        if self.outcomes:
+        if any(each.fault for each in self.outcomes):
             struck = {each.verdict for each in self.outcomes if each.struck_during_work}
-            is_open = bool(struck) and struck.isdisjoint(["passed", "accepted"])
-            return [f"each fault that struck is {' or '.join(sorted(struck))}"] * is_open
+            return ["each fault that struck is not triggered"] * (struck == {"not triggered"})
         if self.planned or self.is_cut_short:
             return ["the time ran out before the first fault; raise --budget"]
         return ["no fault applies to this operator and scenario; check --faults, --replay and --shards"]
@@ -248,23 +252,34 @@ class Report:
         parts += [f"{count} {verdict}{late * (verdict == 'passed')}" for verdict, count in counts.most_common()]
         parts += [f"{self.equivalent} skipped as equivalent"] * bool(self.equivalent)
         parts += [f"{self.untried} not tried"] * bool(self.untried)
-        result = f"{counted(self.planned, 'fault')}: {', '.join(parts)}"
-        if self.unstable_counts:
-            result += f" (warning: the number of {', '.join(self.unstable_counts)} varies even without a fault)"
-        return result
+        return f"{counted(self.planned, 'fault')}: {', '.join(parts)}"
 
     def conclusion(self, *, with_conduct: bool = False) -> str:
-        """Return each bug and each behaviour to confirm, the advice, the details, the summary, and the verdict."""
+        """Return each bug and each behaviour to confirm, the advice, the details, the summary, and the verdict.
+
+        The verdict is one line, so that `tail -1` shows it. What does not fit there precedes the summary.
+        """
         entries = [
             "\n  ".join([f"{title}: {group.headline}.", *group.instructions()]) + "\n"
             for title, group in self.titled_groups().items()
         ]
         conduct = [f"{self.conduct}\n"] if with_conduct and self.conduct else []
-        return printable_lines("\n".join([*entries, *self.remarks(), *conduct, self.summary(), str(self.verdict)]))
+        verdict = self.verdict
+        last_line, *more = str(msgspec.structs.replace(verdict, output="")).splitlines()
+        sections = {"Reasons": "\n".join(verdict.reasons) * bool(more), "Last output of the operator": verdict.output}
+        details = [f"{title}:\n{textwrap.indent(text, '  ')}\n" for title, text in sections.items() if text]
+        if more:
+            last_line = f"{last_line.rstrip(';')} (and more, see above)"
+        return printable_lines("\n".join([*entries, *self.remarks(), *conduct, *details, self.summary(), last_line]))
 
     def remarks(self) -> list[str]:
         """Return paragraphs with the advice, what was not reached, and the differences that are no findings."""
-        once = [f"Seen once: {FindingGroup((each,)).headline}.\n  Replay: {each.replay}\n" for each in self.seen_once]
+        once = [
+            f"Seen once: {FindingGroup((each,)).headline}.\n"
+            + (each.replay and f"  Replay: {each.replay}\n")
+            + f"  To accept it, add to the file of --accepted: {each.fault or each.cause}\n"
+            for each in self.seen_once
+        ]
         excused = "".join(f"  {line}\n" for line in describe_excuses(self.excuses))
         panics = "".join(f"Recovered panic after {occasion}: {text}\n" for occasion, text in self.panics.items())
         details = [*once, self._describe_late(), panics, excused and f"Excused differences:\n{excused}"]

@@ -40,7 +40,7 @@ def render_junit(report: Report) -> str:
             acceptance = outcome.cause and f"\n  Line for --accepted:\n    {outcome.accepting_line}"
             add_case(outcome.fault or "no fault", "failure", outcome.description, outcome.details() + acceptance)
         else:
-            add_case(outcome.fault, "" if outcome.verdict == "passed" else "skipped", outcome.verdict)
+            add_case(outcome.fault or "no fault", "" if outcome.verdict == "passed" else "skipped", outcome.verdict)
     if report.equivalent:
         add_case("equivalent faults", "skipped", f"{report.equivalent} skipped as equivalent")
     if report.untried:

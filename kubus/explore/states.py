@@ -284,10 +284,14 @@ class Expectations:
                         varying.add((identity, path))
         self.varying = set(periodic).union(*self.varying_by_step)
 
-    def unstable_counts(self) -> list[Identity]:
-        """Return the objects of which the fault-free runs have different numbers."""
-        present = [(key, states) for states in self._states for key in set[Identity]().union(*states)]
-        return sorted({key for key, states in present if len({len(state.get(key, ())) for state in states}) > 1})
+    def unstable_counts(self) -> list[tuple[int, Identity]]:
+        """Return the objects of which the fault-free runs have different numbers, with each step in which they do."""
+        return [
+            (step, key)
+            for step, states in enumerate(self._states)
+            for key in sorted(set[Identity]().union(*states))
+            if len({len(state.get(key, ())) for state in states}) > 1
+        ]
 
     def compare(self, step: int, snapshot: Snapshot, earlier: tuple[int, Snapshot] | None = None) -> list[Difference]:
         """Return the differences after a step. `earlier` is the last step and snapshot that were as expected."""
@@ -297,7 +301,7 @@ class Expectations:
             group, groups = state.get(identity, []), [each.get(identity, []) for each in expected]
             counts = sorted(map(len, groups))
             if not counts[0] <= len(group) <= counts[-1]:
-                found.append(Difference(*identity, "", _describe_count(len(group), counts[0])))
+                found.append(Difference(*identity, "", describe_count(len(group), counts[0])))
             elif group not in groups:
                 found += self._compare_fields(step, identity, group, [fields for each in groups for fields in each])
         found += self._broken_copies(step, state)
@@ -409,7 +413,7 @@ def changed_fields(before: State, after: State) -> set[tuple[Identity, str]]:
     return found
 
 
-def _describe_count(count: int, expected: int) -> str:
+def describe_count(count: int, expected: int) -> str:
     if (count, expected) == (0, 1):
         return MISSING
     return SURPLUS if (count, expected) == (1, 0) else f"{count} object{'s' * (count != 1)}, expected {expected}"

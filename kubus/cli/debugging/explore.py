@@ -167,8 +167,8 @@ def command(**given: Any) -> None:
     kubus explore scenario.yaml --deployment operators/my-operator
 
     The exit status is 1 if there is a finding, 2 if the exploration could not run, and 7 if the result is inconclusive.
-    The result is inconclusive if the operator does not finish its work even without faults, or if a type of fault was
-    not tried.
+    The result is inconclusive if the operator does not finish its work even without faults, if a difference was seen
+    only once, or if a type of fault was not tried.
     """
     began = time.monotonic()  # the budget includes the imports and the reading of the inputs
     from kubus.bus import BusError
@@ -194,6 +194,7 @@ def command(**given: Any) -> None:
         if exploration is not None and exploration.report.outcomes:
             exploration.report.doubts.append("the exploration was interrupted")
             _publish(exploration.report, outputs)
+            raise SystemExit(exits.INTERRUPTED) from None  # the verdict stays the last line
         fail("interrupted", exits.INTERRUPTED)
     _publish(report, outputs)
     raise SystemExit(report.verdict.exit_status)

@@ -134,4 +134,5 @@ def test_sigterm_writes_the_results_so_far(monkeypatch, tmp_path):
         patch.setattr(signal, "getsignal", handlers.get)
         result = CliRunner().invoke(explore.command, [__file__, "--junit", str(tmp_path / "junit.xml"), "--", "true"])
     assert result.exit_code == 130 and "1 passed, 2 not tried" in result.output
+    assert result.output.splitlines()[-1].startswith("inconclusive: the exploration was interrupted")
     assert all(text in (tmp_path / "junit.xml").read_text() for text in ('name="down:1"', "was interrupted"))

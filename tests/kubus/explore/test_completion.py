@@ -108,7 +108,10 @@ def test_an_operator_that_reacts_only_to_changes_is_not_idle(explore):
         while "large" in (previous, api.spec_value) and previous and not api.write({"size": api.spec_value}):
             yield 0.1
 
-    assert report_of_variants(explore, on_each_spec(handle), "other", "large", fault="500 update").verdict
+    def script(api):  # it must see every step, like an operator with a watch
+        return (pause_s / 10 for pause_s in on_each_spec(handle)(api))
+
+    assert report_of_variants(explore, script, "other", "large", fault="500 update").verdict
 
 
 @pytest.mark.parametrize(

@@ -66,9 +66,8 @@ def test_retries_that_the_status_announces_are_slow_and_not_wrong(explore, delay
 
     report = explore(script)
     assert [outcome.verdict for outcome in report.outcomes] == [verdict]
-    assert report.verdict.reasons == {"passed": (), "finding": ("1 bug",)}.get(
-        verdict, ("each fault that struck is slow",)
-    )
+    slow = f"after {report.outcomes[0].fault}, the operator will retry in 588 s; raise --patience to wait for that"
+    assert report.verdict.reasons == {"passed": (), "finding": ("1 bug",), "slow": (slow,)}[verdict]
 
 
 def test_denied_requests_are_reported_if_a_check_fails_without_any_fault(explore):
@@ -97,20 +96,6 @@ def worker(interval_s: float, *, retries: bool = True):
 def test_a_step_lasts_until_an_operator_without_watches_has_polled(explore, interval_s, retries, verdict):
     report = explore(worker(interval_s, retries=retries), step=request_work, watches=False)
     assert [each.verdict for each in report.outcomes] == [verdict]
-
-
-def test_the_summary_warns_of_a_number_of_objects_that_varies_without_a_fault(explore):
-    starts = itertools.count()
-
-    def script(api):
-        api.send("list")
-        if next(starts) % 2:
-            api.write({"state": "done"})
-        yield 1.0
-
-    report = explore(script)
-    assert report.as_json()["unstable_counts"] == ["configmaps default/a"]
-    assert report.summary().endswith("(warning: the number of configmaps default/a varies even without a fault)")
 
 
 def test_a_step_that_needs_the_stopped_operator_is_no_finding(explore):
@@ -660,7 +645,7 @@ def test_a_difference_that_is_seen_once_is_reported(explore):
     report = explore(script)
     assert [each.verdict for each in report.outcomes] == ["not reproduced"]
     assert report.conclusion().startswith("Seen once: ") and "default/b exists, but should not" in render_html(report)
-    assert "of which 1 differed once" in str(report.verdict)
+    assert report.verdict.exit_status == 7 and "1 difference was seen only once" in str(report.verdict)
 
 
 @pytest.mark.parametrize(

@@ -121,7 +121,7 @@ def test_steps_find_the_version_and_scope_of_a_custom_resource(cluster, tmp_path
 
 
 def test_an_operator_that_cannot_start_is_reported_with_its_output(cluster):
-    with pytest.raises(ExplorationError, match=r"(?s)keeps exiting.*no such flag"):
+    with pytest.raises(ExplorationError, match=r"(?s)no such flag.*keeps exiting"):
         cluster.explore(["sh", "-c", "echo no such flag; exit 1"])
 
 

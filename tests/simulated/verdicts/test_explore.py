@@ -68,6 +68,7 @@ def test_the_command_gives_one_verdict_in_all_its_outputs(tmp_path, subject):
     assert done.returncode in (0, 7), done.stdout + done.stderr
     verdict = msgspec.convert(json.loads((tmp_path / "report.json").read_text())["verdict"], Verdict)
     assert_explained(subject, verdict)
-    assert done.returncode == verdict.exit_status and done.stdout.endswith(f"{verdict}\n")
+    assert done.returncode == verdict.exit_status and done.stdout.splitlines()[-1].startswith(f"{verdict.outcome}: ")
+    assert all(reason.partition("\n")[0] in done.stdout for reason in verdict.reasons)
     assert ElementTree.parse(tmp_path / "report.xml").getroot().get("errors") == str(int(not verdict.passed))
     assert f"Fault exploration: {verdict.outcome}" in (tmp_path / "report.html").read_text()
