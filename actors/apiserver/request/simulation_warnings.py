@@ -1,8 +1,8 @@
 """Tells the users of kubectl that what they see comes from simulated nodes.
 
 kubectl prints a Warning header on its standard error, so tables and logs stay as scripts expect them. Other clients get
-no warning, because an operator would log it for each request. The exception is the creation of a Helm hook, whose
-success Helm would otherwise report as a passed test.
+no warning, because an operator would log it for each request. The exception is a Helm test, because Helm
+reports its failure without the reason.
 """
 
 from collections.abc import Iterable
@@ -11,13 +11,12 @@ from kubus.actors.apiserver.request.call import ApiCall
 from kubus.actors.apiserver.request.server import Server
 from kubus.actors.kubelet.messages import SIMULATED_RUNTIME_NAME
 from kubus.api.meta import Object
-from kubus.api.objects.pods import is_helm_hook
+from kubus.api.objects.pods import HELM_HOOK, marks_helm_test
 
 NODES = b"simulated nodes run no containers, although their Pods appear as Running"
 LOG = b"the Pod's node is simulated, so no container has run or written a log"
 USAGE = b"usage on simulated nodes is not measured; it is taken from the requests or annotations of their Pods"
-HOOK = "on a simulated node it ends without running a container, so no test runs in it"
-HOOK_RESOURCES = frozenset({"pods", "jobs.batch"})
+HELM_TEST = "on a simulated node, it fails unless its Pod has the annotation simulated.kubus.dev/exit-code"
 _MARKER = f'"containerRuntimeVersion":"{SIMULATED_RUNTIME_NAME}:'.encode()  # saves decoding thousands of Nodes
 
 
@@ -33,11 +32,23 @@ def warn_if_simulated(server: Server, call: ApiCall, warning: bytes, names: Iter
         call.response_headers += b'warning: 299 - "%b"\r\n' % warning
 
 
-def helm_hook_warnings(server: Server, resource: str, obj: Object) -> list[str]:
-    """Return the warnings for a new object."""
-    if resource not in HOOK_RESOURCES or not is_helm_hook(obj) or not _has_simulated_node(server, None):
+def prepare_helm_test(server: Server, resource: str, obj: Object) -> list[str]:
+    """Return the warnings for a new object. A Job's Pods are marked as tests too, because a kubelet sees only them."""
+    annotations = obj["metadata"].get("annotations")
+    if not annotations or resource not in ("pods", "jobs.batch"):
         return []
-    return [f"{obj['metadata'].get('name', '')} is a Helm hook; {HOOK}"]
+    if not marks_helm_test(annotations) or not _has_simulated_node(server, None):
+        return []
+    of_pod = annotations
+    if resource == "jobs.batch":
+        holder = obj
+        for key in ("spec", "template", "metadata", "annotations"):
+            holder[key] = holder.get(key) or {}
+            holder = holder[key]
+        of_pod = holder
+        of_pod[HELM_HOOK] = annotations[HELM_HOOK]
+    has_result = any(key.startswith("simulated.kubus.dev/") and key.endswith("exit-code") for key in of_pod)
+    return [] if has_result else [f"{obj['metadata'].get('name', '')} is a Helm test; {HELM_TEST}"]
 
 
 def _has_simulated_node(server: Server, names: Iterable[str] | None) -> bool:

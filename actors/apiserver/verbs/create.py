@@ -25,7 +25,7 @@ from kubus.actors.apiserver.request.call import AUTHENTICATED, SYSTEM_MASTERS_GR
 from kubus.actors.apiserver.request.offload import offload_if_large, offload_if_large_or_slow
 from kubus.actors.apiserver.request.request_info import RequestInfo, parse_request_info
 from kubus.actors.apiserver.request.server import Server
-from kubus.actors.apiserver.request.simulation_warnings import helm_hook_warnings
+from kubus.actors.apiserver.request.simulation_warnings import prepare_helm_test
 from kubus.actors.apiserver.resources.apply.tracking import track_create
 from kubus.actors.apiserver.resources.prepare import default_for_create, generate_name, new_uid, prepare_for_create
 from kubus.actors.apiserver.resources.resource import Resource
@@ -116,6 +116,7 @@ async def create_object(
     metadata = obj["metadata"]
     given_version = metadata.get("resourceVersion", "")
     warnings += remove_duplicate_owner_references(metadata)
+    warnings += prepare_helm_test(server, resource.group_resource, obj)
     if resource.namespaced and not namespace_lifecycle.is_active(server, info.namespace):
         if "NamespaceAutoProvision" in server.admission.plugins and not dry_run:
             await _provision_namespace(server, call, resource, info.namespace, metadata.get("name") or "Unknown")
@@ -149,7 +150,6 @@ async def create_object(
             if call.method == "POST" and not dry_run:  # Kubernetes' storage checks this, and so after all admission
                 reject_resource_version(given_version)
             entry = await _store_object(server, call, attrs, obj)
-            warnings += helm_hook_warnings(server, resource.group_resource, obj)
             return _with_resource_version(entry, given_version) if dry_run else entry
         except errors.ApiError as error:
             if error.reason != "AlreadyExists" or attempt + 1 == attempts:

@@ -5,7 +5,7 @@ Functions that also apply to Pod templates take a PodSpec. None of them modifies
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Mapping
 from typing import TYPE_CHECKING, NamedTuple
 
 from kubus.api import features
@@ -17,6 +17,7 @@ if TYPE_CHECKING:
 
 TERMINAL_PHASES = frozenset({"Succeeded", "Failed"})
 MIRROR_ANNOTATION = "kubernetes.io/config.mirror"  # of a mirror Pod, which represents a static Pod in the API
+HELM_HOOK = "helm.sh/hook"  # an annotation with the events at which Helm creates an object
 ANY_ADDRESS = "0.0.0.0"  # the default hostIP of a host port
 NEVER = float("inf")
 IPC_SYSCTL_PREFIXES = ("fs.mqueue.", "kernel.msg", "kernel.sem", "kernel.shm")  # with hostIPC, these are the host's
@@ -71,7 +72,13 @@ def is_mirror(pod: Pod | Object) -> bool:
 
 def is_helm_hook(obj: Pod | Object) -> bool:
     """Return whether Helm waits for the end of this Pod or Job, for example as a test."""
-    return "helm.sh/hook" in (obj["metadata"].get("annotations") or ())
+    return HELM_HOOK in (obj["metadata"].get("annotations") or ())
+
+
+def marks_helm_test(annotations: Mapping[str, str]) -> bool:
+    """Return whether these are the annotations of a Pod or Job that `helm test` runs."""
+    events = (event.strip().lower() for event in annotations.get(HELM_HOOK, "").split(","))
+    return any(event in ("test", "test-success") for event in events)
 
 
 def priority(pod: Pod | Object) -> int:

@@ -109,9 +109,9 @@ def test_chart_testing(terminal: Terminal, prefix: Path):
     terminal.type(f"export PATH=$PATH:{prefix}/bin")
     (recipe,) = examples("test-tools.md", "chart-testing")
     output = follow(terminal, recipe, prefix / "bin/ct", {})
-    assert "All charts installed successfully" in output and "no test runs" not in output
-    output = terminal.type("kubus run --simulated-nodes -- ct install --charts chart 2>&1", LIMIT_S)
-    assert "All charts installed successfully" in output and "no test runs" in output
+    assert "All charts installed successfully" in output and "is a Helm test" not in output
+    output = terminal.type("! kubus run --simulated-nodes -- ct install --charts chart 2>&1", LIMIT_S)
+    assert "All charts installed successfully" not in output and "is a Helm test" in output
 
 
 def test_skaffold(terminal: Terminal):

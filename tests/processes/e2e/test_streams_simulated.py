@@ -72,8 +72,8 @@ def test_statistics_omit_what_is_not_simulated(imagined):
     assert metrics.startswith("# This node is simulated") and "container_threads{" not in metrics
 
 
-def test_a_helm_hook_succeeds_with_a_warning_that_no_test_ran(imagined):
+def test_a_helm_test_fails_with_a_warning_that_says_why(imagined):
     hook = "--image=check", "--annotations=helm.sh/hook=test"
-    assert "no test runs" in imagined.run("run", "hook", "--restart=Never", *hook).stderr
-    imagined.run("wait", "pod/hook", "--for=jsonpath={.status.phase}=Succeeded", "--timeout=60s")
+    assert "simulated.kubus.dev/exit-code" in imagined.run("run", "hook", "--restart=Never", *hook).stderr
+    imagined.run("wait", "pod/hook", "--for=jsonpath={.status.phase}=Failed", "--timeout=60s")
     assert imagined.run("run", "plain", "--restart=Never", "--image=check").stderr == ""

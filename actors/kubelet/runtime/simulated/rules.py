@@ -13,6 +13,7 @@
 Where the node cannot know something and no annotation states it, it assumes what lets the Pod run.
 Every image exists, except those from a registry in the reserved `invalid` domain (RFC 2606), such as `a.invalid/b:1`.
 By default, init containers and those of Jobs and Helm hooks succeed almost immediately. Others run until stopped.
+The result of a Helm test is never assumed: without an exit code, its containers fail to start.
 """
 
 import functools
@@ -20,9 +21,15 @@ from collections.abc import Mapping
 
 from msgspec import Struct
 
+from kubus.api.objects.pods import marks_helm_test
+
 SIMULATION_ANNOTATION_PREFIX = "simulated.kubus.dev/"
 DEFAULT_JOB_RUN_TIME_S = 0.05  # the default run time of containers that are expected to exit
 DEFAULT_IMAGE_USER = "65532"  # any number but 0 satisfies runAsNonRoot
+UNKNOWN_TEST_RESULT = (
+    "a Helm test cannot run on a simulated node; use real nodes, or state its result with the annotation "
+    f"{SIMULATION_ANNOTATION_PREFIX}exit-code"
+)
 
 
 class ContainerBehavior(Struct, frozen=True):
@@ -38,6 +45,8 @@ def container_behavior(
     annotations: Mapping[str, str], container: str, is_finite: bool, start_latency_s: float
 ) -> ContainerBehavior:
     """Return a container's behaviour according to the Pod's annotations. Malformed numbers are ignored."""
+    if lacks_test_result(annotations, container):
+        return ContainerBehavior(start_latency_s, DEFAULT_JOB_RUN_TIME_S, start_error=UNKNOWN_TEST_RESULT)
     if not any(key.startswith(SIMULATION_ANNOTATION_PREFIX) for key in annotations):
         return ContainerBehavior(start_latency_s, DEFAULT_JOB_RUN_TIME_S if is_finite else None)
 
@@ -56,6 +65,13 @@ def container_behavior(
         start_error=annotation_value("start-error"),
         exits_at_once=exits_at_once,
     )
+
+
+def lacks_test_result(annotations: Mapping[str, str], container: str) -> bool:
+    """Return whether a container belongs to a Helm test, and no annotation gives its exit code."""
+    if not marks_helm_test(annotations):
+        return False
+    return _parse_non_negative_number(_rule_value(annotations, container, "exit-code")) is None
 
 
 def image_user(annotations: Mapping[str, str], container: str) -> str:
