@@ -538,7 +538,7 @@ class ClusterConfig(msgspec.Struct, forbid_unknown_fields=True, frozen=True):
     # Beta APIs to serve, such as resource.k8s.io/v1beta2: true.
     runtime_config: dict[str, bool] | msgspec.UnsetType = msgspec.UNSET
     # Give each node its own file tree for hostPath and local volumes. If not set, these volumes use the machine's
-    # files.
+    # files, except in a [temporary cluster](../concepts/runtimes.md#temporary-clusters).
     private_host_paths: bool | msgspec.UnsetType = msgspec.UNSET
     # Show the actors as mirror Pods in kube-system. If not set, false.
     mirror_pods: bool | msgspec.UnsetType = msgspec.UNSET
@@ -557,6 +557,9 @@ class ClusterConfig(msgspec.Struct, forbid_unknown_fields=True, frozen=True):
     scheduler: SchedulerConfig | msgspec.UnsetType = msgspec.UNSET
     # The built-in [StorageClass](../guides/storage.md) to make the default. If not set, a new cluster has `standard`.
     default_storage_class: Literal["standard", "virtual-disk"] | msgspec.UnsetType = msgspec.UNSET
+    # Put each volume of the StorageClass `standard` on a [virtual disk](../guides/virtual-disks.md), unless several
+    # nodes may use it. If not set, false, except in a [temporary cluster](../concepts/runtimes.md#temporary-clusters).
+    virtual_disks: bool | msgspec.UnsetType = msgspec.UNSET
     # The type of the PersistentVolumes that the built-in StorageClasses create. The default is hostPath, which
     # [backup agents](stock.md#volumes) skip.
     volume_type: Literal["hostPath", "local"] | msgspec.UnsetType = msgspec.UNSET

@@ -86,7 +86,7 @@ class SuiteCluster:
         assert self._guardian, "another process has started this cluster"
         self._usage = ClusterUsage(self.data_dir, self._environment)
         with self._guardian.start_and_await(
-            [*KUBUS, "up", "--detach", "--quiet", "--port=0", *up_options],
+            [*KUBUS, "up", "--detach", "--quiet", "--temporary", "--port=0", *up_options],
             env=self._environment,
             stdout=PIPE,
             stderr=STDOUT,

@@ -102,7 +102,7 @@ class TemporaryCluster(Cluster):
                 self._pull_proxy = PullProxy(wanted, self._launched.network.path)
                 self._cleanup.callback(self._pull_proxy.close)
                 self._pull_proxy.open_ports()
-            self._launched.up(in_docker=in_docker)
+            self._launched.up("--temporary", in_docker=in_docker)
             super().__init__(self._launched.data_dir)
             self._async._enter_network = self._launched.inside([])
         except BaseException:

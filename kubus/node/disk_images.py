@@ -11,6 +11,7 @@ import os
 import shlex
 import shutil
 import subprocess
+import tempfile
 import time
 from collections.abc import Iterator
 from pathlib import Path
@@ -56,6 +57,20 @@ def check_supported() -> None:
     except OSError as error:
         reason = f"virtual disks need loop devices, but {loop.LOOP_CONTROL} cannot be opened: {error.strerror}"
         raise OSError(errno.ENODEV, reason) from error
+
+
+def can_create(directory: Path) -> bool:
+    """Return whether this process can create virtual disks in a directory. A container may refuse only the devices."""
+    if not all(map(find_program, ("mke2fs", "tune2fs", "e2fsck"))):
+        return False
+    try:
+        check_supported()
+        with tempfile.NamedTemporaryFile(dir=directory) as file:
+            file.truncate(MIN_GROUP_BYTES)
+            loop.attach(Path(file.name)).close()
+    except OSError:
+        return False
+    return True
 
 
 def image_bytes(capacity_bytes: int) -> int:

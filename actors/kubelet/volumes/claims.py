@@ -30,7 +30,6 @@ from kubus.api.meta import is_controlled_by, is_terminating
 from kubus.api.objects import local_volumes, static_volumes
 from kubus.api.objects.node_selector import matches_selector
 from kubus.api.objects.pods import container_statuses, volume_claim_name
-from kubus.api.objects.volume_matching import capacity_bytes
 from kubus.node import block_devices
 from kubus.node.block_devices import DeviceFileSystem
 from kubus.runtime import cluster_time
@@ -192,7 +191,7 @@ def location_in_volume_store(
         if is_disk:
             store.record_disk(name)
     path = store.path(name) / DISK_IMAGE if is_disk else store.path(name)
-    disk = VirtualDisk(path, capacity_bytes(volume)) if is_disk else None
+    disk = VirtualDisk(path, local_volumes.disk_bytes(volume)) if is_disk else None
     lost = f'the data of volume "{name}" is missing: {path} does not exist. {remedy}'
     is_shown = "local" in volume["spec"] and not is_disk  # a disk is mounted there in any case
     return VolumeLocation(path, is_owned=True, if_lost=lost, is_shown=is_shown, name=name, disk=disk)

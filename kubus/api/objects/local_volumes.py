@@ -13,11 +13,13 @@ unmigrated  It has neither annotation: an earlier release created or mounted it,
 
 from __future__ import annotations
 
+import re
 from pathlib import PurePath, PurePosixPath
 from typing import TYPE_CHECKING
 
 from kubus.api.machine.volume_store import DISK_IMAGE, VOLUMES
 from kubus.api.meta import Object
+from kubus.api.quantity import bytes_of
 
 if TYPE_CHECKING:
     from kubus.api_types.core_v1 import Node, PersistentVolume, VolumeNodeAffinity
@@ -42,6 +44,7 @@ UNCHECKED = "volumes.kubus.dev/unchecked-nodes"  # nodes that have not been sear
 MOUNTED = "volumes.kubus.dev/mounted"  # whether a Pod is known to have started on an unmigrated volume
 STRANDED = "volumes.kubus.dev/stranded-pods"  # UIDs of Pods that migration found on the wrong machine
 CONFLICT = "volumes.kubus.dev/conflict"  # the copies of a volume that has several
+DISK_SIZE = "volumes.kubus.dev/disk-size"  # of a virtual disk that does not enforce the volume's capacity
 
 # Annotations that a user sets on a PersistentVolumeClaim.
 ACCEPT_DATA_LOSS = "volumes.kubus.dev/accept-data-loss"
@@ -76,6 +79,12 @@ def is_local(volume: PersistentVolume | Object) -> bool:
 
 def is_virtual_disk(volume: PersistentVolume | Object) -> bool:
     return _get_annotation(volume, PROVISIONED_BY) == DISK_PROVISIONER
+
+
+def disk_bytes(volume: PersistentVolume | Object) -> int:
+    """Return the size of a virtual disk's file system."""
+    size, capacity = _get_annotation(volume, DISK_SIZE), (volume["spec"].get("capacity") or {}).get("storage")
+    return int(size) if re.fullmatch("[0-9]{1,18}", size) else bytes_of(capacity or 0)
 
 
 def host_path_in(data_dir: PurePath, name: str, *, is_disk: bool) -> str:

@@ -97,7 +97,8 @@ def _start(cluster: "SuiteCluster", up_values: dict[str, Any]) -> int:
             if isinstance(value, Path) and value.is_relative_to("/dev") and value.exists():  # as in `--config <(...)`
                 descriptors.append(context.with_resource(value.open("rb")).fileno())
                 value = f"/dev/fd/{descriptors[-1]}"
-            arguments.append(option.opts[0] if value is True else f"{option.opts[0]}={value}")
+            name = option.secondary_opts[0] if value is False else option.opts[0]
+            arguments.append(name if isinstance(value, bool) else f"{name}={value}")
     if up_values["config"] is None:
         arguments.append(f"--config={DEFAULT_CONFIG}")
     try:

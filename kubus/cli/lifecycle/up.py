@@ -6,13 +6,20 @@ import sys
 import time
 from collections.abc import Callable
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, NoReturn
 
 import click
 from click.core import ParameterSource
 
 from kubus.cli.parameter_types import ANY_TEXT, KUBERNETES_VERSION, NODE_NAME, PathType
-from kubus.cli.shared_options import data_dir_option, exit_on_error, fail, join_cluster_namespaces, prepare_real_nodes
+from kubus.cli.shared_options import (
+    DATA_DIR_KEY,
+    data_dir_option,
+    exit_on_error,
+    fail,
+    join_cluster_namespaces,
+    prepare_real_nodes,
+)
 from kubus.cluster import exits
 from kubus.cluster.machine import node_choice
 from kubus.runtime.supervisor.datadir import has_provider
@@ -26,6 +33,7 @@ if TYPE_CHECKING:
     ConfigLoader = Callable[[Path | None], LoadedConfig[ClusterConfig]]
 
 CONFIG_PARAMETERS = ("config", "nodes", "port", "kubernetes_version")
+TEMPORARY_SIMULATION = '--simulated-nodes (to pytest, --kubus-nodes simulated; in Python, nodes="simulated")'
 
 
 @click.command("up")
@@ -51,10 +59,12 @@ CONFIG_PARAMETERS = ("config", "nodes", "port", "kubernetes_version")
     "--port", type=click.IntRange(0, 65535), help="Port of the API server or its load balancer. 0 selects a free port."
 )
 @click.option(
-    "--private-host-paths",
-    is_flag=True,
-    help="Give each node its own files and processes, as the config key private_host_paths does.",
+    "--private-host-paths/--no-private-host-paths",
+    default=None,
+    help="Give each node its own files and processes, as the config key private_host_paths does. This is the default "
+    "only for a temporary cluster.",
 )
+@click.option("--temporary", is_flag=True, hidden=True, help="Apply the defaults of a temporary cluster.")
 @click.option(
     "--only",
     multiple=True,
@@ -184,8 +194,9 @@ def _uses_containers(
         nodes = "real" if options["real_nodes"] else "auto"
         choice = node_choice.choose_nodes(nodes, _config_for_containers(load, options)[0], data_dir)
     except node_choice.NodesUnavailableError as error:
-        is_config = str(error) == node_choice.NO_CONTAINER_RUNTIME
-        fail(str(error) if is_config else node_choice.with_remedies(error), error.status)
+        if str(error) == node_choice.NO_CONTAINER_RUNTIME:
+            fail(str(error), error.status)
+        _fail_without_containers(str(error), error.status)
     if choice.obstacle:
         report.note(f"Warning: {choice.obstacle}")
     return choice.provider == "docker"
@@ -249,7 +260,8 @@ def _start_on_this_machine(
     nodes: int | None,
     real_nodes: bool,
     port: int | None,
-    private_host_paths: bool,
+    private_host_paths: bool | None,
+    temporary: bool,
     only: tuple[str, ...],
     bundle: Path | None,
     join: bool,
@@ -260,6 +272,7 @@ def _start_on_this_machine(
     from kubus.cluster.up.options import UpOptions
     from kubus.cluster.up.plan import check_local_nodes, with_absolute_paths, with_overrides
     from kubus.cluster.up.records import last_config_path, recorded_local_nodes
+    from kubus.cluster.up.temporary_defaults import with_temporary_defaults
     from kubus.runtime.config import ConfigError
 
     from_bundle = _read_bundle(bundle) if config is None and bundle is not None else None
@@ -280,6 +293,8 @@ def _start_on_this_machine(
         hint = "; this is the recorded config of the last start; specify another with --config" if recorded_path else ""
         fail(f"{error}{hint}", exits.BAD_CONFIG)
     _require_nodes(wanted, data_dir, report, install_missing=install_missing, must_be_real=real_nodes)
+    if temporary:
+        wanted = with_temporary_defaults(wanted, data_dir)
     _provide_kubectl(report, version_of(wanted), install_missing=install_missing, is_one_of_many=bool(bundle or here))
     if recorded_path:
         report.progress(f"No --config given; using the config of the last start, {recorded_path}.")
@@ -308,10 +323,16 @@ def _require_nodes(
         return
     if _has_run_containers(data_dir):
         fail(node_choice.with_remedies(obstacle, "--simulated-nodes and another --name"))
-    message = node_choice.with_remedies(obstacle)
-    if sys.platform == "linux" and shutil.which("docker"):
-        message += "\nFor real nodes in Docker containers, pass --provider docker."
-    fail(message)
+    _fail_without_containers(obstacle, suggests_docker=sys.platform == "linux" and bool(shutil.which("docker")))
+
+
+def _fail_without_containers(obstacle: str, status: int = exits.FAILURE, *, suggests_docker: bool = False) -> NoReturn:
+    context = click.get_current_context()
+    if context.params["temporary"]:
+        context.meta.pop(DATA_DIR_KEY, None)  # the suggested commands must not select a directory that will be gone
+        fail(node_choice.with_remedies(obstacle, TEMPORARY_SIMULATION), status)
+    docker = "\nFor real nodes in Docker containers, pass --provider docker." if suggests_docker else ""
+    fail(node_choice.with_remedies(obstacle) + docker, status)
 
 
 def _warn_about_dropped_keys(

@@ -14,6 +14,7 @@ REFUSALS = {
         "other machines have no route to them, so add a container with `kubus node add NAME`",
     ),
     "up --only": "`kubus up --detach` starts all containers that are stopped",
+    "up --no-private-host-paths": "to share a directory of the host, add it to a node's `mounts`",
     "down --only": "to remove a node, run `kubus node remove NAME`",
     "service": "after `kubus up --detach`, the containers start with the Docker daemon",
     **dict.fromkeys(("snapshot list", "snapshot trigger"), "they have no schedule, so run `kubus snapshot save FILE`"),
@@ -28,10 +29,15 @@ REFUSALS = {
 def refuse_if_unavailable(context: click.Context) -> None:
     name = command_name(context)
     options = [
-        max(parameter.opts, key=len)
+        max(_spellings(parameter, context), key=len)
         for parameter in context.command.params
         if context.get_parameter_source(parameter.name or "") is ParameterSource.COMMANDLINE
     ]
     for key in (name.partition(" ")[0], name, *(f"{name} {option}" for option in options)):
         if key in REFUSALS:
             fail(f"{key} is not available for a cluster whose nodes are containers; {REFUSALS[key]}", exits.USAGE)
+
+
+def _spellings(parameter: click.Parameter, context: click.Context) -> list[str]:
+    is_negated = context.params.get(parameter.name or "") is False
+    return parameter.secondary_opts if is_negated and parameter.secondary_opts else parameter.opts

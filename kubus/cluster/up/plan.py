@@ -119,15 +119,18 @@ def _find_builtin_config(path: Path | None) -> Path | None:
 
 
 def with_overrides(
-    config: ClusterConfig, *, nodes: int | None = None, port: int | None = None, private_host_paths: bool = False
+    config: ClusterConfig, *, nodes: int | None = None, port: int | None = None, private_host_paths: bool | None = None
 ) -> ClusterConfig:
     """Return the config with the flags of `kubus up` applied. Raises ConfigError.
 
     `port` is the port that clients use, which is the balancer's if there is one. Port 0 also applies to the API servers
     behind it.
     """
-    if private_host_paths:
-        config = msgspec.structs.replace(config, private_host_paths=True)
+    if private_host_paths is not None:
+        workers = (*config.nodes.values(), *(pool.node for pool in config.pools.values()))
+        if not private_host_paths and any(node.mounts or node.kubelet.container_runtime_endpoint for node in workers):
+            raise ConfigError("--no-private-host-paths: `mounts` and `container_runtime_endpoint` need private nodes")
+        config = msgspec.structs.replace(config, private_host_paths=private_host_paths)
     if port is not None:
         section = client_port_section(config)
         config = msgspec.structs.replace(

@@ -116,8 +116,9 @@ class LocalVolumeController(Controller):
             }
             is_builtin = storage_class["provisioner"] in (*local.BUILTIN_PROVISIONERS, local.KIND_PROVISIONER)
             if accepts_loss and is_builtin and name == provisioner.volume_name(claim):
-                volume_type = self.context.config.volume_type or "hostPath"
-                return [provisioner.create_volume(claim, storage_class, Path(self.context.data_dir), volume_type)]
+                config, data_dir = self.context.config, Path(self.context.data_dir)
+                volume_type, disks = config.volume_type or "hostPath", bool(config.virtual_disks)
+                return [provisioner.create_volume(claim, storage_class, data_dir, volume_type, virtual_disks=disks)]
         return []
 
     def _keys_affected_by_pod(self, key: str, old: Pod | None, new: Pod | None) -> Iterable[str]:

@@ -103,8 +103,8 @@ def _creation_request(state: VolumeState, store: str) -> Request:
 
 
 def _disk_bytes(state: VolumeState) -> int:
-    """Return the volume's capacity as an integer that a message can hold. The kubelet refuses far smaller ones."""
-    return min(capacity_bytes(state.volume), 2**63 - 1)
+    """Return the disk's size as an integer that a message can hold. The kubelet refuses far smaller ones."""
+    return min(local.disk_bytes(state.volume), 2**63 - 1)
 
 
 def _plan_growth(state: VolumeState, store: str) -> VolumePlan:

@@ -125,6 +125,7 @@ class ClaimContext:
     pending_pods   the names of the unscheduled Pods that use the claim
     provisioners   the names of the provisioners whose work Kubus does
     volume_type    the type of the PersistentVolumes that they create
+    virtual_disks  whether the class `standard` creates virtual disks
     """
 
     volumes: Iterable[PersistentVolume]
@@ -135,6 +136,7 @@ class ClaimContext:
     pending_pods: tuple[str, ...] = ()
     provisioners: tuple[str, ...] = BUILTIN_PROVISIONERS
     volume_type: str = "hostPath"
+    virtual_disks: bool = False
 
     def volume(self, name: str) -> PersistentVolume | None:
         return next((item for item in self.volumes if item["metadata"]["name"] == name), None)
@@ -209,7 +211,11 @@ def _provision_volume(claim: PersistentVolumeClaim, context: ClaimContext) -> li
         message = f'failed to provision volume with StorageClass "{name}": {reason}'
         return [EmitEvent(claim, "Warning", "ProvisioningFailed", message)]
     success_message = f"Successfully provisioned volume {provisioner.volume_name(claim)} using {provisioner_name}"
-    actions: list[Action] = [provisioner.create_volume(claim, storage_class, context.data_dir, context.volume_type)]
+    actions: list[Action] = [
+        provisioner.create_volume(
+            claim, storage_class, context.data_dir, context.volume_type, virtual_disks=context.virtual_disks
+        )
+    ]
     # The API server gives this warning for Kubus' own names. It cannot know who will serve this one.
     if provisioner_name == KIND_PROVISIONER and (storage_class.get("parameters") or storage_class.get("mountOptions")):
         message = f'the built-in provisioner ignores the parameters and mountOptions of StorageClass "{name}"'

@@ -171,6 +171,7 @@ class PersistentVolumeBinder(Controller):
             pending_pods=tuple(sorted(pod["metadata"]["name"] for pod in pods if not pod["spec"].get("nodeName"))),
             provisioners=(*BUILTIN_PROVISIONERS, *aliases),
             volume_type=self.context.config.volume_type or "hostPath",
+            virtual_disks=bool(self.context.config.virtual_disks),
         )
 
     def _keys_affected_by_claim(

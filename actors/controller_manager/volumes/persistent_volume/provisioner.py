@@ -17,6 +17,7 @@ from kubus.api.objects.local_volumes import (
     ANY_NODE,
     DISK_CLASS,
     DISK_PROVISIONER,
+    DISK_SIZE,
     PROVISIONED_BY,
     PROVISIONER,
     UNUSED,
@@ -38,6 +39,10 @@ if TYPE_CHECKING:
 
 DEFAULT_CLASS = "standard"
 DELETABLE_HOST_PATH_ROOT = Path("/tmp")  # Kubernetes deletes user-created hostPath volumes only under this directory
+# Claims for `standard` are written for directories, whose size is not enforced, so they request anything from 1Mi to
+# 1Ti. A sparse disk of this size holds what any test writes, and is created as quickly as a small one.
+STANDARD_DISK_BYTES = 64 << 30
+SINGLE_NODE_MODES = {"ReadWriteOnce", "ReadWriteOncePod"}
 
 
 def reconcile_classes(classes: Mapping[str, StorageClass], binding_mode: str, default: str) -> list[Action]:
@@ -92,13 +97,20 @@ def unsupported_claim_reason(claim: PersistentVolumeClaim) -> str:
 
 
 def new_volume(
-    claim: PersistentVolumeClaim, storage_class: StorageClass, data_dir: Path, volume_type: str = "hostPath"
+    claim: PersistentVolumeClaim,
+    storage_class: StorageClass,
+    data_dir: Path,
+    volume_type: str = "hostPath",
+    *,
+    virtual_disks: bool = False,
 ) -> PersistentVolume:
     """Return a new PersistentVolume for a PVC, with its claimRef already set to that PVC."""
     name = volume_name(claim)
+    is_standard_disk = virtual_disks and _can_be_disk(claim, storage_class)
+    is_disk = is_standard_disk or storage_class["provisioner"] == DISK_PROVISIONER
     # Never an alias, because a provisioner of that name that is installed later would delete the volume as its own.
-    provisioner = DISK_PROVISIONER if storage_class["provisioner"] == DISK_PROVISIONER else PROVISIONER
-    path = host_path_in(data_dir.resolve(), name, is_disk=provisioner == DISK_PROVISIONER)
+    provisioner = DISK_PROVISIONER if is_disk else PROVISIONER
+    path = host_path_in(data_dir.resolve(), name, is_disk=is_disk)
     spec: PersistentVolumeSpec = {
         "capacity": {"storage": claim["spec"]["resources"]["requests"]["storage"]},
         "accessModes": list(claim["spec"]["accessModes"]),
@@ -114,6 +126,8 @@ def new_volume(
     if storage_class.get("mountOptions"):
         spec["mountOptions"] = list(storage_class["mountOptions"])
     own = {PROVISIONED_BY: provisioner, BOUND_BY_CONTROLLER: "yes", UNUSED: "true"}
+    if is_standard_disk:
+        own[DISK_SIZE] = str(STANDARD_DISK_BYTES)
     return {
         "kind": "PersistentVolume",
         "apiVersion": "v1",
@@ -122,10 +136,16 @@ def new_volume(
     }
 
 
+def _can_be_disk(claim: PersistentVolumeClaim, storage_class: StorageClass) -> bool:
+    """Files that several nodes share are not on the disk of one, and so do not lose power with it."""
+    is_standard = storage_class_name(claim) == DEFAULT_CLASS and storage_class["provisioner"] != DISK_PROVISIONER
+    return is_standard and SINGLE_NODE_MODES.issuperset(claim["spec"]["accessModes"])
+
+
 def create_volume(
-    claim: PersistentVolumeClaim, storage_class: StorageClass, data_dir: Path, volume_type: str
+    claim: PersistentVolumeClaim, storage_class: StorageClass, data_dir: Path, volume_type: str, *, virtual_disks: bool
 ) -> Create:
-    return Create(VOLUMES, new_volume(claim, storage_class, data_dir, volume_type))
+    return Create(VOLUMES, new_volume(claim, storage_class, data_dir, volume_type, virtual_disks=virtual_disks))
 
 
 def directory_to_remove(volume: PersistentVolume) -> Path:

@@ -125,7 +125,8 @@ def run_cells(
     cells: Sequence[Cell], directory: Path, *, seed: int = 0, at_once: int = 8, **options
 ) -> Iterator[Result]:
     """Yield the results as they come, and leave the timelines in `directory`. `options` are those of the workloads."""
-    with kubus.temporary_cluster(nodes="real") as cluster, multiprocessing.get_context("spawn").Pool(at_once) as pool:
+    config = {"private_host_paths": False, "virtual_disks": False}  # the stores run this machine's Python
+    with kubus.temporary_cluster(config) as cluster, multiprocessing.get_context("spawn").Pool(at_once) as pool:
         runs = [
             functools.partial(run_cell, cluster.data_dir, directory / str(cell), cell, port, seed, options)
             for port, cell in enumerate(cells, FIRST_PORT)
