@@ -114,3 +114,5 @@ not_run:
   'backup-operator/go\.(mod|sum)': It compiles for minutes. The unit go-operator builds the example with it.
   '^gateway-api.md': It downloads Traefik and the definitions of Gateway API.
   '^course.md[^\n]*\n# (binding|slice).yaml': It is valid only at its step of the course, which today's tests follow.
+  '^(chaos.md#Find lost writes|examples/chaos/redis_sentinel.py)\n.*ReadOnlyError': >-
+    It needs an image with Redis. Today's form differs only in that it waives fresh reads.
