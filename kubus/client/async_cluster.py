@@ -252,7 +252,10 @@ class AsyncCluster(ObjectMethods, FaultMethods):
         self._require_all_apiservers("run")
         needs_shell = (self.data_dir / ROOTLESS_DIR).exists() or has_provider(self.data_dir)
         shell = (*COMMAND_LINE, "shell", "--") if needs_shell else ()
-        return await self._run_command(*shell, *command, stdin=stdin, timeout_s=timeout_s)
+        await self._begin_call()
+        redirection = deferred.redirection.lasting_redirection(self.data_dir, deferred.redirection.Scope.COMMAND)
+        environment, enter = redirection.launch(environment_for(self.data_dir))
+        return await run_command([*self._enter_network, *shell, *command], environment, stdin, timeout_s, enter)
 
     async def kubectl(self, *words: str, stdin: str = "", timeout_s: float = COMMAND_TIMEOUT_S) -> str:
         """Run kubectl, which must be installed, and return its output.
@@ -266,8 +269,12 @@ class AsyncCluster(ObjectMethods, FaultMethods):
         return await self._run_command("kubectl", *words, stdin=stdin, timeout_s=timeout_s)
 
     def environment(self) -> dict[str, str]:
-        """Return the environment in which kubectl, kubus and `kubus.connect()` find this cluster."""
-        return environment_for(self.data_dir)
+        """Return the environment in which all clients find this cluster, and no other.
+
+        Raises RuntimeError if a program could still reach a remote cluster by accident.
+        """
+        redirection = deferred.redirection.lasting_redirection(self.data_dir, deferred.redirection.Scope.ENVIRONMENT)
+        return dict(redirection.launch(environment_for(self.data_dir)).environment)
 
     # -- traces
 
@@ -346,7 +353,7 @@ class AsyncCluster(ObjectMethods, FaultMethods):
 
     async def _run_command(self, *command: str, stdin: str = "", timeout_s: float) -> str:
         await self._begin_call()
-        return await run_command([*self._enter_network, *command], self.environment(), stdin, timeout_s)
+        return await run_command([*self._enter_network, *command], environment_for(self.data_dir), stdin, timeout_s)
 
 
 def connect_async(data_dir: str | os.PathLike[str] | None = None, *, name: str | None = None) -> AsyncCluster:

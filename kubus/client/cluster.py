@@ -253,7 +253,10 @@ class Cluster(connection.Cluster):
         return self._async.verdicts
 
     def environment(self) -> dict[str, str]:
-        """Return the environment in which kubectl, kubus and `kubus.connect()` find this cluster."""
+        """Return the environment in which all clients find this cluster, and no other.
+
+        Raises RuntimeError if a program could still reach a remote cluster by accident.
+        """
         return self._async.environment()
 
     def through(self, node: str) -> Cluster:

@@ -4,7 +4,7 @@ import asyncio
 import os
 import subprocess
 import sys
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 
 from kubus.errors import KubusError, KubusTimeoutError
@@ -35,9 +35,15 @@ def environment_for(data_dir: Path) -> dict[str, str]:
     return os.environ | own | {"PATH": os.pathsep.join([str(Path(sys.executable).parent), *os.get_exec_path()])}
 
 
-async def run_command(command: Sequence[str], environment: Mapping[str, str], stdin: str, limit_s: float) -> str:
+async def run_command(
+    command: Sequence[str],
+    environment: Mapping[str, str],
+    stdin: str,
+    limit_s: float,
+    enter: Callable[[], None] | None = None,
+) -> str:
     """Return a command's output. Cancellation kills it. Raises CommandFailedError or CommandTimeoutError."""
-    process = _start(command, environment)
+    process = _start(command, environment, enter)
     try:
         stdout, stderr = await asyncio.to_thread(process.communicate, stdin, limit_s)
     except BaseException as error:
@@ -52,6 +58,8 @@ async def run_command(command: Sequence[str], environment: Mapping[str, str], st
     return stdout
 
 
-def _start(command: Sequence[str], environment: Mapping[str, str]) -> "subprocess.Popen[str]":
+def _start(
+    command: Sequence[str], environment: Mapping[str, str], enter: Callable[[], None] | None
+) -> "subprocess.Popen[str]":
     pipe = subprocess.PIPE
-    return subprocess.Popen(command, stdin=pipe, stdout=pipe, stderr=pipe, text=True, env=environment)
+    return subprocess.Popen(command, stdin=pipe, stdout=pipe, stderr=pipe, text=True, env=environment, preexec_fn=enter)

@@ -22,6 +22,7 @@ _PACKAGES = {
     "problems": "kubus.diagnosis",
     "processes": "kubus.chaos.faults",
     "reader": "kubus.tracing",
+    "redirection": "kubus.cluster.redirection",
     "simulate": "kubus.cluster.machine",
     "updates": "kubus.client",
     "wait_loop": "kubus.client",
@@ -42,6 +43,7 @@ if TYPE_CHECKING:
     from kubus.client import watch as watch
     from kubus.cluster.client import manifests as manifests
     from kubus.cluster.machine import simulate as simulate
+    from kubus.cluster.redirection import redirection as redirection
     from kubus.diagnosis import custom_actors as custom_actors
     from kubus.diagnosis import problems as problems
     from kubus.images import dockerfile as dockerfile

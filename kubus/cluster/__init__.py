@@ -8,6 +8,7 @@ client/          the client for a running cluster, used by the Python API and th
 up/              `kubus up`: config validation, startup and readiness
 nodes/           adding and removing nodes at run time
 keys/            certificates, bus keys, kubeconfigs and bundles
+redirection/     directs the user's programs to a cluster, and hides the user's other clusters
 locking/         the lock that runs administrative commands one at a time
 node_network/    network namespaces for nodes that share a machine
 node_namespaces/  the mount, UTS and PID namespaces of such nodes

@@ -20,12 +20,13 @@ from kubus.api.errors import ApiError
 from kubus.api.meta import Object
 from kubus.bus import BusError, RemoteError
 from kubus.cluster.client.method_calls import find_actor
+from kubus.cluster.redirection.redirection import Redirection
 from kubus.containerd.container_processes import container_pids
 from kubus.containerd.paths import containerd_paths
 from kubus.explore.connections import Attempt
 from kubus.explore.pod_proxy import PodProxy
 from kubus.explore.processes import Descendants
-from kubus.explore.scenario import ExplorationError
+from kubus.explore.scenario import ExplorationError, redirect
 from kubus.explore.stand_in.installation import Installation
 from kubus.harness.clean_state import kill_pod_processes
 from kubus.harness.cluster import Cluster
@@ -157,6 +158,7 @@ class Command(Operator):
         super().__init__(spec, cluster)
         self._process: subprocess.Popen[bytes] | None = None
         self._guardian: Guardian | None = None
+        self._redirection: Redirection | None = None
         self._kubeconfig = cluster.data_dir / "admin" / "operator.kubeconfig"
         self._log = cluster.data_dir / "admin" / "operator.log"
         self._account = spec.service_account or DEFAULT_ACCOUNT
@@ -196,12 +198,12 @@ class Command(Operator):
         config["contexts"][0]["context"]["namespace"] = namespace
         self._kubeconfig.write_text(dump_yaml(config))
         self._log.write_text("")
+        self._redirection = redirect(self.cluster, self._kubeconfig)  # anew, because it may copy that file
 
     def start(self) -> None:
         command = [word.replace("{kubeconfig}", str(self._kubeconfig)) for word in self.spec.command]
-        # In a Pod, client libraries would prefer the cluster that the Pod runs in.
-        inherited = {key: value for key, value in os.environ.items() if not key.startswith("KUBERNETES_SERVICE_")}
-        environment = inherited | {"KUBECONFIG": str(self._kubeconfig), "KUBUS_DATA_DIR": str(self.cluster.data_dir)}
+        assert self._redirection is not None
+        environment = dict(self._redirection.launch().environment)
         environment.setdefault("PYTHONUNBUFFERED", "1")  # a kill would lose the buffered output
         self._launch(command, environment | (self.proxy.variables() if self.proxy else {}))
 
@@ -209,11 +211,17 @@ class Command(Operator):
         self._spawn(command, variables)
 
     def _spawn(self, command: Sequence[str], environment: Mapping[str, str], descriptors: Sequence[int] = ()) -> None:
-        self._children = Descendants()
+        self._children, enter = Descendants(), self._redirection.launch().enter if self._redirection else None
         try:
             with self._log.open("ab") as log:
                 self._process, self._guardian = start_guarded(
-                    command, env=environment, stdin=subprocess.DEVNULL, stdout=log, stderr=log, pass_fds=descriptors
+                    command,
+                    enter,
+                    env=environment,
+                    stdin=subprocess.DEVNULL,
+                    stdout=log,
+                    stderr=log,
+                    pass_fds=descriptors,
                 )
         except OSError as error:
             raise ExplorationError(f"cannot start the operator {command[0]}: {error.strerror}") from error

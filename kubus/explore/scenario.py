@@ -20,7 +20,9 @@ from kubus.actors.kubelet.messages import ExecResponse, HttpResponse
 from kubus.api.errors import ApiError
 from kubus.api.merge_patch import merge_patch
 from kubus.api.meta import Object
+from kubus.client.commands import environment_for
 from kubus.cluster.client.manifests import DISCOVERY_TIMEOUT_S, discover_resource, parse_manifest
+from kubus.cluster.redirection.redirection import OtherClusterError, Redirection, Scope, lasting_redirection
 from kubus.errors import KubusError
 from kubus.explore.changes import FieldChange
 from kubus.explore.states import Difference
@@ -340,11 +342,23 @@ def _delete(target: _Target, cluster: Cluster) -> None:
     )
 
 
+def redirect(cluster: Cluster, kubeconfig: Path | None = None) -> Redirection:
+    """Keep a program from the user's other clusters. An operator has its own `kubeconfig`. Raises ExplorationError."""
+    try:
+        if kubeconfig:
+            return Redirection(cluster.data_dir, Scope.COMMAND, kubeconfig=kubeconfig)
+        return lasting_redirection(cluster.data_dir, Scope.COMMAND)
+    except OtherClusterError as error:
+        raise ExplorationError(str(error)) from None
+
+
 def _run_command(command: _ShellCommand, cluster: Cluster, cancelled: threading.Event, timeout_s: float) -> None:
+    environment, enter = redirect(cluster).launch(environment_for(cluster.data_dir))
     process, guardian = start_guarded(
         [*cluster._async._enter_network, "sh", "-c", command.text],
+        enter,
         cwd=command.directory,
-        env=cluster.environment(),
+        env=environment,
         stdin=subprocess.DEVNULL,
         stdout=subprocess.PIPE,
         stderr=subprocess.STDOUT,

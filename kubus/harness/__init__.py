@@ -11,9 +11,6 @@ pull_proxy        lets the nodes in that namespace pull images
 For `kubus run` and `pytest --kubus`:
 
 suite              the cluster of an existing test suite
-suite_environment  the variables that lead clients to it
-python_clients     redirects the Python clients that ignore those variables
-hidden_kubeconfigs puts the cluster in the place of the user's kubeconfigs
 cluster_usage      finds out whether the suite has used its cluster
 suite_command      runs the suite's command, and forwards signals
 signal_witness     tells signals to a process group from signals to one process

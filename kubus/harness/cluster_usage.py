@@ -16,8 +16,6 @@ from kubus.harness.guardian import PYTHON_MODULE
 
 TIMEOUT_S = 10.0  # for each request, because a suite may have broken the API server
 MAX_CONFLICTS = 10  # lines of a report
-UNUSED_NOTICE = "the suite sent no request to its temporary cluster, so it has tested another cluster or none"
-HIDING_ADVICE = "; `{}` keeps it from opening your kubeconfigs"
 
 
 class ClusterUsage:
@@ -61,11 +59,6 @@ class ClusterUsage:
         with contextlib.suppress(BrokenPipeError):  # the process has been killed, so its output has ended too
             os.write(self._process.stdin.fileno(), f"{question}\n".encode())
         return json.loads(self._process.stdout.readline() or "null")
-
-
-def describe_unused_cluster(hiding_option: str) -> str:
-    """`hiding_option` is the option to recommend, or "" if it would not help."""
-    return UNUSED_NOTICE + (HIDING_ADVICE.format(hiding_option) if hiding_option and sys.platform == "linux" else "")
 
 
 def list_port_conflicts(data_dir: Path) -> list[str]:

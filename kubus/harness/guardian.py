@@ -9,7 +9,7 @@ import os
 import shlex
 import subprocess
 import sys
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
 PYTHON_MODULE = (sys.executable, "-P", "-m")  # without -P, the files of the user's project could hide modules
@@ -50,17 +50,23 @@ class Guardian:
             self._shell.communicate(b"\n")
 
 
-def start_guarded(command: Sequence[str], **options: Any) -> "tuple[subprocess.Popen[bytes], Guardian]":
+def start_guarded(
+    command: Sequence[str], enter: Callable[[], None] | None = None, **options: Any
+) -> "tuple[subprocess.Popen[bytes], Guardian]":
     """Start a command in a new session. Return it, and the guardian that kills its process group. Raises OSError.
 
     The child names itself to the guardian, because this process can be killed as soon as the command runs. That takes
-    no lock, so it is safe although this process has other threads.
+    no lock, so it is safe although this process has other threads. It then calls `enter`.
     """
     guardian = Guardian(KILL)
+
+    def prepare_child() -> None:
+        guardian.set_argument(f"-{os.getpid()}")
+        if enter:
+            enter()
+
     try:
-        process = subprocess.Popen(
-            command, start_new_session=True, preexec_fn=lambda: guardian.set_argument(f"-{os.getpid()}"), **options
-        )
+        process = subprocess.Popen(command, start_new_session=True, preexec_fn=prepare_child, **options)
     except OSError:
         guardian.close()
         raise

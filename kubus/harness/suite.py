@@ -7,7 +7,6 @@ Everything is done by commands. This keeps the start quick, and is immune to a s
 """
 
 import contextlib
-import json
 import os
 import shlex
 import shutil
@@ -16,18 +15,18 @@ import subprocess
 import sys
 import sysconfig
 import tempfile
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from subprocess import DEVNULL, PIPE, STDOUT, Popen
 
 import kubus.configs
 from kubus.cluster import exits
-from kubus.harness import python_clients, suite_environment
-from kubus.harness.cluster_usage import ClusterUsage, describe_unused_cluster
+from kubus.cluster.redirection.redirection import Launch, Redirection, Scope
+from kubus.cluster.redirection.variables import users_search_path
+from kubus.harness.cluster_usage import ClusterUsage
 from kubus.harness.guardian import PYTHON_MODULE, Guardian
-from kubus.harness.hidden_kubeconfigs import SERVICE_ACCOUNT_DIR, HiddenKubeconfigs
 from kubus.kind import SUITE_VARIABLE
-from kubus.kind.script import script_for_suite
+from kubus.kind.script import script
 from kubus.runtime.system import deletion
 
 KUBUS = (*PYTHON_MODULE, "kubus.cli.main")
@@ -36,15 +35,13 @@ DEFAULT_CONFIG = Path(kubus.configs.__file__).with_name("stock.yaml")
 PREFERRED_PARENT = "/var/tmp"  # /tmp is often in memory, and too small for images
 KEPT_MARKER = "kept"  # a file, because the process that keeps a cluster may not be its owner
 REPORT_TIMEOUT_S = 120.0  # a suite may have broken the API server, and its cluster must still be removed
-SERVICE_ACCOUNT_TOKEN = str(SERVICE_ACCOUNT_DIR / "token")
-UNREACHABLE_KUBECONFIG = {
-    "apiVersion": "v1",
-    "kind": "Config",
-    "current-context": "none",
-    "contexts": [{"name": "none", "context": {"cluster": "none", "user": "none"}}],
-    "clusters": [{"name": "none", "cluster": {"server": "https://127.0.0.1:1"}}],
-    "users": [{"name": "none", "user": {"token": "none"}}],
-}
+USED_MARKER = "used"  # the suite has tested on a cluster that pytest has started for it
+ARTIFACTS_VARIABLE = "KUBUS_SUITE_ARTIFACTS"  # the directory of `kubus run --artifacts`
+USER_NAMESPACE_HINT = (
+    "Your kubeconfigs were hidden in a user namespace, in which sudo and further clusters with real nodes do not work. "
+    "If the suite needs those, pass {}."
+)
+UNUSED_REASON = "the suite sent no request to its temporary cluster, so it has tested another cluster or none"
 
 
 class StartError(Exception):
@@ -65,14 +62,14 @@ class SuiteCluster:
     def __init__(self, running: Path | None = None) -> None:
         parent = PREFERRED_PARENT if os.access(PREFERRED_PARENT, os.W_OK) else None
         self.data_dir = running or Path(tempfile.mkdtemp(prefix="kubus-run-", dir=parent))
-        self.scratch_dir = self.data_dir.with_suffix(".suite")
+        self.scratch_dir = _scratch_dir_of(self.data_dir)
         self.scratch_dir.mkdir(0o700, exist_ok=running is not None)
         self.kubeconfig = self.data_dir / "kubeconfig"
         self._pid = os.getpid()
         self._environment = os.environ | {"KUBUS_DATA_DIR": str(self.data_dir)}
         removal = [*PYTHON_MODULE, __name__, str(self.data_dir), str(self.scratch_dir)]
         self._guardian = None if running else Guardian(removal, environment=self._environment)
-        self._hidden: HiddenKubeconfigs | None = None
+        self._redirection: Redirection | None = None
         self._usage = ClusterUsage(self.data_dir, self._environment) if running else None
         if self._usage:
             self._usage.ignore_earlier_requests()
@@ -105,54 +102,39 @@ class SuiteCluster:
             raise StartError(up.returncode)
         self._usage.ignore_earlier_requests()
 
-    def hide_kubeconfigs(self) -> None:
-        """Let the commands of `prepare_command` find this cluster in each of the user's files. Raises HidingError."""
-        self._hidden = HiddenKubeconfigs(self.kubeconfig, self.scratch_dir)
-
-    def prepare_command(self, command: Sequence[str]) -> Sequence[str]:
-        return self._hidden.inside(command) if self._hidden else command
-
     def is_used(self) -> bool:
         """Return False if the cluster has received no request since its start, other than those of this object."""
-        return self._usage is None or self._usage.is_used()
+        return self._usage is None or (self.scratch_dir / USED_MARKER).exists() or self._usage.is_used()
 
-    def describe_usage(self, hiding_option: str) -> list[str]:
-        """Return the lines that say why the suite may have reached another cluster. Call this once, at the end."""
-        if self._usage is None:
-            return []
-        created = self._usage.describe_created_clusters()
-        if not self.is_used():
-            return [*created, describe_unused_cluster("" if self._hidden or created else hiding_option)]
-        return [*created, *self._usage.describe_port_conflicts()]
+    def describe_created_clusters(self) -> list[str]:
+        return self._usage.describe_created_clusters() if self._usage else []
 
-    def skip_start(self) -> None:
-        """Provide a kubeconfig that clients can load, but that leads to no cluster."""
-        self.kubeconfig = self.scratch_dir / "kubeconfig"
-        self.kubeconfig.write_text(json.dumps(UNREACHABLE_KUBECONFIG))
+    def describe_port_conflicts(self) -> list[str]:
+        """Return the ports of the suite's objects at which another cluster may have responded."""
+        return self._usage.describe_port_conflicts() if self._usage else []
 
-    def prepare_environment(self) -> dict[str, str]:
-        """Return the environment in which clients find this cluster, and create the files that it names."""
-        environment = suite_environment.redirected(self._environment, self.kubeconfig, self._read_context)
+    def redirect(self, scope: Scope, hides: bool | None) -> Launch:
+        """Return how to start the suite. Raises OtherClusterError or OSError.
+
+        If the cluster has not been started, clients get a kubeconfig that they can load, but that leads to no cluster.
+        """
+        data_dir = self.data_dir if self._usage else None
+        self._redirection = Redirection(data_dir, scope, hides=hides, parent=self.scratch_dir)
+        self.kubeconfig = self._redirection.kubeconfig
+        launch = self._redirection.launch()
+        environment = dict(launch.environment)
         environment["KUBECACHEDIR"] = str(self.scratch_dir / "cache")  # kubectl would keep a cache for each port
-        environment[SUITE_VARIABLE] = str(self.data_dir)
-        environment["PATH"] = self._link_programs(suite_environment.users_search_path(environment))
-        if os.path.exists(SERVICE_ACCOUNT_TOKEN):
-            (self.scratch_dir / "python").mkdir()
-            shutil.copy(python_clients.__file__, self.scratch_dir / "python/sitecustomize.py")
-            directories = (str(self.scratch_dir / "python"), environment.get("PYTHONPATH"))
-            environment["PYTHONPATH"] = os.pathsep.join(filter(None, directories))
-        return environment | (self._hidden.variables if self._hidden else {})
-
-    def redirect(self, environment: Mapping[str, str]) -> dict[str, str]:
-        """Return an environment in which the variables of clients name this cluster."""
-        return suite_environment.redirected(environment, self.kubeconfig, self._read_context)
+        environment[SUITE_VARIABLE] = environment["KUBUS_DATA_DIR"] = str(self.data_dir)
+        environment["PATH"] = self._link_programs(users_search_path(environment))
+        return Launch(environment, launch.enter)
 
     def describe_problems(self) -> str:
-        return self._output_of(*KUBUS, "problems")
+        with self._ignoring_requests():
+            return _output_of(self.data_dir, *KUBUS, "problems")
 
     def save_artifacts(self, directory: Path) -> str:
-        """Save logs and objects, and return a message about the result."""
-        return self._output_of(*PYTHON_MODULE, "kubus.harness.artifacts", str(self.data_dir), str(directory))
+        with self._ignoring_requests():
+            return save_artifacts(self.data_dir, directory)
 
     def keep(self) -> str:
         """Let the cluster outlast `close`, and return how to use and delete it."""
@@ -170,20 +152,15 @@ class SuiteCluster:
             return ""
         if self._usage:
             self._usage.close()
-        if self._hidden:
-            self._hidden.close()
-        self._usage = self._hidden = None
+        if self._redirection:
+            self._redirection.close()
+        self._usage = self._redirection = None
         if self._guardian is None:
             return ""
         error = "" if self.is_kept else _purge(self.data_dir, self._environment)
         _remove_directory(self.scratch_dir)
         self._guardian.close()  # not after an interruption, so that the guardian finishes the work
         return error
-
-    def _read_context(self) -> str:
-        from kubus.cluster.keys.kubeconfig_merge import current_context
-
-        return current_context(self.kubeconfig.read_text())
 
     def _link_programs(self, search_path: str) -> str:
         """Add this kubus and its kind to a PATH, and the extra's kubectl if it has none, but not their python."""
@@ -192,22 +169,55 @@ class SuiteCluster:
         for name in ["kubus"] if shutil.which("kubectl", path=search_path) else ["kubus", "kubectl"]:
             if program := shutil.which(name, path=sysconfig.get_path("scripts")):
                 (links / name).symlink_to(program)
-        (links / "kind").write_bytes(script_for_suite(shutil.which("kind", path=search_path), links / ".own-kind"))
+        (links / "kind").write_bytes(script())
         (links / "kind").chmod(0o755)
         return os.pathsep.join([str(links), search_path])
 
-    def _output_of(self, *command: str) -> str:
-        """A failed test's mock of `subprocess.Popen` is still active, but misses the imported name."""
-        self.is_used()  # before this command adds its own requests
-        with Popen(command, env=self._environment, stdin=DEVNULL, stdout=PIPE, stderr=STDOUT) as process:
-            try:
-                return process.communicate(timeout=REPORT_TIMEOUT_S)[0].decode(errors="replace").strip()
-            except subprocess.TimeoutExpired:
-                return f"The cluster did not respond within {REPORT_TIMEOUT_S:.0f} s."
-            finally:
-                process.kill()
-                if self._usage:
-                    self._usage.ignore_earlier_requests()
+    @contextlib.contextmanager
+    def _ignoring_requests(self) -> Iterator[None]:
+        """Kubus' own examination is no use of the cluster."""
+        self.is_used()
+        try:
+            yield
+        finally:
+            if self._usage:
+                self._usage.ignore_earlier_requests()
+
+
+def save_artifacts(data_dir: Path, directory: Path) -> str:
+    """Save logs and objects, and return a message about the result."""
+    return _output_of(data_dir, *PYTHON_MODULE, "kubus.harness.artifacts", str(data_dir), str(directory))
+
+
+def _output_of(data_dir: Path, *command: str) -> str:
+    """A failed test's mock of `subprocess.Popen` is still active, but misses the imported name."""
+    environment = os.environ | {"KUBUS_DATA_DIR": str(data_dir)}
+    with Popen(command, env=environment, stdin=DEVNULL, stdout=PIPE, stderr=STDOUT) as process:
+        try:
+            return process.communicate(timeout=REPORT_TIMEOUT_S)[0].decode(errors="replace").strip()
+        except subprocess.TimeoutExpired:
+            return f"The cluster did not respond within {REPORT_TIMEOUT_S:.0f} s."
+        finally:
+            process.kill()
+
+
+def describe_doubts(doubts: Sequence[str], *, has_passed: bool) -> list[str]:
+    """Return the last lines of a run. The doubts may also explain why a suite has failed."""
+    return [f"inconclusive: {doubt}" if has_passed else doubt for doubt in doubts]
+
+
+def surrounding_run() -> Path | None:
+    """Return the data directory of the running suite's cluster, if this process is part of such a suite."""
+    value = os.environ.get(SUITE_VARIABLE, "")
+    return Path(value) if value and os.path.isdir(_scratch_dir_of(Path(value))) else None
+
+
+def mark_as_used(data_dir: Path) -> None:
+    (_scratch_dir_of(data_dir) / USED_MARKER).touch()
+
+
+def _scratch_dir_of(data_dir: Path) -> Path:
+    return data_dir.with_suffix(".suite")
 
 
 def _purge(data_dir: Path, environment: dict[str, str] | None = None) -> str:

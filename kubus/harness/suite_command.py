@@ -14,7 +14,7 @@ import resource
 import signal
 import subprocess
 import sys
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from types import FrameType
 from typing import NamedTuple
 
@@ -68,8 +68,13 @@ def _is_child_of_shell() -> bool:
         return False
 
 
-def run_command(command: Sequence[str], environment: Mapping[str, str]) -> CommandResult:
-    """Run a command with this process's open files. The process must have no other threads. Raises OSError."""
+def run_command(
+    command: Sequence[str], environment: Mapping[str, str], enter: Callable[[], None] | None = None
+) -> CommandResult:
+    """Run a command with this process's open files. The process must have no other threads. Raises OSError.
+
+    The child calls `enter` before it executes the command.
+    """
     with contextlib.ExitStack() as cleanup:
         handler = signal.signal(signal.SIGCHLD, lambda *_: None)  # macOS discards it if there is no handler
         cleanup.callback(signal.signal, signal.SIGCHLD, handler)
@@ -84,6 +89,8 @@ def run_command(command: Sequence[str], environment: Mapping[str, str]) -> Comma
             """The child names itself, because this process can be killed as soon as the command runs."""
             guardian.set_argument(str(os.getpid()))
             witness.announce_command()
+            if enter:
+                enter()
             signal.signal(signal.SIGCHLD, handler)
             for number in UNWINDING_SIGNALS:  # one may be pending, and Python's handlers must not run here
                 if callable(signal.getsignal(number)):

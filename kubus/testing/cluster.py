@@ -36,7 +36,7 @@ class Cluster(cluster.Cluster):
 
 
 class AttachedCluster(Cluster):
-    """The fixtures' client for the cluster of `--kubus`, which has started before them and outlasts them."""
+    """The fixtures' client for the cluster of `--kubus` or `kubus run`, which has started before them."""
 
     def __init__(self, data_dir: Path) -> None:
         self._connect_to_running(data_dir)

@@ -10,10 +10,7 @@ from typing import Any
 
 import pytest
 
-from kubus.testing.optional_names import PLUGIN_NAME, OptionalNames
-
 NODE_TYPES = ("auto", "real", "simulated", "docker")  # as in node_choice.py, which a project may never need
-HIDING_OPTION = "--kubus-hide-kubeconfigs"
 BROKEN_INSTALLATION = (
     "Kubus cannot run in this environment: {}. `pip check` lists missing and conflicting packages. "
     "`kubus run -- pytest` also works with a Kubus that pipx or uvx has installed elsewhere."
@@ -25,22 +22,34 @@ def option(config: pytest.Config, name: str) -> Any:
     return getattr(config.option, name, None) or getattr(config.known_args_namespace, name, None)
 
 
-def optional_names_of(config: pytest.Config) -> OptionalNames:
-    names = config.pluginmanager.get_plugin(PLUGIN_NAME)
-    assert isinstance(names, OptionalNames)
-    return names
-
-
-def optional(config: pytest.Config, name: str) -> Any:
-    """Return the value of a flag or key of optional_names.py, or None if the suite has its own of that name."""
-    return optional_names_of(config).value(name)
-
-
 def redirects_suite(config: pytest.Config) -> bool:
     try:
-        return bool(optional(config, "--kubus") or optional(config, "kubus"))
+        return bool(option(config, "kubus") or config.getini("kubus"))
     except (TypeError, ValueError) as error:
         raise pytest.UsageError(f"kubus: expected true or false: {error}") from error
+
+
+def hides_kubeconfigs(config: pytest.Config) -> bool | None:
+    """Return None for the default. The negative form wins, so that it can override `addopts`."""
+    return False if option(config, "kubus_no_hide_kubeconfigs") else option(config, "kubus_hide_kubeconfigs") or None
+
+
+def is_worker() -> bool:
+    """Return whether this is a worker of pytest-xdist, also before its config says so."""
+    return "PYTEST_XDIST_WORKER" in os.environ
+
+
+def accepts_cluster(config: pytest.Config, data_dir: Path) -> bool:
+    """Return whether the cluster of `kubus run` is what the options ask for. Workers cannot share one that is reset."""
+    from kubus.cluster.machine.simulate import has_real_nodes
+    from kubus.cluster.up.kubernetes_version import version_of
+    from kubus.cluster.up.records import recorded_config_if_readable
+    from kubus.runtime.supervisor.datadir import has_provider
+
+    if is_worker() or cluster_config_path(config) or not (running := recorded_config_if_readable(data_dir)):
+        return False
+    nodes = ("real", "docker") if has_provider(data_dir) else ("real",) if has_real_nodes(running) else ("simulated",)
+    return node_type(config) in ("auto", *nodes) and set(kubernetes_versions(config)) <= {version_of(running)}
 
 
 def kubernetes_versions(config: pytest.Config) -> Sequence[str]:

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from kubus.testing import optional_names, options
+from kubus.testing import options
 from kubus.testing.reporting import Reporter
 from kubus.testing.resets import ClusterManager, uses_cluster
 
@@ -21,11 +21,24 @@ if TYPE_CHECKING:
     from kubus.testing.cluster import Cluster
 
 SUITE_PLUGIN, CLUSTERS_PLUGIN = "kubus-suite", "kubus-clusters"
+FLAGS = {
+    "--kubus": "Start a temporary cluster before the suite is imported, and direct kubectl and all clients to it.",
+    "--kubus-hide-kubeconfigs": "Let the tests find the cluster in place of your kubeconfigs. "
+    "Default: if you have another cluster.",
+    "--kubus-no-hide-kubeconfigs": "Redirect only the environment variables, and leave your kubeconfigs visible.",
+    "--kubus-keep": "With --kubus, keep the cluster if a test has failed.",
+}
 
 
-def pytest_addoption(parser: pytest.Parser, pluginmanager: pytest.PytestPluginManager) -> None:
-    """A new flag or key belongs in optional_names.py, because a suite may already have one of that name."""
-    group = parser.getgroup(optional_names.GROUP, "Kubernetes clusters by Kubus")
+def pytest_addoption(parser: pytest.Parser) -> None:
+    group = parser.getgroup("kubus", "Kubernetes clusters by Kubus")
+    for flag, text in FLAGS.items():
+        group.addoption(flag, action="store_true", default=False, help=text)
+    group.addoption(
+        "--kubus-artifacts",
+        metavar="DIRECTORY",
+        help="With --kubus, save the cluster's logs and objects below this directory when a test fails.",
+    )
     group.addoption(
         "--kubus-nodes",
         choices=options.NODE_TYPES,
@@ -45,27 +58,14 @@ def pytest_addoption(parser: pytest.Parser, pluginmanager: pytest.PytestPluginMa
     parser.addini("kubus_kubernetes_version", "Default for --kubus-kubernetes-version.", type="string", default="")
     parser.addini("kubus_nodes", "Default for --kubus-nodes: auto, real, simulated or docker.", default="auto")
     parser.addini("kubus_config", "Default for --kubus-config.", type="string", default="")
-    config = pluginmanager.get_plugin("pytestconfig")
-    assert config is not None
-    pluginmanager.register(names := optional_names.OptionalNames(config, parser), optional_names.PLUGIN_NAME)
-    if any(str(name).endswith("conftest.py") for name, _ in pluginmanager.list_name_plugin()):
-        names.add(set())  # the next hook has passed
+    parser.addini("kubus", "Default for --kubus.", type="bool", default=False)
 
 
-def pytest_load_initial_conftests(early_config: pytest.Config, args: list[str]) -> None:
-    options.optional_names_of(early_config).add_before_conftests(args)
+def pytest_load_initial_conftests(early_config: pytest.Config) -> None:
     if options.redirects_suite(early_config):
         from kubus.testing.redirected_suite import RedirectedSuite
 
         early_config.pluginmanager.register(RedirectedSuite(early_config), SUITE_PLUGIN)
-
-
-@pytest.hookimpl(tryfirst=True)
-def pytest_cmdline_main(config: pytest.Config) -> None:
-    """Undo the redirection if the suite has defined its option in a way that reading its files did not reveal."""
-    if (suite := config.pluginmanager.get_plugin(SUITE_PLUGIN)) and not options.redirects_suite(config):
-        config.pluginmanager.unregister(suite)
-        suite.close()
 
 
 def pytest_configure(config: pytest.Config) -> None:
@@ -73,10 +73,8 @@ def pytest_configure(config: pytest.Config) -> None:
     suite = config.pluginmanager.get_plugin(SUITE_PLUGIN)
     if suite is None and options.redirects_suite(config):
         raise pytest.UsageError("--kubus must act before conftest.py is imported; load the plugin with `-p kubus`")
-    if suite is None and (options.optional(config, "--kubus-keep") or options.optional(config, "--kubus-artifacts")):
+    if suite is None and (options.option(config, "kubus_keep") or options.option(config, "kubus_artifacts")):
         raise pytest.UsageError("--kubus-keep and --kubus-artifacts require --kubus")
-    if suite is None and options.optional(config, options.HIDING_OPTION):
-        raise pytest.UsageError(f"{options.HIDING_OPTION} requires --kubus")
     clusters = ClusterManager(config, suite)
     config.pluginmanager.register(clusters, CLUSTERS_PLUGIN)
     config.pluginmanager.register(Reporter(config, clusters, suite), "kubus-reporter")
@@ -95,7 +93,7 @@ def _kubus_clusters(request: pytest.FixtureRequest) -> Iterator[ClusterManager]:
     clusters = request.config.pluginmanager.get_plugin(CLUSTERS_PLUGIN)
     assert isinstance(clusters, ClusterManager)
     first_version = next(iter(options.kubernetes_versions(request.config)), None)
-    clusters.kubernetes_version = getattr(request, "param", first_version)
+    clusters.begin_session(getattr(request, "param", first_version))
     yield clusters
     clusters.stop_cluster()
 

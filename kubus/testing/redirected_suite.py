@@ -3,141 +3,148 @@
 from __future__ import annotations
 
 import os
-import re
 import sys
 from contextlib import ExitStack
-from pathlib import Path
 from typing import TYPE_CHECKING, Any, NoReturn
 
 import pytest
 
-from kubus.harness import python_clients, suite_environment
-from kubus.harness.cluster_usage import UNUSED_NOTICE
-from kubus.harness.hidden_kubeconfigs import HidingError
-from kubus.harness.suite import DEFAULT_CONFIG, StartError, SuiteCluster
-from kubus.testing import early_readers, options, restart
+from kubus.cluster import exits
+from kubus.cluster.redirection import variables
+from kubus.cluster.redirection.redirection import HIDING_VARIABLE, Launch, OtherClusterError, Scope
+from kubus.harness.suite import (
+    DEFAULT_CONFIG,
+    UNUSED_REASON,
+    USER_NAMESPACE_HINT,
+    StartError,
+    SuiteCluster,
+    describe_doubts,
+    mark_as_used,
+    surrounding_run,
+)
+from kubus.testing import options, process_redirection, restart
 
 if TYPE_CHECKING:
     from kubus.api.config import ClusterConfig
 
 # These run no test, but import the suite, which may query the API meanwhile. Simulated nodes are enough for that.
 LISTING_OPTIONS = ("collectonly", "showfixtures", "show_fixtures_per_test", "markers", "setupplan")
-MAX_EXAMINED_FAILURES = 10  # each takes about a second, and hundreds of failures usually have one cause
-MAX_DIRECTORY_NAME = 150  # file systems allow 255 bytes
+SELECTING_OPTIONS = ("file_or_dir", "keyword", "markexpr", "deselect", "lf")
+DEFAULT_KUBECONFIG = "~/.kube/config"
 # `kubus up` chooses free values for these keys if the config omits them.
 MACHINE_WIDE_KEYS = (("network", "pod_cidr"), ("network", "service_cidr"), ("proxy", "healthz_bind_address"))
 WORKER_OUTPUT_KEY = "kubus_usage"
 
 
 class RedirectedSuite:
-    """Starts the cluster, and changes the environment until pytest ends. Raises UsageError."""
+    """Starts the cluster, and restarts pytest in its environment or changes this process's. Raises UsageError."""
 
     def __init__(self, config: pytest.Config) -> None:
         self._config = config
-        self._failures = 0
         self.nodes = ""
         self.notices: list[str] = []
-        self._hides = bool(options.optional(config, options.HIDING_OPTION))
-        self._inherited_kubeconfig = os.environ.get("KUBECONFIG")
-        self._can_restart = restart.can_restart(config)
+        self._stored_paths: list[str] = []  # what plugins may have stored before this process was redirected
+        self._is_used_by_worker = self._has_passed_test = False
+        self._conflicts: list[str] = []
         self._last_lines: list[str] = []
-        self._is_used_by_worker = False
-        handover = restart.take_handover(shares_cluster=self._hides)
-        self._is_restarted = handover is not None
-        self.cluster = SuiteCluster(Path(handover["data_dir"]) if handover else None)
+        handover, run = restart.take_handover(), surrounding_run()
+        self._is_part_of_run = handover is None and run is not None and options.accepts_cluster(config, run)
+        self.cluster = SuiteCluster(run if handover or self._is_part_of_run else None)
         self._cleanup = ExitStack()
         self._cleanup.callback(self._remove_cluster)
         config.add_cleanup(self.close)
         if handover:
             self.nodes, self.notices = handover["nodes"], handover["notices"]
         elif options.option(config, "help") or options.option(config, "version"):
-            self.cluster.skip_start()
+            self._redirect_this_process(hides=False)
         elif problem := options.explain_broken_installation("kubus.harness.temporary"):
             raise pytest.UsageError(problem)
-        else:
-            needs_restart = self._needs_restart()
+        elif not self._is_part_of_run:
+            if not (can_restart := restart.can_restart(config)) and run is None:
+                self._refuse_named_kubeconfigs()
             self._start_cluster()
-            if needs_restart:
+            if run and not options.is_worker():
+                mark_as_used(run)  # this process gives the verdict
+            if can_restart:
                 self._restart()
-        self._redirect_clients()
-
-    @property
-    def is_shared_by_workers(self) -> bool:
-        return self._hides and hasattr(self._config, "workerinput")
+            self._redirect_this_process(options.hides_kubeconfigs(config))
 
     @pytest.hookimpl(tryfirst=True)
     def pytest_configure(self, config: pytest.Config) -> None:
-        """In a process that cannot be restarted, such as an xdist worker, plugins may have stored the former path."""
-        if hasattr(config, "workerinput") or not (self._can_restart or self._is_restarted):
-            default = suite_environment.DEFAULT_KUBECONFIG
-            inherited = self._inherited_kubeconfig
-            for path in [inherited] if inherited else [default, os.path.expanduser(default)]:
-                early_readers.replace_inherited_path(config, path, str(self.cluster.kubeconfig))
+        for path in self._stored_paths:
+            process_redirection.replace_stored_path(config, path, str(self.cluster.kubeconfig))
+
+    def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
+        self._has_passed_test |= report.when == "call" and report.passed
 
     @pytest.hookimpl(optionalhook=True)
     def pytest_testnodedown(self, node: Any) -> None:
         """A worker that has crashed has no output, and may have used its cluster."""
-        lines = getattr(node, "workeroutput", {}).get(WORKER_OUTPUT_KEY, [])
-        if not any(line.startswith(UNUSED_NOTICE) for line in lines):
-            self._is_used_by_worker = True
-            self._last_lines += lines
+        is_used, conflicts, lines = getattr(node, "workeroutput", {}).get(WORKER_OUTPUT_KEY, (True, [], []))
+        self._is_used_by_worker |= is_used
+        self._conflicts += conflicts
+        self._last_lines += lines
 
     @pytest.hookimpl(trylast=True)
-    def pytest_sessionfinish(self) -> None:
-        if any(options.option(self._config, name) for name in LISTING_OPTIONS):
+    def pytest_sessionfinish(self, session: pytest.Session) -> None:
+        if self._is_part_of_run or any(options.option(self._config, name) for name in LISTING_OPTIONS):
             return
-        if not self._is_used_by_worker or self.cluster.is_used():
-            self._last_lines += self.cluster.describe_usage("" if self._hides else options.HIDING_OPTION)
+        is_used = self._is_used_by_worker or self.cluster.is_used()
+        doubts, lines = (
+            self._conflicts + self.cluster.describe_port_conflicts(),
+            self.cluster.describe_created_clusters(),
+        )
         if hasattr(self._config, "workeroutput"):
-            self._config.workeroutput[WORKER_OUTPUT_KEY], self._last_lines = self._last_lines, []
+            self._config.workeroutput[WORKER_OUTPUT_KEY] = is_used, doubts, lines
+            return
+        if not is_used and not self._is_selection_of_unit_tests():
+            doubts.append(UNUSED_REASON)
+        self._last_lines += [*lines, *describe_doubts(doubts, has_passed=not session.exitstatus)]
+        if doubts and not session.exitstatus:
+            session.exitstatus = exits.INCONCLUSIVE
 
     def close(self) -> None:
         """Restore the environment, and remove the cluster."""
         self._cleanup.close()
 
-    def describe_lost_redirection(self) -> str:
-        kubeconfig = os.environ.get("KUBECONFIG", "")
-        if kubeconfig == str(self.cluster.kubeconfig):
-            return ""
-        return "the suite has changed $KUBECONFIG, so its clients may reach another cluster than that of --kubus"
+    def _is_selection_of_unit_tests(self) -> bool:
+        """The config key applies to every run of a project, so it does not say that these tests need a cluster."""
+        is_selection = any(options.option(self._config, name) for name in SELECTING_OPTIONS)
+        return is_selection and self._has_passed_test and not options.option(self._config, "kubus")
 
-    def handle_failure(self, report: pytest.TestReport) -> list[str]:
-        """Examine the cluster before the test's teardown deletes the evidence. Return lines for pytest's summary."""
-        self._failures += 1
-        if self._failures > MAX_EXAMINED_FAILURES:
-            return [f"The cluster was examined only for the first {MAX_EXAMINED_FAILURES} failures."]
-        report.sections.append(("kubus problems", self.cluster.describe_problems()))
-        lines = []
-        if directory := options.optional(self._config, "--kubus-artifacts"):
-            name = re.sub(r"[^\w.]+", "-", report.nodeid, flags=re.ASCII)[-MAX_DIRECTORY_NAME:].strip("-.")
-            lines.append(self.cluster.save_artifacts(self._config.invocation_params.dir / directory / name))
-        if options.optional(self._config, "--kubus-keep"):
-            lines.append(self.cluster.keep())
-        return lines
+    def _refuse_named_kubeconfigs(self) -> None:
+        """Plugins such as kubetest read $KUBECONFIG when they are loaded."""
+        if options.hides_kubeconfigs(self._config) is False or os.environ.get(HIDING_VARIABLE) == "0":
+            return
+        for name, paths in variables.named_kubeconfigs(os.environ).items():
+            if any(map(os.path.isfile, paths)):
+                raise pytest.UsageError(
+                    f"--kubus: a plugin may have read ${name} already, and pytest cannot be restarted inside another "
+                    f"program; unset {name}, or start that program with `kubus run`"
+                )
 
-    def _needs_restart(self) -> bool:
-        """Return whether it is too late to redirect this process. Raises UsageError if no restart is possible."""
-        if self._can_restart:
-            return self._hides or early_readers.has_possible_readers()
-        remedy = "start pytest as a command, or run this program with `kubus run` instead of --kubus"
-        if self._hides:
-            raise pytest.UsageError(f"{options.HIDING_OPTION} cannot act inside another program; {remedy}")
-        is_worker = "PYTEST_XDIST_WORKER" in os.environ and "KUBUS_DATA_DIR" in os.environ  # it is redirected already
-        if not is_worker and (plugin := early_readers.find_reading_plugin(self._config)):
-            problem = f"the plugin {plugin} has already used the settings of a cluster"
-            if suite_environment.selects_cluster(os.environ):
-                raise pytest.UsageError(f"--kubus: {problem}; {remedy}")
-            self.notices.append(f"{problem}; if it needs the temporary cluster, {remedy}")
-        return False
+    def _redirect(self, scope: Scope, hides: bool | None) -> Launch:
+        try:
+            return self.cluster.redirect(scope, hides)
+        except (OtherClusterError, OSError) as error:
+            raise pytest.UsageError(f"--kubus: {error}") from None
+
+    def _redirect_this_process(self, hides: bool | None) -> None:
+        inherited = os.environ.get("KUBECONFIG")
+        self._stored_paths = [inherited] if inherited else [DEFAULT_KUBECONFIG, os.path.expanduser(DEFAULT_KUBECONFIG)]
+        process_redirection.change_environment(self._redirect(Scope.PROCESS, hides).environment, self._cleanup)
 
     def _restart(self) -> NoReturn:
         """Exit at once afterwards, so that a tool such as coverage does not overwrite the results of the child."""
-        description = {"nodes": self.nodes, "notices": self.notices}
+        config = self._config
+        has_workers = options.option(config, "numprocesses") or options.option(config, "tx")
+        scope = Scope.WORKERS if has_workers and options.node_type(config) != "simulated" else Scope.COMMAND
         try:
-            if self._hides:
-                self.cluster.hide_kubeconfigs()
-            status = restart.run_again(self._config, self.cluster, description)
-        except (HidingError, OSError) as error:
+            environment, enter = self._redirect(scope, options.hides_kubeconfigs(config))
+            status = restart.run_again(config, environment, enter, {"nodes": self.nodes, "notices": self.notices})
+            if status == pytest.ExitCode.TESTS_FAILED and enter and os.geteuid():
+                self._last_lines.append(USER_NAMESPACE_HINT.format("--kubus-no-hide-kubeconfigs"))
+        except OSError as error:
             raise pytest.UsageError(f"--kubus: {error}") from error
         finally:
             self.close()
@@ -170,18 +177,6 @@ class RedirectedSuite:
         if not is_listing:  # programs read those lists
             self.nodes = options.describe_nodes(nodes, provider)
             self.notices += [line for line in notices if line != describe_simulation(simulated)]
-
-    def _redirect_clients(self) -> None:
-        environment = self.cluster.redirect(os.environ) if self._is_restarted else self.cluster.prepare_environment()
-        patch = pytest.MonkeyPatch()
-        self._cleanup.callback(patch.undo)
-        for name in os.environ.keys() - environment.keys():
-            patch.delenv(name)
-        for name, value in environment.items() - os.environ.items():
-            patch.setenv(name, value)
-        python_clients.redirect_imported_clients(patch.setattr)
-        sys.meta_path.insert(0, finder := python_clients.ClientFinder())
-        self._cleanup.callback(lambda: sys.meta_path.remove(finder))
 
     def _remove_cluster(self) -> None:
         if error := self.cluster.close():

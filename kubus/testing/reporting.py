@@ -7,9 +7,9 @@ attributes of test reports.
 from __future__ import annotations
 
 import os
+import re
 import warnings
 from collections.abc import Generator, Sequence
-from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import pytest
@@ -26,9 +26,8 @@ SIMULATION_WARNING = (
     "wait() passed, but the containers were only simulated, so nothing is known about the application; "
     "`--kubus-nodes real` runs them"
 )
-OTHER_CLUSTER_NOTICE = (
-    "code that creates its own client reaches {}, not the fixture's cluster; `pytest --kubus` redirects it"
-)
+MAX_EXAMINED_FAILURES = 10  # each takes about a second, and hundreds of failures usually have one cause
+MAX_DIRECTORY_NAME = 150  # file systems allow 255 bytes
 
 
 class Reporter:
@@ -37,7 +36,7 @@ class Reporter:
     def __init__(self, config: pytest.Config, clusters: ClusterManager, suite: RedirectedSuite | None) -> None:
         self._config, self._clusters, self._suite = config, clusters, suite
         self._printed = {""}
-        self._other_cluster: str | None = None
+        self._failures = 0
         self._summary: list[str] = []
 
     @pytest.hookimpl(trylast=True)
@@ -48,15 +47,12 @@ class Reporter:
 
     def pytest_report_collectionfinish(self, items: Sequence[pytest.Item]) -> list[str]:
         """End pytest's header. Only after collection is it known whether a test needs a cluster."""
-        if self._suite:
-            lines = [self._suite.describe_lost_redirection()]
-        elif any(map(uses_cluster, items)) and not options.explain_broken_installation("kubus.testing.cluster"):
-            nodes = options.predict_nodes(self._config) if self._config.option.verbose >= 0 else ""
-            lines = [nodes, "" if self._config.option.collectonly else self._describe_other_cluster()]
-        else:
+        if self._config.option.verbose < 0 or not any(map(uses_cluster, items)):
             return []
-        self._printed.update(lines)
-        return [f"kubus: {line}" for line in lines if line]
+        if options.explain_broken_installation("kubus.testing.cluster") or self._clusters.running_data_dir:
+            return []
+        self._printed.add(nodes := options.predict_nodes(self._config))
+        return [f"kubus: {nodes}"] if nodes else []
 
     @pytest.hookimpl(hookwrapper=True, tryfirst=True)
     def pytest_runtest_makereport(self, item: pytest.Item, call: Any) -> Generator[None, Any, None]:
@@ -66,16 +62,11 @@ class Reporter:
         if outcome.excinfo:
             return
         report, cluster = outcome.get_result(), self._clusters.cluster_of(item)
-        if self._suite:
-            if report.when == "setup":
-                report.kubus_notice = self._suite.describe_lost_redirection()
-            if report.failed:
-                report.kubus_summary = self._suite.handle_failure(report)
+        if report.failed:
+            report.kubus_summary = self._examine_failure(report, cluster)
         if cluster is None:
             return
         nodes = report.kubus_nodes = self._clusters.nodes
-        if not self._suite:
-            report.kubus_notice = self._describe_other_cluster()
         if report.when == "call" and report.passed:
             _warn_about_simulated_containers(item, cluster)
         if report.failed:
@@ -83,7 +74,6 @@ class Reporter:
             report.sections.append(("the cluster", "\n\n".join(filter(None, parts))))
 
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
-        self._print_once(getattr(report, "kubus_notice", ""))
         self._summary += getattr(report, "kubus_summary", ())
         nodes = getattr(report, "kubus_nodes", "")
         if nodes not in self._printed and self._config.getoption("verbose", 0) >= 0:
@@ -93,34 +83,35 @@ class Reporter:
         for line in self._summary:
             self._print_once(line)
 
-    def _describe_other_cluster(self) -> str:
-        """Look only once, because a later $KUBECONFIG may be a test's own."""
-        if self._other_cluster is None:
-            self._other_cluster = _find_configured_cluster()
-        return self._other_cluster and OTHER_CLUSTER_NOTICE.format(self._other_cluster)
+    def _examine_failure(self, report: pytest.TestReport, cluster: Cluster | None) -> list[str]:
+        """Examine the cluster before a teardown or a reset deletes the evidence. Return lines for pytest's summary."""
+        if self._suite is None and cluster is None:
+            return []
+        from kubus.harness.suite import ARTIFACTS_VARIABLE, save_artifacts
+
+        directory = options.option(self._config, "kubus_artifacts") or os.environ.get(ARTIFACTS_VARIABLE)
+        self._failures += 1
+        if self._failures > MAX_EXAMINED_FAILURES and (self._suite or directory):
+            return [f"The cluster was examined only for the first {MAX_EXAMINED_FAILURES} failures."]
+        lines = []
+        if self._suite:
+            report.sections.append(("kubus problems", self._suite.cluster.describe_problems()))
+        if directory:
+            name = re.sub(r"[^\w.]+", "-", report.nodeid, flags=re.ASCII)[-MAX_DIRECTORY_NAME:].strip("-.")
+            target = self._config.invocation_params.dir / directory / name
+            if self._suite:
+                lines.append(self._suite.cluster.save_artifacts(target))
+            elif cluster:
+                lines.append(save_artifacts(cluster.data_dir, target))
+        if self._suite and options.option(self._config, "kubus_keep"):
+            lines.append(self._suite.cluster.keep())
+        return lines
 
     def _print_once(self, line: str) -> None:
         if line not in self._printed and (terminal := self._config.pluginmanager.get_plugin("terminalreporter")):
             self._printed.add(line)
             terminal.write_line(f"kubus: {line}")
             terminal.flush()
-
-
-def _find_configured_cluster() -> str:
-    """Describe the cluster that a client finds in this environment, or return ""."""
-    from kubus.runtime.user_files.documents import LARGE_SETTINGS, parse_document
-
-    for name in (os.environ.get("KUBECONFIG") or "~/.kube/config").split(os.pathsep):
-        path = Path(os.path.expanduser(name))
-        try:
-            content = parse_document(path.read_bytes(), name, LARGE_SETTINGS).value if path.is_file() else None
-        except OSError:  # no client can read it either
-            continue
-        except ValueError:  # a client may be more lenient
-            return f"the cluster of the kubeconfig {path}"
-        if isinstance(content, dict) and (context := content.get("current-context")):
-            return f"the context {context!r} of the kubeconfig {path}"
-    return "the cluster in which this Pod runs" if os.environ.get("KUBERNETES_SERVICE_HOST") else ""
 
 
 def _warn_about_simulated_containers(item: pytest.Item, cluster: Cluster) -> None:

@@ -1,6 +1,7 @@
 """Runs pytest's command line again in a child process, which has the suite's environment from its start.
 
-The first process owns the cluster and runs no test. The child uses that cluster, and makes all reports.
+pytest imports its plugins before any of them sees the command line, and nothing tells what they have read by then.
+The first process therefore only owns the cluster. The child runs the tests, and makes all reports.
 """
 
 from __future__ import annotations
@@ -8,14 +9,13 @@ from __future__ import annotations
 import json
 import os
 import sys
+from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any
 
 import pytest
 
-from kubus.harness.suite import SuiteCluster
-
-VARIABLE = "KUBUS_RESTARTED_SUITE"  # JSON with the data directory, and the description of the cluster
+VARIABLE = "KUBUS_RESTARTED_SUITE"  # JSON with the description of the cluster
 PYTEST_PROGRAMS = ("pytest", "py.test")
 
 
@@ -28,19 +28,19 @@ def can_restart(config: pytest.Config) -> bool:
     return is_pytest and tuple(sys.argv[1:]) == tuple(config.invocation_params.args)
 
 
-def run_again(config: pytest.Config, cluster: SuiteCluster, description: dict[str, Any]) -> int:
+def run_again(
+    config: pytest.Config, environment: Mapping[str, str], enter: Callable[[], None] | None, handover: dict[str, Any]
+) -> int:
     """Return the exit status of the child. Raises OSError."""
     from kubus.harness.suite_command import run_command
 
     if capture := config.pluginmanager.get_plugin("capturemanager"):
         capture.stop_global_capturing()
-    handover = json.dumps(description | {"data_dir": str(cluster.data_dir)})
-    command = cluster.prepare_command([sys.executable, *sys.orig_argv[1:]])
-    return run_command(command, cluster.prepare_environment() | {VARIABLE: handover}).status
+    command = [sys.executable, *sys.orig_argv[1:]]
+    return run_command(command, {**environment, VARIABLE: json.dumps(handover)}, enter).status
 
 
-def take_handover(*, shares_cluster: bool) -> dict[str, Any] | None:
-    """Return what the first process has passed to this one. With `shares_cluster`, xdist's workers get it too."""
-    text = os.environ.get(VARIABLE) if shares_cluster else os.environ.pop(VARIABLE, None)
-    handover: dict[str, Any] | None = json.loads(text) if text else None
-    return handover if handover and handover["data_dir"] == os.environ.get("KUBUS_DATA_DIR") else None
+def take_handover() -> dict[str, Any] | None:
+    """Return what the first process has passed to this one, and to none of its children."""
+    handover: dict[str, Any] | None = json.loads(os.environ.pop(VARIABLE, "null"))
+    return handover

@@ -3,6 +3,8 @@
 From there, a process cannot enter the user namespace of a rootless cluster, and the container runtime does not see its
 mounts. Such a command therefore sends its command line, environment and open files to a process outside, which runs it.
 It then sends each signal as a byte, and receives the exit status as a byte. Only the user can open the socket.
+
+This file is also the program of the process outside, and so imports only the standard library.
 """
 
 import contextlib
@@ -12,12 +14,14 @@ import os
 import select
 import signal
 import socket
-import subprocess
 import sys
 import threading
+from collections.abc import Iterator
 from pathlib import Path
+from subprocess import DEVNULL, PIPE, Popen
 
 VARIABLE, SOCKET_NAME = "KUBUS_COMMAND_SOCKET", "commands.sock"
+CLUSTER_LINK = "cluster"  # beside the socket; it leads to the data directory
 MAX_DESCRIPTORS = 250  # the kernel passes 253 in one message
 FORWARDED_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 SIGNAL_STATUS_BASE = 128  # as in a shell
@@ -26,7 +30,7 @@ SIGNAL_STATUS_BASE = 128  # as in a shell
 def socket_for(data_dir: Path) -> Path | None:
     """Return the socket if this process belongs to a suite with hidden kubeconfigs on that cluster."""
     path = Path(os.environ.get(VARIABLE, ""))
-    return path if path.name and path.parent.with_suffix("").resolve() == data_dir.resolve() else None
+    return path if path.name and path.with_name(CLUSTER_LINK).resolve() == data_dir.resolve() else None
 
 
 def repeat_outside(path: Path) -> int:
@@ -38,8 +42,8 @@ def repeat_outside(path: Path) -> int:
         "directory": os.getcwd(),
         "descriptors": descriptors,
     }
-    with socket.socket(socket.AF_UNIX) as connection:
-        connection.connect(str(path))
+    with socket.socket(socket.AF_UNIX) as connection, _shortened(path) as short_path:
+        connection.connect(short_path)
         socket.send_fds(connection, [b" "], descriptors)
         connection.sendall(json.dumps(request).encode() + b"\n")
         for number in FORWARDED_SIGNALS:
@@ -56,11 +60,32 @@ def _is_inherited(descriptor: int) -> bool:
         return False
 
 
-def listen(directory: Path) -> socket.socket:
-    return socket.create_server(str(directory / SOCKET_NAME), family=socket.AF_UNIX)
+@contextlib.contextmanager
+def serving(data_dir: Path, directory: Path) -> Iterator[dict[str, str]]:
+    """Start the process outside, with its socket in a private directory. Provide the variables that lead to it."""
+    (directory / CLUSTER_LINK).symlink_to(data_dir)
+    with _shortened(directory / SOCKET_NAME) as path, socket.create_server(path, family=socket.AF_UNIX) as listener:
+        command = [sys.executable, "-I", "-S", __file__, str(listener.fileno())]
+        process = Popen(command, stdin=PIPE, stdout=DEVNULL, pass_fds=[listener.fileno()], start_new_session=True)
+    with process:
+        try:
+            yield {VARIABLE: str(directory / SOCKET_NAME)}
+        finally:
+            with contextlib.suppress(ProcessLookupError):
+                os.killpg(process.pid, signal.SIGKILL)
 
 
-def serve(listener: socket.socket, until: int) -> None:
+@contextlib.contextmanager
+def _shortened(path: Path) -> Iterator[str]:
+    """The path of a socket has at most 107 bytes, which a long $TMPDIR would exceed."""
+    descriptor = os.open(path.parent, os.O_RDONLY)
+    try:
+        yield f"/proc/self/fd/{descriptor}/{path.name}"
+    finally:
+        os.close(descriptor)
+
+
+def _serve(listener: socket.socket, until: int) -> None:
     """Run commands until the descriptor `until` is readable."""
     signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # the kernel reaps the children
     while until not in select.select([listener.fileno(), until], [], [])[0]:
@@ -92,7 +117,7 @@ def _run_request(connection: socket.socket) -> None:
                 process.send_signal(number[0])
         process.kill()  # as the client has been killed
 
-    process = subprocess.Popen(
+    process = Popen(
         request["command"],
         env=request["environment"],
         cwd=request["directory"],
@@ -102,3 +127,7 @@ def _run_request(connection: socket.socket) -> None:
     threading.Thread(target=forward_signals, daemon=True).start()
     status = process.wait()
     connection.sendall(bytes([status if status >= 0 else SIGNAL_STATUS_BASE - status]))
+
+
+if __name__ == "__main__":
+    _serve(socket.socket(fileno=int(sys.argv[1])), until=sys.stdin.fileno())

@@ -49,8 +49,11 @@ FOLLOWED = {
     "containers/e2e/test_run.py::test_no_client_reaches_the_user_s_own_cluster": [
         "testing/options.py:BROKEN_INSTALLATION"
     ],
-    "containers/e2e/test_own_cluster.py::test_a_program_that_cannot_be_restarted_is_refused": [
-        "testing/redirected_suite.py:_needs_restart"
+    "containers/e2e/test_own_cluster.py::test_a_program_whose_plugins_may_have_read_a_variable_is_refused": [
+        "testing/redirected_suite.py:_refuse_named_kubeconfigs"
+    ],
+    "containers/e2e/test_own_cluster.py::test_the_fixture_runs_once_the_remote_context_is_unset": [
+        "cluster/redirection/redirection.py:_explain_refusal"
     ],
     "processes/e2e/test_tracing.py::test_the_guide": [
         "cli/debugging/trace.py:_switch",

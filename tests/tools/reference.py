@@ -81,7 +81,8 @@ Some options can also be set with a variable, which the description of the optio
 | `KUBUS_CPU_CORES` | Replaces the detected number of cores, which determines how many processes Kubus starts. |
 | `KUBUS_LOCK_TIMEOUT` | Sets how long an administrative command [waits](../guides/keys.md#concurrent-commands). |
 | `KUBUS_KIND_SETTINGS` | Adds Kubus' own settings to the clusters of [`kubus kind`](../guides/kind.md). |
-| `KUBUS_SUITE_DATA_DIR` | Tells `kubus kind` which temporary cluster a test suite runs on. `kubus run` sets it. |
+| `KUBUS_HIDE_KUBECONFIGS` | Sets whether tests [see kubeconfigs](../guides/existing-suites.md#change-the-default). |
+| `KUBUS_SUITE_DATA_DIR` | Tells `kubus kind` and the fixtures which cluster a suite runs on. `kubus run` sets it. |
 | `KUBUS_EXPLORE_REPLAY` | Replays one finding of an [exploration](exploration.md). |
 | `NO_COLOR` | Turns colours off. |
 """

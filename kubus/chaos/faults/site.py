@@ -21,6 +21,7 @@ from kubus.cluster.client.machines import Machines
 from kubus.cluster.client.method_calls import NotRunning
 from kubus.cluster.node_network.desired_state import NodeNetworks, node_networks
 from kubus.cluster.placement import actor_names, local_nodes
+from kubus.cluster.redirection.redirection import Launch, Scope, lasting_redirection, unchanged_launch
 from kubus.cluster.rootless import namespaces
 from kubus.cluster.up.records import config_if_started, recorded_local_nodes
 from kubus.runtime.supervisor.datadir import has_provider, lock_holder_pid
@@ -43,8 +44,7 @@ class LocalClusterLayout:
     networks: NodeNetworks | None = None  # the networks of nodes with `own_network`
     # command prefix that enters the supervisor's network namespace, if it differs from this one
     nsenter_prefix: Sequence[str] = ()
-    # environment variables that point programs to this cluster
-    environment: Mapping[str, str] = field(default_factory=dict)
+    launch: Callable[[], Launch] = field(default=unchanged_launch)  # for the user's code; raises OtherClusterError
     custom_roles: Collection[str] = ()
     read_output: Callable[[str], Awaitable[str]] = field(default=_no_output)  # returns the end of an actor's log
     kubelets: Mapping[str, str] = field(default_factory=dict)  # endpoints on any machine, for the config's Nodes
@@ -56,6 +56,7 @@ class LocalClusterLayout:
     lock_dir: Path | None = None  # what all runs on this cluster lock, if that is not the run directory
     python: Sequence[str] = (sys.executable,)  # runs Python with Kubus where Services can be reached
     missing_roles: Collection[str] = ()  # of those that a rollout needs
+    data_dir: Path | None = None  # None in a simulation
 
     async def is_running(self) -> bool:
         """Return whether the supervisor of this machine, or that of each container, is still there."""
@@ -114,12 +115,16 @@ def _find_containers(data_dir: Path) -> tuple[dict[str, IsolatedNode], Sequence[
     return {name: ContainerNode(name, recorded.data_dir, containers[name], peer) for name in workers}, python
 
 
+def _launch_for(data_dir: Path) -> Launch:
+    # `kubus` and `kubectl` are next to the interpreter, even if its virtual environment is not activated.
+    path = os.pathsep.join((os.environ.get("PATH", os.defpath), str(Path(sys.executable).parent)))
+    return lasting_redirection(data_dir, Scope.COMMAND).launch(os.environ | {"PATH": path})
+
+
 def read_cluster_layout(data_dir: Path, run_dir: Path) -> LocalClusterLayout:
     config, here = config_if_started(data_dir), recorded_local_nodes(data_dir)
     assert config is not None, "a running cluster must have a saved config"
     network = config.network
-    # `kubus` and `kubectl` are next to the interpreter, even if its virtual environment is not activated.
-    path = os.pathsep.join((os.environ.get("PATH", os.defpath), str(Path(sys.executable).parent)))
     networks = node_networks(config, data_dir, local_nodes(config, here))
     prefix = namespaces.nsenter_prefix(data_dir) or _nsenter_prefix(lock_holder_pid(data_dir))
     return LocalClusterLayout(
@@ -128,11 +133,12 @@ def read_cluster_layout(data_dir: Path, run_dir: Path) -> LocalClusterLayout:
         [cidr for cidr in (*network.pod_cidrs, *network.service_cidrs, network.node_cidr) if cidr],
         networks,
         prefix,
-        {"KUBUS_DATA_DIR": str(data_dir), "KUBECONFIG": str(data_dir / "kubeconfig"), "PATH": path},
+        partial(_launch_for, data_dir),
         {role for node in config.nodes.values() for role in node.actors},
         dns=(dns_address(config), network.domain) if nodes_of_role(config, DNS) else None,
         python=(*prefix, sys.executable),
         missing_roles=missing_roles(config),
+        data_dir=data_dir,
         kubelets=kubelet_endpoints(config, load_actor_directory(data_dir, run_dir)),
         nodes={each.node: NamespaceNode(each.node, networks, prefix) for each in networks.nodes} if networks else {},
     )

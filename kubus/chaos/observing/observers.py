@@ -53,7 +53,6 @@ class ObserverFactory:
     ) -> None:
         self._api, self._layout, self._processes, self._listen = kubelets.api, layout, processes, listen
         self._kubelets, self._read_load = kubelets, read_load
-        self._environment = ClientEnvironment(layout.network_pid, layout.environment, layout.dns)
 
     async def create(self, options: RecordingSettings, recorder: TimelineRecorder) -> list[Observer]:
         """Return the observers, each after those on whose subjects it depends. Raises InvalidProbeError or BusError."""
@@ -74,10 +73,11 @@ class ObserverFactory:
             )
             list_members = routes if options.has_members else self._list_apiservers
             timeline.workload = WorkloadRecord(workload.model, options.namespace, workload.members)
-            observers.append(WorkloadRunner(workload, timeline.workload, list_members, self._environment, recorder))
+            environment = self._client_environment(options)
+            observers.append(WorkloadRunner(workload, timeline.workload, list_members, environment, recorder))
         observers.append(_FirstLeader(self.leader_finder(options), recorder))
         if options.probe:
-            probe = create_probe(options.probe, layout.addresses, layout.environment)
+            probe = create_probe(options.probe, layout.addresses, layout.launch)
             observers.append(ProbeMonitor(probe, options.probe_timeout_s, recorder))
         if options.traffic and (selected := options.selected_pods):
             pods = PodSelection((selected[0],), selected[1])
@@ -89,7 +89,12 @@ class ObserverFactory:
     def leader_finder(self, options: RecordingSettings) -> LeaderFinder:
         workload = options.workload if options.has_members else None
         limit_s = extend_limit_s(LEADER_TIMEOUT_S, options.recovery_limit_s)
-        return LeaderFinder(self._api, options.leader, workload, self._environment, limit_s)
+        return LeaderFinder(self._api, options.leader, workload, self._client_environment(options), limit_s)
+
+    def _client_environment(self, options: RecordingSettings) -> ClientEnvironment:
+        """Raises OtherClusterError, unless the run calls no function of the user."""
+        layout, calls_user = self._layout, options.has_members or callable(options.leader)
+        return ClientEnvironment(layout.network_pid, layout.launch() if calls_user else None, layout.dns)
 
     def _watch_pods(self, options: RecordingSettings, recorder: TimelineRecorder) -> PodObserver:
         timeline = recorder.timeline

@@ -13,7 +13,7 @@ import os
 import signal
 import tempfile
 import threading
-from collections.abc import Awaitable, Callable, Collection, Mapping
+from collections.abc import Awaitable, Callable, Collection
 from concurrent.futures import Future
 from urllib.parse import urlsplit
 
@@ -27,6 +27,7 @@ from kubus.chaos.recording.observer import NotSteady, Observer
 from kubus.chaos.recording.timeline import TimelineRecorder
 from kubus.chaos.workload.replies import ERROR_STATUSES, CallError, raise_returned_error
 from kubus.chaos.workload.session import describe_error
+from kubus.cluster.redirection.redirection import Launch
 from kubus.verdict import last_lines
 
 PROBE_INTERVAL_S = 0.1  # pause between attempts
@@ -57,16 +58,17 @@ def is_function(description: str) -> bool:
     return description.endswith("()") and " " not in description and not is_url(description)
 
 
-def create_probe(probe: str | Callable[[], object], networks: Collection[str], environment: Mapping[str, str]) -> Probe:
+def create_probe(probe: str | Callable[[], object], networks: Collection[str], launch: Callable[[], Launch]) -> Probe:
     """Return a function that runs the user's availability probe once.
 
-    A probe command runs in this process's environment, extended by `environment`. Raises InvalidProbeError if the
-    address in a probe URL is neither local nor in `networks`.
+    Raises InvalidProbeError if the address in a probe URL is neither local nor in `networks`, and for a command the
+    errors of `launch`.
     """
     if callable(probe):
         return functools.partial(_probe_function, probe, [])
     if not is_url(probe):
-        return lambda timeout_s: run_command(probe, environment, timeout_s, _timeout_message(timeout_s))
+        prepared = launch()
+        return lambda timeout_s: run_command(probe, prepared, timeout_s, _timeout_message(timeout_s))
     parts = urlsplit(probe)
     host = "127.0.0.1" if parts.hostname == "localhost" else parts.hostname or ""
     try:
@@ -192,7 +194,7 @@ async def _probe_url(scheme: str, host: str, port: int, path: str, timeout_s: fl
     return "" if status in SUCCESS_STATUSES else _with_output(f"HTTP status {status}", body.decode(errors="replace"))
 
 
-async def run_command(command: str, environment: Mapping[str, str], timeout_s: float, timeout_error: str) -> str:
+async def run_command(command: str, launch: Launch, timeout_s: float, timeout_error: str) -> str:
     """Run a shell command, and return its error or "". On timeout or cancellation, its process group is killed."""
     with tempfile.TemporaryFile() as output:  # a pipe would stay open as long as a background process of the command
         process = await asyncio.create_subprocess_shell(
@@ -201,7 +203,8 @@ async def run_command(command: str, environment: Mapping[str, str], timeout_s: f
             stdout=output,
             stderr=output,
             start_new_session=True,
-            env=os.environ | dict(environment),
+            env=launch.environment,
+            preexec_fn=launch.enter,
         )
         try:
             async with asyncio.timeout(timeout_s):

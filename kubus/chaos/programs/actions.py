@@ -5,7 +5,7 @@ import inspect
 import math
 import queue
 import threading
-from collections.abc import AsyncIterator, Callable, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Sequence
 from concurrent.futures import Future
 from contextlib import (
     AbstractAsyncContextManager,
@@ -26,6 +26,7 @@ from kubus.chaos.observing.probe import run_command
 from kubus.chaos.workload.definition import check_function
 from kubus.chaos.workload.replies import CallError, raise_returned_error
 from kubus.chaos.workload.session import describe_error
+from kubus.cluster.redirection.redirection import Launch
 
 HTTP_SUCCESSES = (200, 201, 202, 204)  # not all of 2xx: 255 is the exit status of ssh, and 256 a wait status
 
@@ -97,10 +98,10 @@ def replace_blocks(steps: Sequence[ScheduledFault], actions: Sequence[Action]) -
 
 
 @asynccontextmanager
-async def performing(action: Action, environment: Mapping[str, str]) -> AsyncIterator[bool]:
+async def performing(action: Action, launch: Launch) -> AsyncIterator[bool]:
     """Do an action, provide whether it lasts, and undo it on exit. Raises NoEffectError."""
     async with AsyncExitStack() as cleanup:
-        caller = _Caller(environment, action.timeout_s)
+        caller = _Caller(launch, action.timeout_s)
         cleanup.callback(caller.close)
         if action.undo is not None:
             cleanup.push_async_callback(caller.undo, action.undo)
@@ -121,8 +122,8 @@ class _Caller:
     Unlike the thread of an executor, it does not delay the program's exit if a function hangs.
     """
 
-    def __init__(self, environment: Mapping[str, str], timeout_s: float) -> None:
-        self._environment, self._timeout_s = environment, timeout_s
+    def __init__(self, launch: Launch, timeout_s: float) -> None:
+        self._launch, self._timeout_s = launch, timeout_s
         self._calls: queue.SimpleQueue[tuple[Callable[[], object], Future[object]] | None] = queue.SimpleQueue()
         threading.Thread(target=self._serve, name="kubus-action", daemon=True).start()
 
@@ -158,7 +159,7 @@ class _Caller:
     async def run(self, code: Code) -> object:
         """Run a command or a function, and raise NoEffectError also for a failure that it returns."""
         if isinstance(code, str):
-            if error := await run_command(code, self._environment, self._timeout_s, self._late):
+            if error := await run_command(code, self._launch, self._timeout_s, self._late):
                 raise NoEffectError(error.replace("\n    ", ": ", 1).replace("\n    ", " "))
             return None
         result = await self.call(code)

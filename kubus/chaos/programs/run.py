@@ -83,6 +83,7 @@ from kubus.chaos.web.disruptions import Disruptor
 from kubus.chaos.web.planning import plan_each_disruption, set_endpoint_lag
 from kubus.chaos.workload.members import PodMembers, check_members
 from kubus.cluster.client.method_calls import NON_ACTOR_ROLE, NotRunning
+from kubus.cluster.redirection.redirection import unchanged_launch
 from kubus.runtime.clock import Clock, SystemClock
 from kubus.runtime.messages import FailpointsRequest
 from kubus.runtime.process import forking
@@ -327,12 +328,13 @@ class ChaosRunner:
     ) -> Timeline:
         """Inject the scheduled faults and return the test result. Raises InvalidProbeError, NotSteady or BusError."""
         leaders, actions = self._observers.leader_finder(options), {each.name: each for each in options.actions}
+        launch = self.layout.launch() if actions else unchanged_launch()
         actors = list(await self._processes.fetch_pids())
         timeline = Timeline(options.seed, options.duration_s, list(steps), skipped=list(options.skipped))
         timeline.untested, timeline.no_power_loss = list(options.untested), options.no_power_loss
         async with self.record(options, timeline, on_event) as recording:
             injectors = self._injector, self._pod_injector, Disruptor(self._api, self.layout, options.recovery_limit_s)
-            schedule = ScheduleRunner(*injectors, leaders, recording, actions, self.layout.environment)
+            schedule = ScheduleRunner(*injectors, leaders, recording, actions, launch)
             await schedule.run(actors)
         return recording.timeline
 

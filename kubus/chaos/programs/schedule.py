@@ -37,6 +37,7 @@ from kubus.chaos.recording.session import Recording
 from kubus.chaos.recording.timeline import Prove, describe_end, struck_pods
 from kubus.chaos.web.disruptions import Disruptor
 from kubus.chaos.workload.members import LeaderFinder, PodMembers
+from kubus.cluster.redirection.redirection import Launch, unchanged_launch
 from kubus.runtime.system.command import CommandError
 from kubus.verdict import counted
 
@@ -56,7 +57,7 @@ class ScheduleRunner:
     leaders: LeaderFinder
     recording: Recording
     actions: Mapping[str, Action] = field(default_factory=dict)
-    environment: Mapping[str, str] = field(default_factory=dict)  # of their commands
+    launch: Launch = field(default_factory=unchanged_launch)  # of their commands
     _previous: ScheduledFault | None = None  # the latest step that does not overlap another
     _stopped: asyncio.Event = field(default_factory=asyncio.Event)  # set when the test has failed
     _stop_reason: str = ""
@@ -200,7 +201,7 @@ class ScheduleRunner:
                         prove(proof.evidence + WRITERS_STOPPED * step.is_quiet, pods=struck_pods(proof))
                         await asyncio.sleep(fault.for_s)
             case CustomFault():
-                async with performing(self.actions[fault.name], self.environment) as is_lasting:
+                async with performing(self.actions[fault.name], self.launch) as is_lasting:
                     prove(f"it has begun, and lasts {fault.for_s:g} s" if is_lasting else "it has completed")
                     await asyncio.sleep(fault.for_s * is_lasting)
             case PodKillFault() if timeline.unreplaced:

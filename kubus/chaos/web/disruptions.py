@@ -133,7 +133,7 @@ class Disruptor:
         """Set a field of an object's spec. If this process dies or cannot restore it, a waiting shell does."""
         name, namespace = target["metadata"]["name"], target["metadata"].get("namespace")
         undo = resource, name, {"spec": {field: target["spec"].get(field)}}, namespace
-        command = sys.executable, "-P", "-c", UNDO_PROGRAM, self._layout.environment["KUBUS_DATA_DIR"], json.dumps(undo)
+        command = sys.executable, "-P", "-c", UNDO_PROGRAM, str(self._layout.data_dir), json.dumps(undo)
         pipe, script = asyncio.subprocess.PIPE, 'read _ || exec "$@"'
         guard = await asyncio.create_subprocess_exec(
             "sh", "-c", script, "sh", *command, stdin=pipe, start_new_session=True

@@ -17,8 +17,7 @@ import tempfile
 import threading
 import time
 import warnings
-from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from typing import Any, NoReturn
 
 import msgspec
@@ -27,6 +26,8 @@ from kubus.chaos.workload.client import Job
 from kubus.chaos.workload.definition import Member
 from kubus.chaos.workload.replies import CallError
 from kubus.chaos.workload.session import describe_error
+from kubus.cluster.redirection import python_clients
+from kubus.cluster.redirection.redirection import Launch
 from kubus.runtime.linux import libc
 from kubus.runtime.process import forking
 
@@ -40,18 +41,23 @@ class ClientEnvironment:
     """Where the user's functions run. They share the network of the process `network_pid`, unless that is 0."""
 
     network_pid: int = 0
-    variables: Mapping[str, str] = field(default_factory=dict)
+    launch: Launch | None = None
     dns: tuple[str, str] | None = None  # the address of the cluster's DNS server, and its domain
     is_offline: bool = False  # whether they lose the network after `connect`
 
     def enter(self, member: Member) -> None:
         """Raises OSError."""
-        os.environ.update(self.variables)
         for kind in ("user", "net") if self.network_pid else ():
             path = f"/proc/{self.network_pid}/ns/{kind}"
             if os.path.exists(own := f"/proc/self/ns/{kind}") and not os.path.samefile(path, own):
                 with open(path, "rb") as namespace:
                     libc.setns(namespace.fileno(), path)
+        if self.launch:
+            os.environ.clear()
+            os.environ.update(self.launch.environment)
+            python_clients.redirect_imported_clients(setattr)
+            if self.launch.enter:
+                self.launch.enter()
         if self.network_pid and member.namespace and os.geteuid() == 0:
             if self.dns:  # many drivers follow the host names that members advertise
                 server, domain = self.dns

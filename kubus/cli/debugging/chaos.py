@@ -248,12 +248,13 @@ def _run_on_cluster(
     from kubus.cli.running_cluster import exit_on_bus_error
     from kubus.cluster.client.connection import create_blocking_client, open_run_dir
     from kubus.cluster.client.method_calls import NotRunning
+    from kubus.cluster.redirection.redirection import OtherClusterError
 
     on_event = _print_event if verbose else ProgressPrinter(echo)
     try:
         with reporting, open_run_dir(data_dir) as run_dir, create_blocking_client(data_dir) as bus, exit_on_bus_error():
             return bus.run(lambda client: run_chaos(client, data_dir, run_dir, options, on_event))
-    except (InvalidFaultsError, InvalidProbeError) as error:
+    except (InvalidFaultsError, InvalidProbeError, OtherClusterError) as error:
         fail(str(error), exits.USAGE)
     except NotRunning as error:
         fail(str(error), exits.NOT_RUNNING)

@@ -20,7 +20,6 @@ from kubus.cluster import exits
 if TYPE_CHECKING:
     from kubus.harness.suite import SuiteCluster
 
-HIDING_OPTION = "--hide-kubeconfigs"
 UP_OPTION_NAMES = (
     *("config", "nodes", "real_nodes", "kubernetes_version", "provider", "node_image"),
     *("install_missing", "private_host_paths", "simulated_nodes"),
@@ -37,31 +36,30 @@ SIGNAL_EXIT_KEY = "signal_exit"  # in click's `Context.meta`
     help="After a failure, save the cluster's logs and objects below this directory.",
 )
 @click.option(
-    HIDING_OPTION,
-    is_flag=True,
-    help="Let COMMAND find the temporary cluster at ~/.kube/config too, and keep it from opening your kubeconfigs. "
-    "Needs Linux.",
+    "--hide-kubeconfigs/--no-hide-kubeconfigs",
+    default=None,
+    help="Let COMMAND find the temporary cluster in place of your kubeconfigs, such as ~/.kube/config. "
+    "Default: if you have another cluster.",
 )
 @click.option("--keep", is_flag=True, help="If COMMAND fails, leave the cluster running.")
 @click.argument("words", nargs=-1, required=True, type=ANY_TEXT, metavar="COMMAND...")
 def command(
-    words: tuple[str, ...], artifacts: Path | None, keep: bool, hide_kubeconfigs: bool, **up_values: Any
+    words: tuple[str, ...], artifacts: Path | None, keep: bool, hide_kubeconfigs: bool | None, **up_values: Any
 ) -> None:
     """Run a command on a temporary cluster.
 
     For example, `kubus run -- make e2e` starts a cluster, runs the tests, and removes the cluster. COMMAND gets
-    environment variables that direct kubectl, Helm, the client libraries and kubus to this cluster. Your kubeconfig is
-    not changed, so a program that opens that file by a fixed path still reaches your own cluster. To prevent that, pass
-    --hide-kubeconfigs. If COMMAND sends no request to the temporary cluster, the last line of the output says so. By
-    default, the cluster has the built-in config `stock`.
+    environment variables that direct kubectl, Helm, the client libraries and kubus to this cluster. Your own
+    kubeconfigs are hidden from it, and are never changed. By default, the cluster has the built-in config `stock`.
 
     Kubus passes on the input, output and signals of COMMAND, and writes its own messages only to stderr. If COMMAND
     fails, Kubus lists the objects that do not work.
 
     The exit status is that of COMMAND, or 128 plus the number of the signal that ended it. It is 127 if COMMAND is not
-    found. If the cluster does not start, the exit status is that of `kubus up`.
+    found. If the cluster does not start, the exit status is that of `kubus up`. If COMMAND succeeds, but has sent
+    no request to the cluster, or another cluster has held one of its ports, the run is inconclusive (7).
     """
-    from kubus.harness.suite import SuiteCluster
+    from kubus.harness.suite import UNUSED_REASON, SuiteCluster, describe_doubts
     from kubus.harness.suite_command import SignalExit
 
     context = click.get_current_context()
@@ -73,9 +71,11 @@ def command(
         cluster = SuiteCluster()
     last_lines: list[str] = []
     try:
-        if not (status := _start(cluster, up_values) or (_hide_kubeconfigs(cluster) if hide_kubeconfigs else exits.OK)):
-            status = _run_suite(cluster, words, keep=keep)
-            last_lines = cluster.describe_usage(HIDING_OPTION)
+        if not (status := _start(cluster, up_values)):
+            status = _run_suite(cluster, words, artifacts, keep=keep, hides=hide_kubeconfigs)
+            doubts = cluster.describe_port_conflicts() if cluster.is_used() else [UNUSED_REASON]
+            last_lines = [*cluster.describe_created_clusters(), *describe_doubts(doubts, has_passed=not status)]
+            status = status or (exits.INCONCLUSIVE if doubts else exits.OK)
         if artifacts and status not in (exits.OK, exits.INTERRUPTED) and any(cluster.data_dir.glob("*")):
             _report(cluster.save_artifacts(artifacts / "cluster"))
     finally:
@@ -109,28 +109,27 @@ def _start(cluster: "SuiteCluster", up_values: dict[str, Any]) -> int:
     return exits.OK
 
 
-def _hide_kubeconfigs(cluster: "SuiteCluster") -> int:
-    from kubus.harness.hidden_kubeconfigs import HidingError
-
-    try:
-        cluster.hide_kubeconfigs()
-    except HidingError as error:
-        _report(f"{error}. The command was not run.")
-        return exits.FAILURE
-    return exits.OK
-
-
-def _run_suite(cluster: "SuiteCluster", words: Sequence[str], *, keep: bool) -> int:
+def _run_suite(
+    cluster: "SuiteCluster", words: Sequence[str], artifacts: Path | None, *, keep: bool, hides: bool | None
+) -> int:
+    from kubus.cluster.redirection.redirection import OtherClusterError, Scope
+    from kubus.harness.suite import ARTIFACTS_VARIABLE, USER_NAMESPACE_HINT
     from kubus.harness.suite_command import run_command
 
+    with exit_on_error(OtherClusterError, OSError):
+        environment, enter = cluster.redirect(Scope.COMMAND, hides)
+    if artifacts:
+        environment = {**environment, ARTIFACTS_VARIABLE: str(artifacts.absolute())}
     try:
-        status, signals, fatal_signal = run_command(cluster.prepare_command(words), cluster.prepare_environment())
+        status, signals, fatal_signal = run_command(words, environment, enter)
     except OSError as error:
         reason = f"cannot run {words[0]}: {error.strerror}"
         fail(reason, NOT_FOUND if isinstance(error, FileNotFoundError) else NOT_EXECUTABLE)
     click.get_current_context().meta[SIGNAL_EXIT_KEY].number = fatal_signal
     if status and signal.SIGINT not in signals:  # SIGTERM often means that a hanging suite has run out of time
         _report(f"{words[0]} exited with status {status}. `kubus problems` reports:\n{cluster.describe_problems()}")
+        if enter and os.geteuid():
+            _report(USER_NAMESPACE_HINT.format("--no-hide-kubeconfigs"))
         if keep and not signals & {signal.SIGTERM, signal.SIGHUP}:
             _report(cluster.keep())
     return status

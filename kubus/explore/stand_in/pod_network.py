@@ -16,6 +16,7 @@ from kubus.api.config import NetworkConfig
 from kubus.api.meta import Object, key_of
 from kubus.api.objects.services import SERVICE_NAME_LABEL, is_endpoint_ready
 from kubus.explore.connections import HOSTS, Attempt, Target
+from kubus.explore.scenario import redirect
 from kubus.explore.states import Normalizer
 from kubus.harness.cluster import Cluster
 
@@ -31,7 +32,7 @@ class PodNetwork:
     def __init__(self, cluster: Cluster, config: NetworkConfig, namespace: str) -> None:
         self._cluster = cluster._connect_again()
         self._lock = threading.Lock()
-        self.kubeconfig = str(cluster.kubeconfig)
+        self.redirection = redirect(cluster)
         self._domain = config.domain
         self._search = (f"{namespace}.svc.{config.domain}", f"svc.{config.domain}", config.domain)
         self.cidrs = [cidr for cidr in (*config.pod_cidrs, *config.service_cidrs) if ip_network(cidr).version == 4]

@@ -19,6 +19,7 @@ from typing import TYPE_CHECKING
 from kubus.api.errors import ApiError
 from kubus.api.meta import key_of
 from kubus.bus import BusError
+from kubus.cluster.redirection.redirection import Launch
 from kubus.explore.connections import Attempt
 from kubus.explore.operators import LOG_LINES
 from kubus.explore.scenario import ExplorationError, Server
@@ -37,7 +38,7 @@ START_TIMEOUT_S = 60.0  # until a server listens; allows for a JVM on a busy mac
 class _Process:
     """The server of one port of one Pod."""
 
-    def __init__(self, server: Server, pod: "Pod", directory: Path, kubeconfig: str) -> None:
+    def __init__(self, server: Server, pod: "Pod", directory: Path, launch: Launch) -> None:
         metadata = pod["metadata"]
         self.subject = f"the server `{server.run}` of Pod {key_of(pod)}"
         self.has_listened = False
@@ -48,12 +49,13 @@ class _Process:
         with socket.create_server((LOOPBACK, 0)) as free:
             self._port = free.getsockname()[1]
         variables = {"POD_NAME": metadata["name"], "POD_NAMESPACE": metadata["namespace"], "PORT": str(self._port)}
-        variables |= {"POD_IP": pod["status"]["podIP"], "DATA_DIR": str(data_dir), "KUBECONFIG": kubeconfig}
+        variables |= {"POD_IP": pod["status"]["podIP"], "DATA_DIR": str(data_dir)}
         with self._log.open("ab") as log:
             self._process, self._guardian = start_guarded(
                 ["sh", "-c", server.run],
+                launch.enter,
                 cwd=server.directory,
-                env=os.environ | variables,
+                env={**launch.environment, **variables},
                 stdin=subprocess.DEVNULL,
                 stdout=log,
                 stderr=log,
@@ -152,7 +154,7 @@ class PodServers:
                 raise ConnectionRefusedError("the run has ended")
             self._used.add(server)
             if (key := (pod["metadata"]["uid"], server.port)) not in self._processes:
-                self._processes[key] = _Process(server, pod, self._directory, self.network.kubeconfig)
+                self._processes[key] = _Process(server, pod, self._directory, self.network.redirection.launch())
             return self._processes[key]
 
     def pids(self) -> list[int]:

@@ -1,4 +1,4 @@
-"""A suite reaches its temporary cluster and not the developer's, or its last line says that it did not."""
+"""A suite reaches its temporary cluster and not the developer's, or it does not pass."""
 
 import shutil
 from pathlib import Path
@@ -16,8 +16,9 @@ pytestmark = [pytest.mark.processes, pytest.mark.timeout(600)]
 project = user_project.project  # a fixture
 
 MOCK = f"python {mock_cluster.__file__}"
-UNUSED = "kubus: the suite sent no request to its temporary cluster"
+UNUSED = "the suite sent no request to its temporary cluster"
 FIXED_PATH = 'env -i HOME="$HOME" PATH="$PATH" kubectl get --raw /version'
+UNIT_TESTS = "import os, pytest\ndef test_passing(): pass\ndef test_skipped(): pytest.skip()\n"
 EARLY_PLUGIN = """
 import os
 
@@ -26,8 +27,7 @@ AT_IMPORT = os.environ.get("KUBECONFIG")
 def pytest_addoption(parser):
     parser.addoption("--cluster-file", default=os.environ.get("KUBECONFIG"))
 """
-USING_PLUGIN = f'{EARLY_PLUGIN}\nFILES = (AT_IMPORT or "").split(":")'
-PROGRAM = "import pytest; raise SystemExit(pytest.main('-p kubus -p early --kubus'.split()))"
+PROGRAM = "import pytest; raise SystemExit(pytest.main('-p kubus -p early --kubus --kubus-nodes simulated'.split()))"
 EARLY_TEST = """
 import os, early
 
@@ -44,15 +44,24 @@ def last_line(project: Project, line: str, status: int = 0) -> str:
 @pytest.mark.parametrize(
     ("line", "status"),
     [
-        (f"{RUN} --artifacts saved suite", 1),
-        (f"{PYTEST} --kubus --kubus-artifacts=saved", 1),  # Kubus' own examination is no use
-        (f"{PYTEST} --kubus -p xdist -n1 -k passing", 0),
+        (f"{RUN} record", 7),
+        (f"{RUN} --no-hide-kubeconfigs --artifacts saved suite", 1),
+        (f"{PYTEST} --kubus --kubus-no-hide-kubeconfigs --kubus-artifacts=saved", 1),  # Kubus' examination is no use
+        (f"{PYTEST} --kubus -p xdist -n1 -k passing", 7),
+        (f"{PYTEST} -o kubus=true -k skipped", 7),
     ],
 )
-def test_the_last_line_says_that_the_cluster_was_not_used(project: Project, line: str, status: int):
+def test_a_suite_that_has_not_used_its_cluster_does_not_pass(project: Project, line: str, status: int):
     project.write("suite", f"#!/bin/sh\nrecord; {FIXED_PATH}")
-    project.write("test_it.py", "import os\ndef test_it(): assert not os.system('suite')\ndef test_passing(): pass")
-    assert last_line(project, f"{MOCK} {line}", status).startswith(UNUSED)
+    project.write("test_it.py", UNIT_TESTS + "def test_it(): assert not os.system('suite')")
+    verdict = "inconclusive: " if status == 7 else ""
+    assert last_line(project, f"{MOCK} {line}", status).startswith(f"kubus: {verdict}{UNUSED}")
+    assert bool((project.directory / "requests").read_text()) == ("no-hide" in line)
+
+
+def test_a_selection_of_unit_tests_passes_under_the_config_key(project: Project):
+    project.write("test_it.py", UNIT_TESTS)
+    assert " passed" in last_line(project, f"{PYTEST} -o kubus=true -k passing")
 
 
 @pytest.mark.parametrize(
@@ -77,40 +86,87 @@ def test_a_restarted_pytest_keeps_its_cluster_and_its_status(project: Project):
     project.run(f"sh -ec 'kubus status --data-dir {data_dir}; kubus down --purge --data-dir {data_dir}'")
 
 
-@pytest.mark.parametrize("variables", ["KUBECONFIG=of-the-developer", ""])
-def test_the_path_that_a_plugin_has_stored_is_replaced_inside_a_program(project: Project, variables: str):
-    (project.directory / ".kube").mkdir(exist_ok=True)
-    project.write(".kube/config", "")
-    project.write("early.py", EARLY_PLUGIN.replace('"KUBECONFIG"', '"KUBECONFIG", "~/.kube/config"'))
+def test_inside_a_program_the_suite_gets_another_home(project: Project):
+    project.write(
+        "early.py", EARLY_PLUGIN.replace('"KUBECONFIG"', '"KUBECONFIG", os.path.expanduser("~/.kube/config")')
+    )
+    project.write("test_it.py", f"{EARLY_TEST}    assert os.system({FIXED_PATH!r}) == 0")
+    project.write("program.py", PROGRAM)
+    assert " passed in " in last_line(project, f"{MOCK} python program.py")
+    assert (project.directory / "requests").read_text() == ""
+
+
+def test_a_program_whose_plugins_may_have_read_a_variable_is_refused(project: Project):
+    project.environment["KUBECONFIG"] = str(project.directory / ".kube/config")
+    project.write("early.py", EARLY_PLUGIN)
     project.write("test_it.py", EARLY_TEST)
     project.write("program.py", PROGRAM)
-    assert " passed in " in last_line(project, f"env {variables} python program.py")
-
-
-def test_an_early_plugin_that_has_found_no_other_cluster_causes_only_a_notice(project: Project):
-    project.write("early.py", USING_PLUGIN)
-    project.write("test_it.py", "import os\ndef test_it(): assert os.system('kubectl create configmap once') == 0")
-    project.write("program.py", PROGRAM)
-    assert "the plugin early has already used" in project.run("python program.py")[0]
-    (project.directory / ".kube").mkdir(exist_ok=True)
-    project.write(".kube/config", "")
-    assert "the plugin early has already used" in project.run("python program.py", 4)[1]
-
-
-@pytest.mark.parametrize(
-    ("options", "message"),
-    [("-p early", "the plugin early has already used"), ("--kubus-hide-kubeconfigs", "inside another program")],
-)
-def test_a_program_that_cannot_be_restarted_is_refused(project: Project, options: str, message: str):
-    project.environment["KUBECONFIG"] = str(project.directory / "of-the-developer")
-    project.write("early.py", USING_PLUGIN)
-    program = f"import pytest; raise SystemExit(pytest.main({f'-p kubus --kubus {options}'.split()}))"
-    project.write("program.py", program)
-    assert message in project.run("python program.py", 4)[1]
+    assert "unset KUBECONFIG" in project.run(f"{MOCK} python program.py", 4)[1]
     assert project.clusters() == []
-    project.write("test_it.py", EARLY_TEST)
-    project.write("program.py", "import pytest; raise SystemExit(pytest.main(['-p', 'early']))")
-    project.run(f"{RUN} python program.py")
+    project.run(f"{MOCK} {RUN} python program.py")
+    assert len(project.clusters()) == 1 and (project.directory / "requests").read_text() == ""
+
+
+FIXTURE_TESTS = f"""
+import os, subprocess, pytest
+
+@pytest.fixture(scope="session")
+def chart(kubus_session_cluster):
+    yield
+    os.system("kubectl delete --raw /api/v1/namespaces/chart")
+
+@pytest.fixture
+def early_client():
+    os.system("kubectl get --raw /early")
+
+def test_own_client(early_client, kubus_cluster):
+    subprocess.run({FIXED_PATH!r} + " && kubectl create configmap own", shell=True, check=True)
+    assert kubus_cluster.get("configmap/own")
+
+def test_environment(kubus_cluster, chart):
+    command = 'kubectl --kubeconfig "$KUBE_CONFIG_PATH" get nodes'
+    subprocess.run(command, shell=True, check=True, env=kubus_cluster.environment())
+
+def test_without_fixture():
+    assert "KUBECONFIG" not in os.environ and os.environ["HOME"] == os.getcwd()
+"""
+
+
+def test_the_fixture_alone_redirects_the_code_under_test(project: Project):
+    project.environment["KUBE_CONFIG_PATH"] = str(project.directory / ".kube/config")
+    project.write("test_it.py", FIXTURE_TESTS)
+    assert "3 passed" in last_line(project, f"{MOCK} {PYTEST}")
+    assert (project.directory / "requests").read_text() == ""
+
+
+def test_the_fixture_runs_once_the_remote_context_is_unset(project: Project):
+    project.write("test_it.py", "def test_it(kubus_cluster): pass")
+    for words in ("set-cluster far --server https://far.invalid", "set-context far --cluster far", "use-context far"):
+        project.run(f"kubectl config {words}")
+    project.run(project.run(PYTEST, 4)[1].split("`")[1])
+    project.run(PYTEST)
+
+
+RUN_TESTS = """
+import os
+
+def test_failing(kubus_cluster):
+    open("used", "w").write(str(kubus_cluster.data_dir))
+    kubus_cluster.apply({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "evidence"}})
+    assert False
+
+def test_next(kubus_cluster):
+    assert "evidence" not in [each["metadata"]["name"] for each in kubus_cluster.objects("configmaps", "default")]
+"""
+
+
+@pytest.mark.parametrize(("options", "is_shared"), [("", True), ("--kubus-kubernetes-version 1.33", False)])
+def test_the_artifacts_of_a_run_show_the_failure_of_a_fixture(project: Project, options: str, is_shared: bool):
+    project.write("test_it.py", RUN_TESTS)
+    stdout, stderr = project.run(f"{RUN} --artifacts saved -- {PYTEST} {options}", 1)
+    assert "1 failed, 1 passed" in stdout and UNUSED not in stderr
+    assert "name: evidence" in (project.directory / "saved/test_it.py-test_failing/objects/configmaps.yaml").read_text()
+    assert (project.clusters() == [Path((project.directory / "used").read_text())]) == is_shared
 
 
 HIDDEN_SUITE = f"""#!/bin/sh -ex
@@ -130,8 +186,8 @@ rm ~/.kube/config
 @pytest.mark.parametrize("number", [0, 1], ids=["run", "pytest"])
 def test_a_suite_finds_its_cluster_in_each_hidden_file(project: Project, number: int):
     need_real()
-    (lines,) = examples("existing-suites.md", "Hide your kubeconfigs")
-    line = lines.splitlines()[number].replace("kubus run", RUN).replace("pytest", PYTEST, number)
+    (lines,) = examples("existing-suites.md", "Run an existing test suite")
+    line = lines.splitlines()[number].replace("kubus run", RUN).replace("pytest", PYTEST, number).partition("#")[0]
     (project.directory / ".kube").mkdir()
     (project.directory / "folder").mkdir()
     own = dict.fromkeys(("listed", "helper", ".kube/other.yaml"), "own")
@@ -149,22 +205,22 @@ def test_a_suite_finds_its_cluster_in_each_hidden_file(project: Project, number:
 
 
 @pytest.mark.real
-def test_workers_with_hidden_kubeconfigs_share_a_cluster_that_they_cannot_reset(project: Project):
+def test_each_worker_finds_its_own_cluster_at_the_fixed_path(project: Project):
     need_real()
-    project.write("test_it.py", f"import os\ndef test_it(): assert not os.system({FIXED_PATH!r})")
-    project.write("test_reset.py", "def test_reset(kubus_cluster): pass")
-    stdout, stderr = project.run(f"{MOCK} {PYTEST} --kubus --kubus-hide-kubeconfigs -p xdist -n2 --dist each", 1)
-    assert "2 passed, 2 errors" in stdout and "cannot reset the cluster" in stdout and UNUSED not in stderr
-    assert len(project.clusters()) == 1
+    command = FIXED_PATH.replace("get --raw /version", "create configmap once")
+    project.write("test_it.py", f"import os\ndef test_it(kubus_cluster): assert not os.system({command!r})")
+    assert "2 passed" in last_line(project, f"{MOCK} {PYTEST} --kubus -p xdist -n2 --dist each")
+    assert (project.directory / "requests").read_text() == ""
 
 
 @pytest.mark.real
-def test_hiding_is_an_error_without_namespaces(project: Project):
+def test_without_namespaces_the_suite_gets_another_home(project: Project):
     need_real()
     project.write("limited", '#!/bin/sh -e\necho 0 >/proc/sys/user/max_mnt_namespaces\nexec "$@"')
+    project.write("suite", f'#!/bin/sh -ex\nrecord; {FIXED_PATH}; [ "$HOME" != "$PWD" ]; cp ~/limited ~/report')
     prefix = "unshare --user --map-root-user limited"  # the limit applies only in that user namespace
-    line = last_line(project, f"{prefix} {RUN} --hide-kubeconfigs touch ran", 1)
-    assert "cannot hide your kubeconfigs" in line and not (project.directory / "ran").exists()
+    project.run(f"{prefix} {MOCK} {RUN} suite")
+    assert (project.directory / "requests").read_text() == "" and (project.directory / "report").is_file()
 
 
 @pytest.mark.real
@@ -179,5 +235,5 @@ def test_a_suite_with_hidden_kubeconfigs_builds_an_image(kind: str):
     with login_for(kind) as terminal:
         (terminal.folder / "suite").write_text(suite)
         shutil.copy(Path(mock_cluster.__file__), terminal.folder)
-        run = "kubus run --real-nodes --hide-kubeconfigs -- sh -ex suite"
+        run = "kubus run -- sh -ex suite"
         terminal.type(f"USER_ID=$(id -u) python mock_cluster.py {run} && [ ! -s requests ]", 300)

@@ -16,8 +16,8 @@ from pathlib import Path
 import psutil
 import pytest
 
+from kubus.cluster.redirection.redirection import NO_CLUSTER, UNREACHABLE_KUBECONFIG
 from kubus.harness.artifacts import save_artifacts
-from kubus.harness.suite import UNREACHABLE_KUBECONFIG
 from tests.containers.e2e import user_project
 from tests.containers.e2e.user_project import IN_POD, PYTEST, RUN, Project
 from tests.support.pages import examples
@@ -193,7 +193,7 @@ def test_a_signal_during_the_start_leaves_nothing(project: Project, number: int)
 
 def test_a_failed_removal_names_the_command_that_finishes_it(project: Project):
     project.write("sitecustomize.py", "import sys\nif 'down' in sys.orig_argv: sys.exit('planted failure')")
-    _, stderr = project.run(f"env PYTHONPATH=. {RUN} record", 1)
+    _, stderr = project.run(f"env PYTHONPATH=. {RUN} sh -c 'record; kubectl get nodes'", 1)
     assert "planted failure" in stderr and project.leftovers()
     project.run(stderr.split("`")[1])
 
@@ -285,7 +285,7 @@ def other_cluster(project: Project) -> Iterator[int]:
 @pytest.mark.parametrize("source", ["variables", "home", pytest.param("pod", marks=pytest.mark.real)])
 def test_no_client_reaches_the_user_s_own_cluster(project: Project, other_cluster: int, source: str):
     url, prefix = f"http://127.0.0.1:{other_cluster}", ""
-    kubeconfig = json.dumps(UNREACHABLE_KUBECONFIG | {"clusters": [{"name": "none", "cluster": {"server": url}}]})
+    kubeconfig = json.dumps(UNREACHABLE_KUBECONFIG | {"clusters": [{"name": NO_CLUSTER, "cluster": {"server": url}}]})
     path = project.directory / (".kube/config" if source == "home" else "own")
     path.parent.mkdir(exist_ok=True)
     path.write_text(kubeconfig)
@@ -295,7 +295,7 @@ def test_no_client_reaches_the_user_s_own_cluster(project: Project, other_cluste
     project.environment |= {"PYTHONPATH": str(project.directory), "KUBUS_NAME": "own"}
     if source == "variables":
         project.environment |= {"KUBECONFIG": str(path), "HELM_KUBEAPISERVER": url, "KUBERNETES_MASTER": url}
-        project.environment |= {"KUBE_CONTEXT": "none", "HELM_KUBECONTEXT": "none", "HTTPS_PROXY": url}
+        project.environment |= {"KUBE_CONTEXT": NO_CLUSTER, "HELM_KUBECONTEXT": NO_CLUSTER, "HTTPS_PROXY": url}
     elif source == "pod":
         need_real()
         project.write("in-pod", IN_POD)
@@ -314,5 +314,5 @@ def test_the_command_finds_the_programs_of_an_installation_outside_the_path(proj
         project.write(name, f"#!/bin/sh\necho own {name}")
     (project.directory / "sh").symlink_to("/bin/sh")
     run = f"env PATH={project.directory} {Path(sys.executable).parent}/{RUN}"
-    stdout, _ = project.run(f"{run} sh -ec 'python; kubectl get namespace default -o name; kubus status'")
+    stdout, _ = project.run(f"{run} sh -ec 'python; kubectl get namespace default -o name; kubus problems'")
     assert stdout.splitlines()[:2] == ["own python", "own kubectl" if has_kubectl else "namespace/default"]

@@ -1,16 +1,16 @@
 """kind's commands inside `kubus run`. tests/kubus/kind/test_commands.py has the cases that need no cluster."""
 
-import subprocess
-from pathlib import Path
-
 import pytest
 
-from kubus.kind.script import script_for_suite
+from tests.containers.e2e import user_project
 from tests.containers.e2e.logins import login_for
+from tests.containers.e2e.user_project import RUN, Project
 from tests.support.advice import commands_in
 from tests.support.pages import examples
 
 pytestmark = pytest.mark.processes
+
+project = user_project.project  # a fixture
 
 MAKE = """#!/bin/sh -ex
 [ "$(kind get clusters) $(kind get nodes --name e2e)" = "kind w1" ]
@@ -41,7 +41,9 @@ def test_a_makefile_for_kind_uses_the_temporary_cluster():
 def test_a_cluster_that_the_suite_leaves_is_named():
     with login_for("native") as terminal:
         try:
-            output = terminal.type("kubus run --simulated-nodes -- kind create cluster --name left 2>&1", 500)
+            output = terminal.type(
+                "kubus run --simulated-nodes -- kind create cluster --name left 2>&1; [ $? = 7 ]", 500
+            )
             named, unused = output.splitlines()[-2:]
             assert unused.endswith("another cluster or none")
             terminal.type(*commands_in(named))
@@ -50,8 +52,8 @@ def test_a_cluster_that_the_suite_leaves_is_named():
             terminal.type("kubus kind delete clusters --all", 120)
 
 
-def test_the_user_s_kind_takes_over_when_the_suite_creates_a_cluster(tmp_path: Path):
-    (tmp_path / "kind").write_bytes(script_for_suite("/bin/echo", tmp_path / "marker"))
-    script = "sh kind version; sh kind --name a create cluster; sh kind load docker-image b"
-    version, *others = subprocess.check_output(script, shell=True, cwd=tmp_path, text=True).splitlines()
-    assert "kubus" in version and others == ["--name a create cluster", "load docker-image b"]
+def test_the_user_s_own_kind_is_never_called(project: Project):
+    project.write("kind", "#!/bin/sh\ntouch called")
+    script = "record; kubectl get nodes; kind export logs build; ! kind build node-image; kind delete cluster"
+    assert "Nothing was deleted" in project.run(f"{RUN} sh -ec '{script}'")[1]
+    assert not (project.directory / "called").exists()

@@ -1,5 +1,6 @@
 """Clusters on one machine that ask for the same ports."""
 
+import re
 import shlex
 import subprocess
 from collections.abc import Iterator
@@ -66,11 +67,11 @@ def test_a_rootless_cluster_leaves_a_port_on_localhost_to_a_cluster_of_root(tmp_
         as_user = f"{create}; until kubectl {CONFLICTS} | grep 30080; do sleep 0.2; done"
         rootless = session.inside(["env", "-i", *map("=".join, session.environment().items())])
         rootless += ["kubus", "run", "--real-nodes", "--", "timeout", "120", "sh", "-ec", as_user]
-        suite = f"{create}; {served}; {shlex.join(rootless)}; {served}"
+        suite = f"{create}; {served}; {shlex.join(rootless)} || [ $? = 7 ]; {served}"
         line = installed.command("run", "--real-nodes", "--", "timeout", "400", "sh", "-ec", suite)
         done = subprocess.run(session.namespace.inside(line), cwd=tmp_path, capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stderr
-    assert "port 30080/TCP of 127.0.0.1 was taken" in done.stderr
+    assert re.search("inconclusive: .*port 30080/TCP of 127.0.0.1 was taken", done.stderr)
 
 
 @pytest.fixture

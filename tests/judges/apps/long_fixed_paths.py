@@ -1,4 +1,4 @@
-"""Programs that ignore $KUBECONFIG, or read it early, send nothing to the developer's cluster if it is hidden."""
+"""Programs that ignore $KUBECONFIG, or read it early, send nothing to the developer's cluster."""
 
 import shutil
 import sys
@@ -82,13 +82,18 @@ def requests_to_mock(terminal: Terminal, line: str) -> str:
 
 
 @pytest.mark.parametrize("name", COMMANDS)
-def test_only_the_option_keeps_a_program_from_the_developer_s_cluster(terminal: Terminal, name: str):
-    assert requests_to_mock(terminal, f"kubus run --config simulated -- {COMMANDS[name]}; [ $? != 0 ]") != ""
-    assert requests_to_mock(terminal, f"kubus run --real-nodes --hide-kubeconfigs -- {COMMANDS[name]}") == ""
+def test_a_program_reaches_the_developer_s_cluster_only_on_request(terminal: Terminal, name: str):
+    assert (
+        requests_to_mock(
+            terminal, f"kubus run --config simulated --no-hide-kubeconfigs -- {COMMANDS[name]}; [ $? != 0 ]"
+        )
+        != ""
+    )
+    assert requests_to_mock(terminal, f"kubus run -- {COMMANDS[name]}") == ""
 
 
-def test_kubetest_with_the_options_of_pytest(terminal: Terminal):
-    assert requests_to_mock(terminal, f"{KUBETEST} --kubus --kubus-nodes real --kubus-hide-kubeconfigs") == ""
+def test_kubetest_with_the_plugin(terminal: Terminal):
+    assert requests_to_mock(terminal, f"{KUBETEST} --kubus") == ""
     with_default = f"env KUBECONFIG=$HOME/.kube/config {KUBETEST.rpartition(' ')[0]}"
     assert requests_to_mock(terminal, f"{with_default} --kubus --kubus-nodes simulated") == ""
 

@@ -126,7 +126,7 @@ def test_skaffold(terminal: Terminal):
         terminal.type("mkdir ../base ~/.skaffold; echo 'global: {collect-metrics: false}' >~/.skaffold/config")
         terminal.type("echo FROM kubus.local/toolbox >../base/Dockerfile")
         build = "kubus image build ../base kubus.local/base:latest --output ../base.tar"
-        terminal.type(f"kubus run -- {build} && docker load --input ../base.tar", LIMIT_S)
+        terminal.type(f"kubus run -- sh -ec 'kubectl get nodes; {build}' && docker load --input ../base.tar", LIMIT_S)
         (recipe,) = examples("test-tools.md", "Skaffold")
         output = follow(terminal, recipe, "skaffold", files)
     assert "Loading images into kind cluster nodes" in output and "Deployments stabilized" in output

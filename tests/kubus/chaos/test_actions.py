@@ -14,11 +14,12 @@ from kubus.chaos.faults import CustomFault
 from kubus.chaos.planning.plan import FaultTargets, generate_schedule
 from kubus.chaos.programs.actions import performing, split_faults
 from kubus.chaos.programs.options import ChaosOptions
+from kubus.cluster.redirection.redirection import Launch
 
 
 def perform(action: Action, during=lambda: None) -> bool:
     async def scenario():
-        async with performing(action, {"REASON": "no leader"}) as is_lasting:
+        async with performing(action, Launch({"REASON": "no leader"})) as is_lasting:
             during()
             return is_lasting
 
@@ -61,7 +62,7 @@ def test_a_context_is_left_even_if_the_run_is_interrupted_while_it_begins():
         has_left.set()
 
     async def scenario():
-        task = asyncio.create_task(performing(Action("a", slow), {}).__aenter__())
+        task = asyncio.create_task(performing(Action("a", slow), Launch({})).__aenter__())
         await asyncio.to_thread(is_entering.wait)
         task.cancel()
         may_enter.set()

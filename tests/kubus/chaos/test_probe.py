@@ -19,6 +19,7 @@ from kubus.chaos.observing.probe import (
 )
 from kubus.chaos.recording.observer import NotSteady
 from kubus.chaos.recording.timeline import Timeline, TimelineRecorder
+from kubus.cluster.redirection.redirection import Launch, unchanged_launch
 from kubus.runtime.clock import ManualClock
 from kubus.runtime.supervisor.process import start_time
 from tests.kubus.chaos.timelines import timeline
@@ -41,12 +42,12 @@ CLUSTER = ["10.96.0.0/16"]
 )
 def test_external_address_is_rejected_before_any_request(probe, said):
     with pytest.raises(InvalidProbeError, match=said):
-        create_probe(probe, CLUSTER, {})
+        create_probe(probe, CLUSTER, unchanged_launch)
 
 
 def test_cluster_and_loopback_addresses_are_allowed():
     for probe in ("http://10.96.3.4:8080/healthz?full=1", "https://localhost/", "http://[::1]:1/"):
-        assert create_probe(probe, CLUSTER, {})
+        assert create_probe(probe, CLUSTER, unchanged_launch)
 
 
 class Answer(http.server.BaseHTTPRequestHandler):
@@ -63,24 +64,29 @@ def test_url_probe_succeeds_by_http_status():
         threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
         base = f"http://localhost:{server.server_port}"
         answers = {
-            status: asyncio.run(create_probe(f"{base}/{status}", [], {})(LIMIT_S)) for status in (200, 399, 400, 503)
+            status: asyncio.run(create_probe(f"{base}/{status}", [], unchanged_launch)(LIMIT_S))
+            for status in (200, 399, 400, 503)
         }
         server.shutdown()
     assert answers == {200: "", 399: "", 400: "HTTP status 400", 503: "HTTP status 503"}
-    assert "the request failed" in asyncio.run(create_probe(base, [], {})(LIMIT_S))  # the server has stopped
+    assert "the request failed" in asyncio.run(
+        create_probe(base, [], unchanged_launch)(LIMIT_S)
+    )  # the server has stopped
 
 
 @pytest.mark.processes
 def test_command_probe_succeeds_by_exit_status_and_is_killed_on_cancel(tmp_path):
-    assert not asyncio.run(create_probe("exit 0", [], {})(LIMIT_S))
-    assert asyncio.run(create_probe("exit 3", [], {})(LIMIT_S)) == "exit status 3"
+    assert not asyncio.run(create_probe("exit 0", [], unchanged_launch)(LIMIT_S))
+    assert asyncio.run(create_probe("exit 3", [], unchanged_launch)(LIMIT_S)) == "exit status 3"
     assert not asyncio.run(
-        create_probe('[ "$KUBECONFIG" = ours ] && [ -n "$PATH" ]', [], {"KUBECONFIG": "ours"})(LIMIT_S)
+        create_probe('[ "$KUBECONFIG" = ours ] && [ -n "$PATH" ]', [], lambda: Launch({"KUBECONFIG": "ours"}))(LIMIT_S)
     )
 
     async def give_up() -> None:
         begun = tmp_path / "begun"
-        asked = asyncio.create_task(create_probe(f"sleep 1000 & echo $! > {begun}; wait", [], {})(LIMIT_S))
+        asked = asyncio.create_task(
+            create_probe(f"sleep 1000 & echo $! > {begun}; wait", [], unchanged_launch)(LIMIT_S)
+        )
         while not (begun.exists() and begun.read_text().endswith("\n")):
             await asyncio.sleep(0.01)
         asked.cancel()
@@ -93,9 +99,14 @@ def test_command_probe_succeeds_by_exit_status_and_is_killed_on_cancel(tmp_path)
 
 @pytest.mark.processes
 def test_failed_command_reports_the_end_of_its_output():
-    error = asyncio.run(create_probe("seq 100000; printf 'no \\033[2Jroute' >&2; exit 3", [], {})(LIMIT_S))
+    error = asyncio.run(
+        create_probe("seq 100000; printf 'no \\033[2Jroute' >&2; exit 3", [], unchanged_launch)(LIMIT_S)
+    )
     assert error.startswith("exit status 3\n") and error.endswith("100000\n    no [2Jroute") and len(error) < 200
-    assert asyncio.run(create_probe("sleep 1000", [], {})(0.01)) == "no result within the probe timeout of 0.01 s"
+    assert (
+        asyncio.run(create_probe("sleep 1000", [], unchanged_launch)(0.01))
+        == "no result within the probe timeout of 0.01 s"
+    )
 
 
 def monitored(attempts: list[tuple[float, str]], gap_s: float = 2.0, baseline=None) -> Timeline:
@@ -237,10 +248,10 @@ def test_function_probe_fails_by_an_error_a_false_result_or_a_hang():
         raise TimeoutError("of the driver")
 
     functions = (lambda: None), (lambda: "pong"), (lambda: False), (lambda: pytest.fail("no")), refuse
-    errors = [asyncio.run(create_probe(function, [], {})(LIMIT_S)) for function in functions]
+    errors = [asyncio.run(create_probe(function, [], unchanged_launch)(LIMIT_S)) for function in functions]
     assert errors == ["", "", "returned False", "Failed: no", "TimeoutError: of the driver"]
     released = threading.Event()
-    assert "probe timeout" in asyncio.run(create_probe(released.wait, [], {})(0.01))
+    assert "probe timeout" in asyncio.run(create_probe(released.wait, [], unchanged_launch)(0.01))
     released.set()
 
 
@@ -261,5 +272,5 @@ def test_a_probe_that_keeps_failing_now_and_then_has_not_recovered():
     ],
 )
 def test_a_function_probe_can_return_its_error(results, error):
-    probe = create_probe(iter(results).__next__, [], {})
+    probe = create_probe(iter(results).__next__, [], unchanged_launch)
     assert [asyncio.run(probe(LIMIT_S)) for _ in results][-1] == error

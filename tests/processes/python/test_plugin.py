@@ -103,7 +103,7 @@ def test_last_teardown(leaky): pass
 def test_report_describes_a_running_cluster_after_a_fixture_fails(
     pytester: pytest.Pytester, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    cluster = mock.Mock(verdicts=[], **{"picture.return_value": "diagnostics"})
+    cluster = mock.Mock(data_dir=pytester.path, verdicts=[], **{"picture.return_value": "diagnostics"})
     monkeypatch.setenv("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1")
     monkeypatch.setattr(resets.ClusterManager, "_start_cluster", lambda self: cluster)
     pytester.makepyfile(FAILING_FIXTURES)
@@ -125,7 +125,7 @@ def test_report_describes_a_running_cluster_after_a_fixture_fails(
 def test_a_pass_with_simulated_containers_has_a_warning(
     pytester: pytest.Pytester, monkeypatch: pytest.MonkeyPatch, work: str, action: str, warnings: int
 ) -> None:
-    cluster = mock.Mock(verdicts=[decide(Evidence("the cluster", (work,), None))])
+    cluster = mock.Mock(data_dir=pytester.path, verdicts=[decide(Evidence("the cluster", (work,), None))])
     monkeypatch.setenv("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1")
     monkeypatch.setattr(resets.ClusterManager, "_start_cluster", lambda self: cluster)
     pytester.makepyfile("def test_it(kubus_cluster): pass")
@@ -134,33 +134,43 @@ def test_a_pass_with_simulated_containers_has_a_warning(
     assert result.stdout.str().count(reporting.SIMULATION_WARNING) == warnings
 
 
-@pytest.mark.parametrize("test", ["test_it(kubus_cluster)", "test_it(kubus_session_cluster)", "test_it(on_demand)"])
+REMOTE_KUBECONFIG = """
+current-context: production
+contexts: [{name: production, context: {cluster: production}}]
+clusters: [{name: production, cluster: {server: "https://production.invalid"}}]
+"""
+
+
+@pytest.mark.parametrize("test", ["test_it(kubus_cluster)", "test_it(kubus_session_cluster)"])
 @pytest.mark.parametrize(
-    ("file", "variables", "notice"),
+    ("file", "listed", "option", "is_refused"),
     [
-        (".kube/config", {}, "the context 'production'"),
-        ("own", {"KUBECONFIG": "absent:own"}, "the context 'production'"),
-        ("unused", {"KUBERNETES_SERVICE_HOST": "127.0.0.1"}, "the cluster in which this Pod runs"),
-        (".kube/config", {"KUBECONFIG": "absent"}, ""),
+        (".kube/config", "", "-q", True),
+        ("own", "absent:own", "-q", True),
+        ("own", "own", "--kubus-no-hide-kubeconfigs", False),
+        ("unused", "", "-q", False),
     ],
 )
-def test_another_cluster_is_named_before_the_first_test(pytester, monkeypatch, test, file, variables, notice) -> None:
-    for name, value in {"KUBECONFIG": "", "KUBERNETES_SERVICE_HOST": "", **variables}.items():
-        monkeypatch.setenv(name, value)
+def test_a_remote_cluster_in_reach_stops_all_tests(pytester, monkeypatch, test, file, listed, option, is_refused):
+    monkeypatch.setenv("KUBECONFIG", listed)
     monkeypatch.setenv("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1")
-    monkeypatch.setattr(resets.ClusterManager, "_start_cluster", lambda self: mock.Mock(verdicts=[]))
+    monkeypatch.setattr(
+        resets.ClusterManager, "_start_cluster", lambda self: mock.Mock(data_dir=pytester.path, verdicts=[])
+    )
     pytester.mkdir(".kube")
-    (pytester.path / file).write_text("current-context: production")
-    fixture = "import pytest\n@pytest.fixture\ndef on_demand(request): request.getfixturevalue('kubus_cluster')"
-    pytester.makepyfile(f"{fixture}\ndef {test}: print('running')")
-    result = pytester.runpytest_inprocess("-qs", "-Werror", plugins=[plugin])  # `-p` warns if it is imported already
-    result.assert_outcomes(passed=1)
-    assert result.stdout.str().count("pytest --kubus") == bool(notice)
-    assert notice in result.stdout.str().partition("running")[0]
+    (pytester.path / file).write_text(REMOTE_KUBECONFIG)
+    pytester.makepyfile(f"def test_first(): pass\ndef {test}: pass")
+    result = pytester.runpytest_inprocess(option, "-Werror", plugins=[plugin])  # `-p` warns if it is imported already
+    result.assert_outcomes(passed=0 if is_refused else 2)
+    assert ("the current context 'production'" in result.stderr.str()) == is_refused
 
 
 def test_a_shared_cluster_is_not_replaced_after_a_failed_reset(pytester, monkeypatch) -> None:
-    cluster = mock.Mock(verdicts=[], **{"clean.side_effect": ResetTimeoutError("stuck"), "picture.return_value": ""})
+    cluster = mock.Mock(
+        data_dir=pytester.path,
+        verdicts=[],
+        **{"clean.side_effect": ResetTimeoutError("stuck"), "picture.return_value": ""},
+    )
     monkeypatch.setenv("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1")
     monkeypatch.setattr(resets.ClusterManager, "_start_cluster", lambda self: cluster)
     arguments = ("kubus_session_cluster, kubus_cluster", "tmp_path", "kubus_cluster")

@@ -70,18 +70,6 @@ def test_the_option_explains_missing_dependencies_and_leaves_the_help_usable(pyt
     assert "--kubus-nodes" in run_pytest(python, tmp_path, "--kubus", "--help", status=0)
 
 
-def test_a_suite_keeps_its_own_option(python: Path, tmp_path: Path) -> None:
-    """The scan finds one flag. The plugin has to withdraw the other, which depends on pytest's internals."""
-    (tmp_path / "conftest.py").write_text("""
-def pytest_addoption(parser):
-    parser.addoption("--kubus")
-    parser.addoption("--kubus-" + "keep", default="usual")
-def pytest_configure(config):
-    assert (config.getoption("--kubus"), config.getoption("--kubus-keep")) == ("own", "usual")
-""")
-    run_pytest(python, tmp_path, "--kubus=own", "-k", "test_plain", status=0)
-
-
 def test_the_option_and_the_fixtures_work_with_the_dependencies(python: Path, tmp_path: Path) -> None:
     own_packages = python.parents[1] / installed.SITE_PACKAGES.relative_to(sys.prefix)
     variables = {"PYTHONPATH": f"{own_packages}:{installed.SITE_PACKAGES}", "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}

@@ -1,4 +1,4 @@
-"""What `kubus run -- true` adds to `kubus up` and a purge: python -m tests.tools.bench.bench_run
+"""What `kubus run` adds to `kubus up` and a purge: python -m tests.tools.bench.bench_run
 
 The two take turns, on simulated nodes and, as root, on real ones. The run fails if the median ratio exceeds the limit.
 """
@@ -14,6 +14,7 @@ from tests.tools.bench.figures import sized
 
 PAIRS = sized(9, smoke=1)
 MAX_RATIO = 1.2
+REQUEST = "kubectl get --raw /version"  # a run without one is inconclusive
 
 
 def seconds(machine: Cluster, *commands: str) -> float:
@@ -29,7 +30,7 @@ def measure(*, real: bool) -> float:
     by_hand = (f"up --detach {options} {selection}", f"down --purge {selection}")
     try:
         seconds(machine, *by_hand)  # fills the caches
-        pairs = [(seconds(machine, f"run {options} -- true"), seconds(machine, *by_hand)) for _ in range(PAIRS)]
+        pairs = [(seconds(machine, f"run {options} -- {REQUEST}"), seconds(machine, *by_hand)) for _ in range(PAIRS)]
     finally:
         seconds(machine, by_hand[1])
         machine.forget()

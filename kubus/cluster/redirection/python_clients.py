@@ -27,7 +27,7 @@ DEFAULT_LOCATION = "KUBE_CONFIG_DEFAULT_LOCATION"
 def redirect_imported_clients(set_attribute: "SetAttribute") -> None:
     for name, module in list(sys.modules.items()):
         if name.startswith(("kubernetes.", "kubernetes_asyncio.")):
-            if DEFAULT_LOCATION in getattr(module, "__dict__", ()):
+            if DEFAULT_LOCATION in getattr(module, "__dict__", ()) and "KUBECONFIG" in os.environ:
                 set_attribute(module, DEFAULT_LOCATION, os.environ["KUBECONFIG"])
         elif name in TOKEN_READERS:
             _ignore_service_account(module, set_attribute)

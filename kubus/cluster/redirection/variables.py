@@ -2,7 +2,7 @@
 
 import os
 import sys
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from fnmatch import fnmatchcase
 from pathlib import Path
 
@@ -24,15 +24,14 @@ REMOVED_PATTERNS = (
 )
 PROXY_VARIABLES = ("https_proxy", "http_proxy", "all_proxy")
 API_HOST = "127.0.0.1"
-DEFAULT_KUBECONFIG = "~/.kube/config"
 
 
-def redirected(environment: Mapping[str, str], kubeconfig: Path, read_context: Callable[[], str]) -> dict[str, str]:
+def redirected(environment: Mapping[str, str], kubeconfig: Path) -> dict[str, str]:
     """Return an environment in which clients use this kubeconfig, and no settings of another cluster."""
     result = {}
     for name, value in environment.items():
         if _matches(name, CONTEXT_PATTERNS):
-            result[name] = read_context()
+            result[name] = _read_context(kubeconfig)
         elif _matches(name, KUBECONFIG_PATTERNS) and os.path.isfile(os.path.expanduser(value)):
             result[name] = str(kubeconfig)
         elif not _matches(name, REMOVED_PATTERNS):
@@ -44,22 +43,20 @@ def redirected(environment: Mapping[str, str], kubeconfig: Path, read_context: C
     return result | dict.fromkeys(KUBECONFIG_VARIABLES, str(kubeconfig))
 
 
-def is_redirected(name: str) -> bool:
-    """Return whether a variable selects a cluster, so that `redirected` can change or remove it."""
-    return _matches(name, (*KUBECONFIG_VARIABLES, *KUBECONFIG_PATTERNS, *CONTEXT_PATTERNS, *REMOVED_PATTERNS))
-
-
-def selects_cluster(environment: Mapping[str, str]) -> bool:
-    """Return whether a client could find a cluster through one of these variables, or at the default path."""
-    has_variable = any(value and is_redirected(name) for name, value in environment.items())
-    return has_variable or os.path.exists(os.path.expanduser(DEFAULT_KUBECONFIG))
-
-
-def named_kubeconfigs(environment: Mapping[str, str]) -> list[str]:
-    """Return the paths that the variables of any client name."""
+def named_kubeconfigs(environment: Mapping[str, str]) -> dict[str, list[Path]]:
+    """Return the paths that the variables of any client name, by variable."""
     patterns = (*KUBECONFIG_VARIABLES, *KUBECONFIG_PATTERNS, "KUBE_CONFIG_PATHS")
-    values = (value for name, value in environment.items() if _matches(name, patterns))
-    return [os.path.expanduser(path) for value in values for path in value.split(os.pathsep) if path]
+    return {
+        name: [Path(os.path.expanduser(path)) for path in value.split(os.pathsep) if path]
+        for name, value in environment.items()
+        if _matches(name, patterns)
+    }
+
+
+def _read_context(kubeconfig: Path) -> str:
+    from kubus.cluster.keys.kubeconfig_merge import current_context
+
+    return current_context(kubeconfig.read_text())
 
 
 def users_search_path(environment: Mapping[str, str]) -> str:
