@@ -12,6 +12,7 @@ import msgspec
 
 from kubus.cluster import exits
 from kubus.runtime.printable import printable_lines
+from kubus.unchecked import notices_checks
 
 MAX_LISTED_FAULTS = 3  # keeps the text of a pass on about one line; the evidence has all of them
 MAX_REASONS_WIDTH = 120  # if several reasons need more than a line together, each gets its own
@@ -65,6 +66,7 @@ class Evidence(msgspec.Struct, frozen=True):
         return self.summary + (listed and f" ({listed})")
 
 
+@notices_checks
 class Verdict(msgspec.Struct, frozen=True):
     """The result of a test. `reasons` has the failed checks, or the causes of an inconclusive result.
 

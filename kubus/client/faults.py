@@ -5,8 +5,8 @@ from __future__ import annotations
 import asyncio
 import os
 import sys
-from collections.abc import Callable, Sequence
-from contextlib import AbstractContextManager
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import AbstractContextManager, contextmanager
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Literal
@@ -16,6 +16,7 @@ from kubus.chaos.recording.blocks import Cluster, end_blocks, for_asyncio
 from kubus.client import deferred
 from kubus.cluster.client.connection import AsyncConnection, operation
 from kubus.cluster.client.fork_safety import fork_lock
+from kubus.unchecked import Duty, expect_check, expect_entry, must_be_awaited
 
 if TYPE_CHECKING:
     from kubus.chaos.checks.observations import Event
@@ -93,7 +94,16 @@ def record(
     options.validate()
     for message in options.describe_unused():
         warn_unused(message)
-    return record_script(cluster, options, on_event or _default_listener(options), timeout_s)
+    recording = record_script(cluster, options, on_event or _default_listener(options), timeout_s)
+    return _expecting_check(recording, expect_entry("record()"))
+
+
+@contextmanager
+def _expecting_check(recording: AbstractContextManager[Timeline], entry: Duty) -> Iterator[Timeline]:
+    entry.close()
+    with recording as timeline:
+        yield timeline
+    expect_check("record", timeline, timeline.result)
 
 
 def _default_listener(options: RecordingSettings) -> Callable[[Event], None]:
@@ -105,6 +115,7 @@ def _default_listener(options: RecordingSettings) -> Callable[[Event], None]:
 
 class FaultMethods(AsyncConnection):
     record = for_asyncio(record)
+    kill = must_be_awaited(AsyncConnection.kill)
 
     keep_down = for_asyncio(actor_faults.keep_down)
     pause = for_asyncio(actor_faults.pause)
@@ -145,6 +156,7 @@ class FaultMethods(AsyncConnection):
         processes = await self._actor_processes()
         return await deferred.actor_state.find_leader(processes, role, timeout_s)
 
+    @must_be_awaited
     async def crash(self, target: actor_faults.Target, *, timeout_s: float | None = None) -> ActorFaultProof:
         """Kill an actor, or all those of a role or node, and return when they serve again.
 
@@ -156,6 +168,7 @@ class FaultMethods(AsyncConnection):
         async with self.keep_down(target, timeout_s=timeout_s) as proof:
             return proof
 
+    @must_be_awaited
     async def power_loss(
         self,
         pods: str | None = None,
@@ -178,6 +191,7 @@ class FaultMethods(AsyncConnection):
         async with self.power_off(pods, node=node, namespace=namespace, count=count, timeout_s=timeout_s) as proof:
             return proof
 
+    @must_be_awaited
     async def kill_containers(
         self,
         pods: str,
@@ -200,6 +214,7 @@ class FaultMethods(AsyncConnection):
         await self._begin_call()
         return await asyncio.to_thread(kill, timeout_s=timeout_s)
 
+    @must_be_awaited
     @operation
     async def chaos(
         self,
@@ -270,7 +285,9 @@ class FaultMethods(AsyncConnection):
         if replay is not None:
             wanted = replay_options(replay, wanted, gap_s, probe_timeout_s)
         on_event = on_event or _default_listener(wanted)
-        return await run_chaos(self._actor_client, self.data_dir, self._run_dir, wanted, on_event)
+        timeline = await run_chaos(self._actor_client, self.data_dir, self._run_dir, wanted, on_event)
+        expect_check("chaos", timeline, timeline.result)
+        return timeline
 
     async def _actor_processes(self) -> ActorProcesses:
         survey = await self._machines.survey()

@@ -22,6 +22,7 @@ from kubus.cluster.client.targets import OMITTED, Omitted, Target, check_namespa
 from kubus.cluster.client.time_limits import requests_within
 from kubus.errors import KubusTimeoutError
 from kubus.runtime.objects import Object, ObjectT, ReadOnlyObject, ResourceName
+from kubus.unchecked import must_be_awaited
 
 if TYPE_CHECKING:
     from kubus.client.watch import Watch
@@ -332,6 +333,7 @@ class ObjectMethods(AsyncConnection):
         limit_s: float = ...,
         timeout_s: float | None = None,
     ) -> list[ObjectT]: ...
+    @must_be_awaited
     async def wait(
         self,
         target: ResourceName[ObjectT] | str | ObjectT | list[ObjectT] | float | None = None,

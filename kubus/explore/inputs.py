@@ -28,6 +28,7 @@ from kubus.explore.testbed import adapt_config, start_cluster
 from kubus.harness.cluster import Cluster
 from kubus.runtime.unused_arguments import warn_unused
 from kubus.runtime.user_files.files import find_files, log_warning
+from kubus.unchecked import expect_check
 
 
 def read_manifests(manifests: Sequence[Manifest]) -> list[Object]:
@@ -154,6 +155,5 @@ def explore_in_test(
         raise ExplorationError(str(report))
     if not report.verdict.passed and raise_on_finding:
         raise AssertionError(str(report))
-    if not report.verdict.passed and not report.findings:  # the caller may look only at the findings
-        warnings.warn(str(report.verdict), stacklevel=3)
+    expect_check("explore", report, report.verdict)
     return report

@@ -17,6 +17,7 @@ from kubus.explore.excuses import Excuse, describe_excuses
 from kubus.explore.reference import RunResult
 from kubus.explore.states import Difference, Identity
 from kubus.runtime.printable import printable_lines
+from kubus.unchecked import notices_checks
 from kubus.verdict import Evidence, Verdict, counted, decide, last_lines
 
 MAX_DIFFERENCES = MAX_RELATED_FAULTS = 10  # in the text; the JSON has all of them
@@ -130,6 +131,7 @@ class FindingGroup:
         return {"summary": self.headline, "replay": replay, "faults": faults, "accept": self.accepting_lines}
 
 
+@notices_checks
 @dataclass
 class Report:
     outcomes: list[Outcome] = field(default_factory=list)
@@ -148,6 +150,10 @@ class Report:
     is_cut_short: bool = False  # by the budget
     misses_running_jobs: bool = False  # whether there are Jobs, but no step begins while one is running
     unplanned_fields: set[str] = field(default_factory=set)  # changed fields whose faults have yet to be chosen
+
+    def __bool__(self) -> bool:
+        """Make `assert report` fail unless the operator has passed."""
+        return self.verdict.passed
 
     @property
     def tried_types(self) -> set[str]:

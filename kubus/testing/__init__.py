@@ -7,5 +7,6 @@ restart              runs pytest again in the suite's environment
 process_redirection  changes the environment of the pytest process itself
 resets               starts the fixtures' cluster, and decides when it is reset
 reporting            the header, notices and sections of failure reports
+ignored_results      fails a test that ignores a verdict, or never begins a fault
 cluster              the object that the fixtures return
 """

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from kubus.testing import options
+from kubus.testing.ignored_results import IgnoredResults
 from kubus.testing.reporting import Reporter
 from kubus.testing.resets import ClusterManager, uses_cluster
 
@@ -78,6 +79,7 @@ def pytest_configure(config: pytest.Config) -> None:
     clusters = ClusterManager(config, suite)
     config.pluginmanager.register(clusters, CLUSTERS_PLUGIN)
     config.pluginmanager.register(Reporter(config, clusters, suite), "kubus-reporter")
+    config.pluginmanager.register(IgnoredResults(), "kubus-ignored-results")
 
 
 def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:

@@ -30,6 +30,7 @@ from kubus.bus.client import Client
 from kubus.bus.errors import DeadlineExceeded
 from kubus.cluster.client.connection import create_async_client
 from kubus.cluster.client.fork_safety import fork_lock
+from kubus.unchecked import expect_entry
 
 if TYPE_CHECKING:
     from kubus.chaos.faults import Fault
@@ -178,8 +179,9 @@ def _recordings_of(data_dir: Path, fault: Fault | None) -> list[OpenRecording]:
 
 
 def _note_unbegun(cluster: Cluster, fault: Fault | None, description: str) -> ExitStack:
-    """List a fault in the open recordings until the result is closed, so that a forgotten `with` cannot pass."""
+    """Remember a fault until the result is closed, so that no test or recording passes with a forgotten `with`."""
     note = ExitStack()
+    note.callback(expect_entry(description).close)
     for recording in _recordings_of(cluster.data_dir, fault):
         recording.unbegun.append(description)
         note.callback(recording.unbegun.remove, description)

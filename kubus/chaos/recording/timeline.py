@@ -33,6 +33,7 @@ from kubus.chaos.history.operations import History
 from kubus.chaos.recording import blocks
 from kubus.chaos.reports.report import render_html_report
 from kubus.runtime.printable import printable
+from kubus.unchecked import notices_checks
 
 PROGRESS_FORMATS = {
     WAITING_EVENT: "Waiting {text} ...",
@@ -48,6 +49,7 @@ PROGRESS_FORMATS = {
 Prove = Callable[..., None]  # takes the evidence of a step, and optionally the names of its `pods`
 
 
+@notices_checks
 class Timeline(Observations):
     """The recorded events and the result of a chaos test, which can be exported as JSON or HTML."""
 

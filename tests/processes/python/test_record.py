@@ -9,6 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 import kubus
+from kubus import unchecked
 from kubus.chaos.observing import observers
 from kubus.chaos.programs.replay import read_timeline
 from tests.processes.python.workloads import workload
@@ -91,6 +92,10 @@ def test_a_fault_without_a_with_block_is_named(cluster, deploy):
     assert str(run.result).startswith("inconclusive: roll out the Pods") and "never began" in str(run.result)
     run = asyncio.run(forget_one_of_two())
     assert run.unbegun == ["isolate()"] and str(run.result).startswith("inconclusive: isolate(): the fault never began")
+    rollout, isolation = unchecked.open_duties()
+    assert "roll out the Pods" in str(rollout) and "isolate(): it never began" in str(isolation)
+    rollout.close()
+    isolation.close()
 
 
 OPERATOR = """
