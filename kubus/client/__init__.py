@@ -12,6 +12,7 @@ deletions       the objects of a manifest, for `delete`
 watch           a watch that resumes after a failover
 wait_loop       `wait` and its verdict
 waiting         the conditions of `wait`
+tasks           the Jobs and Pods whose end `wait` waits for
 resource_names  resolves names such as `deploy` through API discovery
 pod_access      logs, exec and port forwarding
 commands        runs kubus, kubectl and other programs against a cluster

@@ -220,7 +220,7 @@ class Cluster(connection.Cluster):
         """Wait for one object, or for each in a list such as the result of `apply`, and return the new state.
 
         By default, the object must exist and not have failed, and a Pod or workload must be ready and stay up. A Job
-        passes while it still runs; to wait for its result, pass `condition="Complete"`. Raises WaitError on timeout.
+        or Helm hook must succeed. Raises WaitError on timeout, and at once if a Job or Pod has failed for good.
 
         Args:
             target: An object, a list of objects, a "KIND/NAME" or a resource. Omit it to wait for all Pods and

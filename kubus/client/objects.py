@@ -38,7 +38,7 @@ Result = TypeVar("Result")
 
 
 class WaitError(AssertionError, KubusTimeoutError):
-    """`wait` has timed out. `verdict` has the causes and the last output of the subject."""
+    """`wait` has timed out, or its Job or Pod has failed. `verdict` has the causes and the subject's last output."""
 
     verdict: Verdict
     diagnoses: tuple[Diagnosis, ...] = ()  # of the awaited objects that do not work
@@ -349,7 +349,7 @@ class ObjectMethods(AsyncConnection):
         """Wait for one object, or for each in a list such as the result of `apply`, and return the new state.
 
         By default, the object must exist and not have failed, and a Pod or workload must be ready and stay up. A Job
-        passes while it still runs; to wait for its result, pass `condition="Complete"`. Raises WaitError on timeout.
+        or Helm hook must succeed. Raises WaitError on timeout, and at once if a Job or Pod has failed for good.
 
         Args:
             target: An object, a list of objects, a "KIND/NAME" or a resource. Omit it to wait for all Pods and

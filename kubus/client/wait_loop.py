@@ -1,12 +1,12 @@
 """`Cluster.wait`: polls until a condition is met, and reports a verdict.
 
 A pass states what was observed. With nothing to wait for, or without an answer from the API server, the result is
-inconclusive. Any other timeout is a failure.
+inconclusive. Any other timeout is a failure, and so is a failed Job or Pod, which ends the wait at once.
 """
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from functools import partial
 from http import HTTPStatus
 from typing import Any, NamedTuple
@@ -14,13 +14,15 @@ from typing import Any, NamedTuple
 from kubus.api.client import ApiClient
 from kubus.api.client.paths import InvalidPathError
 from kubus.api.errors import ApiError
+from kubus.api.meta import controller_of
 from kubus.bus.errors import BusError
-from kubus.client import failure_report, waiting
+from kubus.client import failure_report, tasks, waiting
 from kubus.client.objects import DEFAULT_WAIT_TIMEOUT_S, WaitError
 from kubus.client.resource_names import request_resource
 from kubus.cluster.client.manifests import discover_resource, parse_manifest
 from kubus.cluster.client.targets import own_namespace
 from kubus.cluster.client.time_limits import requests_within
+from kubus.diagnosis.model import subject_of
 from kubus.diagnosis.reader import Diagnostician, list_workloads
 from kubus.diagnosis.rules import diagnose
 from kubus.runtime.objects import Object
@@ -43,6 +45,7 @@ class _Observation(NamedTuple):
     is_conclusive: bool = True
     has_response: bool = True
     advice: str = ""
+    is_final: bool = False  # the condition can never be met
 
 
 class Waiter:
@@ -56,6 +59,7 @@ class Waiter:
     ) -> None:
         self._api, self._diagnostician = api, Diagnostician(api)
         self._describe_actors, self._on_verdict = describe_actors, on_verdict
+        self._tasks: dict[str, Object] = {}  # the last known state of each task that this wait needs, by UID
 
     async def wait_for_each(
         self,
@@ -97,6 +101,7 @@ class Waiter:
             limit_s = limit_s if target is None else target
             return await self._poll(self._check_workloads, "", "all workloads to be ready", limit_s)
         goal = waiting.describe_condition(condition, deleted=deleted)
+        self._tasks.clear()
         uid = None
         if isinstance(target, Mapping) and name is None:
             (obj,) = parse_manifest(target)
@@ -104,6 +109,8 @@ class Waiter:
             with requests_within(min(limit_s, MAX_CHECK_S) + MIN_CHECK_S):
                 resource, is_namespaced = await discover_resource(self._api, obj, limit_s)
             namespace = (own_namespace(obj, namespace) or namespace) if is_namespaced else None
+            if uid and "resourceVersion" in obj["metadata"] and tasks.is_task(obj):
+                self._tasks[uid] = obj
         elif isinstance(target, str) and isinstance(name, str) and name:
             resource = target
         else:
@@ -130,14 +137,15 @@ class Waiter:
             evidence = Evidence(subject or "the cluster", seen.work, faults=None)
             if not seen.reason:
                 self._on_verdict(verdict := decide(evidence))
-                logger.log(logging.WARNING if is_only_simulated(verdict) else logging.INFO, "wait %s", verdict)
+                logger.info("wait %s", verdict)
                 return seen.found
-            if loop.time() >= deadline:
+            if seen.is_final or loop.time() >= deadline:
                 break
             await asyncio.sleep(pause_s)
             pause_s = min(2 * pause_s, POLL_INTERVAL_RANGE_S[1])
-        report = await self._describe_timeout(seen, all_pods=not subject)
-        message = f"timed out after {limit_s:g} s waiting for {goal}: {report.text}"
+        report = await self._describe_timeout(seen, all_pods=not (subject or seen.found))
+        ending = "stopped" if seen.is_final else f"timed out after {limit_s:g} s"
+        message = f"{ending} waiting for {goal}: {report.text}"
         timeout = WaitError(f"{message}\n{seen.advice}" if seen.advice else message)
         failures = report.causes if seen.is_conclusive else ()
         timeout.verdict = decide(evidence, failures=failures, doubts=report.causes, output=report.output)
@@ -159,11 +167,38 @@ class Waiter:
             return failure_report.TimeoutReport(reason, (reason,), "")
 
     async def _check_workloads(self) -> _Observation:
+        """An owner, such as a CronJob or an operator, may replace its failed Job. A CronJob always has another one."""
         objects = waiting.awaited_objects(await list_workloads(self._api))
+        if failed := [each for each in objects if tasks.has_failed_for_good(each) and not controller_of(each)]:
+            return _Observation(waiting.NOT_WORKING, failed[0], is_final=True)
+        current = {
+            each["metadata"]["uid"]: each
+            for each in filter(tasks.is_task, objects)
+            if not tasks.is_suspended(each) and (controller_of(each) or {"kind": ""})["kind"] not in ("CronJob", "Job")
+        }
+        self._tasks |= current
+        ends = await self._check_deleted_tasks(current)
+        if failures := [end for end in ends if end.found and end.is_final and not controller_of(end.found)]:
+            return failures[0]
         if await self._diagnostician.not_working(objects):
             return _Observation(waiting.NOT_WORKING)
+        if unfinished := list(filter(None, map(waiting.describe_unfinished, current.values()))):
+            return _Observation(unfinished[0], advice=waiting.TASK_ADVICE)
         work = waiting.describe_containers([each for each in objects if each["kind"] == "Pod"])
+        work += tuple(f"had {subject_of(end.found)}, which succeeded" for end in ends if end.found and end.work)
         return _Observation(work=work) if work else _Observation(NOTHING_TO_WAIT_FOR, is_conclusive=False)
+
+    async def _check_deleted_tasks(self, existing: Collection[str]) -> list[_Observation]:
+        """Return the result of each task that has ended, and whose UID no longer exists."""
+        ends = []
+        for uid in [uid for uid in self._tasks if uid not in existing]:
+            if (task := await tasks.read_end(self._api, self._tasks[uid])) is None:
+                del self._tasks[uid]
+                continue
+            self._tasks[uid] = task
+            failure = _Observation(waiting.NOT_WORKING, task, is_final=True)
+            ends.append(_Observation("", task, ("has succeeded",)) if tasks.has_succeeded(task) else failure)
+        return ends
 
     async def _check_object(
         self,
@@ -184,21 +219,25 @@ class Waiter:
                 raise
             if error.details.get("name") != name:  # otherwise a misspelled resource would count as a deletion
                 return _Observation(waiting.UNKNOWN_RESOURCE_MESSAGE, is_conclusive=False)
-            return is_deleted if deleted else _Observation("the object does not exist")
+            if deleted:
+                return is_deleted
+            wants_success = condition is None or str(condition).lower() in ("complete", "complete=true")
+            ends = await self._check_deleted_tasks(()) if wants_success else []
+            return ends[-1] if ends else _Observation("the object does not exist")
         if deleted:
             is_same = uid in (None, found["metadata"]["uid"])
             return _Observation("the object still exists", found) if is_same else is_deleted
+        if tasks.is_task(found):
+            self._tasks = {found["metadata"]["uid"]: found}
+        if waiting.is_ruled_out(found, condition):
+            return _Observation(waiting.NOT_WORKING, found, is_final=True)
         if reason := await waiting.check_object(self._diagnostician, found, condition):
-            may_suffice = condition is None and not waiting.runs_pods(found)
-            return _Observation(reason, found, advice=waiting.EXISTENCE_ADVICE if may_suffice else "")
+            advice = waiting.TASK_ADVICE * (reason != waiting.NOT_WORKING)
+            advice = advice if waiting.runs_pods(found) else waiting.EXISTENCE_ADVICE
+            return _Observation(reason, found, advice=advice * (condition is None))
         if condition is None and found["kind"] == "DaemonSet" and not found["status"].get("desiredNumberScheduled"):
             (diagnosis,) = await self._diagnostician.evaluate(diagnose, [found], explains=True)
             return _Observation(diagnosis.causes[0].text, found, is_conclusive=False)
         (pods,) = await self._diagnostician.evaluate(waiting.working_pods, [found])
         containers = waiting.describe_containers(pods)
-        return _Observation("", found, (waiting.describe_met_condition(condition), *containers))
-
-
-def is_only_simulated(verdict: Verdict) -> bool:
-    """Return whether a pass relies on containers that did not run."""
-    return verdict.passed and any(phrase.endswith(waiting.SIMULATION_NOTICE) for phrase in verdict.evidence.work)
+        return _Observation("", found, (waiting.describe_met_condition(found, condition), *containers))

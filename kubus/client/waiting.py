@@ -9,9 +9,10 @@ from typing import TYPE_CHECKING, Any
 from kubus.api.meta import Object, is_terminating
 from kubus.api.monitoring.targets import is_actor_pod
 from kubus.api.objects.pods import is_ready, is_terminal, phase
+from kubus.client import tasks
 from kubus.cluster.client.time_limits import time_left_s
 from kubus.diagnosis.facts import MIN_UPTIME_S, Facts
-from kubus.diagnosis.model import Health
+from kubus.diagnosis.model import Health, subject_of
 from kubus.diagnosis.observations import is_simulated
 from kubus.diagnosis.reader import Diagnostician
 from kubus.diagnosis.rules import POD_OWNERS, diagnose, diagnose_available_pods, pods_of, type_of, without_dependents
@@ -27,6 +28,7 @@ READINESS_CONDITIONS = ("ready", "containersready", "available")  # of Pods and 
 PREDICATE_ERRORS = (LookupError, TypeError, AttributeError, AssertionError)
 UNKNOWN_RESOURCE_MESSAGE = "the API server does not serve this resource. Check its name, group and version"
 EXISTENCE_ADVICE = "To wait only until the object exists, pass exists=True."
+TASK_ADVICE = "To wait only until it runs, pass it with condition=kubus.Health.WORKING."
 SIMULATION_NOTICE = "that Kubus only simulated, so nothing is known about the application"
 
 Condition = str | Callable[[Any], object] | None
@@ -61,7 +63,26 @@ def describe_condition(condition: Condition, *, deleted: bool) -> str:
     return f"to have the condition {kind}={status}"
 
 
-def describe_met_condition(condition: Condition) -> str:
+def is_ruled_out(found: Object, condition: Condition) -> bool:
+    """Return whether an object can never meet a condition that asks for its health or success."""
+    if isinstance(condition, str) and not isinstance(condition, Health):
+        kind, status = _parse_condition(condition.lower())
+        wants_success = kind in (*READINESS_CONDITIONS, "complete", "successcriteriamet") and status.lower() == "true"
+    else:
+        wants_success = condition is None or condition is Health.WORKING
+    return wants_success and tasks.has_failed_for_good(found)
+
+
+def describe_unfinished(task: Object) -> str:
+    """Return why a task that works has not succeeded, or "" if it has."""
+    if tasks.has_succeeded(task):
+        return ""
+    return f"{subject_of(task)} {'is suspended' if tasks.is_suspended(task) else 'has not finished'}"
+
+
+def describe_met_condition(found: Object, condition: Condition) -> str:
+    if condition is None and tasks.is_task(found):
+        return "has succeeded"
     if condition is None or condition is merely_exists:
         return "exists"
     if isinstance(condition, Health):
@@ -104,7 +125,9 @@ async def check_object(diagnostician: Diagnostician, found: Object, condition: C
         (diagnosis,) = await diagnostician.evaluate(diagnose, [found], explains=True)
         return NOT_WORKING if diagnosis.health is Health.FAILED else ""
     if condition is None or condition is Health.WORKING:
-        return NOT_WORKING if await diagnostician.not_working([found]) else ""
+        if await diagnostician.not_working([found]):
+            return NOT_WORKING
+        return describe_unfinished(found) if condition is None and tasks.is_task(found) else ""
     if isinstance(condition, Health):
         (diagnosis,) = await diagnostician.evaluate(diagnose, [found], explains=True)
         return "" if diagnosis.health is condition else f"it is diagnosed as {diagnosis.health}"

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import os
 import re
-import warnings
 from collections.abc import Generator, Sequence
 from typing import TYPE_CHECKING, Any
 
@@ -22,10 +21,6 @@ if TYPE_CHECKING:
     from kubus.testing.cluster import Cluster
     from kubus.testing.redirected_suite import RedirectedSuite
 
-SIMULATION_WARNING = (
-    "wait() passed, but the containers were only simulated, so nothing is known about the application; "
-    "`--kubus-nodes real` runs them"
-)
 MAX_EXAMINED_FAILURES = 10  # each takes about a second, and hundreds of failures usually have one cause
 MAX_DIRECTORY_NAME = 150  # file systems allow 255 bytes
 
@@ -67,8 +62,6 @@ class Reporter:
         if cluster is None:
             return
         nodes = report.kubus_nodes = self._clusters.nodes
-        if report.when == "call" and report.passed:
-            _warn_about_simulated_containers(item, cluster)
         if report.failed:
             parts = (nodes and f"The cluster has {nodes}.", cluster.picture())
             report.sections.append(("the cluster", "\n\n".join(filter(None, parts))))
@@ -112,16 +105,3 @@ class Reporter:
             self._printed.add(line)
             terminal.write_line(f"kubus: {line}")
             terminal.flush()
-
-
-def _warn_about_simulated_containers(item: pytest.Item, cluster: Cluster) -> None:
-    from kubus.client.wait_loop import is_only_simulated
-
-    if any(map(is_only_simulated, cluster.verdicts)):
-        try:
-            warnings.warn_explicit(SIMULATION_WARNING, pytest.PytestWarning, "kubus", 0)
-        except pytest.PytestWarning as warning:  # the test has passed, so `-W error` must not abort the session
-            message = warnings.WarningMessage(warning, type(warning), "kubus", 0)
-            item.ihook.pytest_warning_recorded.call_historic(
-                kwargs={"warning_message": message, "when": "runtest", "nodeid": item.nodeid, "location": None}
-            )

@@ -154,7 +154,6 @@ def test_guide_examples_run_in_a_separate_project(python, place, ordinary):
     project = files | more | {"actors/sites.py": operator, "tests/test_more.py": MORE_TESTS}
     said = said_of(python, place, project, ordinary=ordinary, status=1)
     assert "1 failed, 11 passed" in said and "anew" not in said
-    assert "tests/test_app.py::test_app\n" in said and "the containers were only simulated" in said
     assert "the cluster" in said and "The cluster has simulated nodes" in said
 
 

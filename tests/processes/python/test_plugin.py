@@ -5,12 +5,10 @@ from unittest import mock
 
 import pytest
 
-from kubus.client.waiting import SIMULATION_NOTICE
 from kubus.cluster.client.manifests import parse_manifest
 from kubus.cluster.machine import runtime_choice
 from kubus.harness.clean_state import ResetTimeoutError
-from kubus.testing import plugin, reporting, resets
-from kubus.verdict import Evidence, decide
+from kubus.testing import plugin, resets
 
 pytest_plugins = ["pytester"]
 CONFIG = "nodes: {m1: {roles: [state]}, w1: {roles: [kubelt]}}"
@@ -111,27 +109,6 @@ def test_report_describes_a_running_cluster_after_a_fixture_fails(
     result.assert_outcomes(passed=1, failed=1, errors=2)
     result.stdout.fnmatch_lines(["*setup of test_setup*", "diagnostics", "*teardown of test_last_teardown*"])
     assert [call[0] for call in cluster.method_calls] == ["picture", "clean", "end"]
-
-
-@pytest.mark.parametrize(
-    ("work", "action", "warnings"),
-    [
-        (SIMULATION_NOTICE, "default", 1),
-        (SIMULATION_NOTICE, "error", 1),
-        (SIMULATION_NOTICE, "ignore", 0),
-        ("ran", "default", 0),
-    ],
-)
-def test_a_pass_with_simulated_containers_has_a_warning(
-    pytester: pytest.Pytester, monkeypatch: pytest.MonkeyPatch, work: str, action: str, warnings: int
-) -> None:
-    cluster = mock.Mock(data_dir=pytester.path, verdicts=[decide(Evidence("the cluster", (work,), None))])
-    monkeypatch.setenv("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1")
-    monkeypatch.setattr(resets.ClusterManager, "_start_cluster", lambda self: cluster)
-    pytester.makepyfile("def test_it(kubus_cluster): pass")
-    result = pytester.runpytest_inprocess("-p", "kubus.testing.plugin", "-q", f"-W{action}:wait()")
-    result.assert_outcomes(passed=1)
-    assert result.stdout.str().count(reporting.SIMULATION_WARNING) == warnings
 
 
 REMOTE_KUBECONFIG = """

@@ -7,8 +7,10 @@ import pytest
 
 from kubus.client.failure_report import describe_custom_actors
 from kubus.client.objects import WaitError
-from kubus.client.wait_loop import Waiter, is_only_simulated
+from kubus.client.wait_loop import Waiter
+from kubus.diagnosis.model import Health
 from kubus.simulation.cluster import InProcessCluster
+from tests.kubus.diagnosis import places
 from tests.processes.python.workloads import CRASHES, apply, workload
 from tests.simulated.verdicts.custom_actors import binding_of, config_of
 from tests.simulated.verdicts.subjects import assert_verdict, each_subject
@@ -49,15 +51,15 @@ def test_only_a_working_application_passes(subject):
         deployments = cluster.run(cluster.api.list("deployments.apps", "default"))["items"]
     assert len(deployments) == (subject != "denied")
     assert_verdict(subject, verdict)
-    assert explanation in str(verdict) and is_only_simulated(verdict) == verdict.passed
+    assert explanation in str(verdict)
     assert (verdict.outcome == "inconclusive") == (subject in ("denied", "idle"))
 
 
 @pytest.mark.parametrize(
     ("annotations", "spec", "explanation"),
     [
-        ({}, {}, "passed: jobs default/web exists, has 1 container"),
-        ({}, {"suspend": True}, "passed: jobs default/web exists;"),
+        ({}, {}, "passed: jobs default/web has succeeded, has 1 container"),
+        ({}, {"suspend": True}, "failed: Job default/web is suspended"),
         (CRASHES, {"backoffLimit": 0}, "failed: Job default/web has failed: BackoffLimitExceeded"),
         (CRASHES, {}, "failed: Job default/web is progressing: none of its Pods has succeeded or stayed up"),
     ],
@@ -80,3 +82,47 @@ def test_an_empty_cluster_and_a_daemon_set_without_nodes_are_inconclusive(in_pro
         str(wait(in_process_cluster, "ds", "web"))
         == "inconclusive: no node is eligible for its Pods: nodeSelector disk=none"
     )
+
+
+def create_task(cluster, kind, exit_code, annotations=(), **spec):
+    """Create a Job or Pod that stays up for long enough to work, and then exits."""
+    ending = {"simulated.kubus.dev/exit-code": str(exit_code), "simulated.kubus.dev/run-seconds": "8"}
+    template = workload("Deployment", annotations=ending | dict(annotations))["spec"]["template"]
+    template["spec"]["restartPolicy"] = "Never"
+    job = {"metadata": {}, "spec": {"template": template, "backoffLimit": 0} | spec}
+    task = job if kind == "Job" else template
+    task["metadata"]["name"] = "task"
+    return cluster.run(cluster.api.create("jobs.batch" if kind == "Job" else "pods", task, "default"))
+
+
+@pytest.mark.parametrize("exit_code", [0, 3])
+@pytest.mark.parametrize("form", ["object", "name", "all"])
+@pytest.mark.parametrize(
+    ("kind", "options"),
+    [("Job", {}), ("Job", {"ttlSecondsAfterFinished": 0}), ("Pod", {"annotations": {"helm.sh/hook": "test"}})],
+)
+def test_a_task_must_succeed_and_its_failure_ends_the_wait(start_cluster, kind, options, form, exit_code):
+    cluster = start_cluster(nodes=1)
+    task = create_task(cluster, kind, exit_code, **options)
+    arguments = {"object": [task], "name": [f"{kind.lower()}s", "task"], "all": []}[form]
+    error = places.wait(cluster, *arguments, limit_s=60)
+    if exit_code:
+        assert str(error).startswith("stopped waiting for") and error.verdict.outcome == "failed"
+        assert f"{kind} default/task" in str(error)
+    else:
+        assert error is None
+
+
+@pytest.mark.parametrize(("kind", "condition"), [("Job", Health.WORKING), ("Pod", None), ("Pod", "Ready")])
+def test_what_only_has_to_run_passes_until_it_fails(start_cluster, kind, condition):
+    cluster = start_cluster(nodes=1)
+    task = create_task(cluster, kind, 3)
+    assert places.wait(cluster, task, None, condition) is None
+    assert places.wait(cluster, task, None, Health.FAILED) is None
+    assert str(places.wait(cluster, task, None, condition)).startswith("stopped waiting for")
+
+
+def test_a_timeout_names_the_job_that_still_runs(start_cluster):
+    cluster = start_cluster(nodes=1)
+    create_task(cluster, "Job", 0)
+    assert "Job default/task has not finished" in str(places.wait(cluster, limit_s=5))
