@@ -3,6 +3,7 @@
 temporary         a `kubus.Cluster` that is started and removed by its program
 cluster           a temporary cluster for tests, with a baseline and diagnostics
 clean_state       resets the running cluster between tests
+baseline_workloads makes a reset wait for the workloads that it has restored
 launched_cluster  starts and purges a cluster through the command line
 guardian          removes clusters and processes after the death of their program
 network           a network namespace for a cluster that runs containers

@@ -88,6 +88,7 @@ WORKLOAD_RESOURCES = (  # the resources that lead to dependent objects, named as
     "pods", "replicationcontrollers", "replicasets.apps", "deployments.apps", "statefulsets.apps", "daemonsets.apps",
     "jobs.batch", "cronjobs.batch",
 )  # fmt: skip
+WORKLOAD_PREFIXES = (PODS_PREFIX, b"/registry/replicationcontrollers/", b"/registry/apps/")
 MAX_WRITES_PER_TXN = 100  # per transaction; the limit is 128
 RESET_TIMEOUT_S = 30.0  # time allowed for a reset; after that the cluster must be recreated
 # Initial and maximum polling interval; backing off leaves CPU time for the cleanup.
@@ -259,6 +260,7 @@ class CleanState:
         self._directory = directory
         self._data_dir = data_dir
         self._clean: Objects = {}
+        self.has_paused_work = False  # whether a paused controller had work when the cluster was last found idle
 
     async def keep(self) -> None:
         """Save the current objects as the baseline, once the cluster has stopped creating objects."""
@@ -283,8 +285,11 @@ class CleanState:
         remaining = {key: kv for key, kv in self._clean.items() if key in now or key not in before}
         self._clean = remaining | {key: kv for key, kv in now.items() if before.get(key) != kv}
 
-    async def restore(self) -> None:
-        """Restore the baseline and wait until the cluster is idle. Raises ResetTimeoutError or BusError."""
+    async def restore(self) -> dict[bytes, int]:
+        """Restore the baseline, wait until the cluster is idle, and return the revisions of its workloads and Pods.
+
+        Raises ResetTimeoutError or BusError.
+        """
         deadline = time.monotonic() + RESET_TIMEOUT_S
         was_settled, pods = False, set[str]()
         revision, now, diff, pause_s = 0, self._clean, BaselineDiff(), 0.0  # most resets need no pause
@@ -296,7 +301,7 @@ class CleanState:
                     self._clean, now, resets_custom_objects=self._resets_custom_objects, cluster_time_s=time_s
                 )
             if not diff and was_settled:
-                return
+                return {key: kv.mod_revision for key, kv in now.items() if key.startswith(WORKLOAD_PREFIXES)}
             for txn in diff.txns():
                 await self._state.txn(txn)
             self._clean = self._clean | {
@@ -328,6 +333,8 @@ class CleanState:
                 managers.append(await self._inspect_actor(name))
             if managers and not any(each.get("leader") and _is_controller_manager_idle(each, now) for each in managers):
                 return "the controller manager has no leader, or is still working"
+            controllers = (each for manager in managers for each in manager.get("controllers", {}).values())
+            self.has_paused_work = any(each.get("paused") and each.get("waiting") for each in controllers)
             for name in self._directory.of_role("kubelet"):
                 kubelets.append(await self._inspect_actor(name))
         except BusError as error:

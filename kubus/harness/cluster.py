@@ -11,6 +11,7 @@ from kubus.bus.client import Client
 from kubus.bus.errors import BusError
 from kubus.client import failure_report
 from kubus.cluster.client.actor_problems import fetch_problems
+from kubus.harness.baseline_workloads import BaselineWorkloads
 from kubus.harness.clean_state import CleanState
 from kubus.harness.temporary import TemporaryCluster, adapt_config_for_tests, load_cluster_config
 from kubus.runtime.supervisor.datadir import has_provider
@@ -45,6 +46,7 @@ class Cluster(TemporaryCluster):
             if self._inspector is not None:
                 self._opened.callback(self._writer.run, self._close_inspector)
             self._clean: CleanState | None = None
+            self._workloads = BaselineWorkloads()
             self.keep()
             self._mark_start_of_test()
         except BaseException:
@@ -66,6 +68,8 @@ class Cluster(TemporaryCluster):
         """
         self._run(lambda cluster: cluster._keep_faults())
         self._writer.run(lambda client: self._get_clean_state(client).keep())
+        self._workloads.clear()
+        self._with_api(self._workloads.add_working)
 
     @contextlib.contextmanager
     def _keeping_changes(self) -> Iterator[None]:
@@ -73,13 +77,20 @@ class Cluster(TemporaryCluster):
         before = self._writer.run(lambda client: self._get_clean_state(client).read_objects())
         yield
         self._writer.run(lambda client: self._get_clean_state(client).keep_changes_since(before))
+        self._with_api(self._workloads.add_working)
 
     def clean(self) -> None:
-        """Revert the faults, and reset the cluster to its baseline. Raises ResetTimeoutError or BusError."""
+        """Revert the faults, reset the cluster to its baseline, and wait for the workloads that worked then.
+
+        Raises ResetTimeoutError or BusError.
+        """
         self._run(lambda cluster: cluster._undo_all_faults())
-        self._writer.run(lambda client: self._get_clean_state(client).restore())
+        revisions = self._writer.run(lambda client: self._get_clean_state(client).restore())
         if self._pull_proxy:
             self._pull_proxy.open_ports()
+        assert self._clean is not None
+        if not self._clean.has_paused_work:  # otherwise, a workload could wait for that controller forever
+            self._with_api(lambda api: self._workloads.wait(api, revisions))
         self._mark_start_of_test()
 
     def _get_clean_state(self, client: Client) -> CleanState:
