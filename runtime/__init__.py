@@ -23,7 +23,6 @@ fair_share                 limits that one client cannot use up
 round_robin                a queue that serves its flows in turn
 printable                  escaping untrusted text for a terminal
 advice                     selects the cluster in the commands that messages suggest
-unused_arguments           warnings about arguments without an effect
 user_files/, config        reading the YAML and JSON files that users write; converting them to typed configuration
 user_modules               importing the classes that a config names
 names                      validated names of nodes, clusters, actors, volumes and snapshots

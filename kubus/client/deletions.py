@@ -10,7 +10,6 @@ from kubus.api.errors import ApiError
 from kubus.client.resource_names import names_object
 from kubus.cluster.client.manifests import Manifest, parse_manifest
 from kubus.cluster.client.targets import OMITTED, Target, parse_target
-from kubus.runtime.unused_arguments import warn_unused
 from kubus.runtime.user_files.files import MANIFEST_SUFFIXES
 
 
@@ -34,7 +33,7 @@ async def _is_manifest(api: ApiClient, given: object) -> bool:
     if given.startswith((".", "/")) or not await names_object(api, given):
         return True
     if os.path.exists(given):  # such as deploy/web.yaml
-        warn_unused(f'"{given}" is read as KIND/NAME; to delete the objects in that file, pass "./{given}"')
+        raise ValueError(f'"{given}" is both a file and a KIND/NAME; pass "./{given}", or the kind and the name apart')
     return False
 
 

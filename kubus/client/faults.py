@@ -68,7 +68,6 @@ def record(
         from kubus.chaos.reports.report import is_html_report
         from kubus.chaos.workload.datastore import resolve_workload
         from kubus.runtime.system.output_files import check_can_overwrite, write_output_file
-        from kubus.runtime.unused_arguments import warn_unused
 
     page = None if report is None else Path(report).absolute()
     if page is not None and (page.is_dir() or not page.parent.is_dir()):
@@ -92,8 +91,7 @@ def record(
         on_verdict=write_report,
     )
     options.validate()
-    for message in options.describe_unused():
-        warn_unused(message)
+    _refuse_unused(options)
     recording = record_script(cluster, options, on_event or _default_listener(options), timeout_s)
     return _expecting_check(recording, expect_entry("record()"))
 
@@ -104,6 +102,11 @@ def _expecting_check(recording: AbstractContextManager[Timeline], entry: Duty) -
     with recording as timeline:
         yield timeline
     expect_check("record", timeline, timeline.result)
+
+
+def _refuse_unused(options: RecordingSettings) -> None:
+    if messages := options.describe_unused():
+        raise ValueError("; ".join(messages))
 
 
 def _default_listener(options: RecordingSettings) -> Callable[[Event], None]:
@@ -284,6 +287,9 @@ class FaultMethods(AsyncConnection):
         )  # fmt: skip
         if replay is not None:
             wanted = replay_options(replay, wanted, gap_s, probe_timeout_s)
+        wanted.validate()
+        if replay is None or gap_s is not None or probe_timeout_s is not None:  # a replay keeps its recorded options
+            _refuse_unused(wanted)
         on_event = on_event or _default_listener(wanted)
         timeline = await run_chaos(self._actor_client, self.data_dir, self._run_dir, wanted, on_event)
         expect_check("chaos", timeline, timeline.result)

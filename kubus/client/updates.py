@@ -11,21 +11,20 @@ from kubus.api.client import ApiClient
 from kubus.api.errors import ApiError
 from kubus.cluster.client.time_limits import time_left_s
 from kubus.runtime.objects import ObjectT
-from kubus.runtime.unused_arguments import warn_unused
 
 RETRY_LIMIT_S = 60.0  # without `timeout_s`; after it, the conflict is raised
 BACKOFF_RANGE_S = (0.01, 1.0)  # initial and maximum; a random part of it keeps writers from colliding again
 
 
 async def replace_object(api: ApiClient, path: str, obj: ObjectT, original: ObjectT | None = None) -> ObjectT:
-    """Write an object, which was read as `original`, and warn if its new status is ignored. Raises ApiError."""
+    """Write an object, which was read as `original`. Raises ApiError, or ValueError if its new status is ignored."""
     stored = await api.call("PUT", path, body=obj)
     if obj.get("status") and obj["status"] != stored.get("status") and not path.endswith("/status"):
         # The server can change a status too. Without the original, only a write without any effect rules that out.
         has_no_effect = obj["metadata"].get("resourceVersion") == stored["metadata"].get("resourceVersion")
         if has_no_effect or (original is not None and original.get("status") == stored.get("status")):
             name = stored["metadata"]["name"]
-            warn_unused(f'update() has not changed the status of "{name}"; pass subresource="status"')
+            raise ValueError(f'update() has not changed the status of "{name}"; pass subresource="status"')
     return cast(ObjectT, stored)
 
 
@@ -42,7 +41,7 @@ async def change_object(api: ApiClient, path: str, change: Callable[[ObjectT], o
         # A lambda can return a part of the object by accident, as `pop` and `setdefault` do.
         changed = result if isinstance(result, Mapping) and "name" in result.get("metadata", ()) else current
         if changed is current and current == original and _is_lost_change(result, current):
-            warn_unused(
+            raise ValueError(
                 f'update() has not changed "{current["metadata"]["name"]}": `change` returned a partial object; '
                 "modify its argument, return the whole object, or use patch()"
             )

@@ -26,7 +26,6 @@ from kubus.explore.stand_in.installation import plan_installation
 from kubus.explore.stand_in.sandbox import why_unavailable
 from kubus.explore.testbed import adapt_config, start_cluster
 from kubus.harness.cluster import Cluster
-from kubus.runtime.unused_arguments import warn_unused
 from kubus.runtime.user_files.files import find_files, log_warning
 from kubus.unchecked import expect_check
 
@@ -80,7 +79,7 @@ def complete_scenario(
 ) -> Scenario:
     """Add the steps for the samples, and let all commands of an installed operator succeed. Raises ExplorationError."""
     if changes != DEFAULT_CHANGES and not samples:
-        warn_unused("explore(changes=...) has no effect without `samples`")
+        raise ValueError("explore(changes=...) has no effect without `samples`")
     if scenario.servers and not operator.sandbox:
         raise ExplorationError("the scenario's `servers` are reachable only from the sandbox, which needs --install")
     installed = operator.installation.objects if operator.installation else ()

@@ -71,7 +71,7 @@ class RecordingSettings(msgspec.Struct, frozen=True, kw_only=True):
         return [self.pods, "" if callable(self.leader) else self.leader]
 
     def describe_unused(self) -> list[str]:
-        """Return a warning for each argument that has no effect. The command refuses these."""
+        """Return an error message for each argument that has no effect."""
         has_idle_gap = self.gap_s and (self.workload is None or self.workload.read is not None)
         if not (self.probe or self.omitted_probe) and (has_idle_gap or self.probe_timeout_s != PROBE_TIMEOUT_S):
             return ["gap_s and probe_timeout_s have no effect without a probe"]

@@ -15,7 +15,6 @@ from kubus.chaos.observing.settings import RecordingSettings
 from kubus.chaos.planning.fault_names import KINDS_BY_NAME
 from kubus.chaos.planning.plan import FAILOVER_DURATION_RANGE_S, FAULT_KINDS, TARGETS, Aim
 from kubus.chaos.programs.actions import Action, replace_blocks
-from kubus.runtime.unused_arguments import warn_unused
 
 DEFAULT_DURATION_S = 30.0
 # Programs could give their actions these names before the built-in faults existed, so an action takes precedence.
@@ -103,8 +102,6 @@ class ChaosOptions(RecordingSettings, frozen=True):
         needed = {step.fault.name for step in steps if isinstance(step.fault, CustomFault)}
         if missing := sorted(needed - by_name.keys()):
             raise InvalidFaultsError(f"a timeline has no code for the step {missing[0]!r}; pass an action of that name")
-        if self.steps is not None and (unused := sorted(by_name.keys() - needed)):
-            warn_unused(f"the action {unused[0]!r} has no effect, because no step has that name")
 
     def describe_unused(self) -> list[str]:
         unused = super().describe_unused()

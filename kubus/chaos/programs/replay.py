@@ -2,6 +2,7 @@
 
 import dataclasses
 import os
+import warnings
 from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -17,7 +18,6 @@ from kubus.chaos.web.traffic import Traffic
 from kubus.chaos.workload.datastore import DATASTORE
 from kubus.chaos.workload.definition import Workload
 from kubus.chaos.workload.members import Leader
-from kubus.runtime.unused_arguments import warn_unused
 from kubus.runtime.user_files.files import UserFileError, read_text
 from kubus.thread_safety import prepared
 
@@ -92,12 +92,12 @@ def plan_replay(
         waive = [*(name for name in recorded.waived if name in WAIVERS), *workload.waive]
         options["workload"] = dataclasses.replace(workload, members=workload.members or record.selector, waive=waive)
         options["namespace"] = record.namespace
-    warnings = [RECORDING_WARNING] if recorded.is_scripted else []
+    differences = [RECORDING_WARNING] if recorded.is_scripted else []
     if recorded.traffic and traffic:
         given = {name.lower() for name in traffic.headers}
         if missing := [name for name in recorded.traffic.traffic.headers if name.lower() not in given]:
-            warnings.append(f"the replay's requests lack these headers of the recorded ones: {', '.join(missing)}")
-    return Replay(options, "" if probe else recorded_probe, warnings)
+            differences.append(f"the replay's requests lack these headers of the recorded ones: {', '.join(missing)}")
+    return Replay(options, "" if probe else recorded_probe, differences)
 
 
 def _replayed_traffic(recorded: Traffic, given: Traffic | None) -> Traffic:
@@ -136,8 +136,8 @@ def replay_options(
     if replay.omitted_probe:
         raise InvalidProbeError(f"the recorded probe was the command {replay.omitted_probe!r}; pass it to the replay")
     for warning in replay.warnings:
-        warn_unused(warning)
+        warnings.warn(warning, stacklevel=2)
     options = msgspec.structs.replace(given, **replay.options)
     if given.namespace not in ("default", options.namespace):
-        warn_unused(f"namespace has no effect, because the recorded run used {options.namespace!r}")
+        raise InvalidFaultsError(f"namespace has no effect, because the recorded run used {options.namespace!r}")
     return options

@@ -87,7 +87,6 @@ from kubus.cluster.redirection.redirection import unchanged_launch
 from kubus.runtime.clock import Clock, SystemClock
 from kubus.runtime.messages import FailpointsRequest
 from kubus.runtime.process import forking
-from kubus.runtime.unused_arguments import warn_unused
 
 REQUEST_TIMEOUT_S = 5.0
 SUPERVISOR_POLL_S = 1.0  # interval for checking that the cluster is still running
@@ -235,8 +234,6 @@ class ChaosRunner:
     async def build_schedule(self, options: ChaosOptions) -> list[ScheduledFault]:
         """Return the fault schedule to replay, or generate a random one. Raises InvalidFaultsError or BusError."""
         options.validate()
-        for message in options.describe_unused():
-            warn_unused(message)
         targets = await self._discover_targets()
         if options.disrupts_once:
             steps = await plan_each_disruption(self._api, options)

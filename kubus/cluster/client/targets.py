@@ -67,13 +67,9 @@ def check_namespace(obj: ReadOnlyObject, namespace: str | None) -> None:
 
 
 def own_namespace(obj: ReadOnlyObject, requested: str | None) -> str:
-    """Return an object's namespace or "". Warn about a conflict, for the methods that have always accepted one."""
-    own: str = obj["metadata"].get("namespace") or ""
-    if own and requested not in (None, "default", own):
-        from kubus.runtime.unused_arguments import warn_unused  # every command imports this module
-
-        warn_unused(f'namespace="{requested}" is ignored, because the object is in the namespace "{own}"')
-    return own
+    """Return an object's namespace or "". Raises ValueError if another one than the default was requested."""
+    check_namespace(obj, None if requested == "default" else requested)
+    return obj["metadata"].get("namespace") or ""
 
 
 def resource_of(obj: ReadOnlyObject) -> str:

@@ -350,6 +350,6 @@ def test_a_stale_restart_first_shows_only_the_resource_that_the_step_has_changed
     assert parse_fault(faults[0], 2) == Fault("stale-restart", 1, 2, "widgets")
 
 
-def test_changes_without_samples_cause_a_warning():
-    with pytest.warns(UserWarning, match="no effect without `samples`"):
+def test_changes_without_samples_are_refused():
+    with pytest.raises(ValueError, match="no effect without `samples`"):
         complete_scenario(Scenario([], [], []), OperatorSpec(["operator"]), samples=[], changes=3)

@@ -182,19 +182,19 @@ def test_a_leader_beside_manifests_causes_a_warning():
 
 
 @pytest.mark.parametrize(
-    ("options", "warning"),
+    ("options", "message"),
     [
         ({"faults": ["stop"]}, "faults has no effect with steps"),
         ({"gap_s": 2}, "no effect without a probe"),
         ({"probe_timeout_s": 2}, "no effect without a probe"),
     ],
 )
-def test_an_argument_without_an_effect_causes_a_warning(options, warning):
-    with pytest.warns(UserWarning, match=warning):
-        assert struck_pods(with_method(steps=[KILL_ONE], duration_s=1, **options))
+def test_an_argument_without_an_effect_is_refused(options, message):
+    with pytest.raises(ValueError, match=message):
+        with_method(steps=[KILL_ONE], duration_s=1, **options)
 
 
-def test_a_replay_warns_about_another_namespace_than_the_recorded_one():
+def test_a_replay_refuses_another_namespace_than_the_recorded_one():
     recorded = Timeline(0, 1, [KILL_ONE], workload=WorkloadRecord("set", "data", "app=none"))
-    with pytest.warns(UserWarning, match="the recorded run used 'data'"), pytest.raises(ValueError, match="in data"):
+    with pytest.raises(ValueError, match="the recorded run used 'data'"):
         with_method(replay=recorded, workload=kubus.Workload("true", "true"), namespace="other")

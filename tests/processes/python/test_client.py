@@ -460,7 +460,7 @@ def test_delete_takes_a_manifest(cluster, tmp_path, monkeypatch):
         cluster.wait(applied, deleted=True, timeout_s=0)
 
     applied = cluster.apply(objects)
-    with pytest.warns(UserWarning, match="is read as KIND/NAME"), pytest.raises(kubus.ApiError, match="deployments"):
+    with pytest.raises(ValueError, match="both a file and a KIND/NAME"):
         cluster.delete("deploy/app.yaml")
     for refused in (lambda: cluster.delete("deploy"), lambda: cluster.delete(objects, uid="1")):
         with pytest.raises(TypeError):
@@ -471,35 +471,34 @@ def test_delete_takes_a_manifest(cluster, tmp_path, monkeypatch):
     cluster.wait(applied, deleted=True, timeout_s=0)
 
 
-def test_update_warns_about_a_status_that_needs_the_subresource(cluster, recwarn):
+def test_update_fails_for_a_status_that_needs_the_subresource(cluster):
     made = cluster.create("ns", {"metadata": {"name": "with-status"}})
     status = made["status"] | {"conditions": [{"type": "Checked", "status": "True"}]}
     labeled = made["metadata"] | {"labels": {"a": "b"}}
-    with pytest.warns(UserWarning, match='pass subresource="status"'):
+    with pytest.raises(ValueError, match='pass subresource="status"'):
         cluster.update(made | {"status": status})
-    with pytest.warns(UserWarning, match='pass subresource="status"'):
+    with pytest.raises(ValueError, match='pass subresource="status"'):
         cluster.update(made, change=lambda obj: obj.update(status=status, metadata=labeled))
     changed = cluster.update(made, change=lambda obj: obj.update(status=status), subresource="status")
     assert cluster.update(changed)["status"]["conditions"]
-    assert [each for each in recwarn if each.category is UserWarning] == []
 
 
-def test_update_warns_only_about_a_change_that_is_lost(cluster, recwarn):
+def test_update_fails_only_for_a_change_that_is_lost(cluster):
     page = cluster.create("cm", {"metadata": {"name": "partial"}, "data": {"a": "1"}})
-    with pytest.warns(UserWarning, match="returned a partial object"):
-        assert cluster.update(page, change=lambda obj: {"data": {"a": "2"}}) == page
+    with pytest.raises(ValueError, match="returned a partial object"):
+        cluster.update(page, change=lambda obj: {"data": {"a": "2"}})
+    assert cluster.get(page) == page
     for change in (
         lambda obj: obj.setdefault("data", {}),
         lambda obj: obj.pop("data"),
         lambda obj: obj.pop("data", {}),
     ):
         cluster.update(page, change=change)
-    assert [each for each in recwarn if each.category is UserWarning] == []
 
 
-def test_a_namespace_that_conflicts_with_the_object_causes_a_warning(cluster):
+def test_a_namespace_that_conflicts_with_the_object_is_refused(cluster):
     (made,) = cluster.apply(workload("Deployment", "placed"))
     for method in (cluster.wait, cluster.logs):
-        with pytest.warns(UserWarning, match='namespace="other" is ignored, because the object is in .* "default"'):
+        with pytest.raises(ValueError, match='"default" does not match the namespace "other"'):
             method(made, namespace="other")
     cluster.delete(made)
