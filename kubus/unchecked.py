@@ -108,9 +108,10 @@ def notices_checks(result_class: Class) -> Class:
     def get_text(result: object) -> str:
         if duty := _duty_of_caller(result):
             duty.is_shown = True
-            text = _VerdictText(describe(result))
-            text.check = duty.close
-            return text
+            if "pytest" in sys.modules:  # a script needs no more, and some encoders refuse a subclass of str
+                text = _VerdictText(describe(result))
+                text.check = duty.close
+                return text
         return str(describe(result))
 
     members.__getattribute__, members.__bool__, members.__str__ = get_attribute, get_truth, get_text
@@ -133,6 +134,9 @@ class _VerdictText(str):
     def startswith(self, *arguments: Any) -> bool:
         self.check()
         return super().startswith(*arguments)
+
+    def __reduce__(self) -> tuple[type[str], tuple[str]]:
+        return str, (super().__str__(),)
 
 
 def _duty_of_caller(result: object) -> Duty | None:

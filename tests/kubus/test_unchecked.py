@@ -1,5 +1,6 @@
 """A test fails if it ignores a verdict that is no pass, or never begins a fault. These tests start no cluster."""
 
+import copy
 import importlib
 
 import pytest
@@ -150,6 +151,7 @@ def test_a_script_is_told_at_its_exit_what_it_has_not_seen(capsys):
     for verdict in (unseen, printed):
         unchecked.expect_check("chaos", verdict, verdict)
     print(printed)
+    assert type(copy.copy(str(printed))) is str
     unchecked._print_open_duties()
     assert not unseen and not printed
     errors = capsys.readouterr().err
