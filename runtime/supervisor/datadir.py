@@ -9,7 +9,6 @@ import os
 from pathlib import Path
 
 from kubus.runtime.advice import data_dir_selection
-from kubus.runtime.system.full_disk import explain_full_disk
 from kubus.runtime.system.ownership import LOCK_FILE, MARKER_FILE, MAX_LOCK_BYTES, is_being_purged, is_data_dir
 from kubus.runtime.system.user_namespace import is_root
 
@@ -57,6 +56,8 @@ class DataDir:
 
     def __init__(self, path: Path):
         """Create the directory if necessary and lock it. Raises DataDirInUseError or DataDirError."""
+        from kubus.runtime.system.full_disk import explain_full_disk  # a client needs only this module's functions
+
         self.path = Path(os.path.abspath(path))
         try:
             with explain_full_disk(self.path, DISK_FULL_REMEDY):
@@ -120,6 +121,8 @@ class DataDir:
 
     def _initialize(self) -> None:
         """Set the directory's mode, record this process's PID and create the log directory."""
+        from kubus.runtime.system.full_disk import explain_full_disk
+
         try:
             with explain_full_disk(self.path, DISK_FULL_REMEDY):
                 os.chmod(self.path, DIRECTORY_MODE)  # only after locking: a running cluster may have widened it
