@@ -43,6 +43,12 @@ def change(cluster, web, **spec):
     cluster.patch("deployments", "web", {"spec": spec}, web["namespace"])
 
 
+def lacks_only_containers(replay):
+    """Without the recording's own code, the simulated Pods are the subject."""
+    (reason,) = replay.result.reasons
+    return replay.result.outcome == "inconclusive" and "ran no program" in reason
+
+
 def test_the_faults_of_all_threads_and_named_code_are_steps_that_can_be_replayed(cluster, deploy):
     web, calls = deploy(), []
     with cluster.record(**web) as run, ThreadPoolExecutor() as threads:
@@ -61,7 +67,8 @@ def test_the_faults_of_all_threads_and_named_code_are_steps_that_can_be_replayed
     with pytest.warns(UserWarning, match="not the code between"):
         with pytest.raises(ValueError, match="no code for the step 'migrate'"):
             cluster.chaos(replay=run, faults=actions)
-        assert cluster.chaos(replay=run, faults=[*actions, kubus.Action("migrate", lambda: calls.append(1))])
+        replay = cluster.chaos(replay=run, faults=[*actions, kubus.Action("migrate", lambda: calls.append(1))])
+    assert lacks_only_containers(replay)
     assert calls == [1]
 
 
@@ -76,7 +83,8 @@ def test_the_faults_of_actors_are_replayed_from_a_file_without_their_code(cluste
     (path := tmp_path / "run.json").write_text(run.json())
     with pytest.warns(UserWarning, match="not the code between"):
         replay = cluster.chaos(replay=path)
-    assert replay and replay.steps == run.steps and replay.result.evidence.faults == run.result.evidence.faults
+    assert lacks_only_containers(replay)
+    assert replay.steps == run.steps and replay.result.evidence.faults == run.result.evidence.faults
     assert (run.steps[1].fault.target, run.steps[1].fault.peers) == (("scheduler", "kubelet"), "apiserver")
 
 
