@@ -78,7 +78,7 @@ def complete_scenario(
     scenario: Scenario, operator: OperatorSpec, samples: Sequence[Manifest], changes: int
 ) -> Scenario:
     """Add the steps for the samples, and let all commands of an installed operator succeed. Raises ExplorationError."""
-    if changes != DEFAULT_CHANGES and not samples:
+    if changes not in (0, DEFAULT_CHANGES) and not samples:
         raise ValueError("explore(changes=...) has no effect without `samples`")
     if scenario.servers and not operator.sandbox:
         raise ExplorationError("the scenario's `servers` are reachable only from the sandbox, which needs --install")
