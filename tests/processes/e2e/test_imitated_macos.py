@@ -116,5 +116,5 @@ def test_the_pytest_plugin_explores_an_operator(tmp_path):
     (tmp_path / "test_example.py").write_text(example)
     (tmp_path / "my_operator.py").write_text(FIXED)
     command = [installed.bin_directory() / "python", "-m", "pytest", "--disable-plugin-autoload", "-p", "kubus"]
-    result = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True)
+    result = subprocess.run([*command, "--kubus-nodes=simulated"], cwd=tmp_path, capture_output=True, text=True)
     assert result.returncode == 0 and "1 passed" in result.stdout, result.stdout + result.stderr
