@@ -8,6 +8,7 @@ from typing import NamedTuple
 import msgspec
 
 from kubus.bus import BusError
+from kubus.chaos.observing.custom_actors import SLOW_WORK_TIMEOUT_S
 from kubus.runtime.messages import InspectRequest
 from kubus.runtime.own_methods import WORK_REPORT_KEY, WorkReport
 from kubus.runtime.supervisor.spec import PROBE_TIMEOUT_S
@@ -47,7 +48,7 @@ class Convergence:
         self._cluster, self._invariants, self._monitor, self._checks = cluster, invariants, monitor, checks
         self._limit_s = limit_s
         self._actors = [actor for subject in monitor.subjects.values() for actor in subject.actors]
-        self.notes: list[str] = []  # the work that has outlasted the run without failing it
+        self.unfinished: list[str] = []  # the work that has outlasted the run, and may or may not be stuck
 
     def wait(self, *, runs_checks: bool = True, is_final: bool = False) -> None:
         """Only the final state must be complete. Before, a workload can lack an object that the run has deleted."""
@@ -80,12 +81,12 @@ class Convergence:
         busy = [f"{actor}: is {state}" for actor, (state, _) in reports.items() if state != "serving"]
         busy = busy or ([] if is_active else cluster.busy_reasons())
         if is_final:
-            self.notes = []
+            self.unfinished = []
             for actor, (_, report) in reports.items():
                 if report.is_hung:
                     busy += [f"{actor}: {text}" for text in report.stuck_keys]
                 else:
-                    self.notes += [f"{actor} may be stuck: {text}" for text in report.stuck_keys]
+                    self.unfinished += [f"{actor} may be stuck: {text}" for text in report.stuck_keys]
             yield _Condition("convergence", busy, self._limit_s if self._actors else CONVERGENCE_LIMIT_S)
             failing = [f"{actor}: {text}" for actor, (_, report) in reports.items() for text in report.failing_keys]
             yield _Condition("reconciliation", failing, self._limit_s)
@@ -96,6 +97,9 @@ class Convergence:
                 if not report.stuck_keys and waited_s < min(report.longest_work_s, self._limit_s)
             ]
             yield _Condition("convergence", undecided, math.inf)
+            is_overdue = any(report.longest_work_s >= SLOW_WORK_TIMEOUT_S for _, report in reports.values())
+            is_patient = not is_overdue and waited_s < SLOW_WORK_TIMEOUT_S
+            yield _Condition("convergence", self.unfinished * is_patient, math.inf)
         else:
             yield _Condition("convergence", busy if waited_s < BUSY_LIMIT_S else [], math.inf)
         if runs_checks:

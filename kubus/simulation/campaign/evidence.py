@@ -25,14 +25,14 @@ class SeedObservations(NamedTuple):
     workload_ended_s: float
     passed_checks: int
     log: Sequence[LogLine]
-    notes: Sequence[str] = ()
+    unfinished: Sequence[str] = ()  # the reconciles that have outlasted the run
 
 
 def judge_seed(observed: SeedObservations, violation: Violation | None) -> Verdict:
     idle = [f"{subject.role} changed no object" for subject in observed.subjects if not subject.write_times_s]
     failures: list[str] = []
     if violation is None:
-        doubts = idle or _describe_undisturbed(observed)
+        doubts = [*(idle or _describe_undisturbed(observed)), *observed.unfinished]
     elif violation.invariant == ACCESS:
         doubts = [violation.detail]
     elif idle and violation.invariant in ("check", "convergence"):  # nothing has been tested yet
@@ -76,4 +76,4 @@ def _evidence(observed: SeedObservations) -> Evidence:
         work.append(f"met the checks {counted(observed.passed_checks, 'time')}")
     faults = None if observed.strikes is None else tuple(strike.text for strike in struck)
     name = " and ".join(subject.role for subject in subjects) or "the cluster"
-    return Evidence(name, tuple(work), faults, "; ".join(observed.notes))
+    return Evidence(name, tuple(work), faults)

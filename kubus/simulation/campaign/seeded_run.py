@@ -170,7 +170,7 @@ class _Run:
             self._workload_ended_s,
             self._checks.pass_count,
             self._cluster.world.log,
-            self._convergence.notes,
+            self._convergence.unfinished,
         )
 
     def _plan_faults(self, rounds: int) -> list[Fault]:

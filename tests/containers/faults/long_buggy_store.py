@@ -15,15 +15,15 @@ from tests.containers.faults.buggy_store.subtle_bugs import SUBTLE_BUGS
 from tests.containers.faults.buggy_store.ways import WAYS
 from tests.support.real_tier import need_real
 
-pytestmark = [pytest.mark.long, pytest.mark.real, pytest.mark.timeout(870)]
+pytestmark = [pytest.mark.long, pytest.mark.real, pytest.mark.timeout(1500)]
 
 MIN_STRUCK_SHARE = 0.75  # some bugs need a fault to choose one particular Pod
-DEFAULT_KINDS = ("kill", "partition", "pause")
+DEFAULT_KINDS = ("kill", "partition", "pause", "power-loss", "torn-write")
 
 
 @pytest.mark.parametrize("way", WAYS)
 def test_verdicts(way, tmp_path):
-    check_verdicts(CORRECT | BUGS, way, tmp_path)
+    check_verdicts((CORRECT | BUGS).keys() - {"Elected"}, way, tmp_path)
 
 
 def test_subtle_bugs(tmp_path):
@@ -31,7 +31,7 @@ def test_subtle_bugs(tmp_path):
 
 
 def test_bugs_of_elections(tmp_path):
-    check_verdicts(ELECTION_BUGS.keys() - {"VoteNotSaved"}, "functions-raise-pods", tmp_path)
+    check_verdicts({"Elected", *ELECTION_BUGS} - {"VoteNotSaved"}, "functions-raise-pods", tmp_path)
 
 
 def test_the_default_finds_each_bug_that_one_of_its_kinds_of_fault_finds_alone(tmp_path):

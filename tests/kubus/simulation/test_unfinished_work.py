@@ -49,5 +49,5 @@ def test_only_a_deadlock_or_a_stated_limit_fails_a_run(tmp_path, operator, fails
     config = replace(options.config, nodes=nodes | {"w1": worker}, python_path=[str(tmp_path)])
     verdict = run_seed(replace(options, config=config), 0).verdict
     assert re.match(
-        "failed: .* has not finished after" if fails else "passed: .* may be stuck: ", str(verdict), re.DOTALL
+        "failed: .* has not finished after" if fails else "inconclusive: .* may be stuck: ", str(verdict), re.DOTALL
     )
