@@ -4,7 +4,6 @@ Each waits for the recovery from the previous one, so their times give only thei
 """
 
 import itertools
-import random
 from collections.abc import Collection, Sequence
 
 from msgspec.structs import replace
@@ -19,8 +18,7 @@ from kubus.chaos.planning.plan import MIN_WORK_TIME_S, append_step
 MAX_GRACE_PERIOD_S = 10
 POWER_OFF_S = 1.0  # the harm is done at once, and the time only has to separate the halt from the next start
 MAX_STRUCK_MEMBERS = 5  # by a fault that takes each member in turn; a larger store would be tested for too long
-ELECTION_RANGE_S = (1.0, 5.0)  # after a leader has fallen silent, in which most stores elect another
-RESTARTING_S = 2.0  # after which the silent member returns, and meets the others as they start
+ELECTION_LIMIT_S = 30.0  # of a partition that normally ends sooner, with the crash after the election
 STEP_INTERVAL_S = 0.1
 
 
@@ -78,8 +76,6 @@ def add_stronger_faults(
     pods: PodSelection,
     pod_count: int,
     promises: Collection[Promise],
-    *,
-    can_pause: bool,
 ) -> list[ScheduledFault]:
     """Surround the faults of one member with those of all members, as far as the store `promises` to survive them.
 
@@ -91,7 +87,7 @@ def add_stronger_faults(
     if Promise.CRASH_OF_ALL in promises and pod_count > 1:
         crash = ScheduledFault(0, PodFault(pods, CrashPods()), after_recovery=True, promise=Promise.CRASH_OF_ALL)
         opening = [crash]
-        ending = [*_crash_majorities(seed, pods, pod_count, can_pause=can_pause), crash, crash]
+        ending = [*_crash_majorities(seed, pods, pod_count), crash, crash]
     if Promise.POWER_LOSS in promises:
         busy = ScheduledFault(0, power_loss_of(pods), after_recovery=True, promise=Promise.POWER_LOSS)
         torn, quiet = replace(busy, fault=power_loss_of(pods, torn=True)), replace(busy, is_quiet=True)
@@ -102,21 +98,20 @@ def add_stronger_faults(
     return _extend([*opening, *(replace(step, at_s=round(step.at_s + delay_s, 2)) for step in steps)], ending)
 
 
-def _crash_majorities(seed: int, pods: PodSelection, pod_count: int, *, can_pause: bool) -> list[ScheduledFault]:
-    """Silence each member, and crash a majority of the others while they may be electing a leader.
+def _crash_majorities(seed: int, pods: PodSelection, pod_count: int) -> list[ScheduledFault]:
+    """Isolate each member, and crash a majority of the others as soon as they have elected a leader.
 
-    They must remember their votes when the former leader returns. Two Pods have no lesser majority than all.
+    They must remember that election when the former leader returns. A pause would not do, because the paused member
+    would learn of it from the messages that have waited for it. Two Pods have no lesser majority than all.
     """
-    rng, steps = random.Random(seed), []
+    steps, peers, promise = [], PodSelection(pods.namespaces, part="others"), Promise.CRASH_OF_ALL
     for member in shuffle(range(pod_count), seed)[:MAX_STRUCK_MEMBERS] if pod_count > 2 else ():
+        one = replace(pods, count=1, seed=_seed_that_puts(member, 0, pod_count))
         others = replace(pods, part="majority", seed=_seed_that_puts(member, -1, pod_count))
-        crash = ScheduledFault(0, PodFault(others, CrashPods()), after_recovery=True, promise=Promise.CRASH_OF_ALL)
-        if can_pause:
-            delay_s = round(rng.uniform(*ELECTION_RANGE_S), 1)
-            one = replace(pods, count=1, seed=_seed_that_puts(member, 0, pod_count))
-            steps.append(replace(crash, fault=PodFault(one, PauseContainers(), round(delay_s + RESTARTING_S, 1))))
-            crash = replace(crash, at_s=delay_s, after_recovery=False, overlaps=True)
-        steps.append(crash)
+        partition = PodFault(one, DropPackets(), ELECTION_LIMIT_S, peers, direction="both")
+        crash = PodFault(others, CrashPods())
+        steps.append(ScheduledFault(0, partition, after_recovery=True, promise=promise))
+        steps.append(ScheduledFault(0, crash, overlaps=True, promise=promise, at_next_write=True))
     return steps
 
 
@@ -130,9 +125,5 @@ def power_loss_of(pods: PodSelection, *, torn: bool = False) -> PodFault:
 
 
 def _extend(steps: Sequence[ScheduledFault], further: Sequence[ScheduledFault]) -> list[ScheduledFault]:
-    """The time of a further step that overlaps counts from the start of its predecessor."""
-    result = list(steps)
-    for step in further:
-        end_s = max(each.at_s + each.fault.for_s for each in result) + STEP_INTERVAL_S
-        result.append(replace(step, at_s=round(result[-1].at_s + step.at_s if step.overlaps else end_s, 2)))
-    return result
+    end_s = max(step.at_s + step.fault.for_s for step in steps)
+    return [*steps, *(replace(step, at_s=round(end_s + STEP_INTERVAL_S * n, 2)) for n, step in enumerate(further, 1))]

@@ -305,7 +305,7 @@ class ChaosRunner:
         if not (options.overlap or {"majority", "all"} & set(options.targets)):
             steps = [replace(step, promise=Promise.ONE_CRASH) for step in steps]
         steps, count = add_final_restarts(steps, pods, Promise.ONE_CRASH), len(await PodMembers(self._api, pods)())
-        return options, add_stronger_faults(options.seed, steps, pods, count, promises, can_pause=not no_pause)
+        return options, add_stronger_faults(options.seed, steps, pods, count, promises)
 
     async def _explain_refusal(self, fault: PodFault) -> str:
         """Return why a fault cannot work, or ""."""

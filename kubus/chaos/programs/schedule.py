@@ -31,6 +31,7 @@ from kubus.chaos.faults.pods import PodKiller
 from kubus.chaos.faults.processes import NoEffectError
 from kubus.chaos.faults.restarts import AMBUSH_WAIT_S, PodRestarter
 from kubus.chaos.history.behavior import FINAL_WINDOW_S
+from kubus.chaos.history.operations import History, Status
 from kubus.chaos.planning.plan import MIN_WORK_TIME_S
 from kubus.chaos.programs.actions import Action, performing
 from kubus.chaos.recording.session import Recording
@@ -45,8 +46,10 @@ FAULT_ERRORS = (NoEffectError, ApiError, BusError, CommandError)  # they spoil o
 MAX_AIMED_CRASHES = 8  # in one step; files with random names would make each change look like a new kind
 # One member stays down for this long before its second crash. It then has to catch up, often from a snapshot.
 FALLING_BEHIND_S = 5.0
+WRITE_POLL_S = 0.05
+WRITE_WAIT_SHARE = 2 / 3  # of a fault, in which a step that overlaps it waits for a write; the rest is for that step
 # For the estimate of a test's duration: from the end of a fault to the next, and for the checks between promises
-USUAL_RECOVERY_S, USUAL_CHECK_S = 6.0, 12.0
+USUAL_RECOVERY_S, USUAL_CHECK_S = 8.0, 12.0
 
 
 @dataclass
@@ -61,6 +64,7 @@ class ScheduleRunner:
     _previous: ScheduledFault | None = None  # the latest step that does not overlap another
     _stopped: asyncio.Event = field(default_factory=asyncio.Event)  # set when the test has failed
     _stop_reason: str = ""
+    _cut_short: asyncio.Event = field(default_factory=asyncio.Event)  # ends the fault of Pods that is in effect
 
     async def run(self, actors: Sequence[str]) -> None:
         timeline = self.recording.timeline
@@ -72,7 +76,7 @@ class ScheduleRunner:
                 if timeline.steps[group[0]].block:  # the steps of a recording keep their order
                     targets.add("Pods")
                 tasks.create_task(self._run_when_due(group, [locks[name] for name in sorted(targets)]))
-            await self._sleep_unless_stopped(timeline.duration_s)
+            await _sleep_unless(self._stopped, timeline.duration_s)
 
     async def _estimate(self) -> str:
         timeline = self.recording.timeline
@@ -82,19 +86,16 @@ class ScheduleRunner:
         if not any(step.after_recovery or step.strikes_in_turn for step in timeline.steps):
             return f", about {end_s:.0f} s"
         busy_s = FINAL_WINDOW_S + USUAL_CHECK_S * len(list(itertools.groupby(step.promise for step in timeline.steps)))
-        for step in (each for each in timeline.steps if not each.overlaps):
+        for step, following in itertools.zip_longest(timeline.steps, timeline.steps[1:]):
             turns = 1
+            if following and following.at_next_write:  # it usually lasts only moments
+                continue
             if step.strikes_in_turn and isinstance(step.fault, PodFault):
                 turns = step.strikes * len(await PodMembers(self.pod_injector.api, step.fault.pods)())
             aiming_s = AMBUSH_WAIT_S * (step.aims_at_files and step.effect == CrashPods())
             busy_s += turns * (step.fault.for_s + USUAL_RECOVERY_S) + aiming_s
         stops_early = any(step.promise for step in timeline.steps)
         return f", about {math.ceil(max(end_s, busy_s) / 60)} min" + " unless a promise breaks earlier" * stops_early
-
-    async def _sleep_unless_stopped(self, delay_s: float) -> None:
-        with suppress(TimeoutError):
-            async with asyncio.timeout(max(delay_s, 0)):
-                await self._stopped.wait()
 
     def _stop(self, reason: str) -> NoEffectError:
         self._stop_reason = self._stop_reason or reason
@@ -105,7 +106,7 @@ class ScheduleRunner:
         """Run a step at its time, once no other affects its targets. Those that overlap it keep their distance."""
         steps = self.recording.timeline.steps
         first, has_begun = steps[group[0]], asyncio.Event()
-        await self._sleep_unless_stopped(first.at_s - self.recording.recorder.elapsed_s())
+        await _sleep_unless(self._stopped, first.at_s - self.recording.recorder.elapsed_s())
         async with AsyncExitStack() as stack, asyncio.TaskGroup() as tasks:
             for lock in locks:
                 await stack.enter_async_context(lock)
@@ -113,12 +114,27 @@ class ScheduleRunner:
             async def overlap(number: int) -> None:
                 await has_begun.wait()
                 await asyncio.sleep(steps[number].at_s - first.at_s)
+                if steps[number].at_next_write:
+                    await self._wait_for_write(first.fault.for_s * WRITE_WAIT_SHARE)
                 await self._run_step(number, asyncio.Event())
+                if steps[number].at_next_write:
+                    self._cut_short.set()
 
+            if any(steps[number].at_next_write for number in group):
+                stack.callback(self._cut_short.clear)
             overlapping = [tasks.create_task(overlap(number)) for number in group[1:]]
             await self._run_step(group[0], has_begun)
             for task in () if has_begun.is_set() else overlapping:
                 task.cancel()
+
+    async def _wait_for_write(self, limit_s: float) -> None:
+        """While a leader is silent, the next acknowledged write marks the end of an election."""
+        recorder, history = self.recording.recorder, self.recording.timeline.history
+        began_s, first = recorder.elapsed_s(), len(history)
+        while recorder.elapsed_s() < began_s + limit_s:
+            if any(write.start_s > began_s for write in History(history[first:]).writes(Status.ACKNOWLEDGED)):
+                return
+            await asyncio.sleep(WRITE_POLL_S)
 
     async def _run_step(self, number: int, has_begun: asyncio.Event) -> None:
         recorder = self.recording.recorder
@@ -167,7 +183,6 @@ class ScheduleRunner:
             return
         ends_promise = previous.promise != step.promise
         if ends_promise or type(previous.effect) is not type(step.effect):
-            await self._wait_for_application(step, must_catch_up=False)
             if ends_promise:
                 self.recording.recorder.report_progress(f"for the checks after {previous.promise or 'these faults'}")
             if not await self.recording.check_steps(number, ends_promise=ends_promise):
@@ -199,7 +214,7 @@ class ScheduleRunner:
                     async with self.pod_injector.holding(fault) as proof:
                         await pause.aclose()
                         prove(proof.evidence + WRITERS_STOPPED * step.is_quiet, pods=struck_pods(proof))
-                        await asyncio.sleep(fault.for_s)
+                        await _sleep_unless(self._cut_short, fault.for_s)
             case CustomFault():
                 async with performing(self.actions[fault.name], self.launch) as is_lasting:
                     prove(f"it has begun, and lasts {fault.for_s:g} s" if is_lasting else "it has completed")
@@ -239,6 +254,12 @@ class ScheduleRunner:
                 if strikes:
                     await self._wait_for_application(step, must_catch_up=False)  # the same member is struck again
                     pod = await restarter.find_successor(selection, pod, earlier)
+
+
+async def _sleep_unless(event: asyncio.Event, delay_s: float) -> None:
+    with suppress(TimeoutError):
+        async with asyncio.timeout(max(delay_s, 0)):
+            await event.wait()
 
 
 def _group_overlapping(steps: Sequence[ScheduledFault]) -> list[list[int]]:

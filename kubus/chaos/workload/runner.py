@@ -20,6 +20,7 @@ from kubus.chaos.checks.observations import (
     RESTART_EVENT,
     WorkloadRecord,
 )
+from kubus.chaos.faults import Promise
 from kubus.chaos.history.behavior import judge_recovery, measure, time_per_value
 from kubus.chaos.history.checks import judge
 from kubus.chaos.history.operations import History, Kind, Operation, Status, is_set_read
@@ -236,9 +237,15 @@ class WorkloadRunner(Observer):
                 return
 
     def _is_watched_later(self) -> bool:
-        """Return whether the long watch before the final restarts will see any harm, because no restart precedes it."""
+        """Return whether the long watch before the final restarts will see any harm, because no restart precedes it.
+
+        That watch also follows a crash, so it sees the harm that the opening crashes of all members would leave.
+        """
         timeline = self._recorder.timeline
-        ahead = timeline.steps[1 + max((event.step for event in timeline.events), default=-1) :]
+        latest = max((event.step for event in timeline.events), default=-1)
+        ahead = timeline.steps[latest + 1 :]
+        if latest >= 0 and timeline.steps[latest].promise in (Promise.CRASH_OF_ALL, Promise.POWER_LOSS):
+            return any(step.strikes_in_turn for step in ahead)
         restart = next((step for step in ahead if step.may_restart_pods), None)
         return restart is not None and restart.strikes_in_turn
 

@@ -24,6 +24,7 @@ PODS = PodSelection(("default",), "app=db")
 ONE = ScheduledFault(2, PodFault(PodSelection(("default",), count=1), CrashPods()), promise=Promise.ONE_CRASH)
 DEFAULT = add_final_restarts([ONE], PODS, Promise.ONE_CRASH)
 ALL, MAJORITY = "kill the Pods with app=db", "kill a majority of the Pods with app=db"
+ISOLATION = "drop the packets of a Pod with app=db to and from the other Pods for 30 s"
 POWER = "cut the power of the Pods with app=db for 1 s"
 POWER_LOSSES = [POWER, f"tear the last write and {POWER}", POWER]
 LOST, STALE = Anomaly("lost", "a write was lost"), Anomaly("fresh", "a read was stale")
@@ -60,10 +61,10 @@ def test_each_member_is_paused_once(seed, count, expected):
     assert len(steps) == len(set().union(*(struck(step, count) for step in steps))) == expected
 
 
-@pytest.mark.parametrize(("count", "crashes"), [(1, []), (2, [ALL] * 2), (3, [MAJORITY] * 3 + [ALL] * 2)])
+@pytest.mark.parametrize(("count", "crashes"), [(1, []), (2, [ALL] * 2), (3, [ISOLATION, MAJORITY] * 3 + [ALL] * 2)])
 def test_the_strongest_promised_fault_comes_first_and_last(count, crashes):
     def plan(*promises):
-        steps = add_stronger_faults(0, DEFAULT, PODS, count, promises, can_pause=False)
+        steps = add_stronger_faults(0, DEFAULT, PODS, count, promises)
         assert sorted({step.at_s for step in steps}) == [step.at_s for step in steps]
         return steps
 
@@ -76,12 +77,16 @@ def test_the_strongest_promised_fault_comes_first_and_last(count, crashes):
 
 @pytest.mark.parametrize("seed", range(8))
 @pytest.mark.parametrize("count", [3, 5])
-def test_a_majority_crashes_while_each_other_member_is_paused(seed, count):
-    steps = add_stronger_faults(seed, DEFAULT, PODS, count, [Promise.CRASH_OF_ALL], can_pause=True)[5:-2]
-    for pause, crash in zip(steps[::2], steps[1::2], strict=True):
-        assert crash.overlaps and pause.at_s < crash.at_s < pause.at_s + pause.fault.for_s
-        assert len(struck(crash, count) - struck(pause, count)) == count // 2 + 1
-    assert set().union(*(struck(pause, count) for pause in steps[::2])) == set(range(count))
+def test_a_majority_crashes_while_each_other_member_is_isolated(seed, count):
+    steps = add_stronger_faults(seed, DEFAULT, PODS, count, [Promise.CRASH_OF_ALL])[5:-2]
+    for partition, crash in zip(steps[::2], steps[1::2], strict=True):
+        assert (
+            crash.overlaps
+            and crash.at_next_write
+            and partition.at_s < crash.at_s < partition.at_s + partition.fault.for_s
+        )
+        assert len(struck(crash, count) - struck(partition, count)) == count // 2 + 1
+    assert set().union(*(struck(partition, count) for partition in steps[::2])) == set(range(count))
 
 
 @pytest.mark.parametrize(
@@ -138,7 +143,7 @@ def verdict_lines(begun: int, checked: int, *anomalies: Anomaly, evidence="", **
     promises = set(Promise) - ({Promise.POWER_LOSS} if fields.get("no_power_loss") else set())
     check = Judgement(anomalies, work=("acknowledged 1 write",), stale=(read([], 1, 2),) * (STALE in anomalies))
     run = timeline(
-        steps=add_stronger_faults(0, DEFAULT, PODS, 2, promises, can_pause=True),
+        steps=add_stronger_faults(0, DEFAULT, PODS, 2, promises),
         events=[Event(n, what, evidence, n) for n in range(begun) for what in (FAULT_INJECTED, FAULT_VERIFIED)],
         probe="",
         checked_steps=checked,
