@@ -116,3 +116,4 @@ not_run:
   '^course.md[^\n]*\n# (binding|slice).yaml': It is valid only at its step of the course, which today's tests follow.
   '^(chaos.md#Find lost writes|examples/chaos/redis_sentinel.py)\n.*ReadOnlyError': >-
     It needs an image with Redis. Today's form differs only in that it waives fresh reads.
+  '^examples/control_plane/pytest.ini': Today's example differs only in that it requests simulated nodes.
