@@ -27,6 +27,7 @@ if TYPE_CHECKING:
     from kubus.chaos.faults.processes import ActorProcesses
     from kubus.chaos.observing.settings import RecordingSettings
     from kubus.chaos.programs.actions import FaultChoice
+    from kubus.chaos.programs.options import ChaosOptions
     from kubus.chaos.recording.timeline import Timeline
     from kubus.chaos.web.traffic import Traffic
     from kubus.chaos.workload.definition import Workload
@@ -114,6 +115,21 @@ def _default_listener(options: RecordingSettings) -> Callable[[Event], None]:
         from kubus.chaos.recording.timeline import ProgressPrinter
 
     return ProgressPrinter(partial(print, file=sys.stderr)) if options.workload else lambda event: None
+
+
+async def _run_chaos(
+    cluster: AsyncConnection, options: ChaosOptions, on_event: Callable[[Event], None], *, is_recorded: bool
+) -> Timeline:
+    """Options that only a timeline has supplied are accepted even if they have no effect."""
+    with fork_lock:
+        from kubus.chaos.programs.run import run_chaos
+
+    options.validate()
+    if not is_recorded:
+        _refuse_unused(options)
+    timeline = await run_chaos(cluster._actor_client, cluster.data_dir, cluster._run_dir, options, on_event)
+    expect_check("chaos", timeline, timeline.result)
+    return timeline
 
 
 class FaultMethods(AsyncConnection):
@@ -269,7 +285,6 @@ class FaultMethods(AsyncConnection):
             from kubus.chaos.programs.actions import split_faults
             from kubus.chaos.programs.options import ChaosOptions
             from kubus.chaos.programs.replay import replay_options
-            from kubus.chaos.programs.run import run_chaos
             from kubus.chaos.workload.datastore import resolve_workload
 
         kinds, actions = split_faults(faults)
@@ -287,13 +302,8 @@ class FaultMethods(AsyncConnection):
         )  # fmt: skip
         if replay is not None:
             wanted = replay_options(replay, wanted, gap_s, probe_timeout_s)
-        wanted.validate()
-        if replay is None or gap_s is not None or probe_timeout_s is not None:  # a replay keeps its recorded options
-            _refuse_unused(wanted)
-        on_event = on_event or _default_listener(wanted)
-        timeline = await run_chaos(self._actor_client, self.data_dir, self._run_dir, wanted, on_event)
-        expect_check("chaos", timeline, timeline.result)
-        return timeline
+        is_recorded = replay is not None and gap_s is None and probe_timeout_s is None
+        return await _run_chaos(self, wanted, on_event or _default_listener(wanted), is_recorded=is_recorded)
 
     async def _actor_processes(self) -> ActorProcesses:
         survey = await self._machines.survey()
