@@ -81,9 +81,16 @@ def with_command(**options) -> Timeline:
     return read_timeline(Path("timeline.json"))
 
 
+def is_flawless(timeline: Timeline) -> bool:
+    """Return whether a run has passed, or is inconclusive only because its Pods are simulated."""
+    return all("ran no program" in reason for reason in timeline.result.reasons)
+
+
 def with_method(**options) -> Timeline:
     with kubus.connect(".") as cluster:
-        return cluster.chaos(**options)
+        timeline = cluster.chaos(**options)
+    assert is_flawless(timeline), timeline.result
+    return timeline
 
 
 both_forms = pytest.mark.parametrize("inject", [with_command, with_method])
@@ -102,7 +109,7 @@ def struck_pods(timeline: Timeline) -> list[list[str]]:
 def test_the_target_decides_how_many_of_the_pods_are_struck(inject, target, count):
     timeline = inject(seed=1, duration_s=1, faults=["kill"], targets=[target], **DATABASE)
     (struck,) = struck_pods(timeline)
-    assert timeline and len(struck) == count and "web" not in struck
+    assert is_flawless(timeline) and len(struck) == count and "web" not in struck
 
 
 @both_forms
