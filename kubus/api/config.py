@@ -557,8 +557,7 @@ class ClusterConfig(msgspec.Struct, forbid_unknown_fields=True, frozen=True):
     scheduler: SchedulerConfig | msgspec.UnsetType = msgspec.UNSET
     # The built-in [StorageClass](../guides/storage.md) to make the default. If not set, a new cluster has `standard`.
     default_storage_class: Literal["standard", "virtual-disk"] | msgspec.UnsetType = msgspec.UNSET
-    # Put each volume of the StorageClass `standard` on a [virtual disk](../guides/virtual-disks.md), unless several
-    # nodes may use it. If not set, false, except in a [temporary cluster](../concepts/runtimes.md#temporary-clusters).
+    # Whether the class `standard` creates [virtual disks](../guides/virtual-disks.md#disks-for-the-standard-class).
     virtual_disks: bool | msgspec.UnsetType = msgspec.UNSET
     # The type of the PersistentVolumes that the built-in StorageClasses create. The default is hostPath, which
     # [backup agents](stock.md#volumes) skip.
