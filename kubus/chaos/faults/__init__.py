@@ -532,7 +532,7 @@ class ScheduledFault(msgspec.Struct, frozen=True, omit_defaults=True):
     strikes: Literal[1, 2] = 1  # how often a step that takes each Pod in turn strikes one before it takes the next
     aims_at_files: bool = False  # whether such a step begins with crashes of one Pod at the changes of its files
     promise: Promise | None = None  # that the step tests, in a default test of a store
-    # Whether an overlapping step strikes as soon as a new write is acknowledged, and then ends the step that it overlaps
+    # Whether an overlapping step strikes as soon as a new write is acknowledged, and then ends the other step
     at_next_write: bool = False
 
     def __str__(self) -> str:
