@@ -10,7 +10,7 @@ import re
 from pathlib import Path
 from typing import NamedTuple
 
-VERSION = "1.2.0"
+VERSION = "2.0.0"
 OLDEST_READER = "0.1.0"  # the oldest release that can open what this release stores
 LAST_UNRECORDED_VERSION = "0.1.0"  # the release that wrote no record
 RECORD_FILE = "release.json"  # in the data directory

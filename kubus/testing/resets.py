@@ -136,7 +136,9 @@ class ClusterManager:
     @pytest.hookimpl(tryfirst=True)
     def pytest_runtest_teardown(self, item: pytest.Item, nextitem: pytest.Item | None) -> None:
         self._is_in_test = False
-        self._is_ending = nextitem is None and self._is_attached and item.session.testsfailed > 0  # leave the evidence
+        # `kubus run` examines its cluster after a failure, and may keep it.
+        is_needed = self._suite.cluster.is_kept if self._suite else self._is_attached and item.session.testsfailed > 0
+        self._is_ending = nextitem is None and is_needed
 
     @pytest.hookimpl(tryfirst=True)
     def pytest_sessionfinish(self) -> None:

@@ -64,7 +64,7 @@ def lead_elsewhere(paths: Iterable[Path], own: Path) -> bool:
     for path in paths:
         if _is_readable(path) and path.resolve() != own.resolve():
             document = _read(path)
-            if document is None or set(_servers(document).values()) - set(_servers(_read(own) or {}).values()):
+            if document is None or set(_servers(document).values()) - _own_servers(own):
                 return True
     return False
 
@@ -83,7 +83,7 @@ def describe_remote_selection(paths: Sequence[Path], own: Path) -> str:
         if document.get("current-context"):
             current, source = str(document["current-context"]), path
     server = servers.get(contexts.get(current, ""), "")
-    if not server or _is_local(server) or server in _servers(_read(own) or {}).values():
+    if not server or _is_local(server) or server in _own_servers(own):
         return ""
     return f"the current context {current!r} of {source}"
 
@@ -98,6 +98,11 @@ def _is_local(server: str) -> bool:
 
 def _servers(document: Mapping[str, Any]) -> dict[str, str]:
     return {str(each["name"]): str(each["cluster"].get("server") or "") for each in document.get("clusters") or ()}
+
+
+def _own_servers(own: Path) -> set[str]:
+    """A machine that has only workers has no kubeconfig."""
+    return set(_servers(_read(own) or {}).values()) if _is_readable(own) else set()
 
 
 def _read(path: Path) -> dict[str, Any] | None:

@@ -18,12 +18,13 @@ from unittest import mock
 
 import psutil
 
+from kubus.cluster.redirection.redirection import UNREACHABLE_KUBECONFIG
 from kubus.runtime.supervisor.process import cpu_time_of_all_threads
 from tests import releases
 from tests.containers.faults.machines import Machines
 from tests.judges.differential.reference import entered
 from tests.support.pages import ROOT
-from tests.tools.bench import bench_cluster, bench_failover, bench_kubernetes, bench_requests
+from tests.tools.bench import bench_cluster, bench_failover, bench_kubernetes, bench_requests, bench_run
 from tests.tools.bench.bench_api import Target
 from tests.tools.bench.bench_requests import MeasuredCluster, Programs
 from tests.tools.bench.figures import SHORT_ROUNDS, Figures, sized
@@ -110,6 +111,16 @@ def cold_start(program: Path) -> Figures:
         yield "ready_s", time.perf_counter() - begin
 
 
+def suite_run(program: Path) -> Figures:
+    """`kubus run` with all defaults, for a user who has another cluster."""
+    with tempfile.TemporaryDirectory() as home, MeasuredCluster(program, "{}", real=True) as machine:
+        (Path(home) / ".kube").mkdir()
+        (Path(home) / ".kube/config").write_text(json.dumps(UNREACHABLE_KUBECONFIG))
+        begin = time.perf_counter()
+        machine.run("env", f"HOME={home}", str(program), "run", "--", *bench_run.REQUEST.split())
+        yield "total_s", time.perf_counter() - begin
+
+
 def pod_starts(program: Path) -> Figures:
     with MeasuredCluster(program, bench_cluster.config_of(real=True), real=True) as cluster:
         cluster.up()
@@ -138,6 +149,7 @@ MEASUREMENTS = {
     "rest": rest,
     "scheduling": partial(in_turns, scheduling),
     "start": partial(in_turns, cold_start),
+    "run": partial(in_turns, suite_run),
     "pods": partial(in_turns, pod_starts),
     "failover": partial(in_turns, failover),
 }
