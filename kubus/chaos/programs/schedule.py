@@ -44,8 +44,9 @@ from kubus.verdict import counted
 
 FAULT_ERRORS = (NoEffectError, ApiError, BusError, CommandError)  # they spoil one step, and the run continues
 MAX_AIMED_CRASHES = 8  # in one step; files with random names would make each change look like a new kind
-# One member stays down for this long before its second crash. It then has to catch up, often from a snapshot.
-FALLING_BEHIND_S = 5.0
+# One member stays down for this long before its second crash. The others make a few thousand writes meanwhile, after
+# which many stores have compacted their log, so that it has to catch up from a snapshot.
+FALLING_BEHIND_S = 30.0
 WRITE_POLL_S = 0.05
 WRITE_WAIT_SHARE = 2 / 3  # of a fault, in which a step that overlaps it waits for a write; the rest is for that step
 # For the estimate of a test's duration: from the end of a fault to the next, and for the checks between promises
@@ -92,6 +93,8 @@ class ScheduleRunner:
                 continue
             if step.strikes_in_turn and isinstance(step.fault, PodFault):
                 turns = step.strikes * len(await PodMembers(self.pod_injector.api, step.fault.pods)())
+                if turns > step.strikes > 1:
+                    busy_s += FALLING_BEHIND_S
             aiming_s = AMBUSH_WAIT_S * (step.aims_at_files and step.effect == CrashPods())
             busy_s += turns * (step.fault.for_s + USUAL_RECOVERY_S) + aiming_s
         stops_early = any(step.promise for step in timeline.steps)
