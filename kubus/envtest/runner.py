@@ -3,6 +3,7 @@
 envtest prefers the TEST_ASSET_* variables to KUBEBUILDER_ASSETS, which most Makefiles overwrite.
 """
 
+import json
 import os
 import signal
 import subprocess
@@ -10,6 +11,8 @@ import tempfile
 from collections.abc import Sequence
 from pathlib import Path
 
+from kubus.cluster.redirection import variables
+from kubus.cluster.redirection.redirection import UNREACHABLE_KUBECONFIG
 from kubus.envtest import assets, go_hook, report, requested_version
 
 MAKE_PROGRAMS, GO_PROGRAMS = ("make", "gmake"), ("go", "ginkgo", "gotestsum")
@@ -22,8 +25,11 @@ def run(command: Sequence[str], directory: Path) -> tuple[int, str]:
     with (
         tempfile.NamedTemporaryFile("r", prefix="kubus-envtest-", errors="replace") as report_file,
         tempfile.NamedTemporaryFile(prefix="kubus-envtest-", suffix=".mk") as makefile,
+        tempfile.TemporaryDirectory(prefix="kubus-envtest-") as scratch_dir,
     ):
         environment = _build_environment(command, directory, Path(makefile.name)) | {report.VARIABLE: report_file.name}
+        (kubeconfig := Path(scratch_dir, "kubeconfig")).write_text(json.dumps(UNREACHABLE_KUBECONFIG))
+        environment = variables.redirected(environment, kubeconfig)  # UseExistingCluster would find the user's
         child = subprocess.Popen(command, env=environment, close_fds=False)  # make's jobserver uses descriptors
         signal.signal(signal.SIGINT, signal.SIG_IGN)  # the terminal also sends it to the child
         for number in (signal.SIGTERM, signal.SIGHUP):

@@ -14,6 +14,7 @@ import grpc
 import pytest
 
 from kubus.api.etcd.proto import rpc_pb2
+from kubus.cluster.redirection.redirection import NO_CLUSTER
 from tests.processes.envtest.contract import DEFAULT, named, pod
 from tests.processes.envtest.control_plane import TIMEOUT_S, Client, ControlPlane, programs_in
 from tests.support import installed, pages
@@ -48,6 +49,7 @@ def test_a_makefile_runs_on_kubus_with_the_selected_controllers(tmp_path: Path, 
     with subprocess.Popen(shlex.split(example), cwd=tmp_path, text=True, **pipes) as command:
         for name, value in json.loads(next(line for line in command.stdout if line.startswith("{"))).items():
             monkeypatch.setenv(name, value)
+        assert NO_CLUSTER in Path(os.environ["KUBECONFIG"]).read_text()
         programs = {"etcd": os.environ["TEST_ASSET_ETCD"], "kube-apiserver": os.environ["TEST_ASSET_KUBE_APISERVER"]}
         assert programs == programs_in(Path(os.environ["KUBEBUILDER_ASSETS"]))
         with ControlPlane(programs, tmp_path) as plane:
