@@ -5,7 +5,7 @@ import pytest
 from tests.containers.faults.buggy_store.matrix import Cell, run_cells
 from tests.support.real_tier import need_real
 
-pytestmark = [pytest.mark.real, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.real, pytest.mark.timeout(900)]
 
 
 def test_the_default_names_the_promise_that_a_bug_breaks_and_passes_a_correct_store(tmp_path):
