@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import functools
 import json
 import signal
 from pathlib import Path
@@ -159,7 +160,8 @@ def test_the_events_are_passed_on_and_printed_only_on_request():
     assert proof in events
     Path("first.json").write_text(timeline.json())
     line = f" s  proved    {proof.text}"
-    assert line in command("--replay=first.json", "--verbose") and line not in command("--replay=first.json")
+    replay = functools.partial(command, "--replay=first.json", status=exits.INCONCLUSIVE)  # the nodes are simulated
+    assert line in replay("--verbose") and line not in replay()
 
 
 def test_the_namespace_of_manifests_is_that_of_a_workloads_members():
@@ -185,7 +187,9 @@ def test_a_workflow_is_watched_during_its_last_pause(options, duration_s):
 
 def test_a_leader_beside_manifests_causes_a_warning():
     Path("faults.yaml").write_text(json.dumps(manifest("PodChaos", "action: pod-kill, mode: one")))
-    assert "--leader has no effect" in command("-f", "faults.yaml", "-n", "data", "--leader=role=primary")
+    assert "--leader has no effect" in command(
+        "-f", "faults.yaml", "-n", "data", "--leader=role=primary", status=exits.INCONCLUSIVE
+    )
 
 
 @pytest.mark.parametrize(
