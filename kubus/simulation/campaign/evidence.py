@@ -26,6 +26,7 @@ class SeedObservations(NamedTuple):
     passed_checks: int
     log: Sequence[LogLine]
     unfinished: Sequence[str] = ()  # the reconciles that have outlasted the run
+    scope: str = ""  # what else the run has covered
 
 
 def judge_seed(observed: SeedObservations, violation: Violation | None) -> Verdict:
@@ -76,4 +77,4 @@ def _evidence(observed: SeedObservations) -> Evidence:
         work.append(f"met the checks {counted(observed.passed_checks, 'time')}")
     faults = None if observed.strikes is None else tuple(strike.text for strike in struck)
     name = " and ".join(subject.role for subject in subjects) or "the cluster"
-    return Evidence(name, tuple(work), faults)
+    return Evidence(name, tuple(work), faults, observed.scope)

@@ -70,7 +70,7 @@ class MembershipRun:
         strikes = None if self._options.kept_faults == [] else list(self.strikes.values())
         note = f"{counted(len(self._ledger.history) - 1, 'change')} of the membership"
         cluster, changes = self._cluster, len(self._keys.acknowledged) + len(self._cluster.feed.changes)
-        return SeedObservations((), strikes, changes, cluster.now_s, 0, cluster.world.log, [note])
+        return SeedObservations((), strikes, changes, cluster.now_s, 0, cluster.world.log, scope=note)
 
     async def _run(self) -> None:
         await self._demand_healthy_members()
