@@ -95,7 +95,8 @@ class ClusterManager:
 
     def pytest_collection_finish(self, session: pytest.Session) -> None:
         """Refuse before any test runs. A worker reports the refusal for each test instead."""
-        if any(map(uses_cluster, session.items)) and not (self._config.option.collectonly or options.is_worker()):
+        is_worker = hasattr(self._config, "workerinput")
+        if any(map(uses_cluster, session.items)) and not (self._config.option.collectonly or is_worker):
             self._redirect_clients()
             self._redirection.undo()
 
