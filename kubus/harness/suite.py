@@ -21,7 +21,7 @@ from subprocess import DEVNULL, PIPE, STDOUT, Popen
 
 import kubus.configs
 from kubus.cluster import exits
-from kubus.cluster.redirection.redirection import Launch, Redirection, Scope
+from kubus.cluster.redirection.redirection import Launch, Redirection, Scope, recover_homes
 from kubus.cluster.redirection.variables import users_search_path
 from kubus.harness.cluster_usage import ClusterUsage
 from kubus.harness.guardian import PYTHON_MODULE, Guardian
@@ -37,10 +37,11 @@ KEPT_MARKER = "kept"  # a file, because the process that keeps a cluster may not
 REPORT_TIMEOUT_S = 120.0  # a suite may have broken the API server, and its cluster must still be removed
 USED_MARKER = "used"  # the suite has tested on a cluster that pytest has started for it
 ARTIFACTS_VARIABLE = "KUBUS_SUITE_ARTIFACTS"  # the directory of `kubus run --artifacts`
-USER_NAMESPACE_HINT = (
-    "Your kubeconfigs were hidden in a user namespace, in which sudo and further clusters with real nodes do not work. "
-    "If the suite needs those, pass {}."
-)
+# In a user namespace, the real sudo would only complain about the owner of its files.
+SUDO_SCRIPT = """#!/bin/sh
+echo 'kubus: sudo cannot work while your kubeconfigs are hidden; to accept the risk, set KUBUS_HIDE_KUBECONFIGS=0' >&2
+exit 1
+"""
 UNUSED_REASON = "the suite sent no request to its temporary cluster, so it has tested another cluster or none"
 
 
@@ -125,7 +126,7 @@ class SuiteCluster:
         environment = dict(launch.environment)
         environment["KUBECACHEDIR"] = str(self.scratch_dir / "cache")  # kubectl would keep a cache for each port
         environment[SUITE_VARIABLE] = environment["KUBUS_DATA_DIR"] = str(self.data_dir)
-        environment["PATH"] = self._link_programs(users_search_path(environment))
+        environment["PATH"] = self._link_programs(users_search_path(environment), is_hidden=bool(launch.enter))
         return Launch(environment, launch.enter)
 
     def describe_problems(self) -> str:
@@ -162,7 +163,7 @@ class SuiteCluster:
         self._guardian.close()  # not after an interruption, so that the guardian finishes the work
         return error
 
-    def _link_programs(self, search_path: str) -> str:
+    def _link_programs(self, search_path: str, *, is_hidden: bool) -> str:
         """Add this kubus and its kind to a PATH, and the extra's kubectl if it has none, but not their python."""
         links = self.scratch_dir / "bin"
         links.mkdir()
@@ -171,6 +172,9 @@ class SuiteCluster:
                 (links / name).symlink_to(program)
         (links / "kind").write_bytes(script())
         (links / "kind").chmod(0o755)
+        if is_hidden and os.geteuid() and shutil.which("sudo", path=search_path):
+            (links / "sudo").write_text(SUDO_SCRIPT)
+            (links / "sudo").chmod(0o755)
         return os.pathsep.join([str(links), search_path])
 
     @contextlib.contextmanager
@@ -246,4 +250,5 @@ def _remove_directory(directory: Path) -> None:
 
 if __name__ == "__main__":  # the guardian's command
     _purge(Path(sys.argv[1]))
+    recover_homes(Path(sys.argv[2]))
     _remove_directory(Path(sys.argv[2]))

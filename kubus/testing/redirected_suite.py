@@ -15,7 +15,6 @@ from kubus.cluster.redirection.redirection import HIDING_VARIABLE, Launch, Other
 from kubus.harness.suite import (
     DEFAULT_CONFIG,
     UNUSED_REASON,
-    USER_NAMESPACE_HINT,
     StartError,
     SuiteCluster,
     describe_doubts,
@@ -44,7 +43,7 @@ class RedirectedSuite:
         self.nodes = ""
         self.notices: list[str] = []
         self._stored_paths: list[str] = []  # what plugins may have stored before this process was redirected
-        self._is_used_by_worker = self._has_passed_test = False
+        self._is_used_by_worker = False
         self._conflicts: list[str] = []
         self._last_lines: list[str] = []
         handover, run = restart.take_handover(), surrounding_run()
@@ -73,9 +72,6 @@ class RedirectedSuite:
     def pytest_configure(self, config: pytest.Config) -> None:
         for path in self._stored_paths:
             process_redirection.replace_stored_path(config, path, str(self.cluster.kubeconfig))
-
-    def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
-        self._has_passed_test |= report.when == "call" and report.passed
 
     @pytest.hookimpl(optionalhook=True)
     def pytest_testnodedown(self, node: Any) -> None:
@@ -110,7 +106,7 @@ class RedirectedSuite:
     def _is_selection_of_unit_tests(self) -> bool:
         """The config key applies to every run of a project, so it does not say that these tests need a cluster."""
         is_selection = any(options.option(self._config, name) for name in SELECTING_OPTIONS)
-        return is_selection and self._has_passed_test and not options.option(self._config, "kubus")
+        return is_selection and not options.option(self._config, "kubus")
 
     def _refuse_named_kubeconfigs(self) -> None:
         """Plugins such as kubetest read $KUBECONFIG when they are loaded."""
@@ -142,8 +138,6 @@ class RedirectedSuite:
         try:
             environment, enter = self._redirect(scope, options.hides_kubeconfigs(config))
             status = restart.run_again(config, environment, enter, {"nodes": self.nodes, "notices": self.notices})
-            if status == pytest.ExitCode.TESTS_FAILED and enter and os.geteuid():
-                self._last_lines.append(USER_NAMESPACE_HINT.format("--kubus-no-hide-kubeconfigs"))
         except OSError as error:
             raise pytest.UsageError(f"--kubus: {error}") from error
         finally:

@@ -32,6 +32,7 @@ class Reporter:
         self._config, self._clusters, self._suite = config, clusters, suite
         self._printed = {""}
         self._failures = 0
+        self._has_run_test = self._has_skipped_test = False
         self._summary: list[str] = []
 
     @pytest.hookimpl(trylast=True)
@@ -67,10 +68,22 @@ class Reporter:
             report.sections.append(("the cluster", "\n\n".join(filter(None, parts))))
 
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
+        is_skipped = report.skipped and not hasattr(report, "wasxfail")
+        self._has_skipped_test |= is_skipped
+        self._has_run_test |= report.when == "call" and not is_skipped
         self._summary += getattr(report, "kubus_summary", ())
         nodes = getattr(report, "kubus_nodes", "")
         if nodes not in self._printed and self._config.getoption("verbose", 0) >= 0:
             self._summary.append(f"the tests ran on {nodes}")
+
+    def pytest_sessionfinish(self, session: pytest.Session) -> None:
+        """The fixtures' own requests would otherwise make the run look as if it had used its cluster."""
+        is_idle = self._has_skipped_test and not self._has_run_test and not hasattr(self._config, "workerinput")
+        if is_idle and self._clusters.is_attached and not session.exitstatus:
+            from kubus.cluster import exits
+
+            session.exitstatus = exits.INCONCLUSIVE
+            self._summary.append("inconclusive: every test was skipped")
 
     def pytest_terminal_summary(self) -> None:
         for line in self._summary:

@@ -41,7 +41,7 @@ class ClusterManager:
         self.kubernetes_version: str | None = None
         self.nodes = ""  # the description of the cluster's nodes
         self._redirection = FixtureRedirection(config)
-        self._is_shared = self._is_attached = suite is not None
+        self._is_shared = self.is_attached = suite is not None
         self._needs_reset = False  # a test with `kubus_cluster` has run since the last reset
         self._is_in_test = False  # such a test is running
         self._is_ending = False  # no further reset is wanted
@@ -55,7 +55,7 @@ class ClusterManager:
 
     def begin_session(self, kubernetes_version: str | None) -> None:
         self.kubernetes_version = kubernetes_version
-        self._is_shared = self._is_attached = self.running_data_dir is not None
+        self._is_shared = self.is_attached = self.running_data_dir is not None
 
     @cached_property
     def running_data_dir(self) -> Path | None:
@@ -86,10 +86,10 @@ class ClusterManager:
         return cluster
 
     def stop_cluster(self) -> None:
-        if self._is_attached:  # its wider fixtures may be torn down later
+        if self.is_attached:  # its wider fixtures may be torn down later
             self._allow_lasting_changes()
         cluster, self.cluster = self.cluster, None
-        self._is_shared, self._needs_reset, self._reset_error = self._is_attached, False, ""
+        self._is_shared, self._needs_reset, self._reset_error = self.is_attached, False, ""
         if cluster is not None:
             cluster.end()
 
@@ -109,8 +109,11 @@ class ClusterManager:
     def pytest_runtest_setup(self, item: pytest.Item) -> None:
         self._item, self._is_in_test, self._is_ending = item, False, False
         if uses_cluster(item):
-            self._redirect_clients()
-        if not uses_cluster(item, FIXTURE_NAME) and (self._is_attached or uses_cluster(item)):
+            try:
+                self._redirect_clients()
+            except pytest.UsageError as error:
+                raise pytest.fail.Exception(str(error), pytrace=False) from None
+        if not uses_cluster(item, FIXTURE_NAME) and (self.is_attached or uses_cluster(item)):
             self._allow_lasting_changes()
 
     @pytest.hookimpl(hookwrapper=True)
@@ -138,7 +141,7 @@ class ClusterManager:
     def pytest_runtest_teardown(self, item: pytest.Item, nextitem: pytest.Item | None) -> None:
         self._is_in_test = False
         # `kubus run` examines its cluster after a failure, and may keep it.
-        is_needed = self._suite.cluster.is_kept if self._suite else self._is_attached and item.session.testsfailed > 0
+        is_needed = self._suite.cluster.is_kept if self._suite else self.is_attached and item.session.testsfailed > 0
         self._is_ending = nextitem is None and is_needed
 
     @pytest.hookimpl(tryfirst=True)

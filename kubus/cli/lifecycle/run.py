@@ -113,7 +113,7 @@ def _run_suite(
     cluster: "SuiteCluster", words: Sequence[str], artifacts: Path | None, *, keep: bool, hides: bool | None
 ) -> int:
     from kubus.cluster.redirection.redirection import OtherClusterError, Scope
-    from kubus.harness.suite import ARTIFACTS_VARIABLE, USER_NAMESPACE_HINT
+    from kubus.harness.suite import ARTIFACTS_VARIABLE
     from kubus.harness.suite_command import run_command
 
     with exit_on_error(OtherClusterError, OSError):
@@ -128,8 +128,6 @@ def _run_suite(
     click.get_current_context().meta[SIGNAL_EXIT_KEY].number = fatal_signal
     if status and signal.SIGINT not in signals:  # SIGTERM often means that a hanging suite has run out of time
         _report(f"{words[0]} exited with status {status}. `kubus problems` reports:\n{cluster.describe_problems()}")
-        if enter and os.geteuid():
-            _report(USER_NAMESPACE_HINT.format("--no-hide-kubeconfigs"))
         if keep and not signals & {signal.SIGTERM, signal.SIGHUP}:
             _report(cluster.keep())
     return status

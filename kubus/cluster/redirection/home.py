@@ -1,5 +1,6 @@
 """A stand-in for the user's home directory, which has a link to each of its entries except `.kube`."""
 
+import itertools
 import os
 import shutil
 from pathlib import Path
@@ -14,10 +15,19 @@ def create_stand_in(home: Path, stand_in: Path, kubeconfig: Path) -> None:
     (stand_in / ".kube/config").symlink_to(kubeconfig)
 
 
-def move_new_entries(stand_in: Path, home: Path) -> None:
-    """Keep what a program has created, such as a report or Go's module cache, as it would be kept in the real home."""
-    if os.path.isdir(stand_in) and os.access(home, os.W_OK):
-        for entry in stand_in.iterdir():
-            is_own_link = entry.is_symlink() and entry.readlink() == home / entry.name
-            if not (is_own_link or entry.name == ".kube" or os.path.lexists(home / entry.name)):
-                shutil.move(entry, home / entry.name)
+def keep_changes(stand_in: Path, home: Path) -> list[str]:
+    """Move what a program has put into the stand-in to the real home. Return messages for the user. Raises OSError.
+
+    An entry that it has replaced is set aside, because the program may have moved only the link to it elsewhere.
+    """
+    messages = []
+    for entry in sorted(stand_in.iterdir()) if os.path.isdir(stand_in) and os.access(home, os.W_OK) else ():
+        target = home / entry.name
+        if entry.name == ".kube" or (entry.is_symlink() and entry.readlink() == target):
+            continue
+        if os.path.lexists(target):
+            names = (target.with_name(f"{target.name}.replaced-{number}") for number in itertools.count(1))
+            aside = target.rename(next(name for name in names if not os.path.lexists(name)))
+            messages.append(f"{target} was replaced during the test, and its former content is in {aside}")
+        shutil.move(entry, target)
+    return messages

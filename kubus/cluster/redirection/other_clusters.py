@@ -69,23 +69,23 @@ def lead_elsewhere(paths: Iterable[Path], own: Path) -> bool:
     return False
 
 
-def describe_remote_selection(paths: Sequence[Path], own: Path) -> str:
-    """Describe the cluster that a client selects from this list of files, or return "" unless that is a remote one."""
+def find_remote_selection(paths: Sequence[Path], own: Path) -> tuple[str, Path | None] | None:
+    """If a client selects a remote cluster from this list of files, return its description and the selecting file."""
     documents = {path: _read(path) for path in paths if _is_readable(path) and path.resolve() != own.resolve()}
     contexts: dict[str, str] = {}
     servers: dict[str, str] = {}
     current, source = "", None
     for path, document in reversed(documents.items()):  # the first file that has a value wins
         if document is None:  # a client may be more lenient
-            return f"the cluster of {path}, which Kubus cannot parse"
+            return f"the cluster of {path}, which Kubus cannot parse", path
         contexts |= {each["name"]: str(each["context"].get("cluster")) for each in document.get("contexts") or ()}
         servers |= _servers(document)
         if document.get("current-context"):
             current, source = str(document["current-context"]), path
     server = servers.get(contexts.get(current, ""), "")
     if not server or _is_local(server) or server in _own_servers(own):
-        return ""
-    return f"the current context {current!r} of {source}"
+        return None
+    return f"the current context {current!r} of {source}", source
 
 
 def _is_local(server: str) -> bool:

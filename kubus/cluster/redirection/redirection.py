@@ -9,10 +9,12 @@ import enum
 import functools
 import json
 import os
+import shlex
 import shutil
+import sys
 import tempfile
 import weakref
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Mapping
 from contextlib import ExitStack
 from pathlib import Path
 from typing import NamedTuple
@@ -23,6 +25,7 @@ from kubus.runtime.supervisor.datadir import default_data_dir
 from kubus.runtime.system import deletion, outside_commands
 
 HIDING_VARIABLE = "KUBUS_HIDE_KUBECONFIGS"
+PREFIX, STAND_IN = "kubus-redirection-", "home"  # of the temporary directory, and the entry for $HOME in it
 NO_CLUSTER = "no-cluster-has-started"
 UNREACHABLE_KUBECONFIG = {
     "apiVersion": "v1",
@@ -112,21 +115,20 @@ class Redirection:
                 self._covers = covers
                 self._variables |= self._cleanup.enter_context(outside_commands.serving(data_dir, self._directory))
                 return
-        if cluster := next(filter(None, _describe_reachable_clusters(self.kubeconfig, scope)), ""):
-            raise OtherClusterError(_explain_refusal(cluster, scope))
+        _refuse_reachable_clusters(self.kubeconfig, scope)
         if homes and (
             always or other_clusters.lead_elsewhere(other_clusters.kubeconfigs_in(homes[0]), self.kubeconfig)
         ):
-            stand_in = self._directory / "home"
+            stand_in = self._directory / STAND_IN
             home.create_stand_in(homes[0], stand_in, self.kubeconfig)
-            self._cleanup.callback(home.move_new_entries, stand_in, homes[0])
+            self._cleanup.callback(_keep_changes, stand_in, homes[0])
             # A cluster that the program creates must not record a path that leads through the stand-in.
             self._variables |= {"HOME": str(stand_in), "KUBUS_DATA_HOME": str(default_data_dir().parent)}
 
     @functools.cached_property
     def _directory(self) -> Path:
-        directory = Path(tempfile.mkdtemp(prefix="kubus-redirection-", dir=self._parent))
-        self._cleanup.callback(deletion.remove_tree, directory, inside=directory.parent)
+        directory = Path(tempfile.mkdtemp(prefix=PREFIX, dir=self._parent))
+        self._cleanup.push(functools.partial(_remove_unless_failed, directory))
         return directory
 
     @functools.cached_property
@@ -147,9 +149,26 @@ def lasting_redirection(data_dir: Path | None, scope: Scope, hides: bool | None 
     return _lasting[key]
 
 
+def recover_homes(parent: Path) -> None:
+    """Keep what programs have put into their $HOME, after the process that had the redirections was killed."""
+    for stand_in in parent.glob(f"{PREFIX}*/{STAND_IN}"):
+        _keep_changes(stand_in, other_clusters.home_directories(os.environ)[0])
+
+
+def _keep_changes(stand_in: Path, real_home: Path) -> None:
+    for message in home.keep_changes(stand_in, real_home):
+        print(f"kubus: {message}", file=sys.stderr)
+
+
 def _close_in_owner(pid: int, cleanup: ExitStack) -> None:
     if os.getpid() == pid:
         cleanup.close()
+
+
+def _remove_unless_failed(directory: Path, error_type: object, *_: object) -> None:
+    """After an error, the stand-in for $HOME may still have the user's files."""
+    if error_type is None:
+        deletion.remove_tree(directory, inside=directory.parent)
 
 
 def _read_hiding_variable() -> bool | None:
@@ -164,22 +183,28 @@ def _create_mount_points(homes: list[Path]) -> None:
             (each / ".kube").mkdir(0o700, exist_ok=True)
 
 
-def _describe_reachable_clusters(own: Path, scope: Scope) -> Iterator[str]:
-    """Yield the remote clusters that neither the variables nor a stand-in for $HOME keep from a client, or ""."""
+def _refuse_reachable_clusters(own: Path, scope: Scope) -> None:
+    """Raise OtherClusterError if neither the variables nor a stand-in for $HOME keep a client from a remote cluster."""
     lists = [[Path(path)] for path in other_clusters.SYSTEM_KUBECONFIGS]
     lists += ([each / ".kube/config"] for each in other_clusters.account_homes(os.environ))
     if scope is Scope.PROCESS:
         lists += [[Path.home() / ".kube/config"], *variables.named_kubeconfigs(os.environ).values()]
         if other_clusters.has_service_account() and os.environ.get("KUBERNETES_SERVICE_HOST"):
-            yield "the cluster in which this Pod runs"
+            raise OtherClusterError(_explain_refusal("the cluster in which this Pod runs", None, scope))
     for paths in lists:
-        yield other_clusters.describe_remote_selection(paths, own)
+        if selection := other_clusters.find_remote_selection(paths, own):
+            raise OtherClusterError(_explain_refusal(*selection, scope))
 
 
-def _explain_refusal(cluster: str, scope: Scope) -> str:
-    remedies = ["Select a local context, or none with `kubectl config unset current-context`."]
+def _explain_refusal(cluster: str, kubeconfig: Path | None, scope: Scope) -> str:
+    remedies = []
+    if kubeconfig:
+        unset = f"`kubectl config unset current-context --kubeconfig {shlex.quote(str(kubeconfig))}`"
+        remedies.append(f"Select a local context, or none with {unset}.")
     if scope is not Scope.COMMAND:
-        remedies.append("Start the program with `kubus run`, which can hide your kubeconfigs on Linux.")
+        remedies.append(
+            "If this machine lets you create namespaces, use `kubus run`, or `pytest --kubus` without xdist."
+        )
     remedies.append(f"Accept the risk with {HIDING_VARIABLE}=0.")
     problem = f"your code could reach a remote cluster by accident: {cluster}"
     listed = "".join(f"\n- {remedy}" for remedy in remedies)

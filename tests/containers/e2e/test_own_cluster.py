@@ -1,6 +1,7 @@
 """A suite reaches its temporary cluster and not the developer's, or it does not pass."""
 
 import shutil
+import signal
 from pathlib import Path
 
 import pytest
@@ -9,6 +10,7 @@ from tests.containers.e2e import mock_cluster, user_project
 from tests.containers.e2e.logins import login_for
 from tests.containers.e2e.user_project import IN_POD, PYTEST, RUN, Project
 from tests.support.pages import examples
+from tests.support.polling import eventually
 from tests.support.real_tier import need_real
 
 pytestmark = [pytest.mark.processes, pytest.mark.timeout(600)]
@@ -18,7 +20,7 @@ project = user_project.project  # a fixture
 MOCK = f"python {mock_cluster.__file__}"
 UNUSED = "the suite sent no request to its temporary cluster"
 FIXED_PATH = 'env -i HOME="$HOME" PATH="$PATH" kubectl get --raw /version'
-UNIT_TESTS = "import os, pytest\ndef test_passing(): pass\ndef test_skipped(): pytest.skip()\n"
+UNIT_TESTS = "import os, pytest\ndef test_passing(): pass\ndef test_skipped(kubus_cluster): pytest.skip()\n"
 EARLY_PLUGIN = """
 import os
 
@@ -48,7 +50,6 @@ def last_line(project: Project, line: str, status: int = 0) -> str:
         (f"{RUN} --no-hide-kubeconfigs --artifacts saved suite", 1),
         (f"{PYTEST} --kubus --kubus-no-hide-kubeconfigs --kubus-artifacts=saved", 1),  # Kubus' examination is no use
         (f"{PYTEST} --kubus -p xdist -n1 -k passing", 7),
-        (f"{PYTEST} -o kubus=true -k skipped", 7),
     ],
 )
 def test_a_suite_that_has_not_used_its_cluster_does_not_pass(project: Project, line: str, status: int):
@@ -57,6 +58,12 @@ def test_a_suite_that_has_not_used_its_cluster_does_not_pass(project: Project, l
     verdict = "inconclusive: " if status == 7 else ""
     assert last_line(project, f"{MOCK} {line}", status).startswith(f"kubus: {verdict}{UNUSED}")
     assert bool((project.directory / "requests").read_text()) == ("no-hide" in line)
+
+
+@pytest.mark.parametrize("line", [f"{PYTEST} -o kubus=true -k skipped", f"{RUN} {PYTEST} -k skipped"])
+def test_a_suite_whose_tests_have_all_skipped_themselves_does_not_pass(project: Project, line: str):
+    project.write("test_it.py", UNIT_TESTS)
+    assert "inconclusive: every test was skipped" in project.run(line, 7)[0]
 
 
 def test_a_selection_of_unit_tests_passes_under_the_config_key(project: Project):
@@ -217,9 +224,12 @@ def test_each_worker_finds_its_own_cluster_at_the_fixed_path(project: Project):
 def test_without_namespaces_the_suite_gets_another_home(project: Project):
     need_real()
     project.write("limited", '#!/bin/sh -e\necho 0 >/proc/sys/user/max_mnt_namespaces\nexec "$@"')
-    project.write("suite", f'#!/bin/sh -ex\nrecord; {FIXED_PATH}; [ "$HOME" != "$PWD" ]; cp ~/limited ~/report')
+    project.write(
+        "suite", f'#!/bin/sh -ex\nrecord; {FIXED_PATH}; [ "$HOME" != "$PWD" ]; cp ~/limited ~/report; kill -9 $PPID'
+    )
     prefix = "unshare --user --map-root-user limited"  # the limit applies only in that user namespace
-    project.run(f"{prefix} {MOCK} {RUN} suite")
+    project.run(f"{prefix} {MOCK} {RUN} suite", 256 - signal.SIGKILL)
+    eventually(lambda: not project.leftovers(), "the cluster is removed", 120)
     assert (project.directory / "requests").read_text() == "" and (project.directory / "report").is_file()
 
 
@@ -227,6 +237,7 @@ def test_without_namespaces_the_suite_gets_another_home(project: Project):
 @pytest.mark.parametrize("kind", [pytest.param("native", marks=pytest.mark.long), "rootless"])
 def test_a_suite_with_hidden_kubeconfigs_builds_an_image(kind: str):
     suite = f"""[ $(id -u) = $USER_ID ]; {FIXED_PATH}
+    [ $USER_ID = 0 ] || sudo true 2>&1 | grep KUBUS_HIDE_KUBECONFIGS=0
     mkdir app; printf 'FROM kubus.local/toolbox\\nRUN echo built >/file' >app/Dockerfile
     kubus image build app app:test | grep app:test
     if kubus image build app app:test --target missing; then exit 1; fi
@@ -234,6 +245,7 @@ def test_a_suite_with_hidden_kubeconfigs_builds_an_image(kind: str):
     kubectl wait pod/app --for jsonpath=.status.phase=Succeeded --timeout 120s"""
     with login_for(kind) as terminal:
         (terminal.folder / "suite").write_text(suite)
+        terminal.type("ln -s /bin/true sudo; export PATH=$PWD:$PATH")
         shutil.copy(Path(mock_cluster.__file__), terminal.folder)
         run = "kubus run -- sh -ex suite"
         terminal.type(f"USER_ID=$(id -u) python mock_cluster.py {run} && [ ! -s requests ]", 300)

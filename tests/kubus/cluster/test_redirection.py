@@ -101,13 +101,28 @@ def test_the_stand_in_for_the_home_lacks_only_the_kubeconfigs(home: Path, data_d
     assert not stand_in.exists() and (home / ".kube/config").exists()
 
 
+def test_nothing_is_lost_if_a_program_replaces_an_entry_of_its_home(home: Path, data_dir: Path, capsys):
+    write_kubeconfig(home / ".kube/config", LOCAL)
+    (home / "backup").mkdir()
+    for name, text in {"db": "old", "backup/db": "only copy", "db.replaced-1": "older"}.items():
+        (home / name).write_text(text)
+    redirection = Redirection(data_dir, Scope.ENVIRONMENT)
+    stand_in = Path(redirection.launch().environment["HOME"])
+    (stand_in / "backup/db").replace(stand_in / "db")
+    redirection.close()
+    assert [path.read_text() for path in sorted(home.glob("db*"))] == ["only copy", "older", "old"]
+    assert f"{home}/db.replaced-2" in capsys.readouterr().err
+
+
 @pytest.mark.parametrize("scope", Scope)
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
 def test_a_remote_cluster_that_cannot_be_hidden_is_refused(home: Path, data_dir: Path, scope, encoding, monkeypatch):
     monkeypatch.setattr(namespace, "can_enter", lambda covers: False)
     write_kubeconfig(path := home / ".kube/config", REMOTE)
     path.write_text(path.read_text(), encoding)
-    with pytest.raises(OtherClusterError, match=f"(?s){path}.*unset current-context.*KUBUS_HIDE_KUBECONFIGS=0"):
+    with pytest.raises(
+        OtherClusterError, match=f"(?s){path}.*unset current-context --kubeconfig {path}.*KUBUS_HIDE_KUBECONFIGS=0"
+    ):
         Redirection(data_dir, scope)
     monkeypatch.setenv("KUBUS_HIDE_KUBECONFIGS", "0")
     assert Redirection(data_dir, scope).launch().environment["HOME"] == str(home)
