@@ -9,7 +9,7 @@ from kubus.chaos.checks.starvation import application_delays
 from kubus.chaos.faults import Disrupt, PodFault
 from kubus.chaos.web.advice import advise
 from kubus.chaos.web.causes import Cause, Hazard, explain, was_killed
-from kubus.chaos.web.records import TIMED_OUT, UNSENT, HttpRequest, TrafficRecord
+from kubus.chaos.web.records import TIMED_OUT, UNSENT, HttpRequest, PodLife, TrafficRecord
 from kubus.chaos.web.traffic import MIN_RATE, Traffic
 from kubus.verdict import counted
 
@@ -68,6 +68,8 @@ def account_for_traffic(timeline: Observations) -> Account:
     if not any(failed) and _exceeds(lasting, last, allowed + LASTING_ERROR_PERCENT):
         text = f"{len(lasting)} of {len(last)} requests still failed at the end ({_count_errors(lasting)})"
         failed = application_delays(timeline, [text])
+    if not any(failed) and 0 < len(_deleted_pods(record)) == _count_idle_deleted_pods(record):
+        doubts.append("no deleted Pod had answered a request, so no shutdown was tested")
     answered = [each.end_s - each.start_s for each in sent if not each.error]
     work = f"answered {len(answered):,} of {len(sent):,} requests (slowest {max(answered, default=0):.2f} s)"
     notes = () if failed.failures else tuple(_notes(record, lag_s))
@@ -140,15 +142,24 @@ def _notes_on_pods(record: TrafficRecord) -> Iterator[str]:
             f"in {counted(count, 'Pod')}, the container {container} did not exit on SIGTERM (or its stop signal) "
             "and was killed, which can cut off slower requests"
         )
-    deleted = [pod for pod in record.pods if pod.deleted_s is not None and pod.deleted_s >= 0]
-    if not deleted:
+    if not (deleted := _deleted_pods(record)):
         yield "no Pod was deleted"
+    if idle := _count_idle_deleted_pods(record):
+        yield f"{idle} of {counted(len(deleted), 'deleted Pod')} had answered no request"
     peers = Counter(each.peer for each in record.requests if each.peer and not each.error)
-    if record.is_direct and peers:
-        if idle := sum(peers.keys().isdisjoint(pod.ips) for pod in deleted):
-            yield f"{idle} of {counted(len(deleted), 'deleted Pod')} had answered no request"
-        if foreign := peers.total() - sum(peers[ip] for ip in {ip for pod in record.pods for ip in pod.ips}):
-            yield f"other Pods of the Service answered {counted(foreign, 'request')}"
+    foreign = peers.total() - sum(peers[ip] for ip in {ip for pod in record.pods for ip in pod.ips})
+    if record.is_direct and foreign:
+        yield f"other Pods of the Service answered {counted(foreign, 'request')}"
+
+
+def _deleted_pods(record: TrafficRecord) -> list[PodLife]:
+    return [pod for pod in record.pods if pod.deleted_s is not None and pod.deleted_s >= 0]
+
+
+def _count_idle_deleted_pods(record: TrafficRecord) -> int:
+    """A proxy or a frontend hides which Pod has answered."""
+    peers = {each.peer for each in record.requests if each.peer and not each.error}
+    return sum(peers.isdisjoint(pod.ips) for pod in _deleted_pods(record)) if record.is_direct and peers else 0
 
 
 def _name_steps(timeline: Observations, dropped: Explained) -> str:

@@ -221,8 +221,7 @@ def test_any_error_of_a_frontend_can_come_from_a_stopped_pod():
     [
         (old(15, 40.1, 40.2, 25, 137), {}, "in 1 Pod, the container web did not exit on SIGTERM"),
         (old(), {"is_redirected": True}, "all answers were redirects"),
-        (old(), {"peer": "new-ip"}, "1 of 1 deleted Pod had answered no request"),
-        (old(), {"peer": "canary-ip"}, "other Pods of the Service answered 500 requests"),
+        (NEW, {"peer": "canary-ip"}, "other Pods of the Service answered 500 requests"),
         (NEW, {}, "no Pod was deleted"),
     ],
 )
@@ -230,6 +229,13 @@ def test_a_pass_says_what_weakens_it(pod, changes, note):
     text = verdict([pod, NEW], answered=[replace(each, **changes) for each in ANSWERED])
     assert text.startswith("passed") and note in text
     assert verdict([old(), NEW], answered=[replace(each, peer="old-ip") for each in ANSWERED]).endswith("lag of 2 s")
+
+
+def test_a_shutdown_is_tested_only_by_a_pod_that_has_answered():
+    answered = [replace(each, peer="new-ip") for each in ANSWERED]
+    assert verdict([old(), NEW], answered=answered).startswith("inconclusive: no deleted Pod had answered a request")
+    text = verdict([old(), old(ips=NEW.ips), NEW], answered=answered)
+    assert text.startswith("passed") and "1 of 2 deleted Pods had answered no request" in text
 
 
 @pytest.mark.parametrize(
