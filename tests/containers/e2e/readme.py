@@ -35,7 +35,7 @@ NOT_RUN = (
 OUTPUTS = {
     "kubus kubectl exec": (r"(?m)^hello$", 1),
     "python restart.py": (r"state@m1 serving\nstill here", 1),
-    "kubus chaos": (r"passed: ", 1),
+    "kubus chaos": (r"passed: .*\s*\Z", 1),
     "kubus ui": (r"(?s)http://127\.0\.0\.1:.*", 1),
     "kubectl -n web get pods": (r" 2/2 +Running ", 3),
     "kubus shell curl": (r"Hello from web-", 1),
