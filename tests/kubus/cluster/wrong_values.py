@@ -41,7 +41,7 @@ NOT_NAMES = {  # no command writes to or deletes a path that is built from these
     *("method", "namespace", "number", "pods", "probe", "replay", "secrets", "service_account", "target"),
     *("timeout", "topic", "controllers", "words", "image", "node_lists", "otlp", "peers", "checks", "node_image"),
     *("targets", "leader", "fault_duration", "workload", "write", "read", "members", "routes", "setup", "read_check"),
-    *("actions", "url", "headers", "request_method", "request_body", "size", "overrides"),
+    *("actions", "url", "headers", "request_method", "request_body", "size", "overrides", "waive"),
 }
 # Values of the parameters that a run does not vary, where the default is missing or would not end.
 OTHER_VALUES = {
