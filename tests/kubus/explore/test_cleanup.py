@@ -47,13 +47,16 @@ class KilledAtOnce(subprocess.Popen):
 
 subprocess.Popen, SLEEP, here = KilledAtOnce, "exec sleep 60", Path.cwd()
 (here / "admin").mkdir()
-cluster = Fake(data_dir=here, environment=lambda: None, _async=Fake(_enter_network=[]))
+(here / "kubeconfig").touch()
+cluster = Fake(data_dir=here, _async=Fake(_enter_network=[]))
+redirection = scenario.redirect(cluster)
 pod = {"metadata": {"name": "a", "namespace": "b", "uid": "c"}, "status": {"podIP": "192.0.2.1"}}
 """
 STARTS = {
-    "operator": "operators.OperatorSpec(command=['sh', '-c', SLEEP]).create(cluster).start()",
+    "operator": "operator = operators.OperatorSpec(command=['sh', '-c', SLEEP]).create(cluster)\n"
+    "operator._redirection = redirection; operator.start()",
     "step": "scenario._run_command(Fake(text=SLEEP, directory=here), cluster, threading.Event(), 60)",
-    "server": "pod_servers._Process(Fake(run=SLEEP, port=80, directory=here), pod, here, '')",
+    "server": "pod_servers._Process(Fake(run=SLEEP, port=80, directory=here), pod, here, redirection.launch())",
 }
 
 

@@ -100,7 +100,8 @@ def test_the_step_timeout_limits_how_long_objects_may_change(run):
 @pytest.mark.processes
 def test_the_command_timeout_limits_a_command_of_the_scenario(run, monkeypatch):
     monkeypatch.setattr(FakeTestbed, "_async", SimpleNamespace(_enter_network=()), raising=False)
-    monkeypatch.setattr(FakeTestbed, "environment", lambda self: None, raising=False)
+    monkeypatch.setattr(FakeTestbed, "data_dir", Path.cwd(), raising=False)
+    Path("kubeconfig").touch()
     Path("scenario.yaml").write_text("steps: [{run: sleep 600}]")
     assert "timed out after 0.1 s" in run(write_until_it_works, "--command-timeout=0.1", status=exits.USAGE)[0]
 
