@@ -20,7 +20,7 @@ project = user_project.project  # a fixture
 MOCK = f"python {mock_cluster.__file__}"
 UNUSED = "the suite sent no request to its temporary cluster"
 FIXED_PATH = 'env -i HOME="$HOME" PATH="$PATH" kubectl get --raw /version'
-UNIT_TESTS = "import os, pytest\ndef test_passing(): pass\ndef test_skipped(kubus_cluster): pytest.skip()\n"
+UNIT_TESTS = "import os\ndef test_passing(): pass\n"
 EARLY_PLUGIN = """
 import os
 
@@ -62,7 +62,7 @@ def test_a_suite_that_has_not_used_its_cluster_does_not_pass(project: Project, l
 
 @pytest.mark.parametrize("line", [f"{PYTEST} -o kubus=true -k skipped", f"{RUN} {PYTEST} -k skipped"])
 def test_a_suite_whose_tests_have_all_skipped_themselves_does_not_pass(project: Project, line: str):
-    project.write("test_it.py", UNIT_TESTS)
+    project.write("test_it.py", "import pytest\ndef test_skipped(kubus_cluster): pytest.skip()")
     assert "inconclusive: every test was skipped" in project.run(line, 7)[0]
 
 
