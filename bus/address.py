@@ -88,7 +88,7 @@ def check_plaintext_allowed(endpoint: str) -> None:
 class LiveEndpoints(list[str]):
     """A selection of endpoints that its directory keeps current. The `listeners` are called after each change."""
 
-    def __init__(self, directory: "Directory", select: Callable[[], list[str]]) -> None:
+    def __init__(self, directory: Directory, select: Callable[[], list[str]]) -> None:
         super().__init__(select())
         self.directory, self.select = directory, select
         self.listeners: list[Callable[[], None]] = []

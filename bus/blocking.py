@@ -172,7 +172,7 @@ class BlockingClient:
                 self._run_coroutine(items.aclose())
 
 
-def _run_interruptibly(task: asyncio.Task[Result]) -> Result:
+def _run_interruptibly[Result](task: asyncio.Task[Result]) -> Result:
     """Run a task. The first Ctrl-C cancels it and raises KeyboardInterrupt once it has ended; a second does not wait.
 
     `asyncio.Runner.run` behaves alike, but the `repr` of its handler includes the task's result. The `signal` module

@@ -83,7 +83,7 @@ class Client:
                 sent = True
                 attempt_s = left_s if last or not retry else left_s * ATTEMPT_TIMEOUT_FRACTION
                 response = await self._request_once(connection, message_id, request.method, body, cause, attempt_s)
-            except (Unavailable, DeadlineExceeded, Overloaded):
+            except Unavailable, DeadlineExceeded, Overloaded:
                 if last or (sent and not retry) or deadline - loop.time() <= RETRY_DELAY_S:
                     raise
                 await asyncio.sleep(min(RETRY_DELAY_S * 2**attempt, deadline - loop.time()))
@@ -148,7 +148,7 @@ class Client:
         timeout_s: float = 5.0,
         cause: str = "",
         window_bytes: int = WINDOW_BYTES,
-    ) -> AsyncIterator["Records"]:
+    ) -> AsyncIterator[Records]:
         """Open a stream at the first reachable endpoint. Read its records with `async for`."""
         stream, _ = await self._open_stream(endpoints, request, timeout_s, cause, window_bytes)
         try:
@@ -165,7 +165,7 @@ class Client:
         timeout_s: float = 5.0,
         cause: str = "",
         window_bytes: int = WINDOW_BYTES,
-    ) -> AsyncIterator["Duplex"]:
+    ) -> AsyncIterator[Duplex]:
         """Open a bidirectional stream. The caller reads it with `async for` and writes to it with `send`."""
         if request.input is None:
             raise Refused(f"{request.method} takes no input stream; use request() or stream()")
@@ -293,7 +293,7 @@ def _fail_callback_on_timeout(connection: Connection, message_id: str, callback:
         callback.set_exception(DeadlineExceeded(f"{method}: timed out waiting for a reply from {connection.endpoint}"))
 
 
-def _fail_future_on_timeout(answer: "asyncio.Future[bytes]", method: str, connection: Connection) -> None:
+def _fail_future_on_timeout(answer: asyncio.Future[bytes], method: str, connection: Connection) -> None:
     connection.deliver_received_messages()  # after a long iteration, timers run before the sockets are read
     if not answer.done():
         answer.set_exception(DeadlineExceeded(f"{method}: timed out waiting for a reply from {connection.endpoint}"))

@@ -82,7 +82,7 @@ class Connection:
         finally:
             self._connecting -= 1
 
-    def request(self, message_id: str, header: bytes, body: bytes) -> "asyncio.Future[bytes]":
+    def request(self, message_id: str, header: bytes, body: bytes) -> asyncio.Future[bytes]:
         """Send a request and return a future for the reply body or the error."""
         response: asyncio.Future[bytes] = self._loop.create_future()
         self._send(header, body)

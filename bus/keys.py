@@ -163,7 +163,7 @@ def is_z85_key(text: bytes) -> bool:
         return False
     try:
         return len(z85.decode(text)) == KEY_BYTES
-    except (KeyError, ValueError, struct.error):
+    except KeyError, ValueError, struct.error:
         return False
 
 

@@ -173,7 +173,7 @@ class _FaultyPort:
         on_frames: OnFrames,
         on_up: OnChange,
         on_down: OnChange,
-        on_close: Callable[["_FaultyPort"], None],
+        on_close: Callable[[_FaultyPort], None],
         random: Random,
     ) -> None:
         self.endpoint, self.closed = endpoint, False
@@ -274,7 +274,7 @@ class _FaultyPort:
         if not self._is_cut and not self.closed:
             try:
                 self._port = self._open()
-            except (BusError, zmq.ZMQError):  # the peer's key was revoked, or there is no free file descriptor
+            except BusError, zmq.ZMQError:  # the peer's key was revoked, or there is no free file descriptor
                 self._timer = asyncio.get_running_loop().call_later(HANDSHAKE_RETRY_DELAY_S, self._reset)
 
     def _discard_port(self) -> None:

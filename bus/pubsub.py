@@ -178,7 +178,7 @@ class Subscriber:
     def _on_frames(self, message: list[bytes]) -> None:
         try:
             hint = self._decode_hint(message)
-        except (ProtocolViolation, ValueError, msgpack.UnpackException):
+        except ProtocolViolation, ValueError, msgpack.UnpackException:
             self.violations += 1
             return
         if hint.body is None and not hint.gap:

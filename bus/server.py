@@ -225,7 +225,7 @@ class Server:
         self._port = ports = MultiEndpointPort(self._transport, (self.endpoint, *self.also), self._on_frames)
         self.endpoint, *self.also = ports.endpoints
 
-    def beside(self, endpoint: str, transport: Transport, *, only_role: str | tuple[str, ...] = "") -> "Server":
+    def beside(self, endpoint: str, transport: Transport, *, only_role: str | tuple[str, ...] = "") -> Server:
         """Return a server for the same methods on another endpoint. The caller must start and close it.
 
         With `only_role`, it rejects senders of other roles. This is for an endpoint that only those roles may use.
@@ -401,7 +401,7 @@ class Server:
         kind: type[Request],
         context: Context,
         timer: asyncio.TimerHandle,
-        task: "asyncio.Future[Record]",
+        task: asyncio.Future[Record],
     ) -> None:
         timer.cancel()
         self._in_flight.pop(key, None)

@@ -172,7 +172,7 @@ class _ConnectingPort(_ZmqPort):
             monitor = raw.get_monitor_socket(MONITORED_EVENTS)
             # A blocking client reads no events between its calls. A full queue would block libzmq's only I/O thread.
             monitor.rcvhwm = 0
-        except (BusError, zmq.ZMQError):
+        except BusError, zmq.ZMQError:
             raw.close()
             raise
         self._raw = raw

@@ -6,18 +6,15 @@ thread that decodes the same type during that time crashes the process (msgspec 
 
 import os
 import threading
-from typing import TypeVar
 
 import msgspec
-
-Kind = TypeVar("Kind")
 
 _lock = threading.RLock()
 # A child must inherit neither the held lock nor an incomplete analysis.
 os.register_at_fork(before=_lock.acquire, after_in_parent=_lock.release, after_in_child=_lock.release)
 
 
-def prepared(kind: Kind) -> Kind:
+def prepared[Kind](kind: Kind) -> Kind:
     """Return a type after msgspec has analyzed it. Wrap each struct type that a function passes to msgspec."""
     with _lock:
         msgspec.msgpack.Decoder(kind)

@@ -13,16 +13,13 @@ import sys
 from collections.abc import Callable, Coroutine, Iterable
 from contextlib import suppress
 from types import FrameType
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 MAX_OPEN_DUTIES = 100  # a verdict keeps its timeline alive, so a long-running script forgets the earlier ones
 # Reading one of these attributes of a verdict, timeline or report checks its outcome.
 OUTCOME_ATTRIBUTES = frozenset({"passed", "outcome", "reasons", "exit_status", "held", "verdict"})
 # These tell the outcome only if they are not empty, because an inconclusive exploration has no findings either.
 FINDING_ATTRIBUTES = frozenset({"findings", "bugs", "to_confirm"})
-
-Class = TypeVar("Class", bound=type)
-Method = TypeVar("Method", bound=Callable[..., Coroutine[Any, Any, Any]])
 
 
 class Duty:
@@ -63,7 +60,7 @@ def expect_check(method: str, result: object, verdict: object) -> None:
         Duty(f"the result of {method}() was ignored, and it is no pass. {remedy}\n{verdict}", [result, verdict])
 
 
-def must_be_awaited(method: Method) -> Method:
+def must_be_awaited[Method: Callable[..., Coroutine[Any, Any, Any]]](method: Method) -> Method:
     """Make each call of a coroutine function open the duty to await it."""
 
     @functools.wraps(method)
@@ -78,12 +75,11 @@ def must_be_awaited(method: Method) -> Method:
 
         return run()
 
-    if sys.version_info >= (3, 12):
-        inspect.markcoroutinefunction(call)
+    inspect.markcoroutinefunction(call)
     return cast(Method, call)
 
 
-def notices_checks(result_class: Class) -> Class:
+def notices_checks[Class: type](result_class: Class) -> Class:
     """Make the instances of a class close their duty when the user's code reads their outcome.
 
     Kubus also reads results, as for a report or a replay. Only the caller's frame tells the two apart.

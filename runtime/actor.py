@@ -14,7 +14,7 @@ import signal
 import sys
 from collections.abc import Awaitable, Callable, Collection, Coroutine
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Generic, TypeVar
+from typing import TYPE_CHECKING, Any
 
 import msgspec
 import uvloop
@@ -120,10 +120,7 @@ class Setup(msgspec.Struct, frozen=True, dict=True):
         return Directory(run_dir, self.actors, self.remote)
 
 
-T = TypeVar("T")
-
-
-class _Shadowable(Generic[T]):
+class _Shadowable[T]:
     """An attribute with the value of `read(actor)`, until a subclass assigns or defines the name for its own use."""
 
     def __init__(self, read: Callable[[Any], T]) -> None:
@@ -213,7 +210,7 @@ class Actor:
         """Return the revision of the last change that can affect a periodic check, if this actor tracks it."""
         return 0
 
-    def spawn(self, coroutine: Coroutine[Any, Any, Any], name: str) -> "asyncio.Task[Any]":
+    def spawn(self, coroutine: Coroutine[Any, Any, Any], name: str) -> asyncio.Task[Any]:
         """Run `coroutine` as a background task called `name`. If the task raises an exception, the process exits."""
         task = asyncio.get_running_loop().create_task(coroutine, name=name)
         self.__tasks.add(task)
@@ -457,7 +454,7 @@ class Actor:
             reasons, self.datastore_revision(), self.changed_revision(), self._leadership_status()
         )
 
-    def __on_task_done(self, task: "asyncio.Task[Any]") -> None:
+    def __on_task_done(self, task: asyncio.Task[Any]) -> None:
         self.__tasks.discard(task)
         if not task.cancelled() and (error := task.exception()) is not None:
             self.fail(error)

@@ -30,7 +30,7 @@ class _RunningTasks(set["asyncio.Task[Any]"]):
     """The tasks of a process, to which the event loop holds only weak references."""
 
 
-def spawn(coroutine: Coroutine[Any, Any, Any], name: str) -> "asyncio.Task[Any]":
+def spawn(coroutine: Coroutine[Any, Any, Any], name: str) -> asyncio.Task[Any]:
     """Start a background task whose failure is reported immediately. The caller may still cancel or await it."""
     task = asyncio.get_running_loop().create_task(coroutine, name=name)
     environment.current().local(_RunningTasks).add(task)
@@ -38,7 +38,7 @@ def spawn(coroutine: Coroutine[Any, Any, Any], name: str) -> "asyncio.Task[Any]"
     return task
 
 
-def _on_task_done(task: "asyncio.Task[Any]") -> None:
+def _on_task_done(task: asyncio.Task[Any]) -> None:
     environment.current().local(_RunningTasks).discard(task)
     if not task.cancelled() and (error := task.exception()) is not None:
         context = {"message": TASK_FAILED_MESSAGE, "exception": error, "task": task}

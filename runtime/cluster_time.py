@@ -74,7 +74,7 @@ class Timer:
 
 
 class Queue(Protocol):
-    def keys_in_progress(self) -> "dict[Any, asyncio.Task[Any] | None]":
+    def keys_in_progress(self) -> dict[Any, asyncio.Task[Any] | None]:
         """Return the keys that are being processed, each with its worker."""
 
 
@@ -183,7 +183,7 @@ def busy(reason: str) -> Iterator[None]:
         of_process().busy_reasons.remove(reason)
 
 
-def _wake(woken: "asyncio.Future[None]", task: object) -> None:
+def _wake(woken: asyncio.Future[None], task: object) -> None:
     if not woken.done():
         woken.set_result(None)
 

@@ -11,7 +11,7 @@ import typing
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any, Generic, NoReturn, TypeVar
+from typing import Any, NoReturn
 
 import msgspec
 
@@ -23,7 +23,6 @@ from kubus.thread_safety import prepared
 
 _CLOCK_DURATION = re.compile(r"[0-9]{1,9}(?::[0-5]?[0-9]){1,2}(?:\.[0-9]*)?")  # such as 1:30 or 6:00:00
 
-T = TypeVar("T")
 Completer = Callable[[Any], Any]  # returns a file's content, or a copy with the defaults that its type cannot express
 
 
@@ -34,7 +33,7 @@ class ConfigError(KubusError):
 
 
 @dataclass(frozen=True)
-class LoadedConfig(Generic[T]):
+class LoadedConfig[T]:
     """A parsed config with the line number of each key."""
 
     value: T
@@ -47,7 +46,7 @@ class LoadedConfig(Generic[T]):
         return _build_config_error(Document(self.source, lines=self.lines), tuple(place), problem)
 
 
-def load(
+def load[T](
     path: Path,
     kind: type[T],
     describe_foreign: Callable[[object], str] = lambda _: "",
@@ -69,12 +68,12 @@ def load(
     return _convert_document(document, kind, complete)
 
 
-def parse(content: bytes, source: str, kind: type[T], complete: Completer | None = None) -> LoadedConfig[T]:
+def parse[T](content: bytes, source: str, kind: type[T], complete: Completer | None = None) -> LoadedConfig[T]:
     """Parse YAML as the type `kind`. `source` is the file name for error messages. Raises ConfigError."""
     return _convert_document(_parse_document(content, source), kind, complete)
 
 
-def parse_as_go(content: bytes, source: str, kind: type[T]) -> tuple[T, list[str]]:
+def parse_as_go[T](content: bytes, source: str, kind: type[T]) -> tuple[T, list[str]]:
     """Like `parse`, for a Go program's file: a string accepts any scalar, and null selects a key's default.
 
     An invalid setting is left out, and its problem is returned. Raises ConfigError if the whole file is invalid.
@@ -121,7 +120,7 @@ def _valid_go_value(value: Any, kind: Any, place: KeyPath, document: Document, p
         return msgspec.UNSET
 
 
-def from_value(value: Any, source: str, kind: type[T]) -> LoadedConfig[T]:
+def from_value[T](value: Any, source: str, kind: type[T]) -> LoadedConfig[T]:
     """Convert a generated config. Its keys count as set, but have no line numbers. Raises ConfigError."""
     return _convert_document(Document(source, value, dict.fromkeys(_key_paths(value, ()), 0)), kind)
 
@@ -132,7 +131,7 @@ def _key_paths(value: Any, place: KeyPath) -> Iterator[KeyPath]:
         yield from _key_paths(item, (*place, key))
 
 
-def _convert_document(document: Document, kind: type[T], complete: Completer | None = None) -> LoadedConfig[T]:
+def _convert_document[T](document: Document, kind: type[T], complete: Completer | None = None) -> LoadedConfig[T]:
     content = complete(document.value) if complete else document.value
     value = _convert_to_type(content, kind, (), document)
     return LoadedConfig(value, document.source, document.lines, is_completed=content is not document.value)

@@ -51,7 +51,7 @@ class Environment:
         """Return the CPU time that the calling thread has used."""
         return time.thread_time()
 
-    def create_transport(self, keyring: "Keyring | None") -> "Transport":
+    def create_transport(self, keyring: Keyring | None) -> Transport:
         from kubus.bus import ZmqTransport
 
         return ZmqTransport(keyring)
@@ -63,7 +63,7 @@ class Environment:
         """Return the directory that holds the files of the run directory, after which endpoints are named."""
         return run_dir
 
-    def create_publisher(self, sender: str, endpoint: str) -> "Publisher":
+    def create_publisher(self, sender: str, endpoint: str) -> Publisher:
         from kubus.bus import Publisher
 
         return Publisher(sender, endpoint)
@@ -77,7 +77,7 @@ class Environment:
         """Return an unbound TCP socket for a server."""
         return socket.socket(family, socket.SOCK_STREAM)
 
-    def open_disk(self, directory: Path) -> "Disk":
+    def open_disk(self, directory: Path) -> Disk:
         """Open and lock a directory. Raises DataDirInUseError or OSError."""
         from .system.disk import DirectoryDisk
 

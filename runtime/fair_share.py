@@ -7,12 +7,9 @@ the most slots loses its oldest slot. A single client can use every slot while n
 import asyncio
 from collections.abc import Hashable, Iterator
 from contextlib import contextmanager
-from typing import Generic, TypeVar
-
-Holder = TypeVar("Holder", bound=Hashable)
 
 
-class FairShareLimit(Generic[Holder]):
+class FairShareLimit[Holder: Hashable]:
     """A bounded set of connections or tasks. When it is full, the oldest entry of the largest client is evicted.
 
     Each operation takes constant time.

@@ -29,9 +29,7 @@ class Histogram:
         self.buckets[bisect_left(self.bounds, value)] += 1
         self.total += value
 
-    def add_to_metric_family(
-        self, family: "HistogramMetricFamily", labels: Sequence[str] = ()
-    ) -> "HistogramMetricFamily":
+    def add_to_metric_family(self, family: HistogramMetricFamily, labels: Sequence[str] = ()) -> HistogramMetricFamily:
         bounds = (*(str(float(bound)) for bound in self.bounds), "+Inf")
         counts = itertools.accumulate(map(float, self.buckets))
         family.add_metric(list(labels), list(zip(bounds, counts, strict=True)), self.total)
@@ -62,7 +60,7 @@ class DurationHistograms:
         finally:
             self.observe(time.perf_counter() - begun_s, *labels)
 
-    def add_to_metric_family(self, family: "HistogramMetricFamily") -> "HistogramMetricFamily":
+    def add_to_metric_family(self, family: HistogramMetricFamily) -> HistogramMetricFamily:
         for labels, found in self.by_labels.items():
             found.add_to_metric_family(family, labels)
         return family

@@ -82,7 +82,7 @@ class ResponseReader:
         elif start < len(buffer):
             self._parse_body(bytes(buffer[start:]))
 
-    async def body(self) -> AsyncGenerator[bytes, None]:
+    async def body(self) -> AsyncGenerator[bytes]:
         """Yield the body as it arrives."""
         while True:
             while self._chunks:

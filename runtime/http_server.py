@@ -109,7 +109,7 @@ async def start_http_server(
                     source, head = peer_ip(writer), await reader.readuntil(b"\r\n\r\n")
                     is_admitted = admits is None or (bool(source) and await admits(source))
                     await send(writer, _handle_request(handler if is_admitted else _refusal_of(source), head))
-            except (OSError, TimeoutError, asyncio.IncompleteReadError, asyncio.LimitOverrunError):
+            except OSError, TimeoutError, asyncio.IncompleteReadError, asyncio.LimitOverrunError:
                 writer.transport.abort()  # the client disconnected, or its request is too long or too slow
 
     return await asyncio.start_server(serve_connection, limit=MAX_HEAD_BYTES, **address)

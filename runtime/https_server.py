@@ -72,7 +72,7 @@ class BaseHttpsServer:
         if evicted is not None:
             self._loop.call_soon(evicted.cancel)  # a task that is cancelled before it starts does not close its socket
 
-    def _on_connection_done(self, task: "asyncio.Task[None]") -> None:
+    def _on_connection_done(self, task: asyncio.Task[None]) -> None:
         self._unauthorized.discard(task)
         self._connections.discard(task)
         if not task.cancelled() and task.exception() is not None:  # a bug must only close this connection

@@ -2,7 +2,7 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable, Collection, Mapping
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from kubus.bus import Context, Empty, RemoteError, Server
 from kubus.bus.link_faults import FaultyTransport
@@ -23,8 +23,6 @@ from kubus.runtime.messages import (
 
 MAX_LEASE_S = 3600.0  # a holder renews a longer fault
 MAX_HOLDERS = 1024  # of one kind of fault; a further one is refused
-
-Value = TypeVar("Value")
 
 
 class _UndoFunctions(list[Callable[[], Awaitable[bool]]]):
@@ -48,7 +46,7 @@ def on_keep(keep: Callable[[], None]) -> None:
     environment.current().local(_KeepFunctions).append(keep)
 
 
-class LeasedValues(Generic[Value]):
+class LeasedValues[Value]:
     """The value of each holder of a fault, so that faults can overlap, and end when their holders die."""
 
     def __init__(self, on_change: Callable[[Mapping[str, Value]], None]) -> None:

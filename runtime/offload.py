@@ -2,13 +2,11 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable
-from typing import Any, TypeVar
+from typing import Any
 
 import orjson
 
 LARGE_BYTES = 16 * 1024  # processing this much JSON field by field takes about 10 ms
-
-T = TypeVar("T")
 
 
 def is_large_data(*objects: Any) -> bool:
@@ -16,12 +14,12 @@ def is_large_data(*objects: Any) -> bool:
     return len(orjson.dumps(objects)) > LARGE_BYTES
 
 
-async def run_in_thread_if(is_long: bool, do: Callable[..., T], *args: Any) -> T:
+async def run_in_thread_if[T](is_long: bool, do: Callable[..., T], *args: Any) -> T:
     """Call a function, in a thread if `is_long` is true. The function must not share data with the event loop."""
     return await run_in_thread(do, *args) if is_long else do(*args)
 
 
-async def run_in_thread(do: Callable[..., T], *args: Any) -> T:
+async def run_in_thread[T](do: Callable[..., T], *args: Any) -> T:
     """Call a function in a thread and return its result.
 
     A cancelled caller still waits for the thread, because a thread cannot be stopped and must not race with cleanup.
@@ -29,7 +27,7 @@ async def run_in_thread(do: Callable[..., T], *args: Any) -> T:
     return await run_to_completion(asyncio.to_thread(do, *args))
 
 
-async def run_to_completion(work: Awaitable[T]) -> T:
+async def run_to_completion[T](work: Awaitable[T]) -> T:
     """Await work that is unsafe to interrupt. A cancellation of the caller takes effect when the work has ended."""
     working = asyncio.ensure_future(work)
     try:
@@ -39,7 +37,7 @@ async def run_to_completion(work: Awaitable[T]) -> T:
         raise
 
 
-async def result_of(task: asyncio.Future[T]) -> T:
+async def result_of[T](task: asyncio.Future[T]) -> T:
     """Await a task that outlives a cancelled caller. Whoever owns the task must then handle its exception.
 
     From Python 3.14, `asyncio.shield` would report that exception as unhandled, even if the owner handles it.

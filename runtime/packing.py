@@ -9,7 +9,6 @@ from collections.abc import Callable, Sequence
 from functools import cached_property
 from itertools import compress
 from operator import and_, attrgetter, eq, not_
-from typing import TypeVar
 
 from kubus.runtime.time_slice import Steps
 
@@ -23,15 +22,13 @@ DOCUMENTS_PER_BATCH = 4096
 DOCUMENTS_PER_STEP = 4  # to pack without yielding; a document takes up to 2 ms
 _SEPARATOR = b'"'
 
-HolderT = TypeVar("HolderT")
-
 
 def unpack(template: bytes, parts: bytes) -> bytes:
     return template % tuple(parts.split(_SEPARATOR))
 
 
-def pack_in_steps(
-    holders: Sequence[HolderT], is_due: Callable[[HolderT], bool], pack: Callable[[HolderT, "Packer"], None]
+def pack_in_steps[HolderT](
+    holders: Sequence[HolderT], is_due: Callable[[HolderT], bool], pack: Callable[[HolderT, Packer], None]
 ) -> Steps[None]:
     """Call `pack` for each holder of a document that `is_due`. Sorting by key brings the replicas together."""
     packer = Packer()
@@ -62,9 +59,11 @@ class _Pattern:
     def parts_of(self, tokens: list[bytes]) -> bytes:
         return _SEPARATOR.join(compress(tokens, self.is_own))
 
-    def narrowed(self, tokens: list[bytes]) -> "_Pattern":
+    def narrowed(self, tokens: list[bytes]) -> _Pattern:
         """Return the pattern that these tokens fit too."""
-        return _Pattern(tokens, list(map(and_, self.is_shared, map(eq, tokens, self.tokens))))
+        return _Pattern(
+            tokens, list(map(and_, self.is_shared, map(eq, tokens, self.tokens, strict=False), strict=False))
+        )
 
 
 class Packer:

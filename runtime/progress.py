@@ -30,7 +30,7 @@ class Backlog(NamedTuple):
 
 
 class _Work(NamedTuple):
-    task: "asyncio.Task[Any] | None"
+    task: asyncio.Task[Any] | None
     began_s: float
     extra_s: float
 
@@ -51,7 +51,7 @@ class WorkTracker:
         self._trackers = environment.current().local(_Trackers)
         self._trackers.add(self)
 
-    def begin(self, key: Hashable, task: "asyncio.Task[Any] | None", extra_s: float = 0.0) -> None:
+    def begin(self, key: Hashable, task: asyncio.Task[Any] | None, extra_s: float = 0.0) -> None:
         """Record that a task works on a key. `extra_s` is how long it may wait on purpose, as for a grace period."""
         self.running[key] = _Work(task, self._now_s(), extra_s)
 

@@ -36,7 +36,7 @@ def check_data_dir(data_dir: Path) -> ReleaseRecord | None:
         content = json.loads(text)
         found = ReleaseRecord(content["version"], content["oldest_reader"])
         is_too_new = _parse_version(found.oldest_reader) > _parse_version(VERSION)
-    except (FileNotFoundError, NotADirectoryError, PermissionError):
+    except FileNotFoundError, NotADirectoryError, PermissionError:
         return None  # the command itself reports a directory that it cannot use
     except (OSError, ValueError, TypeError, KeyError) as error:
         raise IncompatibleDataError(
@@ -73,7 +73,7 @@ def describe_replacement(data_dir: Path) -> str:
         content = json.loads((data_dir / RECORD_FILE).read_bytes())
         version, (file, modified_ns) = content["version"], content.get("installation") or ("", None)
         is_replaced = _modified_ns(file) != modified_ns
-    except (OSError, ValueError, TypeError, KeyError):  # `check_data_dir` reports a damaged record
+    except OSError, ValueError, TypeError, KeyError:  # `check_data_dir` reports a damaged record
         return ""
     if version != VERSION:
         return f"the cluster runs Kubus {version}, but this command is Kubus {VERSION}"

@@ -2,12 +2,9 @@
 
 from collections import OrderedDict, deque
 from collections.abc import Hashable
-from typing import Generic, TypeVar
-
-T = TypeVar("T")
 
 
-class RoundRobinQueue(Generic[T]):
+class RoundRobinQueue[T]:
     """A set of first-in, first-out queues, one for each flow."""
 
     def __init__(self) -> None:

@@ -49,7 +49,7 @@ class SharedTimeSlice:
         self._end_s = None
 
 
-async def run_in_slices(steps: Steps[ResultT]) -> ResultT:
+async def run_in_slices[ResultT](steps: Steps[ResultT]) -> ResultT:
     """Run a generator to completion, and return its return value. Other tasks may run at any `yield`."""
     time_slice = TimeSlice()
     while True:

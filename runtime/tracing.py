@@ -43,7 +43,7 @@ class Step:
 
     __slots__ = ("_tracer", "span")
 
-    def __init__(self, tracer: "Tracer", span: SpanRecord) -> None:
+    def __init__(self, tracer: Tracer, span: SpanRecord) -> None:
         self._tracer, self.span = tracer, span
 
     def record(self) -> SpanRecord:

@@ -95,7 +95,7 @@ class WorkQueue:
     def is_paused(self) -> bool:
         return self._is_paused
 
-    def keys_in_progress(self) -> "dict[Any, asyncio.Task[Any] | None]":
+    def keys_in_progress(self) -> dict[Any, asyncio.Task[Any] | None]:
         return {key: work.task for key, work in self._working.items()}
 
     def is_waiting(self, key: Any) -> bool:

@@ -48,7 +48,7 @@ class LeaderTerm(Record, frozen=True, array_like=True, gc=False):
     acquire_time: str
 
     @classmethod
-    def of(cls, lease: Mapping[str, Any]) -> "LeaderTerm":
+    def of(cls, lease: Mapping[str, Any]) -> LeaderTerm:
         metadata, spec = lease["metadata"], lease.get("spec") or {}
         holder, acquire_time = spec.get("holderIdentity") or "", spec.get("acquireTime") or ""
         return cls(metadata["namespace"], metadata["name"], metadata["uid"], holder, acquire_time)

@@ -47,7 +47,7 @@ class RelayConnection(asyncio.Protocol):
         if self.on_made is not None:
             self.on_made()
 
-    def start_relaying_to(self, other: "RelayConnection") -> None:
+    def start_relaying_to(self, other: RelayConnection) -> None:
         """Start copying data in both directions between a client's connection and an API server's connection."""
         self.other, other.other = other, self
         for side in (self, other):

@@ -27,7 +27,7 @@ class SharedListener:
         self.listener, self._offer, self._log = listener, offer, log
 
     @classmethod
-    async def open(cls, run_dir: Path, name: str, bind: Callable[[], socket.socket], log: Any) -> "SharedListener":
+    async def open(cls, run_dir: Path, name: str, bind: Callable[[], socket.socket], log: Any) -> SharedListener:
         """Get the socket from a running balancer, or else from `bind`. Waits while only paused balancers have it."""
         while True:
             # The file outlives the cluster, whose next start may use another user.
@@ -82,9 +82,9 @@ def _receive_listener(run_dir: Path) -> socket.socket | None:
             try:
                 connection.connect(os.fspath(path))
                 descriptors = socket.recv_fds(connection, 1, 1)[1]
-            except (ConnectionRefusedError, FileNotFoundError):  # it has exited
+            except ConnectionRefusedError, FileNotFoundError:  # it has exited
                 continue
-            except (TimeoutError, BlockingIOError, ConnectionResetError):
+            except TimeoutError, BlockingIOError, ConnectionResetError:
                 descriptors = []
         if descriptors:
             listener = socket.socket(fileno=descriptors[0])

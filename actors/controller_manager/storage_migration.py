@@ -7,8 +7,6 @@ A CRD's StorageMigrating condition records its generation at the start. Its `sto
 migration succeeds at that generation, because otherwise objects can remain in another version.
 """
 
-from __future__ import annotations
-
 import asyncio
 from typing import TYPE_CHECKING, NamedTuple
 

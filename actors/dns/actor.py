@@ -225,7 +225,7 @@ class DnsActor(Actor):
         data = builtin_dns_settings(config_map)
         return {} if data == default_dns_settings(self._records.domain) else data
 
-    def _build_router(self, data: Mapping[str, str]) -> "CorefileRouter":
+    def _build_router(self, data: Mapping[str, str]) -> CorefileRouter:
         from kubus.actors.dns.corefile_routes import CorefileRouter  # most clusters keep the default Corefile
         from kubus.api.corefile.directives import read_corefile
 

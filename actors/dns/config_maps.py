@@ -5,7 +5,7 @@ Each ConfigMap has its own informer, so one that the API server refuses to list 
 
 import asyncio
 from collections.abc import Callable, Mapping
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from kubus.api.client import ApiClient
 from kubus.api.cluster_dns import SYSTEM_NAMESPACE
@@ -14,10 +14,8 @@ from kubus.runtime.informer import Informer
 from kubus.runtime.offload import run_in_thread
 from kubus.runtime.problems import set_problem
 
-T = TypeVar("T")
 
-
-class ConfigMapFollower(Generic[T]):
+class ConfigMapFollower[T]:
     """Applies each version of a ConfigMap. As in CoreDNS, an invalid one leaves the previous in force.
 
     `parse` runs in a thread, and raises ValueError. `apply` gets its result, or None if there is no data.

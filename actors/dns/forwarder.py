@@ -112,7 +112,7 @@ class Forwarder:
         await asyncio.wait((task,))  # does not cancel the task, which other clients may be waiting for
         return (upstream_response.REFUSED_REPLY if task.cancelled() else task.result()), 0
 
-    def _start_upstream_query(self, name: Labels, key: _QueryKey, client: str) -> "asyncio.Task[Reply] | None":
+    def _start_upstream_query(self, name: Labels, key: _QueryKey, client: str) -> asyncio.Task[Reply] | None:
         """Start an upstream query, or return None if the client has used its share of MAX_PENDING_QUERIES.
 
         A client has a separate share for each set of upstream servers, so an unresponsive server of one stub domain

@@ -1,7 +1,5 @@
 """Handling of one DNS query: synchronously from local data or the cache, and asynchronously otherwise."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import TYPE_CHECKING, Any
 

@@ -124,7 +124,7 @@ class TcpServer:
         with self._connections.track_connection(writer):
             try:
                 await self._answer_queries(reader, writer)
-            except* (OSError, TimeoutError):
+            except* OSError, TimeoutError:
                 writer.transport.abort()
 
     async def _answer_queries(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:

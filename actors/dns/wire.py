@@ -64,7 +64,7 @@ def parse_query(message: bytes) -> Query | None:
         end += _TYPE_AND_CLASS_STRUCT.size
         plain = Query(flags, message[QUESTION_OFFSET:end], labels, kind, klass)
         return _with_edns(plain, message, end) if additional else plain if end == len(message) else None
-    except (IndexError, struct.error):
+    except IndexError, struct.error:
         return None
 
 

@@ -9,8 +9,6 @@ The kubelet can safely crash at any point. Containers keep running, and the rest
 the runtime and the disk. During an API server outage, containers keep running and status updates are retried.
 """
 
-from __future__ import annotations
-
 import asyncio
 import functools
 import socket

@@ -8,8 +8,6 @@ The process crashes if an invariant is violated, and rebuilds its state from the
 response, the Pod is read before it is retried, so no Pod is bound twice.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import OrderedDict
 from collections.abc import Callable, Coroutine, Iterable

@@ -4,8 +4,6 @@ A Binding carries the Pod's UID, so an old decision never binds a recreated Pod 
 a Pod only once and returns Conflict afterwards. If the response is lost, the Pod is read to learn the outcome.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from kubus.api import meta

@@ -1,7 +1,5 @@
 """Cluster events that can make an unschedulable Pod schedulable. Each filter lists the events that affect it."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:

@@ -5,8 +5,6 @@ immediately, so that the next decision sees it. The caller reports results throu
 `binding_failed`. Time is passed in as an argument, and the seed makes tie-breaking reproducible.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from random import Random
 from typing import TYPE_CHECKING

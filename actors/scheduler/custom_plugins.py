@@ -4,15 +4,13 @@ Plugins get copies of whole Pods and Nodes, so a plugin that changes its argumen
 An exception, an invalid result or a long blocking call ends the attempt with PluginError.
 """
 
-from __future__ import annotations
-
 import inspect
 import traceback
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from numbers import Real
 from types import MappingProxyType
-from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 import numpy as np
 import orjson
@@ -35,9 +33,6 @@ MAX_REASON_LENGTH = 200  # of a plugin's text in a Pod's status; a longer text i
 MAX_REASONS = 20  # per filter, because a reason can name its node; the other nodes share one reason
 BLOCKING_LIMIT_S = 2.0  # for one plugin and Pod; far below the deadlines of health checks and of the leader's Lease
 _BASES: dict[str, type] = {"filter": FilterPlugin, "score": ScorePlugin}
-
-ResultT = TypeVar("ResultT")
-ObjectT = TypeVar("ObjectT", "Node", "Pod")
 
 
 class PluginError(Exception):
@@ -124,7 +119,7 @@ class PluginSnapshot:
         return state
 
 
-def _copy(obj: ObjectT) -> ObjectT:
+def _copy[ObjectT: ("Node", "Pod")](obj: ObjectT) -> ObjectT:
     copy: ObjectT = orjson.loads(orjson.dumps(obj))
     return copy
 
@@ -196,7 +191,7 @@ class PluginRunner:
             raise _failure(name, point, state, _describe_exception(error)) from error
 
 
-def _limit_blocking(function: Callable[[], ResultT]) -> ResultT:
+def _limit_blocking[ResultT](function: Callable[[], ResultT]) -> ResultT:
     return call_with_blocking_limit(function, BLOCKING_LIMIT_S, PluginRunner._call.__code__)
 
 

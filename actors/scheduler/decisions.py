@@ -1,7 +1,5 @@
 """The decisions that the scheduler core returns and the scheduler actor carries out."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 

@@ -1,7 +1,5 @@
 """Prometheus metrics of the scheduler, with the same names as in Kubernetes."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping
 from typing import TYPE_CHECKING
 

@@ -4,8 +4,6 @@ The scheduler calls a plugin for every Pod and node, and caches no result. A plu
 keep state. It must not block, because it runs on the scheduler's event loop.
 """
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass

@@ -55,7 +55,7 @@ class PendingProposals:
     def __len__(self) -> int:
         return len(self._waiting)
 
-    def add(self, index: int, term: int, build_reply: ReplyBuilder) -> "asyncio.Future[Record]":
+    def add(self, index: int, term: int, build_reply: ReplyBuilder) -> asyncio.Future[Record]:
         future: asyncio.Future[Record] = self._loop.create_future()
         self._waiting[index] = term, future, build_reply
         return future
@@ -171,7 +171,7 @@ class Committer:
             self.schedule_processing()
         return future
 
-    def read_barrier(self) -> "asyncio.Future[None] | None":
+    def read_barrier(self) -> asyncio.Future[None] | None:
         """Return the future that a linearizable read must await, or None if it can proceed immediately."""
         if self.core.is_single_member_leader:
             return None

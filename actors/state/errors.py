@@ -10,7 +10,7 @@ from kubus.actors.state import messages as m
 from kubus.bus.errors import BusError, RemoteError
 
 
-def fail_request(future: "asyncio.Future[Any]", error: BusError) -> None:
+def fail_request(future: asyncio.Future[Any], error: BusError) -> None:
     """Pass an error to a request's handler. If the request has expired before it awaits the future, nobody needs it."""
     future.set_exception(error)
     future.exception()  # marks the exception as retrieved, so that asyncio does not log it as an internal error

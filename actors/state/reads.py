@@ -39,7 +39,7 @@ class LinearizableReads:
         self._requested: dict[int, _ReadBatch] = {}
         self._applying: list[tuple[int, ReadFutures]] = []  # (read index, futures), unordered
 
-    def wait(self) -> "asyncio.Future[None]":
+    def wait(self) -> asyncio.Future[None]:
         """Return a future that completes once this member has applied all writes committed before this call."""
         future: asyncio.Future[None] = self._loop.create_future()
         self._new.append(future)

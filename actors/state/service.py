@@ -132,7 +132,7 @@ class DatastoreService:
                 responses.append(error)
         return self._await_batch_outcomes(responses)
 
-    async def _await_batch_outcomes(self, answers: "list[ReplyOrAwaitable | BusError]") -> Record:
+    async def _await_batch_outcomes(self, answers: list[ReplyOrAwaitable | BusError]) -> Record:
         return m.TxnsReply(await collect_txn_outcomes(answers), self.store.revision)
 
     def _handle_txn(
@@ -151,7 +151,7 @@ class DatastoreService:
         repeats_since: int = -1,
         *,
         more_follow: bool = False,
-    ) -> "asyncio.Future[Record]":
+    ) -> asyncio.Future[Record]:
         if self.store.live_bytes > STORAGE_QUOTA_BYTES and txn.has_put(wanted):
             raise errors.no_space(QUOTA_ALARM)
         command = TxnCommand(wanted, message_id, repeats_since)
@@ -169,7 +169,7 @@ class DatastoreService:
     def revision(self, request: m.RevisionRequest, context: Context) -> ReplyOrAwaitable:
         return self._read_linearizably(self._revision_reply)
 
-    def compact(self, request: m.CompactRequest, context: Context) -> "asyncio.Future[Record]":
+    def compact(self, request: m.CompactRequest, context: Context) -> asyncio.Future[Record]:
         return self.committer.propose(CompactCommand(request.revision), lambda outcome: self._revision_reply())
 
     # Watches
@@ -200,7 +200,7 @@ class DatastoreService:
 
     # Leases
 
-    def lease_grant(self, request: m.LeaseGrantRequest, context: Context) -> "asyncio.Future[Record]":
+    def lease_grant(self, request: m.LeaseGrantRequest, context: Context) -> asyncio.Future[Record]:
         lease.check_ttl(request.ttl_s)
         if request.lease < 0:
             raise errors.invalid(f"a lease id must not be negative: {request.lease}")
@@ -219,7 +219,7 @@ class DatastoreService:
         self.lessor.renew(lease_id, ttl_s, self._clock.monotonic())
         return m.LeaseReply(lease_id, ttl_s, ttl_s)
 
-    def lease_revoke(self, request: m.LeaseRevokeRequest, context: Context) -> "asyncio.Future[Record]":
+    def lease_revoke(self, request: m.LeaseRevokeRequest, context: Context) -> asyncio.Future[Record]:
         self.committer.core.require_leader()
         self.store.leases.ttl_s(request.lease)  # rejects an unknown lease without a log entry
         return self.committer.propose(RevokeCommand(request.lease), lambda outcome: self._revision_reply())
@@ -276,7 +276,7 @@ class DatastoreService:
         return m.RevisionReply(self.store.revision, self.store.compact_revision)
 
 
-async def collect_txn_outcomes(answers: "list[ReplyOrAwaitable | BusError]") -> list[m.TxnOutcome]:
+async def collect_txn_outcomes(answers: list[ReplyOrAwaitable | BusError]) -> list[m.TxnOutcome]:
     """Return the outcome of each transaction in a batch.
 
     Results beyond the reply size limit are reported as Unavailable. The client can retry them individually by ID.
@@ -298,7 +298,7 @@ async def collect_txn_outcomes(answers: "list[ReplyOrAwaitable | BusError]") -> 
     return outcomes
 
 
-async def _read_after_barrier(current: "asyncio.Future[None]", read: Callable[[], Record]) -> Record:
+async def _read_after_barrier(current: asyncio.Future[None], read: Callable[[], Record]) -> Record:
     await current
     return read()
 

@@ -6,7 +6,7 @@ from collections import deque
 from collections.abc import AsyncIterator, Callable
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from types import AsyncGeneratorType, TracebackType
-from typing import Any, Generic, ParamSpec, Protocol, Self, TypeVar, cast
+from typing import Any, Protocol, Self, cast
 
 from kubus.bus.errors import BusError, StreamLost
 from kubus.bus.record import decode
@@ -14,9 +14,6 @@ from kubus.bus.streams.stream_out import HEARTBEAT_INTERVAL_S, ITEM_COST_BYTES
 
 WINDOW_BYTES = 4 * 1024 * 1024  # maximum size of a stream's unread items
 IDLE_TIMEOUT_S = 3 * HEARTBEAT_INTERVAL_S  # a stream with no item or heartbeat for this long is lost
-
-Parameters = ParamSpec("Parameters")
-Value = TypeVar("Value")
 
 
 class StreamSender(Protocol):
@@ -134,14 +131,14 @@ class Records:
         """Abort the stream when the caller knows that the peer is gone. The reader gets StreamLost."""
         self._stream.give_up(why)
 
-    def __aiter__(self) -> "Records":
+    def __aiter__(self) -> Records:
         return self
 
     async def __anext__(self) -> Any:
         return decode(await self._stream.__anext__(), self._kind)
 
 
-def stream_scope(
+def stream_scope[**Parameters, Value](
     function: Callable[Parameters, AsyncIterator[Value]],
 ) -> Callable[Parameters, AbstractAsyncContextManager[Value, None]]:
     """Like `asynccontextmanager`, but the block can also be left after the event loop has closed its generator.
@@ -159,11 +156,11 @@ def stream_scope(
 
 
 @asynccontextmanager
-def _manager_of(generator: AsyncIterator[Value]) -> AsyncIterator[Value]:
+def _manager_of[Value](generator: AsyncIterator[Value]) -> AsyncIterator[Value]:
     return generator
 
 
-class _Scope(Generic[Value]):
+class _Scope[Value]:
     def __init__(self, generator: AsyncIterator[Value]) -> None:
         self._generator = cast("AsyncGeneratorType[Value, None]", generator)
         self._manager = _manager_of(generator)

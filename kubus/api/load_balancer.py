@@ -11,8 +11,6 @@ Releases up to 0.2.0 use an annotation instead, which tools report as drift. It 
 it. It takes precedence, because their controller manager updates the annotation and not the condition.
 """
 
-from __future__ import annotations
-
 import ipaddress
 from typing import TYPE_CHECKING
 

@@ -7,11 +7,10 @@ repeats the work in a thread.
 
 from collections.abc import Callable
 from contextvars import ContextVar
-from typing import Any, TypeVar
+from typing import Any
 
 LOOP_BUDGET_S = 0.02  # maximum time for which one request may block the event loop
 
-T = TypeVar("T")
 _HAS_LOOP_BUDGET: ContextVar[bool] = ContextVar("has_loop_budget", default=False)
 
 
@@ -24,7 +23,7 @@ def has_loop_budget() -> bool:
     return _HAS_LOOP_BUDGET.get()
 
 
-def run_with_loop_budget(do: Callable[..., T], *args: Any) -> T:
+def run_with_loop_budget[T](do: Callable[..., T], *args: Any) -> T:
     """Call `do` on the event loop with a time limit. Raises LoopBudgetExceededError if the work is too slow."""
     token = _HAS_LOOP_BUDGET.set(True)
     try:

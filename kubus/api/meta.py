@@ -1,7 +1,5 @@
 """Helpers for object metadata: keys, owner references, timestamps and conditions."""
 
-from __future__ import annotations
-
 import functools
 from collections.abc import Iterable
 from datetime import UTC, datetime

@@ -1,7 +1,6 @@
 """Reads the ConfigMap kube-system/kube-dns. The DNS server applies it, and the API server checks it."""
 
 from collections.abc import Mapping
-from typing import TypeVar
 
 import msgspec
 
@@ -18,8 +17,6 @@ _EXPECTED_BY_KEY = {
     UPSTREAM_KEY: 'a JSON list of servers, such as ["10.0.0.2"]',
 }
 SHADOWED_STUB_PROBLEM = "has no effect, because the built-in DNS server answers all names in the cluster domain itself"
-
-T = TypeVar("T")
 
 
 def read_name_servers(data: Mapping[str, str]) -> DnsConfig:
@@ -56,7 +53,7 @@ def name_server_warnings(data: Mapping[str, str], cluster_domain: str) -> list[s
     return warnings
 
 
-def _decode(data: Mapping[str, str], key: str, shape: type[T]) -> T:
+def _decode[T](data: Mapping[str, str], key: str, shape: type[T]) -> T:
     try:
         return msgspec.json.decode(data[key], type=prepared(shape)) if key in data else shape()
     except msgspec.DecodeError:

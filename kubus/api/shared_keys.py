@@ -107,7 +107,7 @@ def _parse_encryption_file(text: str) -> dict[str, Any]:
         raise KeyFileError(
             f"{error}; the file is not a valid EncryptionConfiguration: correct it, or restore a copy"
         ) from error
-    except (LookupError, TypeError):
+    except LookupError, TypeError:
         is_valid = False
     if not is_valid:
         raise KeyFileError(f"{ENCRYPTION_FILE} is not a valid EncryptionConfiguration: correct it, or restore a copy")

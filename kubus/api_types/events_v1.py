@@ -2,8 +2,6 @@
 # Copyright The Kubernetes Authors. Licensed under the Apache License, Version 2.0.
 """The Kubernetes types of events/v1."""
 
-from __future__ import annotations
-
 from typing import TypedDict
 
 from kubus.api_types import core_v1, meta_v1

@@ -2,8 +2,6 @@
 # Copyright The Kubernetes Authors. Licensed under the Apache License, Version 2.0.
 """The Kubernetes types of scheduling/v1."""
 
-from __future__ import annotations
-
 from typing import Any, TypedDict
 
 from kubus.api_types import meta_v1

@@ -2,8 +2,6 @@
 # Copyright The Kubernetes Authors. Licensed under the Apache License, Version 2.0.
 """The Kubernetes types of scheduling/v1alpha3."""
 
-from __future__ import annotations
-
 from typing import Any, TypedDict
 
 

@@ -39,10 +39,10 @@ class Declared:
     kind: str
     max_size: int = 0
     smallest_bytes: int = 1
-    fields: Mapping[str, "Declared"] = field(default_factory=dict)
-    element: "Declared | None" = None
+    fields: Mapping[str, Declared] = field(default_factory=dict)
+    element: Declared | None = None
     name: str = ""
-    key: "Declared | None" = None  # of a map whose keys are not strings
+    key: Declared | None = None  # of a map whose keys are not strings
     sizes_selected_values: bool = False  # cost estimates know the size of `map.name`, not only of `map["name"]`
 
 

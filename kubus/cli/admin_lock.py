@@ -95,7 +95,7 @@ def _acquire_lease(stack: ExitStack, data_dir: Path, scope: Scope) -> None:
         stack.callback(_lease_identities.pop, data_dir)
 
 
-def _connect_to_api(data_dir: Path) -> "tuple[Client, ApiClient]":
+def _connect_to_api(data_dir: Path) -> tuple[Client, ApiClient]:
     from kubus.api.client import ApiClient
     from kubus.cluster.client.connection import create_async_client, load_actor_directory
     from kubus.runtime.supervisor.rundir import find_run_dir

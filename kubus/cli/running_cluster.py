@@ -5,7 +5,7 @@ import os
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import closing, contextmanager
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from kubus.bus.address import ipc_endpoint
 from kubus.bus.blocking import BlockingClient
@@ -28,7 +28,6 @@ from kubus.runtime.supervisor import messages
 from kubus.runtime.supervisor.datadir import has_provider
 
 REQUEST_TIMEOUT_S = 5.0
-Result = TypeVar("Result")
 
 
 @contextmanager
@@ -52,7 +51,7 @@ def connect_to_cluster(data_dir: Path) -> Iterator[Cluster]:
             raise cluster._run(operator.methodcaller("_explain", error)) from None
 
 
-def with_machines(cluster: Cluster, work: Callable[[Machines], Awaitable[Result]]) -> Result:
+def with_machines[Result](cluster: Cluster, work: Callable[[Machines], Awaitable[Result]]) -> Result:
     return cluster._run(lambda connection: work(connection._machines))
 
 
@@ -109,7 +108,7 @@ def find_actor(names: list[str], wanted: str) -> str:
         return fail(error.message)
 
 
-def run_with_api_client(data_dir: Path, work: Callable[[Any], Awaitable[Result]]) -> Result:
+def run_with_api_client[Result](data_dir: Path, work: Callable[[Any], Awaitable[Result]]) -> Result:
     """Call `work` with an administrator's API client for the cluster on `data_dir`, and return its result."""
     if not has_provider(data_dir):
         require_running_cluster(data_dir)

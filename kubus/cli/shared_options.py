@@ -5,7 +5,7 @@ import os
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, NoReturn, TypeVar, cast
+from typing import TYPE_CHECKING, Any, NoReturn, cast
 
 import click
 from click.core import ParameterSource
@@ -23,13 +23,12 @@ from kubus.runtime.system.user_namespace import is_rootless
 if TYPE_CHECKING:
     from kubus.api.config import ClusterConfig
 
-Function = TypeVar("Function", bound=Callable[..., Any])
 
 NAME_KEY = "cluster_name"  # the parameter of --name, and the key of the selected name in click's `Context.meta`
 DATA_DIR_KEY = "selected_data_dir"  # in `Context.meta`
 
 
-def data_dir_option(function: Function) -> Function:
+def data_dir_option[Function: Callable[..., Any]](function: Function) -> Function:
     """Add --data-dir and --name. The command receives the selected data directory as `data_dir`.
 
     If the nodes of that cluster are containers, the command runs in them instead.
@@ -57,7 +56,7 @@ def data_dir_option(function: Function) -> Function:
     )(function)
 
 
-def _in_containers_if_any(function: Function) -> Function:
+def _in_containers_if_any[Function: Callable[..., Any]](function: Function) -> Function:
     @functools.wraps(function)
     def route_and_run(*arguments: Any, **options: Any) -> Any:
         if has_provider(options["data_dir"]):
@@ -155,7 +154,7 @@ def join_cluster_namespaces(data_dir: Path, *, files_only: bool = False) -> None
 
 
 def prepare_real_nodes(
-    config: "ClusterConfig", data_dir: Path, *, install_missing: bool, report: Callable[[str], None]
+    config: ClusterConfig, data_dir: Path, *, install_missing: bool, report: Callable[[str], None]
 ) -> str:
     """Return why this user cannot run the config's containers, or "". May create namespaces."""
     from kubus.cluster.machine import runtime_choice
@@ -171,7 +170,7 @@ def prepare_real_nodes(
     return obstacle
 
 
-def in_cluster_namespaces(function: Function) -> Function:
+def in_cluster_namespaces[Function: Callable[..., Any]](function: Function) -> Function:
     """Run a command that works with containers or their files in the namespaces of the cluster's nodes."""
 
     @functools.wraps(function)
@@ -182,7 +181,7 @@ def in_cluster_namespaces(function: Function) -> Function:
     return cast(Function, join_and_run)
 
 
-def output_option(function: Function) -> Function:
+def output_option[Function: Callable[..., Any]](function: Function) -> Function:
     """Add the --output option to a command whose output contains private keys."""
     return click.option(
         "--output", "-o",
@@ -199,7 +198,7 @@ output_format_option = click.option(
 def format_table(rows: Sequence[Sequence[str]], separator: str = "  ") -> list[str]:
     """Return the lines of a table with left-aligned columns."""
     widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
-    return [separator.join(map(str.ljust, row, widths)).rstrip() for row in rows]
+    return [separator.join(map(str.ljust, row, widths, strict=False)).rstrip() for row in rows]
 
 
 def check_output_path(output: Path | None, is_own: OwnFilePredicate) -> None:
@@ -275,7 +274,7 @@ def require_running_cluster(data_dir: Path) -> tuple[Path, int]:
     return find_run_dir(data_dir), pid
 
 
-def require_recorded_config(data_dir: Path) -> "ClusterConfig":
+def require_recorded_config(data_dir: Path) -> ClusterConfig:
     """Return the config that the cluster last ran with. Exit if it never ran."""
     from kubus.cluster.up.records import config_if_started
 

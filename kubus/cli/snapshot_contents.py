@@ -11,8 +11,8 @@ if TYPE_CHECKING:
 
 
 def print_contents(
-    contents: "BackupInventory",
-    known: "Mapping[str, PersistentVolume]",
+    contents: BackupInventory,
+    known: Mapping[str, PersistentVolume],
     done: str,
     omitted: str,
     has_images: bool,

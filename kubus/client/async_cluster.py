@@ -1,7 +1,5 @@
 """`AsyncCluster`, the implementation of the Python client. See docs/reference/python-api.md."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Mapping, Sequence
 from contextlib import AbstractContextManager

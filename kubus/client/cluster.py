@@ -1,7 +1,5 @@
 """`kubus.connect()` and `Cluster`, the synchronous form of `AsyncCluster`."""
 
-from __future__ import annotations
-
 import os
 from collections import deque
 from collections.abc import Awaitable, Callable

@@ -60,6 +60,6 @@ async def run_command(
 
 def _start(
     command: Sequence[str], environment: Mapping[str, str], enter: Callable[[], None] | None
-) -> "subprocess.Popen[str]":
+) -> subprocess.Popen[str]:
     pipe = subprocess.PIPE
     return subprocess.Popen(command, stdin=pipe, stdout=pipe, stderr=pipe, text=True, env=environment, preexec_fn=enter)

@@ -286,7 +286,7 @@ def _format_log_line(line: str, *, is_custom: bool) -> str:
     try:
         fields = json.loads(line)
         level, event = fields.pop("level"), fields.pop("event")
-    except (ValueError, LookupError, TypeError, AttributeError):  # the output of `print`, or of another program
+    except ValueError, LookupError, TypeError, AttributeError:  # the output of `print`, or of another program
         return line.rstrip() if is_custom else ""
     if event in _ROUTINE_EVENTS or not (is_custom or level in ("warning", "error", "critical")):
         return ""

@@ -1,7 +1,5 @@
 """The methods of `AsyncCluster` that inject faults."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import sys

@@ -1,7 +1,5 @@
 """The methods of `AsyncCluster` that read, write and wait for objects."""
 
-from __future__ import annotations
-
 import warnings
 from collections import deque
 from collections.abc import Awaitable, Callable, Mapping, Sequence

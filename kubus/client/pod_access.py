@@ -53,7 +53,7 @@ class CannotExecuteError(CommandFailedError, RemoteError):
 
 async def find_pod(
     api: ApiClient, target: ResourceName[ObjectT] | str | ObjectT, name: str | Omitted, namespace: str
-) -> tuple["Pod", Object]:
+) -> tuple[Pod, Object]:
     """Return the Pod for a name, a TYPE/NAME, a type and a name or an object, and the object that `target` names.
 
     Of several Pods, a ready one is preferred. Raises ValueError, LookupError or ApiError.
@@ -81,19 +81,19 @@ async def find_pod(
     return max(pods, key=lambda pod: (not is_terminating(pod), is_ready(pod) or phase(pod) == "Succeeded")), found
 
 
-def default_container(pod: "Pod | Object") -> str:
+def default_container(pod: Pod | Object) -> str:
     annotations = pod["metadata"].get("annotations") or {}
     return str(annotations.get(DEFAULT_CONTAINER_ANNOTATION) or pod["spec"]["containers"][0]["name"])
 
 
-async def read_log(api: ApiClient, pod: "Pod | Object", container: str, *, previous: bool, tail: int | None) -> str:
+async def read_log(api: ApiClient, pod: Pod | Object, container: str, *, previous: bool, tail: int | None) -> str:
     query = {"container": container or default_container(pod), "previous": str(previous).lower()}
     query |= {} if tail is None else {"tailLines": str(tail)}
     path = path_of("pods", pod["metadata"]["namespace"], pod["metadata"]["name"], "log")
     return b"".join([chunk async for chunk in api.stream(path, urlencode(query))]).decode(errors="replace")
 
 
-async def find_real_kubelet(api: ApiClient, pod: "Pod") -> str:
+async def find_real_kubelet(api: ApiClient, pod: Pod) -> str:
     """Return the name of the kubelet actor that runs a Pod. Raises LookupError or SimulatedNodeError."""
     node = pod["spec"].get("nodeName")
     if not node:
@@ -108,7 +108,7 @@ async def find_real_kubelet(api: ApiClient, pod: "Pod") -> str:
 
 
 async def run_in_container(
-    client: Client, endpoint: str, pod: "Pod", container: str, command: Sequence[str], stdin: str, timeout_s: float
+    client: Client, endpoint: str, pod: Pod, container: str, command: Sequence[str], stdin: str, timeout_s: float
 ) -> tuple[int | None, str, str]:
     """Return a command's exit status, stdout and stderr. Raises CannotExecuteError or BusError.
 
@@ -153,7 +153,7 @@ async def _send_input(stream: Duplex, data: bytes) -> None:
         stream.end()
 
 
-def container_port(pod: "Pod", named: Object, port: int | str) -> int:
+def container_port(pod: Pod, named: Object, port: int | str) -> int:
     """Return the number of a Pod's port. If `named` is a Service, `port` is one of its ports. Raises ValueError."""
     if named["kind"] == "Service":
         match = [each for each in named["spec"].get("ports") or () if port in (each["port"], each.get("name"))]
@@ -168,7 +168,7 @@ def container_port(pod: "Pod", named: Object, port: int | str) -> int:
 
 
 @contextlib.contextmanager
-def forward_port(data_dir: Path, endpoint: str, pod: "Pod", port: int) -> Iterator[int]:
+def forward_port(data_dir: Path, endpoint: str, pod: Pod, port: int) -> Iterator[int]:
     """Forward a free port at 127.0.0.1 to a Pod, and provide its number. A thread serves it while the caller blocks."""
     request = kubelet.TunnelRequest(pod["metadata"]["namespace"], pod["metadata"]["name"], port)
     errors: list[str] = []

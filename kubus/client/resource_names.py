@@ -2,7 +2,7 @@
 
 from collections.abc import Awaitable, Callable
 from http import HTTPStatus
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from kubus.api.client import ApiClient
 from kubus.api.client.paths import InvalidPathError
@@ -10,8 +10,6 @@ from kubus.api.errors import ApiError
 from kubus.cluster.client.targets import KEYWORD_ADVICE, USUAL_VERSION
 
 DISCOVERY_MEDIA_TYPE = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList"
-
-Result = TypeVar("Result")
 
 
 class ServedResource(NamedTuple):
@@ -53,7 +51,7 @@ async def names_object(api: ApiClient, given: str) -> bool:
     return await find_resource(api, given) is None and await find_resource(api, kind) is not None
 
 
-async def request_resource(
+async def request_resource[Result](
     api: ApiClient, resource: str, namespace: str | None, send: Callable[[str, str | None], Awaitable[Result]]
 ) -> Result:
     """Call `send(resource, namespace)`. If that path is not served, repeat the call with the result of discovery.

@@ -92,7 +92,7 @@ def describe_met_condition(found: Object, condition: Condition) -> str:
     return f"satisfies {getattr(condition, '__name__', 'the predicate')}"
 
 
-def describe_containers(pods: Sequence["Pod | Object"]) -> tuple[str, ...]:
+def describe_containers(pods: Sequence[Pod | Object]) -> tuple[str, ...]:
     """Return the evidence of Pods that work. The Pods of actors are not the user's."""
     counts: Counter[str] = Counter()
     for pod in pods:
@@ -102,7 +102,7 @@ def describe_containers(pods: Sequence["Pod | Object"]) -> tuple[str, ...]:
     return tuple(f"has {counted(count, 'container')} {result}" for result, count in counts.items())
 
 
-def working_pods(found: Object, facts: Facts) -> list["Pod"]:
+def working_pods(found: Object, facts: Facts) -> list[Pod]:
     pods = pods_of(found, facts)
     return [pod for pod, diagnosis in zip(pods, facts.map(diagnose, pods), strict=True) if diagnosis.is_working]
 

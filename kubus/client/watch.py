@@ -67,7 +67,7 @@ class Watch(AsyncGenerator[WatchEvent[ObjectT]]):
         self._deadline_s: float | None = None
 
     @LazyAttribute
-    def listing(self) -> "asyncio.Task[_Listing]":
+    def listing(self) -> asyncio.Task[_Listing]:
         """The initial list, from whose revision the changes are reported. The first access starts the watch."""
         self._set_deadline()
         return asyncio.create_task(self._list())
@@ -147,6 +147,6 @@ async def _follow(
         except ApiError as error:
             if error.code not in OVERLOAD_CODES:
                 raise
-        except (StreamLost, Unavailable, DeadlineExceeded, Overloaded):
+        except StreamLost, Unavailable, DeadlineExceeded, Overloaded:
             await api.call("GET", "/version")  # waits for any API server, and raises if none comes back
         await asyncio.sleep(RESUME_DELAY_S)

@@ -17,7 +17,7 @@ Call = Callable[[str, Any, float | None], Awaitable[Any]]  # (method name, reque
 
 
 @asynccontextmanager
-async def connect(socket: Path, lease: str = "") -> AsyncIterator["Connection"]:
+async def connect(socket: Path, lease: str = "") -> AsyncIterator[Connection]:
     """Yield a connection to containerd, and close it afterwards. Raises RuntimeUnreachableError."""
     from kubus.containerd.rpc import Connection
 

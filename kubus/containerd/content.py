@@ -31,7 +31,7 @@ def from_descriptor(descriptor: diff_pb2.Descriptor) -> Blob:
     return Blob(descriptor.media_type, descriptor.digest, descriptor.size)
 
 
-async def creation_time_ns(connection: "Connection", blob: Blob) -> int | None:
+async def creation_time_ns(connection: Connection, blob: Blob) -> int | None:
     """Return when containerd stored a blob, or None if it does not have it. Raises ContainerRuntimeError."""
     request = content_pb2.InfoRequest(digest=blob.digest)
     try:
@@ -41,13 +41,13 @@ async def creation_time_ns(connection: "Connection", blob: Blob) -> int | None:
     return int(response.info.created_at.ToNanoseconds())
 
 
-async def bytes_received(connection: "Connection", blobs: Iterable[Blob]) -> dict[Blob, int]:
+async def bytes_received(connection: Connection, blobs: Iterable[Blob]) -> dict[Blob, int]:
     """Return how much containerd has of each of these blobs that it is writing. Raises ContainerRuntimeError."""
     response = await connection.call("Content.ListStatuses", content_pb2.ListStatusesRequest(), METADATA_TIMEOUT_S)
     return {blob: write.offset for blob in blobs for write in response.statuses if write.ref.endswith(blob.digest)}
 
 
-async def read_unverified_blob(connection: "Connection", blob: Blob) -> AsyncIterator[bytes]:
+async def read_unverified_blob(connection: Connection, blob: Blob) -> AsyncIterator[bytes]:
     """Yield a blob in chunks, for a copy whose digest is checked when it is used. Raises ContainerRuntimeError."""
     for offset in range(0, blob.size, READ_WINDOW_BYTES):
         window = min(READ_WINDOW_BYTES, blob.size - offset)
@@ -58,7 +58,7 @@ async def read_unverified_blob(connection: "Connection", blob: Blob) -> AsyncIte
             yield chunk
 
 
-async def read_blob(connection: "Connection", blob: Blob) -> AsyncIterator[bytes]:
+async def read_blob(connection: Connection, blob: Blob) -> AsyncIterator[bytes]:
     """Yield a blob in chunks. Raises ContainerRuntimeError, also after the last chunk if the digest is wrong."""
     digest, size = hashlib.new(blob.digest.partition(":")[0]), 0
     async for chunk in read_unverified_blob(connection, blob):
@@ -70,7 +70,7 @@ async def read_blob(connection: "Connection", blob: Blob) -> AsyncIterator[bytes
 
 
 async def write_blob(
-    connection: "Connection", blob: Blob, file: IO[bytes], labels: Mapping[str, str] | None = None
+    connection: Connection, blob: Blob, file: IO[bytes], labels: Mapping[str, str] | None = None
 ) -> None:
     """Store a blob under the connection's lease, or add the labels to an existing one. Raises ContainerRuntimeError.
 

@@ -68,7 +68,7 @@ async def export_archive(socket: Path, image: str, archive: Path) -> None:
                 await asyncio.to_thread(file.write, chunk)
 
 
-async def stream_archive(socket: Path, names: Iterable[str]) -> AsyncGenerator[bytes, None]:
+async def stream_archive(socket: Path, names: Iterable[str]) -> AsyncGenerator[bytes]:
     """Yield one archive of the images in chunks. Shared blobs are written once. Raises ImageExportError."""
     images: dict[str, ImageBlobs] = {}
     written: set[str] = set()
@@ -90,7 +90,7 @@ async def stream_archive(socket: Path, names: Iterable[str]) -> AsyncGenerator[b
     yield bytes(2 * tarfile.BLOCKSIZE)
 
 
-async def _find_blobs(connection: "Connection", name: str) -> ImageBlobs:
+async def _find_blobs(connection: Connection, name: str) -> ImageBlobs:
     response = await connection.call("Images.Get", images_pb2.GetImageRequest(name=name), LIST_TIMEOUT_S)
     chain = [from_descriptor(response.image.target)]
     while (manifest := await _read_manifest(connection, chain[-1])).config is None:
@@ -100,7 +100,7 @@ async def _find_blobs(connection: "Connection", name: str) -> ImageBlobs:
     return ImageBlobs(tuple(chain), manifest.config.blob, tuple(layer.blob for layer in manifest.layers or ()))
 
 
-async def _read_manifest(connection: "Connection", blob: Blob) -> manifests.Manifest:
+async def _read_manifest(connection: Connection, blob: Blob) -> manifests.Manifest:
     if blob.size > manifests.MAX_DOCUMENT_BYTES:
         raise ArchiveError(f"the image's manifest exceeds {manifests.MAX_DOCUMENT_BYTES} bytes")
     content = b"".join([chunk async for chunk in read_blob(connection, blob)])

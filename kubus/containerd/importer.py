@@ -80,7 +80,7 @@ def _native_images(reader: ArchiveReader) -> dict[str, ArchivedImage]:
 
 
 async def _store_image(
-    connection: "Connection", snapshots: Snapshots, reader: ArchiveReader, image: ArchivedImage
+    connection: Connection, snapshots: Snapshots, reader: ArchiveReader, image: ArchivedImage
 ) -> None:
     """Store an image's blobs and unpack its layers. Each blob is written after everything that it refers to."""
 
@@ -102,7 +102,7 @@ async def _store_image(
         children = [manifest]
 
 
-async def _name_image(connection: "Connection", name: str, target: Blob) -> None:
+async def _name_image(connection: Connection, name: str, target: Blob) -> None:
     record = images_pb2.Image(name=name, target=to_descriptor(target))
     try:
         await connection.call("Images.Create", images_pb2.CreateImageRequest(image=record), METADATA_TIMEOUT_S)

@@ -7,7 +7,6 @@ for only one server, so an image with several protected sources takes one reques
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
-from typing import TypeVar
 
 import msgspec
 
@@ -22,8 +21,6 @@ from kubus.thread_safety import prepared
 
 FILE_NAME = "registry-logins.json"
 SERVERS_FILE_NAME = "registry-servers.json"
-
-T = TypeVar("T")
 
 
 def save(paths: ContainerdPaths, logins: Mapping[str, Sequence[ImageAuth]]) -> None:
@@ -52,7 +49,7 @@ def for_image(paths: ContainerdPaths, reference: str, auth: ImageAuth | None = N
     return logins.get(host, logins.get(ANY_REGISTRY, []))
 
 
-def _read(path: Path, schema: type[dict[str, T]]) -> dict[str, T]:
+def _read[T](path: Path, schema: type[dict[str, T]]) -> dict[str, T]:
     try:
         return msgspec.json.decode(path.read_bytes(), type=prepared(schema))
     except FileNotFoundError:

@@ -70,7 +70,7 @@ class Connection:
         except RpcError as error:
             raise error_from_grpc_status(error.code().name, error.details() or "") from error
 
-    async def stream(self, method: str, request: Message, timeout_s: float | None = None) -> AsyncGenerator[Any, None]:
+    async def stream(self, method: str, request: Message, timeout_s: float | None = None) -> AsyncGenerator[Any]:
         """Yield the responses of a streaming method. Raises ContainerRuntimeError if the stream fails."""
         call = self._methods[method](request, timeout=timeout_s, metadata=self._metadata)
         try:

@@ -36,7 +36,7 @@ class Snapshots:
     Most calls get the timeout of a layer, because the native snapshotter copies the parent's files for each snapshot.
     """
 
-    def __init__(self, connection: "Connection", snapshotter: str) -> None:
+    def __init__(self, connection: Connection, snapshotter: str) -> None:
         self._connection, self.snapshotter = connection, snapshotter
 
     async def retain(self, name: str) -> bool:

@@ -168,7 +168,7 @@ def _log_entry(line: str) -> Object:
     try:
         fields = json.loads(line)
         at, level, event = (str(fields.pop(key)) for key in ("timestamp", "level", "event"))
-    except (ValueError, LookupError, TypeError, AttributeError, RecursionError):  # from `print`, or from containerd
+    except ValueError, LookupError, TypeError, AttributeError, RecursionError:  # from `print`, or from containerd
         return {"at": None, "level": "", "event": "", "text": _shorten_line(line)}
     text = " ".join(f"{key}={value}" for key, value in fields.items() if key != "actor")
     return {"at": at, "level": level, "event": _shorten_line(event), "text": _shorten_line(text)}

@@ -51,7 +51,7 @@ class RemoteActorCollector:
         try:
             async with asyncio.timeout(TIMEOUT_S):
                 leases = await self._api.list("leases.coordination.k8s.io", "kube-system")
-        except (ApiError, BusError, TimeoutError):
+        except ApiError, BusError, TimeoutError:
             return set()  # without an API server, no leader can renew its Lease
         return {(lease.get("spec") or {}).get("holderIdentity", "") for lease in leases["items"]}
 

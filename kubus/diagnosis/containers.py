@@ -4,8 +4,6 @@ A container without a readiness probe is ready as soon as it starts, even if its
 container works only after it has stayed up for a while, and longer than a previous run that crashed.
 """
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Iterator
 from typing import TYPE_CHECKING

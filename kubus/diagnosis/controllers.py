@@ -1,7 +1,5 @@
 """What the controller of an object reports: the generation that it has seen, refused requests and lost Pods."""
 
-from __future__ import annotations
-
 import re
 from typing import TYPE_CHECKING
 

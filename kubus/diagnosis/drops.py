@@ -1,7 +1,5 @@
 """Finds the Ready Pods whose packets a NetworkPolicy drops, with one request to each node that has a policy's Pods."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from kubus.api.objects.pods import is_ready, pod_ips

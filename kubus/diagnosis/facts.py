@@ -1,7 +1,5 @@
 """What the rules know about the cluster: the time, and the answers to their queries."""
 
-from __future__ import annotations
-
 import dataclasses
 import functools
 from collections.abc import Callable, Iterable, Mapping

@@ -1,7 +1,5 @@
 """The rules for Jobs and CronJobs."""
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Sequence
 from typing import TYPE_CHECKING

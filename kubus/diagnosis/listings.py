@@ -1,7 +1,5 @@
 """Answers queries from lists of the whole cluster, so that judging many objects costs no request for each."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from functools import partial
 from typing import Any

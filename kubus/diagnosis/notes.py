@@ -3,8 +3,6 @@
 Notes cost requests to the components, so only the explanation of a single object has them.
 """
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING, cast

@@ -4,8 +4,6 @@ A kubelet that is simulated, silent, of an earlier release or forbidden to the c
 have only the Pod's status and Events, and claim less.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence

@@ -1,7 +1,5 @@
 """Which Pods belong to which workload."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING, cast
 

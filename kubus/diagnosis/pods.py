@@ -1,7 +1,5 @@
 """The rules for a Pod, in the order of its life: scheduling, its node, its references and its containers."""
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING

@@ -1,7 +1,5 @@
 """Which NetworkPolicies apply to a Pod, and what they allow."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 

@@ -1,7 +1,5 @@
 """Compares a probe's latest failure with the sockets of its Pod."""
 
-from __future__ import annotations
-
 import dataclasses
 import re
 from typing import TYPE_CHECKING, cast

@@ -1,7 +1,5 @@
 """Fetches the facts that the rules ask for, and the log that they choose."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 import re
@@ -103,7 +101,7 @@ class Diagnostician:
                     text = redactor.redact(f"its cause cannot be determined: {describe_error(error)}")
             return Diagnosis(diagnosis.health, (Cause(diagnosis.causes[0].subject, text),))
 
-        return await asyncio.gather(*map(complete_one, diagnoses, (redactors[scope] for scope in scopes)))
+        return await asyncio.gather(*map(complete_one, diagnoses, (redactors[scope] for scope in scopes), strict=False))
 
     async def _complete(self, diagnosis: Diagnosis, redactor: Redactor) -> Diagnosis:
         diagnosis = await self._prefer_own_error(diagnosis)
@@ -283,7 +281,7 @@ class Diagnostician:
                 return [await self._api.call("GET", path)]
         except ApiError as error:  # an earlier release lacks the path
             return [] if error.code in (*REFUSAL_CODES, HTTPStatus.NOT_FOUND) else [{"is_late": True}]
-        except (BusError, TimeoutError):
+        except BusError, TimeoutError:
             return [{"is_late": True}]
 
     async def _ask_kubelet(self, node: str, path: str, query: str) -> list[Object]:
@@ -295,7 +293,7 @@ class Diagnostician:
             if error.code < HTTPStatus.INTERNAL_SERVER_ERROR or path == REPORT_PATH:
                 return [{}] if error.code in REFUSAL_CODES else []
             return _silence_of(node, path)
-        except (BusError, TimeoutError):
+        except BusError, TimeoutError:
             return _silence_of(node, path)
 
     async def _read_output(self, log: ContainerLog) -> str:

@@ -38,7 +38,7 @@ def plain_text(output: str) -> str:
     return _TERMINAL_CODES.sub("", output)
 
 
-def format_object(found: Object, redactor: "Redactor | None" = None) -> str:
+def format_object(found: Object, redactor: Redactor | None = None) -> str:
     """Return an object as YAML, without bookkeeping metadata and without the values of a Secret.
 
     `redactor` also removes the values that other Secrets have.

@@ -1,7 +1,5 @@
 """The rules for the objects that a Pod needs: ConfigMaps, Secrets and PersistentVolumeClaims."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
 

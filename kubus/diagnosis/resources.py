@@ -1,7 +1,5 @@
 """The API resources that the rules read, with the types of their objects."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from kubus.runtime.objects import ResourceName

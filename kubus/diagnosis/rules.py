@@ -1,7 +1,5 @@
 """`diagnose`, which chooses the rule for a kind, and the rules for deletions and for kinds without one of their own."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, Any, cast
 

@@ -1,7 +1,5 @@
 """The rules for nodes, and for a Pod that has none yet."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Final
 

@@ -1,7 +1,5 @@
 """The rules for Services and Ingresses."""
 
-from __future__ import annotations
-
 import dataclasses
 import difflib
 from collections.abc import Iterator, Mapping, Sequence

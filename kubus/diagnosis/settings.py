@@ -1,7 +1,5 @@
 """Finds what a program's error refers to in its container's setup and spec. The program sees only the effects."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from typing import TYPE_CHECKING

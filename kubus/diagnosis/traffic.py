@@ -4,8 +4,6 @@ The proxy knows which packets it has dropped or rejected, the DNS server which n
 which connections hang. Only what happened while the program failed or waited counts.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import itertools
 import math

@@ -3,8 +3,6 @@
 The kinds of workloads share most of their fields, so a rule for all of them takes a `ReadOnlyObject`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, cast
 

@@ -103,7 +103,7 @@ class Values:
     def text(self, name: str, default: str = "") -> str:
         return self._given.get(name, [""])[-1] or default
 
-    def with_text(self, name: str, value: str) -> "Values":
+    def with_text(self, name: str, value: str) -> Values:
         return Values(self._given | {name: [value]})
 
     def required(self, name: str) -> str:

@@ -43,7 +43,7 @@ class FieldChange:
     new: Any
 
     @classmethod
-    def of_patch(cls, obj: Object, patch: Object) -> "FieldChange":
+    def of_patch(cls, obj: Object, patch: Object) -> FieldChange:
         """Describe a merge patch that sets one field."""
         path: list[str] = []
         value: Any = patch
@@ -52,7 +52,7 @@ class FieldChange:
             path.append(key)
         return Change(tuple(path), value).applied_to(obj)
 
-    def reversed(self) -> "FieldChange":
+    def reversed(self) -> FieldChange:
         return FieldChange(self.field, self.new, self.old)
 
     def __str__(self) -> str:

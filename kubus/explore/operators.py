@@ -65,7 +65,7 @@ class OperatorSpec:
         if self.service_account and not self.command:
             raise ExplorationError("only a command can run as a given ServiceAccount")
 
-    def create(self, cluster: Cluster) -> "Operator":
+    def create(self, cluster: Cluster) -> Operator:
         return (Command if self.command else _Actor if self.actor else _Deployment)(self, cluster)
 
 

@@ -37,7 +37,7 @@ def is_runnable(pid: int) -> bool:
         if sys.platform != "linux":
             return bool(psutil.Process(pid).status() == psutil.STATUS_RUNNING)
         return any(_thread_state(pid, thread) in (b"R", b"D") for thread in os.listdir(f"/proc/{pid}/task"))
-    except (OSError, psutil.Error):  # the process or thread has exited
+    except OSError, psutil.Error:  # the process or thread has exited
         return False
 
 

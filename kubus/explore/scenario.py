@@ -144,7 +144,7 @@ class Scenario:
     ignore: Sequence[IgnoreRule] = ()
     responses: Sequence[Response] = ()
     servers: Sequence[Server] = ()
-    variants: "Sequence[Variant] | None" = None  # set if the steps are generated
+    variants: Sequence[Variant] | None = None  # set if the steps are generated
     # Whether the API objects are all the state that the steps leave, and the first step creates the samples.
     is_resumable: bool = False
     change: FieldChange | None = None  # that the second step of a generated scenario makes
@@ -152,7 +152,7 @@ class Scenario:
     def without_ignored(self, differences: Iterable[Difference]) -> list[Difference]:
         return [difference for difference in differences if not any(rule.matches(difference) for rule in self.ignore)]
 
-    def until(self, step: int) -> "Scenario":
+    def until(self, step: int) -> Scenario:
         return replace(self, steps=self.steps[:step])
 
     def describe_step(self, step: int) -> str:
@@ -366,7 +366,7 @@ def _run_command(command: _ShellCommand, cluster: Cluster, cancelled: threading.
     with process, contextlib.closing(guardian):
         try:
             output = _wait_for_output(process, cancelled, timeout_s)
-        except (AssertionError, CancelledError):
+        except AssertionError, CancelledError:
             with contextlib.suppress(ProcessLookupError):  # the whole group has just exited
                 os.killpg(process.pid, signal.SIGKILL)
             raise
@@ -374,7 +374,7 @@ def _run_command(command: _ShellCommand, cluster: Cluster, cancelled: threading.
         raise AssertionError(f"exit status {process.returncode}\n{output[-MAX_OUTPUT_CHARS:]}".strip())
 
 
-def _wait_for_output(process: "subprocess.Popen[bytes]", cancelled: threading.Event, timeout_s: float) -> str:
+def _wait_for_output(process: subprocess.Popen[bytes], cancelled: threading.Event, timeout_s: float) -> str:
     deadline = time.monotonic() + timeout_s
     while not cancelled.is_set():
         try:

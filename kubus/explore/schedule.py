@@ -15,7 +15,7 @@ from collections.abc import Callable, Collection, Iterator
 from concurrent.futures import Future
 from dataclasses import dataclass, field
 from functools import partial
-from typing import Any, Generic, TypeVar
+from typing import Any, TypeVar
 
 import psutil
 
@@ -76,7 +76,7 @@ class _Queue:
         return (self.spent_s + sum(max(now - began, task_s) for began in self.running) + task_s) / self.weight
 
 
-class Offer(Generic[Result]):
+class Offer[Result]:
     """Work that another job does if it becomes free in time."""
 
     def __init__(self, work: Callable[[Worker], Result]) -> None:

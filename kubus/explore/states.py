@@ -426,7 +426,7 @@ def _describe_values(value: str | None, expected: str | None) -> str:
 
 def shortened_pair(*texts: str) -> list[str]:
     """Shorten two texts so that the place where they differ remains."""
-    common = sum(itertools.takewhile(bool, map(operator.eq, *texts)))  # the length of the prefix
+    common = sum(itertools.takewhile(bool, map(operator.eq, *texts, strict=False)))  # the length of the prefix
     if common >= MAX_SHOWN_CHARS:
         texts = tuple(f"...{text[common - MAX_SHOWN_CHARS // 2 :]}" for text in texts)
     return [text if len(text) <= MAX_SHOWN_CHARS else f"{text[:MAX_SHOWN_CHARS]}..." for text in texts]

@@ -30,7 +30,7 @@ class Cancellation(threading.Event):
 class Worker:
     """A thread with its own testbed, which is created on first use."""
 
-    def __init__(self, create: Callable[["Worker"], Testbed]) -> None:
+    def __init__(self, create: Callable[[Worker], Testbed]) -> None:
         self.thread = ThreadPoolExecutor(1, "kubus-explore")
         self.cluster: Cluster | None = None  # set if the exploration has started it
         self.created: Testbed | None = None

@@ -21,10 +21,10 @@ PACKAGES = ("actors", "bus", "runtime")
 class BusNamespaceLoader:
     """Loads a directory `bus/` without `__init__.py` as Python does, and adds the missing names of `kubus.bus`."""
 
-    def create_module(self, spec: "ModuleSpec") -> None:
+    def create_module(self, spec: ModuleSpec) -> None:
         return None
 
-    def exec_module(self, module: "ModuleType") -> None:
+    def exec_module(self, module: ModuleType) -> None:
         from importlib.machinery import PathFinder
         from importlib.util import module_from_spec
 
@@ -49,7 +49,7 @@ class FormerPackageFinder:
     """An import hook that prefers the answer of any later hook."""
 
     @classmethod
-    def find_spec(cls, name: str, path: object = None, target: object = None) -> "ModuleSpec | None":
+    def find_spec(cls, name: str, path: object = None, target: object = None) -> ModuleSpec | None:
         package, _, submodule = name.partition(".")
         if package not in PACKAGES or (path is not None and not submodule):  # pytest searches single directories
             return None

@@ -32,7 +32,7 @@ class Guardian:
         )
         self._shell.wait()
 
-    def start_and_await(self, command: Sequence[str], **options: Any) -> "subprocess.Popen[bytes]":
+    def start_and_await(self, command: Sequence[str], **options: Any) -> subprocess.Popen[bytes]:
         """Start a command that creates what the guardian removes. The guardian does not act before it has exited.
 
         A shell holds the pipe meanwhile. The command itself would pass the pipe on to the daemons that it starts.
@@ -52,7 +52,7 @@ class Guardian:
 
 def start_guarded(
     command: Sequence[str], enter: Callable[[], None] | None = None, **options: Any
-) -> "tuple[subprocess.Popen[bytes], Guardian]":
+) -> tuple[subprocess.Popen[bytes], Guardian]:
     """Start a command in a new session. Return it, and the guardian that kills its process group. Raises OSError.
 
     The child names itself to the guardian, because this process can be killed as soon as the command runs. That takes

@@ -44,7 +44,7 @@ class SignalExit:
 
     number: int | None = None
 
-    def __enter__(self) -> "SignalExit":
+    def __enter__(self) -> SignalExit:
         for number in UNWINDING_SIGNALS:
             if signal.getsignal(number) != signal.SIG_IGN:  # under nohup, the command must inherit that it is ignored
                 signal.signal(number, self._unwind)
@@ -104,7 +104,7 @@ def run_command(
     return CommandResult(process.returncode, received, None)
 
 
-def _follow(process: "subprocess.Popen[bytes]", witness: SignalWitness) -> set[int]:
+def _follow(process: subprocess.Popen[bytes], witness: SignalWitness) -> set[int]:
     """Forward signals and share the command's stops until it has ended. Return the signals that were received."""
     received: set[int] = set()
     while process.returncode is None:

@@ -4,7 +4,7 @@ import contextlib
 import os
 from collections.abc import Mapping
 from pathlib import Path
-from typing import Literal, TypeVar
+from typing import Literal
 
 import msgspec
 
@@ -24,7 +24,6 @@ from kubus.harness.pull_proxy import PullProxy, with_pull_proxy
 from kubus.runtime.config import parse
 
 ConfigKeys = Mapping[str, object]  # the content of a config file
-AnyCluster = TypeVar("AnyCluster", bound="TemporaryCluster")
 
 
 def load_cluster_config(
@@ -145,7 +144,7 @@ def _guard(launched: LaunchedCluster) -> Guardian:
     return Guardian(*commands, environment=launched.environment())
 
 
-def start_on_chosen_nodes(
+def start_on_chosen_nodes[AnyCluster: "TemporaryCluster"](
     cluster_class: type[AnyCluster],
     nodes: str,
     config: Path | ConfigKeys | None = None,

@@ -56,7 +56,7 @@ class Entry:
 @dataclass(slots=True)
 class FileNode:
     entry: Entry = Entry()
-    children: dict[str, "FileNode"] = field(default_factory=dict)
+    children: dict[str, FileNode] = field(default_factory=dict)
     is_in_layer: bool = False  # this node or a descendant belongs to the next layer
 
 
@@ -64,7 +64,7 @@ class FileTree:
     def __init__(self) -> None:
         self._root = FileNode()
 
-    def copy(self) -> "FileTree":
+    def copy(self) -> FileTree:
         found = FileTree()
         found._root = _copy_tree(self._root)
         return found

@@ -57,7 +57,7 @@ class Image:
     files: FileTree = field(default_factory=FileTree)
     variables: dict[str, str] = field(default_factory=dict)
 
-    def copy(self) -> "Image":
+    def copy(self) -> Image:
         """Return a copy of this image, which another build stage can use as its base."""
         return Image(dict(self.config), list(self.layers), self.files.copy(), dict(self.variables))
 

@@ -10,7 +10,7 @@ from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import TYPE_CHECKING, TypeAlias
+from typing import TYPE_CHECKING
 
 from kubus.containerd import image_sharing, importer
 from kubus.containerd.call import READ_TIMEOUT_S, Call
@@ -31,7 +31,7 @@ from kubus.runtime.system.files import is_directory
 if TYPE_CHECKING:
     from kubus.actors.kubelet.docker.images import DockerImages
 
-AnyImageStore: TypeAlias = "ImageStore | DockerImages"
+type AnyImageStore = "ImageStore | DockerImages"
 
 FILE_TIME_LAG_NS = 1_000_000_000  # file times come from a coarse clock, and some file systems round them to seconds
 
@@ -70,7 +70,7 @@ def find_containerd_nodes(data_dir: Path, *, allow_docker_only: bool = False) ->
     return nodes
 
 
-def docker_images_by_node(data_dir: Path) -> dict[str, "DockerImages"]:
+def docker_images_by_node(data_dir: Path) -> dict[str, DockerImages]:
     if not any(data_dir.glob("nodes/*/docker")):
         return {}
     from kubus.actors.kubelet.docker.daemon import find_docker_nodes  # other clusters do not need the driver

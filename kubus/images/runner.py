@@ -65,7 +65,7 @@ class CommandRunner:
         self._snapshots: Any = None
         self._node: ContainerdPaths | None = None
 
-    def __enter__(self) -> "CommandRunner":
+    def __enter__(self) -> CommandRunner:
         return self
 
     def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, at: TracebackType | None) -> None:

@@ -188,7 +188,7 @@ def _named_values(draft: Draft, section: Settings, prefix: str = "") -> Iterator
 def _volumes(value: Any) -> Mounts:
     try:
         return [(settings.text(volume["hostPath"]), settings.text(volume["mountPath"])) for volume in value]
-    except (KeyError, TypeError):
+    except KeyError, TypeError:
         raise ValueError("expected a list of volumes with hostPath and mountPath") from None
 
 

@@ -18,7 +18,7 @@ def why_cluster_may_exist(name: str, *, is_silence_enough: bool) -> str:
             nodes = subprocess.run(
                 words, stdin=subprocess.DEVNULL, capture_output=True, timeout=DAEMON_TIMEOUT_S, check=True
             ).stdout
-        except (subprocess.SubprocessError, OSError):
+        except subprocess.SubprocessError, OSError:
             if is_silence_enough:
                 continue
             return f"{engine} does not respond, and may have a cluster of that name"

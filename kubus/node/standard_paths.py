@@ -29,7 +29,7 @@ def without_run_link(path: str) -> Path:
     return RUN / Path(path).relative_to("/var/run") if Path(path).is_relative_to("/var/run") else Path(path)
 
 
-def is_private_path(host_path: str, config: "ClusterConfig") -> bool:
+def is_private_path(host_path: str, config: ClusterConfig) -> bool:
     """Return whether the nodes are private, and on none of them a Pod can write to the machine through this path."""
     nodes = (*config.nodes.values(), *(pool.node for pool in config.pools.values()))
     mounted = [mount.node_path for node in nodes for mount in node.mounts or () if not mount.read_only]

@@ -99,7 +99,7 @@ def _read_links(directory: Path, prefix: str = "") -> dict[Path, Path]:
     """Return the targets of a directory's symlinks. Another cluster may remove a link or the directory at any time."""
     try:
         names = os.listdir(directory)
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return {}
     targets = {}
     for link in (directory / name for name in names if name.startswith(prefix)):

@@ -18,7 +18,7 @@ __all__ = ["Cluster", "adapt_config_for_tests", "load_cluster_config"]
 class Cluster(cluster.Cluster):
     """A `kubus.Cluster` for tests, which can also explore faults. See docs/guides/pytest.md."""
 
-    def explore(self, command: Sequence[str | os.PathLike[str]] = (), **options: Any) -> "Report":
+    def explore(self, command: Sequence[str | os.PathLike[str]] = (), **options: Any) -> Report:
         """Run an operator through a scenario once for each fault. Raises AssertionError unless it passes.
 
         `command` starts the operator, as in `["python", "my_operator.py"]`. The `options` include `scenario`, a

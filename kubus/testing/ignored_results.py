@@ -4,8 +4,6 @@ A test answers for itself and for the setup of its function-scoped fixtures. A w
 verdict to any of its tests, so what it leaves open is an error only when it is torn down.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Generator
 from typing import TYPE_CHECKING, Any
@@ -27,7 +25,7 @@ class IgnoredResults:
         self._of_fixtures: dict[object, list[Duty]] = {}  # of the wider fixtures that are set up
 
     @pytest.hookimpl(hookwrapper=True)
-    def pytest_fixture_setup(self, fixturedef: object, request: Any) -> Generator[None, Any, None]:
+    def pytest_fixture_setup(self, fixturedef: object, request: Any) -> Generator[None, Any]:
         earlier = _open_duties()
         outcome = yield
         if request.scope != "function" and not outcome.excinfo:

@@ -1,7 +1,5 @@
 """Reads the options of the pytest plugin, and describes the cluster that they select."""
 
-from __future__ import annotations
-
 import importlib
 import os
 from collections.abc import Sequence
@@ -120,5 +118,5 @@ def predict_nodes(config: pytest.Config) -> str:
     try:
         nodes, cluster_config = node_type(config), load_cluster(cluster_config_path(config)).value
         return describe_nodes(nodes, choose_nodes(nodes, cluster_config).provider)
-    except (pytest.UsageError, ConfigError, NodesUnavailableError):
+    except pytest.UsageError, ConfigError, NodesUnavailableError:
         return ""

@@ -6,8 +6,6 @@ starts with the first test that uses a fixture. The rest of Kubus is not importe
 Every pytest in the environment loads the plugin, so it uses only what pytest 6.2 and pluggy 0.13 have.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
 

@@ -1,7 +1,5 @@
 """Directs the clients of the pytest process itself, and of its children, to a cluster."""
 
-from __future__ import annotations
-
 import os
 import sys
 from collections.abc import Mapping

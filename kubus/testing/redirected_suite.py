@@ -1,7 +1,5 @@
 """`pytest --kubus`: directs the pytest process and its children to a temporary cluster, as `kubus run` does."""
 
-from __future__ import annotations
-
 import os
 import sys
 from contextlib import ExitStack

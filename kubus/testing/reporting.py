@@ -4,8 +4,6 @@ A worker of pytest-xdist has no terminal, and the main process collects no tests
 attributes of test reports.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Generator, Sequence
@@ -51,7 +49,7 @@ class Reporter:
         return [f"kubus: {nodes}"] if nodes else []
 
     @pytest.hookimpl(hookwrapper=True, tryfirst=True)
-    def pytest_runtest_makereport(self, item: pytest.Item, call: Any) -> Generator[None, Any, None]:
+    def pytest_runtest_makereport(self, item: pytest.Item, call: Any) -> Generator[None, Any]:
         if call.excinfo and not self._config.getoption("fulltrace", False):
             hide_kubus_frames(call.excinfo)
         outcome = yield

@@ -6,8 +6,6 @@ changes last. The two kinds of change are kept apart in time. The cluster is res
 baseline is saved again before the next test with `kubus_cluster`.
 """
 
-from __future__ import annotations
-
 import contextlib
 import warnings
 from collections.abc import Generator, Iterator
@@ -101,7 +99,7 @@ class ClusterManager:
             self._redirection.undo()
 
     @pytest.hookimpl(hookwrapper=True)
-    def pytest_runtest_protocol(self) -> Generator[None, Any, None]:
+    def pytest_runtest_protocol(self) -> Generator[None, Any]:
         yield
         self._redirection.undo()
 
@@ -117,7 +115,7 @@ class ClusterManager:
             self._allow_lasting_changes()
 
     @pytest.hookimpl(hookwrapper=True)
-    def pytest_fixture_setup(self, fixturedef: Any, request: Any) -> Generator[None, Any, None]:
+    def pytest_fixture_setup(self, fixturedef: Any, request: Any) -> Generator[None, Any]:
         if not self._is_shared or fixturedef.argname == MANAGER_FIXTURE_NAME:
             yield
         elif request.scope == "function":

@@ -4,8 +4,6 @@ pytest imports its plugins before any of them sees the command line, and nothing
 The first process therefore only owns the cluster. The child runs the tests, and makes all reports.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import sys

@@ -83,7 +83,7 @@ class Collector:
 
     async def _read(self, names: Sequence[str]) -> dict[str, Spans]:
         requests = [SpansRequest(*_position(self._replies.get(name))) for name in names]
-        found = await asyncio.gather(*map(self._request, names, requests))
+        found = await asyncio.gather(*map(self._request, names, requests, strict=False))
         replies = {name: reply for name, reply in zip(names, found, strict=True) if reply is not None}
         for name, reply in replies.items():
             since_s, count = _position(self._replies.get(name))

@@ -4,7 +4,7 @@ import asyncio
 import re
 import time
 from collections.abc import AsyncGenerator, Callable, Coroutine, Iterator, Sequence
-from typing import Any, TypeVar
+from typing import Any
 
 import orjson
 
@@ -26,8 +26,6 @@ from kubus.tracing.timing import running_steps
 
 MAX_CHECKED_OBJECTS = 2000  # whose status is read to find what a change waits for
 _CHANGE_ID = re.compile(r"[0-9a-f]{16}|[0-9a-f]{32}")
-
-Result = TypeVar("Result")
 
 
 def read_trace(cluster: Cluster, target: str, namespace: str = "default") -> Trace:
@@ -191,7 +189,7 @@ def _revision(commit: Span) -> int:
     return int(commit.details["revision"])
 
 
-def _run(cluster: Cluster, work: Callable[[Client, Directory], Coroutine[Any, Any, Result]]) -> Result:
+def _run[Result](cluster: Cluster, work: Callable[[Client, Directory], Coroutine[Any, Any, Result]]) -> Result:
     async def run(connection: AsyncConnection) -> Result:
         try:
             return await work(connection._actor_client, await connection._current_names())

@@ -83,7 +83,7 @@ class ForkServerClient:
         return self.process.pid
 
     async def attach(
-        self, on_message: Callable[[ForkServerResponse], None], on_lost: Callable[["ForkServerClient", str], None]
+        self, on_message: Callable[[ForkServerResponse], None], on_lost: Callable[[ForkServerClient, str], None]
     ) -> None:
         """Start receiving the fork server's messages on the running event loop. The first message is `Ready`."""
         import asyncio
@@ -126,14 +126,14 @@ class ForkServerClient:
         else:
             await self._reap_fork_server()
 
-    async def _read_messages(self, reader: "asyncio.StreamReader") -> None:
+    async def _read_messages(self, reader: asyncio.StreamReader) -> None:
         import asyncio
 
         while True:
             try:
                 (length,) = LENGTH_PREFIX.unpack(await reader.readexactly(LENGTH_PREFIX.size))
                 body = await reader.readexactly(length)
-            except (asyncio.IncompleteReadError, ConnectionError):
+            except asyncio.IncompleteReadError, ConnectionError:
                 break
             if isinstance(message := response_decoder.decode(body), Ping):
                 self._awaits_ping = False

@@ -74,7 +74,7 @@ class ForkServer:
         try:
             while True:
                 self._run_once()
-        except (SupervisorGoneError, ConnectionError):
+        except SupervisorGoneError, ConnectionError:
             return
 
     def _run_once(self) -> None:
@@ -126,8 +126,6 @@ class ForkServer:
 
     def _fork_child(self, message: StartActor | StartCommand) -> None:
         gc.freeze()  # so that garbage collection in a child does not write to shared pages
-        if sys.version_info < (3, 12):  # later, attribute names are immortal
-            sys._clear_type_cache()  # in a child, evicting an entry would write to the shared page of its name
         node = node_init.open_namespaces(Path(message.init_record)) if message.init_record else None
         try:
             if node is None or node.pid is None:

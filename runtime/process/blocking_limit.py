@@ -11,9 +11,7 @@ import threading
 import traceback
 from collections.abc import Callable
 from types import CodeType, FrameType
-from typing import TypeVar
 
-T = TypeVar("T")
 SAMPLE_INTERVAL_S = 0.1
 _THIS_THREAD = getattr(resource, "RUSAGE_THREAD", resource.RUSAGE_SELF)  # macOS counts only for the whole process
 
@@ -22,7 +20,7 @@ class BlockedError(BaseException):
     """The code has blocked for too long. This is no `Exception`, so that a retry loop does not swallow it."""
 
 
-def call_with_blocking_limit(function: Callable[[], T], limit_s: float, catcher: CodeType) -> T:
+def call_with_blocking_limit[T](function: Callable[[], T], limit_s: float, catcher: CodeType) -> T:
     """Call a function. BlockedError is raised only in the code that `catcher` calls, and only in the main thread."""
     if threading.current_thread() is not threading.main_thread():
         return function()

@@ -16,12 +16,11 @@ import weakref
 from collections.abc import Callable, Coroutine, Generator, Iterator
 from concurrent.futures import Executor
 from contextlib import contextmanager
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from kubus.runtime import environment
 from kubus.runtime.linux.processes import thread_cpu_s
 
-T = TypeVar("T")
 UNLIMITED_S = float("inf")
 TIMER_RETRY_S = 0.001
 OLDEST_GENERATION = 2
@@ -40,7 +39,7 @@ class CpuLimit:
     It has no effect outside the main thread. `renew` restarts the limit, and can also be called after the error.
     """
 
-    _running: "CpuLimit | None" = None
+    _running: CpuLimit | None = None
 
     def __init__(self, most_s: float) -> None:
         self._most_s = most_s
@@ -50,7 +49,7 @@ class CpuLimit:
         self._is_overdue = False
         self._collection_began_s: float | None = None
 
-    def __enter__(self) -> "CpuLimit":
+    def __enter__(self) -> CpuLimit:
         if threading.current_thread() is threading.main_thread():
             if signal.getsignal(signal.SIGPROF) is not _on_timer:
                 signal.signal(signal.SIGPROF, _on_timer)
@@ -151,7 +150,7 @@ def defer_cpu_limit() -> Iterator[None]:
             yield
 
 
-def call_interruptibly(function: Callable[[], T]) -> T:
+def call_interruptibly[T](function: Callable[[], T]) -> T:
     """Call a function that the limit may interrupt, even inside `defer_cpu_limit`. The caller must survive that."""
     limit = CpuLimit._running
     if limit is None:
@@ -167,7 +166,7 @@ def call_interruptibly(function: Callable[[], T]) -> T:
 
 
 @types.coroutine
-def limit_cpu_per_step(limit: CpuLimit, work: Coroutine[Any, Any, T]) -> Generator[Any, Any, T]:
+def limit_cpu_per_step[T](limit: CpuLimit, work: Coroutine[Any, Any, T]) -> Generator[Any, Any, T]:
     """Await a coroutine, applying the CPU limit separately to each step between its awaits."""
     resume: Callable[[Any], Any] = work.send
     value: Any = None
@@ -183,7 +182,7 @@ def limit_cpu_per_step(limit: CpuLimit, work: Coroutine[Any, Any, T]) -> Generat
             resume, value = work.throw, error
 
 
-class InterruptibleCall(Generic[T]):
+class InterruptibleCall[T]:
     """A function call that runs in a worker thread and that the event loop's thread can interrupt."""
 
     def __init__(self, do: Callable[[], T]) -> None:
@@ -222,7 +221,7 @@ class InterruptibleCall(Generic[T]):
                 )
 
 
-async def run_in_thread_with_cpu_limit(pool: Executor, limit_s: float, function: Callable[[], T]) -> T:
+async def run_in_thread_with_cpu_limit[T](pool: Executor, limit_s: float, function: Callable[[], T]) -> T:
     """Call a function in a thread. Raises CpuLimitExceededError after `limit_s`. Cancellation frees the thread."""
     loop, call = asyncio.get_running_loop(), InterruptibleCall(function)
     watchdog = loop.create_task(_interrupt_after(call, limit_s))

@@ -16,7 +16,7 @@ _ACQUIRE = (asyncio.Lock.acquire.__code__, asyncio.Semaphore.acquire.__code__)
 _ENTER, _EXIT = asyncio.Lock.__aenter__.__code__, asyncio.Lock.__aexit__  # a semaphore has the same two
 
 
-def waits_in_deadlock(task: "asyncio.Task[Any]") -> bool:
+def waits_in_deadlock(task: asyncio.Task[Any]) -> bool:
     """Return whether a task waits for a lock, and so do all its holders, and theirs."""
     seen, pending = {task}, [task]
     while pending:
@@ -29,12 +29,12 @@ def waits_in_deadlock(task: "asyncio.Task[Any]") -> bool:
     return True
 
 
-def _lock_in_call(task: "asyncio.Task[Any]", *methods: CodeType) -> object | None:
+def _lock_in_call(task: asyncio.Task[Any], *methods: CodeType) -> object | None:
     frames = awaiting_coroutines(task).values()
     return next((frame.f_locals["self"] for frame in frames if frame.f_code in methods), None)
 
 
-def _holds(task: "asyncio.Task[Any]", lock: object) -> bool:
+def _holds(task: asyncio.Task[Any], lock: object) -> bool:
     values = gc.get_referents(*awaiting_coroutines(task))
     methods = [(each.__func__, each.__self__) for each in values if type(each) is MethodType]
     methods += itertools.pairwise(values)  # Python 3.14 and later keep the function and its object side by side

@@ -8,7 +8,7 @@ import importlib
 import os
 import sys
 from collections.abc import Callable, Collection
-from typing import Any, NoReturn, TypeVarTuple, get_type_hints
+from typing import Any, NoReturn, get_type_hints
 
 import msgspec
 
@@ -18,10 +18,8 @@ IS_FORK_SAFE = sys.platform != "darwin"
 # The arguments are the title, the descriptor of the call, and the module search path.
 BOOTSTRAP = f"import sys; sys.path[:] = sys.argv[3:]; from {__name__} import resume; resume(int(sys.argv[2]))"
 
-Arguments = TypeVarTuple("Arguments")
 
-
-def continue_child(
+def continue_child[*Arguments](
     title: str, descriptors: Collection[int], function: Callable[[*Arguments], int], *arguments: *Arguments
 ) -> int:
     """Call a module's function in a newly forked child, which must then exit with the result.

@@ -38,7 +38,7 @@ def _dump_unfinished_start(number: int, frame: FrameType | None) -> None:
         os.write(_STDERR, os.fsencode(f"Task {START_TASK_NAME} {_STACK_HEADING}\n{''.join(lines)}"))
 
 
-def awaiting_coroutines(task: "asyncio.Task[Any]") -> dict[object, FrameType]:
+def awaiting_coroutines(task: asyncio.Task[Any]) -> dict[object, FrameType]:
     """Return the coroutines of a suspended task with their frames, the outermost first."""
     awaited: object = task.get_coro()
     frames: dict[object, FrameType] = {}
@@ -50,12 +50,12 @@ def awaiting_coroutines(task: "asyncio.Task[Any]") -> dict[object, FrameType]:
     return frames
 
 
-def _awaiting_frames(task: "asyncio.Task[Any]") -> list[FrameType]:
+def _awaiting_frames(task: asyncio.Task[Any]) -> list[FrameType]:
     """Return the frames of a suspended task, the innermost first."""
     return list(reversed(awaiting_coroutines(task).values()))
 
 
-def location_of_task(task: "asyncio.Task[Any]") -> str:
+def location_of_task(task: asyncio.Task[Any]) -> str:
     """Return the place at which a task waits, or "" if it has ended."""
     frames = _awaiting_frames(task)
     frames = [each for each in frames if not each.f_globals.get("__name__", "").startswith(_INFRASTRUCTURE)] or frames

@@ -86,7 +86,7 @@ def _find_imports(file: Path) -> set[str]:
         return set()
     try:
         tree = ast.parse(file.read_bytes())
-    except (SyntaxError, ValueError, RecursionError):
+    except SyntaxError, ValueError, RecursionError:
         return set()  # the actor reports the error when it imports the file
     modules: list[str] = []
     pending: list[ast.AST] = [tree]

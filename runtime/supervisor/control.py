@@ -67,7 +67,7 @@ PREDICTABLE_SIGNALS = frozenset({signal.SIGKILL, signal.SIGTERM, signal.SIGSTOP,
 class SupervisorControlServer:
     """The bus server and event publisher of a supervisor."""
 
-    def __init__(self, supervisor: "Supervisor"):
+    def __init__(self, supervisor: Supervisor):
         run_dir = supervisor.cluster.run_dir
         self._supervisor = supervisor
         self._started_at = supervisor.clock.monotonic()
@@ -171,7 +171,7 @@ class SupervisorControlServer:
         ]
         if request.with_usage:  # the kernel needs milliseconds to add up the memory of each process
             pids = [self._supervisor.core.children[actor.name].pid for actor in actors]
-            actors = await asyncio.to_thread(lambda: list(map(_with_usage, actors, pids)))
+            actors = await asyncio.to_thread(lambda: list(map(_with_usage, actors, pids, strict=False)))
         return RunsReply(self._started_s, actors)
 
     def _handle_stop(self, request: StopRequest, context: Context) -> Empty:

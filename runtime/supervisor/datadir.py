@@ -69,7 +69,7 @@ class DataDir:
             self._acquire_lock()
             self._initialize()
             check_not_being_purged(self.path)  # a purge that begins after this point sees the lock
-        except (OSError, DataDirError):
+        except OSError, DataDirError:
             os.close(self._lock)
             raise
 

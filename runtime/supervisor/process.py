@@ -38,7 +38,7 @@ def pss_bytes(pid: int) -> int:
         for line in Path(f"/proc/{pid}/smaps_rollup").read_bytes().splitlines():
             if line.startswith(b"Pss:"):
                 return int(line.split()[1]) * 1024
-    except (OSError, LookupError):
+    except OSError, LookupError:
         return 0
     return 0
 
@@ -47,7 +47,7 @@ def cpu_time(pid: int) -> CpuTime | None:
     """Return the CPU times of the main thread, which runs the event loop, or None if they are unavailable."""
     try:
         had_ns, waited_ns, _ = Path(f"/proc/{pid}/schedstat").read_bytes().split()
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None
     return CpuTime(int(had_ns) / 1e9, int(waited_ns) / 1e9)
 
@@ -67,7 +67,7 @@ def used_cpu_s(pid: int) -> float | None:
         if not _IS_LINUX:
             return float(sum(_psutil_process(pid).cpu_times()[:2]))
         fields = Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].split()
-    except (OSError, LookupError):
+    except OSError, LookupError:
         return None
     return sum(map(int, fields[_CPU_TICKS_FIELDS])) / os.sysconf("SC_CLK_TCK")
 
@@ -78,7 +78,7 @@ def effective_uid(pid: int) -> int | None:
         if not _IS_LINUX:
             return int(_psutil_process(pid).uids().effective)
         return int(Path(f"/proc/{pid}/status").read_bytes().partition(b"\nUid:")[2].split()[1])
-    except (OSError, LookupError):
+    except OSError, LookupError:
         return None
 
 
@@ -99,7 +99,7 @@ def is_stopped(pid: int) -> bool:
         if not _IS_LINUX:
             return bool(_psutil_process(pid).status() == "stopped")
         return Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].split()[_STATE_FIELD] == b"T"
-    except (OSError, LookupError):
+    except OSError, LookupError:
         return False
 
 

@@ -75,7 +75,7 @@ class ChildRecorder:
     def _load(self) -> list[ChildRecord]:
         try:
             records = msgspec.json.decode(self._path.read_bytes(), type=prepared(ChildRecordsFile))
-        except (FileNotFoundError, msgspec.DecodeError):
+        except FileNotFoundError, msgspec.DecodeError:
             return []  # the file is replaced atomically, so it is never partial
         return records.children if records.boot == self._boot else []
 

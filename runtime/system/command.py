@@ -60,7 +60,7 @@ async def run(program: str, *words: str, text: str = "", deadline_s: float = DEF
         return _read_text(stdout)
 
 
-def _start_process(command: list[str], *files: IO[bytes]) -> "subprocess.Popen[bytes]":
+def _start_process(command: list[str], *files: IO[bytes]) -> subprocess.Popen[bytes]:
     """Start a program with `subprocess`. The event loop's own API is slower because it copies the page tables."""
     stdin, stdout, stderr = files
     return subprocess.Popen(command, stdin=stdin, stdout=stdout, stderr=stderr)
@@ -71,7 +71,7 @@ def _read_text(file: IO[bytes]) -> str:
     return file.read().decode(errors="replace")
 
 
-async def _wait_for_exit(process: "subprocess.Popen[bytes]") -> None:
+async def _wait_for_exit(process: subprocess.Popen[bytes]) -> None:
     """Wait for a process to exit, using a pidfd if possible and a thread otherwise."""
     try:
         watched = open_process(process.pid)

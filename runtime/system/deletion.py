@@ -71,7 +71,7 @@ def remove_tree(path: Path, *, inside: Path) -> None:
         raise NotOwnedError(path, f"{mounts[0]} is still mounted")
     try:
         shutil.rmtree(target)
-    except (RecursionError, FileNotFoundError):
+    except RecursionError, FileNotFoundError:
         # Before Python 3.13, rmtree fails on a very deep tree, and on an entry that another process has just deleted.
         import subprocess
 

@@ -99,11 +99,11 @@ class DirectoryDisk:
     def size_bytes(self, name: str) -> int:
         return os.stat(name, dir_fd=self._directory).st_size
 
-    def create(self, name: str) -> "DirectoryFile":
+    def create(self, name: str) -> DirectoryFile:
         flags = os.O_RDWR | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC
         return DirectoryFile(os.open(name, flags, 0o600, dir_fd=self._directory))
 
-    def open(self, name: str) -> "DirectoryFile":
+    def open(self, name: str) -> DirectoryFile:
         return DirectoryFile(os.open(name, os.O_RDWR | os.O_CLOEXEC, dir_fd=self._directory))
 
     def rename(self, old: str, new: str) -> None:

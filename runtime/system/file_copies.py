@@ -78,7 +78,7 @@ def _read(path: str, before: _Copy | None) -> _Copy | None:
         elif stat.S_ISREG(status.st_mode) and status.st_size <= MAX_COPY_BYTES:
             with open(os.open(path, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK), "rb") as file:
                 status, content = os.fstat(file.fileno()), file.read(MAX_COPY_BYTES)
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return None
     return _Copy(status.st_mode, (status.st_uid, status.st_gid), status.st_ctime_ns, status.st_size, content)
 

@@ -33,7 +33,7 @@ class InitRecord(msgspec.Struct, frozen=True):
 def read_record(path: Path) -> InitRecord | None:
     try:
         return msgspec.json.decode(path.read_bytes(), type=prepared(InitRecord))
-    except (FileNotFoundError, NotADirectoryError, msgspec.DecodeError):  # a power loss can leave an empty file
+    except FileNotFoundError, NotADirectoryError, msgspec.DecodeError:  # a power loss can leave an empty file
         return None
 
 

@@ -81,7 +81,7 @@ def _is_of_earlier_release(path: Path) -> bool:
         entries = {entry.name for entry in path.iterdir() if not entry.is_dir() or any(entry.iterdir())}
         has_evidence = entries == {LOCK_FILE} or any((path / name).exists() for name in _UNFINISHED_EVIDENCE)
         return has_evidence and entries <= _UNFINISHED_ENTRIES and (path / "logs").is_dir()
-    except (PermissionError, FileNotFoundError):  # another user's directory, or one that is being deleted
+    except PermissionError, FileNotFoundError:  # another user's directory, or one that is being deleted
         return False
 
 

@@ -11,14 +11,13 @@ import socket
 from collections.abc import Callable, Coroutine, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from ssl import SSLContext
-from typing import Any, TypeVar
+from typing import Any
 
 ATTEMPT_DELAY_S = 0.1  # until the next address is tried too; the shortest that RFC 8305 recommends
 STREAM_LIMIT_BYTES = 64 * 1024  # asyncio's default
 
 AddressInfo = tuple[Any, ...]  # an item of getaddrinfo's result
 Streams = tuple[asyncio.StreamReader, asyncio.StreamWriter]
-T = TypeVar("T")
 
 
 async def open_connection(
@@ -54,7 +53,7 @@ def create_connection(host: str, port: int, timeout_s: float) -> socket.socket:
     return connection
 
 
-async def _connect_to_any(
+async def _connect_to_any[T](
     addresses: Sequence[AddressInfo],
     connect: Callable[[AddressInfo], Coroutine[Any, Any, T]],
     close: Callable[[T], None],

@@ -276,7 +276,7 @@ def _pyyaml_tag(text: str) -> str:
 def _parse_as_pyyaml(text: str) -> Any:
     try:
         return yaml.constructor.SafeConstructor().construct_object(yaml.ScalarNode(_pyyaml_tag(text), text))
-    except (ValueError, yaml.YAMLError):  # such as the date 2024-02-30
+    except ValueError, yaml.YAMLError:  # such as the date 2024-02-30
         return text
 
 

@@ -129,7 +129,7 @@ def find_comments(text: str) -> Iterator[str]:
         position = max(position, token.end_mark.index)
 
 
-def _parse_leading_json(text: str, source: str, composer: "_Composer") -> Generator[yaml.Node, None, str]:
+def _parse_leading_json(text: str, source: str, composer: _Composer) -> Generator[yaml.Node, None, str]:
     """Yield the JSON objects at the start of `text`. Return the rest, padded so that it keeps its line numbers."""
     scanner, end = _JsonScanner(text, source), 0
     while scanner.skip_to_object():
@@ -146,7 +146,7 @@ def _parse_leading_json(text: str, source: str, composer: "_Composer") -> Genera
     return "\n" * text.count("\n", 0, end) + text[end:]
 
 
-def _parse_yaml(text: str, source: str, composer: "_Composer") -> Iterator[yaml.Node]:
+def _parse_yaml(text: str, source: str, composer: _Composer) -> Iterator[yaml.Node]:
     try:
         yield from composer.compose(iter(yaml.CSafeLoader(text).get_event, None))
     except yaml.MarkedYAMLError as error:

@@ -51,7 +51,7 @@ def test_retried_write_is_applied_once_despite_faults(seed):
                     try:
                         await client.request("inproc://sum", Add(1), timeout_s=1, retry=True, message_id=message_id)
                         break
-                    except (Unavailable, DeadlineExceeded):
+                    except Unavailable, DeadlineExceeded:
                         continue
 
         breaking = asyncio.ensure_future(trouble())

@@ -324,7 +324,7 @@ def test_the_timelines_of_chaos_runs_are_read_without_loss(tmp_path: Path, commi
         if isinstance(recorded, dict):
             return all(key in now and is_part(value, now[key]) for key, value in recorded.items())
         if isinstance(recorded, list):
-            return len(recorded) == len(now) and all(map(is_part, recorded, now))
+            return len(recorded) == len(now) and all(map(is_part, recorded, now, strict=False))
         return recorded == now
 
     unpacked(tmp_path, archive=ARCHIVE.with_name(f"{commit}-chaos.tar.xz"))

@@ -37,7 +37,7 @@ def differences(routes) -> set[str]:
     for name, released in RELEASED.items():
         try:
             parameters = interface.parameters(interface.resolve(name)) if ":" in name else today[name]
-        except (AttributeError, ImportError, KeyError):
+        except AttributeError, ImportError, KeyError:
             found.add(f"{name} is gone")
         else:
             found |= {f"{name} {reason}" for reason in interface.incompatibilities(released, parameters)}

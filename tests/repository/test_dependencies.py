@@ -23,8 +23,7 @@ NOT_REQUIRED = {
     "grpc_tools",
     "typing_extensions",
 }
-if sys.version_info >= (3, 14):
-    NOT_REQUIRED.add("backports")  # imported only instead of `compression`
+NOT_REQUIRED.add("backports")  # imported only instead of `compression`
 
 
 def applies(requirement: Requirement, **environment: str) -> bool:

@@ -166,7 +166,7 @@ class PortForwarder(threading.Thread):
             while not self.stopping.is_set():
                 try:
                     ports = self._docker.published_ports()
-                except (OSError, http.client.HTTPException):  # the daemon is restarting
+                except OSError, http.client.HTTPException:  # the daemon is restarting
                     ports = set()
                 for port in listeners.keys() - ports:
                     selector.unregister(listeners[port])

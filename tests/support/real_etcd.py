@@ -22,14 +22,14 @@ class RealEtcd:
         self._peers = [f"http://127.0.0.1:{port}" for port in ports[size:]]
         self.processes: dict[str, subprocess.Popen] = {}
 
-    def start(self) -> "RealEtcd":
+    def start(self) -> RealEtcd:
         for name in self.names:
             self.launch(name)
         for name in self.names:
             self.wait(name)
         return self
 
-    def __enter__(self) -> "RealEtcd":
+    def __enter__(self) -> RealEtcd:
         try:
             return self.start()
         except BaseException:
@@ -73,7 +73,7 @@ class RealEtcd:
         command = [etcd_programs.need("etcdctl"), f"--endpoints={endpoint or ','.join(self.endpoints)}", *words]
         return subprocess.run(command, capture_output=True, text=True, timeout=20, check=check)
 
-    def etcdctl_in_background(self, *words: str) -> "subprocess.Popen[bytes]":
+    def etcdctl_in_background(self, *words: str) -> subprocess.Popen[bytes]:
         command = [etcd_programs.need("etcdctl"), f"--endpoints={','.join(self.endpoints)}", *words]
         return subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
 

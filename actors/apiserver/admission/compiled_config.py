@@ -45,7 +45,7 @@ class CompiledAdmissionConfig(NamedTuple):
     def is_empty(self) -> bool:
         return not any(self[1:])
 
-    def without_plugins(self, disabled: frozenset[str]) -> "CompiledAdmissionConfig":
+    def without_plugins(self, disabled: frozenset[str]) -> CompiledAdmissionConfig:
         """Return the configuration without the webhooks and policies of disabled admission plugins."""
         has_mutating_policies = self.mutating_policies and features.enabled("MutatingAdmissionPolicy")
         return CompiledAdmissionConfig(
@@ -65,7 +65,7 @@ def compile_config_changes(
     known: CompiledAdmissionConfig, changes: Sequence[ChangedEntries]
 ) -> CompiledAdmissionConfig:
     """Return the compiled admission configuration, updated with the changed policies, bindings and webhooks."""
-    compiled = tuple(map(_recompile_changed_objects, CONFIG_RESOURCES.values(), known.compiled, changes))
+    compiled = tuple(map(_recompile_changed_objects, CONFIG_RESOURCES.values(), known.compiled, changes, strict=False))
     mutating, validating, *policies = (list(of_source.values()) for of_source in compiled)
     return CompiledAdmissionConfig(
         compiled,

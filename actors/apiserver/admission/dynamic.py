@@ -104,7 +104,7 @@ class MatchingPoliciesAndWebhooks:
     """The policies and webhooks that match one resource, subresource and operation."""
 
     mutators: tuple[Mutator, ...] = ()
-    policies: "tuple[MatchedPolicy, ...]" = ()
+    policies: tuple[MatchedPolicy, ...] = ()
     hooks: tuple[MatchedWebhook, ...] = ()
 
 
@@ -243,7 +243,7 @@ class DynamicAdmission:
         return tuple(found)
 
 
-def _matching_policies(policies: "tuple[Policy, ...]", attrs: AdmissionAttributes) -> "Iterator[MatchedPolicy]":
+def _matching_policies(policies: tuple[Policy, ...], attrs: AdmissionAttributes) -> Iterator[MatchedPolicy]:
     for policy in policies:
         # loads CEL, so import only once a policy exists
         from kubus.actors.apiserver.admission.policies.bound import match_policy_and_bindings

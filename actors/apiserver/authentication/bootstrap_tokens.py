@@ -70,6 +70,6 @@ def _decode_secret_data(data: Object) -> dict[str, str]:
     for key, value in data.items():
         try:
             found[key] = base64.b64decode(value or "").decode("ascii")
-        except (binascii.Error, UnicodeDecodeError):
+        except binascii.Error, UnicodeDecodeError:
             continue  # not a valid token field
     return found

@@ -4,21 +4,19 @@ file.
 
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from kubus.api.config import AccessConfig
 from kubus.runtime.user_files.documents import read_settings
 from kubus.runtime.user_files.files import UserFileError
 from kubus.runtime.user_files.scalars import BOOLEANS
 
-T = TypeVar("T")
-
 
 class InvalidConfigurationError(Exception):
     """A configuration is invalid. The message gives the location and the expected value."""
 
 
-def load_configuration(config: AccessConfig, data_dir: Path, key: str, parse: Callable[[Any, str], T]) -> T:
+def load_configuration[T](config: AccessConfig, data_dir: Path, key: str, parse: Callable[[Any, str], T]) -> T:
     """Call `parse` with a configuration and its name for error messages. Raises InvalidConfigurationError."""
     if config.config and config.config_file:
         raise InvalidConfigurationError(f"apiserver.{key}: config and config_file are mutually exclusive")

@@ -38,7 +38,7 @@ class LegacyTokenAuthenticator:
             claims = self._tokens.keys.claims_of(token, issuer=ISSUER)
             namespace, secret = claims[CLAIM_PREFIX + "namespace"], claims[CLAIM_PREFIX + "secret.name"]
             name, uid = claims[CLAIM_PREFIX + "service-account.name"], claims[CLAIM_PREFIX + "service-account.uid"]
-        except (jwt.PyJWTError, KeyError):
+        except jwt.PyJWTError, KeyError:
             return None
         if not self._secret_has_valid_token(f"{namespace}/{secret}", token) or not self._account_exists(
             f"{namespace}/{name}", uid

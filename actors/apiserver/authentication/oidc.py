@@ -156,7 +156,7 @@ def _signing_keys(document: dict[str, Any]) -> dict[str | None, jwt.PyJWK]:
         try:
             key = jwt.PyJWK(one)
         # the last three are for fields of the wrong type
-        except (jwt.PyJWTError, TypeError, ValueError, AttributeError):
+        except jwt.PyJWTError, TypeError, ValueError, AttributeError:
             continue
         if key.public_key_use in (None, "sig"):
             found[key.key_id] = key

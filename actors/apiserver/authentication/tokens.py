@@ -170,7 +170,7 @@ class ServiceAccountTokens:
                 options={"require": ["exp", "iat", "iss", "sub"], "verify_aud": False, "verify_exp": False},
             )
             return _parse_claims(claims)
-        except (jwt.PyJWTError, KeyError, TypeError, AttributeError, ValueError):
+        except jwt.PyJWTError, KeyError, TypeError, AttributeError, ValueError:
             return None
 
     def _bound_object_exists(self, key: bytes, uid: str) -> bool:

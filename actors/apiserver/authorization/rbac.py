@@ -32,7 +32,7 @@ class RbacAuthorizer:
         self._built: tuple[int, ...] = (-1,) * len(self._caches)
         self._known: set[tuple] = set()  # requests allowed by rules without resourceNames
 
-    def is_cached_as_allowed(self, identity: Identity, attrs: "Attributes | RequestInfo") -> bool:
+    def is_cached_as_allowed(self, identity: Identity, attrs: Attributes | RequestInfo) -> bool:
         """Return True if the cache of RBAC decisions allows the request. False means that a full check is needed."""
         self._apply_rbac_changes()
         return _cache_key(identity, attrs) in self._known
@@ -118,7 +118,7 @@ class RbacAuthorizer:
                 yield from self._iter_aggregated_rules(other, seen)
 
 
-def _cache_key(identity: Identity, attrs: "Attributes | RequestInfo") -> tuple:
+def _cache_key(identity: Identity, attrs: Attributes | RequestInfo) -> tuple:
     """Return the key of a request in the cache of RBAC decisions. The key does not include the object name."""
     return (
         identity.user, identity.groups, attrs.verb, attrs.group, attrs.resource, attrs.subresource, attrs.namespace,

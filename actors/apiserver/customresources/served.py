@@ -110,7 +110,7 @@ class ServedResources(Registry):
         else:
             self._register_crd(_CachedCrd.from_entry(event.entry))
 
-    def _register_crd(self, known: "_CachedCrd") -> str:
+    def _register_crd(self, known: _CachedCrd) -> str:
         definition, identity = known.definition, known.identity
         name: str = definition["metadata"]["name"]
         self._definitions[name] = definition
@@ -136,7 +136,7 @@ class ServedResources(Registry):
             self._cache.discard(storage_prefix(definition))
         self.on_change(name)
 
-    def _add_resources(self, known: "_CachedCrd") -> None:
+    def _add_resources(self, known: _CachedCrd) -> None:
         definition = known.definition
         stored = self._cache.add(storage_prefix(definition))
         rows = build_resources(definition, known.entry, stored, self.converter_of(definition))
@@ -174,7 +174,7 @@ class _CachedCrd(NamedTuple):
     identity: bytes
 
     @classmethod
-    def from_entry(cls, entry: Entry) -> "_CachedCrd":
+    def from_entry(cls, entry: Entry) -> _CachedCrd:
         definition, spec = crd_without_schemas(entry)
         identity = _serving_config_digest(definition, bytes(spec)) if conditions.is_established(definition) else b""
         return cls(entry, definition, identity)

@@ -100,7 +100,7 @@ class ServedVersion:
         return {**self._stored.fields, **self._fields}
 
     @property
-    def cache(self) -> "ConvertedObjectCache":
+    def cache(self) -> ConvertedObjectCache:
         """The watch cache that holds the custom objects, converted to this CRD version."""
         return self._cache or self._create_cache({})
 
@@ -144,7 +144,7 @@ class ServedVersion:
             if not shape.is_compiled(is_write=False):
                 await shape.compile_in_thread(is_write=False)
 
-    def _create_cache(self, views: ConvertedEntries) -> "ConvertedObjectCache":
+    def _create_cache(self, views: ConvertedEntries) -> ConvertedObjectCache:
         self._cache = ConvertedObjectCache(self._stored, self.fields, self, views)
         if not self._is_closed:
             self._stored.followers.append(self._cache)
@@ -422,7 +422,7 @@ class ConvertedObjectCache(ServedVersionCache):
             if not self._is_closed:
                 self.rebuild()
 
-    def _on_queue_processed(self, done: "asyncio.Future[None]") -> None:
+    def _on_queue_processed(self, done: asyncio.Future[None]) -> None:
         """Schedule a retry with backoff if queued watch events failed version conversion and clients are watching."""
         self._busy = None
         if done.cancelled() or done.exception() is None:
@@ -441,5 +441,5 @@ class ConvertedObjectCache(ServedVersionCache):
         """Convert the queued watch events. Errors are ignored, because `_on_queue_processed` schedules a retry."""
         try:
             await self.wait_until_synced()
-        except (ApiError, BusError):
+        except ApiError, BusError:
             return

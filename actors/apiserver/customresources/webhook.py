@@ -48,7 +48,7 @@ class ConversionWebhooks:
         self._deps = deps
         self._client: WebhookClient | None = None
 
-    def converter_for(self, definition: Object) -> "WebhookConverter | None":
+    def converter_for(self, definition: Object) -> WebhookConverter | None:
         """Return the webhook converter of a CRD, or None if its conversion strategy is not Webhook."""
         conversion = definition["spec"].get("conversion") or {}
         if conversion.get("strategy") != "Webhook":

@@ -61,7 +61,7 @@ class FaultInjectionMethods:
             await self._server.barrier.wait_until_fresh()
         return self._injector().report(request.revision)
 
-    def _injector(self) -> "FaultInjector":
+    def _injector(self) -> FaultInjector:
         if self._handler.injector is None:
             raise bus.RemoteError("no recording is in progress; call apiserver.record first", kind="invalid")
         return self._handler.injector

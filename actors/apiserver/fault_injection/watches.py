@@ -85,8 +85,8 @@ class WatchFaults:
         response.chunks = self._delay(response.chunks, resource, first, watches)
 
     async def _delay(
-        self, chunks: AsyncGenerator[bytes, None], resource: str, first: bytes, watches: Counter[str]
-    ) -> AsyncGenerator[bytes, None]:
+        self, chunks: AsyncGenerator[bytes], resource: str, first: bytes, watches: Counter[str]
+    ) -> AsyncGenerator[bytes]:
         try:
             if first:
                 yield first
@@ -109,7 +109,7 @@ def _expired_event() -> bytes:
     return encode_error_event(errors.gone("too old resource version"))
 
 
-async def _expired_stream() -> AsyncGenerator[bytes, None]:
+async def _expired_stream() -> AsyncGenerator[bytes]:
     yield _expired_event()
 
 

@@ -222,6 +222,6 @@ def _is_json(body: bytes) -> bool:
     """
     try:
         _JSON.decode(body)
-    except (msgspec.DecodeError, RecursionError):
+    except msgspec.DecodeError, RecursionError:
         return False
     return True

@@ -46,7 +46,7 @@ def may_be_heartbeat(call: ApiCall, info: RequestInfo) -> bool:
 class _Waiter:
     __slots__ = ("woken",)
 
-    woken: "asyncio.Future[None]"
+    woken: asyncio.Future[None]
 
 
 class RequestPacer:

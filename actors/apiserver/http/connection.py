@@ -50,10 +50,10 @@ IDLE_TIMEOUT_S = 120.0  # timeout for a connection without requests
 class RequestDispatcher(Protocol):
     """The interface through which a connection handles its requests."""
 
-    async def serve(self, connection: "Connection", request: Request) -> None:
+    async def serve(self, connection: Connection, request: Request) -> None:
         """Handle one request and write its response."""
 
-    async def preauthorize(self, connection: "Connection", request: Request) -> bool:
+    async def preauthorize(self, connection: Connection, request: Request) -> bool:
         """Return whether the request is authorized based on its headers, so that its body should be read."""
 
     async def reserve_body_memory(self, request: Request, size_bytes: int) -> ReleaseFunction:
@@ -67,8 +67,8 @@ class Connection(ResponseWriter):
     def __init__(
         self,
         dispatcher: RequestDispatcher,
-        connections: "set[Connection]",
-        tasks: "set[asyncio.Task[None]]",
+        connections: set[Connection],
+        tasks: set[asyncio.Task[None]],
         on_authenticated: Callable[[asyncio.Transport], None] = lambda transport: None,
         on_certificate: Callable[[float], None] = lambda expires_s: None,
     ) -> None:
@@ -377,7 +377,7 @@ class Connection(ResponseWriter):
     # Handling requests
 
     @property
-    def worker(self) -> "asyncio.Task[None] | None":
+    def worker(self) -> asyncio.Task[None] | None:
         """The task that handles this connection's requests."""
         return self._worker
 

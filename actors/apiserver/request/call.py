@@ -65,10 +65,10 @@ class ResponseEncoding(Protocol):
     def check(self, api_version: str, kind: str, is_watch: bool) -> None:
         """Raise ApiError (NotAcceptable) if objects of the given kind cannot be sent in this encoding."""
 
-    def needs_thread(self, response: "ApiResponse | StreamResponse") -> bool:
+    def needs_thread(self, response: ApiResponse | StreamResponse) -> bool:
         """Return whether encoding this response is slow enough to need a thread."""
 
-    def encode_response(self, response: "ApiResponse | StreamResponse") -> "ApiResponse | StreamResponse":
+    def encode_response(self, response: ApiResponse | StreamResponse) -> ApiResponse | StreamResponse:
         """Return the response in this encoding."""
 
 
@@ -226,7 +226,7 @@ class LargeResponse(ApiResponse):
         return self._size_bytes
 
 
-async def _empty_stream() -> AsyncGenerator[bytes, None]:
+async def _empty_stream() -> AsyncGenerator[bytes]:
     chunks: tuple[bytes, ...] = ()
     for chunk in chunks:
         yield chunk
@@ -258,7 +258,7 @@ class StreamResponse:
 
     def __init__(
         self,
-        chunks: AsyncGenerator[bytes, None],
+        chunks: AsyncGenerator[bytes],
         content_type: str = JSON,
         status: int = 200,
         on_close: Callable[[], None] | None = None,
@@ -300,7 +300,7 @@ class UpgradeResponse(StreamResponse):
     def __init__(
         self,
         headers: Mapping[str, str],
-        run: "Callable[[UpgradedConnection], Awaitable[None]]",
+        run: Callable[[UpgradedConnection], Awaitable[None]],
         release: Callable[[], Awaitable[None]] | None = None,
     ) -> None:
         super().__init__(_empty_stream(), status=101, release=release)

@@ -28,7 +28,7 @@ class RequestDeadlines:
         self._sweep_moved = asyncio.Event()
         self.timed_out = 0
 
-    def track(self, info: RequestInfo, task: "asyncio.Task[Any] | None" = None) -> "asyncio.Task[Any]":
+    def track(self, info: RequestInfo, task: asyncio.Task[Any] | None = None) -> asyncio.Task[Any]:
         """Start a request's timeout, and return the task that runs it. Raises ApiError for an invalid timeout."""
         task = task or asyncio.current_task()
         assert task is not None, "a request must run in an asyncio task"
@@ -38,7 +38,7 @@ class RequestDeadlines:
             self._sweep_moved.set()
         return task
 
-    def untrack(self, task: "asyncio.Task[Any]") -> None:
+    def untrack(self, task: asyncio.Task[Any]) -> None:
         """Stop enforcing the timeout of the request that runs in `task`."""
         del self._running[task]
         if self._late:
@@ -46,7 +46,7 @@ class RequestDeadlines:
         if self._idle is not None and not self._running:
             self._idle.set()
 
-    def timeout_error_if_overdue(self, task: "asyncio.Task[Any]", cancelled: asyncio.CancelledError) -> BaseException:
+    def timeout_error_if_overdue(self, task: asyncio.Task[Any], cancelled: asyncio.CancelledError) -> BaseException:
         """Return the exception to raise for a cancelled request: Timeout if it timed out, or else the original."""
         if task not in self._late:
             return cancelled

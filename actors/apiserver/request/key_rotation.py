@@ -147,7 +147,7 @@ class KeyRotationHandler:
         found = (await self._state.range(Range(ADMIN_LEASE_KEY))).result.kvs
         try:
             current = orjson.loads(found[0].value)["spec"]["holderIdentity"]
-        except (LookupError, ValueError):
+        except LookupError, ValueError:
             current = ""
         if current != holder:
             raise RemoteError("the command no longer holds the administrative lock")

@@ -53,7 +53,7 @@ class BusKubeletClient:
     def uses_message_bus(self, node: str) -> bool:
         return bool(self._find_endpoint(node))
 
-    async def logs(self, node: str, request: LogsRequest) -> AsyncGenerator[bytes, None]:
+    async def logs(self, node: str, request: LogsRequest) -> AsyncGenerator[bytes]:
         """Yield a container's log. Raises ApiError if the kubelet is unknown, unreachable or rejects the request."""
         endpoint = self._require_endpoint(node)
         try:
@@ -68,7 +68,7 @@ class BusKubeletClient:
             raise errors.unavailable(f"the kubelet of node {node} is not responding: {error}", 1) from error
 
     @asynccontextmanager
-    async def open_duplex_stream(self, node: str, request: Request) -> AsyncGenerator[Duplex, None]:
+    async def open_duplex_stream(self, node: str, request: Request) -> AsyncGenerator[Duplex]:
         """Open a two-way stream to a Node's kubelet. Raises ApiError if the Node has no kubelet, or later BusError."""
         endpoint = self._require_endpoint(node)
         async with self._client.duplex(

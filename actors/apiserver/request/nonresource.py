@@ -78,7 +78,7 @@ def _indented_json_response(document: dict[str, Any]) -> ApiResponse:
     return ApiResponse(200, orjson.dumps(document, option=orjson.OPT_INDENT_2))
 
 
-def extension_server_for(server: Server, path: str) -> "ExtensionServer | None":
+def extension_server_for(server: Server, path: str) -> ExtensionServer | None:
     """Return the extension API server for a discovery or OpenAPI path, or None. Raises ApiError if it is down."""
     if server.aggregator is None:
         return None

@@ -12,7 +12,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextvars import copy_context
 from functools import partial
 from traceback import clear_frames
-from typing import Any, TypeVar
+from typing import Any
 
 from kubus.actors.apiserver.flowcontrol.disconnects import cancel_if_client_leaves
 from kubus.api import errors
@@ -23,16 +23,15 @@ MAX_CPU_S = 20.0  # CPU time limit; the most expensive CEL rule that Kubernetes 
 LARGE_OBJECT_BYTES = 16 * 1024  # a stage takes up to about 10 ms for an object or patch of this size
 THREAD_POOL_SIZE = 2  # more threads would starve the event loop of the GIL
 
-T = TypeVar("T")
 _thread_pool: ThreadPoolExecutor
 
 
-async def offload_if_large(size_bytes: int, do: Callable[..., T], *args: Any) -> T:
+async def offload_if_large[T](size_bytes: int, do: Callable[..., T], *args: Any) -> T:
     """Call a function and return its result. Use a thread if `size_bytes` exceeds LARGE_OBJECT_BYTES."""
     return do(*args) if size_bytes <= LARGE_OBJECT_BYTES else await run_in_thread(do, *args)
 
 
-async def offload_if_large_or_slow(size_bytes: int, do: Callable[..., T], *args: Any) -> T:
+async def offload_if_large_or_slow[T](size_bytes: int, do: Callable[..., T], *args: Any) -> T:
     """Call a function like `offload_if_large`, but also retry it in a thread if it is slow for a small object."""
     if size_bytes > LARGE_OBJECT_BYTES:
         return await run_in_thread(do, *args)
@@ -43,7 +42,7 @@ async def offload_if_large_or_slow(size_bytes: int, do: Callable[..., T], *args:
     return await run_in_thread(do, *args)
 
 
-async def run_in_thread(do: Callable[..., T], *args: Any) -> T:
+async def run_in_thread[T](do: Callable[..., T], *args: Any) -> T:
     """Call a function in a thread. Raises ApiError (Timeout) if it uses more than MAX_CPU_S of CPU time."""
     function = partial(copy_context().run, _call_and_clear_frames, do, *args)
     try:
@@ -53,7 +52,7 @@ async def run_in_thread(do: Callable[..., T], *args: Any) -> T:
         raise errors.timeout("request did not complete within the allotted timeout") from None
 
 
-def _call_and_clear_frames(do: Callable[..., T], *args: Any) -> T:
+def _call_and_clear_frames[T](do: Callable[..., T], *args: Any) -> T:
     """Call a function. If it raises, free the traceback's local variables here instead of on the event loop."""
     try:
         return do(*args)

@@ -36,7 +36,7 @@ class KubeletClient(Protocol):
     def uses_message_bus(self, node: str) -> bool:
         """Return whether a Node's kubelet is reached over the message bus. Any other kubelet is reached over HTTPS."""
 
-    def logs(self, node: str, request: LogsRequest) -> AsyncGenerator[bytes, None]:
+    def logs(self, node: str, request: LogsRequest) -> AsyncGenerator[bytes]:
         """Yield a container's log. Raises ApiError if the kubelet is unreachable or rejects the request."""
 
     def open_duplex_stream(self, node: str, request: Request) -> AbstractAsyncContextManager[Duplex]:
@@ -79,7 +79,7 @@ class Server(Dependencies):
     memory: RequestMemoryBudgets = field(default_factory=RequestMemoryBudgets)
     hooks: DynamicAdmission = field(default_factory=DynamicAdmission)
     denials: DenialLog = field(default_factory=DenialLog)
-    aggregator: "Aggregator | None" = None
+    aggregator: Aggregator | None = None
     openapi: OpenApiDocuments = field(init=False)
     discovery: Discovery = field(init=False)
     zpages: ZPages = field(init=False)

@@ -211,7 +211,7 @@ def _to_yaml(body: bytes) -> bytes:
 def _to_protobuf_stream(response: StreamResponse) -> StreamResponse:
     """Convert a watch stream from JSON lines to Protobuf frames."""
 
-    async def encode_frames(lines: AsyncGenerator[bytes, None]) -> AsyncGenerator[bytes, None]:
+    async def encode_frames(lines: AsyncGenerator[bytes]) -> AsyncGenerator[bytes]:
         try:
             async for chunk in lines:
                 yield _to_protobuf_frames(chunk)

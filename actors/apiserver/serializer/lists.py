@@ -6,7 +6,7 @@ busy thread would hold the GIL for 5 ms after each system call of the event loop
 
 from collections.abc import Callable, Iterator
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 import orjson
@@ -35,7 +35,6 @@ from kubus.runtime.time_slice import TimeSlice
 
 CELL_BYTES = 100  # approximate memory of a table cell, in addition to its text
 
-T = TypeVar("T")
 _TableRow = tuple[tuple[Any, ...], int]  # the cells, and the length of the object's metadata as JSON
 _METADATA_KEY = b'"metadata":'
 _RAW_FIELDS_DECODER = msgspec.json.Decoder(dict[str, msgspec.Raw])
@@ -120,7 +119,7 @@ def _row_size_bytes(row: _TableRow) -> int:
     return sum(CELL_BYTES + (len(cell) if type(cell) is str else 0) for cell in row[0])
 
 
-async def _map_with_cache(
+async def _map_with_cache[T](
     compute: Callable[[bytes], T], bodies: list[bytes], form: str, size_of: Callable[[T], int]
 ) -> list[T]:
     """Return `compute` of each object, using and filling the cache for `form`."""
@@ -132,7 +131,7 @@ async def _map_with_cache(
     )
 
 
-async def _map_in_slices(
+async def _map_in_slices[T](
     compute: Callable[[bytes], T],
     bodies: list[bytes],
     look_up: Callable[[bytes], T | None] = lambda body: None,

@@ -183,7 +183,7 @@ class BusStateClient:
                 return name
         return names[-1]
 
-    async def _close_watch_if_stalled(self, name: str, progress: "WatchProgress") -> None:
+    async def _close_watch_if_stalled(self, name: str, progress: WatchProgress) -> None:
         """Close a watch that lags behind the latest revision because its datastore member is hung or partitioned."""
         loop = asyncio.get_running_loop()
         while True:
@@ -229,7 +229,7 @@ class BusStateClient:
         target = self._target
         try:
             reply = await self._send_attempt(target, TxnsRequest(txns), message_id, ATTEMPT_TIMEOUT_S)
-        except (Unavailable, DeadlineExceeded):
+        except Unavailable, DeadlineExceeded:
             self._switch_member(target)
             raise
         except RemoteError as error:

@@ -89,6 +89,6 @@ async def allocate_before_write(state: StateClient, allocations: Sequence[Alloca
     await allocate_in_batches(state, allocations)
     try:
         yield
-    except (ApiError, AlreadyAllocatedError, QuotaChangedError):
+    except ApiError, AlreadyAllocatedError, QuotaChangedError:
         await release_in_batches(state, [allocation.key for allocation in allocations])
         raise

@@ -103,7 +103,7 @@ class StartedWrite:
     key: bytes
     replaced: Entry | None
     value: bytes
-    reply: "asyncio.Future[TxnReply]"
+    reply: asyncio.Future[TxnReply]
     is_removal: bool = False  # if so, `value` is the last state of the object, and is not stored
 
 

@@ -41,7 +41,7 @@ def send_traced(state: StateClient, txn: Txn, resource: Resource, call: ApiCall 
     )
     earlier = [] if work is None else [work]
 
-    def record(reply: "asyncio.Future[TxnReply]") -> None:
+    def record(reply: asyncio.Future[TxnReply]) -> None:
         if not reply.cancelled() and reply.exception() is None and reply.result().result.succeeded:
             end_s, revision = environment.wall(), reply.result().revision
             tracer.add(*earlier, replace(request, end_s=end_s), replace(commit, end_s=end_s, revision=revision))

@@ -49,10 +49,10 @@ OnReply = Callable[[TxnsReply | None, BusError | None], None]
 SendBatchNow = Callable[[list[Txn], str, OnReply], bool]  # False: nothing was sent
 SendSingleTxn = Callable[[Txn, str, bool, int], Awaitable[TxnReply]]  # (txn, ID, may have been applied, known revision)
 
-_unsent: "WeakSet[asyncio.Future[TxnReply]]" = WeakSet()  # of the transactions that wait for the limit
+_unsent: WeakSet[asyncio.Future[TxnReply]] = WeakSet()  # of the transactions that wait for the limit
 
 
-def cancel_if_unsent(reply: "asyncio.Future[TxnReply]") -> bool:
+def cancel_if_unsent(reply: asyncio.Future[TxnReply]) -> bool:
     """Abort a transaction that still waits for the limit. Return False if it may be committed."""
     return reply in _unsent and reply.cancel()
 
@@ -81,7 +81,7 @@ class TxnBatcher:
         self._txns_in_flight = 0  # batched, sent or being retried
         self._bytes_in_flight = 0
 
-    def add(self, txn: Txn, known_revision: int) -> "asyncio.Future[TxnReply]":
+    def add(self, txn: Txn, known_revision: int) -> asyncio.Future[TxnReply]:
         """Queue a transaction and return a future for its response or BusError.
 
         Cancelling the future aborts the transaction only if it is still waiting for the limit.
@@ -102,7 +102,7 @@ class TxnBatcher:
         return self._txns_in_flight >= MAX_TXNS_IN_FLIGHT or self._bytes_in_flight >= MAX_BYTES_IN_FLIGHT
 
     def _add_to_batch(
-        self, txn: Txn, known_revision: int, waiter: "asyncio.Future[TxnReply]", client: ClientPresence | None
+        self, txn: Txn, known_revision: int, waiter: asyncio.Future[TxnReply], client: ClientPresence | None
     ) -> None:
         if client is not None:
             client.has_written = True
@@ -161,7 +161,7 @@ class TxnBatcher:
     def _on_reply(
         self,
         txns: list[Txn],
-        waiters: "list[asyncio.Future[TxnReply]]",
+        waiters: list[asyncio.Future[TxnReply]],
         message_id: str,
         known_revision: int,
         size_bytes: int,
@@ -186,7 +186,7 @@ class TxnBatcher:
         self._release(len(txns), size_bytes)
 
     def _fail_or_retry(
-        self, txn: Txn, txn_id: str, waiter: "asyncio.Future[TxnReply]", error: BusError, known_revision: int
+        self, txn: Txn, txn_id: str, waiter: asyncio.Future[TxnReply], error: BusError, known_revision: int
     ) -> None:
         """Handle a failed transaction: pass a permanent error to its caller, or else retry it outside the batch."""
         if waiter.done():
@@ -200,7 +200,7 @@ class TxnBatcher:
             waiter.set_exception(error)
 
     async def _retry_single_txn(
-        self, txn: Txn, txn_id: str, waiter: "asyncio.Future[TxnReply]", may_have_happened: bool, known_revision: int
+        self, txn: Txn, txn_id: str, waiter: asyncio.Future[TxnReply], may_have_happened: bool, known_revision: int
     ) -> None:
         try:
             reply = await self._send_alone(txn, txn_id, may_have_happened, known_revision)

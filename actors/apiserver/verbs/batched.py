@@ -139,7 +139,7 @@ async def renew_lease(
     try:
         (owner,) = lease["metadata"]["managedFields"]
         is_renewal = renew_time != lease["spec"]["renewTime"] and "f:renewTime" in owner["fieldsV1"]["f:spec"]
-    except (LookupError, ValueError):
+    except LookupError, ValueError:
         return None
     if not is_renewal or managers.entry_identity(owner) != writer.identity(managers.UPDATE):
         return None

@@ -235,7 +235,7 @@ def _decode_continue_token(token: str, prefix: bytes) -> tuple[int, bytes]:
         if not found.get("v"):
             raise errors.bad_request(f"{_INVALID_TOKEN_MESSAGE}: server does not recognize this encoded version ")
         version, revision, start = found["v"], found["rv"], found["start"].encode()
-    except (binascii.Error, ValueError, KeyError, TypeError, AttributeError):
+    except binascii.Error, ValueError, KeyError, TypeError, AttributeError:
         raise errors.bad_request(f"{_INVALID_TOKEN_MESSAGE}: it could not be decoded") from None
     if version != TOKEN_VERSION:
         raise errors.gone("continue key has an unsupported version; start a new list")

@@ -11,7 +11,6 @@ objects and past events are encoded in small batches while new changes wait in t
 import asyncio
 from collections.abc import AsyncGenerator, Iterable, Iterator
 from contextlib import aclosing
-from typing import TypeVar
 
 from kubus.actors.apiserver.request.call import ApiCall, StreamResponse
 from kubus.actors.apiserver.request.integers import parse_int_param
@@ -40,8 +39,6 @@ INITIAL_EVENTS_END = {"k8s.io/initial-events-end": "true"}
 NO_STREAMING_LISTS = forbidden(
     "sendInitialEvents", "sendInitialEvents is forbidden for watch unless the WatchList feature gate is enabled"
 )
-
-ItemT = TypeVar("ItemT")
 
 
 async def handle_watch(server: Server, call: ApiCall, info: RequestInfo, resource: Resource) -> StreamResponse:
@@ -89,7 +86,7 @@ async def handle_watch(server: Server, call: ApiCall, info: RequestInfo, resourc
     )
 
 
-async def _with_columns_once(chunks: AsyncGenerator[bytes, None]) -> AsyncGenerator[bytes, None]:
+async def _with_columns_once(chunks: AsyncGenerator[bytes]) -> AsyncGenerator[bytes]:
     """Remove the column definitions from each Table event after the first. Watchers share the rendered events."""
     has_sent_columns = False
     async with aclosing(chunks):
@@ -140,7 +137,7 @@ class _ReplayedEvents:
         return _join_into_chunks(b"".join(encode((event,))) for event in _drain(self._events))
 
 
-def _drain(items: list[ItemT]) -> Iterator[ItemT]:
+def _drain[ItemT](items: list[ItemT]) -> Iterator[ItemT]:
     """Remove and yield the items in order, so that a watch does not keep outdated objects in memory while it lasts."""
     items.reverse()
     while items:
@@ -162,7 +159,7 @@ def _join_into_chunks(lines: Iterable[bytes]) -> Iterator[bytes]:
 
 async def _stream_events(
     start: _InitialAddedEvents | _ReplayedEvents, watcher: Watcher, timeout_s: float
-) -> AsyncGenerator[bytes, None]:
+) -> AsyncGenerator[bytes]:
     timer = asyncio.get_running_loop().call_later(timeout_s, watcher.close)
     try:
         if start.error:

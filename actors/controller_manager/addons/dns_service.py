@@ -4,8 +4,6 @@ While such a Service exists, kube-dns has its selector and target ports. The clu
 Pods follow. A selector that a user has given to kube-dns takes precedence.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import TYPE_CHECKING
 

@@ -3,8 +3,6 @@
 A replica is a Node that shows or should show one of the add-on's actors. It is ready if their mirror Pods are.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 from typing import TYPE_CHECKING, NamedTuple
 

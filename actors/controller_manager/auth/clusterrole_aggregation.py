@@ -4,8 +4,6 @@ A ClusterRole with an `aggregationRule` gets the rules of all ClusterRoles that 
 role name and without duplicates.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING

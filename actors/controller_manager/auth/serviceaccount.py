@@ -4,8 +4,6 @@ Pod admission requires the ServiceAccount, so the first Pod in a Namespace waits
 name to avoid caching unrelated ConfigMaps.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, Generic
 

@@ -4,8 +4,6 @@ The history of recommendations and changes is kept only in memory. A new leader 
 first recommendation, so it does not scale down before the stabilization window has passed.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, Literal, NamedTuple, cast

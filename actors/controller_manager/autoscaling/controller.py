@@ -4,8 +4,6 @@ Each HPA is reconciled periodically (every 15 seconds by default) and when its s
 trigger a reconcile, because the metrics change constantly. The decision logic is imported on first use.
 """
 
-from __future__ import annotations
-
 import asyncio
 from typing import TYPE_CHECKING
 

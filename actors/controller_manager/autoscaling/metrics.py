@@ -4,8 +4,6 @@ Kubus serves resource metrics (metrics.k8s.io) itself. Extension API servers ser
 validated strictly, and an invalid response counts as an unavailable metric.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, NamedTuple, TypeVar
 from urllib.parse import quote, urlencode
 

@@ -1,7 +1,5 @@
 """Computes the desired replica count and the status entry for one autoscaler metric."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 from dataclasses import dataclass

@@ -5,8 +5,6 @@ scale is written before the status, so a crash in between loses only a status up
 order: without the ScaledToZero condition, zero replicas mean that a user has paused the HPA.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, NamedTuple
 

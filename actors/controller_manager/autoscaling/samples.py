@@ -4,8 +4,6 @@ Terminating Pods and the CPU usage of starting Pods are ignored. Missing samples
 usage when scaling down and zero when scaling up.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field

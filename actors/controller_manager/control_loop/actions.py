@@ -8,8 +8,6 @@ A write to an existing object carries the `resourceVersion` or `uid` that the de
 rejects stale writes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any

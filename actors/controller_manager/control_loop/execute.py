@@ -75,7 +75,7 @@ class ExecutionOutcome:
     requeue_pace: Pace = Pace.DEADLINE
     unreported_error: str = ""  # why a write that has no failure Event was rejected
 
-    def merge_action_outcome(self, failed: "ExecutionOutcome | None") -> bool:
+    def merge_action_outcome(self, failed: ExecutionOutcome | None) -> bool:
         """Merge the outcome of one action into this one and return whether the action succeeded."""
         if failed is None:
             return True

@@ -4,7 +4,6 @@ With these indexes, the cost of a reconcile depends on the number of owned objec
 """
 
 from collections.abc import Callable, Iterable
-from typing import Generic, TypeVar
 
 from kubus.actors.controller_manager.control_loop.caches import SharedInformers
 from kubus.api.meta import controller_of, is_terminating, key_of
@@ -17,9 +16,6 @@ BY_NAMESPACE = "namespace"
 BY_NODE = "node"
 BY_LABEL = "label"
 BY_SELECTOR = "selector"
-
-OwnerT = TypeVar("OwnerT", bound=ReadOnlyObject)
-DependentT = TypeVar("DependentT", bound=ReadOnlyObject)
 
 
 def index_by_controller(caches: SharedInformers, informer: Informer[ObjectT]) -> None:
@@ -111,7 +107,7 @@ def _sorted_by_name(found: list[ObjectT]) -> list[ObjectT]:
     return sorted(found, key=lambda obj: obj["metadata"]["name"])
 
 
-class OwnerResolver(Generic[OwnerT, DependentT]):
+class OwnerResolver[OwnerT: ReadOnlyObject, DependentT: ReadOnlyObject]:
     """A helper that finds which owners, such as ReplicaSets, must be reconciled when a dependent object changes."""
 
     def __init__(

@@ -3,8 +3,6 @@
 The decision logic is imported on first use, because many clusters have no PDBs.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import TYPE_CHECKING
 

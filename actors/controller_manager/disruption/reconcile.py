@@ -4,8 +4,6 @@ An eviction records the Pod in `disruptedPods` before deleting it, so that a sta
 Pod that still exists two minutes later is counted again.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 

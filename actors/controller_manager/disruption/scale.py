@@ -4,8 +4,6 @@ Common owner kinds are read from caches, and others through their scale subresou
 its ReplicaSets, so that a rollout is not counted twice.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 

@@ -4,8 +4,6 @@ A `targetPort` can be the name of a container port, so two Pods of one Service m
 are grouped by their resolved ports.
 """
 
-from __future__ import annotations
-
 import ipaddress
 from typing import TYPE_CHECKING
 

@@ -4,8 +4,6 @@ A headless Service in kube-system that selects a component's labels gets the com
 and so does the built-in kube-dns Service. The reconcilers receive each component in the shape of a Pod.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import TYPE_CHECKING
 

@@ -4,8 +4,6 @@ Pods are indexed by label, and Services by one label of their selector. A Pod's 
 therefore be found without scanning the namespace.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, Any
 

@@ -6,8 +6,6 @@ terminating Pods as kube-proxy does, so a Service without a ready Pod has no end
 The lag exists only in memory, under a lease. It applies to EndpointSlices, so that every proxy sees it.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, NamedTuple
 
 from kubus.actors.controller_manager.messages import LagEndpointsRequest

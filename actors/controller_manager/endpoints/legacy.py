@@ -4,8 +4,6 @@ Ports with the same addresses share a subset. Terminating Pods are omitted. The 
 and the object is then annotated as over capacity.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import TYPE_CHECKING
 

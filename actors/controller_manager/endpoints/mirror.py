@@ -4,8 +4,6 @@ The proxy and DNS read only EndpointSlices. Each subset becomes one or more slic
 up to date are not rewritten.
 """
 
-from __future__ import annotations
-
 import ipaddress
 from collections.abc import Sequence
 from typing import TYPE_CHECKING

@@ -5,8 +5,6 @@ fullest slice with free capacity, then to new slices. Adding or removing one Pod
 of the Service's size.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from typing import TYPE_CHECKING
 
@@ -214,7 +212,7 @@ class _DesiredSlices:
     ) -> Update | None:
         current = found.get("endpoints") or []
         labels = found["metadata"].get("labels") or {}
-        same_entries = len(current) == len(entries) and all(map(_same_endpoint, current, entries))
+        same_entries = len(current) == len(entries) and all(map(_same_endpoint, current, entries, strict=False))
         if same_entries and parse_ports(found) == ports and labels == self._labels:
             return None
         metadata: ObjectMeta = {**found["metadata"], "labels": self._labels}

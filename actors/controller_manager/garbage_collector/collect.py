@@ -5,8 +5,6 @@ finalizer when no dependent blocks it. This follows the Kubernetes documentation
 `propagationPolicy`.
 """
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING

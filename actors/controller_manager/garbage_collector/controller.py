@@ -4,8 +4,6 @@ A cache miss alone never causes a deletion. An owner that is not in the graph is
 absent only if no object has that name, or the object has a different UID.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections import OrderedDict

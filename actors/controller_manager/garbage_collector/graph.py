@@ -4,8 +4,6 @@ An owner may be missing because it has not been seen yet, is not watched, or was
 indexed under its UID. `put` and `remove` return the UIDs that need to be reconciled.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from typing import TYPE_CHECKING
 

@@ -4,8 +4,6 @@ An annotation is applied, or it is known to be harmless and causes a warning, or
 refused.
 """
 
-from __future__ import annotations
-
 import base64
 import ipaddress
 import re

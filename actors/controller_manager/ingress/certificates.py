@@ -5,8 +5,6 @@ not allow the cluster to impersonate other sites. Clients reject the wildcard `*
 top-level domain, so the certificate lists each name.
 """
 
-from __future__ import annotations
-
 import base64
 import datetime
 import functools
@@ -125,7 +123,7 @@ def _is_certificate_usable(pem: str, ca: x509.Certificate, names: list[str], now
         certificate = x509.load_pem_x509_certificate(pem.encode())
         certificate.verify_directly_issued_by(ca)
         listed = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
-    except (ValueError, InvalidSignature, x509.ExtensionNotFound):
+    except ValueError, InvalidSignature, x509.ExtensionNotFound:
         return False
     is_fresh = certificate.not_valid_before_utc <= now < certificate.not_valid_after_utc - RENEW_BEFORE
     return is_fresh and listed.get_values_for_type(x509.DNSName) == names

@@ -6,8 +6,6 @@ has an IngressClass. When the last such Ingress is deleted, the controller delet
 and 443 and stops HAProxy.
 """
 
-from __future__ import annotations
-
 import datetime
 from collections.abc import Iterable
 from typing import TYPE_CHECKING

@@ -5,8 +5,6 @@ request that the rule could cover, in Kubus or in ingress-nginx. The only except
 and a route counts as more specific only if ingress-nginx would certainly prefer it too.
 """
 
-from __future__ import annotations
-
 import itertools
 import re
 from collections import defaultdict

@@ -5,8 +5,6 @@ path wins, and an Exact path wins over a Prefix. If two Ingresses claim the same
 Access does not depend on this order; see `protection`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 from dataclasses import replace as replace_field

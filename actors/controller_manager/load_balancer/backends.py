@@ -4,8 +4,6 @@ As with cloud providers, only Ready nodes are used. With `externalTrafficPolicy:
 used. If there are none, the address does not move, because clients keep using it.
 """
 
-from __future__ import annotations
-
 import zlib
 from collections import Counter
 from collections.abc import Collection, Iterable, Mapping

@@ -3,8 +3,6 @@
 The backoff is kept in memory, so a new leader tries once without waiting.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 

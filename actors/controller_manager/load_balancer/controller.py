@@ -8,8 +8,6 @@ An address is claimed among the clusters of this machine before it is published,
 another cluster. Such a cluster sends no events, so a Service that waits for it is tried again periodically.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import TYPE_CHECKING
 

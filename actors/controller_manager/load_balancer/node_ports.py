@@ -1,7 +1,5 @@
 """Allocates ports on the nodes' own addresses to LoadBalancer Services, excluding ports that the cluster needs."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, NamedTuple
 

@@ -4,8 +4,6 @@ An address is reserved as soon as it is chosen, before it appears in the Service
 Service's name until it is released.
 """
 
-from __future__ import annotations
-
 import bisect
 import itertools
 from collections.abc import Callable, Collection, Iterable, Sequence

@@ -4,8 +4,6 @@ One patch sets the addresses, condition and finalizer, so a crash cannot leave t
 addresses while it has the standard Kubernetes cleanup finalizer.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, NamedTuple
 

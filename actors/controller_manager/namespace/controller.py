@@ -1,7 +1,5 @@
 """The namespace controller, which lists the objects that remain in a terminating Namespace."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterable
 from typing import TYPE_CHECKING

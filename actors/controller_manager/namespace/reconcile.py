@@ -5,8 +5,6 @@ Namespace is empty and discovery was complete, the `kubernetes` finalizer is rem
 Namespace. Until then, the status lists the remaining resources and finalizers.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING

@@ -4,8 +4,6 @@ A subnet is reserved as soon as it is chosen and stays reserved until the Node i
 cache therefore cannot assign it twice. A new leader first rebuilds the reservations from all Nodes.
 """
 
-from __future__ import annotations
-
 import ipaddress
 from collections.abc import Sequence
 from typing import TYPE_CHECKING

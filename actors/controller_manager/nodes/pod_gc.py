@@ -5,8 +5,6 @@ registering again. Terminating Pods on an unreachable Node may still be running,
 with the same name. They are deleted only when the Node has the node.kubernetes.io/out-of-service taint.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import TYPE_CHECKING
 

@@ -5,8 +5,6 @@ taint's `timeAdded`. The deadline then stays fixed until the Pod needs no timer 
 again.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 

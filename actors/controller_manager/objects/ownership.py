@@ -7,8 +7,6 @@ Adoption races with deletion. The cache may still hold a deleted owner whose dep
 orphaned. The owner is therefore confirmed with an uncached read before the first adoption.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Generic

@@ -3,8 +3,6 @@
 `now` is wall-clock time in seconds, because `minReadySeconds` is compared with timestamps written by the kubelet.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, Any
 

@@ -4,8 +4,6 @@ References name a kind, but API paths need the resource's plural name. The mappi
 until a request returns NotFound.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, NamedTuple
 
 from kubus.api.client import ApiClient

@@ -4,8 +4,6 @@ An unused claim is deallocated. A claim generated for a Pod is deleted as soon a
 object that owns it may remain for a long time.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 

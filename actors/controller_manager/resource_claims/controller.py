@@ -1,7 +1,5 @@
 """The ResourceClaim control loop. Its queue keys are `pod NAMESPACE/NAME` and `claim NAMESPACE/NAME`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import TYPE_CHECKING
 

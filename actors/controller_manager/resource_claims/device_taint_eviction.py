@@ -4,8 +4,6 @@ A driver taints a device in its ResourceSlice, for example when the device is un
 with a DeviceTaintRule. The tolerations are read from the ResourceClaim's allocation.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Iterator
 from typing import TYPE_CHECKING

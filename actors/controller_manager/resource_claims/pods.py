@@ -4,8 +4,6 @@ A generated claim is identified by its owner and an annotation, so a crash befor
 duplicate.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING
 

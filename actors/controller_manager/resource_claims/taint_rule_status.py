@@ -3,8 +3,6 @@
 A rule with the effect None is a dry run. Its condition reports what NoExecute would evict, once for each generation.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from typing import TYPE_CHECKING, NamedTuple
 

@@ -5,8 +5,6 @@ the quota's resourceVersion, so the update conflicts and is retried. A recount t
 there is nothing to update, the quota is read again instead, because such a charge may have hidden a release.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any

@@ -1,7 +1,5 @@
 """Keeps a VolumeAttributesClass from being deleted while a PersistentVolumeClaim or PersistentVolume uses it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import TYPE_CHECKING
 

@@ -3,8 +3,6 @@
 A claim is in use while a Pod that has not finished references it, even if that Pod is not scheduled.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import TYPE_CHECKING
 

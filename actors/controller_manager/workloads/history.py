@@ -5,8 +5,6 @@ A revision's name ends with a hash of the Pod template, so retrying a creation a
 number instead of creating a new one.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING

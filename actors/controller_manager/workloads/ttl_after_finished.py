@@ -1,7 +1,5 @@
 """The TTL-after-finished controller, which deletes a finished Job and its Pods after `ttlSecondsAfterFinished`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import TYPE_CHECKING
 

@@ -20,7 +20,7 @@ TIMESTAMP = re.compile(rb'"timestamp": ?"(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d)(?:\.(\
 
 async def read_log(
     directory: Path, fetch_actor: Callable[[], Awaitable[ActorRuns]], request: LogsRequest, options: LogOptions
-) -> AsyncGenerator[bytes, None]:
+) -> AsyncGenerator[bytes]:
     """Yield an empty block, and then the log. Following ends with the run. Raises RemoteError."""
     actor = await fetch_actor()
     run = _select_run(actor, request)

@@ -1,7 +1,5 @@
 """Pure functions that describe actors as Pods, with the names and labels of a cluster that kubeadm has created."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Sequence
 from typing import TYPE_CHECKING

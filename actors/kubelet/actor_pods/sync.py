@@ -4,8 +4,6 @@ Like a static Pod, each has a directory that is named after its hash. Node agent
 running Pod has none. The kubelet removes it as an orphan when the Pod is gone.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncGenerator, Sequence
@@ -69,7 +67,7 @@ class ActorPods:
                 async with asyncio.timeout(STARTUP_POLL_INTERVAL_S if self._startup_polls else POLL_INTERVAL_S):
                     await self._wake.wait()
 
-    def read_log(self, request: LogsRequest, options: LogOptions) -> AsyncGenerator[bytes, None]:
+    def read_log(self, request: LogsRequest, options: LogOptions) -> AsyncGenerator[bytes]:
         async def fetch_actor() -> ActorRuns:
             _, actors = await self._fetch_actors()
             if request.pod not in actors:

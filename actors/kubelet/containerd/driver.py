@@ -512,7 +512,7 @@ class ContainerdDriver(LinuxDriver):
 
     # -- events -----------------------------------------------------------------------------------------------------
 
-    async def events(self) -> AsyncGenerator[RuntimeEvent, None]:
+    async def events(self) -> AsyncGenerator[RuntimeEvent]:
         return await subscribe(self._connection)
 
 

@@ -16,7 +16,7 @@ class ContainerDevices:
     annotations: Mapping[str, str] = field(default_factory=dict)
     cdi_ids: Sequence[str] = ()
 
-    def __add__(self, other: "ContainerDevices") -> "ContainerDevices":
+    def __add__(self, other: ContainerDevices) -> ContainerDevices:
         return ContainerDevices(
             (*self.env, *other.env),
             (*self.mounts, *other.mounts),

@@ -5,8 +5,6 @@ socket in plugins_registry. If its ListAndWatch stream closes, its devices stay 
 until it registers again.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Coroutine, ItemsView, Mapping, Sequence
 from dataclasses import dataclass, field

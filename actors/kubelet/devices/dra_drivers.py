@@ -5,8 +5,6 @@ deletes all of a node's ResourceSlices when its kubelet starts. Kubus instead re
 so that a kubelet restart affects neither running drivers nor slices that were written by hand.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import math

@@ -3,8 +3,6 @@
 The health of a device is Unknown if its driver has no open stream, or has not reported it within its timeout.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, Any, NamedTuple

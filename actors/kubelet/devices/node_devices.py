@@ -1,7 +1,5 @@
 """A single interface to the devices from ResourceClaims and from device plugins."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from typing import TYPE_CHECKING
 

@@ -4,8 +4,6 @@ Devices of init containers are reused by later containers of the same Pod. Plugi
 container gets the same devices after a container or kubelet restart.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path

@@ -4,8 +4,6 @@ A claim is prepared before its first Pod's sandbox is created, and unprepared af
 Pod's final status is written only after that, because it allows the devices to be reallocated.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import asynccontextmanager

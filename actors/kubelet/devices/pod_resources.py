@@ -3,8 +3,6 @@
 No CPUs or memory are reported, because containers never get exclusive ones.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from pathlib import Path

@@ -140,7 +140,7 @@ class DockerDriver(LinuxDriver):
                 LOG.warning("could not release the network of a removed sandbox", id=identity, error=str(error))
         return RuntimeState(sandboxes, containers)
 
-    async def events(self) -> AsyncGenerator[RuntimeEvent, None]:
+    async def events(self) -> AsyncGenerator[RuntimeEvent]:
         await self._load_daemon_info()  # the daemon may have restarted with other settings
         filters = {"type": ["container"], "label": [self._containers.label_filter], "event": [*EVENT_KINDS]}
         # Docker responds before it subscribes. `since` replays the events that occur in between.
@@ -465,7 +465,7 @@ def _create_missing_mount_sources(spec: ContainerSpec) -> None:
             source.mkdir(parents=True, exist_ok=True)
 
 
-async def _read_events(response: Response) -> AsyncGenerator[RuntimeEvent, None]:
+async def _read_events(response: Response) -> AsyncGenerator[RuntimeEvent]:
     with contextlib.closing(response):
         async with contextlib.aclosing(response.documents()) as documents:
             async for document in documents:

@@ -43,7 +43,7 @@ class Response:
     def __init__(self, message: ResponseReader, reader: asyncio.StreamReader, writer: asyncio.StreamWriter):
         self._message, self.status, self.reader, self.writer = message, message.status, reader, writer
 
-    async def documents(self) -> AsyncGenerator[Any, None]:
+    async def documents(self) -> AsyncGenerator[Any]:
         """Yield the JSON documents of a body that has one document on each line."""
         rest = b""
         with _translate_connection_errors():
@@ -172,7 +172,7 @@ def negotiate_api_version(version: Mapping[str, Any]) -> str:
 def _error_for_status(status: int, body: bytes) -> Exception:
     try:
         message = str(orjson.loads(body)["message"])
-    except (ValueError, KeyError, TypeError):
+    except ValueError, KeyError, TypeError:
         message = f"Docker responded with status {status}: {body[:200].decode(errors='replace').strip()}"
     return {404: NotInRuntimeError, 409: ConflictError}.get(status, RuntimeRejectedError)(message)
 

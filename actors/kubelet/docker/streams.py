@@ -52,7 +52,7 @@ class DockerStreams:
     def __init__(self, engine: Engine, containers: NodeContainers):
         self._engine, self._containers = engine, containers
 
-    async def exec(self, container_id: str, command: Sequence[str], stdio: Stdio) -> "ExecProcess":
+    async def exec(self, container_id: str, command: Sequence[str], stdio: Stdio) -> ExecProcess:
         # Docker sends the error of a failed start as output, so stdout is always attached.
         config = {"AttachStdin": stdio.stdin, "AttachStdout": True, "AttachStderr": True, "Tty": stdio.tty}
         created = await self._engine.request(
@@ -128,7 +128,7 @@ class AttachSession:
                 return OutputChunk(data) if data else None
             stream, length = FRAME_HEADER.unpack(await reader.readexactly(FRAME_HEADER.size))
             return OutputChunk(await reader.readexactly(length), stream == STDERR_STREAM)
-        except (OSError, asyncio.IncompleteReadError):
+        except OSError, asyncio.IncompleteReadError:
             return None
 
     async def write(self, data: bytes) -> None:

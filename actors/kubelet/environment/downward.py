@@ -3,8 +3,6 @@
 The API server validates field paths, so an unknown path comes from a newer API version and raises `ConfigError`.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from decimal import ROUND_CEILING, Decimal

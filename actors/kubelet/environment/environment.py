@@ -4,8 +4,6 @@ The precedence from lowest to highest is Service variables, envFrom entries in o
 missing reference raises `ConfigError`, which is reported in the Pod's status and in an Event.
 """
 
-from __future__ import annotations
-
 import base64
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence

@@ -3,8 +3,6 @@
 `PodFiles` implements it for real nodes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING

@@ -1,7 +1,5 @@
 """Pure functions that generate a Pod's /etc/hosts file and DNS configuration."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 

@@ -3,8 +3,6 @@
 If the Service belongs to the built-in DNS server and none runs on this machine, Pods use the node's nameservers.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 

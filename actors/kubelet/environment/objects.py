@@ -4,8 +4,6 @@ A kubelet is only authorized to read the objects that its Pods reference, so eac
 shared between Pods and stops when the last one releases it.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, Any

@@ -5,8 +5,6 @@ current one during a renewal. A denied or failed request is final. Keys are held
 restarted kubelet requests new certificates.
 """
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import math

@@ -1,7 +1,5 @@
 """The `PodFileManager` implementation for real nodes: volumes, environment, /etc/hosts, DNS, logs and credentials."""
 
-from __future__ import annotations
-
 import asyncio
 import functools
 import os
@@ -114,7 +112,7 @@ class PodFiles(PodFileManager):
             await self._certificates.acquire(pod, content.certificate_sources(pod))
         try:
             await self._tokens.acquire(pod, content.token_sources(pod))
-        except (ApiError, BusError):
+        except ApiError, BusError:
             if not self._volumes.are_projected_volumes_populated(pod):
                 raise
         await self._claims.resolve(pod)
@@ -360,7 +358,7 @@ class PodFiles(PodFileManager):
     def saved_allocation(self, uid: str) -> Allocation:
         try:
             saved: Allocation = orjson.loads(self._paths.allocation_file(uid).read_bytes())
-        except (OSError, orjson.JSONDecodeError):  # the Pod is new, or a crash interrupted the write
+        except OSError, orjson.JSONDecodeError:  # the Pod is new, or a crash interrupted the write
             return {}
         return saved
 

@@ -4,8 +4,6 @@ As in Kubernetes, a token is renewed after 80 % of its lifetime or after one day
 used until it expires.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterable
 from dataclasses import dataclass

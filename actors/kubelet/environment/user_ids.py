@@ -48,5 +48,5 @@ class UidRangeAllocator:
         """Return the first host UID recorded for a Pod, or 0."""
         try:
             return int(json.loads(self._paths.user_namespace_file(uid).read_bytes())["uidMappings"][0]["hostId"])
-        except (FileNotFoundError, NotADirectoryError, ValueError):
+        except FileNotFoundError, NotADirectoryError, ValueError:
             return 0

@@ -3,8 +3,6 @@
 Pods that exceed their ephemeral storage limits are evicted regardless of node pressure.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections import Counter

@@ -6,8 +6,6 @@ Unlike in Kubernetes, neither are images that cannot be pulled again, because th
 Last-use times are not persisted across kubelet restarts.
 """
 
-from __future__ import annotations
-
 import asyncio
 import shlex
 from collections.abc import Callable, Collection, Iterable, Sequence

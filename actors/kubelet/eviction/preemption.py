@@ -4,8 +4,6 @@ As in the upstream kubelet, critical Pods are never preempted. The selection min
 Burstable ones. Within a QoS class, it prefers the Pods whose requests best cover the shortage.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING
 

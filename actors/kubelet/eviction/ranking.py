@@ -4,8 +4,6 @@ Pods that exceed their requests come first, then the order is by priority and by
 evicted. See "Pod selection for kubelet eviction" in the Kubernetes documentation.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING
 

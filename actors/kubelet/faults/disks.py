@@ -148,7 +148,7 @@ async def _follow_mount(
         try:
             if not file_system.failure():
                 return await renew_applied()
-        except (OSError, RemoteError):
+        except OSError, RemoteError:
             if not file_system.failure():
                 raise
         applied = None

@@ -57,7 +57,7 @@ def faulty_response(effect: FailDns, packet: bytes, searches: Sequence[str] = ()
         query = dns.message.from_wire(packet, question_only=True)
         response = dns.message.make_response(query, recursion_available=True)
         (question,) = query.question
-    except (dns.exception.DNSException, ValueError):
+    except dns.exception.DNSException, ValueError:
         return None
     if not _is_affected(effect, question.name.to_text(omit_final_dot=True).lower(), searches):
         return None

@@ -15,13 +15,10 @@ from collections.abc import AsyncIterator, Hashable, Sequence
 from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontextmanager, suppress
 from pathlib import Path
 from types import ModuleType
-from typing import Generic, TypeVar
 from weakref import WeakValueDictionary
 
 from kubus.runtime.system.command import CommandError, run
 from kubus.runtime.system.files import atomic_write, make_directory
-
-T = TypeVar("T")
 
 
 class RevertError(CommandError):
@@ -97,14 +94,14 @@ async def running_worker(
         await worker.ending
 
 
-class _SharedContext(Generic[T]):
+class _SharedContext[T]:
     value: T
 
     def __init__(self) -> None:
         self.users, self.lock, self.stack = 0, asyncio.Lock(), AsyncExitStack()
 
 
-class SharedContexts(Generic[T]):
+class SharedContexts[T]:
     """What overlapping faults can have only once. The first that needs it creates it, and the last removes it."""
 
     def __init__(self) -> None:

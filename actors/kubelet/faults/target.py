@@ -1,7 +1,5 @@
 """The Pod that a fault affects, and the parts of it that a fault may change."""
 
-from __future__ import annotations
-
 import os
 import socket
 from collections.abc import Awaitable, Callable, Sequence

@@ -4,8 +4,6 @@ Concurrent anonymous pulls of the same reference are shared. A failed pull is re
 up to 5 minutes.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Sequence

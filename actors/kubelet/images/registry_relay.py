@@ -1,7 +1,5 @@
 """Relays image pulls from a node's network namespace to registries and proxies on the machine's localhost."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import functools

@@ -1,7 +1,5 @@
 """Samples the selected Pods of a real node for as long as a caller keeps asking."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from typing import TYPE_CHECKING

@@ -21,7 +21,7 @@ class FileWatch:
         self._handle = -1
         self._changed = asyncio.Event()
 
-    async def __aenter__(self) -> "FileWatch":
+    async def __aenter__(self) -> FileWatch:
         try:
             self._handle = libc.watch_file(self._path)
         except OSError:

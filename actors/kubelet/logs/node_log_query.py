@@ -69,7 +69,7 @@ def parse_query(text: str) -> LogQuery:
         if value := parameters.get(name, [""])[0]:
             try:
                 query.options[name] = parse(value)
-            except (ValueError, OverflowError):
+            except ValueError, OverflowError:
                 problems.append(_invalid(name, value, detail.format(json.dumps(value))))
     if problems:
         raise QueryError(400, problems)
@@ -150,7 +150,7 @@ async def run_journalctl(*arguments: str) -> bytes:
             stdout=asyncio.subprocess.PIPE,
             stderr=asyncio.subprocess.STDOUT,
         )
-    except (OSError, ValueError):  # the node has no journal, or an argument contains NUL
+    except OSError, ValueError:  # the node has no journal, or an argument contains NUL
         return b"\nerror: journal output not available\n"
     assert process.stdout is not None
     output = bytearray()

@@ -31,7 +31,7 @@ def serve_node_logs(path: str, root: Path = LOG_DIR) -> NodeReply:
         if found.stat().st_size > MAX_NODE_LOG_BYTES:
             return NodeReply(413, TEXT, f"{found.name} has more than {MAX_NODE_LOG_BYTES >> 20} MiB\n".encode())
         return NodeReply(200, TEXT, found.read_bytes() if found.is_file() else b"")
-    except (OSError, ValueError):  # a missing file or an invalid name
+    except OSError, ValueError:  # a missing file or an invalid name
         return NodeReply(404, TEXT, b"404 page not found\n")
 
 

@@ -41,7 +41,7 @@ class _LogEntry:
     text: bytes  # includes the newline if the line is complete
 
     @staticmethod
-    def parse(raw: bytes) -> "_LogEntry | None":
+    def parse(raw: bytes) -> _LogEntry | None:
         if raw.startswith(b"{"):
             return _LogEntry._parse_docker_json(raw)
         parts = raw.rstrip(b"\n").split(b" ", 3)
@@ -52,11 +52,11 @@ class _LogEntry:
         return _LogEntry(parts[0], parts[1], whole, text + b"\n" if whole else text)
 
     @staticmethod
-    def _parse_docker_json(raw: bytes) -> "_LogEntry | None":
+    def _parse_docker_json(raw: bytes) -> _LogEntry | None:
         try:
             entry = orjson.loads(raw)
             time, stream, text = (entry[key].encode() for key in ("time", "stream", "log"))
-        except (ValueError, KeyError, AttributeError):
+        except ValueError, KeyError, AttributeError:
             return None
         return _LogEntry(time, stream, text.endswith(b"\n"), text)
 

@@ -4,8 +4,6 @@ A rotated file gets a timestamp suffix, and the runtime then reopens the log. If
 steps, the next check finds the log missing and makes the runtime reopen it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import calendar
 import contextlib

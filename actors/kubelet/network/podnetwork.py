@@ -73,7 +73,7 @@ def gateway_address(subnet: str) -> str:
     return f"{network.network_address + 1}/{network.prefixlen}"
 
 
-def render_nftables_tables(instance: str, network: PodNetwork, host_ports: Sequence["HostPort"]) -> str:
+def render_nftables_tables(instance: str, network: PodNetwork, host_ports: Sequence[HostPort]) -> str:
     """Return an nft transaction that recreates the node's tables with the given host ports."""
     text = []
     for version, family in ((4, "ip"), (6, "ip6")):

@@ -21,7 +21,7 @@ class LeaseRenewer:
         self._tick_s = period_s / TICKS_PER_PERIOD
         self._due: dict[int, list[_HeldLease]] = {}  # by tick
 
-    def keep_renewing(self, name: str, revision: int) -> "asyncio.Future[int]":
+    def keep_renewing(self, name: str, revision: int) -> asyncio.Future[int]:
         """Renew a Lease once in each period until that fails, and then return its last known revision.
 
         The caller then renews it with an ordinary request, which reports errors and can recreate the Lease.

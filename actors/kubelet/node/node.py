@@ -1,7 +1,5 @@
 """Pure functions that build the Node and its Lease: capacity, labels, addresses and conditions."""
 
-from __future__ import annotations
-
 import platform
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field

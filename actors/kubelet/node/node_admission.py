@@ -1,7 +1,5 @@
 """Admission of new Pods and resizes, by applying `pods.admission` to the node's current state."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING

@@ -3,8 +3,6 @@
 A kubelet process runs one node, or many with the simulated runtime.
 """
 
-from __future__ import annotations
-
 import functools
 from collections.abc import Sequence
 from pathlib import Path

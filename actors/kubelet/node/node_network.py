@@ -4,8 +4,6 @@ A setup error is reported in the Node's Ready condition. An unreachable runtime 
 is retried in both cases, because a single call can time out while the runtime stays connected.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from typing import TYPE_CHECKING

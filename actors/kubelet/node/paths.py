@@ -20,7 +20,7 @@ class KubeletPaths:
     has_private_root: bool = False  # whether that namespace has its own root directory
 
     @classmethod
-    def detect(cls, root: Path, *, private_host_paths: bool) -> "KubeletPaths":
+    def detect(cls, root: Path, *, private_host_paths: bool) -> KubeletPaths:
         """Return the paths for the kubelet process of a real node."""
         is_inside = NODE_LINK.is_symlink() and os.path.realpath(NODE_LINK) == os.path.realpath(root)
         return cls(root, is_inside, is_inside and private_host_paths)

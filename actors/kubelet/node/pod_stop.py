@@ -5,8 +5,6 @@ Each container is first marked as interrupted on disk. If its policy does not re
 mark, in this process or the next, and fails the Pod as a graceful node shutdown does.
 """
 
-from __future__ import annotations
-
 import asyncio
 import signal
 from typing import TYPE_CHECKING

@@ -4,8 +4,6 @@ The Lease is a cheap, frequent heartbeat. The status is written when it changes,
 deleted Node is registered again.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable

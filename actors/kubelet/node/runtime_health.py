@@ -1,7 +1,5 @@
 """The container runtime's version, features, images and health, for the Node status."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING

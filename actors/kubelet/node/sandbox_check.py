@@ -4,8 +4,6 @@ A runtime can report that it is healthy although it rejects every Pod, for examp
 The sandbox has no API object. Its UID is fixed, so that a later check finds whatever an interrupted check has left.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Dependencies shared by all nodes of one kubelet process, which can simulate many nodes."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Coroutine
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Graceful node shutdown."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterable, Sequence
 from typing import TYPE_CHECKING

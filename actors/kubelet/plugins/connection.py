@@ -28,7 +28,7 @@ class PluginConnection:
             self._channel, messages.DESCRIPTOR.services_by_name.values(), service_name=service_name
         )
 
-    async def __aenter__(self) -> "PluginConnection":
+    async def __aenter__(self) -> PluginConnection:
         return self
 
     async def __aexit__(self, *_: object) -> None:
@@ -44,7 +44,7 @@ class PluginConnection:
         except RpcError as error:
             raise PluginCallError(error.code().name, error.details() or "") from error
 
-    async def stream(self, method: str, request: Message) -> AsyncGenerator[Any, None]:
+    async def stream(self, method: str, request: Message) -> AsyncGenerator[Any]:
         """Yield the responses of a server-streaming method. Raises `PluginCallError` if the stream breaks."""
         call = self._methods[method](request)
         try:

@@ -5,8 +5,6 @@ the plugin. Existing sockets are registered again after a kubelet restart, and a
 others.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 import os

@@ -4,8 +4,6 @@ The checks overlap with the scheduler's, because a Pod can come from another sch
 scheduled on stale data. A rejected Pod never starts. It enters the Failed phase, so that its controller replaces it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING
 

@@ -1,7 +1,5 @@
 """The interface through which kubelet components record Events about a Pod or its containers."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Protocol
 

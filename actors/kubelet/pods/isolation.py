@@ -4,8 +4,6 @@ The kubelet calls the machine's kube-proxy equivalent once per sandbox to write 
 out, the Pod starts anyway, because otherwise no Pod could start on a node without nftables.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 

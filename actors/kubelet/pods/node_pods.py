@@ -4,8 +4,6 @@ An orphan is a Pod that exists on the node but not in the API, for example becau
 down. Orphans are terminated and removed only after both the Pod informer and the PLEG have synced.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Collection
 from contextlib import AbstractContextManager

@@ -5,8 +5,6 @@ order, so each query takes a ticket (a sequence number), and a response never ov
 event can precede the status change that it announces, so the runtime is polled until its status matches.
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 from collections import Counter

@@ -3,8 +3,6 @@
 Pods are plain dicts that are shared with the informer's cache, so these functions never modify them.
 """
 
-from __future__ import annotations
-
 import functools
 import hashlib
 from collections.abc import Sequence

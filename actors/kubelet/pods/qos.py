@@ -3,8 +3,6 @@
 The values match Kubernetes: 1,024 CPU shares per CPU, a 100 ms quota period, and OOM scores by QoS class.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import TYPE_CHECKING
 

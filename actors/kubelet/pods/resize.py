@@ -7,8 +7,6 @@ restarted kubelet recovers them. The status of a container that was never create
 also keeps the allocation in a file.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass

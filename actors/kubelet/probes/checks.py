@@ -3,8 +3,6 @@
 A check returns a `ProbeResult` with the message for an Unhealthy Event. Container behaviour never causes an exception.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from dataclasses import dataclass, field

@@ -4,8 +4,6 @@ An HTTP hook succeeds on any response, whatever its status code. An HTTPS reques
 HTTP is retried over HTTP, without credentials. A simulated node sends no request, and assumes a response.
 """
 
-from __future__ import annotations
-
 import asyncio
 from typing import TYPE_CHECKING
 

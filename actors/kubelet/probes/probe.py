@@ -5,8 +5,6 @@ effect after `failureThreshold` consecutive failures or `successThreshold` conse
 a startup or liveness probe has failed, because the container will be killed.
 """
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Container
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ Each probed container has one timer, and a task exists only while a probe runs. 
 previous run has finished, so that hanging probes cannot pile up.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence

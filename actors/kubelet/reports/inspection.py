@@ -27,7 +27,7 @@ async def inspect_pod(driver: RuntimeDriver, runtime: PodRuntime, now_s: float) 
             return await asyncio.to_thread(_inspect, namespace, cgroups, now_s)
     except TimeoutError:
         raise
-    except (ContainerRuntimeError, OSError):
+    except ContainerRuntimeError, OSError:
         return None
 
 

@@ -1,7 +1,5 @@
 """The latest steps, Events and containers of each Pod. It is kept in memory, and the kubelet decides nothing by it."""
 
-from __future__ import annotations
-
 import os
 from collections import OrderedDict
 from collections.abc import Iterator

@@ -79,7 +79,7 @@ def with_content(mount: MountReport, source: Path) -> MountReport:
         if mount.kind == "configMap":  # no container can have replaced these files
             root = _with_interpreter(root, source)
             entries = [_with_interpreter(entry, source / entry.name) for entry in entries]
-    except (OSError, ValueError):  # the latter for a NUL in a hostPath
+    except OSError, ValueError:  # the latter for a NUL in a hostPath
         return mount
     is_full = space.f_blocks > 0 and space.f_bavail * space.f_frsize < MIN_FREE_BYTES
     full_bytes = space.f_blocks * space.f_frsize if is_full else 0

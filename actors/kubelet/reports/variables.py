@@ -3,8 +3,6 @@
 A remark never contains a value from a Secret or ConfigMap.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Iterator, Mapping

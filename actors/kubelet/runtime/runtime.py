@@ -322,7 +322,7 @@ class RuntimeDriver(Protocol):
 
     async def stats(self) -> Sequence[ContainerStats]: ...
 
-    async def events(self) -> AsyncGenerator[RuntimeEvent, None]:
+    async def events(self) -> AsyncGenerator[RuntimeEvent]:
         """Subscribe to runtime events. The subscription is active on return, so call `list` afterwards.
 
         The iterator raises `RuntimeUnreachableError` on disconnect. The caller must `aclose` it when done.

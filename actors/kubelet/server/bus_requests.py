@@ -1,7 +1,5 @@
 """The kubelet's handlers for container log and non-streaming exec requests that arrive over Kubus' message bus."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncGenerator, Callable
@@ -51,7 +49,7 @@ class ContainerHandlers:
         server.register(LogsRequest, self.logs)
         server.register(ExecRequest, self.exec)
 
-    async def logs(self, request: LogsRequest, context: Context) -> AsyncGenerator[LogChunk, None]:
+    async def logs(self, request: LogsRequest, context: Context) -> AsyncGenerator[LogChunk]:
         if actor_pods := self._find_actor_pods(f"{request.namespace}/{request.pod}"):
             async with contextlib.aclosing(actor_pods.read_log(request, self._log_options(request))) as blocks:
                 async for data in blocks:
@@ -161,7 +159,7 @@ def _is_waiting(pod: Pod, name: str) -> bool:
 
 async def _follow_log(
     reader: LogReader, status: ContainerStatus, runtime_state: Callable[[], PodRuntime]
-) -> AsyncGenerator[bytes, None]:
+) -> AsyncGenerator[bytes]:
     """Yield log data as it is written, until the container has exited and everything has been read."""
     while True:
         async with FileWatch(Path(status.log_path)) as watch:

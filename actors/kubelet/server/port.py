@@ -4,8 +4,6 @@ Kubelets on one machine use the ports 10250, 10350, 10450 and so on, in config o
 by another cluster, any free port is chosen. The Node's `daemonEndpoints` reports the actual port.
 """
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Callable
 from pathlib import Path

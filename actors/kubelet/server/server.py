@@ -1,7 +1,5 @@
 """The kubelet's HTTPS server, which authorizes each request and limits its size and time."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from collections.abc import AsyncIterator

@@ -4,8 +4,6 @@ A message's first byte is its channel: 0 stdin, 1 stdout, 2 stderr, 3 the final 
 adds 255, followed by the number of a closed channel. Requests through the API server do not use this module.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import AsyncGenerator, AsyncIterator
@@ -90,7 +88,7 @@ class ChannelWebSocket:
         self._socket = Protocol(Side.SERVER, state=State.OPEN, max_size=MAX_MESSAGE_BYTES)
         self._message = bytearray()
 
-    async def inputs(self) -> AsyncGenerator[ProcessInput, None]:
+    async def inputs(self) -> AsyncGenerator[ProcessInput]:
         """Yield the client's input until it closes the WebSocket or disconnects."""
         while self._socket.state is State.OPEN:
             if data := await self._reader.read(READ_BYTES):
@@ -136,7 +134,7 @@ def decode_input(message: bytes) -> ProcessInput | None:
         try:
             size = json.loads(data)
             return Resize(int(size["Width"]), int(size["Height"]))
-        except (ValueError, TypeError, KeyError, OverflowError):
+        except ValueError, TypeError, KeyError, OverflowError:
             return None  # an invalid size is harmless
     return None
 

@@ -3,8 +3,6 @@
 They are plain numbers, converted to Prometheus metrics only during a scrape.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from typing import TYPE_CHECKING
 

@@ -85,7 +85,7 @@ def disk_usage(path: Path) -> DiskUsage:
 def max_pids() -> int:
     try:
         return int(PID_MAX_PATH.read_text())
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return 0
 
 
@@ -93,7 +93,7 @@ def _process_and_thread_count() -> int:
     """Return the number of processes and threads, as counted against the kernel's PID limit."""
     try:
         return int(Path("/proc/loadavg").read_text().split()[3].partition("/")[2])
-    except (OSError, ValueError, IndexError):
+    except OSError, ValueError, IndexError:
         return len(psutil.pids())
 
 

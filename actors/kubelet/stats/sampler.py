@@ -4,8 +4,6 @@ A sample reads three small files per container and two per Pod. Disk usage is me
 which walks emptyDirs and log directories in a thread.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import replace

@@ -102,7 +102,7 @@ class PodUsage:
     started: str = ""  # RFC 3339
     volumes: Mapping[str, int] = field(default_factory=dict)  # bytes used by each disk-backed emptyDir
     interfaces: tuple[InterfaceStats, ...] = ()  # empty with hostNetwork
-    claims: Mapping[str, "ClaimUsage"] = field(default_factory=dict)  # by volume
+    claims: Mapping[str, ClaimUsage] = field(default_factory=dict)  # by volume
 
     @property
     def disk_bytes(self) -> int:

@@ -3,8 +3,6 @@
 Data that the runtime has lost, through garbage collection or a machine failure, comes from the previous status.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Literal
 

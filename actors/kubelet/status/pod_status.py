@@ -5,8 +5,6 @@ reported only when no process is left, and never changes afterwards. Fields and 
 the Kubernetes documentation.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from kubus.actors.kubelet.pods import pod as pods

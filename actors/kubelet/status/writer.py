@@ -5,8 +5,6 @@ conditions also has the resourceVersion, because other components write to that 
 Failed writes are retried until the Pod no longer exists.
 """
 
-from __future__ import annotations
-
 import asyncio
 from typing import TYPE_CHECKING, Any, TypedDict
 

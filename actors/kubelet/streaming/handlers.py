@@ -7,8 +7,6 @@ A missing or stopped container is reported before Accepted, and a command that f
 FAILED. A closed port is reported as UNREACHABLE.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable
 from contextlib import aclosing
@@ -80,7 +78,7 @@ class StreamHandlers:
 
     async def exec(
         self, request: ExecStreamRequest, context: Context, inputs: AsyncIterator[ProcessInput]
-    ) -> AsyncGenerator[ProcessOutput, None]:
+    ) -> AsyncGenerator[ProcessOutput]:
         if not request.command:
             raise RemoteError("you must specify at least one command for the container", kind=BAD_REQUEST)
         response = find_exec_response(self._script.exec, request.pod, request.command)
@@ -101,7 +99,7 @@ class StreamHandlers:
 
     async def attach(
         self, request: AttachRequest, context: Context, inputs: AsyncIterator[ProcessInput]
-    ) -> AsyncGenerator[ProcessOutput, None]:
+    ) -> AsyncGenerator[ProcessOutput]:
         container, status, driver = self._find_running(request)
         tty = bool(container.get("tty"))
         yield Accepted()
@@ -117,7 +115,7 @@ class StreamHandlers:
 
     async def tunnel(
         self, request: TunnelRequest, context: Context, inputs: AsyncIterator[TunnelData]
-    ) -> AsyncGenerator[TunnelData, None]:
+    ) -> AsyncGenerator[TunnelData]:
         if not 0 < request.port <= MAX_PORT:
             raise RemoteError(f"{request.port} is not a valid port number", kind=BAD_REQUEST)
         metrics = self._find_metrics(f"{request.namespace}/{request.pod}", request.port)
@@ -186,9 +184,7 @@ def _is_awaited_after_attach(pod: Pod, container: Container) -> bool:
     return bool(is_of_run) and pod["spec"].get("restartPolicy") in ("Never", "OnFailure")
 
 
-async def _run_process(
-    start: Awaitable[Process], inputs: AsyncIterator[ProcessInput]
-) -> AsyncGenerator[ProcessOutput, None]:
+async def _run_process(start: Awaitable[Process], inputs: AsyncIterator[ProcessInput]) -> AsyncGenerator[ProcessOutput]:
     """Start or attach to a process, forward input to it, and yield its output until it exits."""
     try:
         process = await start
@@ -228,7 +224,7 @@ async def _forward_input_to_process(
                     await process.detach()
                     return
         await process.close_stdin()
-    except (ContainerRuntimeError, BusError):
+    except ContainerRuntimeError, BusError:
         return
 
 
@@ -237,7 +233,7 @@ async def _forward_input_to_connection(connection: SocketConnection, inputs: Asy
         async for item in inputs:
             await connection.write(item.data)
         connection.close_write()
-    except (OSError, BusError):
+    except OSError, BusError:
         return
 
 

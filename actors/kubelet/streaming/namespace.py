@@ -17,7 +17,7 @@ CONNECT_TIMEOUT_S = 10.0  # enough within one machine; upstream relies on TCP's 
 READ_BYTES = 128 * 1024  # per read; a connection buffers up to twice as much
 
 
-async def connect(namespace: Path | None, addresses: list[str], port: int) -> "SocketConnection":
+async def connect(namespace: Path | None, addresses: list[str], port: int) -> SocketConnection:
     """Connect to the first reachable address from `namespace` (None for the current one). Raises `UnreachableError`."""
     failures = []
     for address in addresses:

@@ -3,8 +3,6 @@
 It serves `kubectl get --raw /api/v1/nodes/NAME/proxy/PATH`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Iterable
 from typing import TYPE_CHECKING
 

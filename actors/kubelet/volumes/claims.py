@@ -7,8 +7,6 @@ retried when the PVC changes. A ReadWriteOncePod PVC stays with its first Pod un
 Volumes of the built-in StorageClasses are in this node's volume `store`. This module never creates their directories.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, replace
 from pathlib import Path

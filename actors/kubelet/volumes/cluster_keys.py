@@ -23,7 +23,7 @@ MOUNTINFO_PATH = Path("/proc/self/mountinfo")
 
 def create_cluster_key_masker(
     data_dir: Path, nodes: Iterable[str], empty_dir: Path, own_socket: Path
-) -> "ClusterKeyMasker":
+) -> ClusterKeyMasker:
     """Return the directories to hide for a cluster's data directory and nodes."""
     secret = (*(data_dir / name for name in ("pki", "actors", "admin")), find_run_dir(data_dir))
     if (images := cache_directory()) and os.path.exists(images):  # it has the private images of other clusters

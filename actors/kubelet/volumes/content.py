@@ -3,8 +3,6 @@
 A missing object or key raises `ConfigError`, unless it is optional.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final, Literal

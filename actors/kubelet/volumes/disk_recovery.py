@@ -6,8 +6,6 @@ its result exit with 0. Each Pod of a shared disk takes these steps by itself, o
 from the kernel's state alone, so a new kubelet continues them.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING

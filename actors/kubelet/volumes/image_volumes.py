@@ -4,8 +4,6 @@ The image is resolved once per Pod, when the first container that mounts it star
 under a key derived from the Pod's UID and the volume name, so that they can be released after a crash.
 """
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 from typing import TYPE_CHECKING

@@ -5,8 +5,6 @@ learns what is mounted from the mount table, and leaves requests to the server t
 exception is the preparation of a container's mounts, which has a thread of its own.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import threading
@@ -14,7 +12,7 @@ from collections.abc import Callable
 from concurrent.futures import Future
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from kubus.actors.kubelet.environment.downward import ConfigError
 from kubus.runtime.offload import run_to_completion
@@ -24,7 +22,6 @@ from kubus.runtime.system.user_namespace import is_rootless
 if TYPE_CHECKING:
     from kubus.api_types.core_v1 import NFSVolumeSource, PersistentVolume
 
-T = TypeVar("T")
 
 PLUGIN_NAME = "nfs"
 MOUNT_PROGRAM = "mount.nfs"
@@ -117,7 +114,7 @@ def remove_mount_points(directory: Path) -> None:
         os.rmdir(directory / name)
 
 
-async def run_in_own_thread(do: Callable[..., T], *args: Any) -> T:
+async def run_in_own_thread[T](do: Callable[..., T], *args: Any) -> T:
     """Call a function that a share can block indefinitely. It takes none of the few shared threads."""
     result: Future[T] = Future()
 

@@ -5,8 +5,6 @@ directory has a marker for each host path that it writes. It is created before t
 together, at least one finds the other.
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
 from collections.abc import Iterator

@@ -5,8 +5,6 @@ the volume only if the node has a marker for it. The markers are in the node's r
 and lost together with the data.
 """
 
-from __future__ import annotations as _annotations  # this module imports a function named `annotations`
-
 import os
 from pathlib import Path
 from typing import TYPE_CHECKING

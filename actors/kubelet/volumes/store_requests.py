@@ -152,7 +152,7 @@ class VolumeStoreHandlers:
             raise RemoteError(f"{self._store.root} does not hold the volume store {store}", kind=NOT_FOUND)
 
 
-async def _run_store_operation(function: Callable[..., T], *arguments: Any) -> T:
+async def _run_store_operation[T](function: Callable[..., T], *arguments: Any) -> T:
     try:
         return await asyncio.to_thread(function, *arguments)
     except OSError as error:

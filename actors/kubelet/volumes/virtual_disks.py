@@ -4,8 +4,6 @@ A mount is removed with its Pod's directory, like any other. A mount whose file 
 replaced when the Pod's volumes are next prepared, so the recovery is the same if the kubelet has died meanwhile.
 """
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 from typing import TYPE_CHECKING

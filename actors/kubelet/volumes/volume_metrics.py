@@ -3,8 +3,6 @@
 They are collected during the scrape, with one statvfs(2) call per PVC.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ The state is on disk and setup is idempotent, so a restarted kubelet can resume.
 emptyDirs each get a tmpfs. Without CAP_SYS_ADMIN they are plain directories, and a warning is logged once.
 """
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import os

@@ -74,7 +74,7 @@ class _Process:
         try:
             self.health_connection.recv(MAX_RESPONSE_BYTES)
             self.health_connection.send(HEALTH_REQUEST)
-        except (BlockingIOError, ConnectionError):
+        except BlockingIOError, ConnectionError:
             self.silence.record(has_answered=False)
         else:
             self.silence.record(has_answered=True)

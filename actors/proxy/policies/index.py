@@ -7,7 +7,6 @@ belongs to, so a new Pod adds only a few elements, however many policies refer t
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Set
 from functools import lru_cache
-from typing import TypeVar
 
 from kubus.actors.proxy.nftables.family import IPV4, IpFamily
 from kubus.actors.proxy.nftables.model import Element, ItemValue, Ruleset, RulesetFragment, RulesetItem
@@ -17,7 +16,6 @@ from kubus.actors.proxy.policies.policy import EGRESS, INGRESS, PeerSelector, Pe
 from kubus.actors.proxy.policies.rules import render_isolation, render_policy
 from kubus.api.selectors import EVERYTHING
 
-T = TypeVar("T")
 _POLICY, _POD = "NetworkPolicy ", "Pod "  # prefixes of ruleset owners; Service keys never contain a space
 _DNS_POD_KEY = "kube-system/"  # no real Pod has an empty name
 MAX_CACHED_LABEL_SETS = 1024  # within one call of `render`; each entry can name thousands of sets
@@ -170,7 +168,7 @@ class PolicyIndex:
         self._changed.update(_POD + key for key in pods)
 
 
-def _update_set_membership(sets: dict[str, set[T]], name: str, member: T, is_member: bool) -> None:
+def _update_set_membership[T](sets: dict[str, set[T]], name: str, member: T, is_member: bool) -> None:
     """Add a member to a named set or remove it. An empty set is deleted."""
     if is_member:
         sets[name].add(member)

@@ -5,8 +5,6 @@ failed binding removes it. An assumed Pod expires if its binding is acknowledged
 lost event cannot hold capacity forever. Pods on an unknown node are accounted for when the node appears.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from dataclasses import dataclass
 from typing import TYPE_CHECKING

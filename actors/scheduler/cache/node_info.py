@@ -3,8 +3,6 @@
 Most Node updates are heartbeats that change none of these fields, and the scheduler ignores them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 

@@ -7,8 +7,6 @@ reread and the write retried, and the devices stay unavailable to other Pods unt
 If a device has binding conditions, the Pod waits until they are true.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 from typing import TYPE_CHECKING
 

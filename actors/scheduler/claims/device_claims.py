@@ -5,8 +5,6 @@ free devices. Chosen devices count as in use until the write to the claim succee
 claim wait until then.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING
 

@@ -5,8 +5,6 @@ ResourceClaim for devices of the class and maps its requests to containers in th
 derived from the Pod, so a new leader finds an existing claim.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING, NamedTuple

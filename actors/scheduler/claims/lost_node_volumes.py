@@ -5,8 +5,6 @@ replacement Pod therefore waits until the old Pod object is gone, which happens 
 node has been removed with its containers. CSI volumes are protected by the attach/detach controller instead.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from kubus.actors.scheduler.claims.volumes import StorageCache

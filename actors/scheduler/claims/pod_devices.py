@@ -1,7 +1,5 @@
 """Finds a node that has devices for all ResourceClaims of the Pod being scheduled."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from itertools import islice
 from random import Random

@@ -5,8 +5,6 @@ node is written to the PVC's selected-node annotation. If the provisioner cannot
 annotation and the Pod is rescheduled. Other Pods that use the PVC follow these writes, even after a leader change.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import TYPE_CHECKING, NamedTuple
 

@@ -5,8 +5,6 @@ until its VolumeAttachment is deleted, which is after its last Pod. Inline `csi`
 count. PVCs are not inspected while no CSINode sets a limit.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, NamedTuple
 

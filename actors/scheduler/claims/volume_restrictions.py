@@ -4,8 +4,6 @@ A ReadWriteOncePod PVC blocks other Pods on all nodes from the time a Pod is ass
 PVCs of placed Pods are tracked, because a PVC may reach the cache after its Pod.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import TYPE_CHECKING
 

@@ -9,8 +9,6 @@ The volume or node that is chosen for a PVC is kept in memory until the binding 
 claimRef or the PVC's annotation records it. Other Pods that use the PVC follow that choice.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 from typing import TYPE_CHECKING, NamedTuple
 

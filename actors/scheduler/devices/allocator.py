@@ -3,8 +3,6 @@
 The result for each claim is its `status.allocation`: the devices, their configuration and a node selector.
 """
 
-from __future__ import annotations
-
 import itertools
 import uuid
 from collections.abc import Iterator, Sequence

@@ -4,8 +4,6 @@ A request without an amount consumes the policy's default, or else the full capa
 allocations are consumed partially. Other devices just need enough capacity.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from decimal import Decimal
 from typing import TYPE_CHECKING

@@ -1,7 +1,5 @@
 """The allocator's representation of one device in a ResourceSlice."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING, NamedTuple
 

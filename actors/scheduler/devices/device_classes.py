@@ -4,8 +4,6 @@ A Pod requests a class by its extendedResourceName, or by DEVICE_CLASS_RESOURCE_
 classes have the same extendedResourceName, the newest wins, and ties go to the first by name.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:

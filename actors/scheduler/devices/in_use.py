@@ -3,18 +3,15 @@
 Allocations with admin access do not count, because other claims can still use those devices.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from kubus.actors.scheduler.devices.device import Device, DeviceId, qualified_name, to_nano_units
 
 if TYPE_CHECKING:
     from kubus.api_types.resource_v1 import AllocationResult, DeviceAllocationResult
 
-KeyT = TypeVar("KeyT")
 
 _NO_CONSUMED_CAPACITY: Mapping[str, int] = {}
 
@@ -65,7 +62,7 @@ class DevicesInUse:
                 del self._consumed[device]
 
 
-def _adjust_count(counts: Counter[KeyT], key: KeyT, by: int) -> None:
+def _adjust_count[KeyT](counts: Counter[KeyT], key: KeyT, by: int) -> None:
     counts[key] += by
     if not counts[key]:
         del counts[key]

@@ -5,8 +5,6 @@ incomplete or inconsistent. A slice change rebuilds only its own pool, and a nod
 apply to that node.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Iterable
 from typing import TYPE_CHECKING, NamedTuple

@@ -1,7 +1,5 @@
 """Parses the device requests of a ResourceClaim and resolves their DeviceClasses."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, NamedTuple
 

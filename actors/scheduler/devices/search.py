@@ -5,8 +5,6 @@ their own are detected before the search starts. The search uses a stack of gene
 Pod can request enough devices to exceed Python's recursion limit.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 

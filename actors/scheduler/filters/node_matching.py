@@ -4,8 +4,6 @@ A term matches if all its expressions and fields match, and an empty term matche
 matches NotIn. Gt and Lt compare integers and do not match other values.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import TYPE_CHECKING
 

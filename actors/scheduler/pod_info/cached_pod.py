@@ -96,7 +96,7 @@ class CachedPod(TypedDict, total=False):
     status: _Status | None
 
 
-def compact_pod(pod: Object) -> "Pod":
+def compact_pod(pod: Object) -> Pod:
     """Return a smaller copy of a `CachedPod`, without the volumes and conditions that the scheduler ignores."""
     spec, status = dict(pod["spec"]), dict(pod.get("status") or {})
     volumes = spec.pop("volumes", None) or ()

@@ -1,7 +1,5 @@
 """Parsed node selector terms, which `filters.node_matching` evaluates."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Literal, NamedTuple
 
 if TYPE_CHECKING:

@@ -3,8 +3,6 @@
 A term selects Pods by label and namespace. Nodes with the same value for its topology key form one domain.
 """
 
-from __future__ import annotations
-
 import functools
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass

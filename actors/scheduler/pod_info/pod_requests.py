@@ -1,7 +1,5 @@
 """A Pod's effective resource requests, in the units of `NodeInfo`."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import TYPE_CHECKING
 

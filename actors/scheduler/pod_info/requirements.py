@@ -5,8 +5,6 @@ every field that `compile_requirements` reads, or Pods could be placed on the wr
 sync.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, NamedTuple

@@ -1,7 +1,5 @@
 """PodDisruptionBudgets (PDBs) for preemption, which respects them on a best-effort basis."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, NamedTuple
 

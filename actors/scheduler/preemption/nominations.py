@@ -7,8 +7,6 @@ Resources, host ports and volumes are reserved. A nominated Pod may still go els
 It counts for anti-affinity and topology spread only on its own node, and it does not affect node scores.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, NamedTuple
 

@@ -1,11 +1,9 @@
 """Decides whether an unschedulable Pod can preempt other Pods, and chooses the node and the victims."""
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from dataclasses import dataclass
 from random import Random
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from kubus.actors.scheduler import diagnosis
 from kubus.actors.scheduler.cache.cache import PlacedPod, SchedulerCache
@@ -144,10 +142,6 @@ class PreemptionEvaluator:
         return self._candidates[key]
 
 
-KeyT = TypeVar("KeyT")
-ValueT = TypeVar("ValueT")
-
-
-def _evict_oldest_if_full(kept: OrderedDict[KeyT, ValueT], most: int) -> None:
+def _evict_oldest_if_full[KeyT, ValueT](kept: OrderedDict[KeyT, ValueT], most: int) -> None:
     if len(kept) > most:
         kept.popitem(last=False)

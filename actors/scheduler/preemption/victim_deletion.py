@@ -3,8 +3,6 @@
 Each step is idempotent, so an attempt can be repeated after a crash.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from typing import TYPE_CHECKING

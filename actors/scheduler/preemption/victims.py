@@ -189,7 +189,7 @@ def select_victims_on_node(
     return NodeVictims(row, tuple(sorted(gone, key=importance_sort_key)), len(protected)) if gone else None
 
 
-def _try_reprieve_pod(pod: PlacedPod, spare: "_SpareCapacity", other_pods: PodRemovalSimulation) -> bool:
+def _try_reprieve_pod(pod: PlacedPod, spare: _SpareCapacity, other_pods: PodRemovalSimulation) -> bool:
     if not spare.can_fit_pod(pod) or not other_pods.try_restore(pod):
         return False
     spare.subtract_pod(pod)

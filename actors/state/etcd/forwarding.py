@@ -83,7 +83,7 @@ class RequestForwarder:
                     target = leader
                     continue
                 target = self.member
-            except (Unavailable, DeadlineExceeded):
+            except Unavailable, DeadlineExceeded:
                 if repeat is None or left_s <= pause_s:
                     raise
                 request, target = repeat, self.member

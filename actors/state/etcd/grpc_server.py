@@ -162,7 +162,7 @@ class GrpcServer:
                     yield item
             except (EtcdError, BusError) as error:
                 await _abort_call(context, error)
-            except (aio.AbortError, aio.UsageError, asyncio.InvalidStateError):
+            except aio.AbortError, aio.UsageError, asyncio.InvalidStateError:
                 raise  # raised by gRPC when the client disconnects
             except Exception as error:  # noqa: BLE001 - it ends the process, which gRPC would keep alive
                 await self._on_fatal_error(error, context)

@@ -174,5 +174,5 @@ async def _listen_on_previous_port(server: GrpcServer, bound: Address, endpoint:
         return 0
     try:
         return await server.start(bound._replace(port=int(endpoint.read_text())), tls)
-    except (ListenError, ValueError):
+    except ListenError, ValueError:
         return 0

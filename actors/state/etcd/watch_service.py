@@ -165,7 +165,7 @@ class _WatchStream:
             except TimeoutError:
                 self._run_periodic_checks()
 
-    def on_requests_closed(self, reading: "asyncio.Future[None]") -> None:
+    def on_requests_closed(self, reading: asyncio.Future[None]) -> None:
         """Handle the end of the request stream. Watches continue unless reading failed or was cancelled."""
         self._is_over = reading.cancelled() or reading.exception() is not None
         self._awake.set()

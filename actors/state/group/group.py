@@ -38,22 +38,22 @@ class Group(msgspec.Struct, frozen=True, forbid_unknown_fields=False):
     restored_revision: int | None = None
 
     @classmethod
-    def with_initial_members(cls, cluster: str, names: Sequence[str]) -> "Group":
+    def with_initial_members(cls, cluster: str, names: Sequence[str]) -> Group:
         """Return a new group with the given initial members."""
         words = "\n".join([cluster, *sorted(names)])
         cluster_id = hashlib.sha256(words.encode()).hexdigest()[:16]
         return cls(cluster_id, dict.fromkeys(names, True), begun=len(names) == 1)
 
     @classmethod
-    def single_member(cls, name: str) -> "Group":
+    def single_member(cls, name: str) -> Group:
         return cls.with_initial_members("", [name])
 
     @classmethod
-    def for_joining_member(cls) -> "Group":
+    def for_joining_member(cls) -> Group:
         """Return the empty group record of a member that will be added to an existing cluster."""
         return cls("", {}, begun=True)
 
-    def with_new_incarnation_id(self) -> "Group":
+    def with_new_incarnation_id(self) -> Group:
         """Return a copy with a new random data directory ID, by which peers detect that a member lost its disk."""
         return msgspec.structs.replace(self, birth=environment.random_hex(8))
 

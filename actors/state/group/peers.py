@@ -116,7 +116,7 @@ class PeerTransport:
         replaced_ids: Collection[str] = (),
         admission: PeerAdmission,
         space_waiter: DiskSpaceWaiter,
-        spawn: Callable[[Any, str], "asyncio.Task[None]"],
+        spawn: Callable[[Any, str], asyncio.Task[None]],
         join: Callable[[str], None],
         log: Any,
     ):

@@ -74,8 +74,8 @@ class Txn(Record, frozen=True, array_like=True, gc=False, tag="txn"):
     """
 
     compare: list[Compare]
-    success: list["Operation"]
-    failure: list["Operation"] = []
+    success: list[Operation]
+    failure: list[Operation] = []
     trace: bytes = b""  # encoded spans, which each member records with the revision; the last is that of the commit
 
 
@@ -99,7 +99,7 @@ class DeleteRangeResult(Record, frozen=True, array_like=True, gc=False, tag="del
 
 class TxnResult(Record, frozen=True, array_like=True, gc=False, tag="txn"):
     succeeded: bool
-    responses: list["Result"]
+    responses: list[Result]
 
 
 Result = RangeResult | PutResult | DeleteRangeResult | TxnResult

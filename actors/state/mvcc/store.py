@@ -308,7 +308,7 @@ class Store:
                     raise InconsistentSnapshotError(f"{key!r} is attached to lease {lease}, which does not exist")
                 self.leases.attach(lease, key)
 
-    def replace_content(self, other: "Store") -> None:
+    def replace_content(self, other: Store) -> None:
         """Replace this store's content with that of `other`, which must not be used afterwards."""
         self.revision, self.live_bytes = other.revision, other.live_bytes
         self.leases, self.history = other.leases, other.history

@@ -165,7 +165,7 @@ class _EvaluatedTxn(NamedTuple):
 
     succeeded: bool
     operations: list[Operation]
-    nested: "Sequence[_EvaluatedTxn]"
+    nested: Sequence[_EvaluatedTxn]
 
 
 def run_txn(store: Store, txn: Txn) -> TxnResult:

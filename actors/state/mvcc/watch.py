@@ -28,7 +28,7 @@ class Watcher:
     __slots__ = ("_hub", "_queue", "_queued_bytes", "_queued_events", "_reread_from", "key", "prev_kv", "range_end",
                  "start_revision", "wake")  # fmt: skip
 
-    def __init__(self, hub: "WatchHub", key: bytes, range_end: bytes, start_revision: int, prev_kv: bool):
+    def __init__(self, hub: WatchHub, key: bytes, range_end: bytes, start_revision: int, prev_kv: bool):
         self.key = key
         self.range_end = range_end
         self.start_revision = start_revision  # earlier events are skipped; may be a future revision

@@ -7,11 +7,8 @@ a change, because ranges change far less often than keys.
 
 from collections import Counter
 from collections.abc import Hashable, Iterator
-from typing import Generic, TypeVar
 
 from kubus.actors.state.mvcc.store import RANGE_END_ALL_KEYS, KeyBounds, key_bounds
-
-WatcherT = TypeVar("WatcherT", bound=Hashable)
 
 
 def prefix_end(prefix: bytes) -> bytes:
@@ -20,7 +17,7 @@ def prefix_end(prefix: bytes) -> bytes:
     return kept[:-1] + bytes([kept[-1] + 1]) if kept else RANGE_END_ALL_KEYS
 
 
-class WatchIndex(Generic[WatcherT]):
+class WatchIndex[WatcherT: Hashable]:
     """A collection of watchers, indexed by the key, prefix or range that each one watches, in order of arrival."""
 
     def __init__(self) -> None:

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from .node import Node
 
 
-def start_campaign(node: "Node", *, pre: bool, transfer: bool = False) -> None:
+def start_campaign(node: Node, *, pre: bool, transfer: bool = False) -> None:
     """Start a pre-vote or an election, and request votes from all voters."""
     if pre:
         node.become_pre_candidate()
@@ -33,7 +33,7 @@ def start_campaign(node: "Node", *, pre: bool, transfer: bool = False) -> None:
     _tally_votes(node, pre=pre)  # the only voter wins at once; as leader, it sends nothing until its term is persisted
 
 
-def on_vote_request(node: "Node", sender: str, request: RequestVote) -> None:
+def on_vote_request(node: Node, sender: str, request: RequestVote) -> None:
     """Grant or deny a vote. `request.term` is the current term, or a later one for a pre-vote."""
     if node.is_excluded_from_voting:
         return  # this member lost data and may have acknowledged entries that it no longer has
@@ -52,7 +52,7 @@ def on_vote_request(node: "Node", sender: str, request: RequestVote) -> None:
     node.send_when_persisted(sender, RequestVoteResponse(node.term, granted))
 
 
-def on_vote_response(node: "Node", sender: str, vote: RequestVoteResponse) -> None:
+def on_vote_response(node: Node, sender: str, vote: RequestVoteResponse) -> None:
     """Record a peer's vote, and finish the election or pre-vote once a quorum has granted or denied the vote."""
     expects_pre_vote = {RaftRole.PRE_CANDIDATE: True, RaftRole.CANDIDATE: False}.get(node.role)
     if expects_pre_vote is not vote.pre or (vote.pre and vote.granted and vote.term != node.term + 1):
@@ -61,7 +61,7 @@ def on_vote_response(node: "Node", sender: str, vote: RequestVoteResponse) -> No
     _tally_votes(node, pre=vote.pre)
 
 
-def _tally_votes(node: "Node", *, pre: bool) -> None:
+def _tally_votes(node: Node, *, pre: bool) -> None:
     """Count the votes of an election, and end it if a quorum has granted or denied them."""
     yes = [name for name, granted in node.votes.items() if granted]
     no = [name for name, granted in node.votes.items() if not granted]

@@ -27,7 +27,7 @@ class PendingReads:
         return lost
 
 
-def on_leader_message(node: "Node", sender: str, message: AppendEntries | InstallSnapshot) -> None:
+def on_leader_message(node: Node, sender: str, message: AppendEntries | InstallSnapshot) -> None:
     """Handle entries, a heartbeat or a snapshot from the current term's leader."""
     if node.role is not RaftRole.FOLLOWER or node.leader != sender:
         assert node.role is not RaftRole.LEADER, f"two leaders in term {node.term}: {node.name} and {sender}"
@@ -39,7 +39,7 @@ def on_leader_message(node: "Node", sender: str, message: AppendEntries | Instal
         _on_snapshot(node, sender, message)
 
 
-def on_read_index_response(node: "Node", message: ReadIndexResponse) -> None:
+def on_read_index_response(node: Node, message: ReadIndexResponse) -> None:
     if message.context in node.following.contexts:
         node.following.contexts.discard(message.context)
         if message.index:
@@ -48,7 +48,7 @@ def on_read_index_response(node: "Node", message: ReadIndexResponse) -> None:
             node.fail_read(message.context)
 
 
-def request_read_index(node: "Node", context: int) -> None:
+def request_read_index(node: Node, context: int) -> None:
     if not node.leader:
         node.fail_read(context)
         return
@@ -56,7 +56,7 @@ def request_read_index(node: "Node", context: int) -> None:
     node.send(node.leader, ReadIndex(node.term, context))
 
 
-def _on_append_entries(node: "Node", sender: str, message: AppendEntries) -> None:
+def _on_append_entries(node: Node, sender: str, message: AppendEntries) -> None:
     log = node.log
     if message.prev_index < log.commit:
         # Committed entries always match. The leader resends those after them.
@@ -80,7 +80,7 @@ def _on_append_entries(node: "Node", sender: str, message: AppendEntries) -> Non
     _acknowledge_entries(node, sender, message, agreed)
 
 
-def _acknowledge_entries(node: "Node", sender: str, message: AppendEntries, agreed: int) -> None:
+def _acknowledge_entries(node: Node, sender: str, message: AppendEntries, agreed: int) -> None:
     """Report to the leader up to which index this follower's log matches.
 
     The response to a heartbeat covers only persisted entries, so it is sent without waiting for the disk. It also
@@ -92,7 +92,7 @@ def _acknowledge_entries(node: "Node", sender: str, message: AppendEntries, agre
         node.send_when_persisted(sender, AppendEntriesResponse(node.term, agreed, round=message.round))
 
 
-def _on_snapshot(node: "Node", sender: str, message: InstallSnapshot) -> None:
+def _on_snapshot(node: Node, sender: str, message: InstallSnapshot) -> None:
     """Replace the log only if it lacks the snapshot's last entry.
 
     Entries after a matching one may have been acknowledged, and must stay. Those after a conflicting one can never be

@@ -40,7 +40,7 @@ class LeaderState:
     reads: deque[tuple[int, int, list[tuple[str, int]]]] = field(default_factory=deque)  # (round, index, reads)
 
 
-def start_leader_term(node: "Node") -> None:
+def start_leader_term(node: Node) -> None:
     """Begin a term as leader by appending an empty entry, whose commit also commits earlier entries (Raft 5.4.2)."""
     node.leading = LeaderState()
     node.progress = {name: FollowerProgress(node.log.last_index + 1) for name in node.members.votes}
@@ -50,7 +50,7 @@ def start_leader_term(node: "Node") -> None:
     node.leading.first_index = entry.index
 
 
-def append_leader_entry(node: "Node", data: bytes, members: Members | None = None) -> Entry:
+def append_leader_entry(node: Node, data: bytes, members: Members | None = None) -> Entry:
     node.leading.uncommitted_bytes += len(data)
     if members is None:
         entry = Entry(node.log.last_index + 1, node.term, data)
@@ -62,7 +62,7 @@ def append_leader_entry(node: "Node", data: bytes, members: Members | None = Non
     return entry
 
 
-def tick_leader(node: "Node") -> None:
+def tick_leader(node: Node) -> None:
     """Advance the leader's clock: schedule heartbeats, and step down if no quorum responded in an election timeout.
 
     Followers may still be receiving heartbeats and would not start an election, so a leader that steps down sends
@@ -86,19 +86,19 @@ def tick_leader(node: "Node") -> None:
         node.send(successor, TimeoutNow(term))
 
 
-def has_active_quorum(node: "Node") -> bool:
+def has_active_quorum(node: Node) -> bool:
     """Return whether a quorum has responded since the last quorum check."""
     active = {name for name, progress in node.progress.items() if progress.is_recently_active}
     return node.members.is_quorum(active | {node.name})
 
 
-def _most_up_to_date_voter(node: "Node") -> str:
+def _most_up_to_date_voter(node: Node) -> str:
     """Return the other voter with the highest match index."""
     others = {name: progress.match for name, progress in node.progress.items() if name != node.name}
     return max(others.keys() & node.members.voters, key=lambda name: (others[name], name))
 
 
-def on_append_response(node: "Node", sender: str, message: AppendEntriesResponse) -> None:
+def on_append_response(node: Node, sender: str, message: AppendEntriesResponse) -> None:
     progress = node.progress.get(sender)
     if node.role is not RaftRole.LEADER or progress is None:
         return
@@ -116,12 +116,12 @@ def on_append_response(node: "Node", sender: str, message: AppendEntriesResponse
         node.send(sender, TimeoutNow(node.term))
 
 
-def on_entries_persisted(node: "Node") -> None:
+def on_entries_persisted(node: Node) -> None:
     """Advance the commit index after the leader has persisted more entries."""
     _advance_commit_index(node)
 
 
-def _on_membership_changed(node: "Node") -> None:
+def _on_membership_changed(node: Node) -> None:
     for name in node.members.votes:
         if name not in node.progress:
             node.progress[name] = FollowerProgress(node.log.last_index + 1)
@@ -130,7 +130,7 @@ def _on_membership_changed(node: "Node") -> None:
             del node.progress[name]
 
 
-def queue_read_request(node: "Node", requester: str, context: int) -> None:
+def queue_read_request(node: Node, requester: str, context: int) -> None:
     """Queue a linearizable read, which gets the commit index once a heartbeat round has confirmed leadership."""
     leadership = node.leading
     if len(leadership.new_reads) + len(leadership.reads) >= MAX_PENDING_READS:
@@ -139,14 +139,14 @@ def queue_read_request(node: "Node", requester: str, context: int) -> None:
         leadership.new_reads.append((requester, context))
 
 
-def on_read_index(node: "Node", sender: str, message: ReadIndex) -> None:
+def on_read_index(node: Node, sender: str, message: ReadIndex) -> None:
     if node.role is RaftRole.LEADER:
         queue_read_request(node, sender, message.context)
     else:
         node.send(sender, ReadIndexResponse(node.term, message.context, 0))
 
 
-def abandon_reads(node: "Node") -> list[int]:
+def abandon_reads(node: Node) -> list[int]:
     """Reject the followers' pending reads when this member stops leading, and return the IDs of its own reads."""
     leadership = node.leading
     requests = leadership.new_reads + [one for _, _, requester in leadership.reads for one in requester]
@@ -158,7 +158,7 @@ def abandon_reads(node: "Node") -> list[int]:
     return [context for requester, context in requests if requester == node.name]
 
 
-def start_leadership_transfer(node: "Node", to: str) -> None:
+def start_leadership_transfer(node: Node, to: str) -> None:
     """Stop accepting proposals, and send TimeoutNow to the successor once it has caught up.
 
     The successor still has to win an election, so a lost or late TimeoutNow costs only time.
@@ -169,14 +169,14 @@ def start_leadership_transfer(node: "Node", to: str) -> None:
         node.send(to, TimeoutNow(node.term))
 
 
-def _start_heartbeat_round(node: "Node") -> int:
+def _start_heartbeat_round(node: Node) -> int:
     """Schedule heartbeats with a new round, and return it. A follower that acknowledges it has run after this call."""
     node.leading.round += 1
     node.leading.heartbeat_is_due = True
     return node.leading.round
 
 
-def send_entries_and_heartbeats(node: "Node") -> None:
+def send_entries_and_heartbeats(node: Node) -> None:
     """Send new log entries to the followers that can accept them, and any due heartbeats to the others."""
     leadership = node.leading
     # A new leader has every committed entry, but its commit index covers them only once its first entry is committed.
@@ -195,7 +195,7 @@ def send_entries_and_heartbeats(node: "Node") -> None:
         _confirm_reads(node)
 
 
-def _send_to_follower(node: "Node", name: str, progress: FollowerProgress, *, beat: bool) -> None:
+def _send_to_follower(node: Node, name: str, progress: FollowerProgress, *, beat: bool) -> None:
     if beat:
         progress.on_heartbeat_due()
     sent = False
@@ -207,7 +207,7 @@ def _send_to_follower(node: "Node", name: str, progress: FollowerProgress, *, be
         _send_heartbeat(node, name, progress)
 
 
-def _send_entries(node: "Node", name: str, progress: FollowerProgress) -> bool:
+def _send_entries(node: Node, name: str, progress: FollowerProgress) -> bool:
     prev_index = progress.next - 1
     prev_term = node.log.term(prev_index)
     if prev_term is None:  # compacted
@@ -220,7 +220,7 @@ def _send_entries(node: "Node", name: str, progress: FollowerProgress) -> bool:
     return True
 
 
-def _send_heartbeat(node: "Node", name: str, progress: FollowerProgress) -> None:
+def _send_heartbeat(node: Node, name: str, progress: FollowerProgress) -> None:
     """Send a heartbeat that refers to the last entry sent, so that a follower with missing entries rejects it.
 
     If that entry is compacted, as it is while a snapshot is in transit, refer to index 0, which matches every log.
@@ -233,7 +233,7 @@ def _send_heartbeat(node: "Node", name: str, progress: FollowerProgress) -> None
     node.send(name, AppendEntries(node.term, prev_index, prev_term, [], commit, node.leading.round))
 
 
-def _send_snapshot(node: "Node", name: str, progress: FollowerProgress) -> None:
+def _send_snapshot(node: Node, name: str, progress: FollowerProgress) -> None:
     if not progress.is_active:
         return  # the follower's next heartbeat response triggers another attempt
     progress.become_snapshot(node.log.offset)
@@ -241,14 +241,14 @@ def _send_snapshot(node: "Node", name: str, progress: FollowerProgress) -> None:
     node.send(name, InstallSnapshot(node.term, node.log.offset, node.log.offset_term, votes))
 
 
-def _next_probe_index(node: "Node", message: AppendEntriesResponse) -> int:
+def _next_probe_index(node: Node, message: AppendEntriesResponse) -> int:
     """Return the highest index at which a follower's log may match, based on the hint in its rejection."""
     if not message.hint_term:
         return message.hint_index
     return node.log.find_conflict_by_term(message.hint_term, message.hint_index)
 
 
-def _advance_commit_index(node: "Node") -> None:
+def _advance_commit_index(node: Node) -> None:
     """Commit the highest entry that a quorum has persisted, if it belongs to the current term (paper, 5.4.2).
 
     Durable commits: the leader sends entries while it writes them, so its own copy counts only up to `stable`.
@@ -273,7 +273,7 @@ def _advance_commit_index(node: "Node") -> None:
         node.become_follower(node.term, "")  # this member's removal is committed (thesis, 4.2.2)
 
 
-def _confirm_reads(node: "Node") -> None:
+def _confirm_reads(node: Node) -> None:
     """Release the reads whose round a quorum has acknowledged.
 
     That quorum was still in this term after the reads began, so no later leader had committed anything by then. This
@@ -293,7 +293,7 @@ def _confirm_reads(node: "Node") -> None:
                 node.send(requester, ReadIndexResponse(node.term, context, index))
 
 
-def _reject_read(node: "Node", requester: str, context: int) -> None:
+def _reject_read(node: Node, requester: str, context: int) -> None:
     if requester == node.name:
         node.fail_read(context)
     else:

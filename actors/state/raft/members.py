@@ -49,14 +49,14 @@ class Members:
         ordered = sorted((match[name] for name in self.voters), reverse=True)
         return ordered[self.quorum - 1]
 
-    def with_learner(self, name: str) -> "Members":
+    def with_learner(self, name: str) -> Members:
         if name in self.votes:
             raise MembershipChangeError(f"{name} is already a member")
         if len(self.votes) >= MAX_MEMBERS:
             raise MembershipChangeError(f"a Raft group can have at most {MAX_MEMBERS} members")
         return Members(self.votes | {name: False}, self.disks)
 
-    def with_voter(self, name: str) -> "Members":
+    def with_voter(self, name: str) -> Members:
         """Add a voter, or promote a learner."""
         if self.votes.get(name):
             raise MembershipChangeError(f"{name} is already a voter")
@@ -64,7 +64,7 @@ class Members:
             raise MembershipChangeError(f"a Raft group can have at most {MAX_MEMBERS} members")
         return Members(self.votes | {name: True}, self.disks)
 
-    def without_member(self, name: str) -> "Members":
+    def without_member(self, name: str) -> Members:
         if name not in self.votes:
             raise MembershipChangeError(f"{name} is not a member")
         rest = {member: votes for member, votes in self.votes.items() if member != name}
@@ -72,14 +72,14 @@ class Members:
             raise MembershipChangeError(f"cannot remove {name}: it is the last voter")
         return Members(rest, self.disks)
 
-    def with_disks(self, disks: Mapping[str, str]) -> "Members":
+    def with_disks(self, disks: Mapping[str, str]) -> Members:
         return Members(self.votes, {**self.disks, **disks})
 
-    def changed_to(self, votes: Mapping[str, bool], disks: Mapping[str, str] | None) -> "Members":
+    def changed_to(self, votes: Mapping[str, bool], disks: Mapping[str, str] | None) -> Members:
         """Return the membership after a log entry. The remaining members keep their IDs, also if the entry has none."""
         return Members(votes, {**self.disks, **(disks or {})})
 
-    def differs_by_at_most_one_voter(self, other: "Members") -> bool:
+    def differs_by_at_most_one_voter(self, other: Members) -> bool:
         """Return whether the two sets of voters differ by at most one member."""
         return len(self.voters ^ other.voters) <= 1
 

@@ -41,13 +41,13 @@ class LogLossRecovery:
         return self.floor is not None and position >= self.floor
 
 
-def on_log_position_query(node: "Node", sender: str) -> None:
+def on_log_position_query(node: Node, sender: str) -> None:
     log = node.log
     report = RequestVoteResponse(node.term, False, True, log.last_index, log.last_term, list(node.members.votes))
     node.send(sender, report)
 
 
-def on_log_position_report(node: "Node", sender: str, report: RequestVoteResponse) -> None:
+def on_log_position_report(node: Node, sender: str, report: RequestVoteResponse) -> None:
     recovery = node.recovery
     if recovery is None or report.members is None:
         return
@@ -59,7 +59,7 @@ def on_log_position_report(node: "Node", sender: str, report: RequestVoteRespons
     _advance_recovery_phase(node, recovery)
 
 
-def tick_recovery(node: "Node", recovery: LogLossRecovery) -> None:
+def tick_recovery(node: Node, recovery: LogLossRecovery) -> None:
     if recovery.since_query % node.timing.election == 0:
         for name in sorted(members_to_query_after_log_loss(node, recovery)):
             node.send(name, LOG_POSITION_QUERY)
@@ -67,7 +67,7 @@ def tick_recovery(node: "Node", recovery: LogLossRecovery) -> None:
     _advance_recovery_phase(node, recovery)
 
 
-def members_to_query_after_log_loss(node: "Node", recovery: LogLossRecovery) -> frozenset[str]:
+def members_to_query_after_log_loss(node: Node, recovery: LogLossRecovery) -> frozenset[str]:
     """Return the members whose term and log position a recovering member needs before it may rejoin.
 
     These are the members in the newest reported log, and every member that any of them lists.
@@ -80,12 +80,12 @@ def members_to_query_after_log_loss(node: "Node", recovery: LogLossRecovery) -> 
     return newest.union(*known_to_them) - {node.name}
 
 
-def members_yet_to_respond(node: "Node", recovery: LogLossRecovery) -> list[str]:
+def members_yet_to_respond(node: Node, recovery: LogLossRecovery) -> list[str]:
     """Return the members that have not yet reported their term and log position to this recovering member."""
     return sorted(members_to_query_after_log_loss(node, recovery) - recovery.positions.keys())
 
 
-def _advance_recovery_phase(node: "Node", recovery: LogLossRecovery) -> None:
+def _advance_recovery_phase(node: Node, recovery: LogLossRecovery) -> None:
     if recovery.floor is None:
         if members_yet_to_respond(node, recovery):
             return

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from .node import Node
 
 
-def on_higher_term(node: "Node", sender: str, message: Message) -> bool:
+def on_higher_term(node: Node, sender: str, message: Message) -> bool:
     """Handle a message with a later term, and return whether the message must be dropped.
 
     The node adopts the term, unless the message is a pre-vote or a vote request that would disrupt an active leader.
@@ -38,7 +38,7 @@ def on_higher_term(node: "Node", sender: str, message: Message) -> bool:
     return False
 
 
-def on_lower_term(node: "Node", sender: str, message: Message) -> None:
+def on_lower_term(node: Node, sender: str, message: Message) -> None:
     """Reject a message from an earlier term, so that its sender learns the current term."""
     if isinstance(message, AppendEntries | InstallSnapshot):
         node.send(sender, AppendEntriesResponse(node.term, 0, refused=True))

@@ -167,7 +167,7 @@ class ArchiveEncoder:
         head = frames.FileHeader(MAGIC, self._head.salt, self._head.first_sequence, manifest.format)
         return self._add_to_digest(head.pack()) + self.add(manifest)
 
-    def copy(self) -> "ArchiveEncoder":
+    def copy(self) -> ArchiveEncoder:
         """Return a copy of this encoder, so that a writer can later roll back to the current position."""
         twin = copy.copy(self)
         twin._digest = self._digest.copy()

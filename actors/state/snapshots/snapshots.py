@@ -85,7 +85,7 @@ class SnapshotManagerCallbacks(Protocol):
     core: MemberCore
     storage: Storage
 
-    def read_barrier(self) -> "asyncio.Future[None] | None": ...
+    def read_barrier(self) -> asyncio.Future[None] | None: ...
 
     async def wait_until(self, condition: Callable[[], bool], limit_s: float) -> bool: ...
 
@@ -102,7 +102,7 @@ class SnapshotManager:
         disk: DiskThread,
         every_bytes: int,
         *,
-        spawn: Callable[[Coroutine[Any, Any, None], str], "asyncio.Task[None]"],
+        spawn: Callable[[Coroutine[Any, Any, None], str], asyncio.Task[None]],
         log: Any,
         clock: Clock,
     ):
@@ -214,7 +214,7 @@ class SnapshotManager:
         names = sorted({*node.members.votes, node.name})
         return worth_bytes + worth_bytes * names.index(node.name) // (THRESHOLD_JITTER_DIVISOR * len(names))
 
-    def _on_snapshot_task_done(self, task: "asyncio.Task[None]") -> None:
+    def _on_snapshot_task_done(self, task: asyncio.Task[None]) -> None:
         self._taking = None
 
     # Sending
@@ -346,7 +346,7 @@ class SnapshotManager:
                 writer.discard()
         return ReceivedSnapshot(restored, size_bytes)
 
-    def _on_fetch_task_done(self, task: "asyncio.Task[None]") -> None:
+    def _on_fetch_task_done(self, task: asyncio.Task[None]) -> None:
         self._fetching = None
         if task.cancelled():
             self._start_pending_fetch()

@@ -59,7 +59,7 @@ class StateMachine:
         assert index == self.applied + 1, f"entry {index} cannot follow entry {self.applied}"
         self.applied = index
 
-    def replace_content(self, other: "StateMachine") -> None:
+    def replace_content(self, other: StateMachine) -> None:
         """Replace this state machine's content with that of `other`. References to its `store` object stay valid."""
         self.store.replace_content(other.store)
         self.applied, self.answers = other.applied, other.answers

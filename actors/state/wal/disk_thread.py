@@ -22,7 +22,7 @@ class DiskThread:
         self._in_flight = 0  # calls whose results have not reached the loop
         self._queue_call = environment.current().start_worker("disk")
 
-    def submit(self, call: Callable[..., Any], *arguments: Any) -> "asyncio.Future[Any]":
+    def submit(self, call: Callable[..., Any], *arguments: Any) -> asyncio.Future[Any]:
         """Run a function in the disk thread and return a future for the result."""
         future = self._loop.create_future()
         self.submit_with_callback(functools.partial(_complete_future, future), call, *arguments)
@@ -60,7 +60,7 @@ def call_and_capture_outcome(call: Callable[..., Any], *arguments: Any) -> tuple
         return None, error
 
 
-def _complete_future(future: "asyncio.Future[Any]", result: Any, failure: Exception | None) -> None:
+def _complete_future(future: asyncio.Future[Any], result: Any, failure: Exception | None) -> None:
     if future.done():  # cancelled
         return
     if failure is not None:

@@ -239,7 +239,7 @@ class WriteAheadLog:
     # Opening
 
     @classmethod
-    def open(cls, disk: Disk, segment_bytes: int) -> "WriteAheadLog":
+    def open(cls, disk: Disk, segment_bytes: int) -> WriteAheadLog:
         """Open or create the log in a directory. A partial last write is truncated and reported in the `cut` field."""
         segments = _read_segments(disk)
         log = cls(disk, segment_bytes, segments)
@@ -251,7 +251,7 @@ class WriteAheadLog:
         return log
 
     @classmethod
-    def open_read_only(cls, disk: Disk) -> "WriteAheadLog":
+    def open_read_only(cls, disk: Disk) -> WriteAheadLog:
         """Open the log for reading, without changing any file. A partial last write is skipped."""
         return cls(disk, 0, _read_segments(disk))
 

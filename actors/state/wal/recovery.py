@@ -129,7 +129,7 @@ def _apply_entry(machine: StateMachine, entry: Entry) -> None:
         raise LogGapError(f"entry {entry.index} cannot be decoded: {error}") from error
     try:
         machine.apply(entry.index, command)
-    except (KeyError, TypeError):
+    except KeyError, TypeError:
         try:
             if isinstance(command, TxnCommand):
                 txn.validate_txn(command.txn)

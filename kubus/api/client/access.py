@@ -13,7 +13,7 @@ import re
 import shlex
 from collections.abc import AsyncGenerator, Callable, Coroutine, Sequence
 from http import HTTPStatus
-from typing import Any, NamedTuple, TypeVar, cast
+from typing import Any, NamedTuple, cast
 
 from kubus.actors.apiserver.messages import ApiReply, ApiRequest, WaitForAccessRequest
 from kubus.api.client.api_client import WATCH_OPEN_TIMEOUT_S, ApiClient, resource_of_path
@@ -43,8 +43,6 @@ _PERMANENT_NAMESPACES = ("default", "kube-system", "kube-public")
 _ADVICE = "To grant it, run: "
 _REVIEW_PATHS = ("/apis/authentication.k8s.io/", "/apis/authorization.k8s.io/")
 
-Method = TypeVar("Method", bound=Callable[..., Any])
-
 
 def is_work(request: ApiRequest) -> bool:
     """Return whether a request is a write that can show progress. Even a stuck actor writes Leases and Events."""
@@ -52,11 +50,11 @@ def is_work(request: ApiRequest) -> bool:
     return is_stored and resource_of_path(request.path) not in ("leases", "events")
 
 
-def _with_version_discovery(method: Method) -> Method:
+def _with_version_discovery[Method: Callable[..., Any]](method: Method) -> Method:
     """Make a method repeat its request in a served version, if the resource has no version and its path is unknown."""
 
     @functools.wraps(method)
-    async def send(api: "AccessTrackingClient", resource: object, *arguments: Any, **options: Any) -> Any:
+    async def send(api: AccessTrackingClient, resource: object, *arguments: Any, **options: Any) -> Any:
         name = str(resource)
         tried = api.with_version(name)
         try:
@@ -84,7 +82,7 @@ class Denial(NamedTuple):
     namespace: str
 
     @classmethod
-    def from_error(cls, error: BaseException | None) -> "Denial | None":
+    def from_error(cls, error: BaseException | None) -> Denial | None:
         """Return the denial that an error reports, or None for other errors, such as a rejection by admission."""
         if not isinstance(error, ApiError) or error.code != HTTPStatus.FORBIDDEN:
             return None
@@ -227,7 +225,7 @@ class AccessTrackingClient(ApiClient):
             return True
         try:
             return bool(await self._served_version(denial.resource, denial.group))
-        except (ApiError, BusError):  # the command for a missing resource works in either case
+        except ApiError, BusError:  # the command for a missing resource works in either case
             return False
 
     async def _record(self, error: ApiError, *, is_apply: bool = False) -> None:

@@ -13,8 +13,6 @@ Resources are named `plural[.group][/version]`, for example `pods` or `deploymen
 A `ResourceName` also gives the objects a static type.
 """
 
-from __future__ import annotations
-
 import asyncio
 import copy
 import time

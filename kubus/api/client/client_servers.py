@@ -60,7 +60,7 @@ class _Health(enum.Enum):
 
 @dataclass
 class _Selection:
-    task: "asyncio.Task[None]"
+    task: asyncio.Task[None]
     waiters: int = 0
 
 
@@ -193,14 +193,14 @@ class Servers:
                 self._log_streams.add(records)
             try:
                 yield records
-            except (StreamLost, Unavailable, DeadlineExceeded, Overloaded):
+            except StreamLost, Unavailable, DeadlineExceeded, Overloaded:
                 self._fail_over(endpoint)
                 raise
             finally:
                 self._streams.pop(records, None)
                 self._log_streams.discard(records)
 
-    async def _wait_for_selection(self, timeout_s: float, *unless_done: "asyncio.Future[Any]") -> None:
+    async def _wait_for_selection(self, timeout_s: float, *unless_done: asyncio.Future[Any]) -> None:
         """Switch to a server that reaches the datastore after this call, if there is one in time."""
         if self._next_selection is None:
             self._next_selection = _Selection(spawn(self._select_server(), "selection of an API server"))
@@ -301,7 +301,7 @@ class Servers:
         finally:
             task.cancel()
 
-    def _health_check(self, endpoint: str) -> "asyncio.Task[_Health]":
+    def _health_check(self, endpoint: str) -> asyncio.Task[_Health]:
         """Return a task that checks the server's health. Concurrent callers share one check."""
         check = self._health_checks.get(endpoint)
         if check is None:

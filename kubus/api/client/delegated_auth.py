@@ -9,7 +9,7 @@ import hashlib
 from collections import OrderedDict
 from collections.abc import Hashable, Iterable, Mapping
 from dataclasses import dataclass, field
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from kubus.api.client import ApiClient
 from kubus.api.errors import ApiError
@@ -20,8 +20,6 @@ TOKEN_TTL_S = 120.0  # the cache TTL of TokenReview results, including failures
 ALLOWED_TTL_S, DENIED_TTL_S = 300.0, 30.0
 CACHE_SIZE = 1000  # the size of each cache; the oldest entry is evicted
 MAX_CONCURRENT_REVIEWS = 8  # keeps floods of unknown tokens from reaching the API server
-
-CachedValue = TypeVar("CachedValue")
 
 
 class ReviewFailedError(Exception):
@@ -98,7 +96,7 @@ def _user_from_review(status: Mapping[str, Any]) -> User | None:
     return User(found["username"], found.get("uid") or "", tuple(groups), found.get("extra") or {})
 
 
-class _TtlCache(Generic[CachedValue]):
+class _TtlCache[CachedValue]:
     """A size-limited cache whose entries expire."""
 
     def __init__(self, clock: Clock) -> None:

@@ -213,7 +213,7 @@ class LeaderElector:
         except (ApiError, BusError, TimeoutError) as error:
             self._log.info("cannot release the leader Lease", lease=self._name, error=str(error))
 
-    async def _renew_while_leading(self, term: Term, work: "asyncio.Future[None]") -> None:
+    async def _renew_while_leading(self, term: Term, work: asyncio.Future[None]) -> None:
         while True:
             await self._wait_for_next_renewal(work)
             if work.done() or term.has_ended:
@@ -221,7 +221,7 @@ class LeaderElector:
             if not await self._try_acquire_or_renew() and (term.has_ended or not self._can_continue_term()):
                 return
 
-    async def _wait_for_next_renewal(self, work: "asyncio.Future[None]") -> None:
+    async def _wait_for_next_renewal(self, work: asyncio.Future[None]) -> None:
         """Rest only after a renewal that succeeded promptly, and only until the next write."""
         now = self._clock.monotonic()
         age_s = now - (self._renewed_at or 0.0)
@@ -361,7 +361,7 @@ def _released_lease(lease: Object) -> Object:
     return lease | {"spec": lease["spec"] | {"holderIdentity": "", "leaseDurationSeconds": 1}}
 
 
-def _is_interrupted(work: "asyncio.Future[None]") -> bool:
+def _is_interrupted(work: asyncio.Future[None]) -> bool:
     """Return whether work whose term has ended was cut short by that, and not by a bug."""
     error = None if work.cancelled() else work.exception()
     if isinstance(error, BaseExceptionGroup):
@@ -369,7 +369,7 @@ def _is_interrupted(work: "asyncio.Future[None]") -> bool:
     return error is None or isinstance(error, BusError)
 
 
-async def _cancel_and_wait(work: "asyncio.Future[None]", *, is_cancelled: bool) -> None:
+async def _cancel_and_wait(work: asyncio.Future[None], *, is_cancelled: bool) -> None:
     if not work.done():
         if not is_cancelled:  # a second cancellation would interrupt its clean-up
             work.cancel()

@@ -84,7 +84,7 @@ class EventBroadcaster:
             try:
                 with self._tracer.resume(step):
                     self._remember_sent_event(key, await self._send_event(key, event))
-            except (ApiError, BusError):
+            except ApiError, BusError:
                 self.dropped += 1
 
     async def _wait_until_idle(self, queued_at_s: float) -> None:

@@ -4,7 +4,7 @@ import asyncio
 import io
 from collections.abc import AsyncIterator, Callable
 from functools import partial
-from typing import TYPE_CHECKING, Any, Generic, TypedDict, TypeVar
+from typing import TYPE_CHECKING, Any, Generic, TypedDict
 
 import msgspec
 import orjson
@@ -30,18 +30,17 @@ MIN_SHARED_OBJECTS = 500  # in a smaller collection, the decoder's table would t
 # The object of such an event has the collection's type, so one pass over the line decodes both.
 _CHANGE_PREFIXES = (b'{"type":"ADDED"', b'{"type":"MODIFIED"', b'{"type":"DELETED"')
 
-Item = TypeVar("Item")
 Decode = Callable[[bytes], Any]
 
 
-class _ListPage(TypedDict, Generic[Item], total=False):
+class _ListPage[Item](TypedDict, total=False):
     kind: str
     apiVersion: str
     metadata: Object
     items: list[Item] | None
 
 
-class _Event(msgspec.Struct, Generic[Item], gc=False):
+class _Event[Item](msgspec.Struct, gc=False):
     type: str
     object: Item
 
@@ -61,7 +60,7 @@ class ListWatch(Generic[ObjectT]):
 
     def __init__(
         self,
-        api: "ApiClient",
+        api: ApiClient,
         resource: str,
         namespace: str | None,
         label_selector: str,

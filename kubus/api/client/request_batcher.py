@@ -24,7 +24,7 @@ class RequestBatcher:
         self._unsent: dict[_BatchKey, list[_Item]] = {}
         self._paused_until_s: dict[str, float] = {}  # by HTTP method, because 1.0.0 refuses only batches of deletes
 
-    def add(self, request: ApiRequest, deadline_s: float) -> "asyncio.Future[ApiReply | None]":
+    def add(self, request: ApiRequest, deadline_s: float) -> asyncio.Future[ApiReply | None]:
         """Return a future for the response or BusError. None means that the request had no effect: send it alone."""
         loop = asyncio.get_running_loop()
         response: asyncio.Future[ApiReply | None] = loop.create_future()

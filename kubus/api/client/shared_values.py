@@ -46,7 +46,7 @@ _split_array = msgspec.json.Decoder(list[msgspec.Raw]).decode
 _decode_shared = functools.lru_cache(MAX_SHARED_VALUES)(orjson.loads)
 
 
-def share(value: _Value) -> _Value:
+def share[Value](value: _Value) -> _Value:
     """Return an equal JSON value that other callers may have too."""
     try:
         encoded = orjson.dumps(value)

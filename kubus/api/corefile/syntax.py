@@ -16,7 +16,7 @@ class Directive(NamedTuple):
 
     line: int
     words: list[str]
-    body: list["Directive"]
+    body: list[Directive]
 
     def __str__(self) -> str:
         return " ".join(self.words)

@@ -24,7 +24,7 @@ class FeatureSet(NamedTuple):
     @classmethod
     def of(
         cls, version: str, gates: Mapping[str, bool] | None = None, runtime_config: Mapping[str, bool] | None = None
-    ) -> "FeatureSet":
+    ) -> FeatureSet:
         """Raises FeatureError."""
         switches = tuple(sorted((gates or {}).items())), tuple(sorted((runtime_config or {}).items()))
         feature_set = cls(parse_version(version), *switches)

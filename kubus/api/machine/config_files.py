@@ -91,5 +91,5 @@ def _load_document(path: Path) -> Any:
 
     try:
         return read_settings(path, LARGE_SETTINGS, lambda warning: None).value
-    except (OSError, UserFileError):
+    except OSError, UserFileError:
         return None

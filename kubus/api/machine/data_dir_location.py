@@ -40,7 +40,7 @@ def recorded_location(data_dir: Path) -> DataDirLocation | None:
     """Return the location at which a data directory was last used, or None if it is new or has no record."""
     try:
         return msgspec.json.decode((data_dir / RECORD).read_bytes(), type=prepared(DataDirLocation))
-    except (FileNotFoundError, msgspec.DecodeError):
+    except FileNotFoundError, msgspec.DecodeError:
         return _location_from_containerd_config(data_dir)
 
 

@@ -59,7 +59,7 @@ def node_from_secret(secret: ReadOnlyObject) -> JoinedNode | None:
     try:
         content = base64.b64decode((secret.get("data") or {}).get(_SECRET_DATA_KEY) or "", validate=True)
         known = msgspec.json.decode(content, type=prepared(JoinedNode))
-    except (binascii.Error, msgspec.MsgspecError):
+    except binascii.Error, msgspec.MsgspecError:
         return None
     keys = {name: key for name, key in known.keys.items() if _is_bus_key_allowed_for_node(node, name, key)}
     return msgspec.structs.replace(known, keys=keys)

@@ -120,7 +120,7 @@ def read_node_numbers(data_dir: Path | str) -> dict[str, int]:
     """Return the permanent number of each node on this machine. The number makes the node's bridge name unique."""
     try:
         return msgspec.json.decode((Path(data_dir) / NUMBERS).read_bytes(), type=dict[str, int])
-    except (FileNotFoundError, msgspec.DecodeError):
+    except FileNotFoundError, msgspec.DecodeError:
         return {}
 
 

@@ -188,7 +188,7 @@ def _has_only_kept_files(data_dir: Path, node: str) -> bool:
 
 def _agree(parts: tuple[str, ...], pattern: list[str]) -> bool:
     """Return whether a path and a pattern match in the components that both have."""
-    return all(map(fnmatchcase, parts, pattern))
+    return all(map(fnmatchcase, parts, pattern, strict=False))
 
 
 class ImageOrigin(enum.Enum):
@@ -230,7 +230,7 @@ class FileKey(NamedTuple):
     key: str  # components separated by dots; `*` stands for every key of a mapping or every item of a list
     use: Use = Use.INPUT
     role: str = ""  # that reads the file; empty for `kubus up` itself
-    names: tuple["FileKey", ...] = ()  # the keys in the document that name further files
+    names: tuple[FileKey, ...] = ()  # the keys in the document that name further files
     is_relative_to_document: bool = False  # instead of to the data directory
 
 

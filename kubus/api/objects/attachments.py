@@ -3,8 +3,6 @@
 The names match upstream Kubernetes, because kubelets, the controller manager and external attachers all rely on them.
 """
 
-from __future__ import annotations
-
 import hashlib
 from typing import TYPE_CHECKING
 

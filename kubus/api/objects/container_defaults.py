@@ -1,7 +1,5 @@
 """Defaults of containers that the API server applies to Pods, and the kubelet to static Pods."""
 
-from __future__ import annotations
-
 import re
 from typing import TYPE_CHECKING
 

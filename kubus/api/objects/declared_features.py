@@ -4,8 +4,6 @@ They keep a Pod away from a kubelet that would ignore a part of its spec, for ex
 has the name of its feature gate.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from kubus.api import features

@@ -1,7 +1,5 @@
 """Set the DisruptionAllowed condition of a PodDisruptionBudget and the DisruptionTarget condition of a Pod."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from kubus.api.meta import Object, get_condition, rfc3339, set_condition

@@ -3,10 +3,8 @@
 DaemonSet Pods are not evicted, because they would be recreated immediately. Mirror Pods are not evicted either.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from kubus.api.meta import Object, controller_of, key_of
 from kubus.api.objects.pods import is_mirror, is_terminal
@@ -15,10 +13,7 @@ if TYPE_CHECKING:
     from kubus.api_types.core_v1 import Pod
 
 
-PodT = TypeVar("PodT", bound="Pod | Object")
-
-
-def to_evict(pods: Iterable[PodT]) -> list[PodT]:
+def to_evict[PodT: "Pod | Object"](pods: Iterable[PodT]) -> list[PodT]:
     """Return the Pods that a drain must evict."""
     return [pod for pod in pods if not is_skipped_by_drain(pod)]
 

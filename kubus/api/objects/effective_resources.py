@@ -7,8 +7,6 @@ Pod overhead is added last. During an in-place resize, pass the spec from `held_
 `parse` selects the type of the amounts: quota needs exact quantities with their format, and nodes need integers.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Literal, Protocol, Self, TypeVar
 
@@ -41,7 +39,7 @@ def integer_amounts(quantities: Mapping[str, str] | None) -> dict[str, int]:
     return {resource: integer_amount(resource, quantity) for resource, quantity in (quantities or {}).items()}
 
 
-def effective_requests(
+def effective_requests[AmountT: _Amount](
     spec: PodSpec | Object, parse: Parser[AmountT], defaults: Mapping[str, AmountT] | None = None
 ) -> dict[str, AmountT]:
     """Return a Pod's requests by resource name. `defaults` stands in for the requests that a container omits."""
@@ -49,7 +47,7 @@ def effective_requests(
     return _add(total, parse(spec.get("overhead")))
 
 
-def effective_limits(spec: PodSpec | Object, parse: Parser[AmountT]) -> dict[str, AmountT]:
+def effective_limits[AmountT: _Amount](spec: PodSpec | Object, parse: Parser[AmountT]) -> dict[str, AmountT]:
     """Return a Pod's limits by resource name.
 
     As in Kubernetes, a container without a limit adds nothing, and the overhead is added only to limits above zero.
@@ -60,7 +58,7 @@ def effective_limits(spec: PodSpec | Object, parse: Parser[AmountT]) -> dict[str
     return _add(total, {name: overhead[name] for name in overhead if name in total and total[name] > zero[name]})
 
 
-def container_totals(
+def container_totals[AmountT: _Amount](
     spec: PodSpec | Object, side: Side, parse: Parser[AmountT], defaults: Mapping[str, AmountT] | None = None
 ) -> dict[str, AmountT]:
     """Return the most that a Pod's containers need at any one time, without Pod-level resources and overhead."""
@@ -99,14 +97,14 @@ def _resource_list(owner: PodSpec | Container | Object, side: Side) -> Mapping[s
     return resources.get(side) if resources else None
 
 
-def _add(total: dict[str, AmountT], more: Mapping[str, AmountT]) -> dict[str, AmountT]:
+def _add[AmountT: _Amount](total: dict[str, AmountT], more: Mapping[str, AmountT]) -> dict[str, AmountT]:
     """Add to `total` in place, and return it."""
     for name, amount in more.items():
         total[name] = total[name] + amount if name in total else amount
     return total
 
 
-def _raise_to(total: dict[str, AmountT], other: Mapping[str, AmountT]) -> dict[str, AmountT]:
+def _raise_to[AmountT: _Amount](total: dict[str, AmountT], other: Mapping[str, AmountT]) -> dict[str, AmountT]:
     """Raise each amount of `total` to that of `other` in place, and return it."""
     for name, amount in other.items():
         if name not in total or amount > total[name]:

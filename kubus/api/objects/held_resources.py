@@ -4,8 +4,6 @@ A Pod counts with the maximum of its desired, allocated and actual totals. Older
 container. The desired resources are ignored if the resize is infeasible.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any
 

@@ -65,7 +65,7 @@ class HostRank(enum.IntEnum):
     EXACT = 4
 
     @classmethod
-    def of(cls, host: str) -> "HostRank":
+    def of(cls, host: str) -> HostRank:
         return cls.ANY if not host else cls.WILDCARD if host.startswith("*") else cls.EXACT
 
 
@@ -150,7 +150,7 @@ def refusal_for(route: Route) -> Route:
     return Route(route.host, literal_prefix(route.path), False, (), is_regex=True, options=refusal)
 
 
-def class_of(ingress: "Ingress | Object") -> str:
+def class_of(ingress: Ingress | Object) -> str:
     """Return the name of an Ingress's class, or "" if it has none."""
     annotations = ingress["metadata"].get("annotations") or {}
     return (ingress.get("spec") or {}).get("ingressClassName") or annotations.get(CLASS_ANNOTATION) or ""
@@ -161,11 +161,11 @@ def encode_routing_table(table: RoutingTable) -> dict[str, str]:
     return {ROUTING_TABLE_KEY: base64.b64encode(zlib.compress(msgspec.json.encode(table))).decode()}
 
 
-def decode_routing_table(secret: "Secret | Object | None") -> RoutingTable | None:
+def decode_routing_table(secret: Secret | Object | None) -> RoutingTable | None:
     """Return the routing table in a Secret, or None if the Secret is missing or holds no valid table."""
     try:
         compressed = base64.b64decode(((secret or {}).get("data") or {}).get(ROUTING_TABLE_KEY) or "")
         text = zlib.decompressobj().decompress(compressed, MAX_ROUTING_TABLE_BYTES)
         return msgspec.json.decode(text, type=prepared(RoutingTable))
-    except (ValueError, zlib.error, msgspec.DecodeError):
+    except ValueError, zlib.error, msgspec.DecodeError:
         return None

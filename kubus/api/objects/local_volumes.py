@@ -11,8 +11,6 @@ placed      The STORE annotation and the node affinity name its store. Its direc
 unmigrated  It has neither annotation: an earlier release created or mounted it, on a machine that is not known yet.
 """
 
-from __future__ import annotations
-
 import re
 from pathlib import PurePath, PurePosixPath
 from typing import TYPE_CHECKING

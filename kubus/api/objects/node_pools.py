@@ -1,7 +1,5 @@
 """The label, finalizer and annotation that mark a Node as a member of a node pool."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:

@@ -4,8 +4,6 @@ Terms are ORed, the requirements of a term are ANDed, and an empty term matches 
 implementation that matches all nodes at once.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING
 

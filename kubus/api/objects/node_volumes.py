@@ -3,8 +3,6 @@
 Used by `kubus node remove` and by the node pool controller.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 from typing import TYPE_CHECKING
 

@@ -1,7 +1,5 @@
 """The addresses and Pod CIDRs of a Node, and who registered it."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from kubus.api.names import unambiguous_cidr

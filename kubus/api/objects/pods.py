@@ -3,8 +3,6 @@
 Functions that also apply to Pod templates take a PodSpec. None of them modifies its argument.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Mapping
 from typing import TYPE_CHECKING, NamedTuple
 

@@ -4,8 +4,6 @@ The API server sets the class in the status of a new Pod, and updates cannot cha
 Quality of Service for Pods" in the Kubernetes documentation, and KEP-2837 for Pod-level resources.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from decimal import Decimal
 from typing import TYPE_CHECKING

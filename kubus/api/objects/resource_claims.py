@@ -1,7 +1,5 @@
 """The ResourceClaims that a Pod uses, and the devices that are allocated to a ResourceClaim."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:

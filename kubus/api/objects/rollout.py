@@ -5,8 +5,6 @@ also counts for a StatefulSet. A scale-down must be complete. With the strategy 
 Pod must have been replaced.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:

@@ -1,7 +1,5 @@
 """The addresses of a Service, and the EndpointSlices and endpoints that belong to it."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:

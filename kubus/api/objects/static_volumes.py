@@ -5,8 +5,6 @@ the nodes on which a container could write to the volume. That record outlives t
 lost data from a first use.
 """
 
-from __future__ import annotations as _annotations  # this module imports a function named `annotations`
-
 from collections.abc import Iterator
 from pathlib import PurePosixPath
 from typing import TYPE_CHECKING

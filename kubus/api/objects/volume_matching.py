@@ -5,8 +5,6 @@ and also checks each volume's node affinity. Both bind a volume by writing its c
 in Kubernetes, so its documentation and tools apply.
 """
 
-from __future__ import annotations as _annotations  # this module has a function named `annotations`
-
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, TypeVar
 
@@ -33,7 +31,9 @@ PENDING, AVAILABLE, BOUND, RELEASED, FAILED, LOST = "Pending", "Available", "Bou
 VolumeT = TypeVar("VolumeT", bound="PersistentVolume | Object")
 
 
-def matching_volumes(claim: PersistentVolumeClaim | Object, volumes: Iterable[VolumeT]) -> list[VolumeT]:
+def matching_volumes[VolumeT: "PersistentVolume | Object"](
+    claim: PersistentVolumeClaim | Object, volumes: Iterable[VolumeT]
+) -> list[VolumeT]:
     """Return the volumes that the PVC can be bound to: those reserved for it, then the available ones, smallest first.
 
     A volume whose claimRef names the PVC matches regardless of its StorageClass and labels.

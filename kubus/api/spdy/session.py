@@ -43,7 +43,7 @@ class ByteStream(Protocol):
 class SpdyStream:
     """One stream of a SPDY session. Only one task may read from it at a time."""
 
-    def __init__(self, session: "Session", stream_id: int, headers: Mapping[str, str]):
+    def __init__(self, session: Session, stream_id: int, headers: Mapping[str, str]):
         self.id = stream_id
         self.headers = headers
         self.was_reset = False

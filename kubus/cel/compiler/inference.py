@@ -37,7 +37,7 @@ class Inference:
     def match(self, actual: Iterable[Type], expected: Iterable[Type]) -> bool:
         """Unify the types pairwise. If a pair does not match, leave all bindings unchanged and return False."""
         self._undo_log.clear()
-        if all(map(self._unify, actual, expected)):
+        if all(map(self._unify, actual, expected, strict=False)):
             return True
         self._bindings.update(reversed(self._undo_log))
         return False
@@ -72,7 +72,7 @@ class Inference:
         if actual.kind == TYPE or not actual.parameters:
             return expected if actual.schema is expected.schema else None
         self._count_step()
-        parameters = [*filter(None, map(self._unify, actual.parameters, expected.parameters))]
+        parameters = [*filter(None, map(self._unify, actual.parameters, expected.parameters, strict=False))]
         return Type(actual.kind, *parameters) if len(parameters) == len(actual.parameters) else None
 
     def _bind(self, variable: Type, other: Type) -> Type | None:

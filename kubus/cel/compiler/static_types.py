@@ -21,19 +21,19 @@ class Type:
 
     __slots__ = ("depth", "has_variables", "kind", "parameters", "schema", "size")
 
-    BOOL: ClassVar["Type"]
-    INT: ClassVar["Type"]
-    UINT: ClassVar["Type"]
-    DOUBLE: ClassVar["Type"]
-    STRING: ClassVar["Type"]
-    BYTES: ClassVar["Type"]
-    TIMESTAMP: ClassVar["Type"]
-    DURATION: ClassVar["Type"]
-    NULL: ClassVar["Type"]
-    DYN: ClassVar["Type"]
-    ERROR: ClassVar["Type"]  # of an invalid subexpression; matches every type, so that it causes no further errors
+    BOOL: ClassVar[Type]
+    INT: ClassVar[Type]
+    UINT: ClassVar[Type]
+    DOUBLE: ClassVar[Type]
+    STRING: ClassVar[Type]
+    BYTES: ClassVar[Type]
+    TIMESTAMP: ClassVar[Type]
+    DURATION: ClassVar[Type]
+    NULL: ClassVar[Type]
+    DYN: ClassVar[Type]
+    ERROR: ClassVar[Type]  # of an invalid subexpression; matches every type, so that it causes no further errors
 
-    def __init__(self, kind: str = "dyn", *parameters: "Type", schema: Declared | None = None) -> None:
+    def __init__(self, kind: str = "dyn", *parameters: Type, schema: Declared | None = None) -> None:
         self.kind, self.parameters, self.schema = kind, parameters, schema
         self.has_variables: bool = kind == VARIABLE
         self.size: int = 1
@@ -46,15 +46,15 @@ class Type:
             raise CompileError("expression has a type with too many nested lists, maps or optionals")
 
     @staticmethod
-    def List(element: "Type") -> "Type":
+    def List(element: Type) -> Type:
         return Type(LIST, element)
 
     @staticmethod
-    def Map(key: "Type", value: "Type") -> "Type":
+    def Map(key: Type, value: Type) -> Type:
         return Type(MAP, key, value)
 
     @staticmethod
-    def Optional(value: "Type") -> "Type":
+    def Optional(value: Type) -> Type:
         return Type(OPTIONAL, value)
 
     def name(self) -> str:

@@ -41,7 +41,7 @@ class Node:
 
     __slots__ = ("children", "depth", "kind", "offset", "size", "value")
 
-    def __init__(self, kind: Kind, offset: int, value: Any, *children: "Node") -> None:
+    def __init__(self, kind: Kind, offset: int, value: Any, *children: Node) -> None:
         self.kind, self.offset, self.value, self.children = kind, offset, value, children
         self.size: int = 1
         self.depth: int = 2  # in Protobuf messages: the expression, its kind, and for a map also the entry

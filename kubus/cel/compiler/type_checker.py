@@ -171,7 +171,7 @@ class _TypeChecker:
         if name == "_?._":
             return self._field_type(node, arguments[0], operands[1].value, is_optional=True)
         if name in ("_&&_", "_||_"):
-            are_valid = [*map(self._require, operands, arguments, (Type.BOOL, Type.BOOL))]
+            are_valid = [*map(self._require, operands, arguments, (Type.BOOL, Type.BOOL), strict=False)]
             return Type.BOOL if all(are_valid) else Type.ERROR
         if name not in self._functions:
             return self._undeclared(node)

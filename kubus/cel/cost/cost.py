@@ -59,7 +59,7 @@ class _ContainerEntrySizes:
     key: Range
     value: Range
 
-    def __or__(self, other: "_ContainerEntrySizes") -> "_ContainerEntrySizes":
+    def __or__(self, other: _ContainerEntrySizes) -> _ContainerEntrySizes:
         return _ContainerEntrySizes(self.kind, self.key | other.key, self.value | other.value)
 
 

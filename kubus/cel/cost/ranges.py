@@ -17,17 +17,17 @@ class Range:
     least: int
     most: int
 
-    def __add__(self, other: "Range") -> "Range":
+    def __add__(self, other: Range) -> Range:
         return Range(_saturate(self.least + other.least), _saturate(self.most + other.most))
 
-    def __mul__(self, other: "Range") -> "Range":
+    def __mul__(self, other: Range) -> Range:
         return Range(_saturate(self.least * other.least), _saturate(self.most * other.most))
 
-    def __or__(self, other: "Range") -> "Range":
+    def __or__(self, other: Range) -> Range:
         """Return the smallest range that contains both ranges."""
         return Range(min(self.least, other.least), max(self.most, other.most))
 
-    def times(self, factor: float) -> "Range":
+    def times(self, factor: float) -> Range:
         """Multiply both bounds by `factor`, rounding up."""
         return Range(_saturating_multiply(self.least, factor), _saturating_multiply(self.most, factor))
 

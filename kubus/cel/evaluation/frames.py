@@ -45,7 +45,7 @@ class Step:
     run: Run
     bare: Run | None = None
     constant: Any = MISSING
-    attribute: "Attribute | None" = None
+    attribute: Attribute | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,7 +56,7 @@ class Attribute:
     name: str
     is_plain: bool
     is_choice: bool
-    qualifiers: tuple["Qualifier", ...]
+    qualifiers: tuple[Qualifier, ...]
 
 
 @dataclass(frozen=True, slots=True)

@@ -265,5 +265,5 @@ class Account(NamedTuple):
     notes: tuple[str, ...] = ()  # what was skipped or not judged, and is only shown
     untested: tuple[str, ...] = ()  # what a pass does not cover
 
-    def plus(self, other: "Account") -> "Account":
+    def plus(self, other: Account) -> Account:
         return Account(*(own + added for own, added in zip(self, other, strict=True)))

@@ -7,7 +7,7 @@ to the new primary. A matching Pod that starts during the fault joins it, so tha
 import math
 import random
 from collections.abc import Sequence
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from kubus.actors.kubelet.faults.messages import EVERY_ADDRESS, DropPackets, PacketEffect
 from kubus.api.client import ApiClient
@@ -20,8 +20,6 @@ SELECTABLE_FIELDS = (
     "metadata.name", "metadata.namespace", "spec.nodeName", "spec.restartPolicy", "spec.schedulerName",
     "spec.serviceAccountName", "status.phase", "status.podIP",
 )  # fmt: skip
-
-T = TypeVar("T")
 
 
 def uid_of(pod: Object) -> str:
@@ -77,7 +75,7 @@ def _read_field(pod: Object, path: str) -> Any:
     return pod[section].get(name, "")
 
 
-def shuffle(pods: Sequence[T], seed: int) -> list[T]:
+def shuffle[T](pods: Sequence[T], seed: int) -> list[T]:
     """Return the order in which a selection with this seed chooses among its Pods."""
     return random.Random(seed).sample(pods, len(pods))
 

@@ -90,7 +90,7 @@ class PodKiller:
         """Return the matching Pods, or none while the API server is unavailable."""
         try:
             return list((await self._api.list("pods", fault.namespace, label_selector=fault.selector))["items"])
-        except (ApiError, BusError):
+        except ApiError, BusError:
             return []
 
 
@@ -132,7 +132,7 @@ async def explain_selection(api: ApiClient, selection: PodSelection, workload: s
 async def working_pods(diagnostician: Diagnostician, pods: Sequence[Object]) -> list[Object]:
     try:
         diagnoses = await diagnostician.evaluate(diagnose, [{"apiVersion": "v1", "kind": "Pod"} | pod for pod in pods])
-    except (ApiError, BusError):  # a fault may have struck the API server
+    except ApiError, BusError:  # a fault may have struck the API server
         return []
     return [pod for pod, diagnosis in zip(pods, diagnoses, strict=True) if diagnosis.is_working]
 

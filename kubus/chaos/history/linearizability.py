@@ -107,7 +107,7 @@ class _State(NamedTuple):
     value: object
     used: int  # a bit mask of the optional operations
 
-    def after(self, done: int, value: object, used: int = 0) -> "_State":
+    def after(self, done: int, value: object, used: int = 0) -> _State:
         first, done = self.first, self.done | done
         while done & 1:
             first, done = first + 1, done >> 1

@@ -133,7 +133,7 @@ class RecoveryCheck:
                     back_off_s = longest_back_off_s(pods)
                 problem = await self._find_problem(lasting, pods)
                 is_up = not (problem and min_uptime_s and await self._find_problem(momentary, pods))
-            except (ApiError, BusError):  # a fault may have struck the API server
+            except ApiError, BusError:  # a fault may have struck the API server
                 problem, is_up = _find_shortfall(self._ready_before, Counter()), False
             # The uptime that a container had before the faults ended does not count.
             if not problem and waited_s >= min_uptime_s:

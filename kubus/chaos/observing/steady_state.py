@@ -243,7 +243,7 @@ class BackgroundWorkload(Observer):
         """Await an API request, and return its result, or None if the request failed."""
         try:
             return await request
-        except (ApiError, BusError):
+        except ApiError, BusError:
             return None
 
     async def _send_request(

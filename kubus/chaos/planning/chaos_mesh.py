@@ -9,7 +9,7 @@ import re
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
-from typing import Annotated, Any, Literal, TypeVar
+from typing import Annotated, Any, Literal
 
 import msgspec
 
@@ -33,7 +33,6 @@ ADVICE_BY_KIND = {
     "Task": "use --probe for a check",
 }
 
-T = TypeVar("T")
 Number = str | int | float  # the schema has strings, which manifests often leave unquoted
 Fields = dict[str, Any]  # of a fault, as `build_pod_fault` takes them
 # Keys and values become parts of a selector's text, in which they must not be operators.
@@ -257,7 +256,7 @@ def _check_kind(kind: object, supported: Sequence[str]) -> None:
         raise ValueError(f"the kind {kind!r} is not supported; {advice}")
 
 
-def _convert(name: str, spec: Any, spec_type: type[T]) -> T:
+def _convert[T](name: str, spec: Any, spec_type: type[T]) -> T:
     try:
         converted: T = msgspec.convert(_without_nulls(spec), prepared(spec_type))
     except msgspec.ValidationError as error:

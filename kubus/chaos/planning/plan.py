@@ -5,7 +5,7 @@ The same random seed gives the same schedule for the same cluster.
 
 import random
 from collections.abc import Callable, Generator, Sequence
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 import msgspec
 from msgspec.structs import replace
@@ -457,10 +457,7 @@ def _random_in_range(rng: random.Random, limits: tuple[float, float]) -> float:
     return round(rng.uniform(*limits), 1)
 
 
-StepT = TypeVar("StepT")
-
-
-def minimize_failing_schedule(steps: Sequence[StepT]) -> Generator[list[StepT], bool, list[StepT]]:
+def minimize_failing_schedule[StepT](steps: Sequence[StepT]) -> Generator[list[StepT], bool, list[StepT]]:
     """Find a minimal subset of a fault schedule that still makes the chaos test fail, by delta debugging.
 
     The generator yields each subset to try, receives whether the test failed with it, and returns the smallest failing

@@ -5,8 +5,6 @@ occupies its node until its deadline, even if it is as brief as a kill. Without 
 (its issues 3345 and 4539), whereas here the next node begins when the fault ends.
 """
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence

@@ -6,8 +6,6 @@ All functions raise ValueError if the fault is invalid or cannot work in this cl
 or does not last for the whole block, and BusError.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import AsyncIterator, Sequence
 from contextlib import AbstractContextManager, asynccontextmanager

@@ -3,8 +3,6 @@
 `volumes` has names or mount paths of the Pods' volumes. By default, a fault affects all of their virtual disks.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import AbstractContextManager
 from typing import TYPE_CHECKING

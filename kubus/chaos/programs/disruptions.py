@@ -5,8 +5,6 @@ terminates. Its end waits until the old Pods are gone and the workload is whole 
 `endpoint_lag_s`. All functions raise ValueError, NoEffectError or BusError, as the faults of Pods do.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import AbstractContextManager, asynccontextmanager
 from typing import TYPE_CHECKING

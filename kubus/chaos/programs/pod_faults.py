@@ -7,8 +7,6 @@ last for the whole block, and BusError. `timeout_s` limits the wait for the proo
 affects only those from or to one of these ports, and ends with NoEffectError if there was none.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Sequence
 from contextlib import (
     AbstractContextManager,

@@ -107,7 +107,7 @@ async def run_chaos(
 
 async def connect_runner(
     client: Client, data_dir: Path, run_dir: Path, on_event: Callable[[Event], None]
-) -> "ChaosRunner":
+) -> ChaosRunner:
     layout = await discover_cluster_layout(client, data_dir, run_dir)
     for machine in layout.omitted:
         on_event(Event(0.0, OMITTED_EVENT, machine))

@@ -41,7 +41,7 @@ class ScriptedSteps:
             step.record_proof("it has completed")
 
     @asynccontextmanager
-    async def block(self, fault: Fault, description: str) -> AsyncIterator["_OpenStep"]:
+    async def block(self, fault: Fault, description: str) -> AsyncIterator[_OpenStep]:
         """Record a block from its own event loop."""
         with self._step(fault, description) as step:
             try:
@@ -63,7 +63,7 @@ class ScriptedSteps:
             timeline.notes.append("the writers stopped before the power loss; a second one would strike during writes")
 
     @contextmanager
-    def _step(self, fault: Fault, description: str = "") -> Iterator["_OpenStep"]:
+    def _step(self, fault: Fault, description: str = "") -> Iterator[_OpenStep]:
         recorder, steps = self.recording.recorder, self.timeline.steps
         with fork_lock:
             step = ScheduledFault(recorder.elapsed_s(), fault, overlaps=bool(self._open_steps), block=description)

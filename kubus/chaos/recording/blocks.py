@@ -4,8 +4,6 @@ Each block has its own thread and bus client, which renew the fault whatever the
 also a step of the recordings that this process has open on its cluster.
 """
 
-from __future__ import annotations
-
 import asyncio
 import atexit
 import functools
@@ -24,7 +22,7 @@ from contextlib import (
     suppress,
 )
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, Protocol, TypeVar
+from typing import TYPE_CHECKING, Any, Concatenate, Protocol, TypeVar
 
 from kubus.bus.client import Client
 from kubus.bus.errors import DeadlineExceeded
@@ -37,7 +35,6 @@ if TYPE_CHECKING:
 
 INTERRUPTIONS = (KeyboardInterrupt, SystemExit, asyncio.CancelledError)  # a block then does not wait for a recovery
 
-Parameters = ParamSpec("Parameters")
 Proof = TypeVar("Proof")
 Injection = Callable[[Client, "Block"], AbstractAsyncContextManager[Proof]]
 
@@ -213,7 +210,7 @@ def end_blocks(data_dir: Path | None = None) -> set[str]:
 atexit.register(end_blocks)
 
 
-def hold(
+def hold[Proof](
     cluster: Cluster, fault: Fault, inject: Injection[Proof], timeout_s: float | None, description: str = ""
 ) -> AbstractContextManager[Proof]:
     """Begin when the fault is proved, and end when it is reverted. An error of the block outranks one of the fault."""
@@ -235,7 +232,7 @@ def hold(
     return hold_fault()
 
 
-def for_asyncio(
+def for_asyncio[**Parameters, Proof](
     inject: Callable[Concatenate[Cluster, Parameters], AbstractContextManager[Proof]],
 ) -> Callable[Concatenate[Cluster, Parameters], AbstractAsyncContextManager[Proof]]:
     """Return the form of a fault for `async with`."""
@@ -251,7 +248,7 @@ def for_asyncio(
 
 
 @asynccontextmanager
-async def _hold_in_thread(
+async def _hold_in_thread[Proof](
     build: Callable[[], AbstractContextManager[Proof]], unbegun: ExitStack
 ) -> AsyncIterator[Proof]:
     unbegun.close()

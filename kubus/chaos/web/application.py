@@ -1,7 +1,5 @@
 """Finds the Deployment, StatefulSet or DaemonSet whose Pods a selector names."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from typing import TYPE_CHECKING

@@ -75,7 +75,7 @@ class Connection(asyncio.Protocol):
         self._has_data = True
         try:
             self._parser.feed_data(data)
-        except (httptools.HttpParserError, httptools.HttpParserUpgrade):
+        except httptools.HttpParserError, httptools.HttpParserUpgrade:
             self._finish(INVALID)
             self.close()
 

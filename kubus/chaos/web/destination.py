@@ -1,7 +1,5 @@
 """Resolves a URL from the cluster's objects. DNS is never asked, so an Ingress's host cannot lead to production."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, NamedTuple
 from urllib.parse import urlsplit

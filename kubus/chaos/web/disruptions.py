@@ -4,8 +4,6 @@ A drain evicts only the workload's Pods, all at once as `kubectl drain` does, fr
 other node could take them, that node is not cordoned, and so stands in for the spare node of a production cluster.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import sys

@@ -65,7 +65,7 @@ class GeneratorProcess:
                 self._clock.observe(batch.now_s)
                 self._requests += batch.requests
                 self.complete_s = self._clock.since(0.0, batch.complete_s)
-        except (asyncio.IncompleteReadError, msgspec.DecodeError):
+        except asyncio.IncompleteReadError, msgspec.DecodeError:
             output = last_lines((await errors).decode(errors="replace"), 1)
             self.error = f"the traffic generator exited with status {await process.wait()}" + f": {output}" * bool(
                 output

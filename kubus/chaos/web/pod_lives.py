@@ -1,7 +1,5 @@
 """Follows a workload's Pods: their readiness and endpoints in the API, and their ports and signals on the nodes."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 import time

@@ -94,7 +94,7 @@ class Job(NamedTuple):
     def descriptors(self) -> set[int]:
         return {self.journal, self.plan.counter} if self.plan else set()
 
-    def as_data(self) -> "Job":
+    def as_data(self) -> Job:
         """Return this job for a new interpreter. It must not call functions of the user's."""
         if self.workload is DATASTORE:
             return self._replace(workload=DATASTORE_NAME)

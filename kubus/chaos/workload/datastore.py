@@ -11,7 +11,7 @@ NAMESPACE = "kubus-chaos"  # of all test objects; the background workload create
 DATASTORE_NAME = "datastore"
 
 
-async def _connect(member: Member) -> "_Connection":
+async def _connect(member: Member) -> _Connection:
     return _Connection(member.host)
 
 

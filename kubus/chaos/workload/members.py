@@ -44,7 +44,7 @@ class PodMembers:
             async with asyncio.timeout(LIST_TIMEOUT_S):
                 pods = await list_pods(self._api, [self._selection])
                 self._pods = await matching_pods(self._api, self._selection, pods)
-        except (ApiError, BusError, TimeoutError):
+        except ApiError, BusError, TimeoutError:
             pass
         for pod in self._pods if self._restarts else ():
             name, before = pod["metadata"]["name"], self._restarts.get(uid_of(pod))

@@ -57,7 +57,7 @@ class Reply(NamedTuple):
     status: int | None = None
 
     @classmethod
-    def of(cls, result: object, status: int | None) -> "Reply":
+    def of(cls, result: object, status: int | None) -> Reply:
         return cls(_text_of(getattr(result, "stdout", result)), http_status_of(result) or status)
 
     def __str__(self) -> str:
@@ -97,7 +97,7 @@ class ReplyPattern(NamedTuple):
     refusals: frozenset[frozenset[str]] = frozenset()  # the features of replies to writes that had no effect
 
     @classmethod
-    def learn(cls, successes: Sequence[Reply], refusals: Iterable[Reply] = ()) -> "ReplyPattern":
+    def learn(cls, successes: Sequence[Reply], refusals: Iterable[Reply] = ()) -> ReplyPattern:
         first, *others = (reply.features() for reply in successes)
         statuses = frozenset(reply.status for reply in successes)
         return cls(

@@ -69,7 +69,7 @@ def command(actor: str, method: str | None, argument: str, data_dir: Path, timeo
                 raise
 
 
-def _print_methods(methods: list["MethodInfo"]) -> None:
+def _print_methods(methods: list[MethodInfo]) -> None:
     for method in methods:
         signature = "".join(filter(str.isprintable, method.name + method.signature))  # a custom actor controls it
         echo_data(signature + " (stream)" * method.stream, bold=True)

@@ -237,8 +237,8 @@ def command(
 
 
 def _run_on_cluster(
-    data_dir: Path, options: "ChaosOptions", reporting: AbstractContextManager[None], verbose: bool
-) -> "Timeline":
+    data_dir: Path, options: ChaosOptions, reporting: AbstractContextManager[None], verbose: bool
+) -> Timeline:
     """Run the test inside `reporting`, and exit if it cannot run."""
     from kubus.chaos.faults import InvalidFaultsError
     from kubus.chaos.observing.probe import InvalidProbeError
@@ -263,7 +263,7 @@ def _run_on_cluster(
 
 
 @contextmanager
-def _reporting_early_end(runs: Sequence["Timeline"], report: Callable[["Timeline"], object]) -> Iterator[None]:
+def _reporting_early_end(runs: Sequence[Timeline], report: Callable[[Timeline], object]) -> Iterator[None]:
     """After Ctrl-C or an error, report the last run that has failed, or else the one that was interrupted."""
     try:
         yield
@@ -313,7 +313,7 @@ def _plan_run(values: dict[str, Any], given: dict[str, Any]) -> dict[str, Any]:
 
 def _read_manifests(
     paths: Sequence[Path], seed: int, namespace: str, duration_s: float
-) -> tuple["Plan", tuple[str, ...]]:
+) -> tuple[Plan, tuple[str, ...]]:
     """Return the steps, and the reason for each fault that is not among them."""
     from kubus.chaos.planning.chaos_mesh import read_faults
 
@@ -338,7 +338,7 @@ def _check_report_paths(timeline: Path | None, page: Path | None, history: Path 
 
 
 def _report_result(
-    found: "Timeline", timeline: Path | None, page: Path | None, history: Path | None, *, shrink: bool = False
+    found: Timeline, timeline: Path | None, page: Path | None, history: Path | None, *, shrink: bool = False
 ) -> int:
     """Write the reports, print the verdict, and return its exit status."""
     from kubus.chaos.checks.verdict import evaluate_timeline
@@ -403,7 +403,7 @@ def _plan_replay(values: dict[str, Any], given: dict[str, Any]) -> dict[str, Any
     return replay.options | {"omitted_probe": replay.omitted_probe}
 
 
-def _print_event(event: "Event") -> None:
+def _print_event(event: Event) -> None:
     echo(f"{event.at_s:7.2f} s  {event.what:<9} {event.text}")
 
 
@@ -425,7 +425,7 @@ def _is_timeline(path: Path) -> bool:
         return False
     try:
         msgspec.json.decode(path.read_bytes(), type=prepared(Timeline))
-    except (msgspec.MsgspecError, UnicodeError):
+    except msgspec.MsgspecError, UnicodeError:
         return False
     return True
 

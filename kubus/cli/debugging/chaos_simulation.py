@@ -175,7 +175,7 @@ def _simulate(values: dict[str, Any]) -> None:
     raise SystemExit(overall_outcome(report.outcomes).exit_status)
 
 
-def _read_options(values: dict[str, Any]) -> "RunOptions":
+def _read_options(values: dict[str, Any]) -> RunOptions:
     from kubus.chaos.planning.fault_names import list_names, simulated_kinds
     from kubus.cluster.up.manifests import ManifestError, read_manifests
     from kubus.runtime.config import ConfigError
@@ -237,7 +237,7 @@ def _read_options(values: dict[str, Any]) -> "RunOptions":
     )
 
 
-def _select_actors(config: "ClusterConfig", names: Sequence[str]) -> list[str]:
+def _select_actors(config: ClusterConfig, names: Sequence[str]) -> list[str]:
     """Return the custom actors that have these names or roles."""
     from kubus.bus.address import role_of
     from kubus.simulation.campaign.configs import custom_actors
@@ -265,7 +265,7 @@ class _Report:
             for item in value if parameter.multiple else [value]:
                 self._command.append(parameter.opts[-1] if item is True else f"{parameter.opts[-1]}={item}")
 
-    def add(self, result: "RunResult") -> None:
+    def add(self, result: RunResult) -> None:
         from kubus.simulation.campaign.records import INVALID_INPUT
 
         if result.invariant == INVALID_INPUT:

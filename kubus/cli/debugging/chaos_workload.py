@@ -125,7 +125,7 @@ def read_workload_options(values: dict[str, Any]) -> dict[str, Any]:
         }
 
 
-def _read_workload(values: dict[str, Any]) -> "Workload | None":
+def _read_workload(values: dict[str, Any]) -> Workload | None:
     from kubus.chaos.workload.datastore import DATASTORE, DATASTORE_NAME
     from kubus.chaos.workload.definition import Workload
 
@@ -146,7 +146,7 @@ def _read_workload(values: dict[str, Any]) -> "Workload | None":
     return dataclasses.replace(workload, waive=[*workload.waive, *waive], **called)
 
 
-def _read_action(text: str) -> "Action":
+def _read_action(text: str) -> Action:
     from kubus.chaos.programs.actions import Action
 
     name, equals, command = text.partition("=")

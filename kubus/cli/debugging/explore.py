@@ -203,7 +203,7 @@ def command(**given: Any) -> None:
 class _Output(NamedTuple):
     path: Path
     header: str  # a file that begins with it may be replaced
-    render: "Callable[[Report], str]"
+    render: Callable[[Report], str]
 
     def is_own(self, path: Path) -> bool:
         return own_file_predicate_by_content(lambda content: content.startswith(self.header.encode()))(path)
@@ -221,7 +221,7 @@ def _requested_outputs(given: dict[str, Any]) -> list[_Output]:
     return [output for output in outputs if output.path is not None]
 
 
-def _publish(report: "Report", outputs: list[_Output]) -> None:
+def _publish(report: Report, outputs: list[_Output]) -> None:
     if report.conduct is not None:
         echo("")
     for output in outputs:
@@ -237,7 +237,7 @@ def _interrupt(number: int, frame: object) -> None:
     raise KeyboardInterrupt
 
 
-def _create_exploration(began: float, scenario: Path | None, words: tuple[str, ...], **given: Any) -> "Exploration":
+def _create_exploration(began: float, scenario: Path | None, words: tuple[str, ...], **given: Any) -> Exploration:
     from kubus.explore.exploration import Exploration
     from kubus.explore.inputs import choose_operator, complete_scenario
     from kubus.explore.options import MAX_DEFAULT_JOBS, Options, default_jobs
@@ -282,7 +282,7 @@ def _create_exploration(began: float, scenario: Path | None, words: tuple[str, .
     return Exploration(actions, operator, start, options, _replay_command, _print, partial(echo, err=True), journal)
 
 
-def _choose_journal(scenario: "Scenario", operator: "OperatorSpec", given: dict[str, Any]) -> Path | None:
+def _choose_journal(scenario: Scenario, operator: OperatorSpec, given: dict[str, Any]) -> Path | None:
     """Return the file from which the exploration continues. A change of an operator's image would go unnoticed."""
     from kubus.explore.journal import journal_file
     from kubus.runtime.release import VERSION
@@ -313,5 +313,5 @@ def _replay_command(fault: str) -> str:
     return shlex.join(["kubus", *words[:end], *([] if fault in words else ["--replay", fault]), *words[end:]])
 
 
-def _print(progress: "Outcome | str") -> None:
+def _print(progress: Outcome | str) -> None:
     echo(str(progress))

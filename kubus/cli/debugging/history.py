@@ -64,7 +64,7 @@ def command(
     _print_history(history, output, has_diffs=bool(target))
 
 
-def _print_history(history: "History", output: str, *, has_diffs: bool) -> None:
+def _print_history(history: History, output: str, *, has_diffs: bool) -> None:
     if output == "json":
         document = {"revisions": [revision.to_dict() for revision in history], "warnings": history.warnings}
         echo_data(json.dumps(document, indent=2))

@@ -63,7 +63,7 @@ def command(actor: str, data_dir: Path, follow: bool, tail: int | None) -> None:
             fail(f"no logs in {directory}{describe_unknown_name(data_dir)}")
 
 
-async def _locate_logs(machines: "Machines", actor: str) -> list[tuple["Machine", str]]:
+async def _locate_logs(machines: Machines, actor: str) -> list[tuple[Machine, str]]:
     """A full name needs no running process, and no response from a supervisor."""
     from kubus.bus.address import node_of, role_of
 
@@ -75,7 +75,7 @@ async def _locate_logs(machines: "Machines", actor: str) -> list[tuple["Machine"
 
 
 def _print_from_machines(
-    cluster: "Cluster", located: Sequence[tuple["Machine", str]], tail: int | None, *, follow: bool
+    cluster: Cluster, located: Sequence[tuple[Machine, str]], tail: int | None, *, follow: bool
 ) -> None:
     from kubus.bus.errors import Refused, StreamLost, Unavailable
     from kubus.cli.running_cluster import with_machines
@@ -90,7 +90,7 @@ def _print_from_machines(
         senders = " or ".join(dict.fromkeys(source.name for source, _ in located))
         actors = " or ".join(actor for _, actor in located)
         fail(f"lost the connection to {senders}, which sends the log of {actors}; see `kubus status`")
-    except (Refused, Unavailable):
+    except Refused, Unavailable:
         if not has_provider(cluster.data_dir) or len(located) > 1:
             raise
         # The supervisor is of an earlier release, or it is down, and then the logs are needed most.
@@ -144,7 +144,7 @@ def format_entry(line: str) -> str:
     try:
         fields = json.loads(line)
         timestamp, level, event = (str(fields.pop(key)) for key in ("timestamp", "level", "event"))
-    except (ValueError, LookupError, TypeError, AttributeError, RecursionError):  # the output of another program
+    except ValueError, LookupError, TypeError, AttributeError, RecursionError:  # the output of another program
         return _escape(line)
     fields.pop("actor", None)
     words = [

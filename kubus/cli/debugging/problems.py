@@ -47,7 +47,7 @@ def command(namespace: str | None, output: str, data_dir: Path) -> None:
     from kubus.diagnosis.model import Health
     from kubus.diagnosis.problems import find_problems
 
-    async def find(connection: "AsyncConnection") -> "tuple[list[Problem], Tolerance | None]":
+    async def find(connection: AsyncConnection) -> tuple[list[Problem], Tolerance | None]:
         servers = (await connection._current_names()).work_of_role("apiserver")
         api = ApiClient(connection._actor_client, servers)
         survey = await connection._machines.survey()
@@ -76,6 +76,6 @@ def command(namespace: str | None, output: str, data_dir: Path) -> None:
     sys.exit(exits.FAILURE if failures else exits.INCONCLUSIVE if progressing else exits.OK)
 
 
-def _describe(problem: "Problem") -> str:
+def _describe(problem: Problem) -> str:
     verdict, *details = map(printable, str(problem).splitlines())
     return "\n".join([click.style(verdict, fg=HEALTH_COLORS[problem.diagnosis.health], bold=True), *details])

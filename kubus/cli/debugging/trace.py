@@ -90,7 +90,7 @@ def command(
             )
 
 
-def _switch(cluster: "Cluster", enabled: bool) -> None:
+def _switch(cluster: Cluster, enabled: bool) -> None:
     from kubus.tracing.reader import set_tracing
 
     if failed := set_tracing(cluster, enabled):
@@ -98,7 +98,7 @@ def _switch(cluster: "Cluster", enabled: bool) -> None:
     echo("Tracing is on. Make a change, and then run `kubus trace`." if enabled else "Tracing is off.")
 
 
-def _print_changes(cluster: "Cluster", output: str) -> None:
+def _print_changes(cluster: Cluster, output: str) -> None:
     from kubus.tracing.reader import recent_changes
     from kubus.tracing.text import change_row
 
@@ -113,7 +113,7 @@ def _print_changes(cluster: "Cluster", output: str) -> None:
 
 
 def _print_trace(
-    cluster: "Cluster", target: str, namespace: str, output: str, *, show_events: bool, unfolded: bool
+    cluster: Cluster, target: str, namespace: str, output: str, *, show_events: bool, unfolded: bool
 ) -> None:
     from kubus.runtime.printable import printable
     from kubus.tracing.model import NoTraceError, Trace, waits_of
@@ -141,7 +141,7 @@ def _print_trace(
             _print_lines([*map(printable, trace.diagnosis.summary())], trace.diagnosis)
 
 
-def _print_lines(lines: list[str], diagnosis: "Diagnosis | None") -> None:
+def _print_lines(lines: list[str], diagnosis: Diagnosis | None) -> None:
     """Print lines that begin with the diagnosis, if there is one. Only its verdict is bold."""
     for number, line in enumerate(lines):
         if diagnosis and number == 0:

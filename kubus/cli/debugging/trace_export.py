@@ -12,7 +12,7 @@ if TYPE_CHECKING:
     from kubus.cluster.client.connection import Cluster
 
 
-def export_traces(cluster: "Cluster", url: str, target: str | None, namespace: str) -> None:
+def export_traces(cluster: Cluster, url: str, target: str | None, namespace: str) -> None:
     """Send the trace of `target`, or all spans until Ctrl-C. Exit with an error at the first failed export."""
     try:
         from kubus.tracing.otlp import ExportError, OtlpExporter

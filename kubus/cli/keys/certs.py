@@ -160,7 +160,7 @@ def rotate_token_key(data_dir: Path) -> None:
         _rotate_token_signing_key(data_dir)
 
 
-def _read_expiries(data_dir: Path) -> "list[CertificateExpiry]":
+def _read_expiries(data_dir: Path) -> list[CertificateExpiry]:
     from kubus.cluster.keys.expiry import read_expiries
 
     if not is_directory(data_dir / "pki"):

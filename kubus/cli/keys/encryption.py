@@ -30,7 +30,7 @@ def status(data_dir: Path) -> None:
     """Show the keys that each API server encrypts and decrypts with."""
     from kubus.cli.running_cluster import run_with_key_client
 
-    async def print_key_status(key_client: "KeyChangeClient") -> None:
+    async def print_key_status(key_client: KeyChangeClient) -> None:
         for name, reply in (await key_client.status()).items():
             others = ", ".join(one or "plain text" for one in reply.reads[1:])
             echo(f"{name} (configured by {reply.file}):")
@@ -47,7 +47,7 @@ def enable(data_dir: Path) -> None:
     """Encrypt all Secrets, and erase their plaintext from disk."""
     from kubus.api.shared_keys import is_encryption_enabled
 
-    async def enable_encryption(key_client: "KeyChangeClient") -> None:
+    async def enable_encryption(key_client: KeyChangeClient) -> None:
         if is_encryption_enabled(await key_client.read_encryption_config()):
             # an interrupted run may not have reached every API server
             await key_client.update_encryption_config(lambda text: text)
@@ -67,7 +67,7 @@ def rotate(data_dir: Path) -> None:
     from kubus.api.shared_keys import is_encryption_enabled
     from kubus.cluster.keys import encryption
 
-    async def rotate_key(key_client: "KeyChangeClient") -> None:
+    async def rotate_key(key_client: KeyChangeClient) -> None:
         if not is_encryption_enabled(await key_client.read_encryption_config()):
             fail("Secrets are not encrypted in this cluster; run `kubus encryption enable` first")
         await _switch_to_new_key(key_client)
@@ -87,7 +87,7 @@ def disable(data_dir: Path) -> None:
     """Store Secrets as plaintext again."""
     from kubus.cluster.keys import encryption
 
-    async def disable_encryption(key_client: "KeyChangeClient") -> None:
+    async def disable_encryption(key_client: KeyChangeClient) -> None:
         await key_client.update_encryption_config(encryption.with_encryption_disabled)
         await _reencrypt_objects(key_client)
 
@@ -103,7 +103,7 @@ def rewrite(data_dir: Path) -> None:
     objects from the datastore's files.
     """
 
-    async def rewrite_all(key_client: "KeyChangeClient") -> None:
+    async def rewrite_all(key_client: KeyChangeClient) -> None:
         await _reencrypt_objects(key_client)
         if await _compact_history(key_client):
             await _defragment_members(key_client)
@@ -111,7 +111,7 @@ def rewrite(data_dir: Path) -> None:
     _run_with_admin_lock(data_dir, rewrite_all, changes_keys=False)
 
 
-async def _switch_to_new_key(key_client: "KeyChangeClient") -> None:
+async def _switch_to_new_key(key_client: KeyChangeClient) -> None:
     """Distribute a new encryption key to all API servers, and then make them encrypt with it."""
     from kubus.cluster.keys import encryption
 
@@ -121,7 +121,7 @@ async def _switch_to_new_key(key_client: "KeyChangeClient") -> None:
     await key_client.update_encryption_config(encryption.with_newest_key_first)
 
 
-async def _reencrypt_objects(key_client: "KeyChangeClient") -> None:
+async def _reencrypt_objects(key_client: KeyChangeClient) -> None:
     await key_client.wait_for_pending_writes()
     done, unreadable = await key_client.rewrite_objects(lambda so_far: echo(f"{so_far} rewritten ...", err=True))
     echo(f"{done} objects rewritten.")
@@ -131,7 +131,7 @@ async def _reencrypt_objects(key_client: "KeyChangeClient") -> None:
         )
 
 
-async def _compact_history(key_client: "KeyChangeClient") -> bool:
+async def _compact_history(key_client: KeyChangeClient) -> bool:
     """Compact the datastore's history. Print a warning and return False if an API server's release is too old."""
     if await key_client.compact():
         return True
@@ -139,7 +139,7 @@ async def _compact_history(key_client: "KeyChangeClient") -> bool:
     return False
 
 
-async def _defragment_members(key_client: "KeyChangeClient") -> bool:
+async def _defragment_members(key_client: KeyChangeClient) -> bool:
     """Erase compacted history from the datastore members' disks. Print a warning and return False if a member fails."""
     if not key_client.uses_state_actors:
         echo("Earlier versions stay in etcd's files until etcd replaces them; see `etcdctl defrag`.", err=True)
@@ -150,7 +150,7 @@ async def _defragment_members(key_client: "KeyChangeClient") -> bool:
 
 
 def _run_with_admin_lock(
-    data_dir: Path, work: Callable[["KeyChangeClient"], Awaitable[None]], *, changes_keys: bool = True
+    data_dir: Path, work: Callable[[KeyChangeClient], Awaitable[None]], *, changes_keys: bool = True
 ) -> None:
     """Take the administrative lock, and call `work` with a client that changes the API servers' encryption keys."""
     from kubus.api.shared_keys import KeyFileError

@@ -78,7 +78,7 @@ def start(names: tuple[str, ...], data_dir: Path, timeout: float) -> None:
     help="Drop the messages that NAMES send (to), the messages that NAMES receive (from), or both.",
 )
 @data_dir_option
-def isolate(names: tuple[str, ...], peers: tuple[str, ...], direction: "Direction", data_dir: Path) -> None:
+def isolate(names: tuple[str, ...], peers: tuple[str, ...], direction: Direction, data_dir: Path) -> None:
     """Cut actors off from the others until Ctrl-C.
 
     Each of NAMES is an actor, a role or a node. The selected actors keep running, and still reach each other. Only
@@ -89,7 +89,7 @@ def isolate(names: tuple[str, ...], peers: tuple[str, ...], direction: "Directio
     from kubus.chaos.programs import actor_faults
     from kubus.cli.running_cluster import connect_to_cluster, with_machines
 
-    async def is_listed(machines: "Machines") -> bool:
+    async def is_listed(machines: Machines) -> bool:
         processes = ActorProcesses([each.machine for each in await machines.survey() if each.status])
         return any(each.links and list(each.actors) == proof.actors for each in await processes.fetch_faults())
 
@@ -112,7 +112,7 @@ def _run(data_dir: Path, names: Sequence[str], health: str, timeout_s: float) ->
     from kubus.cluster.client.actor_problems import ActorFailedError
     from kubus.runtime.supervisor.messages import ACTOR_STOP_PREFIX, HoldRequest, ReleaseRequest
 
-    async def change(machines: "Machines") -> None:
+    async def change(machines: Machines) -> None:
         located = [each for name in names for each in await _locate(machines, name)]  # a wrong name changes nothing
         for machine, name in located:
             hold = HoldRequest(ACTOR_STOP_PREFIX + name, (name,), reason=f"on request; run `kubus actor start {name}`")
@@ -129,7 +129,7 @@ def _run(data_dir: Path, names: Sequence[str], health: str, timeout_s: float) ->
         with_machines(cluster, change)
 
 
-async def _locate(machines: "Machines", name: str) -> list[tuple["Machine", str]]:
+async def _locate(machines: Machines, name: str) -> list[tuple[Machine, str]]:
     """Return the actor that has a name or role, or else the actors of that node. Raises UnknownActorError."""
     from kubus.cluster.client.method_calls import UnknownActorError
 
@@ -143,7 +143,7 @@ async def _locate(machines: "Machines", name: str) -> list[tuple["Machine", str]
         raise
 
 
-async def _wait_for_health(data_dir: Path, machine: "Machine", name: str, health: str, timeout_s: float) -> None:
+async def _wait_for_health(data_dir: Path, machine: Machine, name: str, health: str, timeout_s: float) -> None:
     """Raises ActorFailedError or TimeoutError."""
     from kubus.cluster.client.actor_problems import ActorFailedError, check_actors_are_starting
 

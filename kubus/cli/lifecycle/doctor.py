@@ -103,7 +103,7 @@ def _prefers_containers() -> bool:
         return node_choice.preferred_provider() == "docker"
 
 
-def _report(checks: "list[Check]", output: str) -> None:
+def _report(checks: list[Check], output: str) -> None:
     from kubus.cluster.machine import doctor, libraries
 
     checks = [*checks, doctor.check_libraries(libraries.find_vulnerable())]
@@ -115,7 +115,7 @@ def _report(checks: "list[Check]", output: str) -> None:
         raise SystemExit(exits.FAILURE)
 
 
-def _with_free_ports(loaded: "LoadedConfig[ClusterConfig]", data_dir: Path) -> "ClusterConfig":
+def _with_free_ports(loaded: LoadedConfig[ClusterConfig], data_dir: Path) -> ClusterConfig:
     """Return the config with the ports that `kubus up` would choose."""
     from kubus.cluster.up.free_settings import PortAndCidrReservations, with_free_ports_and_cidrs
 
@@ -123,7 +123,7 @@ def _with_free_ports(loaded: "LoadedConfig[ClusterConfig]", data_dir: Path) -> "
         return with_free_ports_and_cidrs(loaded.value, list(loaded.lines), data_dir, reservations, lambda note: None)
 
 
-def _docker_checks(cluster: "ClusterConfig", data_dir: Path) -> "list[Check]":
+def _docker_checks(cluster: ClusterConfig, data_dir: Path) -> list[Check]:
     """Check the daemon of this machine's Docker node. Without such a node, no daemon is contacted."""
     from kubus.api.machine.own_address import has_address
     from kubus.cluster.compose import uses_docker

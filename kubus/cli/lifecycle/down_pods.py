@@ -32,7 +32,7 @@ def stop_through_kubelets(data_dir: Path, max_grace_s: float) -> None:
     from kubus.cluster.client.method_calls import NotRunning
     from kubus.runtime.supervisor.messages import ChildStatus
 
-    async def stop_node(machine: "Machine", kubelet: ChildStatus) -> None:
+    async def stop_node(machine: Machine, kubelet: ChildStatus) -> None:
         endpoint, request = machine.endpoint_of(kubelet.name, "work"), StopPodsRequest(max_grace_s)
         begun = time.monotonic()
         try:
@@ -47,7 +47,7 @@ def stop_through_kubelets(data_dir: Path, max_grace_s: float) -> None:
             if killed := reply.killed:
                 echo(f"Killed {_containers(len(killed))} that did not exit in time: {', '.join(killed)}")
 
-    async def stop_nodes(connection: "AsyncConnection") -> None:
+    async def stop_nodes(connection: AsyncConnection) -> None:
         machines = connection._machines
         machines.selected = None if has_provider(data_dir) else machines.home  # other machines keep running
         async with asyncio.TaskGroup() as tasks:
@@ -81,7 +81,7 @@ def terminate_remaining(data_dir: Path, max_grace_s: float) -> None:
             echo(f"Killing {_containers(len(names))} that did not exit within {grace_s:g} s: {', '.join(names)}")
 
 
-def _find_containers(data_dir: Path) -> list["MainProcess"]:
+def _find_containers(data_dir: Path) -> list[MainProcess]:
     if sys.platform != "linux" or not any(data_dir.glob("nodes/*/pods/*")):
         return []
     from kubus.cluster.purge.containers import running_containers

@@ -67,7 +67,7 @@ def _data_dir_of_copy(name: str) -> Path:
         raise click.UsageError(str(error)) from error
 
 
-def _load_original_config(source: Path) -> "ClusterConfig":
+def _load_original_config(source: Path) -> ClusterConfig:
     """Return the config of the cluster to fork. Exit if there is none, or if it belongs to another user."""
     import msgspec
 
@@ -89,7 +89,7 @@ def _print_to_stderr(message: str) -> None:
     echo(message, err=True)
 
 
-def _print_summary(plan: "RestorePlan", original: "ClusterConfig", seconds: float) -> None:
+def _print_summary(plan: RestorePlan, original: ClusterConfig, seconds: float) -> None:
     from kubus.cluster.keys import kubeconfig, user_kubeconfig
     from kubus.cluster.machine.simulate import has_real_nodes
 

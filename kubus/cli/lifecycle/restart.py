@@ -50,7 +50,7 @@ def command(names: tuple[str, ...], masters: bool, data_dir: Path) -> None:
             _restart(cluster, machine, name)
 
 
-async def _select_actors(machines: "Machines", names: Sequence[str], *, masters: bool) -> dict[str, "Machine"]:
+async def _select_actors(machines: Machines, names: Sequence[str], *, masters: bool) -> dict[str, Machine]:
     """Return the actors in restart order. A wrong name or an unreachable machine fails before any restart."""
     from kubus.cluster.control_plane.rolling_restart import RESTART_ORDER, actors_in_restart_order
 
@@ -68,7 +68,7 @@ async def _select_actors(machines: "Machines", names: Sequence[str], *, masters:
     return selected
 
 
-async def _control_plane_nodes(machines: "Machines") -> list[str]:
+async def _control_plane_nodes(machines: Machines) -> list[str]:
     """Scripts run `--masters` on each machine in turn, so it selects no machine that has a command line of its own."""
     from kubus.bus.address import node_of, role_of
 
@@ -91,7 +91,7 @@ def _copy_code_into_containers(data_dir: Path, nodes: Collection[str]) -> None:
             host_files.copy_config_files(resources.require_running(running, machine), recorded.requested)
 
 
-def _restart(cluster: "Cluster", machine: "Machine", name: str) -> None:
+def _restart(cluster: Cluster, machine: Machine, name: str) -> None:
     from kubus.actors.state.messages import MemberListRequest
     from kubus.cli.nodes.member import LEADER_TIMEOUT_S
     from kubus.cluster.control_plane.members import NoLeaderError, call_leader
@@ -101,7 +101,7 @@ def _restart(cluster: "Cluster", machine: "Machine", name: str) -> None:
     directory = cluster._async._names
     members = {member: directory.work(member) for member in directory.of_role("state")}
 
-    async def list_members(connection: "AsyncConnection") -> Any:
+    async def list_members(connection: AsyncConnection) -> Any:
         return await call_leader(connection._actor_client, members, MemberListRequest(), within_s=LEADER_TIMEOUT_S)
 
     rolling = RollingRestart(

@@ -86,7 +86,7 @@ def command(
     sys.exit(status or (exits.FAILURE if removal_error else exits.OK))
 
 
-def _start(cluster: "SuiteCluster", up_values: dict[str, Any]) -> int:
+def _start(cluster: SuiteCluster, up_values: dict[str, Any]) -> int:
     """Pass the options that the user has typed to `kubus up`, and return its exit status."""
     from kubus.harness.suite import DEFAULT_CONFIG, StartError
 
@@ -110,7 +110,7 @@ def _start(cluster: "SuiteCluster", up_values: dict[str, Any]) -> int:
 
 
 def _run_suite(
-    cluster: "SuiteCluster", words: Sequence[str], artifacts: Path | None, *, keep: bool, hides: bool | None
+    cluster: SuiteCluster, words: Sequence[str], artifacts: Path | None, *, keep: bool, hides: bool | None
 ) -> int:
     from kubus.cluster.redirection.redirection import OtherClusterError, Scope
     from kubus.harness.suite import ARTIFACTS_VARIABLE

@@ -131,7 +131,7 @@ def trigger(data_dir: Path) -> None:
         fail(str(error))
 
 
-def _save_scheduled_snapshot(data_dir: Path, config: "ClusterConfig") -> Path:
+def _save_scheduled_snapshot(data_dir: Path, config: ClusterConfig) -> Path:
     """Save and verify a snapshot, and apply the retention. Raises SaveError, ScheduleError, ConfigError and OSError."""
     from kubus.cluster.backup import inventory, schedule, schedule_status, verification
     from kubus.cluster.backup.snapshot_restore import RestoreError
@@ -194,7 +194,7 @@ def list_snapshots(data_dir: Path) -> None:
         fail(warning)
 
 
-def _load_recorded_config(data_dir: Path) -> "ClusterConfig":
+def _load_recorded_config(data_dir: Path) -> ClusterConfig:
     import msgspec
 
     from kubus.cluster.up.records import CONFIG_RECORD, config_if_started, recorded_config
@@ -209,7 +209,7 @@ def _load_recorded_config(data_dir: Path) -> "ClusterConfig":
     return config
 
 
-def _save_snapshot(file: Path, data_dir: Path, *, volumes: bool, images: bool) -> "SaveResult":
+def _save_snapshot(file: Path, data_dir: Path, *, volumes: bool, images: bool) -> SaveResult:
     """Save a snapshot. Raises SaveError."""
     from kubus.cluster.backup import snapshot_writer
     from kubus.cluster.backup.freezer import FreezeError
@@ -232,7 +232,7 @@ def _save_snapshot(file: Path, data_dir: Path, *, volumes: bool, images: bool) -
         raise snapshot_writer.SaveError(f"{file} was not written: {error}") from error
 
 
-def _print_save_summary(file: Path, data_dir: Path, saved: "SaveResult") -> None:
+def _print_save_summary(file: Path, data_dir: Path, saved: SaveResult) -> None:
     from kubus.cluster.backup.inventory import format_size
 
     contents = saved.manifest.inventory
@@ -312,13 +312,13 @@ def restore(
         _warn_about_missing_keys_and_files(plan)
 
 
-def _saved_config(file: Path) -> "ClusterConfig":
+def _saved_config(file: Path) -> ClusterConfig:
     from kubus.cluster.backup.snapshot_restore import read_saved_config, read_snapshot
 
     return read_saved_config(read_snapshot(file))
 
 
-def _warn_about_missing_keys_and_files(plan: "RestorePlan") -> None:
+def _warn_about_missing_keys_and_files(plan: RestorePlan) -> None:
     from kubus.cluster.backup import verification
 
     for path, key in plan.missing_config_files().items():
@@ -334,7 +334,7 @@ def _warn_about_missing_keys_and_files(plan: "RestorePlan") -> None:
         echo(f"Warning: {problem}.", err=True)
 
 
-def _start_user_namespace(config: "ClusterConfig", data_dir: Path) -> None:
+def _start_user_namespace(config: ClusterConfig, data_dir: Path) -> None:
     from kubus.cluster.machine.node_choice import with_remedies
 
     if obstacle := prepare_real_nodes(
@@ -343,7 +343,7 @@ def _start_user_namespace(config: "ClusterConfig", data_dir: Path) -> None:
         fail(with_remedies(obstacle, "--config simulated"))
 
 
-def _print_restore_summary(plan: "RestorePlan") -> None:
+def _print_restore_summary(plan: RestorePlan) -> None:
     from msgspec.structs import replace
 
     from kubus.api.objects.local_volumes import ACCEPT_DATA_LOSS

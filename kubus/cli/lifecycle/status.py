@@ -114,7 +114,7 @@ def command(data_dir: Path, output: str, is_local: bool, watch: bool, interval: 
         raise SystemExit(exits.FAILURE)
 
 
-def _watch(cluster: "Cluster", output: str, interval_s: float) -> None:
+def _watch(cluster: Cluster, output: str, interval_s: float) -> None:
     from msgspec.structs import asdict
 
     from kubus.cli.running_cluster import with_machines

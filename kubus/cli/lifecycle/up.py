@@ -167,7 +167,7 @@ def _has_run_containers(data_dir: Path) -> bool:
     return has_provider(data_dir) or (recorded is not None and has_real_nodes(recorded))
 
 
-def _with_simulated_nodes(load: "ConfigLoader") -> "ConfigLoader":
+def _with_simulated_nodes(load: ConfigLoader) -> ConfigLoader:
     import dataclasses
 
     from kubus.cluster.machine.simulate import with_simulated_nodes
@@ -176,7 +176,7 @@ def _with_simulated_nodes(load: "ConfigLoader") -> "ConfigLoader":
 
 
 def _uses_containers(
-    data_dir: Path, provider: str | None, load: "ConfigLoader", options: dict[str, Any], report: "ConsoleReport"
+    data_dir: Path, provider: str | None, load: ConfigLoader, options: dict[str, Any], report: ConsoleReport
 ) -> bool:
     """The variable and the default apply only to a new cluster with real nodes on one machine."""
     from kubus.cluster.up.records import last_config_path
@@ -203,8 +203,8 @@ def _uses_containers(
 
 
 def _config_for_containers(
-    load: "ConfigLoader", options: dict[str, Any], existing: "ClusterConfig | None" = None
-) -> "tuple[ClusterConfig, bool]":
+    load: ConfigLoader, options: dict[str, Any], existing: ClusterConfig | None = None
+) -> tuple[ClusterConfig, bool]:
     """Return the config, and whether the user has chosen the API's port. Exit if the config is invalid."""
     from kubus.cluster.up.kubernetes_version import version_of, with_version
     from kubus.cluster.up.plan import client_port_section, with_absolute_paths, with_overrides
@@ -223,9 +223,9 @@ def _config_for_containers(
 def _start_in_containers(
     data_dir: Path,
     image: str | None,
-    load: "ConfigLoader",
+    load: ConfigLoader,
     options: dict[str, Any],
-    report: "ConsoleReport",
+    report: ConsoleReport,
     begun: float,
 ) -> None:
     from kubus.cli.provider import lifecycle, refusals
@@ -250,8 +250,8 @@ def _start_in_containers(
 
 def _start_on_this_machine(
     data_dir: Path,
-    load: "ConfigLoader",
-    report: "ConsoleReport",
+    load: ConfigLoader,
+    report: ConsoleReport,
     begun: float,
     *,
     config: Path | None,
@@ -310,7 +310,7 @@ def _start_on_this_machine(
 
 
 def _require_nodes(
-    config: "ClusterConfig", data_dir: Path, report: "ConsoleReport", *, install_missing: bool, must_be_real: bool
+    config: ClusterConfig, data_dir: Path, report: ConsoleReport, *, install_missing: bool, must_be_real: bool
 ) -> None:
     """Exit unless the nodes can run as the config describes them."""
     from kubus.cluster.machine.simulate import describe_simulation, has_real_nodes
@@ -336,7 +336,7 @@ def _fail_without_containers(obstacle: str, status: int = exits.FAILURE, *, sugg
 
 
 def _warn_about_dropped_keys(
-    loaded: "LoadedConfig[ClusterConfig]", config: "ClusterConfig", data_dir: Path, report: "ConsoleReport"
+    loaded: LoadedConfig[ClusterConfig], config: ClusterConfig, data_dir: Path, report: ConsoleReport
 ) -> None:
     """A short config looks like an addition to the last one, but replaces it."""
     from kubus.cluster.up.default_nodes import dropped_keys, existing_config
@@ -352,7 +352,7 @@ def _warn_about_dropped_keys(
         )
 
 
-def _provide_kubectl(report: "ConsoleReport", version: str, *, install_missing: bool, is_one_of_many: bool) -> None:
+def _provide_kubectl(report: ConsoleReport, version: str, *, install_missing: bool, is_one_of_many: bool) -> None:
     from kubus.cluster.machine import kubectl
 
     if install_missing:
@@ -361,7 +361,7 @@ def _provide_kubectl(report: "ConsoleReport", version: str, *, install_missing: 
         report.note(problem)
 
 
-def _add_named_context_after_startup(data_dir: Path, report: "ConsoleReport") -> None:
+def _add_named_context_after_startup(data_dir: Path, report: ConsoleReport) -> None:
     """Arrange for a named cluster's context to be added to the user's kubeconfig if the cluster keeps running."""
     from kubus.cluster.named_clusters import cluster_name
     from kubus.cluster.up.notify import SystemdNotifyReport
@@ -373,8 +373,8 @@ def _add_named_context_after_startup(data_dir: Path, report: "ConsoleReport") ->
 
 
 def with_machine_defaults(
-    loaded: "LoadedConfig[ClusterConfig]", data_dir: Path, port: int | None, nodes: int | None, report: "ConsoleReport"
-) -> "ClusterConfig":
+    loaded: LoadedConfig[ClusterConfig], data_dir: Path, port: int | None, nodes: int | None, report: ConsoleReport
+) -> ClusterConfig:
     """Choose the ports, CIDRs and process count that a config omits. Raises ConfigError."""
     from kubus.cluster.up.apiserver_processes import with_default_processes
     from kubus.cluster.up.free_settings import PortAndCidrReservations, with_free_ports_and_cidrs
@@ -390,7 +390,7 @@ def with_machine_defaults(
     return with_free_ports_and_cidrs(config, set_keys, data_dir, reservations, report.note)
 
 
-def enter_node_namespaces_and_cgroup(config: "ClusterConfig", data_dir: Path, report: "ConsoleReport") -> None:
+def enter_node_namespaces_and_cgroup(config: ClusterConfig, data_dir: Path, report: ConsoleReport) -> None:
     """Enter the namespaces and cgroup in which the nodes will run, and report the features that Pods will lack."""
     from kubus.cluster.machine import confinement
     from kubus.cluster.machine.simulate import has_real_nodes
@@ -405,7 +405,7 @@ def enter_node_namespaces_and_cgroup(config: "ClusterConfig", data_dir: Path, re
             fail(f"cannot enable the cgroup controllers of this container: {error}")
 
 
-def _read_bundle(bundle: Path) -> "tuple[ClusterConfig, tuple[str, ...], bool] | None":
+def _read_bundle(bundle: Path) -> tuple[ClusterConfig, tuple[str, ...], bool] | None:
     """Return a bundle's config, its nodes and whether they join a datastore, or None if it contains no config."""
     from kubus.cluster.keys.machine_bundle import BundleError, parse_bundle
     from kubus.runtime.user_files.files import UserFileError, read_bytes

@@ -7,7 +7,6 @@ import os
 import time
 from collections.abc import Awaitable, Callable, Collection, Mapping
 from pathlib import Path
-from typing import TypeVar
 
 from kubus.actors.state.messages import MemberListRequest
 from kubus.api.client import ApiClient
@@ -39,8 +38,6 @@ CONNECT_TIMEOUT_S = 1.5
 STOP_TIMEOUT_S = 15.0  # longer than a supervisor waits before it kills an actor
 POLL_INTERVAL_S = 0.1
 LEASE_HOLDERS = ("scheduler", "controller-manager")  # they need an API server to release their Leases
-
-Result = TypeVar("Result")
 
 
 def add(data_dir: Path, name: str, address: str, like: str | None) -> bytes:
@@ -100,7 +97,7 @@ def check_quorum_without(data_dir: Path, nodes: Collection[str]) -> None:
         endpoints = roster_store.member_endpoints(directory)
         try:
             listed = await members.call_leader(client, endpoints, MemberListRequest(), within_s=CONNECT_TIMEOUT_S)
-        except (members.NoLeaderError, BusError):  # replacing keys is a step of the repair
+        except members.NoLeaderError, BusError:  # replacing keys is a step of the repair
             return False
         voters = [each for each in listed.members if each.votes]
         return 2 * sum(each.is_active and node_of(each.name) not in nodes for each in voters) <= len(voters)
@@ -212,7 +209,7 @@ def print_missed(reasons: Mapping[str, str]) -> None:
         echo(line, err=True)
 
 
-def _run(data_dir: Path, work: Callable[[Client, Directory], Awaitable[Result]]) -> Result:
+def _run[Result](data_dir: Path, work: Callable[[Client, Directory], Awaitable[Result]]) -> Result:
     async def run() -> Result:
         with contextlib.closing(create_async_client(data_dir)) as client:
             return await work(client, load_actor_directory(data_dir, find_run_dir(data_dir)))

@@ -141,7 +141,7 @@ def image_name(name: str | None, tags: Sequence[str]) -> str:
     return names.pop()
 
 
-def fetch_logins(folder: Path, file: Path | None, arguments: Sequence[str], target: str) -> "Logins":
+def fetch_logins(folder: Path, file: Path | None, arguments: Sequence[str], target: str) -> Logins:
     """Return the user's credentials for the base images of a build, or exit."""
     from kubus.images.dockerfile import load_dockerfile
     from kubus.images.errors import BuildError
@@ -198,7 +198,7 @@ def restart_outdated_workloads(data_dir: Path, name: str, image_id: str, restart
         run_with_api_client(data_dir, restart_outdated)
 
 
-async def _list_pods(data_dir: Path) -> "list[Object]":
+async def _list_pods(data_dir: Path) -> list[Object]:
     """Raises ApiError or BusError."""
     from kubus.api.client import ApiClient
     from kubus.cluster.client.connection import create_async_client, load_actor_directory, open_run_dir

@@ -120,7 +120,7 @@ def refuse_empty_variable() -> None:
         fail(f"${VARIABLE} is empty; to change the default cache, unset it", exits.USAGE)
 
 
-def _open_store(*, for_change: bool = False) -> "BlobStore":
+def _open_store(*, for_change: bool = False) -> BlobStore:
     from kubus.containerd.image_cache.store import BlobStore
     from kubus.node.images import cache_location
 
@@ -134,7 +134,7 @@ def _open_store(*, for_change: bool = False) -> "BlobStore":
     return BlobStore(directory)
 
 
-def _print_usage(store: "BlobStore") -> None:
+def _print_usage(store: BlobStore) -> None:
     from kubus.cluster.backup.inventory import format_size
     from kubus.containerd.image_cache.store import RESERVED_BYTES
 

@@ -66,7 +66,7 @@ def prune(
 
     data_dir, selection = data_dir.absolute(), Selection(list(map(_parse_repository, repositories)), keep)
 
-    def run(dry_run: bool, confirmed: "list[Decision] | None" = None) -> "list[Decision]":
+    def run(dry_run: bool, confirmed: list[Decision] | None = None) -> list[Decision]:
         needed, report = _find_needed(data_dir, workloads, ignore_history), partial(_print_decision, dry_run=dry_run)
         return asyncio.run(prune_images(data_dir, selection, needed, report, dry_run=dry_run, confirmed=confirmed))
 
@@ -94,14 +94,14 @@ def _parse_repository(text: str) -> str:
     return full_repository_of(text)
 
 
-def fetch_workloads(data_dir: Path) -> "list[Object]":
+def fetch_workloads(data_dir: Path) -> list[Object]:
     """Return the cluster's objects that can name an image, or exit."""
     from kubus.api.errors import ApiError
     from kubus.bus.errors import BusError
     from kubus.cli.running_cluster import run_with_api_client
     from kubus.images.prune_command import list_workloads
 
-    async def fetch(api: "ApiClient") -> "list[Object]":
+    async def fetch(api: ApiClient) -> list[Object]:
         try:
             return await list_workloads(api)
         except (ApiError, BusError) as error:
@@ -131,7 +131,7 @@ def _find_needed(data_dir: Path, file: Path | None, ignore_history: bool) -> dic
         return fail(f"{file} is not a JSON List of workloads ({error!r}). {_workloads_advice()}")
 
 
-def _print_decision(decision: "Decision", dry_run: bool) -> None:
+def _print_decision(decision: Decision, dry_run: bool) -> None:
     names = ", ".join(decision.names) or decision.image.id[:19]
     if decision.reason_to_keep:
         echo(f"{decision.node}  kept {names}: {decision.reason_to_keep}", err=True)

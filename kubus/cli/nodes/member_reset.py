@@ -46,7 +46,7 @@ def command(data_dir: Path, yes: bool) -> None:
             fail(f"the reset did not finish: {error}. Fix the cause and run `kubus member reset` again")
 
 
-def _reset_to_single_member(data_dir: Path, config: "ClusterConfig", here: tuple[str, ...], *, yes: bool) -> None:
+def _reset_to_single_member(data_dir: Path, config: ClusterConfig, here: tuple[str, ...], *, yes: bool) -> None:
     from kubus.cluster.control_plane import reset, reset_record
 
     record = reset_record.read(data_dir)
@@ -64,7 +64,7 @@ def _reset_to_single_member(data_dir: Path, config: "ClusterConfig", here: tuple
     _print_next_steps(data_dir, record, config)
 
 
-def _print_next_steps(data_dir: Path, record: "ResetRecord", config: "ClusterConfig") -> None:
+def _print_next_steps(data_dir: Path, record: ResetRecord, config: ClusterConfig) -> None:
     nodes = [name.partition("@")[2] for name in record.lost]
     has_local_members = any(node in config.nodes and node not in record.fenced_nodes for node in nodes)
     echo(f"The reset is complete. The previous data is in {data_dir / record.copy}.")

@@ -6,7 +6,7 @@ import sys
 import time
 from collections.abc import Awaitable, Callable
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 import click
 
@@ -37,8 +37,6 @@ if TYPE_CHECKING:
 NODE_READY_TIMEOUT_S = 60.0  # time allowed for a new node to become Ready
 
 CONTROL_PLANE_LABEL = "node-role.kubernetes.io/control-plane"
-
-Result = TypeVar("Result")
 
 
 @click.group("node")
@@ -276,7 +274,7 @@ def _create_local_node(data_dir: Path, name: str, like: str | None) -> None:
     )
 
 
-def _remove_local_node(data_dir: Path, target: "NodeToRemove") -> None:
+def _remove_local_node(data_dir: Path, target: NodeToRemove) -> None:
     from kubus.api.supervisor_messages import REMOVE_TIMEOUT_S, RemoveNodeRequest
     from kubus.cluster.nodes import machines, removal
 
@@ -293,7 +291,7 @@ def _call_supervisor(data_dir: Path, request: Any, timeout_s: float) -> None:
         blocking.request(supervisor_endpoint(run_dir), request, timeout_s=timeout_s)
 
 
-def _warn_about_local_volumes(data_dir: Path, target: "NodeToRemove", *, is_local: bool, yes: bool) -> None:
+def _warn_about_local_volumes(data_dir: Path, target: NodeToRemove, *, is_local: bool, yes: bool) -> None:
     """Print what happens to the volumes of a node that is removed. On a terminal, confirm before they are deleted."""
     from kubus.api.objects.node_volumes import describe
     from kubus.cluster.purge.data_files import is_deleted_with_node
@@ -327,7 +325,7 @@ def _is_control_plane_node(data_dir: Path, name: str) -> bool:
     return node is not None and not MASTER_ROLES.isdisjoint(node.roles)
 
 
-def _remove_control_plane_node(data_dir: Path, target: "NodeToRemove", *, force: bool, timeout_s: float) -> None:
+def _remove_control_plane_node(data_dir: Path, target: NodeToRemove, *, force: bool, timeout_s: float) -> None:
     from kubus.cli.nodes import control_plane
 
     control_plane.check_removal(data_dir, target.name)
@@ -456,7 +454,7 @@ def _build_node_row(node: dict[str, Any], pods: list[dict[str, Any]]) -> dict[st
     return {"name": metadata["name"], "status": status, "pool": pool, "pods": count}
 
 
-def _run_with_api_client(data_dir: Path, work: Callable[[Any], Awaitable[Result]]) -> Result:
+def _run_with_api_client[Result](data_dir: Path, work: Callable[[Any], Awaitable[Result]]) -> Result:
     """Call `work` with a Kubernetes API client and return its result, or exit with its error."""
     from kubus.cli.running_cluster import run_with_api_client
     from kubus.cluster.nodes.node_drain import DrainError

@@ -122,7 +122,7 @@ def convert(name: str, config: str, image: str, overrides: Sequence[str]) -> Non
     echo_data(dump_yaml(_translate(name, config, image, overrides).settings), nl=False)
 
 
-def _translate(name: str, config: str, image: str, overrides: Sequence[str]) -> "Translation":
+def _translate(name: str, config: str, image: str, overrides: Sequence[str]) -> Translation:
     from kubus.kind import schema, translation
     from kubus.runtime.config import ConfigError
     from kubus.runtime.user_files.files import MAX_SETTINGS_BYTES, UserFileError, read_bytes

@@ -73,7 +73,7 @@ def create_cluster(
             if not has_started:
                 raise KindError(f"its files are in {data_dir}" if retain else "use --retain to keep its logs")
             export_kubeconfig(name, output)
-        except (KindError, KeyboardInterrupt):
+        except KindError, KeyboardInterrupt:
             if not retain:
                 delete_cluster(name, "")
             raise

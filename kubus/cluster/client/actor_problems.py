@@ -92,7 +92,7 @@ def _last_records(data_dir: Path, actor: ChildStatus) -> Iterator[dict[str, Any]
     for line in lines:
         try:
             record = json.loads(line)
-        except (ValueError, RecursionError):  # an actor may also print plain text
+        except ValueError, RecursionError:  # an actor may also print plain text
             continue
         if isinstance(record, dict):
             yield record

@@ -6,8 +6,6 @@ Any user who can open the data directory can call and kill every actor. In a mul
 of a control-plane machine has the keys to reach the actors on all machines.
 """
 
-from __future__ import annotations
-
 import asyncio
 import copy
 import datetime
@@ -19,7 +17,7 @@ from collections.abc import AsyncGenerator, Awaitable, Callable, Coroutine, Iter
 from contextlib import ExitStack, aclosing, closing, contextmanager
 from functools import wraps
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, Self, TypeVar, cast
+from typing import TYPE_CHECKING, Any, Concatenate, Self, TypeVar, cast
 
 from kubus.api.supervisor_messages import ADVANCE_TIMEOUT_S, BAD_ADVANCE, NOT_QUIET
 from kubus.bus.address import SOCKET_NAMES, Directory, role_of
@@ -52,7 +50,6 @@ from kubus.runtime.system.ownership import is_data_dir
 if TYPE_CHECKING:
     from kubus.cluster.history.revisions import History
 
-Parameters = ParamSpec("Parameters")
 Result = TypeVar("Result")
 
 EXPLANATION_TIMEOUT_S = 2.0  # for the status after a failure; without it, the error only names the actor
@@ -60,10 +57,8 @@ EXPLANATION_TIMEOUT_S = 2.0  # for the status after a failure; without it, the e
 CANCELLATION_DELAY_S = 1.0
 CONNECTION_ERRORS = (Unavailable, DeadlineExceeded, StreamLost)
 
-Method = TypeVar("Method", bound=Callable[..., Awaitable[object]])
 
-
-def operation(method: Method) -> Method:
+def operation[Method: Callable[..., Awaitable[object]]](method: Method) -> Method:
     """Make a method of a connection keep the limit of its keyword `timeout_s`, and explain the failures of the bus."""
 
     @wraps(method)
@@ -421,7 +416,7 @@ def open_run_dir(data_dir: Path) -> Iterator[Path]:
     raise NotRunning(address_cluster(message, data_dir))
 
 
-def blocking(
+def blocking[**Parameters, Result](
     method: Callable[Concatenate[Any, Parameters], Coroutine[Any, Any, Result]],
 ) -> Callable[Concatenate[Cluster, Parameters], Result]:
     """Return a method of `Cluster` with the parameters, result and docstring of a coroutine of its connection."""
@@ -434,7 +429,7 @@ def blocking(
     return run
 
 
-def blocking_iterator(
+def blocking_iterator[**Parameters, Result](
     method: Callable[Concatenate[Any, Parameters], AsyncGenerator[Result] | Awaitable[AsyncGenerator[Result]]],
 ) -> Callable[Concatenate[Cluster, Parameters], Iterator[Result]]:
     """Like `blocking`, for a method that returns an asynchronous generator. If that can be awaited, it starts now."""
@@ -531,7 +526,7 @@ def default_sender_name() -> str:
     try:
         with fork_lock:  # this imports `pwd`
             user = getpass.getuser()
-    except (KeyError, OSError):
+    except KeyError, OSError:
         user = "unknown"
     return f"cli@{user}-{socket.gethostname()}"
 

@@ -12,7 +12,7 @@ import sys
 import threading
 from collections.abc import AsyncGenerator, Awaitable, Callable, Generator, Iterator
 from contextlib import contextmanager
-from typing import Generic, Protocol, Self, TypeVar, cast
+from typing import Protocol, Self, TypeVar, cast
 
 from kubus.bus.blocking import BlockingClient
 from kubus.bus.client import Client
@@ -25,7 +25,6 @@ class Connection(Protocol):
     def _connect_again(self) -> Self: ...
 
 
-ConnectionT = TypeVar("ConnectionT", bound=Connection)
 Result = TypeVar("Result")
 
 
@@ -34,7 +33,7 @@ def _create_loop() -> asyncio.AbstractEventLoop:
     return asyncio.SelectorEventLoop(selectors.PollSelector() if hasattr(selectors, "EpollSelector") else None)
 
 
-class _Worker(Generic[ConnectionT]):
+class _Worker[ConnectionT: Connection]:
     """A connection and its event loop. Only the process that created them may use or close them."""
 
     def __init__(self, connection: ConnectionT) -> None:
@@ -87,7 +86,7 @@ class _Worker(Generic[ConnectionT]):
             raise RuntimeError(CLOSED_MESSAGE)
 
 
-class ConnectionPool(Generic[ConnectionT]):
+class ConnectionPool[ConnectionT: Connection]:
     """It takes no lock, which a fork could copy while it is held, and relies on atomic list operations instead."""
 
     def __init__(self, first: ConnectionT) -> None:

@@ -5,11 +5,8 @@ import math
 from collections.abc import AsyncGenerator, Iterator
 from contextlib import aclosing, contextmanager
 from contextvars import ContextVar
-from typing import TypeVar
 
 from kubus.errors import KubusTimeoutError
-
-Item = TypeVar("Item")
 
 _deadline_s: ContextVar[float | None] = ContextVar("deadline_s", default=None)
 
@@ -41,7 +38,9 @@ def step_timeout_s(limit_s: float) -> float:
     return min(limit_s, time_left_s(math.inf) / 2)
 
 
-async def with_deadline(items: AsyncGenerator[Item], deadline_s: float | None, message: str) -> AsyncGenerator[Item]:
+async def with_deadline[Item](
+    items: AsyncGenerator[Item], deadline_s: float | None, message: str
+) -> AsyncGenerator[Item]:
     """Raise TimeoutError at the deadline. If the items just ended, a loop that searches them would seem to succeed."""
     async with aclosing(items):
         while True:

@@ -119,5 +119,5 @@ def read_raft_group(data_dir: Path, name: str) -> group.Group | None:
         return msgspec.json.decode(
             (data_dir / "actors" / name / group.FILE_NAME).read_bytes(), type=prepared(group.Group)
         )
-    except (FileNotFoundError, msgspec.DecodeError):
+    except FileNotFoundError, msgspec.DecodeError:
         return None

@@ -47,5 +47,5 @@ class LeaseReleaser:
                 if await release_dead_holder(self._api, lease, name, lambda: not self._pid_of(name)):
                     self._report(f"{name} has exited; its leader Lease was released")
                 return
-            except (ApiError, BusError):
+            except ApiError, BusError:
                 await asyncio.sleep(RETRY_DELAY_S)

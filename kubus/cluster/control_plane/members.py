@@ -140,7 +140,7 @@ async def add_member(client: Client, members: Mapping[str, str], name: str, *, w
                 within_s=left_s,
                 response_timeout_s=max(left_s, ATTEMPT_TIMEOUT_S),
             )
-        except (Unavailable, DeadlineExceeded):
+        except Unavailable, DeadlineExceeded:
             if loop.time() > deadline:
                 raise
             await asyncio.sleep(RETRY_DELAY_S)

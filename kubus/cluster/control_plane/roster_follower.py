@@ -107,7 +107,7 @@ class RosterFollower:
                             client, endpoints, self._with_own_nodes, within_s=LEADER_TIMEOUT_S
                         )
                     )
-                except (BusError, NoLeaderError):  # there is no quorum yet, or the leader runs an earlier release
+                except BusError, NoLeaderError:  # there is no quorum yet, or the leader runs an earlier release
                     return False
         return True
 

@@ -50,7 +50,7 @@ def read_copy(data_dir: Path) -> StoredRoster:
     try:
         stored: StoredRoster = decode((data_dir / ROSTER_COPY.pattern).read_bytes(), StoredRoster)
         decode_roster(stored.data)
-    except (FileNotFoundError, ProtocolViolation, ValueError):
+    except FileNotFoundError, ProtocolViolation, ValueError:
         return StoredRoster()
     return stored
 

@@ -75,7 +75,7 @@ class Issuer:
     def _has_issued_certificate(self, pem: bytes) -> bool:
         try:
             x509.load_pem_x509_certificate(pem).verify_directly_issued_by(self._ca)
-        except (InvalidSignature, UnsupportedAlgorithm, x509.InvalidVersion, ValueError, TypeError):
+        except InvalidSignature, UnsupportedAlgorithm, x509.InvalidVersion, ValueError, TypeError:
             return False
         return True
 

@@ -17,7 +17,7 @@ def is_abandoned(data_dir: Path) -> bool:
     marker = data_dir / FORK_IN_PROGRESS_DIR
     try:
         descriptor = os.open(marker, os.O_RDONLY | os.O_DIRECTORY)
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return False
     try:
         fcntl.flock(descriptor, fcntl.LOCK_SH | fcntl.LOCK_NB)

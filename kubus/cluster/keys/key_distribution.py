@@ -31,7 +31,7 @@ async def endpoints_with_joined_nodes(api: ApiClient, config: ClusterConfig) -> 
     try:
         async with asyncio.timeout(REPLY_TIMEOUT_S):
             found = await api.list("secrets", joined_nodes.NAMESPACE, field_selector=f"type={joined_nodes.TYPE}")
-    except (ApiError, BusError, TimeoutError):
+    except ApiError, BusError, TimeoutError:
         return endpoints
     for secret in found["items"]:
         known = joined_nodes.node_from_secret(secret)

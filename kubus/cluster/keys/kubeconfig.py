@@ -162,7 +162,7 @@ def _merge_user_additions(target: Path, content: str) -> str:
     try:
         before = decode_text(existing, target)
         return content if kubeconfig_merge.is_generated_by_kubus(before) else kubeconfig_merge.merge(before, content)
-    except (kubeconfig_merge.MergeError, UserFileError):
+    except kubeconfig_merge.MergeError, UserFileError:
         write_if_changed(
             target.with_name(ADMIN_DIRECTORY) / f"kubeconfig.saved-{zlib.crc32(existing):08x}", existing, FILE_MODE
         )

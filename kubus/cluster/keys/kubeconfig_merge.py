@@ -195,14 +195,14 @@ def _is_valid_entry(entry: Any, field: str) -> bool:
 def _certificate(field: str, entry: dict[str, Any]) -> bytes:
     try:
         return base64.b64decode(entry[field][CERTIFICATE_FIELDS[field]])
-    except (LookupError, TypeError, ValueError):
+    except LookupError, TypeError, ValueError:
         return b""
 
 
 def _has_kubus_certificate(field: str, entry: dict[str, Any]) -> bool:
     try:
         return ISSUER in base64.b64decode(_certificate(field, entry).split(b"-----")[2])
-    except (LookupError, TypeError, ValueError):
+    except LookupError, TypeError, ValueError:
         return False
 
 

@@ -213,7 +213,7 @@ def _ensure_leaf_certificate(ca: _Issuer, name: str, subject: x509.Name, hosts: 
 def _certificate_matches(certificate: x509.Certificate, ca: _Issuer, hosts: ServerNames) -> bool:
     try:
         certificate.verify_directly_issued_by(ca.certificate)
-    except (InvalidSignature, ValueError, TypeError):
+    except InvalidSignature, ValueError, TypeError:
         return False
     try:
         extension = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName)

@@ -18,7 +18,7 @@ ROTATION_AGE = datetime.timedelta(days=365)
 WARNING_AGE = datetime.timedelta(days=395)  # allows a month, because rotation needs all API servers
 
 
-async def rotate_signing_key(key_client: "KeyChangeClient") -> None:
+async def rotate_signing_key(key_client: KeyChangeClient) -> None:
     """Switch all API servers to a new ServiceAccount token signing key. Raises KeyChangeError or OSError."""
     # Imported lazily, because `kubus status` needs only the key's age.
     from cryptography.hazmat.primitives.asymmetric import ec

@@ -177,7 +177,7 @@ def cluster_lock(
 
 
 async def _renew_until_finished(
-    lease: AdminLease, finished: "asyncio.Future[None]", report: Callable[[str], None], on_lost: Callable[[], None]
+    lease: AdminLease, finished: asyncio.Future[None], report: Callable[[str], None], on_lost: Callable[[], None]
 ) -> None:
     """Renew the administrative lock's Lease until the command has finished, and then release the Lease."""
     while True:

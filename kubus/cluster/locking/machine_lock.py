@@ -72,7 +72,7 @@ def _acquire_flock(data_dir: Path, report: Callable[[str], None]) -> int | None:
         try:
             # Opened on every attempt, because the holder may purge or move the directory.
             descriptor = os.open(data_dir, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
-        except (FileNotFoundError, NotADirectoryError):
+        except FileNotFoundError, NotADirectoryError:
             return None
         except OSError as error:
             raise LockError(f"cannot lock the data directory {data_dir}: {error.strerror}") from error

@@ -196,7 +196,7 @@ def _is_package_available(package: str) -> bool:
         response = subprocess.run(
             ["apt-cache", "-q", "show", package], capture_output=True, timeout=PACKAGE_LOOKUP_TIMEOUT_S
         )
-    except (OSError, subprocess.TimeoutExpired):
+    except OSError, subprocess.TimeoutExpired:
         return False
     return b"Package:" in response.stdout  # the exit status is 0 for a virtual package too
 

@@ -54,7 +54,7 @@ def installed_minor_version() -> int | None:
         result = subprocess.run(
             [path, *VERSION_COMMAND], capture_output=True, text=True, timeout=VERSION_TIMEOUT_S, check=False
         )
-    except (OSError, subprocess.TimeoutExpired):
+    except OSError, subprocess.TimeoutExpired:
         return None
     return minor_version(result.stdout)
 

@@ -177,7 +177,7 @@ def _command_output(*command: str) -> str:
         response = subprocess.run(
             [program, *command[1:]], capture_output=True, text=True, timeout=PROGRAM_TIMEOUT_S, check=False
         )
-    except (OSError, subprocess.TimeoutExpired):
+    except OSError, subprocess.TimeoutExpired:
         return ""  # a separate check reports whether the program exists
     return response.stdout
 

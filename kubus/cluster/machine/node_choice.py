@@ -51,7 +51,7 @@ def preferred_provider() -> str:
 
 def choose_nodes(
     nodes: str,
-    config: "ClusterConfig | None",
+    config: ClusterConfig | None,
     data_dir: Path = Path(os.devnull),
     *,
     docker_obstacle: str = "",
@@ -90,7 +90,7 @@ def choose_nodes(
     raise NodesUnavailableError(", and ".join(obstacles), status)
 
 
-def _check_docker(config: "ClusterConfig | None", data_dir: Path) -> tuple[str, int]:
+def _check_docker(config: ClusterConfig | None, data_dir: Path) -> tuple[str, int]:
     from kubus.cluster.provider import daemon, docker, layout
 
     try:

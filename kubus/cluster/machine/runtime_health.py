@@ -50,7 +50,7 @@ async def _check_shim(paths: ContainerdPaths, sandbox_id: str, pid: int) -> str:
             # The socket can be in the mount namespace of a node or of a rootless cluster.
             with _connect(f"/proc/{pid}/root{shim_socket(paths.socket, sandbox_id)}") as connection:
                 fault = await why_unresponsive(connection, SHIM_REQUEST, pid)
-    except (OSError, ValueError):  # the sandbox is being created or removed, or this user cannot reach its socket
+    except OSError, ValueError:  # the sandbox is being created or removed, or this user cannot reach its socket
         return ""
     pod = "/".join(annotations.get(f"io.kubernetes.cri.sandbox-{key}", "?") for key in ("namespace", "name"))
     return fault and f"node {paths.node}: the containerd shim of Pod {pod} {fault}"

@@ -93,7 +93,7 @@ def _state_of(path: str) -> str | None:
         status = os.lstat(path)
         if stat.S_ISLNK(status.st_mode):
             return f"link {os.readlink(path)}"
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return None
     except OSError:
         return "unreadable"
@@ -105,5 +105,5 @@ def _state_of(path: str) -> str | None:
 def _read_record(root: Path) -> Mapping[str, str]:
     try:
         return msgspec.json.decode(layout_record(root).read_bytes(), type=dict[str, str])
-    except (OSError, msgspec.DecodeError):
+    except OSError, msgspec.DecodeError:
         return {}

@@ -202,7 +202,7 @@ def _command_fails(program: str, *words: str) -> bool:
     return _run_unchecked(program, words).returncode != 0
 
 
-def _run_unchecked(program: str, words: Sequence[str], text: str = "") -> "subprocess.CompletedProcess[str]":
+def _run_unchecked(program: str, words: Sequence[str], text: str = "") -> subprocess.CompletedProcess[str]:
     path = find_program(program)
     if path is None:
         raise NodeNetworkError(f"{program} is not installed")

@@ -11,7 +11,6 @@ import socket
 from collections.abc import Awaitable, Callable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
-from typing import TypeVar
 
 from kubus.api.addresses import NAME_SERVER_PORT
 from kubus.api.machine.resolver import loopback_name_servers
@@ -23,8 +22,6 @@ SYNC_INTERVAL_S = 1.0  # until a new node or a changed resolv.conf gets its rela
 QUERY_TIMEOUT_S = 10.0  # twice the default timeout of a resolver
 MAX_PENDING_QUERIES = 256  # for each protocol and node; each pending query holds a socket
 MAX_MESSAGE_BYTES = 65535
-
-T = TypeVar("T")
 
 
 async def relay_to_host_resolver(networks: Callable[[], NodeNetworks | None], log: Callable[[str, str], None]) -> None:
@@ -74,7 +71,7 @@ def _create_socket(server: str, kind: int) -> socket.socket:
     return open_nonblocking(socket.AF_INET6 if ":" in server else socket.AF_INET, kind)
 
 
-async def _with_timeout(operation: Awaitable[T]) -> T:
+async def _with_timeout[T](operation: Awaitable[T]) -> T:
     async with asyncio.timeout(QUERY_TIMEOUT_S):
         return await operation
 

@@ -135,7 +135,7 @@ class LocalNodeManager:
         await result_of(task)
         return Empty()
 
-    def _on_change_done(self, name: str, task: "asyncio.Task[None]") -> None:
+    def _on_change_done(self, name: str, task: asyncio.Task[None]) -> None:
         self._tasks.discard(task)
         if not task.cancelled() and (error := task.exception()) is not None:
             self._supervisor.log_event("nodes", f"could not add or remove {name}: {error}")

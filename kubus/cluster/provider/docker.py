@@ -110,5 +110,5 @@ def mtu_options() -> list[str]:
 def _document(verb: str) -> dict[str, Any]:
     try:
         return dict(json.loads(run(verb, "--format", "{{json .}}", timeout_s=DAEMON_TIMEOUT_S) or "{}"))
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         raise ProviderError(f"`docker {verb}` did not print JSON") from None

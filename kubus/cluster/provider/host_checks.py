@@ -73,7 +73,7 @@ def _is_firewalld_running() -> bool:
 def _read(path: Path) -> str:
     try:
         return path.read_text(errors="replace")
-    except (FileNotFoundError, PermissionError):
+    except FileNotFoundError, PermissionError:
         return ""
 
 

@@ -98,7 +98,7 @@ def _check_has_no_cluster(data_dir: Path) -> None:
 
 
 @contextlib.contextmanager
-def locked(data_dir: Path, report: Reporter) -> Iterator["Cluster"]:
+def locked(data_dir: Path, report: Reporter) -> Iterator[Cluster]:
     with machine_lock(data_dir, report) as lock:
         recorded = record.load(data_dir)
         assert lock is not None, "the directory exists, and this process had not locked it"
@@ -554,13 +554,13 @@ class Cluster:
         kubeconfig.write(self._data_dir, config)
 
 
-def _start_in(container: str, *words: str, variables: Mapping[str, str] | None = None) -> "subprocess.Popen[bytes]":
+def _start_in(container: str, *words: str, variables: Mapping[str, str] | None = None) -> subprocess.Popen[bytes]:
     pipe, variables = subprocess.PIPE, variables or {}
     command = docker.command("exec", "--interactive", *(f"--env={name}" for name in variables), container, *words)
     return subprocess.Popen(command, env={**os.environ, **variables}, stdin=pipe, stdout=pipe, stderr=pipe)
 
 
-def _finish(client: "subprocess.Popen[bytes]", stdin: bytes = b"") -> bytes:
+def _finish(client: subprocess.Popen[bytes], stdin: bytes = b"") -> bytes:
     """Return a command's output. The error of a failure has its messages and its exit status."""
     output, errors = client.communicate(stdin)
     if client.returncode:

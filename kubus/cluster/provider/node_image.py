@@ -107,7 +107,7 @@ def is_export(path: Path) -> bool:
         with tarfile.open(path) as archive:
             (image,) = json.load(archive.extractfile("manifest.json") or io.BytesIO())
             return str(image["RepoTags"][0]).startswith(f"{IMAGE_REPOSITORY}:")
-    except (tarfile.TarError, LookupError, TypeError, ValueError):
+    except tarfile.TarError, LookupError, TypeError, ValueError:
         return False
 
 

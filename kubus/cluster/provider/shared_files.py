@@ -132,7 +132,7 @@ class SharedFiles:
     def _names_in_node(self, directory: Path) -> list[str]:
         try:
             return sorted(os.listdir(self._trees.in_node(directory)))
-        except (FileNotFoundError, NotADirectoryError):  # a Pod has just removed it
+        except FileNotFoundError, NotADirectoryError:  # a Pod has just removed it
             return []
 
     def _is_common_directory(self, path: Path) -> bool:

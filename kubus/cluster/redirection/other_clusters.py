@@ -111,7 +111,7 @@ def _read(path: Path) -> dict[str, Any] | None:
 
     try:
         return parse_kubeconfig(path.read_text(encoding="utf-8-sig"))
-    except (MergeError, UnicodeError):
+    except MergeError, UnicodeError:
         return None
 
 

@@ -113,7 +113,7 @@ def find_running(data_dir: Path) -> Namespaces | None:
 def _read_namespaces_file(data_dir: Path) -> Namespaces | None:
     try:
         return msgspec.json.decode((data_dir / ROOTLESS_DIR / RECORD_FILE).read_bytes(), type=prepared(Namespaces))
-    except (FileNotFoundError, NotADirectoryError, PermissionError, msgspec.DecodeError):
+    except FileNotFoundError, NotADirectoryError, PermissionError, msgspec.DecodeError:
         return None
 
 

@@ -51,7 +51,7 @@ class SteppedCluster(NamedTuple):
     is_stopped_by_command: Callable[[str], bool] = lambda actor: False
 
     @classmethod
-    def of_supervisor(cls, supervisor: Supervisor, node_grace_s: float = math.inf) -> "SteppedCluster":
+    def of_supervisor(cls, supervisor: Supervisor, node_grace_s: float = math.inf) -> SteppedCluster:
         def list_actors() -> tuple[dict[str, int], dict[str, str]]:
             children = {name: child for name, child in supervisor.core.children.items() if child.health != "stopped"}
             running = {name: child.pid for name, child in children.items() if child.health in ("serving", "unhealthy")}
@@ -83,7 +83,7 @@ class TimeStepper:
         self._leaders: list[str] = []  # according to the last reports
         self._is_kubelet_cut_off = False
 
-    async def run(self) -> AsyncGenerator[TimeProgress, None]:
+    async def run(self) -> AsyncGenerator[TimeProgress]:
         """Yield the progress after each step. Raises RemoteError if the cluster does not become quiet in time."""
         if self._offset_s + self._seconds > cluster_time.MAX_OFFSET_S:
             raise RemoteError("a cluster's time can be advanced by at most 100 years in total", kind=BAD_ADVANCE)

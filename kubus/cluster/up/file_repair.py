@@ -73,7 +73,7 @@ class FileRepair:
         self._sockets: dict[str, list[str]] = {}  # by process
         self._error = ""
 
-    async def run(self, readiness: "asyncio.Task[None]") -> None:
+    async def run(self, readiness: asyncio.Task[None]) -> None:
         """Check and repair the files, from the end of the start until canceled."""
         await asyncio.wait([readiness])
         while True:

@@ -101,7 +101,7 @@ async def _is_voting_member(client: Client, endpoints: dict[str, str], name: str
             )
             if leader.cluster_id != status.cluster_id:
                 return False  # it is about to learn of a reset, and then stops its machine with the right advice
-    except (BusError, members.NoLeaderError):
+    except BusError, members.NoLeaderError:
         return False
     if all(member.name != name for member in group.members):
         raise NotReadyError(f"{name} is not a member of the datastore; add it with `kubus member add {name}`")

@@ -89,7 +89,7 @@ def requested_config_if_readable(data_dir: Path) -> ClusterConfig | None:
     try:
         path = last_config_path(data_dir)
         return msgspec.json.decode(path.read_bytes(), type=prepared(ClusterConfig)) if path is not None else None
-    except (PermissionError, msgspec.MsgspecError):
+    except PermissionError, msgspec.MsgspecError:
         return None
 
 

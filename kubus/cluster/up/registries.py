@@ -55,7 +55,9 @@ def _check_url(loaded: LoadedConfig[ClusterConfig], place: list[Key], url: str, 
         raise loaded.error(place, f"expected an HTTP or HTTPS URL, such as {example}")
 
 
-def _check_set_together(loaded: LoadedConfig[ClusterConfig], place: list[Key], section: Section, *keys: str) -> None:
+def _check_set_together[Section: (RegistryConfig, RegistryProxyConfig)](
+    loaded: LoadedConfig[ClusterConfig], place: list[Key], section: Section, *keys: str
+) -> None:
     if len({bool(getattr(section, key)) for key in keys}) > 1:
         raise loaded.error(place, f"{' and '.join(keys)} must be set together")
 
@@ -110,7 +112,7 @@ def _read_file(key: str, path: str, data_dir: Path, report: Callable[[str], None
     except FileNotFoundError as error:
         try:
             content = registries.read_stored_files(data_dir)[path]
-        except (KeyError, msgspec.DecodeError):
+        except KeyError, msgspec.DecodeError:
             raise ConfigError(f"{key}: {path} does not exist") from error
         report(f"{path} does not exist on this machine; using the copy in the data directory.")
     except OSError as error:

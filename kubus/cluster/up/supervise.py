@@ -219,7 +219,7 @@ async def _relay_to_host_resolver(nodes: LocalNodeManager, supervisor: Superviso
 
 
 async def _maintain_rootless_network(
-    supervisor: Supervisor, observer: "_StartupObserver", report: ProgressReport
+    supervisor: Supervisor, observer: _StartupObserver, report: ProgressReport
 ) -> None:
     """Keep the host's loopback ports reachable, and stop the cluster if RootlessKit exits."""
     from kubus.cluster.rootless import host_loopback, namespaces, ports
@@ -244,7 +244,7 @@ async def _check_rootless_health(supervisor: Supervisor) -> None:
 
 
 async def _take_snapshots(
-    config: ClusterConfig, readiness: "asyncio.Task[None]", supervisor: Supervisor, report: ProgressReport
+    config: ClusterConfig, readiness: asyncio.Task[None], supervisor: Supervisor, report: ProgressReport
 ) -> None:
     from kubus.cluster.backup import schedule, scheduler
 
@@ -259,7 +259,7 @@ async def _take_snapshots(
 
 
 def _enable_lease_release(
-    config: ClusterConfig, client: Client, supervisor: Supervisor, observer: "_StartupObserver", report: ProgressReport
+    config: ClusterConfig, client: Client, supervisor: Supervisor, observer: _StartupObserver, report: ProgressReport
 ) -> None:
     if len(nodes_of_role(config, "scheduler")) < 2 and len(nodes_of_role(config, "controller-manager")) < 2:
         return
@@ -277,9 +277,9 @@ def _create_roster_follower(
     client: Client,
     supervisor: Supervisor,
     nodes: LocalNodeManager,
-    observer: "_StartupObserver",
+    observer: _StartupObserver,
     report: ProgressReport,
-) -> "RosterFollower | None":
+) -> RosterFollower | None:
     if not has_roster(nodes.config):
         return None
     from kubus.cluster.control_plane.roster_follower import RosterFollower
@@ -292,7 +292,7 @@ def _create_roster_follower(
 
 
 def _stop_if_member_excluded(
-    up_options: UpOptions, supervisor: Supervisor, observer: "_StartupObserver", report: ProgressReport, name: str
+    up_options: UpOptions, supervisor: Supervisor, observer: _StartupObserver, report: ProgressReport, name: str
 ) -> None:
     """Stop this machine's components if `kubus member reset` excluded its datastore member, to avoid stale reads."""
     if message := after_reset.excluded_member_message(supervisor.cluster.data_dir, [name]):
@@ -302,7 +302,7 @@ def _stop_if_member_excluded(
 
 
 def _stop_excluded_machine(
-    supervisor: Supervisor, observer: "_StartupObserver", report: ProgressReport, message: str
+    supervisor: Supervisor, observer: _StartupObserver, report: ProgressReport, message: str
 ) -> None:
     if not supervisor.core.stopping:
         observer.status = exits.BAD_CONFIG
@@ -364,7 +364,7 @@ async def _run_readiness_checks(
     observer: _StartupObserver,
     report: ProgressReport,
     nodes: LocalNodeManager,
-    roster: "RosterFollower | None",
+    roster: RosterFollower | None,
 ) -> None:
     config, cluster, directory = up_options.config, supervisor.cluster, supervisor.directory
     with closing(create_bus_client(cluster.data_dir, config, up_options.here, BUS_SENDER_NAME)) as client:
@@ -455,7 +455,7 @@ async def _apply_manifests(
 
 async def _apply_late_manifests(
     paths: list[str],
-    checks: "asyncio.Task[None]",
+    checks: asyncio.Task[None],
     api: ReadinessWaiter,
     observer: _StartupObserver,
     supervisor: Supervisor,
@@ -510,7 +510,7 @@ async def _wait_until_serving(
 
 
 def _on_readiness_done(
-    task: "asyncio.Task[None]", supervisor: Supervisor, report: ProgressReport, observer: _StartupObserver
+    task: asyncio.Task[None], supervisor: Supervisor, report: ProgressReport, observer: _StartupObserver
 ) -> None:
     """Report a failed readiness check, and stop the cluster unless the error is a NotReadyError."""
     if task.cancelled() or (error := task.exception()) is None or observer.status != exits.OK:

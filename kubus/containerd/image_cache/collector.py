@@ -20,7 +20,7 @@ PROGRESS_INTERVAL_S = 1.0  # far below the time for which other pulls wait witho
 class Collector:
     """It is created before containerd's pull starts. Methods raise CacheError, ContainerRuntimeError or OSError."""
 
-    def __init__(self, connection: "Connection", entries: ImageEntries) -> None:
+    def __init__(self, connection: Connection, entries: ImageEntries) -> None:
         self._connection, self._entries, self._begun_ns = connection, entries, time.time_ns()
         self._claims: dict[Blob, Claim] = {}
         self._problem: Exception | None = None

@@ -55,7 +55,7 @@ class _PackedLayer(NamedTuple):
 class Loader:
     """containerd keeps what was loaded until the end of the loader's block, and deletes it at once after an error."""
 
-    def __init__(self, connection: "Connection", entries: ImageEntries, repository: Repository) -> None:
+    def __init__(self, connection: Connection, entries: ImageEntries, repository: Repository) -> None:
         self._connection, self._entries, self._repository = connection, entries, repository
         self._has_lease, self._upload_slots = False, asyncio.Semaphore(PARALLEL_DOWNLOADS)
         source = urlsplit(f"//{full_repository_of(entries.image)}")

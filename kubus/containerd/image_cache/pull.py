@@ -145,7 +145,7 @@ class _Coordinator:
     """
 
     def __init__(
-        self, connection: "Connection", entries: ImageEntries, repository: Repository, pull: _RuntimePull, turn: Claim
+        self, connection: Connection, entries: ImageEntries, repository: Repository, pull: _RuntimePull, turn: Claim
     ) -> None:
         self._connection, self._entries, self._repository = connection, entries, repository
         self._pull, self._turn = pull, turn

@@ -106,7 +106,7 @@ class Repository:
         for session in (each for each in self._sessions if capability in each.endpoint.capabilities):
             try:
                 return session.request(method, path, headers, read_bytes)
-            except (TimeoutError, ssl.SSLError):
+            except TimeoutError, ssl.SSLError:
                 raise  # containerd may succeed with this mirror, and would then not contact the next server
             except (OSError, RefusedError) as error:
                 problems.append(f"{session.endpoint.url}: {error}")

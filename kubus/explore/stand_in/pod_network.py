@@ -69,7 +69,7 @@ class PodNetwork:
                     return Target(*Normalizer().identity(resource, obj), port)
         return None
 
-    def destinations(self, address: str, port: int) -> list[tuple["Pod", int]]:
+    def destinations(self, address: str, port: int) -> list[tuple[Pod, int]]:
         pods = cast("list[Pod]", self._objects("pods"))
         return find_destinations(address, port, pods, self._objects("services"), self._objects(SLICES))
 
@@ -112,8 +112,8 @@ def lookup_attempts(records: ClusterRecords, name: str, search: Sequence[str]) -
 
 
 def find_destinations(
-    address: str, port: int, pods: Iterable["Pod"], services: Iterable[Object], slices: Sequence[Object]
-) -> list[tuple["Pod", int]]:
+    address: str, port: int, pods: Iterable[Pod], services: Iterable[Object], slices: Sequence[Object]
+) -> list[tuple[Pod, int]]:
     """Return the running Pods to which a TCP connection can lead, by name, each with its own port."""
     ports_by_address = {address: port}
     for service in services:

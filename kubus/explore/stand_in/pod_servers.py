@@ -38,7 +38,7 @@ START_TIMEOUT_S = 60.0  # until a server listens; allows for a JVM on a busy mac
 class _Process:
     """The server of one port of one Pod."""
 
-    def __init__(self, server: Server, pod: "Pod", directory: Path, launch: Launch) -> None:
+    def __init__(self, server: Server, pod: Pod, directory: Path, launch: Launch) -> None:
         metadata = pod["metadata"]
         self.subject = f"the server `{server.run}` of Pod {key_of(pod)}"
         self.has_listened = False
@@ -148,7 +148,7 @@ class PodServers:
             unused = [server for server in self._servers if server not in self._used]
         return [f"The operator did not connect to port {server.port} of a Pod `{server.pod}`." for server in unused]
 
-    def _process_of(self, server: Server, pod: "Pod") -> _Process:
+    def _process_of(self, server: Server, pod: Pod) -> _Process:
         with self._lock:
             if not self._is_open:
                 raise ConnectionRefusedError("the run has ended")

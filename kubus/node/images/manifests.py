@@ -4,7 +4,6 @@ import hashlib
 import platform
 from collections.abc import Iterable
 from dataclasses import dataclass
-from typing import TypeVar
 
 import msgspec
 
@@ -21,8 +20,6 @@ TAG_ANNOTATION = "org.opencontainers.image.ref.name"  # some tools write the who
 _ARM_32 = ("arm/v7", "arm/v6", "arm/v5")
 _RUNNABLE_PLATFORMS = {"amd64": ("amd64", "386"), "arm64": ("arm64", "arm/v8", *_ARM_32), "arm": _ARM_32}
 _PLATFORM_ALIASES = {"amd64/v1": "amd64", "arm64/v8": "arm64", "arm64/v8.0": "arm64", "arm": "arm/v7", "i386": "386"}
-
-T = TypeVar("T")
 
 
 class Platform(msgspec.Struct):
@@ -99,7 +96,7 @@ def choose_manifest(entries: Iterable[Descriptor]) -> Descriptor | None:
     return min(ranked, key=lambda pair: pair[0])[1] if ranked else None
 
 
-def decode_document(content: bytes, schema: type[T], owner: str, name: str) -> T:
+def decode_document[T](content: bytes, schema: type[T], owner: str, name: str) -> T:
     """Decode the document `name` of an archive or image. Raises ArchiveError."""
     try:
         return msgspec.json.decode(content, type=prepared(schema))

@@ -32,7 +32,7 @@ def credentials_for_image(reference: str, secrets: Iterable[Mapping[str, Any]]) 
                 (_normalize_server(server), _parse_auth(secret, entry))
                 for server, entry in _credentials_by_server(secret).items()
             ]
-        except (ValueError, AttributeError, TypeError, binascii.Error):
+        except ValueError, AttributeError, TypeError, binascii.Error:
             continue
         found += [(where, auth) for where, auth in entries if _server_matches_image(where, image)]
     # As in Kubernetes, reverse lexical order puts longer paths first, and letters before wildcards.

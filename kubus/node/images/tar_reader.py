@@ -9,19 +9,14 @@ import gzip
 import lzma
 import posixpath
 import re
-import sys
 import tarfile
 import zlib
 from collections.abc import Iterator
+from compression import zstd
 from contextlib import contextmanager
 from typing import IO, Any
 
 from kubus.node.images.archive import ArchiveError
-
-if sys.version_info >= (3, 14):
-    from compression import zstd
-else:
-    from backports import zstd
 
 CHUNK_BYTES = 1024 * 1024  # also the largest extended header, as in Go's archive/tar
 MAX_UID_OR_GID = 2**32 - 1  # of a user or a group

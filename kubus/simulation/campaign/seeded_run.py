@@ -99,13 +99,13 @@ def run_seed(options: RunOptions, seed: int, on_progress: ProgressListener = lam
         )
 
 
-def _create_run(cluster: InProcessCluster, options: RunOptions) -> "_Run | LivenessRun | MembershipRun":
+def _create_run(cluster: InProcessCluster, options: RunOptions) -> _Run | LivenessRun | MembershipRun:
     if options.changes_members:
         return MembershipRun(cluster, options)
     return LivenessRun(cluster, options) if options.is_liveness else _Run(cluster, options)
 
 
-def _find_violation(run: "_Run | LivenessRun | MembershipRun") -> Violation | None:
+def _find_violation(run: _Run | LivenessRun | MembershipRun) -> Violation | None:
     try:
         run.execute()
     except Violation as violation:

@@ -6,7 +6,7 @@ import signal
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from random import Random
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from kubus.api.errors import none_if_not_found
 from kubus.bus.address import node_of, role_of
@@ -25,8 +25,6 @@ MAX_WRITE_WAIT_S = 3.0
 MAX_REACTION_S = 0.03  # in which the components act on a write, mostly at its beginning
 TORN_WRITE_WAIT_S = 0.5  # after which a machine that has not written loses power anyway
 KUBELET_FAILPOINTS = ("kubelet.sandbox-made", "kubelet.container-made", "kubelet.status-written", "kubelet.pod-ended")
-
-Item = TypeVar("Item")
 
 
 class _Injection(NamedTuple):
@@ -255,7 +253,7 @@ class FaultInjector:
 
 
 @contextlib.contextmanager
-def _included(items: list[Item], item: Item) -> Iterator[None]:
+def _included[Item](items: list[Item], item: Item) -> Iterator[None]:
     items.append(item)
     try:
         yield

@@ -47,7 +47,7 @@ class _Trap:
     kind: MessageKind
     accepts: Callable[[ApiRequest], bool]
     skipped: int
-    caught: "asyncio.Future[HeldWrite]"
+    caught: asyncio.Future[HeldWrite]
 
 
 class SubjectMonitor:

@@ -28,7 +28,7 @@ class Record:
     namespace: str
     name: str
     created_revision: int
-    predecessor: "Record | None"  # the previous object with this name
+    predecessor: Record | None  # the previous object with this name
     last: Object  # the latest version, also after the object's removal
     old: Object | None = None
     new: Object | None = None

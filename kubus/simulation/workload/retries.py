@@ -2,7 +2,7 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable, Coroutine, Iterable
-from typing import Any, TypeVar
+from typing import Any
 
 from kubus.api.errors import ApiError
 from kubus.bus import BusError
@@ -11,15 +11,13 @@ from kubus.simulation.invariants import Violation
 RETRY_PERIOD_S = 0.5
 GIVE_UP_AFTER_S = 300.0  # far longer than a fault and the recovery from it
 
-T = TypeVar("T")
-
 
 def is_transient(error: ApiError | BusError) -> bool:
     """Return whether a fault or a concurrent write can explain an error."""
     return isinstance(error, BusError) or error.code in (409, 429) or error.code >= 500
 
 
-async def retry(purpose: str, attempt: Callable[[], Awaitable[T]]) -> T:
+async def retry[T](purpose: str, attempt: Callable[[], Awaitable[T]]) -> T:
     """Repeat an idempotent operation until it succeeds. Raises Violation if it is rejected or never succeeds."""
     loop = asyncio.get_running_loop()
     deadline_s = loop.time() + GIVE_UP_AFTER_S

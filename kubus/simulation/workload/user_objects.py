@@ -102,7 +102,7 @@ class UserObjects:
         """Return whether an object is not terminating. Applying it reports the errors that this ignores."""
         try:
             obj = (await self._read(content))[1]
-        except (ApiError, BusError, LookupError):
+        except ApiError, BusError, LookupError:
             return True
         return obj is None or not is_terminating(obj)
 

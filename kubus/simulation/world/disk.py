@@ -148,7 +148,7 @@ class SimulatedDisk:
     def size_bytes(self, name: str) -> int:
         return len(self._seen[name].seen)
 
-    def create(self, name: str) -> "SimulatedFile":
+    def create(self, name: str) -> SimulatedFile:
         self._crash_if_due()
         inode = self._seen.get(name)
         if inode is None:
@@ -158,7 +158,7 @@ class SimulatedDisk:
             inode.apply_change(0)
         return SimulatedFile(self, inode)
 
-    def open(self, name: str) -> "SimulatedFile":
+    def open(self, name: str) -> SimulatedFile:
         self._crash_if_due()
         return SimulatedFile(self, self._seen[name])
 

@@ -38,7 +38,7 @@ class SimulatedNetwork:
         self._stalled: set[str] = set()
         self._identities = itertools.count(1)
 
-    def transport(self, host: str) -> "SimulatedTransport":
+    def transport(self, host: str) -> SimulatedTransport:
         """Return the transport through which the servers and clients of one simulated host communicate."""
         return SimulatedTransport(self, host)
 
@@ -71,7 +71,7 @@ class SimulatedNetwork:
     def can_connect(self, client_host: str, server_host: str) -> bool:
         return (client_host, server_host) not in self._cut
 
-    def _break_links(self, links: Iterable["_SimulatedConnection"]) -> None:
+    def _break_links(self, links: Iterable[_SimulatedConnection]) -> None:
         for link in links:
             link.sever()
 

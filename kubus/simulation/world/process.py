@@ -58,7 +58,7 @@ class World:
             self.disks[process] = SimulatedDisk(Random(f"{self.seed} disk {process}").getrandbits(64))
         return self.disks[process]
 
-    def sender_of(self, message_id: str) -> "SimulatedProcess":
+    def sender_of(self, message_id: str) -> SimulatedProcess:
         """Return the process that has sent the request to which a message belongs."""
         return self.processes[int(message_id.partition("-")[0]) - 1]
 

@@ -151,7 +151,7 @@ class Api:
         assert status < 300, (status, answer)
         return answer
 
-    async def watch(self, path: str, **options: Any) -> "Watch":
+    async def watch(self, path: str, **options: Any) -> Watch:
         answer = await self.raw("GET", path, **options)
         assert isinstance(answer, StreamResponse), answer.body
         return Watch(answer)

@@ -47,7 +47,7 @@ ADMISSION = AdmissionSettings(
 )
 DUAL_STACK = NetworkConfig(pod_cidr="10.244.0.0/16,fd00:10:244::/56", service_cidr="10.96.0.0/16,fd00:10:96::/112")
 
-_open_servers: list["EmbeddedApiServer"] = []
+_open_servers: list[EmbeddedApiServer] = []
 
 
 @pytest.fixture(autouse=True)

@@ -85,7 +85,7 @@ async def send_request(port: int, request: bytes) -> bytes:
     writer.write(request)
     try:
         return await reader.read()
-    except (ConnectionResetError, BrokenPipeError):
+    except ConnectionResetError, BrokenPipeError:
         return b""
     finally:
         writer.close()

@@ -30,7 +30,7 @@ def requirement_matches(requirement: Object, labels: dict[str, str]) -> bool:
         return key not in labels
     try:
         number = int(labels[key])
-    except (KeyError, ValueError):
+    except KeyError, ValueError:
         return False
     return number > int(values[0]) if operator == "Gt" else number < int(values[0])
 

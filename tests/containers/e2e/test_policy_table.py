@@ -287,7 +287,7 @@ def responds(protocol: str, ip: str) -> bool:
         else:
             query = dns.message.make_query("kubernetes.default.svc.cluster.local", "A")
             assert getattr(dns.query, protocol)(query, ip, RESPONSE_TIMEOUT_S).answer
-    except (TimeoutError, dns.exception.Timeout):
+    except TimeoutError, dns.exception.Timeout:
         return False
     return True
 

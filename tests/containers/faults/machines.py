@@ -65,7 +65,7 @@ class Machine:
             )
         return done.stdout
 
-    def start(self) -> "subprocess.Popen[str]":
+    def start(self) -> subprocess.Popen[str]:
         """Start the machine without waiting. `wait_up` waits until it is ready."""
         words = ["up", "--config", str(self.config), "--only", self.name, "--detach"]
         bundle = self.home / f"{self.name}.bundle"
@@ -76,7 +76,7 @@ class Machine:
             command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, env=self._env()
         )  # fmt: skip
 
-    def wait_up(self, starting: "subprocess.Popen[str]") -> None:
+    def wait_up(self, starting: subprocess.Popen[str]) -> None:
         output, _ = starting.communicate(timeout=UP_LIMIT_S)
         assert starting.returncode == 0, f"{self.name} did not come up:\n{output}"
 

@@ -72,7 +72,7 @@ class Writer:
     def _try(self, *words: str, **options) -> bool:
         try:
             self.cluster.kubectl("--request-timeout=5s", *words, **options)
-        except (CommandFailedError, subprocess.TimeoutExpired):
+        except CommandFailedError, subprocess.TimeoutExpired:
             return False
         return True
 

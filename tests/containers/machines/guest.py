@@ -80,12 +80,12 @@ class Pod:
     name: str
 
     @classmethod
-    def create(cls, name: str, script: str = IDLE_SCRIPT, spec: dict | None = None, **fields: Any) -> "Pod":
+    def create(cls, name: str, script: str = IDLE_SCRIPT, spec: dict | None = None, **fields: Any) -> Pod:
         container = {"name": "main", "image": IMAGE, "command": ["sh", "-c", script], **fields}
         create("Pod", name, {"containers": [container], "terminationGracePeriodSeconds": 1, **(spec or {})})
         return cls(name)
 
-    def wait_until_running(self) -> "Pod":
+    def wait_until_running(self) -> Pod:
         wait_for(lambda: self.container_status()["state"]["running"], f"{self.name} is running")
         return self
 

@@ -34,7 +34,7 @@ def cluster() -> Iterator[Cluster]:
 
 
 @contextmanager
-def running(cluster: Cluster, *command: str) -> Iterator["subprocess.Popen[str]"]:
+def running(cluster: Cluster, *command: str) -> Iterator[subprocess.Popen[str]]:
     pipe, words = subprocess.PIPE, cluster.inside(list(command))
     with subprocess.Popen(words, env=cluster.environment(), stdin=pipe, stdout=pipe, text=True, bufsize=1) as process:
         try:

@@ -65,7 +65,7 @@ class Cloud:
             del self.running[node]
         return ""
 
-    def run(self, *words: str, stdin: str = "") -> "subprocess.CompletedProcess[str]":
+    def run(self, *words: str, stdin: str = "") -> subprocess.CompletedProcess[str]:
         m1 = self.machines["m1"]
         own = {"KUBUS_DATA_DIR": str(m1.data_dir), "KUBECONFIG": str(m1.data_dir / "kubeconfig")}
         done = subprocess.run(

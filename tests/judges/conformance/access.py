@@ -65,7 +65,7 @@ class Api:
         self.headers = (headers or {}) | ({"Authorization": f"Bearer {token}"} if token else {})
         self._local = threading.local()  # a connection for each thread: http.client's are not shared
 
-    def acting_as(self, user: str) -> "Api":
+    def acting_as(self, user: str) -> Api:
         """Return a client that impersonates another user."""
         return type(self)(self.cluster, {"Impersonate-User": user})
 
@@ -97,7 +97,7 @@ class Api:
                 connection.request(method, target, data, self.headers | (headers or {}))
                 answer = connection.getresponse()
                 text = answer.read()
-            except (ConnectionError, ssl.SSLEOFError, http.client.HTTPException):
+            except ConnectionError, ssl.SSLEOFError, http.client.HTTPException:
                 if last:
                     raise
                 continue

@@ -44,7 +44,7 @@ def holds(found: Any, wanted: Any) -> bool:
             for key, value in wanted.items()
         )
     if isinstance(wanted, list):
-        return len(found) == len(wanted) and all(map(holds, found, wanted))
+        return len(found) == len(wanted) and all(map(holds, found, wanted, strict=False))
     return found == wanted
 
 

@@ -258,7 +258,7 @@ class Reference:
             try:
                 connection.request("GET", "/readyz", headers={"Authorization": f"Bearer {self.token}"})
                 return connection.getresponse().status == 200
-            except (OSError, http.client.HTTPException):  # it does not listen yet
+            except OSError, http.client.HTTPException:  # it does not listen yet
                 return False
 
     def _write_credentials(self) -> None:

@@ -88,7 +88,7 @@ def quiet_network() -> Iterator[None]:
 
 
 @contextmanager
-def served(cluster: Cluster) -> "Iterator[tuple[str, subprocess.Popen[str]]]":
+def served(cluster: Cluster) -> Iterator[tuple[str, subprocess.Popen[str]]]:
     """Run `kubus ui`, and yield its address and process."""
     command, directory = cluster.command("ui"), cluster.working_directory
     with subprocess.Popen(
@@ -102,7 +102,7 @@ def served(cluster: Cluster) -> "Iterator[tuple[str, subprocess.Popen[str]]]":
 
 
 @contextmanager
-def shown(board: DashboardState, trace: Trace | None = None) -> "Iterator[tuple[str, Callable[..., object]]]":
+def shown(board: DashboardState, trace: Trace | None = None) -> Iterator[tuple[str, Callable[..., object]]]:
     """Serve a board and a trace without a cluster, and yield the address and a thread-safe `board.set_row`."""
 
     async def act(request: dict[str, Any]) -> dict[str, Any]:

@@ -32,7 +32,7 @@ WITHOUT_DELETION = IgnoreRule("operator", path="reaction")  # for generated step
 class FakeTestbed(Operator):
     """Both the testbed and its operator. `script` sends requests for one ConfigMap, and yields its pauses."""
 
-    def __init__(self, script: Callable[["FakeTestbed"], Iterator[float]], scenario: Scenario) -> None:
+    def __init__(self, script: Callable[[FakeTestbed], Iterator[float]], scenario: Scenario) -> None:
         super().__init__(SPEC, None)
         self.operator, self.scenario, self._script = self, scenario, script
         self.now, self.watched = 0.0, ["configmaps"]

@@ -18,7 +18,7 @@ RAISED = re.compile(r"\b(?:[Rr]aises?|catch(?:es)?)\s+(?:an?\s+)?\[?`([A-Z][a-z]
 def exists(name: str) -> bool:
     try:
         pkgutil.resolve_name(name if name.startswith("kubus.") else f"kubus.{name}")
-    except (ImportError, AttributeError):
+    except ImportError, AttributeError:
         return False
     return True
 

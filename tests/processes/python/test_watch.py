@@ -32,7 +32,7 @@ def test_every_change_arrives_once_and_in_order_while_each_api_server_is_killed(
         while True:
             try:
                 return await cluster.api.patch("configmaps", "a", {"data": {"n": str(number)}}, "default")
-            except (ApiError, BusError):  # a repeat changes nothing
+            except ApiError, BusError:  # a repeat changes nothing
                 await asyncio.sleep(0.01)
 
     for number in range(1, 13):

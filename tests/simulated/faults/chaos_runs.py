@@ -103,7 +103,7 @@ class ChaosHost:
         while f"/registry/configmaps/{NAMESPACE}/{name}" in self._cluster.feed.objects:
             try:
                 await self._cluster.api.delete("configmaps", name, NAMESPACE)
-            except (ApiError, BusError):  # the fault that triggered the bug is still in effect
+            except ApiError, BusError:  # the fault that triggered the bug is still in effect
                 await asyncio.sleep(RETRY_S)
 
     # -- processes

@@ -168,7 +168,7 @@ class Scheduler:
                 self.core.drop_pending_device_allocations(decision.devices, self._clock.monotonic())
             if decision.claim_status != extended_claim_status(decision.pod):
                 await self._binding.write_extended_claim_status(decision.pod, decision.claim_status)
-        except (BindingError, Unavailable):
+        except BindingError, Unavailable:
             self.core.binding_failed(decision.key, self._clock.monotonic())
             return
         found = self._store.objects[PODS, decision.key]

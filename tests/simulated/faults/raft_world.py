@@ -162,7 +162,7 @@ class World:
     def propose(self, node: Node) -> None:
         try:
             node.propose(b"%d" % next(self.proposed))
-        except (NotLeaderError, UncommittedLimitError):
+        except NotLeaderError, UncommittedLimitError:
             return
 
     def work(self, member: Member) -> None:
@@ -383,7 +383,7 @@ class World:
             return
         try:
             entry = node.propose_members(self.changed(node.members))
-        except (MembershipChangeError, NotLeaderError):
+        except MembershipChangeError, NotLeaderError:
             return
         for name in entry.votes or ():
             if name not in self.members:

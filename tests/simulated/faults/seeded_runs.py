@@ -4,7 +4,6 @@ KUBUS_SIM_SEEDS=FROM:TO selects other seeds. A failure names its seed, which rep
 """
 
 import os
-from typing import TypeVar
 
 from tests.simulated.faults.raft_world import World
 from tests.support.seeds import tiered
@@ -12,8 +11,6 @@ from tests.support.seeds import tiered
 CI_TESTS = 2  # of each simulation; a test takes a few seconds
 CALM_LIMIT = 3000  # steps in which everything has healed
 LOOK_EVERY = 10  # of them: whether it has converged
-
-AnyWorld = TypeVar("AnyWorld", bound=World)
 
 
 def seeds(usual: str, of_a_test: int) -> range:
@@ -27,7 +24,7 @@ def swept_seeds(usual: str, of_a_test: int) -> list:
     return tiered(seeds(usual, of_a_test), in_ci=CI_TESTS)
 
 
-def run_seeded(world: AnyWorld, seed: int, steps: int, check_every: int) -> AnyWorld:
+def run_seeded[AnyWorld: World](world: AnyWorld, seed: int, steps: int, check_every: int) -> AnyWorld:
     try:
         for step in range(steps):
             world.step()

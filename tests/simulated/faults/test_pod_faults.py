@@ -156,7 +156,9 @@ def test_a_run_proves_each_fault_and_summarizes_them():
     assert as_if_real(interrupted).reasons == (f"{faults[1]}: it was interrupted",)
     heading, *lines = summarize(run)
     assert heading == "3 of 3 faults took effect:"
-    assert all(map(str.endswith, lines, ("container sleeper exited)", "no container is running)", "deleted)")))
+    assert all(
+        map(str.endswith, lines, ("container sleeper exited)", "no container is running)", "deleted)"), strict=False)
+    )
 
 
 def test_a_workload_that_does_not_work_before_the_faults_is_refused(cluster: InProcessCluster):

@@ -8,9 +8,7 @@ under test.
 import asyncio
 import selectors
 from collections.abc import Coroutine
-from typing import Any, TypeVar
-
-Result = TypeVar("Result")
+from typing import Any
 
 EPOCH_S = 1_700_000_000.0  # the wall time at which every simulation begins
 
@@ -62,7 +60,7 @@ class VirtualClock:
         return EPOCH_S + self._loop.time() + self.skew_s
 
 
-def run(main: Coroutine[Any, Any, Result]) -> Result:
+def run[Result](main: Coroutine[Any, Any, Result]) -> Result:
     """Run a coroutine to completion in virtual time. Raises DeadlockError if it can never complete."""
     with asyncio.Runner(loop_factory=VirtualTimeLoop) as runner:
         return runner.run(main)

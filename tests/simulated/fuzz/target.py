@@ -66,7 +66,7 @@ class DeadKubelets:
     def uses_message_bus(self, node: str) -> bool:
         return True
 
-    async def logs(self, node: str, request: LogsRequest) -> AsyncGenerator[bytes, None]:
+    async def logs(self, node: str, request: LogsRequest) -> AsyncGenerator[bytes]:
         raise Unavailable("no such kubelet")
         yield b""
 
@@ -89,7 +89,7 @@ class Target:
         self._tasks_at_start = 0
         self._future_wait_s = reads.REVISION_WAIT_TIMEOUT_S
 
-    def __enter__(self) -> "Target":
+    def __enter__(self) -> Target:
         self._thread.start()
         self.run(self._open())
         return self

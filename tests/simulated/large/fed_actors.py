@@ -6,7 +6,7 @@ from collections import defaultdict
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 
@@ -18,7 +18,6 @@ from tests.support import polling
 LIMIT_S = 60.0
 
 Object = dict[str, Any]
-AnActor = TypeVar("AnActor", bound=Actor)
 
 
 class Collection:
@@ -52,7 +51,7 @@ def setup_of(role: str, folder: Path) -> Setup:
 
 
 @asynccontextmanager
-async def living(
+async def living[AnActor: Actor](
     make: Callable[[Setup], AnActor], role: str, folder: Path, monkeypatch: Any
 ) -> AsyncIterator[tuple[AnActor, Collections]]:
     """Start an actor without its sockets, and yield it with the collections that it watches."""

@@ -12,8 +12,6 @@ HEADER = '''\
 # Copyright The Kubernetes Authors. Licensed under the Apache License, Version 2.0.
 """The Kubernetes types of {group_version}."""
 
-from __future__ import annotations
-
 '''
 _NEVER_NULL = {("PodSpec", "containers")}  # validation rejects an empty list
 _PYTHON_TYPES = {

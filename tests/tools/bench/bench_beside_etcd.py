@@ -87,7 +87,7 @@ async def kills(system: System) -> Rows:
             try:
                 async with asyncio.timeout(1.0):
                     return await put(client, b"/kill/%d" % count)
-            except (BusError, TimeoutError):
+            except BusError, TimeoutError:
                 await asyncio.sleep(0.005)
 
     for _ in range(KILLS):

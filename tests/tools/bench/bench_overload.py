@@ -43,7 +43,7 @@ async def offer_load(clients: Clients, per_second: float, seconds: float) -> tup
         return (clients.statuses[201] - before) / elapsed_s, dropped
 
 
-async def slowest_lease_read_s(target: Target, connection: Connection, load: "asyncio.Future[object]") -> float:
+async def slowest_lease_read_s(target: Target, connection: Connection, load: asyncio.Future[object]) -> float:
     slowest_s = 0.0
     while not load.done():
         began = time.perf_counter()

@@ -127,7 +127,10 @@ def compare(title: str, registry: DistantRegistry, rounds: int) -> bool:
         for place, kind in enumerate(["cold", "warm", "without"] if number % 2 else times):
             node = NODES[(number + place) % len(NODES)]
             times[kind].append(pull(registry, image, [node], uses_cache=kind != "without"))
-    cold, warm = (statistics.median(map(operator.truediv, times[kind], times["without"])) for kind in ("cold", "warm"))
+    cold, warm = (
+        statistics.median(map(operator.truediv, times[kind], times["without"], strict=False))
+        for kind in ("cold", "warm")
+    )
     medians = ", ".join(f"{kind} {statistics.median(values):.2f} s" for kind, values in times.items())
     print(f"{title}: {medians}; paired ratios: cold {cold:.2f}, warm {warm:.2f}", flush=True)
     return cold <= MAX_COLD_RATIO and warm < 1

@@ -57,7 +57,7 @@ class MeasuredCluster(Cluster):
     def command(self, *words: str) -> list[str]:
         return [*(self._wrapper if words[0] == "up" else ()), str(self._program), *words]
 
-    def __enter__(self) -> "MeasuredCluster":
+    def __enter__(self) -> MeasuredCluster:
         return self
 
     def __exit__(self, *exception: object) -> None:

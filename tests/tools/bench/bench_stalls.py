@@ -193,7 +193,7 @@ def prometheus(cluster: Cluster, directory: Path) -> Iterator[Callable[[str], fl
 def receives_marker(watch: Iterator[Object]) -> bool:
     try:
         return any(event["object"]["metadata"].get("name") == "marker" for event in watch)
-    except (OSError, HTTPException):
+    except OSError, HTTPException:
         return False
 
 

@@ -3,16 +3,14 @@
 import os
 import statistics
 from collections.abc import Iterator
-from typing import TypeVar
 
 SMOKE_VARIABLE = "KUBUS_BENCH_SMOKE"
 
 # Names with measured values. A part yields a name once in each round, and the page shows the median.
 Figures = Iterator[tuple[str, float]]
-Size = TypeVar("Size")
 
 
-def sized(full: Size, *, smoke: Size) -> Size:
+def sized[Size](full: Size, *, smoke: Size) -> Size:
     """Choose a count or a duration. A smoke run only checks that a benchmark works."""
     return smoke if os.environ.get(SMOKE_VARIABLE) else full
 

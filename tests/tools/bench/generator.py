@@ -28,7 +28,7 @@ class Lateness:
         self._times: list[float] = []
         self._task: asyncio.Task[None] | None = None
 
-    async def __aenter__(self) -> "Lateness":
+    async def __aenter__(self) -> Lateness:
         self._task = asyncio.get_running_loop().create_task(self._pulse())
         return self
 

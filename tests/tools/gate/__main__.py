@@ -105,7 +105,7 @@ def print_status(units: list[Unit]) -> set[str]:
             rows.append((*row, f"~{unit.minutes:g}", "", "", "", ""))
     widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
     for cells in rows:
-        print("  ".join(map(str.ljust, cells, widths)).rstrip())
+        print("  ".join(map(str.ljust, cells, widths, strict=False)).rstrip())
     states = Counter(cells[1] for cells in rows[1:])
     minutes = sum(record.expected_s(unit, results.get(unit.name)) for unit in units) / 60
     summary = ", ".join(f"{count} {state}" for state, count in states.items())

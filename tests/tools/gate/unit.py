@@ -52,7 +52,7 @@ class Unit:
     def limit_minutes(self) -> float:
         return max(TEST_LIMIT_MINUTES, SLOWEST_PROCESSOR * self.minutes)
 
-    def with_seed(self, first: int) -> "Unit":
+    def with_seed(self, first: int) -> Unit:
         assert self.seeds, f"{self.name} has no seeds"
         return replace(self, name=f"{self.name}@{first}", seeds=[replace(each, first=first) for each in self.seeds])
 

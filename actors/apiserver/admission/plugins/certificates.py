@@ -26,7 +26,7 @@ TRUST_BUNDLES, POD_REQUESTS = f"clustertrustbundles.{GROUP}", f"podcertificatere
 CLIENT_SIGNER = "kubernetes.io/kube-apiserver-client"
 
 
-def admit_create(attrs: "AdmissionAttributes", obj: dict[str, Any], _: None) -> None:
+def admit_create(attrs: AdmissionAttributes, obj: dict[str, Any], _: None) -> None:
     """Record the requesting user in a new CSR. Raises ApiError if the CSR is for a system:masters client."""
     spec, who = obj.setdefault("spec", {}), attrs.identity
     for name in ("username", "uid", "groups", "extra"):
@@ -44,7 +44,7 @@ def admit_create(attrs: "AdmissionAttributes", obj: dict[str, Any], _: None) -> 
         raise errors.forbidden(CSR_RESOURCE, obj["metadata"].get("name", ""), reason)
 
 
-def admit_update(attrs: "AdmissionAttributes", obj: dict[str, Any], old: dict[str, Any]) -> None:
+def admit_update(attrs: AdmissionAttributes, obj: dict[str, Any], old: dict[str, Any]) -> None:
     """Raise ApiError unless the user has permission to approve or sign the CSR that the request updates."""
     status, before = obj.get("status") or {}, old.get("status") or {}
     if attrs.subresource == "approval":
@@ -56,7 +56,7 @@ def admit_update(attrs: "AdmissionAttributes", obj: dict[str, Any], old: dict[st
         _check_signer_permission(attrs, "sign", old)
 
 
-def check_trust_bundle(attrs: "AdmissionAttributes", bundle: Object, old: Object | None) -> None:
+def check_trust_bundle(attrs: AdmissionAttributes, bundle: Object, old: Object | None) -> None:
     """The garbage collector needs no permission to change finalizers and owners. Labels matter, as Pods select them."""
     signer = bundle["spec"].get("signerName")
     if (
@@ -72,7 +72,7 @@ def _attested_parts(bundle: Object) -> tuple[object, ...]:
     return bundle["spec"], bundle["metadata"].get("labels"), bundle["metadata"].get("annotations")
 
 
-def check_pod_request_update(attrs: "AdmissionAttributes", request: Object, old: Object) -> None:
+def check_pod_request_update(attrs: AdmissionAttributes, request: Object, old: Object) -> None:
     """Kubernetes makes this check during validation, so the error is Invalid."""
     signer = old["spec"]["signerName"]
     if request.get("status") != old.get("status") and not _may(attrs, "sign", signer):
@@ -80,14 +80,14 @@ def check_pod_request_update(attrs: "AdmissionAttributes", request: Object, old:
         raise errors.invalid(attrs.resource.kind, attrs.name, [field.forbidden("spec.signerName", detail)], group=GROUP)
 
 
-def _check_signer_permission(attrs: "AdmissionAttributes", verb: str, request: dict[str, Any]) -> None:
+def _check_signer_permission(attrs: AdmissionAttributes, verb: str, request: dict[str, Any]) -> None:
     signer = request["spec"].get("signerName", "")
     if not _may(attrs, verb, signer):
         reason = f'user not permitted to {verb} requests with signerName "{signer}"'
         raise errors.forbidden(CSR_RESOURCE, request["metadata"]["name"], reason)
 
 
-def _may(attrs: "AdmissionAttributes", verb: str, signer: str) -> bool:
+def _may(attrs: AdmissionAttributes, verb: str, signer: str) -> bool:
     return any(
         attrs.deps.authorizer.allows(attrs.identity, Attributes(verb, GROUP, "signers", name=name))
         for name in (signer, f"{signer.partition('/')[0]}/*")

@@ -48,11 +48,11 @@ class PolicyEvaluation:
         with use_authorizer(partial(check_authorization, self._attrs)):
             return compile_expression(expression).evaluate(self._seen, self._budget)
 
-    def with_new_budget(self) -> "PolicyEvaluation":
+    def with_new_budget(self) -> PolicyEvaluation:
         """Return a copy of this evaluation with a new cost budget."""
         return PolicyEvaluation(self._attrs, self._inputs, self._declared)
 
-    def with_object(self, obj: Object | None) -> "PolicyEvaluation":
+    def with_object(self, obj: Object | None) -> PolicyEvaluation:
         """Return a copy of this evaluation with an updated `object` and a new cost budget."""
         return PolicyEvaluation(self._attrs, self._inputs | {"object": obj}, self._declared)
 

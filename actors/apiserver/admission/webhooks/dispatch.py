@@ -80,7 +80,7 @@ class Client(Protocol):
     async def close(self) -> None: ...
 
 
-def create_webhook_client(deps: Dependencies) -> "WebhookClient":
+def create_webhook_client(deps: Dependencies) -> WebhookClient:
     """Return a client for admission or conversion webhooks that resolves Services from the watch cache."""
     from kubus.actors.apiserver.admission.webhooks.client import WebhookClient  # loads the HTTP client
 

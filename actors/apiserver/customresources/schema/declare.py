@@ -231,7 +231,7 @@ def _pass_through_on_parse_error(convert: ValueConverter) -> ValueConverter:
     def convert_or_keep(value: Any) -> Any:
         try:
             return convert(value)
-        except (ValueError, TypeError):
+        except ValueError, TypeError:
             return value
 
     return convert_or_keep

@@ -99,13 +99,13 @@ class SchemaRules:
         self.items = compile_schema_rules(schema.items) if schema.items is not None else None
         self._passed = PassedValues()
 
-    def evaluate_object(self, obj: Any, old: Any) -> "RuleEvaluation":
+    def evaluate_object(self, obj: Any, old: Any) -> RuleEvaluation:
         run = RuleEvaluation()
         self.evaluate_rules(obj, "", old, run)
         return run
 
     def evaluate_rules(
-        self, value: Any, path: str, old: Any, run: "RuleEvaluation", is_ratcheted: Callable[[], bool] = lambda: False
+        self, value: Any, path: str, old: Any, run: RuleEvaluation, is_ratcheted: Callable[[], bool] = lambda: False
     ) -> None:
         """Evaluate the rules on a value and its children. Without an old value, the parent's `is_ratcheted` applies."""
         if value is None or run.is_over:
@@ -125,7 +125,7 @@ class SchemaRules:
         if digest and failures == len(run.causes) + len(run.ratcheted):
             self._passed.add(digest)
 
-    def _children_with_rules(self, value: Any, path: str, old: Any) -> Iterator[tuple["SchemaRules", Any, str, Any]]:
+    def _children_with_rules(self, value: Any, path: str, old: Any) -> Iterator[tuple[SchemaRules, Any, str, Any]]:
         """Yield the rules, value, path and old value of each child."""
         if type(value) is dict:
             before = old if type(old) is dict else {}
@@ -145,7 +145,7 @@ class SchemaRules:
         self._convert = make_json_to_cel_converter(self.schema)
         self._rules = tuple(map(compile_rule, self._sources))  # last, because other threads test it
 
-    def _evaluate_own_rules(self, subject: "ValidatedField", old: Any, run: "RuleEvaluation") -> None:
+    def _evaluate_own_rules(self, subject: ValidatedField, old: Any, run: RuleEvaluation) -> None:
         if not self._rules:
             self._compile_own_rules()
         has_old = old is not UNSET and old is not None
@@ -245,7 +245,7 @@ class RuleEvaluation:
             return rule.message
         try:
             text = rule.message_program.evaluate(variables, self._budget)
-        except (OutOfBudget, CostExceeded):
+        except OutOfBudget, CostExceeded:
             raise
         except CelError:
             return rule.message

@@ -57,7 +57,7 @@ class CustomResourceSchema:
         return re.search(b'"additionalProperties":(true|false)', orjson.dumps(self.schema.source)) is not None
 
     @cached_property
-    def rules(self) -> "SchemaRules | None":
+    def rules(self) -> SchemaRules | None:
         if not self.schema.has_rules:
             return None
         from kubus.actors.apiserver.customresources.schema.rules import (

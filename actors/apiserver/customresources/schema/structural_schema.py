@@ -150,7 +150,7 @@ class StructuralSchema:
 
     def parts_with_extensions(
         self, value: Any, path: str, old: Any = UNSET
-    ) -> Iterator[tuple["StructuralSchema", Any, str]]:
+    ) -> Iterator[tuple[StructuralSchema, Any, str]]:
         """Yield the schema, value and path of each changed embedded resource, set and list of type map."""
         if not self.has_extensions or (old is not UNSET and json_equal(value, old)):
             return

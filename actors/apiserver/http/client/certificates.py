@@ -96,7 +96,7 @@ def _certs_signed_by_x509_v1_roots(shown: Certificates, roots: Certificates) -> 
         for one in shown:
             try:
                 one.verify_directly_issued_by(root)
-            except (ValueError, TypeError, InvalidSignature, UnsupportedAlgorithm):
+            except ValueError, TypeError, InvalidSignature, UnsupportedAlgorithm:
                 continue
             yield one
 
@@ -118,7 +118,7 @@ def _failure_reason(
         if own is None:
             return f"certificate is not valid for any names, but wanted to match {host}"
         _build_verified_chain(leaf, others, roots, own, now)
-    except (verification.VerificationError, ValueError):
+    except verification.VerificationError, ValueError:
         issuers = {one.issuer for one in (leaf, *others)}
         if any(map(_forbids_servers, (leaf, *(one for one in (*others, *roots) if one.subject in issuers)))):
             return "certificate specifies an incompatible key usage"
@@ -135,7 +135,7 @@ def _failure_reason(
 def _forbids_servers(certificate: x509.Certificate) -> bool:
     try:
         usage = certificate.extensions.get_extension_for_class(x509.ExtendedKeyUsage).value
-    except (x509.ExtensionNotFound, x509.DuplicateExtension, x509.UnsupportedGeneralNameType, ValueError):
+    except x509.ExtensionNotFound, x509.DuplicateExtension, x509.UnsupportedGeneralNameType, ValueError:
         return False
     return SERVER_AUTH_USAGES.isdisjoint(usage)
 
@@ -144,7 +144,7 @@ def _subject_alt_names(leaf: x509.Certificate) -> tuple[list[str], list[str]]:
     """Return the DNS names and IP addresses in a certificate's subjectAltName."""
     try:
         found = leaf.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
-    except (x509.ExtensionNotFound, ValueError):
+    except x509.ExtensionNotFound, ValueError:
         return [], []
     return found.get_values_for_type(x509.DNSName), [str(one) for one in found.get_values_for_type(x509.IPAddress)]
 

@@ -101,7 +101,7 @@ class Client:
                 continue  # the server just closed this idle connection; try the next one
         return await self._send_on_connection(await _Connection.open(peer, request.locate), peer, request, head)
 
-    async def _send_on_connection(self, connection: "_Connection", peer: Peer, request: Request, head: bytes) -> Reply:
+    async def _send_on_connection(self, connection: _Connection, peer: Peer, request: Request, head: bytes) -> Reply:
         exchange, is_kept = HttpExchange(connection, request.method), False
         try:
             try:
@@ -119,7 +119,7 @@ class Client:
                 connection.close()
         return reply
 
-    def _add_to_pool(self, peer: Peer, connection: "_Connection") -> None:
+    def _add_to_pool(self, peer: Peer, connection: _Connection) -> None:
         kept = self._idle.setdefault(peer, [])
         if len(kept) >= MAX_IDLE_PER_PEER:
             kept[0].close()
@@ -160,7 +160,7 @@ class _Connection:
         self.was_idle = False
 
     @staticmethod
-    async def open(peer: Peer, locate: AddressResolver | None) -> "_Connection":
+    async def open(peer: Peer, locate: AddressResolver | None) -> _Connection:
         """Connect to a peer. Raises PipeError, NoEndpointError, InvalidCaBundleError or ssl.SSLError."""
         tls = tls_context(peer.trust) if peer.scheme == "https" else None
         below = await TcpPipe.open(*(locate() if locate is not None else (peer.host, peer.port)))
@@ -194,7 +194,7 @@ class _Connection:
         self._ahead.add_done_callback(self._on_idle_read)
         self._timer = asyncio.get_running_loop().call_later(IDLE_TIMEOUT_S, self.close)
 
-    def acquire(self) -> "_Connection":
+    def acquire(self) -> _Connection:
         """Remove the connection from the pool and return it for another request."""
         self._leave_pool()
         self.was_idle = True
@@ -207,7 +207,7 @@ class _Connection:
         if forget is not None:
             forget()
 
-    def _on_idle_read(self, ahead: "asyncio.Task[bytes]") -> None:
+    def _on_idle_read(self, ahead: asyncio.Task[bytes]) -> None:
         """Close an idle connection after the server closed it or sent unexpected data."""
         if not ahead.cancelled():
             ahead.exception()  # mark the exception as retrieved

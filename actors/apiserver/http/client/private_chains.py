@@ -46,7 +46,7 @@ def has_private_chain(
 def _is_usable(certificate: x509.Certificate, now: datetime.datetime) -> bool:
     try:
         extensions = certificate.extensions
-    except (ValueError, x509.DuplicateExtension, x509.UnsupportedGeneralNameType):
+    except ValueError, x509.DuplicateExtension, x509.UnsupportedGeneralNameType:
         return False
     for extension in extensions:
         value = extension.value
@@ -69,7 +69,7 @@ def _has_signed(parent: x509.Certificate, certificate: x509.Certificate) -> bool
     try:
         certificate.verify_directly_issued_by(parent)
         key, digest = parent.public_key(), certificate.signature_hash_algorithm
-    except (ValueError, TypeError, InvalidSignature, UnsupportedAlgorithm):
+    except ValueError, TypeError, InvalidSignature, UnsupportedAlgorithm:
         return False
     is_usable_rsa = isinstance(key, rsa.RSAPublicKey) and key.key_size >= MIN_RSA_BITS
     if not (is_usable_rsa or isinstance(key, ec.EllipticCurvePublicKey | ed25519.Ed25519PublicKey)):

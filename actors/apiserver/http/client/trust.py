@@ -79,7 +79,7 @@ def _system_roots() -> Certificates:
     for path in (ssl.get_default_verify_paths().cafile, *SYSTEM_BUNDLES):
         try:
             return parse_ca_bundle(Path(path or "").read_bytes())
-        except (OSError, InvalidCaBundleError):
+        except OSError, InvalidCaBundleError:
             continue
     return ()  # no server is trusted
 

@@ -28,7 +28,7 @@ class AuditTrail:
 
     __slots__ = ("_auditor", "_began_s", "_call", "_event", "_info", "_rule")
 
-    def __init__(self, auditor: "Auditor", rule: Rule, call: ApiCall, info: RequestInfo) -> None:
+    def __init__(self, auditor: Auditor, rule: Rule, call: ApiCall, info: RequestInfo) -> None:
         self._auditor = auditor
         self._rule = rule
         self._call = call

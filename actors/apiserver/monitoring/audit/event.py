@@ -93,7 +93,7 @@ def created_object_name(body: bytes) -> str:
     """Return the name of a newly created object, read from the response body because the URL does not contain it."""
     try:
         return str(orjson.loads(body)["metadata"]["name"])
-    except (orjson.JSONDecodeError, KeyError, TypeError):
+    except orjson.JSONDecodeError, KeyError, TypeError:
         return ""
 
 

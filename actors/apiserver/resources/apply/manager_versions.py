@@ -9,7 +9,7 @@ is interrupted, and `run_with_conversions` calls the webhook and starts it again
 
 from collections.abc import Awaitable, Callable, Iterable
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 import orjson
 
@@ -19,8 +19,6 @@ from kubus.actors.apiserver.resources.resource import CustomResourceVersion
 from kubus.actors.apiserver.serializer.decode import MAX_STRICT_ERRORS
 from kubus.api.errors import ApiError
 from kubus.api.meta import Object, deep_copy
-
-T = TypeVar("T")
 
 
 class _ConversionNeededError(Exception):
@@ -81,7 +79,7 @@ class ManagerVersions:
             self._results[encoded, api_version] = error
 
 
-async def run_with_conversions(size_bytes: int, function: Callable[..., T], *args: Any) -> T:
+async def run_with_conversions[T](size_bytes: int, function: Callable[..., T], *args: Any) -> T:
     """Call a function like `offload_if_large`. Up to its last conversion, it must be deterministic and repeatable."""
     while True:
         try:

@@ -33,7 +33,7 @@ class ApplyConflictError(Exception):
         super().__init__("the configuration conflicts with other managers")
         self.conflicts = conflicts
 
-    def excluding_fields(self, allowed: Fields) -> "ApplyConflictError":
+    def excluding_fields(self, allowed: Fields) -> ApplyConflictError:
         rest = [(entry, field_set.difference(fields, allowed)) for entry, fields in self.conflicts]
         return ApplyConflictError([(entry, fields) for entry, fields in rest if fields])
 

@@ -33,7 +33,7 @@ def lease_name(hostname: str) -> str:
     return "apiserver-" + base64.b32encode(hashlib.sha256(hashed).digest()[:16]).decode().rstrip("=").lower()
 
 
-def is_expired_identity(lease: "Lease", now_s: float) -> bool:
+def is_expired_identity(lease: Lease, now_s: float) -> bool:
     if lease["metadata"].get("labels", {}).get(IDENTITY_LABEL) != COMPONENT:
         return False
     spec = lease.get("spec", {})
@@ -76,7 +76,7 @@ class IdentityLease:
         }
         await self._write("PUT", f"{LEASES_PATH}/{self._name}", lease)  # an update creates a missing Lease
 
-    def _is_current(self, lease: "Lease") -> bool:
+    def _is_current(self, lease: Lease) -> bool:
         spec = lease.get("spec", {})
         if (spec.get("holderIdentity"), spec.get("leaseDurationSeconds")) != (self._holder, LEASE_DURATION_S):
             return False

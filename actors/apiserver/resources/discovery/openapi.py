@@ -303,7 +303,7 @@ def _read_cached_document_parts(path: Path) -> list[DocumentPart] | None:
     """Read the parts of an OpenAPI document from a cache file, or return None if that fails."""
     try:
         return msgspec.msgpack.decode(path.read_bytes(), type=prepared(list[DocumentPart]))
-    except (OSError, msgspec.DecodeError):
+    except OSError, msgspec.DecodeError:
         return None
 
 

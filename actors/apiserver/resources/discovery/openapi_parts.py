@@ -15,7 +15,7 @@ class CompressedBytes(NamedTuple):
     data: bytes
 
     @classmethod
-    def compress(cls, data: bytes) -> "CompressedBytes":
+    def compress(cls, data: bytes) -> CompressedBytes:
         return cls(len(data), zlib.compress(data, COMPRESSION_LEVEL) if data else b"")
 
     def decompress(self) -> bytes:

@@ -125,7 +125,7 @@ def tls_pair_error(certificate: bytes, key: bytes) -> str:
         return f"x509: malformed certificate: {error}"
     try:
         own = serialization.load_pem_private_key(key, None).public_key()
-    except (ValueError, TypeError, UnsupportedAlgorithm):
+    except ValueError, TypeError, UnsupportedAlgorithm:
         return "tls: failed to parse private key"
     der = serialization.Encoding.DER, serialization.PublicFormat.SubjectPublicKeyInfo
     return "" if own.public_bytes(*der) == public.public_bytes(*der) else "tls: private key does not match public key"

@@ -81,7 +81,9 @@ def memoize_predicate(check: Callable[[Any], bool], digest_of: Callable[[Any], b
     return check_once
 
 
-def memoize_pod_spec_check(check: Callable[[Any, str], list[_Finding]]) -> Callable[[Any, str], list[_Finding]]:
+def memoize_pod_spec_check[Finding](
+    check: Callable[[Any, str], list[_Finding]],
+) -> Callable[[Any, str], list[_Finding]]:
     """Wrap `check(spec, path)` so that it does not run again for a Pod spec in which it found nothing."""
     passed = PassedValues()
 

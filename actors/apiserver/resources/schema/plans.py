@@ -62,7 +62,7 @@ class Plan:
             self._convert = partial(msgspec.convert, type=prepared(self._compile()), dec_hook=_run_predicate)
         try:
             self._convert(value)
-        except (msgspec.ValidationError, UnicodeError):
+        except msgspec.ValidationError, UnicodeError:
             return False
         return True
 

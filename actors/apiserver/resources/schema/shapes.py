@@ -133,7 +133,7 @@ class ObjectSchema:
 
     fits: Callable[[Any], bool]
 
-    def __init__(self, name: str, compact: dict, resolve: Callable[[Any], "CompiledSchema"]) -> None:
+    def __init__(self, name: str, compact: dict, resolve: Callable[[Any], CompiledSchema]) -> None:
         self.name = name
         self.go_name = name.rpartition(".")[2]
         self.required: tuple[str, ...] = tuple(compact["required"])
@@ -147,7 +147,7 @@ class ObjectSchema:
         self._resolve = resolve
         self.fits = self._compile_then_fits
 
-    def resolve_fields(self) -> "ObjectSchema":
+    def resolve_fields(self) -> ObjectSchema:
         """Compile the schemas of this object's fields if needed, and return self. Nested objects compile later."""
         compact = self._compact
         if compact is not None:

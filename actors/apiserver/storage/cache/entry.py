@@ -71,7 +71,7 @@ class Entry(msgspec.Struct, gc=False, eq=False):
     _parts: bytes = b""
 
     @classmethod
-    def from_stored(cls, key: bytes, value: bytes, revision: int) -> "Entry":
+    def from_stored(cls, key: bytes, value: bytes, revision: int) -> Entry:
         """Create a cache entry from a value in the datastore. Raises ApiError if the value is unreadable."""
         try:
             return cls(key, with_resource_version(served_form(value), revision), revision)
@@ -95,7 +95,7 @@ class Entry(msgspec.Struct, gc=False, eq=False):
         metadata.pop("managedFields", None)
         return {**_decode_raw_fields(parts), "metadata": _decode_raw_fields(metadata)}
 
-    def at_revision(self, revision: int) -> "Entry":
+    def at_revision(self, revision: int) -> Entry:
         """Return a copy of this cached object with a later resourceVersion, for use in its DELETED watch event."""
         later = Entry(self.key, with_resource_version(self.body, revision), revision)
         later._traits = self._traits
@@ -163,7 +163,7 @@ def _share_traits(values: list[str], labels: dict[str, str]) -> Traits:
     if len(_shared_values) >= MAX_SHARED_VALUES:
         _shared_values.clear()
     share = _shared_values.setdefault
-    return (*map(share, values, values), share(encoded_labels, labels))
+    return (*map(share, values, values, strict=False), share(encoded_labels, labels))
 
 
 def _decode_raw_fields(parts: dict[str, msgspec.Raw]) -> dict[str, Any]:

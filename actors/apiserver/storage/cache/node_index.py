@@ -19,7 +19,7 @@ NO_REVISION = -1  # before the history of every cache
 
 
 class NodeIndex:
-    def __init__(self, cache: "ResourceCache", node_of: Callable[[Entry], str]) -> None:
+    def __init__(self, cache: ResourceCache, node_of: Callable[[Entry], str]) -> None:
         self._cache = cache
         self.node_of = node_of
         self._keys: dict[str, set[bytes]] = {}

@@ -242,7 +242,7 @@ class WatchCache:
         """Wait until the first snapshot is loaded."""
         await self._first_load.wait()
 
-    def resolve_future_at_revision(self, revision: int, waiter: "asyncio.Future[None]") -> None:
+    def resolve_future_at_revision(self, revision: int, waiter: asyncio.Future[None]) -> None:
         """Resolve a future once the cache has reached `revision`."""
         if self.revision >= revision:
             if not waiter.done():

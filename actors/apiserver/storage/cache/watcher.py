@@ -16,7 +16,7 @@ class Watcher:
 
     __slots__ = ("_buffer", "_size", "_waiter", "bookmark", "bookmark_due", "closed", "final_line", "on_close", "sink")
 
-    def __init__(self, on_close: Callable[["Watcher"], None]) -> None:
+    def __init__(self, on_close: Callable[[Watcher], None]) -> None:
         self._buffer: list[bytes] = []
         self._size = 0
         self._waiter: asyncio.Future[None] | None = None

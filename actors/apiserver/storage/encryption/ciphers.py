@@ -32,7 +32,7 @@ class TransformError(Exception):
 class DekSeedRequiredError(Exception):
     """A stored value cannot be decrypted until the KMS plugin has decrypted the seed of its data encryption key."""
 
-    def __init__(self, source: "DekSeedFetcher", stored: Any) -> None:
+    def __init__(self, source: DekSeedFetcher, stored: Any) -> None:
         super().__init__()
         self.source = source
         self.stored = stored
@@ -142,7 +142,7 @@ class Secretbox(_StaticKeyCipher):
 
         try:
             return self._box.decrypt(data)
-        except (CryptoError, ValueError):
+        except CryptoError, ValueError:
             raise TransformError(AUTHENTICATION_FAILED) from None
 
 

@@ -177,7 +177,7 @@ def _parse_key(source: Any, name: str, at: str, sizes: Sequence[int], causes: li
         return EncryptionKey(own, b"")
     try:
         secret = base64.b64decode(text, validate=True)
-    except (binascii.Error, ValueError):
+    except binascii.Error, ValueError:
         causes.append(invalid(f"{at}.secret", "REDACTED", "secrets must be base64 encoded"))
         return EncryptionKey(own, b"")
     if len(secret) not in sizes:

@@ -108,7 +108,7 @@ class KmsCipher:
             raise TransformError(TOO_SHORT_MESSAGE)
         try:
             return AESGCM(seed).decrypt(sealed[:NONCE_BYTES], sealed[NONCE_BYTES:], key)
-        except (InvalidTag, ValueError):
+        except InvalidTag, ValueError:
             raise TransformError(AUTHENTICATION_FAILED) from None
 
     def is_current(self, data: bytes) -> bool:

@@ -156,7 +156,7 @@ class TerminalSizeReader:
         while self._text:
             try:
                 document, end = self._decoder.raw_decode(self._text)
-            except (ValueError, RecursionError):
+            except ValueError, RecursionError:
                 if len(self._text) > MAX_RESIZE_BYTES:
                     self._text = ""
                 return

@@ -75,7 +75,7 @@ SPDY_STREAM_TYPES = ("error", "stdin", "stdout", "stderr", "resize")
 
 
 class CommandClient(Protocol):
-    def inputs(self) -> AsyncGenerator[ProcessInput, None]:
+    def inputs(self) -> AsyncGenerator[ProcessInput]:
         """Yield the client's input until it has disconnected and all input is consumed."""
 
     async def send_output(self, data: bytes, is_stderr: bool) -> None:
@@ -114,7 +114,7 @@ async def relay_command_streams(client: CommandClient, kubelet: KubeletStream, n
         status = await running
         await cancel_and_wait(feeding)
         await client.finish(status)
-    except (ConnectionClosedError, SessionEnded):
+    except ConnectionClosedError, SessionEnded:
         return  # the client disconnected
     finally:
         await cancel_and_wait(feeding, running)
@@ -165,7 +165,7 @@ async def _try_send_output(client: CommandClient, data: bytes, is_stderr: bool) 
     """Send output to the client, and return whether it is still connected."""
     try:
         await client.send_output(data, is_stderr)
-    except (ConnectionClosedError, SessionEnded):
+    except ConnectionClosedError, SessionEnded:
         return False
     return True
 
@@ -181,13 +181,13 @@ class WebSocketCommandClient:
         """Send an empty message to signal that the connection is established."""
         await self._send_on_channel(first, b"")
 
-    async def inputs(self) -> AsyncGenerator[ProcessInput, None]:
+    async def inputs(self) -> AsyncGenerator[ProcessInput]:
         decoder = CommandDecoder(self._protocol)
         try:
             while (piece := await self._socket.receive()) is not None:
                 for item in decoder.feed(piece):
                     yield item
-        except (ChannelError, ConnectionClosedError):
+        except ChannelError, ConnectionClosedError:
             return
 
     async def send_output(self, data: bytes, is_stderr: bool) -> None:
@@ -213,12 +213,12 @@ class WebSocketCommandClient:
 class SpdyCommandClient:
     """An exec or attach client that uses SPDY, as kubectl before 1.31 and many libraries do."""
 
-    def __init__(self, session: Session, streams: "SpdyStreams", has_status: bool) -> None:
+    def __init__(self, session: Session, streams: SpdyStreams, has_status: bool) -> None:
         self._session = session
         self._streams = streams
         self._has_status = has_status
 
-    async def inputs(self) -> AsyncGenerator[ProcessInput, None]:
+    async def inputs(self) -> AsyncGenerator[ProcessInput]:
         """Yield stdin data and resize events until the session has ended and both streams are drained."""
         items: asyncio.Queue[ProcessInput | None] = asyncio.Queue(1)
         pumps = [
@@ -233,20 +233,20 @@ class SpdyCommandClient:
             await cancel_and_wait(*pumps, ending)
 
     async def _end_input_after_session(
-        self, items: "asyncio.Queue[ProcessInput | None]", pumps: list[asyncio.Task[None]]
+        self, items: asyncio.Queue[ProcessInput | None], pumps: list[asyncio.Task[None]]
     ) -> None:
         await self._session.ended.wait()
         await asyncio.wait(pumps)
         await items.put(None)
 
-    async def _queue_stdin_data(self, items: "asyncio.Queue[ProcessInput | None]") -> None:
+    async def _queue_stdin_data(self, items: asyncio.Queue[ProcessInput | None]) -> None:
         stream = await self._streams.wait_for("stdin")
         if stream is not None:
             while data := await stream.read():
                 await items.put(Input(data))
             await items.put(InputEnd())
 
-    async def _queue_resize_events(self, items: "asyncio.Queue[ProcessInput | None]") -> None:
+    async def _queue_resize_events(self, items: asyncio.Queue[ProcessInput | None]) -> None:
         stream = await self._streams.wait_for("resize")
         sizes = TerminalSizeReader()
         while stream is not None and (data := await stream.read()):

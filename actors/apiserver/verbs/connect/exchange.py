@@ -102,7 +102,7 @@ async def copy_bidirectionally(wire: ByteStream, pipe: Pipe, early: bytes) -> No
         for direction in directions:
             if direction.done():
                 direction.result()
-    except (PipeError, ConnectionClosedError):
+    except PipeError, ConnectionClosedError:
         return
     finally:
         await cancel_and_wait(*directions)

@@ -68,7 +68,7 @@ class ExternalKubelet:
         self._address, self._port = kubelet_address(server, node)
         self._host = f"[{self._address}]:{self._port}" if ":" in self._address else f"{self._address}:{self._port}"
 
-    async def logs(self, request: LogsRequest) -> AsyncGenerator[bytes, None]:
+    async def logs(self, request: LogsRequest) -> AsyncGenerator[bytes]:
         """Yield a container's log. The first chunk is empty, so that a client gets the response headers at once."""
         options = {
             "follow": request.follow and "true",

@@ -173,7 +173,7 @@ class PageRewriter:
             raise zlib.error("unexpected EOF")
         return writer.compress(self._html.finish()) + writer.flush()
 
-    def _open_zlib(self, first_byte: int) -> "tuple[zlib._Decompress, zlib._Compress]":
+    def _open_zlib(self, first_byte: int) -> tuple[zlib._Decompress, zlib._Compress]:
         if self._encoding == "gzip":
             self._window_bits = 16 + zlib.MAX_WBITS
         else:  # servers send deflate with and without zlib's header

@@ -86,7 +86,7 @@ class TcpPipe:
         self._writer = writer
 
     @staticmethod
-    async def open(address: str, port: int) -> "TcpPipe":
+    async def open(address: str, port: int) -> TcpPipe:
         """Connect to an IP address or host name. Raises PipeError."""
         peer = f"[{address}]:{port}" if ":" in address else f"{address}:{port}"
         try:

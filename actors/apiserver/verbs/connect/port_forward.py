@@ -95,7 +95,7 @@ class PortForward:
             message = f"error forwarding port {port} to pod {self._target}: {failure.message}"
             with suppress(SessionEnded, ConnectionClosedError):
                 await error.write(message.encode())
-        except (SessionEnded, ConnectionClosedError):
+        except SessionEnded, ConnectionClosedError:
             return
         finally:
             try:

@@ -39,7 +39,7 @@ async def proxied_response(exchange: HttpExchange, pipe: Pipe, stack: AsyncExitS
     return response
 
 
-async def _stream_response_body(exchange: HttpExchange) -> AsyncGenerator[bytes, None]:
+async def _stream_response_body(exchange: HttpExchange) -> AsyncGenerator[bytes]:
     try:
         async for piece in exchange.body():
             yield piece

@@ -181,11 +181,11 @@ async def _rewrite_response(
     return response
 
 
-async def _as_stream(body: bytes) -> AsyncGenerator[bytes, None]:
+async def _as_stream(body: bytes) -> AsyncGenerator[bytes]:
     yield body
 
 
-async def _rewrite_page(chunks: AsyncGenerator[bytes, None], rewriter: PageRewriter) -> AsyncGenerator[bytes, None]:
+async def _rewrite_page(chunks: AsyncGenerator[bytes], rewriter: PageRewriter) -> AsyncGenerator[bytes]:
     time_slice = TimeSlice()
     try:
         async for chunk in chunks:

@@ -26,7 +26,7 @@ class ConnectionClosedError(ConnectionError):
 class UpgradedConnection:
     """The byte stream of an upgraded connection. `drained` returns a future to await while writing is paused."""
 
-    def __init__(self, transport: asyncio.Transport, drained: "Callable[[], asyncio.Future[None] | None]") -> None:
+    def __init__(self, transport: asyncio.Transport, drained: Callable[[], asyncio.Future[None] | None]) -> None:
         self._transport = transport
         self._drained = drained
         self._unread: deque[bytes] = deque()
@@ -106,7 +106,7 @@ async def run_with_spdy_session(session: Session, work: Coroutine[Any, Any, None
             running.result()
             on_end()
         await working
-    except (SessionEnded, ConnectionClosedError):
+    except SessionEnded, ConnectionClosedError:
         return
     finally:
         await cancel_and_wait(running, working)

@@ -79,7 +79,7 @@ async def _send_response(
         async for chunk in response.chunks:
             messages = _split_watch_events(chunk, is_text) if is_watch else _split_into_messages(chunk, protocol)
             await socket.send(*messages, text=is_text)
-    except (ConnectionClosedError, errors.ApiError):
+    except ConnectionClosedError, errors.ApiError:
         return  # the client disconnected or the log failed; either way, just close
 
 

@@ -43,7 +43,7 @@ async def serve_pod_log(
     return StreamResponse(_prepend_chunk(first, chunks), TEXT, allows_pauses=True)
 
 
-def find_external_kubelet(server: Server, node: str) -> "ExternalKubelet | None":
+def find_external_kubelet(server: Server, node: str) -> ExternalKubelet | None:
     """Return an HTTPS client for a Node's kubelet, or None if Kubus' message bus reaches it. Raises ApiError."""
     if server.kubelets.uses_message_bus(node):
         return None
@@ -52,7 +52,7 @@ def find_external_kubelet(server: Server, node: str) -> "ExternalKubelet | None"
     return ExternalKubelet(server, node)
 
 
-async def _prepend_chunk(first: bytes, chunks: AsyncGenerator[bytes, None]) -> AsyncGenerator[bytes, None]:
+async def _prepend_chunk(first: bytes, chunks: AsyncGenerator[bytes]) -> AsyncGenerator[bytes]:
     try:
         yield first
         async for chunk in chunks:

@@ -5,8 +5,6 @@ requires `nodeclient`. Kubelets on worker machines also renew their serving cert
 the names in the cluster config or in the node's join record. All other CSRs need manual approval.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 import msgspec

@@ -4,8 +4,6 @@ A PodCertificateRequest is deleted after 15 minutes in any state. The periods ma
 does not invalidate its certificate.
 """
 
-from __future__ import annotations
-
 import base64
 import binascii
 from typing import TYPE_CHECKING
@@ -58,7 +56,7 @@ def _certificate_expiry(certificate: str) -> float:
     try:
         pem = base64.b64decode(certificate)
         return x509.load_pem_x509_certificate(pem).not_valid_after_utc.timestamp() if pem else float("inf")
-    except (binascii.Error, ValueError):
+    except binascii.Error, ValueError:
         return float("inf")
 
 

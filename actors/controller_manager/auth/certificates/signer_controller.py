@@ -4,8 +4,6 @@ A certificate contains only the request's subject, public key, subject alternati
 requested duration, but for at most one year and never longer than the cluster's CA certificate.
 """
 
-from __future__ import annotations
-
 import base64
 import datetime
 from collections.abc import Iterable

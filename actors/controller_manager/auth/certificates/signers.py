@@ -4,8 +4,6 @@ Requests for other signers are ignored. This includes `kubernetes.io/legacy-unkn
 which the v1 API rejects. The rules follow the Kubernetes documentation on certificate signing requests.
 """
 
-from __future__ import annotations
-
 import base64
 import binascii
 from collections.abc import Iterable

@@ -4,8 +4,6 @@ The name contains a hash of the content. When the CA changes, the new bundle is 
 so Pods that select the signer always find one.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterable
 from typing import TYPE_CHECKING

@@ -4,8 +4,6 @@ This is only cleanup, because the API server already rejects expired tokens. A S
 so that its author can inspect it.
 """
 
-from __future__ import annotations
-
 import base64
 import binascii
 from typing import TYPE_CHECKING
@@ -40,7 +38,7 @@ def _expiration(secret: Secret) -> float | None:
         return None
     try:
         return parse_time(base64.b64decode(encoded).decode("ascii"))
-    except (binascii.Error, ValueError):
+    except binascii.Error, ValueError:
         return None
 
 

@@ -4,8 +4,6 @@ The Secret names its ServiceAccount in an annotation. It receives a non-expiring
 certificate. It is deleted if the ServiceAccount is deleted or recreated with a different UID.
 """
 
-from __future__ import annotations
-
 import base64
 from collections.abc import Callable, Iterable
 from pathlib import Path

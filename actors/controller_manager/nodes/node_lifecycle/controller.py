@@ -5,8 +5,6 @@ expired. All ready Nodes with a Lease share one timer. Before it marks a Node, t
 because its informer may lag.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import TYPE_CHECKING
 

@@ -4,8 +4,6 @@ A heartbeat is any change of the Lease's renewTime or the Ready condition's last
 controller's monotonic clock. The timestamps themselves are ignored, because the Node's clock may be wrong.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import TYPE_CHECKING
 

@@ -1,7 +1,5 @@
 """The Node labels that the node lifecycle controller reads and maintains."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from kubus.actors.controller_manager.control_loop.actions import Action, conditional_patch

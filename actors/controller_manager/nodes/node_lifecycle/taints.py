@@ -3,8 +3,6 @@
 Other taints are left unchanged. NoExecute taints are rate-limited by `zones`.
 """
 
-from __future__ import annotations
-
 import enum
 from typing import TYPE_CHECKING
 

@@ -3,8 +3,6 @@
 The scheduler makes the actual decision. Volumes and rules that span several Nodes are not considered.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, Literal
 

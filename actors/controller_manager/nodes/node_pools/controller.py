@@ -3,8 +3,6 @@
 One queue key covers the sizes of all pools. Each Node has its own key, so a slow machine does not delay the others.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 from typing import TYPE_CHECKING, Any
 

@@ -5,8 +5,6 @@ empty Nodes of the pool are filled first, because a Pod that the scheduler does 
 a new one either.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING
 

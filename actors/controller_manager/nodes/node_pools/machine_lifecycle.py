@@ -1,7 +1,5 @@
 """The lifecycle of a pool Node's machine, which is created after the Node object and removed before it."""
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Iterable
 from typing import TYPE_CHECKING

@@ -5,8 +5,6 @@ Nodes are Ready, so neither half of a split cluster replaces the other. All time
 small pool replaces one Node at a time, and waits until the replacement is Ready or has timed out.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING
 

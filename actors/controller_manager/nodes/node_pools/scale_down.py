@@ -5,8 +5,6 @@ Pod cannot be evicted if it has no controller, uses local storage, runs in kube-
 (PDB), is blocked by a PDB, or is annotated with cluster-autoscaler.kubernetes.io/safe-to-evict=false.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Sequence
 from typing import TYPE_CHECKING
 

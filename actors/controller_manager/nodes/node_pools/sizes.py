@@ -1,7 +1,5 @@
 """Creates and deletes Node objects to bring a node pool to its desired size."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING

@@ -1,7 +1,5 @@
 """The attach/detach control loop. Its keys are PersistentVolume names, and "node/NAME" for a Node's status."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, Any
 

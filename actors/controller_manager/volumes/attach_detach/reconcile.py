@@ -5,8 +5,6 @@ that, so its volumes are force-detached after a timeout, or immediately if it ha
 VolumeAttachments that other clients created under different names are ignored.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING
 

@@ -1,7 +1,5 @@
 """The control loop for the data of local volumes. Its keys are the names of PersistentVolumes."""
 
-from __future__ import annotations as _annotations  # this module imports a function named `annotations`
-
 from collections.abc import Iterable
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A client for sending bus requests to the kubelet of any node, including nodes that were added after startup."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Any
 
 from kubus.api.addresses import bus_endpoints

@@ -6,8 +6,6 @@ volume's Pods on the nodes where it was last used. If several copies have data, 
 deletes a file.
 """
 
-from __future__ import annotations as _annotations  # this module imports a function named `annotations`
-
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 

@@ -1,7 +1,5 @@
 """The input and the output of the local volume controller's decision about one volume."""
 
-from __future__ import annotations as _annotations  # this module imports a function named `annotations`
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING

@@ -7,8 +7,6 @@ For a WaitForFirstConsumer PVC, the scheduler either sets a volume's claimRef, o
 selected-node annotation. The binder only completes that choice.
 """
 
-from __future__ import annotations as _annotations  # this module imports a function named `annotations`
-
 from collections.abc import Iterable
 from dataclasses import dataclass
 from pathlib import Path

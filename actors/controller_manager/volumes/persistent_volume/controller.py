@@ -4,8 +4,6 @@ The binder's keys are `claim NAMESPACE/NAME`, `volume NAME` and `class`. It has 
 could be matched to the same volume.
 """
 
-from __future__ import annotations as _annotations  # this module imports a function named `annotations`
-
 from collections.abc import Iterable
 from pathlib import Path
 from typing import TYPE_CHECKING

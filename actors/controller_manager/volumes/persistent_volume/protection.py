@@ -4,8 +4,6 @@ Every claim and volume gets a finalizer, which is removed when the object is ter
 while a scheduled Pod references it. A volume is in use while it is bound.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from kubus.actors.controller_manager.control_loop.actions import Action, conditional_patch, remove_finalizer

@@ -5,8 +5,6 @@ scheduled, so a claim binds immediately and its Pod can still run on any machine
 is the volume's location on a kubelet that shares the controller manager's data directory.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING

@@ -3,8 +3,6 @@
 The data is removed before the object, because nothing would clean up the directory afterwards.
 """
 
-from __future__ import annotations as _annotations  # this module imports a function named `annotations`
-
 from pathlib import Path
 from typing import TYPE_CHECKING
 

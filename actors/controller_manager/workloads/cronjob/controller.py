@@ -1,7 +1,5 @@
 """The CronJob control loop, which watches CronJobs and their Jobs."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import TYPE_CHECKING
 

@@ -5,8 +5,6 @@ twice. The status is updated only after the Job is observed. When many CronJobs 
 created before the first status update.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from datetime import UTC, datetime, tzinfo
@@ -243,7 +241,7 @@ def _time_zone(cron_job: CronJob) -> tzinfo | None:
         return UTC
     try:
         return ZoneInfo(name) if _TIME_ZONE_PATTERN.fullmatch(name) else None
-    except (KeyError, OSError, ValueError):
+    except KeyError, OSError, ValueError:
         return None
 
 

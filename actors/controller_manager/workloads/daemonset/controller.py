@@ -1,7 +1,5 @@
 """The DaemonSet control loop, which watches DaemonSets, ControllerRevisions, Pods and Nodes."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, Any
 

@@ -4,8 +4,6 @@ The scheduler binds these Pods, and node affinity pins each to one Node. They to
 may be what repairs the Node. The tolerations follow the Kubernetes DaemonSet documentation.
 """
 
-from __future__ import annotations
-
 import enum
 from typing import TYPE_CHECKING, Final
 

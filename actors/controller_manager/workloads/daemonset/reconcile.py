@@ -5,8 +5,6 @@ exponential backoff. If a Node has several Pods, the oldest is kept. During a su
 As in Kubernetes, a rolling update takes its next step only when none of these changes is left.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING

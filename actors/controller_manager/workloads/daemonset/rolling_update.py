@@ -6,8 +6,6 @@ Pod is replaced immediately, and counts towards `maxUnavailable`. On a Node whos
 tolerate, the old Pod is deleted without a replacement.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING

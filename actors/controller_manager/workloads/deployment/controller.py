@@ -1,7 +1,5 @@
 """The Deployment control loop, which watches Deployments, ReplicaSets and Pods."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import TYPE_CHECKING
 

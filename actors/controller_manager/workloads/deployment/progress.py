@@ -4,8 +4,6 @@ A rollout progresses when any replica counter improves between status updates. A
 progress, the condition becomes False with reason ProgressDeadlineExceeded. Nothing is rolled back.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final, Literal
 
 from kubus.actors.controller_manager.objects.conditions import remove_condition

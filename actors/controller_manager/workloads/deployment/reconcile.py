@@ -5,8 +5,6 @@ prunes old ReplicaSets if the rollout is complete, and updates the status. The a
 because the next reconcile starts from the observed state.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING

@@ -5,8 +5,6 @@ A ReplicaSet's name ends with a hash of its Pod template, so retrying a creation
 number and records its earlier numbers in an annotation. `kubectl rollout history` and `undo` read these.
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 from collections.abc import Iterable, Sequence
@@ -91,7 +89,7 @@ def are_equivalent(left: Any, right: Any, field: str = "") -> bool:
     if isinstance(left, dict) and isinstance(right, dict):
         return all(are_equivalent(left.get(name), right.get(name), name) for name in left.keys() | right.keys())
     if isinstance(left, list) and isinstance(right, list):
-        return len(left) == len(right) and all(map(are_equivalent, left, right))
+        return len(left) == len(right) and all(map(are_equivalent, left, right, strict=False))
     unset: tuple[Any, ...] = (None, [], {}) if field in _EMPTY_IF_UNSET else (None, [])
     return left in unset and right in unset
 

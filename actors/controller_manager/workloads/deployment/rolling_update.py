@@ -5,8 +5,6 @@ it scales down the old ones as far as maxUnavailable allows, unhealthy Pods firs
 next step.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import TYPE_CHECKING
 

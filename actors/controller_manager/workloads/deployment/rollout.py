@@ -4,8 +4,6 @@ Each ReplicaSet gets at most one patch. A ReplicaSet's status can lag behind its
 `min_available_pods` use the more conservative value. This keeps a rollout within its limits despite stale counts.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Literal

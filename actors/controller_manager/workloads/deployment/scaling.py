@@ -5,8 +5,6 @@ version does not get all added Pods. An annotation on each ReplicaSet records th
 out of date, scaling happens before the rollout continues.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from kubus.actors.controller_manager.objects.timestamps import to_epoch_seconds

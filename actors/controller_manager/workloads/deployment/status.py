@@ -4,8 +4,6 @@ Deployment conditions also have a `lastUpdateTime`, which changes with the reaso
 from it (see `progress`).
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from kubus.actors.controller_manager.objects.conditions import (

@@ -4,8 +4,6 @@ Percentages round up for maxSurge and down for maxUnavailable. If both are zero,
 rollout can progress.
 """
 
-from __future__ import annotations
-
 import math
 from typing import TYPE_CHECKING
 

@@ -4,8 +4,6 @@ The Job first gets a SuccessCriteriaMet or FailureTarget condition, and its rema
 have finished and are counted, it gets the Complete or Failed condition with the same reason.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, NamedTuple
 

@@ -1,7 +1,5 @@
 """The control loops for Jobs and for Pods whose Job has been deleted."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, Any
 

@@ -4,8 +4,6 @@ An annotation carries the failure count from a failed Pod to its replacement. Th
 keeps its finalizer until the replacement exists.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING

@@ -26,7 +26,7 @@ class IndexSet:
                 self._lasts.append(last)
 
     @classmethod
-    def parse(cls, text: str | None, limit: int) -> "IndexSet":
+    def parse(cls, text: str | None, limit: int) -> IndexSet:
         """Parse an interval string, ignoring malformed parts and indexes at or above `limit`."""
         runs = []
         for part in (text or "").split(","):
@@ -51,14 +51,14 @@ class IndexSet:
 
     __hash__ = None  # type: ignore[assignment]
 
-    def __or__(self, others: Iterable[int]) -> "IndexSet":
+    def __or__(self, others: Iterable[int]) -> IndexSet:
         more = [(index, index) for index in others]
         return IndexSet([*self.intervals(), *more]) if more else self
 
     def intervals(self) -> Iterator[tuple[int, int]]:
         return zip(self._firsts, self._lasts, strict=True)
 
-    def intersection_size(self, other: "IndexSet") -> int:
+    def intersection_size(self, other: IndexSet) -> int:
         return len(self) + len(other) - len(IndexSet([*self.intervals(), *other.intervals()]))
 
     def first_missing(self, count: int, limit: int) -> list[int]:

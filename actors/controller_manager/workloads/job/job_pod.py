@@ -3,8 +3,6 @@
 Each Pod keeps a tracking finalizer until it is counted, so that no result is lost while the controller is down.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from kubus.actors.controller_manager.control_loop.actions import Patch, remove_finalizer

@@ -6,8 +6,6 @@ tracked by its finalizer, listed or counted. A Job's final status also counts Po
 because finished Jobs are not counted again.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field

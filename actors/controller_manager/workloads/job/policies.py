@@ -1,7 +1,5 @@
 """Evaluates a Job's podFailurePolicy and successPolicy."""
 
-from __future__ import annotations
-
 import enum
 from typing import TYPE_CHECKING, NamedTuple
 

@@ -4,8 +4,6 @@ The status is written before finalizers are removed (see `pod_counts`) and befor
 are deleted. A crash therefore never loses a result or its reason.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 

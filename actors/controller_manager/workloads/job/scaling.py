@@ -1,7 +1,5 @@
 """Computes how many Pods a Job needs, which Pods to create or delete, and the backoff after failures."""
 
-from __future__ import annotations
-
 import heapq
 from collections.abc import Sequence
 from typing import TYPE_CHECKING

@@ -1,9 +1,7 @@
 """The ReplicaSet and ReplicationController control loops, which watch those objects and their Pods."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
-from typing import TYPE_CHECKING, Generic, TypeVar
+from typing import TYPE_CHECKING
 
 from kubus.actors.controller_manager.control_loop.actions import Action, Failure
 from kubus.actors.controller_manager.control_loop.controller import Controller
@@ -34,10 +32,7 @@ if TYPE_CHECKING:
     from kubus.api_types.core_v1 import Pod, ReplicationController
 
 
-OwnerT = TypeVar("OwnerT", bound="ReplicaOwner")
-
-
-class _ReplicaController(Controller, Generic[OwnerT]):
+class _ReplicaController[OwnerT: "ReplicaOwner"](Controller):
     resource: str
     group: str
     kind: str

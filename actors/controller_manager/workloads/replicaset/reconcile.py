@@ -4,8 +4,6 @@ Missing Pods are created in slow-start batches, and surplus Pods are deleted in 
 Pods observed before these writes. The resulting watch events trigger another reconcile with the new count.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Sequence
 from math import floor, log2

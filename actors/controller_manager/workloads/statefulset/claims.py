@@ -5,8 +5,6 @@ deletion. With `whenDeleted: Delete`, the StatefulSet owns the PVC. With `whenSc
 when it is scaled down.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 

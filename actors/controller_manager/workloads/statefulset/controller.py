@@ -1,7 +1,5 @@
 """The StatefulSet control loop, which watches StatefulSets, ControllerRevisions, Pods and PersistentVolumeClaims."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import TYPE_CHECKING
 

@@ -1,7 +1,5 @@
 """The stable identity of a StatefulSet's Pod: its ordinal, name, hostname and PersistentVolumeClaims."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from kubus.actors.controller_manager.workloads.history import REVISION_LABEL

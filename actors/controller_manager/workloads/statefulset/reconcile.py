@@ -10,8 +10,6 @@ below the partition stay at the current revision.
 `replicas` can be 2**31 - 1, so nothing here visits all desired ordinals.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from itertools import chain, groupby, islice

@@ -1,7 +1,5 @@
 """Computes the status of a StatefulSet: its replica counters and its current and update revisions."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import TYPE_CHECKING
 

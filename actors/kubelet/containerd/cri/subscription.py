@@ -26,10 +26,10 @@ class EventConnection(Protocol):
 
     async def call(self, method: str, request: Any, timeout_s: float) -> Any: ...
 
-    def stream(self, method: str, request: Any) -> AsyncGenerator[Any, None]: ...
+    def stream(self, method: str, request: Any) -> AsyncGenerator[Any]: ...
 
 
-async def subscribe(connection: EventConnection) -> AsyncGenerator[RuntimeEvent, None]:
+async def subscribe(connection: EventConnection) -> AsyncGenerator[RuntimeEvent]:
     """Return an iterator of containerd's events. The caller must close it. A disconnect raises
     RuntimeUnreachableError.
     """
@@ -50,7 +50,7 @@ async def subscribe(connection: EventConnection) -> AsyncGenerator[RuntimeEvent,
 
 
 async def _wait_until_subscription_is_active(
-    connection: EventConnection, stream: AsyncGenerator[Any, None], marker: str
+    connection: EventConnection, stream: AsyncGenerator[Any], marker: str
 ) -> list[events_pb2.Envelope]:
     """Publish a marker event until the subscription receives it, and return the events that arrived before it."""
     early: list[events_pb2.Envelope] = []
@@ -75,8 +75,8 @@ async def _wait_until_subscription_is_active(
 
 
 async def _iter_runtime_events(
-    stream: AsyncGenerator[Any, None], early: Sequence[events_pb2.Envelope]
-) -> AsyncGenerator[RuntimeEvent, None]:
+    stream: AsyncGenerator[Any], early: Sequence[events_pb2.Envelope]
+) -> AsyncGenerator[RuntimeEvent]:
     async with contextlib.aclosing(stream):
         for envelope in early:
             event = parse_runtime_event(envelope)

@@ -111,7 +111,7 @@ def cgroup2_controllers(hierarchy: Path) -> str:
     """Return the space-separated controllers of a cgroup2 mount, or an empty string for any other path."""
     try:
         return (hierarchy / "cgroup.controllers").read_text().strip()
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return ""
 
 
@@ -177,7 +177,7 @@ def oci_version() -> str:
     try:
         response = subprocess.run([program, "oci", "spec"], capture_output=True, timeout=TRIAL_TIMEOUT_S)
         return str(json.loads(response.stdout)["ociVersion"])
-    except (subprocess.TimeoutExpired, ValueError, KeyError):
+    except subprocess.TimeoutExpired, ValueError, KeyError:
         return OLDEST_OCI_SPEC_VERSION
 
 

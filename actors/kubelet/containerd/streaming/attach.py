@@ -80,7 +80,7 @@ class AttachSession:
         self._is_detached = False
 
     @staticmethod
-    async def open(url: str, stdio: Stdio) -> "AttachSession":
+    async def open(url: str, stdio: Stdio) -> AttachSession:
         """Connect to containerd's streaming server and open the container's streams. Raises ContainerRuntimeError."""
         try:
             async with asyncio.timeout(UPGRADE_TIMEOUT_S):
@@ -189,7 +189,7 @@ def _status_failure_message(status: bytes) -> str:
     try:
         document = json.loads(status)
         return "" if document.get("status") == "Success" else str(document.get("message") or "attaching failed")
-    except (ValueError, AttributeError):
+    except ValueError, AttributeError:
         return status.decode("utf-8", "replace")
 
 

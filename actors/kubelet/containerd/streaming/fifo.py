@@ -37,7 +37,7 @@ class ExecFifos:
         self._is_detached = False
 
     @staticmethod
-    def from_existing_directory(folder: Path) -> "ExecFifos":
+    def from_existing_directory(folder: Path) -> ExecFifos:
         """Return a handle for the FIFOs that a previous kubelet left in `folder`. It can only discard and close."""
         fifos = ExecFifos(folder, Stdio(stdin=False, stdout=False, stderr=False, tty=False))
         with contextlib.suppress(FileNotFoundError):  # a terminal has no stderr, or the kubelet died in `create`
@@ -187,6 +187,6 @@ class ExecFifos:
             deletion.remove_tree(self._folder, inside=self._folder.parent)
 
 
-def _resolve_future(future: "asyncio.Future[None]") -> None:
+def _resolve_future(future: asyncio.Future[None]) -> None:
     if not future.done():
         future.set_result(None)

@@ -150,7 +150,7 @@ class ContainerdStreams:
         if self._cleaning:
             await asyncio.wait(self._cleaning)
 
-    def _start_cleanup(self, command: "ExecProcess") -> None:
+    def _start_cleanup(self, command: ExecProcess) -> None:
         """Start cleaning up an exec process in the background. Idempotent."""
         if command.is_cleanup_started:
             return
@@ -159,7 +159,7 @@ class ContainerdStreams:
         self._cleaning.add(task)
         task.add_done_callback(self._cleaning.discard)
 
-    async def _remove_exec_process(self, command: "ExecProcess") -> None:
+    async def _remove_exec_process(self, command: ExecProcess) -> None:
         try:
             await command.remove()
         finally:
@@ -186,7 +186,7 @@ class ExecProcess:
         container_id: str,
         exec_id: str,
         fifos: ExecFifos,
-        on_end: "Callable[[ExecProcess], None]",
+        on_end: Callable[[ExecProcess], None],
     ) -> None:
         self._call, self._call_surviving_crash = call, call_surviving_crash
         self._container_id = container_id

@@ -5,8 +5,6 @@ invalid file is rejected with the location of the error instead of crashing the 
 remaining fields when the mirror Pod is created.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterator
 from itertools import chain

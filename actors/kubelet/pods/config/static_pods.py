@@ -5,8 +5,6 @@ mirror Pod to make each static Pod visible in the API, and recreates it if it is
 the Kubernetes documentation.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from pathlib import Path

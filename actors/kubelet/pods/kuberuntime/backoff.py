@@ -13,7 +13,7 @@ MAX_BACKOFF_S = 300.0
 BACKOFF_RESET_AFTER_S = 2 * MAX_BACKOFF_S
 
 
-def restart_backoff(maximum_s: float) -> "Backoff":
+def restart_backoff(maximum_s: float) -> Backoff:
     """Return the backoff for container restarts. A maximum below `INITIAL_BACKOFF_S` also lowers the initial delay."""
     return Backoff(min(INITIAL_BACKOFF_S, maximum_s), maximum_s)
 

@@ -7,8 +7,6 @@ probe or a container exit. Deleted and finished Pods are terminated by `pod_work
 The rules follow the Kubernetes Pod lifecycle documentation, KEP-753 (sidecars) and KEP-277 (ephemeral containers).
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from typing import TYPE_CHECKING
 

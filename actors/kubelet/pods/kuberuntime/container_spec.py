@@ -1,7 +1,5 @@
 """Pure functions that build sandbox and container specs from a Pod. The caller supplies environment and mounts."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path

@@ -17,7 +17,7 @@ class PodRuntime(Struct, frozen=True):
             self._by_name.setdefault(status.container.name, []).append(status)
 
     @staticmethod
-    def from_statuses(sandboxes: Iterable[SandboxStatus], containers: Iterable[ContainerStatus]) -> "PodRuntime":
+    def from_statuses(sandboxes: Iterable[SandboxStatus], containers: Iterable[ContainerStatus]) -> PodRuntime:
         by_age = sorted(sandboxes, key=lambda item: (item.sandbox.attempt, item.sandbox.created_ns))
         instances = sorted(containers, key=lambda item: (item.container.attempt, item.container.created_ns))
         return PodRuntime(tuple(reversed(by_age)), tuple(reversed(instances)))

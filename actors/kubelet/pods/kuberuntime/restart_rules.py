@@ -5,8 +5,6 @@ all containers, including init containers, in the existing sandbox. Instances cr
 then ignored (see `last_restart_all_containers_time_ns`). See KEP-5307 and KEP-5532.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from kubus.actors.kubelet.pods import pod as pods

@@ -1,7 +1,5 @@
 """Explains why a Pod cannot run in a rootless cluster, where the container runtime would only report an errno."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING

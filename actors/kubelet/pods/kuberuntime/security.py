@@ -3,11 +3,9 @@
 The only I/O is resolving symlinks in the seccomp profile directory.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from kubus.actors.kubelet.environment.downward import ConfigError
 from kubus.actors.kubelet.runtime.runtime import ContainerSecurity, Image, Seccomp
@@ -23,8 +21,6 @@ if TYPE_CHECKING:
         SeccompProfile,
         SecurityContext,
     )
-
-Setting = TypeVar("Setting")
 
 
 def container_security(
@@ -111,7 +107,7 @@ def _security_context(container: Container) -> SecurityContext:
     return container.get("securityContext") or {}
 
 
-def _or_inherited(of_container: Setting | None, of_pod: Setting | None) -> Setting | None:
+def _or_inherited[Setting](of_container: Setting | None, of_pod: Setting | None) -> Setting | None:
     """Return a container's setting, or the Pod's if the container has none."""
     return of_pod if of_container is None else of_container
 

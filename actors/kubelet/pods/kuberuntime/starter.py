@@ -4,8 +4,6 @@ Failures raise `StartError`, which has a status reason and a retry time. Anythin
 is visible in the runtime to the next sync.
 """
 
-from __future__ import annotations
-
 import asyncio
 import functools
 from collections.abc import Awaitable, Callable, Iterator, Sequence

@@ -7,8 +7,6 @@ regular containers have exited, and get at least `MIN_GRACE_S`. A shortened grac
 Runtime failures raise `ContainerRuntimeError`. All operations are idempotent, so the Pod worker retries.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Collection, Iterable, Sequence
 from typing import TYPE_CHECKING, Any, Protocol

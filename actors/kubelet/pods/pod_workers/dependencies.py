@@ -1,7 +1,5 @@
 """Dependencies shared by all Pod workers of one node."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from dataclasses import dataclass, field

@@ -8,8 +8,6 @@ A Pod terminates when it is deleted, when all its containers have finished, or w
 deadline, rejection, shutdown). Transitions are irreversible.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable
 from enum import Enum

@@ -5,8 +5,6 @@ different Pods run concurrently. All state can be recovered from the API, the ru
 crash at any point.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from contextlib import AbstractContextManager

@@ -1,7 +1,5 @@
 """Keeps a caller that has stopped a Pod's containers, and next waits for the Pod, from seeing its earlier readiness."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import TYPE_CHECKING
 

@@ -1,7 +1,5 @@
 """Application of a Pod resize, by updating cgroup limits in place or by restarting containers."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any

@@ -5,8 +5,6 @@ a retry time (`retry_s`) and a reason for the status (`waiting`). The sync is in
 terminating.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from typing import TYPE_CHECKING

@@ -4,8 +4,6 @@ The state is lost when the process exits. `restore` rebuilds it from Pod statuse
 a kubelet restart. Each sandbox and container costs one record, plus a timer if it exits by itself.
 """
 
-from __future__ import annotations
-
 import asyncio
 import dataclasses
 import ipaddress
@@ -157,12 +155,12 @@ class SimulatedDriver:
         containers = (status.container for status in self._containers.values())
         return [container for container in containers if container.state is ContainerState.RUNNING]
 
-    async def events(self) -> AsyncGenerator[RuntimeEvent, None]:
+    async def events(self) -> AsyncGenerator[RuntimeEvent]:
         queue: asyncio.Queue[RuntimeEvent] = asyncio.Queue()
         self._subscribers.append(queue)
         return self._iter_events(queue)
 
-    async def _iter_events(self, queue: asyncio.Queue[RuntimeEvent]) -> AsyncGenerator[RuntimeEvent, None]:
+    async def _iter_events(self, queue: asyncio.Queue[RuntimeEvent]) -> AsyncGenerator[RuntimeEvent]:
         try:
             while True:
                 yield await queue.get()

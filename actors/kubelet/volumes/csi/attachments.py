@@ -5,8 +5,6 @@ kubelet therefore first adds the volume to `volumesInUse`, then waits until the 
 `volumesAttached`.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from typing import TYPE_CHECKING

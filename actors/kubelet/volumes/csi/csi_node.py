@@ -1,7 +1,5 @@
 """Publication of a node's CSI drivers in its CSINode object, and in the Node's topology labels and annotations."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import Mapping

@@ -3,8 +3,6 @@
 The rules follow the upstream CSI volume plugin and the CSIDriver API reference.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field

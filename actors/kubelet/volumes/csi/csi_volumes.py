@@ -8,8 +8,6 @@ A failed mount raises `VolumeError` and is retried with backoff. A failure to un
 the Pod remains until a retry succeeds. A failure to unstage is retried in the background. The volume stays attached.
 """
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import json

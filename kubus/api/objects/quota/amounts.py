@@ -17,16 +17,16 @@ class Amount:
     value: Decimal
     binary: bool = False  # whether it uses a binary suffix such as Ki or Mi
 
-    def __add__(self, other: "Amount") -> "Amount":
+    def __add__(self, other: Amount) -> Amount:
         return Amount(self.value + other.value, self.binary if self.value else other.binary)
 
-    def __sub__(self, other: "Amount") -> "Amount":
+    def __sub__(self, other: Amount) -> Amount:
         return Amount(self.value - other.value, self.binary if self.value else other.binary)
 
-    def __gt__(self, other: "Amount") -> bool:
+    def __gt__(self, other: Amount) -> bool:
         return self.value > other.value
 
-    def rounded_up(self) -> "Amount":
+    def rounded_up(self) -> Amount:
         """Return the amount rounded up to an integer, as for byte counts."""
         return Amount(self.value.to_integral_value(rounding=ROUND_CEILING), self.binary)
 

@@ -1,7 +1,5 @@
 """A Pod's effective requests and limits as exact quantities. `effective_resources` has the rule."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from kubus.api.meta import Object

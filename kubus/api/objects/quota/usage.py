@@ -6,8 +6,6 @@ ResourceClaims use devices of a DeviceClass, which also count as the extended re
 kind counts toward `count/PLURAL[.GROUP]`.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping
 from decimal import Decimal

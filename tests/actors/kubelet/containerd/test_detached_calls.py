@@ -51,7 +51,7 @@ def listener(tmp_path: Path):
         yield listening
 
 
-def begun(listener: socket.socket) -> tuple["subprocess.Popen[bytes]", socket.socket]:
+def begun(listener: socket.socket) -> tuple[subprocess.Popen[bytes], socket.socket]:
     """Return an owner that has made its calls, and the other end of its only connection."""
     words = [sys.executable, "-c", OWNER, listener.getsockname(), str(LIMIT_S)]
     owner = subprocess.Popen(words, stdin=subprocess.PIPE, cwd=Path(__file__).parents[4])

@@ -23,7 +23,7 @@ class Node:
         self.devices = PluginDevices(self.places.device_plugin_checkpoint_dir, self.plugins)
         self._spawn(self.plugins.run(), "plugins")
 
-    def _spawn(self, work: Any, name: str) -> "asyncio.Task[Any]":
+    def _spawn(self, work: Any, name: str) -> asyncio.Task[Any]:
         self._tasks.append(asyncio.create_task(work, name=name))
         return self._tasks[-1]
 

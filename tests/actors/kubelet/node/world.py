@@ -145,7 +145,7 @@ class World:
             raise
         return self.clock.monotonic() - begin
 
-    def _spawn(self, life: int, work: Coroutine[Any, Any, Any], name: str) -> "asyncio.Task[Any]":
+    def _spawn(self, life: int, work: Coroutine[Any, Any, Any], name: str) -> asyncio.Task[Any]:
         """Run a task for the current kubelet. Tasks that timers of a killed kubelet request never start."""
         task = asyncio.get_running_loop().create_task(work, name=name)
         if life != self._life:
@@ -154,7 +154,7 @@ class World:
         task.add_done_callback(self._ended)
         return task
 
-    def _ended(self, task: "asyncio.Task[Any]") -> None:
+    def _ended(self, task: asyncio.Task[Any]) -> None:
         self._tasks.discard(task)
         if not task.cancelled() and task.exception() is not None:
             self.failures.append(task.exception())

@@ -161,7 +161,7 @@ def test_a_sysctl_must_be_safe_or_allowed_and_must_not_affect_the_host(name, spe
 )
 def test_requests_must_fit_beside_those_of_the_other_pods(requests, others, shortage, to_free):
     made = requesting(requests)
-    info = {"allocatable": ROOM, "others": [made, *map(requesting, others, "azby")]}
+    info = {"allocatable": ROOM, "others": [made, *map(requesting, others, "azby", strict=False)]}
     text = "OutOf{0}: Node didn't have enough resource: {0}, requested: {1}, used: {2}, capacity: {3}"
     assert rejection_of(made, **info) == (text.format(*shortage) if shortage else "")
     assert resources_to_free(made, NodeInfo(**info)) == to_free

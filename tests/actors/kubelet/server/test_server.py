@@ -37,7 +37,7 @@ class Containers:
         self.following = asyncio.Event()
         self.let_go = asyncio.Event()
 
-    async def logs(self, request: Any, context: Any) -> AsyncGenerator[LogChunk, None]:
+    async def logs(self, request: Any, context: Any) -> AsyncGenerator[LogChunk]:
         yield LogChunk(b"")
         yield LogChunk(f"{request.namespace}/{request.pod}/{request.container} {request.tail_lines}\n".encode())
         if request.follow:
@@ -52,7 +52,7 @@ class Containers:
 
 
 class Streams:
-    async def exec(self, request: Any, context: Any, inputs: AsyncIterator[Any]) -> AsyncGenerator[Any, None]:
+    async def exec(self, request: Any, context: Any, inputs: AsyncIterator[Any]) -> AsyncGenerator[Any]:
         yield Accepted()
         async for item in inputs:
             if isinstance(item, InputEnd):

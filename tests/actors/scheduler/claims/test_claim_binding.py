@@ -47,7 +47,7 @@ class Claims:
             raise self.refusal
         return self.put(name, **patch["metadata"]["annotations"])
 
-    async def begin(self) -> "asyncio.Task[None]":
+    async def begin(self) -> asyncio.Task[None]:
         task = asyncio.create_task(
             self.binding.bind("default/p", pod("p"), "n1", (VolumeChoice("default/a"), VolumeChoice("default/b")))
         )

@@ -1,7 +1,5 @@
 """The ways in which people write a workload: functions or commands, errors raised or returned, and the route."""
 
-from __future__ import annotations
-
 import http.client
 import itertools
 

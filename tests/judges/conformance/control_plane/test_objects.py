@@ -92,7 +92,7 @@ def holds(found: Any, wanted: Any) -> bool:
         return all(key in found and holds(found[key], value) for key, value in wanted.items())
     if isinstance(wanted, list):
         found = found or []  # as in Kubernetes, an empty required list is returned as null
-        return len(found) == len(wanted) and all(map(holds, found, wanted))
+        return len(found) == len(wanted) and all(map(holds, found, wanted, strict=False))
     return found == wanted
 
 

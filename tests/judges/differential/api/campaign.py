@@ -80,7 +80,7 @@ class Server:
         if headers["Content-Type"] == PROTOBUF:
             try:
                 data = encode.encode(body)
-            except (encode.ProtobufEncodeError, TypeError, AttributeError):  # Protobuf cannot express a wrong type
+            except encode.ProtobufEncodeError, TypeError, AttributeError:  # Protobuf cannot express a wrong type
                 headers["Content-Type"] = "application/json"
         self.connection.request(case.method, f"{case.url}?{urlencode(case.query)}", data, headers)
 

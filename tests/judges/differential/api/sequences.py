@@ -79,7 +79,7 @@ class Sequences:
 
     def check(self) -> None:
         """Compare the watches, and assert that nothing but the wording of errors has differed."""
-        streams = [list(map(_open_watch, self.servers, cases)) for _, _, cases in self._watches]
+        streams = [list(map(_open_watch, self.servers, cases, strict=False)) for _, _, cases in self._watches]
         for (label, name, cases), pair in zip(self._watches, streams, strict=True):
             self.compare(label, [stream.receive() for stream in pair], cases[0], name)
             for stream in pair:

@@ -295,7 +295,7 @@ def _backoffs_left_s(pod: Object) -> Iterator[float]:
             yield ended_s + parse_duration_s(backoff[1]) - time.time()
 
 
-def _await_long_backoff(sides: list[Side], name: str) -> Generator[None, None, None]:
+def _await_long_backoff(sides: list[Side], name: str) -> Generator[None]:
     """Yield until no crash loop is about to restart, so that a deletion does not meet a container on one side only.
 
     The backoff doubles, so such a moment comes.
@@ -309,7 +309,7 @@ def _await_long_backoff(sides: list[Side], name: str) -> Generator[None, None, N
         yield
 
 
-def _await_end_of_backoff(sides: list[Side], name: str) -> Generator[None, None, None]:
+def _await_end_of_backoff(sides: list[Side], name: str) -> Generator[None]:
     """Yield until no earlier exit can delay the restart after a kill, so that the outcome does not depend on timing."""
     ends_s = [
         parse_time(one["lastState"]["terminated"]["finishedAt"]) + INITIAL_BACKOFF_S * 2 ** (one["restartCount"] - 1)

@@ -126,7 +126,7 @@ class Runner:
         await asyncio.gather(*(side.clean_up() for side in sides))
         return outcome
 
-    async def _compare(self, sides: list["Side"], quiet_s: float, patience_s: float, outcome: Outcome) -> list[str]:
+    async def _compare(self, sides: list[Side], quiet_s: float, patience_s: float, outcome: Outcome) -> list[str]:
         """Return no differences as soon as both sides are quiet and agree, or else those that outlast `patience_s`."""
         observed, compared, found = set(), None, []
         while True:
@@ -145,7 +145,7 @@ class Runner:
             if all(side.is_quiet(patience_s * (1 if is_settled else BACKLOG_PATIENCE)) for side in sides):
                 return found
 
-    async def _compare_events(self, sides: list["Side"], patience_s: float, outcome: Outcome) -> list[str]:
+    async def _compare_events(self, sides: list[Side], patience_s: float, outcome: Outcome) -> list[str]:
         while found := _unintended(self._event_differences(*(side.view for side in sides)), outcome):
             if all(side.is_quiet(patience_s) and side.plane.has_sent_events(side.view, patience_s) for side in sides):
                 break

@@ -250,7 +250,7 @@ class TimeoutAsFailure(Operator):
     async def provision(self, child):
         try:
             await self.api.apply("configmaps", child)
-        except (kubus.ApiError, kubus.BusError):
+        except kubus.ApiError, kubus.BusError:
             return "Failed"
         return "Ready"
 

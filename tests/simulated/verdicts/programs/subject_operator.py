@@ -26,7 +26,7 @@ def reconcile(database):
             with socket.socket() as unused:  # bound, but not listening
                 unused.bind(("127.0.0.1", 0))
                 socket.create_connection(unused.getsockname())
-    except (KeyError, OSError):
+    except KeyError, OSError:
         traceback.print_exc()
 
 

@@ -98,7 +98,7 @@ def validate_expression(
     at: str,
     wanted: tuple[str, ...],
     extra_variable_names: tuple[str, ...],
-    variables: "dict[str, Declared] | None" = None,
+    variables: dict[str, Declared] | None = None,
     mutates: bool = False,
     declares: str = "",
 ) -> list[Cause]:

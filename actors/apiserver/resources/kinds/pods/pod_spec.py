@@ -1,7 +1,5 @@
 """Validation for the specs of Pods and Pod templates."""
 
-from __future__ import annotations
-
 import re
 from typing import TYPE_CHECKING
 

@@ -47,7 +47,7 @@ def semantically_equal(left: Any, right: Any, is_quantity: bool = False) -> bool
             semantically_equal(left[name], right[name], is_quantity or name in _QUANTITY_FIELDS) for name in left
         )
     if type(left) is list and type(right) is list and len(left) == len(right):
-        return all(map(semantically_equal, left, right))
+        return all(map(semantically_equal, left, right, strict=False))
     return is_quantity and type(left) is type(right) is str and quantities.amount(left) == quantities.amount(right)
 
 

@@ -244,7 +244,7 @@ def time_zone_error(zone: str) -> str:
         return "timeZone must be an explicit time zone as defined in https://www.iana.org/time-zones"
     try:
         ZoneInfo(zone)
-    except (KeyError, OSError, ValueError):
+    except KeyError, OSError, ValueError:
         return f"unknown time zone {zone}"
     return ""
 

@@ -32,7 +32,7 @@ class Issued:
     def der(self) -> bytes:
         return self.certificate.public_bytes(Encoding.DER)
 
-    def serving(self, *chain: "Issued") -> ssl.SSLContext:
+    def serving(self, *chain: Issued) -> ssl.SSLContext:
         """Return what a server with this certificate speaks TLS with."""
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         key = self.key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())

@@ -75,7 +75,7 @@ def test_a_malformed_admission_review_raises_its_error(allowed):
     for document in spoilt(right):
         try:
             verdict = parse_response(in_json(document), "1", mutating=True)
-        except (InvalidReviewError, UndecodablePatchError):
+        except InvalidReviewError, UndecodablePatchError:
             continue
         error = denial_error("hook", verdict.status)
         assert 400 <= error.code < 600

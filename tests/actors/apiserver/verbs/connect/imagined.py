@@ -116,7 +116,7 @@ class WebSocketClient:
         self._take(early)
 
     @staticmethod
-    async def open(client: Client, path: str, *protocols: str) -> "WebSocketClient":
+    async def open(client: Client, path: str, *protocols: str) -> WebSocketClient:
         client.send_request(
             "GET", path, WEBSOCKET | ({"Sec-WebSocket-Protocol": ", ".join(protocols)} if protocols else {})
         )
