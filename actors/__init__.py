@@ -9,8 +9,3 @@ kubelet/              runs the Pods of a node
 proxy/                implements Services and NetworkPolicies with nftables
 dns/                  serves cluster DNS
 """
-
-if __name__ == "actors":  # the former name, imported from a checkout
-    from kubus.former_names import install_package_alias
-
-    install_package_alias(__name__)

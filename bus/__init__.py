@@ -67,8 +67,3 @@ __all__ = [
     "ipc_endpoint",
     "role_of",
 ]
-
-if __name__ == "bus":  # the former name, imported from a checkout
-    from kubus.former_names import install_package_alias
-
-    install_package_alias(__name__)

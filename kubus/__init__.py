@@ -137,23 +137,3 @@ def _import_without_collections(module: str) -> object:
 
 def __dir__() -> list[str]:
     return sorted({*globals(), *__all__, "__version__"})
-
-
-class _FormerModules:
-    """The last import hook. It loads `kubus.former_names` when a program imports a module that no longer exists."""
-
-    @staticmethod
-    def find_spec(name: str, path: object = None, target: object = None) -> object:
-        if name in ("actors", "bus", "runtime") and path is None and "_kubus_former_names" not in sys.modules:
-            # Python has not read the `.pth` file, as after `pip install --target`.
-            from kubus.former_names.startup import FormerPackageFinder
-
-            return FormerPackageFinder.find_spec(name)
-        if not name.startswith("kubus."):
-            return None
-        from kubus.former_names import find_renamed_module
-
-        return find_renamed_module(name)
-
-
-sys.meta_path.append(_FormerModules)

@@ -35,8 +35,3 @@ stream_writes              writing to a connection that may be closed
 failpoint                  named points for fault injection
 injected_faults            the control methods that inject faults, and their leases
 """
-
-if __name__ == "runtime":  # imported from a checkout under its former name
-    from kubus.former_names import install_package_alias
-
-    install_package_alias(__name__)

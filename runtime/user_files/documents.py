@@ -137,13 +137,13 @@ def parse_documents(content: bytes | str, source: str, rules: Rules) -> Iterator
     """Yield the documents of a stream, as `kubectl apply -f` reads it. Raises UserFileError."""
     roots: Iterator[Any] = itertools.chain(parse_nodes(content, source, rules.limits, end_line=True), [None])
     # A syntax error can end a document early. Parsing one document ahead reports that error instead of the fragment.
-    return (build_document(root, source, rules) for root, _ in itertools.pairwise(roots))
+    return (_build_document(root, source, rules) for root, _ in itertools.pairwise(roots))
 
 
 def parse_document(content: bytes | str, source: str, rules: Rules) -> Document:
     """Return the only document of a file. Its value is None if the file is empty. Raises UserFileError."""
     root = parse_root(content, source, rules)
-    return Document(source) if root is None else build_document(root, source, rules)
+    return Document(source) if root is None else _build_document(root, source, rules)
 
 
 def parse_root(content: bytes | str, source: str, rules: Rules) -> yaml.Node | None:
@@ -155,7 +155,7 @@ def parse_root(content: bytes | str, source: str, rules: Rules) -> yaml.Node | N
     return first
 
 
-def build_document(root: yaml.Node, source: str, rules: Rules) -> Document:
+def _build_document(root: yaml.Node, source: str, rules: Rules) -> Document:
     """Convert nodes into JSON values. Each alias becomes a separate copy. Raises UserFileError."""
     document = Document(source, lines={(): _line(root)})
     document.value = _ValueBuilder(document, rules).build(root, ())

@@ -1,4 +1,4 @@
-"""Kubus as a guest in another project's environment, with real build backends and a real resolver."""
+"""Kubus as a guest in another project's environment, with a real build backend and a real resolver."""
 
 import subprocess
 import sys
@@ -12,50 +12,6 @@ from tests.tools.constraints import FILE, declared
 pytestmark = [pytest.mark.long, pytest.mark.processes, pytest.mark.timeout(600)]
 
 UV = (sys.executable, "-m", "uv", "--quiet", "pip")
-SETUPTOOLS = 'requires = ["setuptools"]\nbuild-backend = "setuptools.build_meta"\n'
-HATCH = 'requires = ["hatchling"]\nbuild-backend = "hatchling.build"\n[tool.hatch.build]\npackages = ["src/actors"]\n'
-BACKENDS = {
-    "setuptools-path": SETUPTOOLS,
-    "setuptools-strict": SETUPTOOLS,
-    "setuptools-hook": SETUPTOOLS + '[tool.setuptools]\npackages = ["actors"]\npackage-dir = {actors = "src/actors"}',
-    "hatch-path": HATCH,
-    "hatch-hook": HATCH + "dev-mode-exact = true",
-    "flit": 'requires = ["flit_core"]\nbuild-backend = "flit_core.buildapi"\n[tool.flit.module]\nname = "actors"',
-    "pdm": 'requires = ["pdm-backend"]\nbuild-backend = "pdm.backend"\n[tool.pdm.build]\nincludes = ["src/actors"]',
-    "poetry": 'requires = ["poetry-core"]\nbuild-backend = "poetry.core.masonry.api"\n'
-    '[tool.poetry]\npackages = [{include = "actors", from = "src"}]',
-    "uv": 'requires = ["uv_build"]\nbuild-backend = "uv_build"\n[tool.uv.build-backend]\nmodule-name = "actors"',
-    "not-editable": SETUPTOOLS,
-}
-WITHOUT_NAMESPACE_PACKAGES = ("hatch-hook", "flit", "uv")
-
-
-@pytest.fixture(scope="module", params=["wheel", "editable"])
-def python(request):
-    source = [installed.built_wheel()] if request.param == "wheel" else ["--editable", installed.copy_sources()]
-    # The import hook of hatchling needs `editables`, which uv does not install for it.
-    return installed.create_environment("--no-compile", "editables", *source) / "bin/python"
-
-
-@pytest.mark.parametrize(
-    ("backend", "is_namespace"),
-    [(name, False) for name in BACKENDS]
-    + [(name, True) for name in BACKENDS if name not in WITHOUT_NAMESPACE_PACKAGES],
-)
-def test_a_project_keeps_its_package_named_actors(python, tmp_path, backend, is_namespace):
-    (package := tmp_path / "src/actors").mkdir(parents=True)
-    (package / "state.py").write_text("IS_OWN = True")  # Kubus also has `actors.state`
-    if not is_namespace:
-        (package / "__init__.py").touch()
-    project = '[project]\nname = "shop"\nversion = "1"\ndescription = ""\n'
-    (tmp_path / "pyproject.toml").write_text(f"{project}[build-system]\n{BACKENDS[backend]}")
-    options = {"not-editable": [], "setuptools-strict": ["-Ceditable_mode=strict", "-e"]}.get(backend, ["-e"])
-    installed.run(*UV, "install", "--python", python, *options, tmp_path)
-    try:
-        installed.run(python, "-c", "from bus import Client; from actors.state import IS_OWN")
-    finally:
-        installed.run(*UV, "uninstall", "--python", python, "shop")
-    installed.run(python, "-c", "from actors.api.client import ApiClient")
 
 
 def test_the_build_directory_of_an_earlier_release_stays_out_of_the_wheel():

@@ -10,7 +10,6 @@ from pathlib import Path
 
 import pytest
 
-from kubus.former_names import RENAMED_MODULES
 from tests.tools.signatures import signatures
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -27,7 +26,7 @@ HAND_SOCKETS_OVER = {"aiohttp", "aiohappyeyeballs"}  # to the loop, for TLS
 
 def sources() -> list[Path]:
     found = [path for top in (*LINKED, "kubus") for path in sorted((ROOT / top).rglob("*.py"))]
-    found = [path for path in found if path.resolve() == path and "former_names" not in path.parts]
+    found = [path for path in found if path.resolve() == path]
     return [path for path in found if not GENERATED.search(str(path))]
 
 
@@ -178,8 +177,6 @@ def test_every_imported_module_exists():
     for path in [*sources(), *sorted((ROOT / "tests").rglob("*.py"))]:
         for module, several, one in IMPORTED.findall(path.read_text()):
             names = re.findall(r"(?:^|,)\s*(\w+)", several or one)
-            if path.is_relative_to(ROOT / "tests"):  # some tests import former names
-                names = [name for name in names if RENAMED_MODULES.keys().isdisjoint((module, f"{module}.{name}"))]
             gone += [f"{path}: {module} {name}" for name in names if not is_there(module, name)]
     assert gone == []
 

@@ -21,7 +21,6 @@ from tests.tools import command_coverage
 
 pytestmark = [pytest.mark.processes, pytest.mark.timeout(installed.BUILD_LIMIT_S)]
 
-HOOK_FILES = {"_kubus_former_names.py", "_kubus_former_names.pth", "_kubus_former_names.start"}
 CONFIG = """
 apiserver: {port: 0}
 python_path: [%s]
@@ -62,7 +61,7 @@ def test_a_zip_archive_builds_the_installed_wheel(package: Path):
     """
     with zipfile.ZipFile(installed.build_wheel(distributions.FORMS["zip"]())) as wheel:
         built = {package.parent / name: wheel.read(name) for name in wheel.namelist() if ".dist-info/" not in name}
-    assert built.keys() == {package / name for name in source_files()} | {package.parent / name for name in HOOK_FILES}
+    assert built.keys() == {package / name for name in source_files()}
     assert [path for path, content in built.items() if path.read_bytes() != content] == []
 
 
@@ -77,7 +76,7 @@ def test_the_wheel_contains_exactly_the_source_files(package: Path):
 def test_the_wheel_takes_no_other_name(package: Path):
     (record,) = package.parent.glob("kubus-*.dist-info/RECORD")
     tops = {Path(line.partition(",")[0]).parts[0] for line in record.read_text().splitlines()}
-    assert tops - {"..", "__pycache__", record.parent.name} == {"kubus", *HOOK_FILES}
+    assert tops - {"..", "__pycache__", record.parent.name} == {"kubus"}
 
 
 def test_the_wheel_causes_no_warning_in_another_projects_pytest(tmp_path: Path):

@@ -28,7 +28,6 @@ from kubus.cluster.keys import kubeconfig_merge
 from kubus.cluster.keys.user_kubeconfig import KubeconfigUpdateError, merge_context
 from kubus.cluster.up.manifests import ManifestError, read_manifests
 from kubus.explore.scenario import ExplorationError, load_scenario
-from kubus.former_names.manifest_yaml import ManifestLoader
 from kubus.runtime import config
 from kubus.runtime.user_files.documents import MANIFESTS, SETTINGS, parse_document, parse_documents
 from kubus.runtime.user_files.files import UserFileError
@@ -55,11 +54,10 @@ def file(tmp_path):
 
 
 def test_only_the_reader_uses_a_yaml_library():
-    uses_yaml = re.compile(r"^\s*(import|from) (yaml|ruamel)\b|msgspec(\.| import .*)yaml|ManifestLoader", re.MULTILINE)
+    uses_yaml = re.compile(r"^\s*(import|from) (yaml|ruamel)\b|msgspec(\.| import .*)yaml", re.MULTILINE)
     sources = {path.resolve() for top in ("actors", "bus", "kubus", "runtime") for path in (ROOT / top).rglob("*.py")}
     users = {str(path.relative_to(ROOT.resolve())) for path in sources if uses_yaml.search(path.read_text())}
-    others = {name for name in users if not name.startswith("runtime/user_files/")}
-    assert others == {"kubus/former_names/manifest_yaml.py"}
+    assert {str(Path(name).parent) for name in users} == {"runtime/user_files"}
 
 
 def test_the_documented_limits_are_those_of_the_reader():
@@ -327,7 +325,7 @@ VALUES = st.recursive(
 def test_written_values_are_read_back(value):
     for text in (dump_yaml(value), json.dumps(value), json.dumps(value, indent="\t", ensure_ascii=False)):
         assert parse_document(text, "a", MANIFESTS).value == parse_document(text, "a", SETTINGS).value == value
-    assert yaml.safe_load(dump_yaml(value)) == yaml.load(dump_yaml(value), ManifestLoader) == value
+    assert yaml.safe_load(dump_yaml(value)) == value
 
 
 def test_too_many_values_are_rejected_before_any_document_is_built():

@@ -16,8 +16,6 @@ from kubus.containerd.installed_runtimes import is_shim
 from kubus.containerd.paths import containerd_paths
 from kubus.runtime.system.command import CommandError, run
 
-PROGRAM = "kubus.chaos.nodes"  # the former name of this module, which the containers of every release can run
-
 
 class IsolatedNode(Protocol):
     """The methods raise CommandError."""
@@ -60,7 +58,7 @@ class ContainerNode:
         raise CommandError(f"the container of {self.name} is not connected to the cluster's network")
 
     async def kill_pods(self) -> int:
-        return int(await run(*self.container.exec_prefix, "python", "-P", "-m", PROGRAM, self.data_dir, self.name))
+        return int(await run(*self.container.exec_prefix, "python", "-P", "-m", __name__, self.data_dir, self.name))
 
 
 def kill_pod_processes(data_dir: Path, node: str) -> int:

@@ -37,7 +37,6 @@ from kubus.runtime.supervisor.messages import SUPERVISOR_NAME as SUPERVISOR
 CONTROL_MESSAGES_MODULE = "kubus.runtime.messages"  # methods on every actor's control socket
 # Methods on the work socket of every actor that other machines can reach.
 KEY_MESSAGES_MODULE = "kubus.runtime.key_messages"
-NON_ROLE_PACKAGES = ("api", "cluster")  # former packages, which `kubus.former_names` still resolves
 SUPERVISOR_MESSAGES_MODULE = "kubus.runtime.supervisor.messages"
 NODE_MESSAGES_MODULE = "kubus.api.supervisor_messages"  # the supervisor's additional methods for managing nodes
 MAX_CACHED_NAMES = 256  # finding an actor's methods searches the import path, which takes longer than a request
@@ -58,7 +57,7 @@ def supervisor_methods() -> dict[str, type[Request]]:
 @functools.lru_cache(MAX_CACHED_NAMES)
 def is_builtin_role(role: str) -> bool:
     """Return whether a component role, such as `kubelet`, is part of Kubus rather than user-written."""
-    return _module_exists(f"kubus.actors.{role.replace('-', '_')}") and role not in NON_ROLE_PACKAGES
+    return _module_exists(f"kubus.actors.{role.replace('-', '_')}")
 
 
 def role_methods(role: str) -> dict[str, type[Request]]:

@@ -10,8 +10,8 @@ from kubus.actors.proxy.nftables.model import Chain, Element, Ruleset
 from kubus.actors.proxy.nftables.render import ProxyLocality, render_service
 from kubus.actors.proxy.nftables.transaction import render_full_sync, render_incremental_sync
 from kubus.api.machine.conntrack import Flow, find_stale_flows
-from kubus.former_names.definitions import parse_flows
 from tests.actors.proxy.objects import NODE, endpoint, endpoint_slice, service
+from tests.support.conntrack import parse_flows
 
 items = st.one_of(
     st.builds(Chain, st.sampled_from(("c1", "c2", "c3"))),

@@ -64,7 +64,7 @@ def test_a_cluster_starts_after_pip_install(form, tmp_path, monkeypatch):
     arguments = ["--editable", installed.copy_sources()] if form == "editable" else [distributions.FORMS[form]()]
     programs = installed.create_environment("--no-compile", *arguments) / "bin"
     monkeypatch.setattr(Cluster, "command", lambda self, *words: [str(programs / "kubus"), *words])
-    installed.run(programs / "python", "-c", "from bus import Client; from actors.api.client import ApiClient")
+    installed.run(programs / "python", "-c", "from kubus import ApiClient; from kubus.bus import Client")
     installed.run(programs / "kubus", "examples", tmp_path)
     cluster = Cluster(real=False)
     try:

@@ -39,7 +39,7 @@ def test_the_operator_works(kubus_cluster):
     kubus_cluster.apply(kind | {"metadata": metadata, "roleRef": role, "subjects": [subject]})
     site = {"apiVersion": "v1", "kind": "ConfigMap", "data": {"index.html": "hello"}}
     kubus_cluster.apply(site | {"metadata": {"name": "hello", "labels": {"site": "yes"}}})
-    from kubus.testing.launched_cluster import eventually
+    from kubus.harness.launched_cluster import eventually
     eventually(lambda: kubus_cluster.objects("deployments.apps", "default"), "the site is served")
     kubus_cluster.wait()
 

@@ -44,7 +44,6 @@ OTHER_PARTS = {
     "stock": "bench_stock",
     "during-faults": "bench_during_faults",
     "fast-takeover": "bench_during_faults fast-takeover",
-    "python-start": "bench_python_start",
     "stalls": "bench_stalls",
     "sync": "bench_kubernetes sync",
     "large-faults": "bench_large",

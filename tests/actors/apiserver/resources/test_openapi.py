@@ -13,7 +13,7 @@ from kubus.actors.apiserver.resources.discovery.openapi import DocumentFormat, O
 from kubus.actors.apiserver.resources.discovery.openapi_schemas import INT_OR_STRING, KEYWORDS_FILE
 from kubus.actors.apiserver.resources.registry import REGISTRY, build_registry
 from kubus.api.config import NetworkConfig
-from kubus.former_names.manifest_yaml import load_document
+from kubus.runtime.user_files.documents import MANIFESTS, parse_document
 from tests.actors.apiserver.generators import run_generator_to_end
 
 Object = dict[str, Any]
@@ -179,7 +179,7 @@ def test_formats_enums_and_defaults_are_published(documents: dict[str, Object], 
 
 
 def test_every_field_with_added_keywords_exists(old: Object) -> None:
-    keywords = load_document(KEYWORDS_FILE.read_bytes())
+    keywords = parse_document(KEYWORDS_FILE.read_bytes(), KEYWORDS_FILE.name, MANIFESTS).value
     fields = {field for enum in keywords["enums"] for field in enum["fields"]} | keywords["defaults"].keys()
     published = {
         ".".join([*name.split(".")[-3::2], key])

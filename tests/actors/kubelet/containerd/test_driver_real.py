@@ -38,7 +38,6 @@ from kubus.cluster.purge.leftovers import find_machine_resources
 from kubus.containerd.handlers import HANDLER_NAMES
 from kubus.containerd.paths import SHIM_PROGRAM, containerd_paths, shim_socket
 from kubus.containerd.unsynced_images import UnflushedImageMarker
-from kubus.former_names.definitions import parse_flows
 from kubus.node.images.archive import ImageDescription, LayerEntry, build_image_archive
 from kubus.node.images.pull_errors import (
     ImageNotFoundError,
@@ -52,6 +51,7 @@ from kubus.runtime.system import deletion
 from tests.actors.kubelet.containerd.node import POD_CIDR, TOOLBOX, Node, container, running_node, sandbox, until_up
 from tests.actors.kubelet.containerd.registry import PASSWORD, USER, registry
 from tests.support import polling
+from tests.support.conntrack import parse_flows
 from tests.support.processes import command_of, processes_of
 from tests.support.speed import check_in_benchmark
 
