@@ -13,5 +13,5 @@
 
 `customresources/` serves CustomResourceDefinitions, `aggregator/` serves APIServices, and `monitoring/` provides
 metrics, health checks and audit logging. `history/` records writes for `kubus history`. `addons/` creates the objects
-of the built-in add-ons. `actor` assembles the server, and `messages` defines its bus API.
+of the built-in add-ons. `actor` assembles the server, and `kubus.api.messages` defines its bus API.
 """

@@ -1,6 +1,6 @@
 """The API server actor, which serves the Kubernetes REST API and is the only client of the datastore.
 
-Serves     the bus methods api.* (messages.py), and HTTPS on the address in the cluster config
+Serves     the bus methods api.* (kubus/api/messages.py), and HTTPS on the address in the cluster config
 Calls      state.range, state.txns, state.txn, state.revision, state.watch (or an external etcd); kubelet.logs
 Publishes  apiserver.requests, a sample of the completed requests
 
@@ -45,18 +45,6 @@ from kubus.actors.apiserver.http.server import (
     ListenError,
     create_server_tls_context,
     open_listening_socket,
-)
-from kubus.actors.apiserver.messages import (
-    DATASTORE_READINESS_CHECK,
-    ApiBatchRequest,
-    ApiRequest,
-    ApiStreamRequest,
-    ContactRequest,
-    MetricsRequest,
-    QuorumRequest,
-    RenewLeasesRequest,
-    StreamPortsRequest,
-    WaitForAccessRequest,
 )
 from kubus.actors.apiserver.monitoring.audit.auditor import AuditCollector, Auditor
 from kubus.actors.apiserver.monitoring.audit.file import BufferedLineWriter, RotatingFile
@@ -115,6 +103,18 @@ from kubus.api.live_config import live_config
 from kubus.api.machine.added_nodes import AddedNodes
 from kubus.api.machine.free_port import free_port
 from kubus.api.machine.state_inventory import ENCRYPTION_IN_USE
+from kubus.api.messages import (
+    DATASTORE_READINESS_CHECK,
+    ApiBatchRequest,
+    ApiRequest,
+    ApiStreamRequest,
+    ContactRequest,
+    MetricsRequest,
+    QuorumRequest,
+    RenewLeasesRequest,
+    StreamPortsRequest,
+    WaitForAccessRequest,
+)
 from kubus.api.monitoring.collectors import ProcessMetrics, RestClientMetrics, WorkQueueMetrics
 from kubus.bus import BusError
 from kubus.runtime import environment

@@ -19,7 +19,6 @@ from typing import Any
 
 from prometheus_client import Counter, Gauge
 
-from kubus.actors.apiserver.messages import DATASTORE_READINESS_CHECK, ApiRequest
 from kubus.actors.balancer.backends import MAX_DOWN_AFTER_S, Backend, BackendHealth, Backends
 from kubus.actors.balancer.relay import RelayConnection
 from kubus.actors.balancer.shared_listener import SharedListener
@@ -27,6 +26,7 @@ from kubus.actors.balancer.streams import StreamPortsWatch
 from kubus.api.addresses import Address, apiserver_address, balancer_bind, nodes_of_role, parse_address
 from kubus.api.live_config import live_config
 from kubus.api.machine.free_port import free_port
+from kubus.api.messages import DATASTORE_READINESS_CHECK, ApiRequest
 from kubus.bus import BusError, DeadlineExceeded
 from kubus.bus.address import node_of
 from kubus.bus.periodic import until_next_period_s

@@ -7,7 +7,7 @@ therefore treated like ordinary requests.
 import asyncio
 from typing import Any
 
-from kubus.actors.apiserver.messages import StreamPortsRequest
+from kubus.api.messages import StreamPortsRequest
 from kubus.bus import BusError, Client, Refused
 
 OPEN_TIMEOUT_S = 5.0

@@ -1,6 +1,7 @@
 """Kubernetes helpers that all components share. This package contains no actors and does not depend on any role.
 
 client/                            API client over the bus, leader election, Event recording
+messages, state_messages           the API server's bus messages, and those of the state actor that this package uses
 errors                             API errors and their `Status` objects
 quorum                             whether the datastore has a quorum, and which members it misses
 features/                          Kubernetes versions and feature gates

@@ -6,7 +6,7 @@ The answer depends on who asks: behind a partition there is no quorum, even if t
 import asyncio
 from collections.abc import Iterable, Mapping
 
-from kubus.actors.state.messages import StatusReply, StatusRequest
+from kubus.api.state_messages import StatusReply, StatusRequest
 from kubus.bus import BusError, Client
 
 

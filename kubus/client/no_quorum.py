@@ -3,8 +3,8 @@
 Each is an `Unavailable`, and also has the class of the failure that it explains, so handlers of either one catch it.
 """
 
-from kubus.actors.apiserver.messages import QuorumRequest
 from kubus.api.errors import NO_QUORUM_CAUSE, UNKNOWN_OUTCOME_NOTE, ApiError
+from kubus.api.messages import QuorumRequest
 from kubus.bus import BusError, Client, DeadlineExceeded, Unavailable
 
 QUERY_TIMEOUT_S = 0.7  # less than the time by which a call may exceed its limit to explain a failure

@@ -4,8 +4,8 @@ from collections import deque
 from collections.abc import Mapping
 from typing import Any
 
-from kubus.actors.apiserver.messages import HistoryObjectRequest, HistoryRequest
 from kubus.actors.state.messages import StatusRequest
+from kubus.api.messages import HistoryObjectRequest, HistoryRequest
 from kubus.runtime.own_methods import ListCustomMethodsRequest
 
 MessageCounts = Mapping[str, Mapping[str, int]]  # message counts by caller and method

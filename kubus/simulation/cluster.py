@@ -13,12 +13,12 @@ from typing import Any, Self, TypeVar
 import orjson
 from msgspec.structs import replace
 
-from kubus.actors.apiserver.messages import ApiReply, ApiRequest
 from kubus.actors.state.actor import StateActor
 from kubus.api.client import ApiClient
 from kubus.api.client.api_client import LIST_TIMEOUT_S
 from kubus.api.client.client_servers import Servers
 from kubus.api.config import ClusterConfig
+from kubus.api.messages import ApiReply, ApiRequest
 from kubus.bus import BusError, Directory
 from kubus.bus.address import node_of
 from kubus.cluster.compose import compose

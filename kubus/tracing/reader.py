@@ -8,10 +8,10 @@ from typing import Any
 
 import orjson
 
-from kubus.actors.apiserver.messages import UNKNOWN_RESOURCE, HistoryObjectReply, HistoryObjectRequest
 from kubus.api.client import ApiClient
 from kubus.api.client.client_servers import Servers
 from kubus.api.errors import ApiError
+from kubus.api.messages import UNKNOWN_RESOURCE, HistoryObjectReply, HistoryObjectRequest
 from kubus.api.meta import Object, is_terminating
 from kubus.bus import BusError, Client, Directory, RemoteError
 from kubus.bus.address import node_of

@@ -20,8 +20,8 @@ from zlib import crc32
 
 import msgspec
 
-from kubus.actors.apiserver.messages import HistoryRecord, HistoryRequest
 from kubus.actors.apiserver.storage.cache.entry import PODS_PREFIX
+from kubus.api.messages import HistoryRecord, HistoryRequest
 from kubus.runtime.system import deletion
 
 SEGMENTS_PER_PARTITION = 8  # a full partition loses an eighth of its records at a time

@@ -19,7 +19,6 @@ import orjson
 
 from kubus.actors.apiserver.history import journal
 from kubus.actors.apiserver.history.journal import RECORD_OVERHEAD_BYTES, Journal, without_body
-from kubus.actors.apiserver.messages import HistoryRecord, HistoryRequest
 from kubus.actors.apiserver.request.call import ApiCall
 from kubus.actors.apiserver.resources.resource import Resource
 from kubus.actors.apiserver.storage.cache.entry import Entry
@@ -27,6 +26,7 @@ from kubus.actors.apiserver.storage.encryption.ciphers import ENCRYPTED_PREFIX, 
 from kubus.actors.apiserver.storage.encryption.client import SECRETS_PREFIXES, decrypt_value
 from kubus.actors.apiserver.storage.encryption.keyring import Keyring
 from kubus.actors.apiserver.storage.encryption.selection import CipherSelector
+from kubus.api.messages import HistoryRecord, HistoryRequest
 from kubus.runtime.clock import Clock
 
 DEFAULT_SIZE_MB = 64  # about 8,000 revisions of Pods, and as many of other objects

@@ -5,18 +5,18 @@ import contextlib
 from collections.abc import Mapping
 
 from kubus.actors.apiserver.history.recorder import HistoryRecorder
-from kubus.actors.apiserver.messages import (
+from kubus.actors.apiserver.request.server import Server
+from kubus.actors.apiserver.resources.resource import Registry, Resource
+from kubus.actors.apiserver.storage.cache.entry import Entry
+from kubus.actors.state.messages import Range
+from kubus.api.errors import ApiError
+from kubus.api.messages import (
     UNKNOWN_RESOURCE,
     HistoryObjectReply,
     HistoryObjectRequest,
     HistoryReply,
     HistoryRequest,
 )
-from kubus.actors.apiserver.request.server import Server
-from kubus.actors.apiserver.resources.resource import Registry, Resource
-from kubus.actors.apiserver.storage.cache.entry import Entry
-from kubus.actors.state.messages import Range
-from kubus.api.errors import ApiError
 from kubus.bus import BusError, Client, Context, RemoteError
 from kubus.bus.server import Server as BusServer
 

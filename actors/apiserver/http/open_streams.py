@@ -8,7 +8,7 @@ from collections.abc import AsyncIterator, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 
-from kubus.actors.apiserver.messages import StreamPorts, StreamPortsRequest
+from kubus.api.messages import StreamPorts, StreamPortsRequest
 from kubus.bus import Context
 
 

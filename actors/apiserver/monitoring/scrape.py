@@ -12,7 +12,7 @@ from typing import Any
 
 from prometheus_client import CollectorRegistry
 
-from kubus.actors.apiserver.messages import MetricsReply, MetricsRequest
+from kubus.api.messages import MetricsReply, MetricsRequest
 from kubus.bus import BusError, Client, Context
 from kubus.runtime.exposition import render_metrics
 from kubus.runtime.time_slice import Steps, run_in_slices

@@ -5,9 +5,9 @@ from collections.abc import AsyncIterator
 
 from kubus.actors.apiserver.authentication.bus_identity import BusIdentities
 from kubus.actors.apiserver.authorization.rules import Attributes
-from kubus.actors.apiserver.messages import AccessReply, WaitForAccessRequest
 from kubus.actors.apiserver.request.call import Identity
 from kubus.actors.apiserver.request.server import Server
+from kubus.api.messages import AccessReply, WaitForAccessRequest
 from kubus.bus import Context, Refused
 
 CHECK_INTERVAL_S = 0.05  # the minimum time between two checks, which limits their cost while the cluster is busy

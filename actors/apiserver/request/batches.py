@@ -12,7 +12,6 @@ from functools import partial
 from kubus.actors.apiserver.admission.attributes import CREATE, DELETE, UPDATE, AdmissionAttributes
 from kubus.actors.apiserver.authorization.rules import Attributes
 from kubus.actors.apiserver.flowcontrol.pacing import RequestPacer
-from kubus.actors.apiserver.messages import RenewLeasesRequest
 from kubus.actors.apiserver.request.call import JSON, ApiCall, ApiResponse, error_response
 from kubus.actors.apiserver.request.handler import RequestHandler, api_error_from_bus
 from kubus.actors.apiserver.request.offload import LARGE_OBJECT_BYTES
@@ -24,6 +23,7 @@ from kubus.actors.apiserver.storage.txn_batcher import cancel_if_unsent
 from kubus.actors.apiserver.verbs.batched import PodWrites, renew_lease
 from kubus.actors.apiserver.verbs.write_requests import field_manager_for_request, success_response
 from kubus.api.errors import ApiError
+from kubus.api.messages import RenewLeasesRequest
 from kubus.bus import BusError, Refused
 
 _BOUND = success_response(code=201)

@@ -11,7 +11,12 @@ from urllib.parse import quote
 import orjson
 
 from kubus.actors.apiserver.authentication.bus_identity import BusIdentities, controller_identity
-from kubus.actors.apiserver.messages import (
+from kubus.actors.apiserver.monitoring.health import HEALTH_PATHS, is_health_path
+from kubus.actors.apiserver.request.call import TEXT, ApiCall, ApiResponse, StreamResponse, error_response
+from kubus.actors.apiserver.request.handler import RequestHandler
+from kubus.actors.apiserver.request.request_info import parse_request_info
+from kubus.api import errors
+from kubus.api.messages import (
     MAX_BATCH_ITEMS,
     MAX_RENEWALS,
     STATUS,
@@ -26,11 +31,6 @@ from kubus.actors.apiserver.messages import (
     RenewLeasesReply,
     RenewLeasesRequest,
 )
-from kubus.actors.apiserver.monitoring.health import HEALTH_PATHS, is_health_path
-from kubus.actors.apiserver.request.call import TEXT, ApiCall, ApiResponse, StreamResponse, error_response
-from kubus.actors.apiserver.request.handler import RequestHandler
-from kubus.actors.apiserver.request.request_info import parse_request_info
-from kubus.api import errors
 from kubus.bus import Context, Overloaded, Refused, RemoteError
 from kubus.runtime.tracing import decode_cause
 

@@ -13,8 +13,8 @@ import orjson
 from kubus.api.errors import ApiError, PageNotFound
 
 if TYPE_CHECKING:
-    from kubus.actors.apiserver.messages import LeaderTerm, Trigger
     from kubus.actors.apiserver.verbs.connect.upgraded_connection import UpgradedConnection
+    from kubus.api.messages import LeaderTerm, Trigger
     from kubus.runtime.messages import SpanRecord
 
 JSON = "application/json"

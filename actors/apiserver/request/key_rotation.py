@@ -18,7 +18,13 @@ from typing import Any
 import orjson
 
 from kubus.actors.apiserver.authentication.tokens import ServiceAccountTokens
-from kubus.actors.apiserver.messages import (
+from kubus.actors.apiserver.storage.cache.watch_cache import WatchCache
+from kubus.actors.apiserver.storage.consistent_read import ConsistentReadBarrier
+from kubus.actors.apiserver.storage.encryption.client import EncryptingStateClient
+from kubus.actors.apiserver.storage.encryption.keyring import Keyring
+from kubus.actors.apiserver.storage.encryption.reencryption import read_key_usage, reencrypt_page
+from kubus.actors.state.messages import COMPACTED, Range
+from kubus.api.messages import (
     ADMIN_LEASE,
     ADMIN_LEASE_NAMESPACE,
     REPORTED_KEYS,
@@ -33,12 +39,6 @@ from kubus.actors.apiserver.messages import (
     RewriteReply,
     RewriteRequest,
 )
-from kubus.actors.apiserver.storage.cache.watch_cache import WatchCache
-from kubus.actors.apiserver.storage.consistent_read import ConsistentReadBarrier
-from kubus.actors.apiserver.storage.encryption.client import EncryptingStateClient
-from kubus.actors.apiserver.storage.encryption.keyring import Keyring
-from kubus.actors.apiserver.storage.encryption.reencryption import read_key_usage, reencrypt_page
-from kubus.actors.state.messages import COMPACTED, Range
 from kubus.api.shared_keys import (
     ENCRYPTION_FILE,
     TOKEN_KEY_FILE,

@@ -7,9 +7,9 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from kubus.actors.apiserver.messages import QuorumReply
 from kubus.actors.apiserver.storage.client import BusStateClient, RequestActivity, StateClient
 from kubus.api.config import ClusterConfig
+from kubus.api.messages import QuorumReply
 from kubus.bus import BusError
 from kubus.runtime.actor import Actor, CannotServe
 from kubus.runtime.background import spawn

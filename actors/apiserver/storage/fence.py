@@ -15,10 +15,10 @@ from dataclasses import dataclass
 
 import orjson
 
-from kubus.actors.apiserver.messages import TERM_ENDED, LeaderTerm
 from kubus.actors.apiserver.storage.client import StateClient
 from kubus.actors.state.messages import Compare, KeyValue, Range, RangeResult, Txn, TxnReply, TxnResult
 from kubus.api import errors
+from kubus.api.messages import TERM_ENDED, LeaderTerm
 
 MAX_GUARDS = 256  # far more than a cluster has leaders; then all are forgotten, and each costs one read again
 MAX_PREFIX_BYTES = 4 << 10  # each write logs the prefix twice; a leader's Lease needs about 350

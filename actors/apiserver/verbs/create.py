@@ -20,7 +20,6 @@ from kubus.actors.apiserver.admission.chain import (
 )
 from kubus.actors.apiserver.admission.plugins import namespace_lifecycle, resource_quota
 from kubus.actors.apiserver.admission.plugins.builtin_addons import APISERVER_USER
-from kubus.actors.apiserver.messages import TERM_ENDED
 from kubus.actors.apiserver.request.call import AUTHENTICATED, SYSTEM_MASTERS_GROUP, ApiCall, ApiResponse, Identity
 from kubus.actors.apiserver.request.offload import offload_if_large, offload_if_large_or_slow
 from kubus.actors.apiserver.request.request_info import RequestInfo, parse_request_info
@@ -46,6 +45,7 @@ from kubus.actors.apiserver.verbs.write_requests import (
     write_response,
 )
 from kubus.api import errors, features
+from kubus.api.messages import TERM_ENDED
 from kubus.api.meta import Object
 
 GENERATED_NAME_ATTEMPTS = 8  # retries after name collisions, as in Kubernetes

@@ -1,6 +1,6 @@
 """Tracks which watch event queued each key of a controller, for `kubus history`."""
 
-from kubus.actors.apiserver.messages import Trigger
+from kubus.api.messages import Trigger
 from kubus.runtime.objects import ObjectT
 from kubus.runtime.workqueue import WorkQueue
 

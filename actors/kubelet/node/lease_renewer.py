@@ -2,8 +2,8 @@
 
 import asyncio
 
-from kubus.actors.apiserver.messages import MAX_RENEWALS
 from kubus.api.client import ApiClient
+from kubus.api.messages import MAX_RENEWALS
 from kubus.api.meta import rfc3339_micro
 from kubus.bus import BusError
 from kubus.runtime import cluster_time

@@ -8,28 +8,6 @@ NOT_LEADER with the leader's name, and the client retries there.
 """
 
 # ruff: noqa: F401
-from kubus.actors.state.messages.faults import (
-    COMPACTED,
-    DUPLICATE_KEY,
-    ERRORS,
-    FUTURE_REVISION,
-    INVALID,
-    KEY_NOT_FOUND,
-    LEASE_EXISTS,
-    LEASE_NOT_FOUND,
-    LOST_DATA,
-    MAX_REQUEST_BYTES,
-    MAX_TXN_OPERATIONS,
-    MEMBER_NOT_FOUND,
-    NO_SPACE,
-    NOT_LEADER,
-    REQUEST_TOO_LARGE,
-    SUPERSEDED,
-    TOO_MANY_OPERATIONS,
-    UNHEALTHY,
-    UNKNOWN_OUTCOME,
-    WRONG_CLUSTER,
-)
 from kubus.actors.state.messages.group import (
     MAX_SYNC_DELAY_S,
     DefragmentRequest,
@@ -49,8 +27,6 @@ from kubus.actors.state.messages.group import (
     SaveChunk,
     SaveRequest,
     SlowDiskRequest,
-    StatusReply,
-    StatusRequest,
 )
 from kubus.actors.state.messages.keyspace import (
     CompactRequest,
@@ -87,5 +63,31 @@ from kubus.actors.state.messages.leases import (
     LeaseTimeToLiveRequest,
 )
 from kubus.actors.state.messages.roster import RosterRequest, SetRosterRequest, StoredRoster
-from kubus.actors.state.messages.senders import OPERATOR_ROLES, READER_ROLES, WRITER_ROLES
 from kubus.actors.state.messages.watches import Event, WatchBatch, WatchRequest
+from kubus.api.state_messages import (
+    COMPACTED,
+    DUPLICATE_KEY,
+    ERRORS,
+    FUTURE_REVISION,
+    INVALID,
+    KEY_NOT_FOUND,
+    LEASE_EXISTS,
+    LEASE_NOT_FOUND,
+    LOST_DATA,
+    MAX_REQUEST_BYTES,
+    MAX_TXN_OPERATIONS,
+    MEMBER_NOT_FOUND,
+    NO_SPACE,
+    NOT_LEADER,
+    OPERATOR_ROLES,
+    READER_ROLES,
+    REQUEST_TOO_LARGE,
+    SUPERSEDED,
+    TOO_MANY_OPERATIONS,
+    UNHEALTHY,
+    UNKNOWN_OUTCOME,
+    WRITER_ROLES,
+    WRONG_CLUSTER,
+    StatusReply,
+    StatusRequest,
+)

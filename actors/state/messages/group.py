@@ -4,39 +4,8 @@ from typing import Annotated, ClassVar
 
 from msgspec import Meta
 
-from kubus.actors.state.messages.senders import OPERATOR_ROLES, READER_ROLES
+from kubus.api.state_messages import OPERATOR_ROLES, READER_ROLES
 from kubus.bus.record import Empty, Record, Request
-
-
-class StatusReply(Record, frozen=True, array_like=True, gc=False):
-    member: str
-    leader: str
-    revision: int
-    compact_revision: int
-    keys: int
-    log_bytes: int
-    format_version: int
-    alarms: list[str] = []
-    term: int = 0
-    last_index: int = 0
-    commit_index: int = 0
-    applied_index: int = 0
-    is_learner: bool = False
-    cluster_id: str = ""
-    etcd_url: str = ""  # the URL of this member's etcd API; empty if disabled
-    live_bytes: int = 0
-    members: list[str] = []  # according to this member's log
-    can_vote: bool = True  # False while it is known to have lost data
-    missing_voters: list[str] = []  # if it has no quorum: those that do not answer its requests for votes
-    disk: str = ""  # the incarnation ID that this member's log records for it, if any
-
-
-class StatusRequest(Request, frozen=True, array_like=True, gc=False):
-    """A request for one member's local view of the Raft group."""
-
-    method: ClassVar[str] = "state.status"
-    roles: ClassVar[frozenset[str]] = READER_ROLES
-    reply: ClassVar[type[Record]] = StatusReply
 
 
 class HistoryAgesReply(Record, frozen=True, array_like=True, gc=False):

@@ -6,7 +6,7 @@ on, and any other value selects the half-open range [key, range_end).
 
 from typing import Any, ClassVar
 
-from kubus.actors.state.messages.senders import READER_ROLES, WRITER_ROLES
+from kubus.api.state_messages import READER_ROLES, WRITER_ROLES
 from kubus.bus.record import Record, Request
 
 

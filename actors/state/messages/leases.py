@@ -3,7 +3,7 @@
 from typing import ClassVar
 
 from kubus.actors.state.messages.keyspace import RevisionReply
-from kubus.actors.state.messages.senders import READER_ROLES, WRITER_ROLES
+from kubus.api.state_messages import READER_ROLES, WRITER_ROLES
 from kubus.bus.record import Record, Request
 
 

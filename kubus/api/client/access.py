@@ -15,11 +15,11 @@ from collections.abc import AsyncGenerator, Callable, Coroutine, Sequence
 from http import HTTPStatus
 from typing import Any, NamedTuple, cast
 
-from kubus.actors.apiserver.messages import ApiReply, ApiRequest, WaitForAccessRequest
 from kubus.api.client.api_client import WATCH_OPEN_TIMEOUT_S, ApiClient, resource_of_path
 from kubus.api.client.election import LeaderElector
 from kubus.api.client.paths import InvalidPathError
 from kubus.api.errors import ApiError, none_if_not_found
+from kubus.api.messages import ApiReply, ApiRequest, WaitForAccessRequest
 from kubus.bus import BusError, Client
 from kubus.runtime.clock import Clock
 from kubus.runtime.informer import INITIAL_BACKOFF_S, Informer

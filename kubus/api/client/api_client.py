@@ -24,14 +24,6 @@ from urllib.parse import urlencode
 
 import orjson
 
-from kubus.actors.apiserver.messages import (
-    STATUS,
-    TERM_ENDED,
-    ApiReply,
-    ApiRequest,
-    ApiStreamRequest,
-    RenewLeasesRequest,
-)
 from kubus.api.client.client_servers import Servers, endpoints_for
 from kubus.api.client.list_watch import Decode, ListWatch
 from kubus.api.client.paths import is_blank, object_path, path_of
@@ -39,6 +31,14 @@ from kubus.api.client.request_batcher import BATCHED_FLOWS, RequestBatcher
 from kubus.api.client.request_window import RequestWindow
 from kubus.api.client.trigger import current_trigger
 from kubus.api.errors import ApiError, bad_request
+from kubus.api.messages import (
+    STATUS,
+    TERM_ENDED,
+    ApiReply,
+    ApiRequest,
+    ApiStreamRequest,
+    RenewLeasesRequest,
+)
 from kubus.api.meta import Object
 from kubus.bus import BusError, Client, Directory, Overloaded, RemoteError
 from kubus.bus.address import role_of

@@ -22,7 +22,7 @@ from dataclasses import dataclass
 from http import HTTPStatus
 from typing import Any
 
-from kubus.actors.apiserver.messages import ApiReply, ApiRequest, ApiStreamRequest, ContactRequest
+from kubus.api.messages import ApiReply, ApiRequest, ApiStreamRequest, ContactRequest
 from kubus.bus import (
     BusError,
     Client,

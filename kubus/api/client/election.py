@@ -22,13 +22,13 @@ from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from typing import Any
 
-from kubus.actors.apiserver.messages import LeaderTerm
 from kubus.api.addresses import nodes_of_role
 from kubus.api.client import ApiClient
 from kubus.api.client.api_client import current_term
 from kubus.api.client.term import Term, TermScope
 from kubus.api.config import ClusterConfig, ControllerConfig
 from kubus.api.errors import ApiError, none_if_not_found
+from kubus.api.messages import LeaderTerm
 from kubus.api.meta import Object, rfc3339_micro
 from kubus.bus import BusError
 from kubus.bus.periodic import until_next_period_s

@@ -2,8 +2,8 @@
 
 import asyncio
 
-from kubus.actors.apiserver.messages import MAX_BATCH_ITEMS, ApiBatchReply, ApiBatchRequest, ApiReply, ApiRequest
 from kubus.api.client.client_servers import Servers
+from kubus.api.messages import MAX_BATCH_ITEMS, ApiBatchReply, ApiBatchRequest, ApiReply, ApiRequest
 from kubus.bus import BusError, Refused
 from kubus.runtime.background import spawn
 

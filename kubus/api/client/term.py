@@ -8,8 +8,8 @@ effect under a successor, or in a later term of the same process.
 import asyncio
 from collections.abc import Callable
 
-from kubus.actors.apiserver.messages import LeaderTerm
 from kubus.api.client.api_client import ApiClient, term_scope
+from kubus.api.messages import LeaderTerm
 
 
 class Term:

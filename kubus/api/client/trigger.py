@@ -2,7 +2,7 @@
 
 from contextvars import ContextVar
 
-from kubus.actors.apiserver.messages import Trigger
+from kubus.api.messages import Trigger
 
 
 class TriggerScope:

@@ -5,7 +5,7 @@ The messages are part of the API. For example, only the text distinguishes "comp
 
 from grpc import StatusCode
 
-import kubus.actors.state.messages as m
+import kubus.api.state_messages as m
 
 Fault = tuple[StatusCode, str]
 

@@ -11,10 +11,10 @@ from http import HTTPStatus
 
 import orjson
 
-from kubus.actors.apiserver.messages import ApiRequest
 from kubus.actors.state.messages import MemberPromoteRequest, RevisionRequest
 from kubus.api.client import path_of
 from kubus.api.client.client_servers import first_success
+from kubus.api.messages import ApiRequest
 from kubus.api.meta import has_true_condition
 from kubus.bus import BusError, DeadlineExceeded, Refused, Unavailable
 from kubus.bus.address import node_of, role_of

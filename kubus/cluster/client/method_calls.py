@@ -64,7 +64,8 @@ def role_methods(role: str) -> dict[str, type[Request]]:
     """Return the request types that a built-in component serves, by method name. User-written ones have none."""
     module = f"kubus.actors.{role.replace('-', '_')}.messages"
     found = _request_types_in(module) if _module_exists(module) else {}
-    if role == "apiserver":  # these are separate so that API clients do not import them
+    if role == "apiserver":
+        found |= _request_types_in("kubus.api.messages")
         found |= _request_types_in("kubus.actors.apiserver.fault_injection.messages")
     elif role == "kubelet":
         found |= _request_types_in("kubus.actors.kubelet.faults.messages")

@@ -18,12 +18,12 @@ from cryptography import x509
 from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
 
 from kubus.actors.apiserver.history import journal
-from kubus.actors.apiserver.messages import HistoryRecord
 from kubus.actors.apiserver.storage.encryption.offline import EncryptionError, KeyFile, decrypt_objects, encrypt_objects
 from kubus.actors.state.snapshots.archive import StoredFile
 from kubus.api.cluster_dns import OWNER, OWNER_LABEL
 from kubus.api.config import ClusterConfig
 from kubus.api.machine.state_inventory import OBJECT_HISTORY
+from kubus.api.messages import HistoryRecord
 from kubus.api.meta import Object, key_of
 from kubus.api.token_keys import TokenKeys
 from kubus.cluster.backup.snapshot_restore import CA_CERT_PATH, ENCRYPTION_CONFIG_PATH, TOKEN_KEYS, RestorePlan

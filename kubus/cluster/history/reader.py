@@ -6,7 +6,7 @@ from typing import Any
 
 import msgspec
 
-from kubus.actors.apiserver.messages import (
+from kubus.api.messages import (
     UNKNOWN_RESOURCE,
     HistoryObjectReply,
     HistoryObjectRequest,

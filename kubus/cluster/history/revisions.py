@@ -14,7 +14,7 @@ from urllib.parse import unquote
 
 import orjson
 
-from kubus.actors.apiserver.messages import HistoryObjectReply, HistoryRecord
+from kubus.api.messages import HistoryObjectReply, HistoryRecord
 from kubus.cluster.history.changes import FieldChange, Object, SecretMask, changed_fields
 
 OLDER_MISSING = "Older revisions were dropped or not recorded."

@@ -17,13 +17,13 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
 
-from kubus.actors.apiserver.messages import CaCertificateRequest
 from kubus.api.addresses import kubelet_names
 from kubus.api.authorities import is_ca_due
 from kubus.api.certificate_fields import extends_validity, is_same_ca
 from kubus.api.client import ApiClient
 from kubus.api.config import ClusterConfig
 from kubus.api.errors import forbidden
+from kubus.api.messages import CaCertificateRequest
 from kubus.bus import BusError, Client, Directory
 from kubus.bus.address import node_of
 from kubus.cluster.client.identity import create_bus_client

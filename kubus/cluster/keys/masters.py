@@ -13,7 +13,8 @@ from functools import reduce
 from pathlib import Path
 from typing import Any
 
-from kubus.actors.apiserver.messages import (
+from kubus.actors.state.messages import DefragmentRequest
+from kubus.api.messages import (
     REPORTED_KEYS,
     CompactHistoryRequest,
     KeyringReply,
@@ -21,7 +22,6 @@ from kubus.actors.apiserver.messages import (
     KeyUsageRequest,
     RewriteRequest,
 )
-from kubus.actors.state.messages import DefragmentRequest
 from kubus.api.shared_keys import ENCRYPTION_FILE, digest_of, file_mode, merge_encryption
 from kubus.bus import BusError, Client, Directory, Request, Unavailable
 from kubus.runtime.system.files import write_if_changed

@@ -16,10 +16,10 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import Future
 from contextlib import contextmanager
 
-from kubus.actors.apiserver.messages import ADMIN_LEASE, ADMIN_LEASE_NAMESPACE
 from kubus.api.client import ApiClient
 from kubus.api.client.election import LEASES, Observation, Step, decide
 from kubus.api.errors import ApiError
+from kubus.api.messages import ADMIN_LEASE, ADMIN_LEASE_NAMESPACE
 from kubus.api.meta import Object, rfc3339_micro
 from kubus.bus import BusError, Client
 from kubus.cluster.locking.machine_lock import LockError, lock_timeout_error, lock_timeout_s

@@ -9,10 +9,10 @@ from http import HTTPStatus
 
 import msgspec
 
-from kubus.actors.apiserver.messages import ApiReply, ApiRequest
 from kubus.api.addresses import nodes_of_role
 from kubus.api.cluster_dns import COREDNS, SYSTEM_NAMESPACE, is_created_by_kubus
 from kubus.api.config import ClusterConfig
+from kubus.api.messages import ApiReply, ApiRequest
 from kubus.api.meta import has_true_condition
 from kubus.api.monitoring.targets import is_actor_pod
 from kubus.bus.client import Client

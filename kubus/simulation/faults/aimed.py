@@ -6,9 +6,9 @@ A fault at a random time almost always strikes an idle actor, because a reconcil
 import asyncio
 from random import Random
 
-from kubus.actors.apiserver.messages import ApiRequest
 from kubus.api.client.api_client import PATCH_TYPES, resource_of_path
 from kubus.api.errors import ApiError
+from kubus.api.messages import ApiRequest
 from kubus.bus import BusError
 from kubus.bus.address import node_of
 from kubus.bus.frames import MessageKind

@@ -10,8 +10,8 @@ from random import Random
 
 import orjson
 
-from kubus.actors.apiserver.messages import ApiBatchRequest, ApiChunk, ApiRequest, RenewLeasesRequest
 from kubus.api import errors
+from kubus.api.messages import ApiBatchRequest, ApiChunk, ApiRequest, RenewLeasesRequest
 from kubus.bus import DeadlineExceeded, frames
 from kubus.bus.frames import MessageKind
 from kubus.bus.record import encode

@@ -9,10 +9,10 @@ from http import HTTPStatus
 from random import Random
 from typing import NamedTuple
 
-from kubus.actors.apiserver.messages import ApiReply, ApiRequest
 from kubus.api.client.access import is_work
 from kubus.api.client.api_client import resource_of_path
 from kubus.api.client.client_servers import HEALTH_CHECK_REQUEST
+from kubus.api.messages import ApiReply, ApiRequest
 from kubus.bus import frames
 from kubus.bus.address import role_of
 from kubus.bus.frames import MessageKind

@@ -18,7 +18,6 @@ import pytest
 
 from kubus.actors.apiserver.admission.plugins.settings import AdmissionSettings
 from kubus.actors.apiserver.authentication.bus_identity import BusIdentities
-from kubus.actors.apiserver.messages import ApiChunk, ApiReply, ApiRequest, ApiStreamRequest
 from kubus.actors.apiserver.request.bus_requests import BusRequestHandler
 from kubus.actors.apiserver.resources.patch.patch import merge_patch
 from kubus.actors.apiserver.resources.registry import REGISTRY
@@ -28,6 +27,7 @@ from kubus.actors.state.messages import Put, Txn
 from kubus.api import features
 from kubus.api.client import ApiClient
 from kubus.api.config import ClusterConfig, NetworkConfig
+from kubus.api.messages import ApiChunk, ApiReply, ApiRequest, ApiStreamRequest
 from kubus.api.meta import Object, deep_copy, key_of
 from kubus.bus import BusError, Context, StreamLost
 from kubus.runtime.clock import Clock

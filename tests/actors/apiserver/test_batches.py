@@ -9,7 +9,10 @@ from msgspec.structs import replace
 
 from kubus.actors.apiserver.admission.table import PLUGINS, Phase, Step, select_steps
 from kubus.actors.apiserver.flowcontrol import pacing
-from kubus.actors.apiserver.messages import (
+from kubus.actors.apiserver.storage import txn_batcher
+from kubus.api.client import ApiClient
+from kubus.api.config import ApiServerConfig
+from kubus.api.messages import (
     MAX_BATCH_ITEMS,
     MAX_RENEWALS,
     ApiBatchRequest,
@@ -17,9 +20,6 @@ from kubus.actors.apiserver.messages import (
     HistoryRequest,
     RenewLeasesRequest,
 )
-from kubus.actors.apiserver.storage import txn_batcher
-from kubus.api.client import ApiClient
-from kubus.api.config import ApiServerConfig
 from kubus.bus import DeadlineExceeded, Refused
 from kubus.simulation.cluster import InProcessCluster
 

@@ -4,9 +4,9 @@ import asyncio
 
 import pytest
 
-from kubus.actors.apiserver.messages import ApiReply, ApiRequest
 from kubus.actors.apiserver.request.bus_requests import BusRequestHandler
 from kubus.actors.apiserver.request.call import SYSTEM_MASTERS_GROUP, ApiCall, Identity, StreamResponse
+from kubus.api.messages import ApiReply, ApiRequest
 
 MINE = Identity("system:kube-controller-manager", (SYSTEM_MASTERS_GROUP,))
 

@@ -4,8 +4,8 @@ import random
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from kubus.actors.apiserver.messages import ApiReply, ApiRequest
 from kubus.api import errors
+from kubus.api.messages import ApiReply, ApiRequest
 from kubus.api.meta import Object, key_of
 from kubus.bus import DeadlineExceeded, Unavailable
 from kubus.runtime.clock import ManualClock

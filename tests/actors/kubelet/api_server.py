@@ -3,8 +3,8 @@
 import asyncio
 from collections.abc import Callable
 
-from kubus.actors.apiserver.messages import ApiReply, ApiRequest
 from kubus.actors.apiserver.request.request_info import parse_request_info
+from kubus.api.messages import ApiReply, ApiRequest
 from kubus.api.meta import Object
 from kubus.runtime.clock import Clock
 from tests.actors.apiserver.embedded import EmbeddedApiServer

@@ -13,7 +13,6 @@ from typing import Any
 import pytest
 import structlog
 
-from kubus.actors.apiserver.messages import KeyringRequest, KeyUsageRequest
 from kubus.actors.apiserver.request.key_rotation import KeyRotationHandler
 from kubus.actors.apiserver.resources.registry import REGISTRY
 from kubus.actors.apiserver.storage.encryption.client import EncryptingStateClient
@@ -22,6 +21,7 @@ from kubus.actors.state.messages import Put, Range, Txn
 from kubus.api.client import ApiClient
 from kubus.api.config import ClusterConfig, NodeConfig
 from kubus.api.errors import ApiError
+from kubus.api.messages import KeyringRequest, KeyUsageRequest
 from kubus.api.shared_keys import ENCRYPTION_FILE, digest_of
 from kubus.bus import RemoteError
 from kubus.cluster.keys import encryption, pki

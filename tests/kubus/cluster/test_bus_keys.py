@@ -5,6 +5,7 @@ import pkgutil
 
 import pytest
 
+import kubus.api
 from kubus import actors, runtime
 from kubus.bus import BadKeys, Keyring, keys
 from kubus.bus.record import ANYONE, Request
@@ -78,7 +79,7 @@ def test_a_node_without_keys_gets_no_bundle(founder):
 
 def test_worker_keys_grant_access_only_to_the_api():
     """A worker's keys reach only the API, which authorizes each request. Other actors would expose Secrets."""
-    for package in (actors, runtime):
+    for package in (actors, kubus.api, runtime):
         for module in pkgutil.walk_packages(package.__path__, f"{package.__name__}."):
             if "messages" in module.name:
                 importlib.import_module(module.name)

@@ -9,8 +9,8 @@ import msgspec
 import orjson
 import pytest
 
-from kubus.actors.apiserver.messages import ApiReply
 from kubus.api.errors import ApiError, not_found
+from kubus.api.messages import ApiReply
 from kubus.cluster.client.actor_problems import ActorFailedError, check_actors_are_starting, recent_warnings
 from kubus.cluster.control_plane.rolling_restart import RollingRestart
 from kubus.cluster.keys.kubelet_certificate import _request_certificate

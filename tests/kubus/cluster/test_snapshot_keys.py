@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from kubus.actors.apiserver.messages import KeyringReply
+from kubus.api.messages import KeyringReply
 from kubus.api.shared_keys import ENCRYPTION_FILE, encryption_keys
 from kubus.bus import Directory
 from kubus.cluster.backup.snapshot_writer import ensure_encryption_keys_unchanged

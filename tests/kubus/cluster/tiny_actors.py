@@ -4,7 +4,6 @@ import asyncio
 
 import orjson
 
-from kubus.actors.apiserver.messages import ApiReply, ApiRequest
 from kubus.actors.state.messages import (
     Member,
     MemberListRequest,
@@ -17,6 +16,7 @@ from kubus.actors.state.messages import (
     StatusRequest,
 )
 from kubus.api.config import cluster_config_from_settings
+from kubus.api.messages import ApiReply, ApiRequest
 from kubus.cluster.up.pool_nodes import node_names
 from kubus.runtime.actor import Actor
 

@@ -7,7 +7,7 @@ import sys
 import pytest
 
 import kubus
-from kubus.actors.apiserver.messages import HistoryObjectRequest, HistoryRequest
+from kubus.api.messages import HistoryObjectRequest, HistoryRequest
 from tests.support.cluster import Cluster
 from tests.support.pages import examples
 from tests.support.polling import eventually

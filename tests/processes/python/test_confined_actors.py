@@ -27,7 +27,7 @@ import os
 from pathlib import Path
 
 import kubus
-from kubus.actors.apiserver.messages import ApiRequest
+from kubus.api.messages import ApiRequest
 from kubus.bus import Client, ZmqTransport
 
 

@@ -6,11 +6,11 @@ import math
 import pytest
 from msgspec.structs import replace
 
-from kubus.actors.apiserver.messages import ApiRequest
 from kubus.actors.apiserver.request.bus_requests import BusRequestHandler
 from kubus.actors.apiserver.storage.client import BusStateClient
 from kubus.api.client.client_servers import Servers
 from kubus.api.config import ControllerConfig
+from kubus.api.messages import ApiRequest
 from tests.judges.conformance.pods import container, pod
 
 LEASES = "leases.coordination.k8s.io"

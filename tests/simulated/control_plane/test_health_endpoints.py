@@ -5,10 +5,10 @@ import asyncio
 import pytest
 
 from kubus.actors.apiserver.aggregator.availability import AvailabilityController
-from kubus.actors.apiserver.messages import ApiRequest
 from kubus.actors.apiserver.resources.bootstrap import system_objects
 from kubus.actors.apiserver.storage.allocation.service_ip_repair import ServiceIPRepair
 from kubus.actors.apiserver.storage.cache.watch_cache import WatchCache
+from kubus.api.messages import ApiRequest
 from kubus.runtime.process import logging
 from tests.support.in_process import StartCluster
 

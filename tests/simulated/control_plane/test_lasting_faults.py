@@ -6,11 +6,11 @@ import math
 
 import pytest
 
-from kubus.actors.apiserver.messages import ApiRequest, ContactRequest
 from kubus.actors.apiserver.storage.client import BusStateClient
 from kubus.actors.state import messages as m
 from kubus.api.client import ApiClient
 from kubus.api.client.client_servers import endpoints_for
+from kubus.api.messages import ApiRequest, ContactRequest
 from kubus.bus import BusError, Refused, RemoteError
 from kubus.bus.record import decode, encode
 from kubus.client.api import QueueingApiClient

@@ -3,8 +3,8 @@
 from msgspec.structs import replace
 from prometheus_client.parser import text_string_to_metric_families
 
-from kubus.actors.apiserver.messages import ApiRequest
 from kubus.api.client import ApiClient
+from kubus.api.messages import ApiRequest
 from kubus.simulation.cluster import InProcessCluster
 from kubus.simulation.setup import default_config
 

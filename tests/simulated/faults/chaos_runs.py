@@ -8,9 +8,9 @@ from unittest.mock import patch
 
 from msgspec.structs import replace
 
-from kubus.actors.apiserver.messages import ApiBatchRequest, ApiRequest
 from kubus.api.config import ClusterConfig
 from kubus.api.errors import ApiError
+from kubus.api.messages import ApiBatchRequest, ApiRequest
 from kubus.api.meta import Object
 from kubus.bus import BusError, Client, Empty, RemoteError, Server, Unavailable, ipc_endpoint
 from kubus.bus.address import node_of, role_of

@@ -13,12 +13,12 @@ from collections.abc import Awaitable, Callable
 from http import HTTPStatus
 from typing import Any, NamedTuple
 
-from kubus.actors.apiserver.messages import ContactRequest
 from kubus.actors.apiserver.resources.bootstrap.kubernetes_service import build_endpoint_objects, is_reachable_from_pods
 from kubus.actors.apiserver.resources.resource import Registry
 from kubus.actors.apiserver.storage.cache.watch_cache import WatchCache
 from kubus.api.addresses import Address, address_for_pods, apiserver_address, nodes_of_role
 from kubus.api.config import ClusterConfig
+from kubus.api.messages import ContactRequest
 from kubus.bus import BusError, Client, Directory, Overloaded, Refused
 from kubus.bus.address import node_of
 

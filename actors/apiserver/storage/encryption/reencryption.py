@@ -6,12 +6,12 @@ current objects are skipped. An object that another client writes meanwhile is e
 
 import asyncio
 
-from kubus.actors.apiserver.messages import KeyUsageReply, RewriteReply
 from kubus.actors.apiserver.storage.client import StateClient
 from kubus.actors.apiserver.storage.encryption.ciphers import ENCRYPTED_PREFIX, TransformError
 from kubus.actors.apiserver.storage.encryption.client import decrypt_value
 from kubus.actors.apiserver.storage.encryption.selection import REGISTRY_PREFIX, CipherSelector
 from kubus.actors.state.messages import REQUEST_TOO_LARGE, Compare, KeyValue, Put, Range, RangeReply, Txn
+from kubus.api.messages import KeyUsageReply, RewriteReply
 from kubus.bus import RemoteError
 
 PAGE_SIZE = 200  # objects per page, written concurrently; takes a few hundred ms

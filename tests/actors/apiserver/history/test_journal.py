@@ -5,7 +5,7 @@ from pathlib import Path
 
 from kubus.actors.apiserver.history import journal
 from kubus.actors.apiserver.history.journal import Journal
-from kubus.actors.apiserver.messages import HistoryRecord, HistoryRequest
+from kubus.api.messages import HistoryRecord, HistoryRequest
 
 LIMIT_BYTES = 1 << 20
 QUIET = b"/registry/configmaps/default/quiet"

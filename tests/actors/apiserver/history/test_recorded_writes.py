@@ -15,9 +15,9 @@ import pytest
 from kubus.actors.apiserver.history import journal, recorder
 from kubus.actors.apiserver.history.recorder import HistoryRecorder
 from kubus.actors.apiserver.history.service import HistoryService, find_resource
-from kubus.actors.apiserver.messages import HistoryObjectReply, HistoryRecord, HistoryRequest
 from kubus.actors.apiserver.resources.registry import REGISTRY
 from kubus.actors.apiserver.storage.encryption.keyring import Keyring
+from kubus.api.messages import HistoryObjectReply, HistoryRecord, HistoryRequest
 from kubus.bus import Directory, Unavailable
 from kubus.cluster.history import revisions, text
 from kubus.cluster.history.reader import object_history, recent_history

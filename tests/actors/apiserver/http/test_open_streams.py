@@ -5,8 +5,8 @@ import asyncio
 from structlog.testing import CapturingLogger
 
 from kubus.actors.apiserver.http.open_streams import OpenStreams
-from kubus.actors.apiserver.messages import StreamPortsRequest
 from kubus.actors.balancer.streams import StreamPortsWatch
+from kubus.api.messages import StreamPortsRequest
 from kubus.bus import Client, Server
 from kubus.simulation.world.network import SimulatedNetwork
 from tests.simulated.faults import virtual_time

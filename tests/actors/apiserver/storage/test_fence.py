@@ -8,11 +8,11 @@ import orjson
 import pytest
 
 from kubus.actors.apiserver.authentication.bus_identity import BusIdentities
-from kubus.actors.apiserver.messages import TERM_ENDED, ApiBatchRequest, ApiRequest, LeaderTerm
 from kubus.actors.apiserver.request.bus_requests import BusRequestHandler
 from kubus.actors.apiserver.storage import fence
 from kubus.actors.state.messages import Put, Range, Txn
 from kubus.api.errors import ApiError
+from kubus.api.messages import TERM_ENDED, ApiBatchRequest, ApiRequest, LeaderTerm
 from kubus.api.meta import rfc3339_micro
 from kubus.bus import Context
 from tests.actors.apiserver.api_harness import config_map, on_every_state, pod, serving

@@ -4,11 +4,11 @@ import asyncio
 
 import msgspec
 
-from kubus.actors.apiserver.messages import ApiRequest, Trigger
 from kubus.actors.controller_manager.auth.serviceaccount import ServiceAccountController
 from kubus.actors.controller_manager.control_loop.triggers import Triggers
 from kubus.actors.controller_manager.garbage_collector.controller import GarbageCollector
 from kubus.api.client.trigger import TriggerScope, current_trigger
+from kubus.api.messages import ApiRequest, Trigger
 from kubus.bus.record import Record, decode, encode
 from kubus.runtime.clock import ManualClock
 from kubus.runtime.workqueue import WorkQueue

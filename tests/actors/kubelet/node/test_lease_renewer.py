@@ -2,9 +2,9 @@
 
 from msgspec.structs import replace
 
-from kubus.actors.apiserver.messages import RenewLeasesRequest
 from kubus.actors.kubelet.node import lease_renewer
 from kubus.actors.kubelet.resources import LEASES
+from kubus.api.messages import RenewLeasesRequest
 from kubus.simulation import setup
 from kubus.simulation.cluster import InProcessCluster
 

@@ -5,10 +5,10 @@ from contextlib import asynccontextmanager
 
 import pytest
 
-from kubus.actors.apiserver.messages import ApiChunk, ApiReply, LeaderTerm
 from kubus.api.client import ApiClient, api_client, path_of
 from kubus.api.client.request_window import RequestWindow
 from kubus.api.client.term import Term, TermScope
+from kubus.api.messages import ApiChunk, ApiReply, LeaderTerm
 from kubus.bus import Overloaded
 
 LEASES = "leases.coordination.k8s.io"

@@ -4,9 +4,9 @@ import asyncio
 
 import pytest
 
-from kubus.actors.apiserver.messages import ApiChunk, ApiReply, ApiRequest, ApiStreamRequest
 from kubus.api.client import client_servers
 from kubus.api.client.client_servers import Servers, endpoints_for
+from kubus.api.messages import ApiChunk, ApiReply, ApiRequest, ApiStreamRequest
 from kubus.bus import Client, Directory, Overloaded, Server, StreamLost, Unavailable
 from kubus.simulation.world.network import SimulatedNetwork
 from tests.simulated.faults import virtual_time

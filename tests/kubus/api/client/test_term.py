@@ -5,11 +5,11 @@ import asyncio
 import orjson
 import pytest
 
-from kubus.actors.apiserver.messages import TERM_ENDED, ApiBatchReply, ApiBatchRequest, ApiReply, LeaderTerm
 from kubus.api.client import ApiClient
 from kubus.api.client.events import EventBroadcaster, EventRecorder
 from kubus.api.client.term import Term, TermScope
 from kubus.api.errors import ApiError
+from kubus.api.messages import TERM_ENDED, ApiBatchReply, ApiBatchRequest, ApiReply, LeaderTerm
 from kubus.bus import Overloaded
 from kubus.runtime.clock import ManualClock
 
