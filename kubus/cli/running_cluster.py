@@ -15,7 +15,7 @@ from kubus.cluster import exits
 from kubus.cluster.client import method_calls
 from kubus.cluster.client.connection import (
     CONNECTION_ERRORS,
-    Cluster,
+    SyncConnection,
     create_async_client,
     default_sender_name,
     load_actor_directory,
@@ -38,12 +38,12 @@ def open_bus_client() -> Iterator[BlockingClient]:
 
 
 @contextmanager
-def connect_to_cluster(data_dir: Path) -> Iterator[Cluster]:
+def connect_to_cluster(data_dir: Path) -> Iterator[SyncConnection]:
     """Connect to the cluster that runs on `data_dir`. Exit if none is running."""
     if not has_provider(data_dir):
         require_running_cluster(data_dir)
     with exit_on_error(NotRunning, status=exits.NOT_RUNNING):
-        cluster = Cluster(data_dir)
+        cluster = SyncConnection(data_dir)
     with cluster, exit_on_bus_error():
         try:
             yield cluster
@@ -51,12 +51,12 @@ def connect_to_cluster(data_dir: Path) -> Iterator[Cluster]:
             raise cluster._run(operator.methodcaller("_explain", error)) from None
 
 
-def with_machines[Result](cluster: Cluster, work: Callable[[Machines], Awaitable[Result]]) -> Result:
+def with_machines[Result](cluster: SyncConnection, work: Callable[[Machines], Awaitable[Result]]) -> Result:
     return cluster._run(lambda connection: work(connection._machines))
 
 
 @contextmanager
-def connect_to_machines(data_dir: Path, *, is_local: bool = False) -> Iterator[Cluster]:
+def connect_to_machines(data_dir: Path, *, is_local: bool = False) -> Iterator[SyncConnection]:
     """Like `connect_to_cluster`, but $KUBUS_NODE restricts the command to a container, and `is_local` to a machine."""
 
     async def select(machines: Machines) -> None:

@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 Result = TypeVar("Result")
 
 
-class Cluster(connection.Cluster):
+class Cluster(connection.SyncConnection):
     """A running cluster, as returned by `kubus.connect()`. Its methods also work inside a running event loop.
 
     A `resource` is a name such as "pods", "deploy" or "deployments.apps", or a `ResourceName`, which also gives the

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Literal
 
 from kubus.chaos.programs import actor_faults, disk_faults, disruptions, pod_faults
-from kubus.chaos.recording.blocks import Cluster, end_blocks, for_asyncio
+from kubus.chaos.recording.blocks import AnyConnection, end_blocks, for_asyncio
 from kubus.client import deferred
 from kubus.cluster.client.connection import AsyncConnection, operation
 from kubus.cluster.client.fork_safety import fork_lock
@@ -32,7 +32,7 @@ if TYPE_CHECKING:
 
 
 def record(
-    cluster: Cluster,
+    cluster: AnyConnection,
     workload: Workload | Literal["datastore"] | None = None,
     *,
     pods: str = "",

@@ -3,7 +3,7 @@
 from pathlib import Path
 
 from kubus.bus import BusError
-from kubus.cluster.client.connection import Cluster, NotRunning
+from kubus.cluster.client.connection import NotRunning, SyncConnection
 from kubus.dashboard.rows import diagnosis_row
 from kubus.dashboard.sequence import change_row, sequence_diagram
 from kubus.runtime.objects import Object
@@ -20,7 +20,7 @@ def read_traces_view(data_dir: Path, target: str, namespace: str, enable: bool |
     """
     view: Object = {}
     try:
-        with Cluster(data_dir) as cluster:
+        with SyncConnection(data_dir) as cluster:
             if enable is not None and (failed := set_tracing(cluster, enable)):
                 view["fault"] = f"Tracing is unchanged in {', '.join(failed)}."
             view["is_tracing"] = is_tracing(cluster)

@@ -49,7 +49,7 @@ from kubus.explore.states import Difference
 from kubus.explore.testbed import Testbed
 from kubus.explore.updates import DirectCreation, comparable_faults, find_refusal, is_unusable
 from kubus.explore.workers import Cancellation, Worker, WorkerPool
-from kubus.harness.cluster import Cluster
+from kubus.harness.cluster import ResettableCluster
 
 GRACE_FACTOR = 1.05  # times the budget, after which the runs in progress are abandoned
 MAIN_WEIGHT = 3  # the main scenario has most of the writes, so it gets this many faults for each one of a changed field
@@ -93,7 +93,7 @@ class Exploration:
         self,
         scenario: Scenario,
         operator: OperatorSpec,
-        cluster: Cluster | Callable[[], Cluster],
+        cluster: ResettableCluster | Callable[[], ResettableCluster],
         options: Options,
         replay_command: Callable[[str], str],
         on_progress: Callable[[Outcome | str], None] = lambda progress: None,
@@ -165,7 +165,7 @@ class Exploration:
         on_status(f"After {format_duration(time.monotonic() - self._began)}: {self._phase.describe(time.monotonic())}.")
 
     def _create_testbed(self, worker: Worker) -> Testbed:
-        if isinstance(self._cluster, Cluster):
+        if isinstance(self._cluster, ResettableCluster):
             return Testbed(self._cluster, self._scenario, self._operator)
         worker.cluster = self._cluster()
         testbed = worker.created = Testbed(worker.cluster, self._scenario, self._operator)

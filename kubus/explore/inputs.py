@@ -25,7 +25,7 @@ from kubus.explore.scenario import SECTIONS, ExplorationError, Function, Scenari
 from kubus.explore.stand_in.installation import plan_installation
 from kubus.explore.stand_in.sandbox import why_unavailable
 from kubus.explore.testbed import adapt_config, start_cluster
-from kubus.harness.cluster import Cluster
+from kubus.harness.cluster import ResettableCluster
 from kubus.runtime.user_files.files import find_files, log_warning
 from kubus.unchecked import expect_check
 
@@ -89,7 +89,7 @@ def complete_scenario(
 
 
 def explore_in_test(
-    cluster: Cluster,
+    cluster: ResettableCluster,
     command: Sequence[str | os.PathLike[str]] = (),
     *,
     actor: str = "",

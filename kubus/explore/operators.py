@@ -29,7 +29,7 @@ from kubus.explore.processes import Descendants
 from kubus.explore.scenario import ExplorationError, redirect
 from kubus.explore.stand_in.installation import Installation
 from kubus.harness.clean_state import kill_pod_processes
-from kubus.harness.cluster import Cluster
+from kubus.harness.cluster import ResettableCluster
 from kubus.harness.guardian import Guardian, start_guarded
 from kubus.harness.launched_cluster import eventually
 from kubus.runtime.user_files.documents import LARGE_SETTINGS, read_settings
@@ -65,12 +65,12 @@ class OperatorSpec:
         if self.service_account and not self.command:
             raise ExplorationError("only a command can run as a given ServiceAccount")
 
-    def create(self, cluster: Cluster) -> Operator:
+    def create(self, cluster: ResettableCluster) -> Operator:
         return (Command if self.command else _Actor if self.actor else _Deployment)(self, cluster)
 
 
 class Operator:
-    def __init__(self, spec: OperatorSpec, cluster: Cluster) -> None:
+    def __init__(self, spec: OperatorSpec, cluster: ResettableCluster) -> None:
         self.spec = spec
         self.cluster = cluster
         self.user = ""
@@ -154,7 +154,7 @@ class Operator:
 
 
 class Command(Operator):
-    def __init__(self, spec: OperatorSpec, cluster: Cluster) -> None:
+    def __init__(self, spec: OperatorSpec, cluster: ResettableCluster) -> None:
         super().__init__(spec, cluster)
         self._process: subprocess.Popen[bytes] | None = None
         self._guardian: Guardian | None = None
@@ -265,7 +265,7 @@ class Command(Operator):
 class _Actor(Operator):
     """The supervisor restarts a killed actor at once, so the actor is paused until it should start again."""
 
-    def __init__(self, spec: OperatorSpec, cluster: Cluster) -> None:
+    def __init__(self, spec: OperatorSpec, cluster: ResettableCluster) -> None:
         super().__init__(spec, cluster)
         actors = cluster.status()
         try:
@@ -336,7 +336,7 @@ class _Actor(Operator):
 class _Deployment(Operator):
     """A kill scales the Deployment to zero, so that a container's restart back-off does not slow the run down."""
 
-    def __init__(self, spec: OperatorSpec, cluster: Cluster) -> None:
+    def __init__(self, spec: OperatorSpec, cluster: ResettableCluster) -> None:
         super().__init__(spec, cluster)
         if not cluster.real:
             raise ExplorationError("a Deployment cannot run on simulated nodes")
@@ -436,7 +436,9 @@ def belongs_to_deployment(obj: Object, deployment: Object) -> bool:
     return obj["kind"] in ("Pod", "ReplicaSet") and labels.items() <= (metadata.get("labels") or {}).items()
 
 
-def delete_if_exists(cluster: Cluster, resource: str, name: str, namespace: str | None, **options: Any) -> None:
+def delete_if_exists(
+    cluster: ResettableCluster, resource: str, name: str, namespace: str | None, **options: Any
+) -> None:
     try:
         cluster._with_api(partial(ApiClient.delete, resource=resource, name=name, namespace=namespace, **options))
     except ApiError as error:

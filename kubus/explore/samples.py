@@ -17,7 +17,7 @@ from kubus.api.meta import Object
 from kubus.explore.changes import Change, choose_changes
 from kubus.explore.operators import delete_if_exists
 from kubus.explore.scenario import Action, ExplorationError, Scenario, Variant, apply_action, locate, missing_namespaces
-from kubus.harness.cluster import Cluster
+from kubus.harness.cluster import ResettableCluster
 from kubus.runtime.user_files.files import shorten
 
 DEFAULT_CHANGES = 20  # each costs two runs; this many cover the top two levels of a typical spec
@@ -75,12 +75,12 @@ def _variant(base: Scenario, subjects: Sequence[Object], sample: Object, change:
     return Variant(name, updated, replace(base, steps=[apply_action(changed)]), change.is_guess)
 
 
-def _patch(sample: Object, patch: Object, cluster: Cluster) -> None:
+def _patch(sample: Object, patch: Object, cluster: ResettableCluster) -> None:
     """Send a merge patch. An apply could not remove a field that the operator has also written."""
     resource, name, namespace = locate(sample, cluster)
     cluster._with_api(lambda api: api.patch(resource, name, patch, namespace))
 
 
-def _delete(samples: Sequence[Object], cluster: Cluster) -> None:
+def _delete(samples: Sequence[Object], cluster: ResettableCluster) -> None:
     for sample in reversed(samples):  # the operator may delete one sample together with another
         delete_if_exists(cluster, *locate(sample, cluster), propagation="Background")

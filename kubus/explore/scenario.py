@@ -26,7 +26,7 @@ from kubus.cluster.redirection.redirection import OtherClusterError, Redirection
 from kubus.errors import KubusError
 from kubus.explore.changes import FieldChange
 from kubus.explore.states import Difference
-from kubus.harness.cluster import Cluster
+from kubus.harness.cluster import ResettableCluster
 from kubus.harness.guardian import start_guarded
 from kubus.runtime.user_files.documents import MANIFESTS, Document, KeyPath, Rules, parse_document
 from kubus.runtime.user_files.files import UserFileError, base_directory, decode_text, log_warning, read_bytes, shorten
@@ -37,7 +37,7 @@ CANCELLATION_POLL_S = 0.2
 MAX_OUTPUT_CHARS = 2000  # of a failed command
 SECTIONS = ("setup", "steps", "checks", "ignore", "responses", "servers")
 
-Function = Callable[[Cluster], object]
+Function = Callable[[ResettableCluster], object]
 
 
 class ExplorationError(KubusError):
@@ -86,7 +86,9 @@ class Action:
     work: Function | _ShellCommand
     objects: Sequence[Object] = ()  # that the action applies
 
-    def perform(self, cluster: Cluster, cancelled: threading.Event, timeout_s: float = COMMAND_TIMEOUT_S) -> None:
+    def perform(
+        self, cluster: ResettableCluster, cancelled: threading.Event, timeout_s: float = COMMAND_TIMEOUT_S
+    ) -> None:
         """Raises ActionError if the work fails or returns False, and CancelledError."""
         if cancelled.is_set():
             raise CancelledError
@@ -249,7 +251,7 @@ def apply_action(objects: Sequence[Object]) -> Action:
     return Action(f"apply {names}", lambda cluster: [apply_leniently(cluster, obj) for obj in objects], objects)
 
 
-def apply_leniently(cluster: Cluster, obj: Object) -> object:
+def apply_leniently(cluster: ResettableCluster, obj: Object) -> object:
     """Apply an object. Unlike `kubectl apply`, server-side apply refuses nulls, repeated list keys and an old UID."""
     try:
         return cluster.apply(obj)
@@ -267,7 +269,9 @@ def apply_leniently(cluster: Cluster, obj: Object) -> object:
             return cluster._with_api(lambda api: api.patch(resource, name, plain, namespace))
 
 
-def locate(obj: Object, cluster: Cluster, timeout_s: float = DISCOVERY_TIMEOUT_S) -> tuple[str, str, str | None]:
+def locate(
+    obj: Object, cluster: ResettableCluster, timeout_s: float = DISCOVERY_TIMEOUT_S
+) -> tuple[str, str, str | None]:
     """Return the resource, name and namespace of an object. Raises LookupError if its kind is not served."""
     resource, is_namespaced = cluster._with_api(lambda api: discover_resource(api, obj, timeout_s))
     return resource, obj["metadata"]["name"], (obj["metadata"].get("namespace") or "default") if is_namespaced else None
@@ -325,7 +329,7 @@ def _parse_entry(entry: Function | Mapping[str, Any], directory: Path) -> Action
     raise ValueError("expected one of `apply: PATH`, `apply: {...}`, `patch: {...}`, `delete: {...}` or `run: COMMAND`")
 
 
-def _patch(patch: _Patch, cluster: Cluster) -> None:
+def _patch(patch: _Patch, cluster: ResettableCluster) -> None:
     cluster._with_resource(
         patch.resource,
         patch.namespace,
@@ -333,7 +337,7 @@ def _patch(patch: _Patch, cluster: Cluster) -> None:
     )
 
 
-def _delete(target: _Target, cluster: Cluster) -> None:
+def _delete(target: _Target, cluster: ResettableCluster) -> None:
     # As with kubectl, the dependents of a Job are deleted too.
     cluster._with_resource(
         target.resource,
@@ -342,7 +346,7 @@ def _delete(target: _Target, cluster: Cluster) -> None:
     )
 
 
-def redirect(cluster: Cluster, kubeconfig: Path | None = None) -> Redirection:
+def redirect(cluster: ResettableCluster, kubeconfig: Path | None = None) -> Redirection:
     """Keep a program from the user's other clusters. An operator has its own `kubeconfig`. Raises ExplorationError."""
     try:
         if kubeconfig:
@@ -352,7 +356,9 @@ def redirect(cluster: Cluster, kubeconfig: Path | None = None) -> Redirection:
         raise ExplorationError(str(error)) from None
 
 
-def _run_command(command: _ShellCommand, cluster: Cluster, cancelled: threading.Event, timeout_s: float) -> None:
+def _run_command(
+    command: _ShellCommand, cluster: ResettableCluster, cancelled: threading.Event, timeout_s: float
+) -> None:
     environment, enter = redirect(cluster).launch(environment_for(cluster.data_dir))
     process, guardian = start_guarded(
         [*cluster._async._enter_network, "sh", "-c", command.text],

@@ -21,7 +21,7 @@ from kubus.explore.pod_proxy import PodProxy
 from kubus.explore.scenario import Action, ActionError, ExplorationError, PodLabels, Scenario, apply_leniently
 from kubus.explore.stand_in.operator import StandIn
 from kubus.harness.clean_state import CleanState
-from kubus.harness.cluster import Cluster
+from kubus.harness.cluster import ResettableCluster
 from kubus.harness.launched_cluster import CommandFailedError
 from kubus.harness.temporary import start_on_chosen_nodes
 
@@ -57,11 +57,11 @@ def split_definitions(setup: Sequence[Action]) -> tuple[list[Object], Sequence[A
     return definitions, list(itertools.dropwhile(only_defines, setup))  # any other action may change a CRD
 
 
-def start_cluster(config: ClusterConfig, *, real: bool) -> Cluster:
+def start_cluster(config: ClusterConfig, *, real: bool) -> ResettableCluster:
     """Start a temporary cluster. Raises ExplorationError."""
     nodes, obstacle = "real" if real else "simulated", "an exploration cannot use nodes in Docker containers"
     try:
-        return start_on_chosen_nodes(Cluster, nodes, msgspec.to_builtins(config), docker_obstacle=obstacle)
+        return start_on_chosen_nodes(ResettableCluster, nodes, msgspec.to_builtins(config), docker_obstacle=obstacle)
     except NodesUnavailableError as error:
         raise ExplorationError(with_remedies(f"real nodes are required, but {error}", simulation="")) from error
     except CommandFailedError as error:
@@ -71,7 +71,7 @@ def start_cluster(config: ClusterConfig, *, real: bool) -> Cluster:
 class Testbed:
     """Each run begins with the objects that the cluster has when the testbed is created."""
 
-    def __init__(self, cluster: Cluster, scenario: Scenario, operator: OperatorSpec) -> None:
+    def __init__(self, cluster: ResettableCluster, scenario: Scenario, operator: OperatorSpec) -> None:
         self.cluster = cluster
         self.scenario = scenario
         servers = cluster._names.work_of_role("apiserver")

@@ -9,7 +9,7 @@ from typing import Any
 
 from kubus.explore.scenario import CancelledError
 from kubus.explore.testbed import Testbed
-from kubus.harness.cluster import Cluster
+from kubus.harness.cluster import ResettableCluster
 from kubus.runtime.system.capacity import available_memory_bytes
 
 FIRST_TICK_S, TICK_PERIOD_S = 3.0, 15.0  # early enough to show a sign of life, and rare enough for the log of a CI job
@@ -32,7 +32,7 @@ class Worker:
 
     def __init__(self, create: Callable[[Worker], Testbed]) -> None:
         self.thread = ThreadPoolExecutor(1, "kubus-explore")
-        self.cluster: Cluster | None = None  # set if the exploration has started it
+        self.cluster: ResettableCluster | None = None  # set if the exploration has started it
         self.created: Testbed | None = None
         self._create = create
 

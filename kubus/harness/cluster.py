@@ -16,13 +16,13 @@ from kubus.harness.clean_state import CleanState
 from kubus.harness.temporary import TemporaryCluster, adapt_config_for_tests, load_cluster_config
 from kubus.runtime.supervisor.datadir import has_provider
 
-__all__ = ["Cluster", "adapt_config_for_tests", "load_cluster_config"]
+__all__ = ["ResettableCluster", "adapt_config_for_tests", "load_cluster_config"]
 
 DATASTORE_WRITER_IDENTITY = "apiserver@clean-state"  # a bus identity with an API server's write access to the datastore
 INSPECTOR_IDENTITY = "cli@clean-state"  # the supervisor of a container relays only the requests of this role
 
 
-class Cluster(TemporaryCluster):
+class ResettableCluster(TemporaryCluster):
     """A `kubus.Cluster` for tests. See docs/reference/python-api.md."""
 
     def __init__(

@@ -84,11 +84,11 @@ def _list_created_clusters(data_dir: Path) -> list[str]:
 def _answer_questions(data_dir: Path) -> None:
     from kubus.bus.address import role_of
     from kubus.bus.errors import BusError
-    from kubus.cluster.client.connection import Cluster
+    from kubus.cluster.client.connection import SyncConnection
 
     def count_requests(data_dir: Path) -> dict[str, int] | None:
         try:
-            with Cluster(data_dir) as cluster:
+            with SyncConnection(data_dir) as cluster:
                 names = [name for name in cluster.status(timeout_s=TIMEOUT_S) if role_of(name) == "apiserver"]
                 states = {name: cluster.call(name, "control.inspect", timeout_s=TIMEOUT_S)["state"] for name in names}
             return {name: state["outside_requests"] for name, state in states.items()}

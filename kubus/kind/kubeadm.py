@@ -37,7 +37,7 @@ PATCH_RULES = SETTINGS._replace(limits=SETTINGS.limits._replace(max_values=2000)
 Mounts = Sequence[tuple[str, str]]
 
 
-def translate_patches(draft: Draft, cluster: schema.Cluster, nodes: Sequence[Settings], mounts: Mounts) -> None:
+def translate_patches(draft: Draft, cluster: schema.KindConfig, nodes: Sequence[Settings], mounts: Mounts) -> None:
     """Add the patches' settings to the draft and to `nodes`. `mounts` are those of the first control-plane node."""
     first = [node.role for node in cluster.nodes].index("control-plane")
     common = _patched(draft, _empty_documents(), cluster, "")
@@ -100,7 +100,7 @@ def _empty_documents() -> Settings:
     }
 
 
-def _patched(draft: Draft, documents: Settings, owner: schema.Cluster | schema.Node, prefix: str) -> Settings:
+def _patched(draft: Draft, documents: Settings, owner: schema.KindConfig | schema.Node, prefix: str) -> Settings:
     documents = dict(documents)
     for index, text in enumerate(owner.kubeadm_config_patches):
         with draft.translating(place := f"{prefix}kubeadmConfigPatches[{index}]"):

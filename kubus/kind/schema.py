@@ -54,7 +54,7 @@ class Networking(Section, frozen=True):
     dns_search: list[str] | None = None
 
 
-class Cluster(Section, frozen=True):
+class KindConfig(Section, frozen=True):
     kind: Literal["Cluster"]
     api_version: Literal["kind.x-k8s.io/v1alpha4"]
     name: str = ""
@@ -68,9 +68,9 @@ class Cluster(Section, frozen=True):
     containerd_json_patches: list[str] = msgspec.field(default=[], name="containerdConfigPatchesJSON6902")
 
 
-DEFAULT_CLUSTER = Cluster("Cluster", "kind.x-k8s.io/v1alpha4")
+DEFAULT_CLUSTER = KindConfig("Cluster", "kind.x-k8s.io/v1alpha4")
 
 
-def parse_cluster(content: bytes, source: str) -> tuple[Cluster, list[str]]:
+def parse_cluster(content: bytes, source: str) -> tuple[KindConfig, list[str]]:
     """Return the valid part of a config, and the problems of the rest. Raises ConfigError if nothing is valid."""
-    return parse_as_go(content, source, Cluster)
+    return parse_as_go(content, source, KindConfig)

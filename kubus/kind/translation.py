@@ -49,7 +49,7 @@ class Translation:
 
 
 def translate(
-    cluster: schema.Cluster,
+    cluster: schema.KindConfig,
     name: str,
     image: str,
     variables: Mapping[str, str],
@@ -119,7 +119,7 @@ def _remove_setting(section: Settings, place: KeyPath) -> bool:
     return bool(keys) and section.pop(keys[-1], None) is not None
 
 
-def _base_config(name: str, cluster: schema.Cluster) -> Settings:
+def _base_config(name: str, cluster: schema.KindConfig) -> Settings:
     return {
         "name": name_for_kind(name),
         "kind_name": name,
@@ -139,7 +139,7 @@ def _base_config(name: str, cluster: schema.Cluster) -> Settings:
     }
 
 
-def _translate_version(draft: Draft, cluster: schema.Cluster, override: str, additions: Sequence[Settings]) -> None:
+def _translate_version(draft: Draft, cluster: schema.KindConfig, override: str, additions: Sequence[Settings]) -> None:
     """A version among the additions replaces the images, which a tool may choose without asking its user."""
     images = {"--image": override} if override else {f"nodes[{i}].image": n.image for i, n in enumerate(cluster.nodes)}
     if not (version := functools.reduce(merged, additions, Settings()).get("kubernetes_version")):
@@ -209,7 +209,7 @@ def _normalize_addresses(draft: Draft, endpoint: Settings) -> None:
         assign(draft.config, "apiserver.extra_names", list(dict.fromkeys(names)))
 
 
-def _translate_nodes(draft: Draft, cluster: schema.Cluster, name: str, endpoint: Settings) -> list[Settings]:
+def _translate_nodes(draft: Draft, cluster: schema.KindConfig, name: str, endpoint: Settings) -> list[Settings]:
     nodes, counts = [], Counter[str]()
     for index, node in enumerate(cluster.nodes):
         counts[node.role] += 1
@@ -298,7 +298,7 @@ def _mounts(nodes: Sequence[schema.Node]) -> list[tuple[str, str]]:
     return [(os.path.abspath(mount.host_path), os.path.normpath(mount.container_path)) for mount in mounts]
 
 
-def _translate_containerd(draft: Draft, cluster: schema.Cluster) -> str:
+def _translate_containerd(draft: Draft, cluster: schema.KindConfig) -> str:
     """Return the path of containerd's socket, or "" for the default."""
     if cluster.containerd_json_patches:
         draft.reject("containerdConfigPatchesJSON6902", "write the registry settings as containerdConfigPatches")

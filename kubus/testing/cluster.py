@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 __all__ = ["Cluster", "adapt_config_for_tests", "load_cluster_config"]
 
 
-class Cluster(cluster.Cluster):
+class Cluster(cluster.ResettableCluster):
     """A `kubus.Cluster` for tests, which can also explore faults. See docs/guides/pytest.md."""
 
     def explore(self, command: Sequence[str | os.PathLike[str]] = (), **options: Any) -> Report:

@@ -8,7 +8,7 @@ Each actor records spans in a bounded buffer while tracing is on. This package c
     timing      finds the waits between steps, and where the time went
     text        formats a trace for the terminal
     otlp        sends spans to an OpenTelemetry collector
-    reader      the functions below; `cluster` is a `kubus.cluster.client.connection.Cluster`
+    reader      the functions below; `cluster` is a `kubus.cluster.client.connection.SyncConnection`
 
     read_trace(cluster, target: str, namespace: str = "default") -> Trace
         The trace of the latest change to an object, such as "deployment/web", or of the change with an ID from

@@ -15,7 +15,7 @@ from kubus.api.messages import UNKNOWN_RESOURCE, HistoryObjectReply, HistoryObje
 from kubus.api.meta import Object, is_terminating
 from kubus.bus import BusError, Client, Directory, RemoteError
 from kubus.bus.address import node_of
-from kubus.cluster.client.connection import CONNECTION_ERRORS, AsyncConnection, Cluster, blocking_iterator
+from kubus.cluster.client.connection import CONNECTION_ERRORS, AsyncConnection, SyncConnection, blocking_iterator
 from kubus.diagnosis.model import Diagnosis, subject_of
 from kubus.diagnosis.reader import Diagnostician
 from kubus.diagnosis.rules import without_dependents
@@ -28,7 +28,7 @@ MAX_CHECKED_OBJECTS = 2000  # whose status is read to find what a change waits f
 _CHANGE_ID = re.compile(r"[0-9a-f]{16}|[0-9a-f]{32}")
 
 
-def read_trace(cluster: Cluster, target: str, namespace: str = "default") -> Trace:
+def read_trace(cluster: SyncConnection, target: str, namespace: str = "default") -> Trace:
     """Return the trace of the latest change to an object such as "deployment/web", or that with a change or trace ID.
 
     Raises NoTraceError, ValueError for an invalid target, and BusError.
@@ -36,7 +36,7 @@ def read_trace(cluster: Cluster, target: str, namespace: str = "default") -> Tra
     return _run(cluster, lambda client, directory: find_trace(client, directory, target, namespace))
 
 
-def recent_changes(cluster: Cluster, limit: int = 20) -> list[Change]:
+def recent_changes(cluster: SyncConnection, limit: int = 20) -> list[Change]:
     """Return the latest changes, oldest first. Raises NoTraceError if tracing is off, and BusError."""
     if limit < 1:
         raise ValueError(f"the limit must be at least 1, not {limit}")
@@ -45,17 +45,17 @@ def recent_changes(cluster: Cluster, limit: int = 20) -> list[Change]:
     return [Change(tree[0], len(tree), Trace(tuple(tree)).duration_s) for tree in changes[-limit:]]
 
 
-def set_tracing(cluster: Cluster, enabled: bool) -> list[str]:
+def set_tracing(cluster: SyncConnection, enabled: bool) -> list[str]:
     """Turn tracing on or off in every actor, and return the names of those that did not comply. Raises BusError."""
     states = _run(cluster, lambda client, directory: Collector(client, directory).switch(enabled))
     return [name for name, is_on in states.items() if is_on is not enabled]
 
 
-def is_tracing(cluster: Cluster) -> bool:
+def is_tracing(cluster: SyncConnection) -> bool:
     return any(_run(cluster, lambda client, directory: Collector(client, directory).switch(None)).values())
 
 
-def follow_spans(cluster: Cluster, interval_s: float = 1.0) -> Iterator[SpanBatch]:
+def follow_spans(cluster: SyncConnection, interval_s: float = 1.0) -> Iterator[SpanBatch]:
     """Yield the buffered spans and then the new ones, each once, when it has finished.
 
     Raises NoTraceError if tracing is off, and BusError if no actor responds.
@@ -189,7 +189,7 @@ def _revision(commit: Span) -> int:
     return int(commit.details["revision"])
 
 
-def _run[Result](cluster: Cluster, work: Callable[[Client, Directory], Coroutine[Any, Any, Result]]) -> Result:
+def _run[Result](cluster: SyncConnection, work: Callable[[Client, Directory], Coroutine[Any, Any, Result]]) -> Result:
     async def run(connection: AsyncConnection) -> Result:
         try:
             return await work(connection._actor_client, await connection._current_names())

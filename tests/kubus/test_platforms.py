@@ -168,7 +168,7 @@ def test_two_clusters_can_create_kinds_network_at_once(monkeypatch):
 @pytest.mark.parametrize(("state", "verb"), [("exited", "start"), ("paused", "unpause")])
 def test_a_start_resumes_a_paused_container(tmp_path: Path, monkeypatch, state: str, verb: str):
     monkeypatch.setattr(docker, "lines", lambda *_: [f"w1 0123 {state}"])
-    cluster = lifecycle.Cluster(tmp_path, new_record(tmp_path), creator := mock.Mock(), print)
+    cluster = lifecycle.LockedCluster(tmp_path, new_record(tmp_path), creator := mock.Mock(), print)
     cluster.start_container(record.Machine("w1", 2, {}), cluster.prepare_containers())
     creator.run.assert_called_once_with(verb, "0123")
 

@@ -25,7 +25,7 @@ from tests.support.advice import commands_in
 
 
 def of_kind(*roles: str) -> ClusterConfig:
-    cluster = schema.Cluster("Cluster", "kind.x-k8s.io/v1alpha4", nodes=[schema.Node(role=role) for role in roles])
+    cluster = schema.KindConfig("Cluster", "kind.x-k8s.io/v1alpha4", nodes=[schema.Node(role=role) for role in roles])
     return translation.translate(cluster, "", "", {}).loaded.value
 
 

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, get_args
 
 from kubus.bus.client import Client
 from kubus.bus.link_faults import MAX_DELAY_S, Direction
-from kubus.chaos.recording.blocks import Block, Cluster, blocks_of_actors, hold
+from kubus.chaos.recording.blocks import AnyConnection, Block, blocks_of_actors, hold
 from kubus.cluster.client.fork_safety import fork_lock
 
 if TYPE_CHECKING:
@@ -26,7 +26,7 @@ Target = str | Sequence[str]
 
 
 def keep_down(
-    cluster: Cluster, target: Target, *, timeout_s: float | None = None
+    cluster: AnyConnection, target: Target, *, timeout_s: float | None = None
 ) -> AbstractContextManager[ActorFaultProof]:
     """Kill the target's processes, and start them only when the block ends. The containers of Pods keep running.
 
@@ -44,7 +44,7 @@ def keep_down(
 
 
 def pause(
-    cluster: Cluster, target: Target, *, timeout_s: float | None = None
+    cluster: AnyConnection, target: Target, *, timeout_s: float | None = None
 ) -> AbstractContextManager[ActorFaultProof]:
     """Freeze the target's processes. The supervisor does not restart them, however long the block takes.
 
@@ -62,7 +62,7 @@ def pause(
 
 
 def isolate(
-    cluster: Cluster, target: Target, *, direction: Direction = "both", timeout_s: float | None = None
+    cluster: AnyConnection, target: Target, *, direction: Direction = "both", timeout_s: float | None = None
 ) -> AbstractContextManager[ActorFaultProof]:
     """Drop the messages between the target's actors and all others. They still reach each other, and this client.
 
@@ -84,7 +84,12 @@ def isolate(
 
 
 def partition_actors(
-    cluster: Cluster, target: Target, peers: Target, *, direction: Direction = "both", timeout_s: float | None = None
+    cluster: AnyConnection,
+    target: Target,
+    peers: Target,
+    *,
+    direction: Direction = "both",
+    timeout_s: float | None = None,
 ) -> AbstractContextManager[ActorFaultProof]:
     """Drop the messages between the target and its `peers`, or only those that go "to" or come "from" the peers.
 
@@ -107,7 +112,7 @@ def partition_actors(
 
 
 def delay_messages(
-    cluster: Cluster,
+    cluster: AnyConnection,
     target: Target,
     peers: Target | None = None,
     *,
@@ -139,7 +144,7 @@ def delay_messages(
 
 
 def lose_messages(
-    cluster: Cluster,
+    cluster: AnyConnection,
     target: Target,
     peers: Target | None = None,
     *,
@@ -177,7 +182,7 @@ def lose_messages(
 
 
 def shift_clock(
-    cluster: Cluster, target: Target, seconds: float, *, timeout_s: float | None = None
+    cluster: AnyConnection, target: Target, seconds: float, *, timeout_s: float | None = None
 ) -> AbstractContextManager[ActorFaultProof]:
     """Set the wall clock of the target's actors ahead, or with a negative number back.
 
@@ -198,7 +203,7 @@ def shift_clock(
 
 
 def disk_full(
-    cluster: Cluster, target: Target, *, timeout_s: float | None = None
+    cluster: AnyConnection, target: Target, *, timeout_s: float | None = None
 ) -> AbstractContextManager[ActorFaultProof]:
     """Make the file writes of the target's state actors fail. The block begins when one of them has noticed.
 
@@ -216,7 +221,7 @@ def disk_full(
 
 
 def delay_disk(
-    cluster: Cluster, target: Target, *, delay_ms: float, timeout_s: float | None = None
+    cluster: AnyConnection, target: Target, *, delay_ms: float, timeout_s: float | None = None
 ) -> AbstractContextManager[ActorFaultProof]:
     """Make each sync of the target's state actors take longer. The block begins when one of them has had to wait.
 
@@ -238,7 +243,7 @@ def delay_disk(
 
 
 def crash_at(
-    cluster: Cluster, target: Target, failpoint: str, *, skip: int = 0, timeout_s: float | None = None
+    cluster: AnyConnection, target: Target, failpoint: str, *, skip: int = 0, timeout_s: float | None = None
 ) -> AbstractContextManager[ActorFaultProof]:
     """Crash the first of the target's actors that reaches a failpoint more than `skip` times.
 
@@ -262,7 +267,7 @@ def crash_at(
 
 
 def node_down(
-    cluster: Cluster, node: str, *, timeout_s: float | None = None
+    cluster: AnyConnection, node: str, *, timeout_s: float | None = None
 ) -> AbstractContextManager[ActorFaultProof]:
     """Cut the link of a node with its own network, keep its actors down, and kill the processes of its Pods.
 
@@ -280,7 +285,7 @@ def node_down(
 
 
 def cut_link(
-    cluster: Cluster, node: str, *, direction: Direction = "both", timeout_s: float | None = None
+    cluster: AnyConnection, node: str, *, direction: Direction = "both", timeout_s: float | None = None
 ) -> AbstractContextManager[ActorFaultProof]:
     """Drop the packets of a node with its own network, including those of its Pods. `direction` is as for `isolate`.
 
@@ -301,7 +306,7 @@ def cut_link(
 
 
 def slow_link(
-    cluster: Cluster, node: str, *, kbit_s: int, timeout_s: float | None = None
+    cluster: AnyConnection, node: str, *, kbit_s: int, timeout_s: float | None = None
 ) -> AbstractContextManager[ActorFaultProof]:
     """Limit the bandwidth of a node with its own network, in both directions.
 
@@ -331,7 +336,7 @@ def _list(target: Target) -> str:
 
 
 def _hold(
-    cluster: Cluster, fault: Fault, description: str, timeout_s: float | None
+    cluster: AnyConnection, fault: Fault, description: str, timeout_s: float | None
 ) -> AbstractContextManager[ActorFaultProof]:
     """The duration of `fault` is 0 until the block has ended, when a recording fills it in."""
     with fork_lock:

@@ -8,7 +8,7 @@ from contextlib import AbstractContextManager
 from typing import TYPE_CHECKING
 
 from kubus.chaos.programs.pod_faults import as_list, hold, inject_effect
-from kubus.chaos.recording.blocks import Cluster
+from kubus.chaos.recording.blocks import AnyConnection
 from kubus.cluster.client.fork_safety import fork_lock
 
 if TYPE_CHECKING:
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 
 def power_off(
-    cluster: Cluster,
+    cluster: AnyConnection,
     pods: str | None = None,
     *,
     node: str | None = None,
@@ -48,7 +48,7 @@ def power_off(
 
 
 def stall_disk(
-    cluster: Cluster,
+    cluster: AnyConnection,
     pods: str,
     volumes: str | Sequence[str] = (),
     *,
@@ -73,7 +73,7 @@ def stall_disk(
 
 
 def slow_disk(
-    cluster: Cluster,
+    cluster: AnyConnection,
     pods: str,
     volumes: str | Sequence[str] = (),
     *,
@@ -101,7 +101,7 @@ def slow_disk(
 
 
 def fill_disk(
-    cluster: Cluster,
+    cluster: AnyConnection,
     pods: str,
     volumes: str | Sequence[str] = (),
     *,

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 from kubus.bus.client import Client
 from kubus.chaos import ENDPOINT_LAG_S
 from kubus.chaos.recording import blocks
-from kubus.chaos.recording.blocks import Cluster
+from kubus.chaos.recording.blocks import AnyConnection
 from kubus.cluster.client.fork_safety import fork_lock
 
 if TYPE_CHECKING:
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 
 def rollout(
-    cluster: Cluster,
+    cluster: AnyConnection,
     pods: str,
     *,
     endpoint_lag_s: float = ENDPOINT_LAG_S,
@@ -41,7 +41,7 @@ def rollout(
 
 
 def scale_down(
-    cluster: Cluster,
+    cluster: AnyConnection,
     pods: str,
     *,
     endpoint_lag_s: float = ENDPOINT_LAG_S,
@@ -62,7 +62,7 @@ def scale_down(
 
 
 def drain(
-    cluster: Cluster,
+    cluster: AnyConnection,
     pods: str,
     *,
     endpoint_lag_s: float = ENDPOINT_LAG_S,
@@ -83,7 +83,7 @@ def drain(
 
 
 def lag_endpoints(
-    cluster: Cluster,
+    cluster: AnyConnection,
     pods: str,
     *,
     endpoint_lag_s: float = ENDPOINT_LAG_S,
@@ -104,7 +104,7 @@ def lag_endpoints(
 
 
 def _hold(
-    cluster: Cluster, kind: str, pods: str, lag_s: float, namespace: str, timeout_s: float | None
+    cluster: AnyConnection, kind: str, pods: str, lag_s: float, namespace: str, timeout_s: float | None
 ) -> AbstractContextManager[FaultProof]:
     with fork_lock:
         from kubus.api.client import ApiClient

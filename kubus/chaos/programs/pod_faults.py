@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Any
 from kubus.bus.client import Client
 from kubus.bus.link_faults import Direction
 from kubus.chaos.recording import blocks
-from kubus.chaos.recording.blocks import Cluster
+from kubus.chaos.recording.blocks import AnyConnection
 from kubus.cluster.client.fork_safety import fork_lock
 
 if TYPE_CHECKING:
@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 
 
 def partition(
-    cluster: Cluster,
+    cluster: AnyConnection,
     pods: str,
     peers: str | None = None,
     *,
@@ -59,7 +59,7 @@ def partition(
 
 
 def lose_packets(
-    cluster: Cluster,
+    cluster: AnyConnection,
     pods: str,
     peers: str | None = None,
     *,
@@ -89,7 +89,7 @@ def lose_packets(
 
 
 def delay_packets(
-    cluster: Cluster,
+    cluster: AnyConnection,
     pods: str,
     peers: str | None = None,
     *,
@@ -121,7 +121,7 @@ def delay_packets(
 
 
 def limit_bandwidth(
-    cluster: Cluster,
+    cluster: AnyConnection,
     pods: str,
     peers: str | None = None,
     *,
@@ -151,7 +151,7 @@ def limit_bandwidth(
 
 
 def fail_dns(
-    cluster: Cluster,
+    cluster: AnyConnection,
     pods: str,
     names: str | Sequence[str] = (),
     *,
@@ -176,7 +176,7 @@ def fail_dns(
 
 
 def stress(
-    cluster: Cluster,
+    cluster: AnyConnection,
     pods: str,
     *,
     cpus: int = 0,
@@ -207,7 +207,7 @@ def stress(
 
 
 def pause_containers(
-    cluster: Cluster,
+    cluster: AnyConnection,
     pods: str,
     containers: str | Sequence[str] = (),
     *,
@@ -232,7 +232,7 @@ def pause_containers(
 
 
 def kill_containers(
-    cluster: Cluster,
+    cluster: AnyConnection,
     pods: str,
     containers: str | Sequence[str] = (),
     *,
@@ -260,7 +260,7 @@ def as_list(names: str | Sequence[str]) -> list[str]:
 
 
 def inject_effect(
-    cluster: Cluster,
+    cluster: AnyConnection,
     effect: dict[str, Any],
     pods: str,
     namespace: str,
@@ -283,7 +283,7 @@ def inject_effect(
     return hold(cluster, build_pod_fault(fields | {"effect": effect}), timeout_s)
 
 
-def hold(cluster: Cluster, fault: PodFault, timeout_s: float | None = None) -> AbstractContextManager[FaultProof]:
+def hold(cluster: AnyConnection, fault: PodFault, timeout_s: float | None = None) -> AbstractContextManager[FaultProof]:
     """Hold any fault of Pods."""
     with fork_lock:
         from kubus.api.client import ApiClient

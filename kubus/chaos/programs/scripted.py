@@ -112,7 +112,10 @@ class _OpenStep:
 
 @contextmanager
 def record_script(
-    cluster: blocks.Cluster, options: RecordingSettings, on_event: Callable[[Event], None], timeout_s: float | None
+    cluster: blocks.AnyConnection,
+    options: RecordingSettings,
+    on_event: Callable[[Event], None],
+    timeout_s: float | None,
 ) -> Iterator[Timeline]:
     @asynccontextmanager
     async def observe(client: Client, block: blocks.Block) -> AsyncIterator[ScriptedSteps]:

@@ -39,7 +39,7 @@ Proof = TypeVar("Proof")
 Injection = Callable[[Client, "Block"], AbstractAsyncContextManager[Proof]]
 
 
-class Cluster(Protocol):
+class AnyConnection(Protocol):
     """A connection in its synchronous or its asyncio form."""
 
     data_dir: Path
@@ -175,7 +175,7 @@ def _recordings_of(data_dir: Path, fault: Fault | None) -> list[OpenRecording]:
     return [each for each in recordings if each.concerns(fault)] or recordings
 
 
-def _note_unbegun(cluster: Cluster, fault: Fault | None, description: str) -> ExitStack:
+def _note_unbegun(cluster: AnyConnection, fault: Fault | None, description: str) -> ExitStack:
     """Remember a fault until the result is closed, so that no test or recording passes with a forgotten `with`."""
     note = ExitStack()
     note.callback(expect_entry(description).close)
@@ -211,7 +211,7 @@ atexit.register(end_blocks)
 
 
 def hold[Proof](
-    cluster: Cluster, fault: Fault, inject: Injection[Proof], timeout_s: float | None, description: str = ""
+    cluster: AnyConnection, fault: Fault, inject: Injection[Proof], timeout_s: float | None, description: str = ""
 ) -> AbstractContextManager[Proof]:
     """Begin when the fault is proved, and end when it is reverted. An error of the block outranks one of the fault."""
     unbegun = _note_unbegun(cluster, fault, description or str(fault))
@@ -233,13 +233,13 @@ def hold[Proof](
 
 
 def for_asyncio[**Parameters, Proof](
-    inject: Callable[Concatenate[Cluster, Parameters], AbstractContextManager[Proof]],
-) -> Callable[Concatenate[Cluster, Parameters], AbstractAsyncContextManager[Proof]]:
+    inject: Callable[Concatenate[AnyConnection, Parameters], AbstractContextManager[Proof]],
+) -> Callable[Concatenate[AnyConnection, Parameters], AbstractAsyncContextManager[Proof]]:
     """Return the form of a fault for `async with`."""
 
     @functools.wraps(inject)
     def build(
-        cluster: Cluster, /, *arguments: Parameters.args, **options: Parameters.kwargs
+        cluster: AnyConnection, /, *arguments: Parameters.args, **options: Parameters.kwargs
     ) -> AbstractAsyncContextManager[Proof]:
         unbegun = _note_unbegun(cluster, None, f"{inject.__name__}()")
         return _hold_in_thread(lambda: inject(cluster, *arguments, **options), unbegun)

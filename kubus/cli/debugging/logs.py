@@ -19,7 +19,7 @@ from kubus.runtime.printable import printable
 from kubus.runtime.supervisor.datadir import has_provider, lock_holder_pid
 
 if TYPE_CHECKING:
-    from kubus.cluster.client.connection import Cluster
+    from kubus.cluster.client.connection import SyncConnection
     from kubus.cluster.client.machine import Machine
     from kubus.cluster.client.machines import Machines
 
@@ -75,7 +75,7 @@ async def _locate_logs(machines: Machines, actor: str) -> list[tuple[Machine, st
 
 
 def _print_from_machines(
-    cluster: Cluster, located: Sequence[tuple[Machine, str]], tail: int | None, *, follow: bool
+    cluster: SyncConnection, located: Sequence[tuple[Machine, str]], tail: int | None, *, follow: bool
 ) -> None:
     from kubus.bus.errors import Refused, StreamLost, Unavailable
     from kubus.cli.running_cluster import with_machines

@@ -14,7 +14,7 @@ from kubus.cli.shared_options import data_dir_option, echo, echo_data, exit_on_e
 from kubus.cluster import exits
 
 if TYPE_CHECKING:
-    from kubus.cluster.client.connection import Cluster
+    from kubus.cluster.client.connection import SyncConnection
     from kubus.diagnosis.model import Diagnosis
 
 HEALTH_COLORS = {"working": "green", "progressing": "yellow", "failed": "red"}
@@ -90,7 +90,7 @@ def command(
             )
 
 
-def _switch(cluster: Cluster, enabled: bool) -> None:
+def _switch(cluster: SyncConnection, enabled: bool) -> None:
     from kubus.tracing.reader import set_tracing
 
     if failed := set_tracing(cluster, enabled):
@@ -98,7 +98,7 @@ def _switch(cluster: Cluster, enabled: bool) -> None:
     echo("Tracing is on. Make a change, and then run `kubus trace`." if enabled else "Tracing is off.")
 
 
-def _print_changes(cluster: Cluster, output: str) -> None:
+def _print_changes(cluster: SyncConnection, output: str) -> None:
     from kubus.tracing.reader import recent_changes
     from kubus.tracing.text import change_row
 
@@ -113,7 +113,7 @@ def _print_changes(cluster: Cluster, output: str) -> None:
 
 
 def _print_trace(
-    cluster: Cluster, target: str, namespace: str, output: str, *, show_events: bool, unfolded: bool
+    cluster: SyncConnection, target: str, namespace: str, output: str, *, show_events: bool, unfolded: bool
 ) -> None:
     from kubus.runtime.printable import printable
     from kubus.tracing.model import NoTraceError, Trace, waits_of

@@ -9,10 +9,10 @@ from kubus.runtime.printable import printable
 from kubus.tracing.reader import follow_spans, read_trace
 
 if TYPE_CHECKING:
-    from kubus.cluster.client.connection import Cluster
+    from kubus.cluster.client.connection import SyncConnection
 
 
-def export_traces(cluster: Cluster, url: str, target: str | None, namespace: str) -> None:
+def export_traces(cluster: SyncConnection, url: str, target: str | None, namespace: str) -> None:
     """Send the trace of `target`, or all spans until Ctrl-C. Exit with an error at the first failed export."""
     try:
         from kubus.tracing.otlp import ExportError, OtlpExporter

@@ -28,7 +28,7 @@ def stop_through_kubelets(data_dir: Path, max_grace_s: float) -> None:
     """A failure is only a warning, because the containers are stopped without their kubelet afterwards."""
     from kubus.actors.kubelet.messages import StopPodsRequest
     from kubus.bus.errors import BusError
-    from kubus.cluster.client.connection import Cluster
+    from kubus.cluster.client.connection import SyncConnection
     from kubus.cluster.client.method_calls import NotRunning
     from kubus.runtime.supervisor.messages import ChildStatus
 
@@ -59,7 +59,7 @@ def stop_through_kubelets(data_dir: Path, max_grace_s: float) -> None:
                         tasks.create_task(stop_node(each.machine, child))
 
     try:
-        with Cluster(data_dir) as cluster:
+        with SyncConnection(data_dir) as cluster:
             cluster._run(stop_nodes)
     except NotRunning:
         return

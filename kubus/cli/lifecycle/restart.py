@@ -12,7 +12,7 @@ from kubus.cluster import exits
 from kubus.runtime.supervisor.datadir import has_provider
 
 if TYPE_CHECKING:
-    from kubus.cluster.client.connection import AsyncConnection, Cluster
+    from kubus.cluster.client.connection import AsyncConnection, SyncConnection
     from kubus.cluster.client.machine import Machine
     from kubus.cluster.client.machines import Machines
 
@@ -91,7 +91,7 @@ def _copy_code_into_containers(data_dir: Path, nodes: Collection[str]) -> None:
             host_files.copy_config_files(resources.require_running(running, machine), recorded.requested)
 
 
-def _restart(cluster: Cluster, machine: Machine, name: str) -> None:
+def _restart(cluster: SyncConnection, machine: Machine, name: str) -> None:
     from kubus.actors.state.messages import MemberListRequest
     from kubus.cli.nodes.member import LEADER_TIMEOUT_S
     from kubus.cluster.control_plane.members import NoLeaderError, call_leader

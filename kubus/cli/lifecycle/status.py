@@ -28,7 +28,7 @@ from kubus.runtime.printable import printable
 from kubus.runtime.supervisor.datadir import has_provider, lock_holder_pid
 
 if TYPE_CHECKING:
-    from kubus.cluster.client.connection import Cluster
+    from kubus.cluster.client.connection import SyncConnection
 
 CLEAR_SCREEN = "\x1b[H\x1b[J"
 LIVE_COLUMNS = ("NAME", "HEALTH", "LEADER", "RESTARTS", "PSS", "CPU", "REQ/S", "QUEUED", "OLDEST")
@@ -114,7 +114,7 @@ def command(data_dir: Path, output: str, is_local: bool, watch: bool, interval: 
         raise SystemExit(exits.FAILURE)
 
 
-def _watch(cluster: Cluster, output: str, interval_s: float) -> None:
+def _watch(cluster: SyncConnection, output: str, interval_s: float) -> None:
     from msgspec.structs import asdict
 
     from kubus.cli.running_cluster import with_machines

@@ -1,6 +1,6 @@
 """The bus-level connection to a running cluster, which the command line uses and `kubus.client` extends.
 
-Each operation is a coroutine of `AsyncConnection`. `Cluster` runs the same coroutines on a private event loop.
+Each operation is a coroutine of `AsyncConnection`. `SyncConnection` runs the same coroutines on a private event loop.
 
 Any user who can open the data directory can call and kill every actor. In a multi-machine cluster, the data directory
 of a control-plane machine has the keys to reach the actors on all machines.
@@ -418,11 +418,11 @@ def open_run_dir(data_dir: Path) -> Iterator[Path]:
 
 def blocking[**Parameters, Result](
     method: Callable[Concatenate[Any, Parameters], Coroutine[Any, Any, Result]],
-) -> Callable[Concatenate[Cluster, Parameters], Result]:
-    """Return a method of `Cluster` with the parameters, result and docstring of a coroutine of its connection."""
+) -> Callable[Concatenate[SyncConnection, Parameters], Result]:
+    """Return a method of `SyncConnection` with the parameters, result and docstring of a coroutine."""
 
     @wraps(method)
-    def run(self: Cluster, /, *arguments: Parameters.args, **options: Parameters.kwargs) -> Result:
+    def run(self: SyncConnection, /, *arguments: Parameters.args, **options: Parameters.kwargs) -> Result:
         __tracebackhide__ = True
         return self._run(lambda connection: method(connection, *arguments, **options))
 
@@ -431,11 +431,11 @@ def blocking[**Parameters, Result](
 
 def blocking_iterator[**Parameters, Result](
     method: Callable[Concatenate[Any, Parameters], AsyncGenerator[Result] | Awaitable[AsyncGenerator[Result]]],
-) -> Callable[Concatenate[Cluster, Parameters], Iterator[Result]]:
+) -> Callable[Concatenate[SyncConnection, Parameters], Iterator[Result]]:
     """Like `blocking`, for a method that returns an asynchronous generator. If that can be awaited, it starts now."""
 
     @wraps(method)
-    def iterate(self: Cluster, /, *arguments: Parameters.args, **options: Parameters.kwargs) -> Iterator[Result]:
+    def iterate(self: SyncConnection, /, *arguments: Parameters.args, **options: Parameters.kwargs) -> Iterator[Result]:
         async def start(connection: AsyncConnection) -> AsyncGenerator[Result]:
             items = method(connection, *arguments, **options)
             return await items if isinstance(items, Awaitable) else items
@@ -445,7 +445,7 @@ def blocking_iterator[**Parameters, Result](
     return iterate
 
 
-class Cluster:
+class SyncConnection:
     """The synchronous form of `AsyncConnection`. Threads and forked processes can share it."""
 
     _async_type = AsyncConnection

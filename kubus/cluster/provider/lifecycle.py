@@ -98,7 +98,7 @@ def _check_has_no_cluster(data_dir: Path) -> None:
 
 
 @contextlib.contextmanager
-def locked(data_dir: Path, report: Reporter) -> Iterator[Cluster]:
+def locked(data_dir: Path, report: Reporter) -> Iterator[LockedCluster]:
     with machine_lock(data_dir, report) as lock:
         recorded = record.load(data_dir)
         assert lock is not None, "the directory exists, and this process had not locked it"
@@ -109,10 +109,10 @@ def locked(data_dir: Path, report: Reporter) -> Iterator[Cluster]:
                 "this cluster was created in another Docker daemon; select that one with `docker context use` or "
                 f"DOCKER_HOST. If it no longer exists, delete the directory {data_dir}"
             )
-        yield Cluster(data_dir, recorded, creator, report)
+        yield LockedCluster(data_dir, recorded, creator, report)
 
 
-class Cluster:
+class LockedCluster:
     """A cluster whose lock this process holds."""
 
     def __init__(self, data_dir: Path, recorded: Record, creator: resources.Creator, report: Reporter) -> None:

@@ -12,7 +12,7 @@ import msgspec
 from kubus.api.machine import config_files
 from kubus.cluster.provider import layout, lifecycle, record, resources
 from kubus.cluster.provider.docker import ProviderError
-from kubus.cluster.provider.lifecycle import Cluster, Reporter
+from kubus.cluster.provider.lifecycle import LockedCluster, Reporter
 from kubus.cluster.provider.record import Machine, Record
 from kubus.cluster.provider.session import Session, forwarding_signals
 from kubus.cluster.provider.snapshots import Unpacked
@@ -50,7 +50,7 @@ def restore(snapshot: Unpacked, data_dir: Path, report: Reporter, *, has_images:
         cluster.mark_joined(cluster.record.machines)
 
 
-def _plan_like(cluster: Cluster, saved: Record) -> None:
+def _plan_like(cluster: LockedCluster, saved: Record) -> None:
     """Give the cluster the saved machines, with free ports of the host, and their old addresses if possible."""
     cluster.plan(preferred_subnet=saved.subnet)
     recorded = cluster.record

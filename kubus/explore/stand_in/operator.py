@@ -31,7 +31,7 @@ from kubus.explore.stand_in.pod_network import PodNetwork
 from kubus.explore.stand_in.pod_servers import PodServers
 from kubus.explore.stand_in.readiness import WebhookReadiness
 from kubus.explore.stand_in.sandbox import LOOPBACK, ClusterAccess, Sandbox
-from kubus.harness.cluster import Cluster
+from kubus.harness.cluster import ResettableCluster
 from kubus.harness.launched_cluster import eventually
 from kubus.runtime.system import deletion
 
@@ -49,7 +49,7 @@ _LEADER_ELECTION_FLAG = re.compile(r"--?(leader-elect|enable-leader-election)(=t
 
 class StandIn(Command):
     def __init__(
-        self, spec: OperatorSpec, cluster: Cluster, installation: Installation, servers: Sequence[Server]
+        self, spec: OperatorSpec, cluster: ResettableCluster, installation: Installation, servers: Sequence[Server]
     ) -> None:
         super().__init__(spec, cluster)
         if shutil.which(spec.command[0]) is None:

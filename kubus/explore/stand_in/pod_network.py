@@ -18,7 +18,7 @@ from kubus.api.objects.services import SERVICE_NAME_LABEL, is_endpoint_ready
 from kubus.explore.connections import HOSTS, Attempt, Target
 from kubus.explore.scenario import redirect
 from kubus.explore.states import Normalizer
-from kubus.harness.cluster import Cluster
+from kubus.harness.cluster import ResettableCluster
 
 if TYPE_CHECKING:
     from kubus.api_types.core_v1 import Pod
@@ -29,7 +29,7 @@ SLICES = "endpointslices.discovery.k8s.io"
 class PodNetwork:
     """Its methods are called from the sandbox's threads, so it has its own connection to the cluster."""
 
-    def __init__(self, cluster: Cluster, config: NetworkConfig, namespace: str) -> None:
+    def __init__(self, cluster: ResettableCluster, config: NetworkConfig, namespace: str) -> None:
         self._cluster = cluster._connect_again()
         self._lock = threading.Lock()
         self.redirection = redirect(cluster)

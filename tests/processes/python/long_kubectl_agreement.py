@@ -12,7 +12,7 @@ import warnings
 import pytest
 
 import kubus
-from kubus.harness.cluster import Cluster
+from kubus.harness.cluster import ResettableCluster
 
 pytestmark = [pytest.mark.long, pytest.mark.processes, pytest.mark.timeout(300)]
 
@@ -143,7 +143,7 @@ DIFFERENCES = {  # the parts of the outcome that differ
 
 @pytest.fixture(scope="module")
 def cluster():
-    with Cluster(real=False) as cluster:
+    with ResettableCluster(real=False) as cluster:
         yield cluster
 
 

@@ -6,7 +6,7 @@ import pytest
 
 from kubus.diagnosis import containers
 from kubus.diagnosis.facts import MIN_UPTIME_S
-from kubus.harness.cluster import Cluster
+from kubus.harness.cluster import ResettableCluster
 from tests.kubus.diagnosis.places import wait
 from tests.processes.python.workloads import CRASHES, KINDS, apply, workload
 from tests.support.real_tier import need_real
@@ -77,7 +77,7 @@ def test_an_async_condition_is_awaited_within_the_limit(in_process_cluster):
 @pytest.mark.timeout(300)
 def test_a_deployment_that_cannot_start_fails_with_its_last_output():
     need_real()
-    cluster = Cluster(real=True)
+    cluster = ResettableCluster(real=True)
     try:
         cluster.wait(*cluster.apply(workload("Deployment", "healthy")))
         assert cluster.verdicts[-1].evidence.work == ("exists", "has 1 container that stayed up for 2 s")
