@@ -16,6 +16,7 @@ import zmq
 from zmq.utils import z85
 
 from kubus.bus.errors import BusError
+from kubus.path_checks import path_exists
 
 SECRET_SUFFIX, PUBLIC_SUFFIX = ".key", ".pub"
 KEY_BYTES = 32
@@ -86,7 +87,7 @@ def generate_key_pair() -> tuple[bytes, bytes]:
 def ensure_key_pair(directory: Path, name: str) -> bytes:
     """Generate a key pair for an actor unless it has one, and return its public key."""
     secret_path = _key_path(directory, name, SECRET_SUFFIX)
-    if secret_path.exists():
+    if path_exists(secret_path):
         return store_secret_key(directory, name, _read_key(secret_path))
     return store_secret_key(directory, name, generate_key_pair()[1])
 
@@ -111,7 +112,7 @@ def trust_key(directory: Path, name: str, public: bytes) -> None:
 def replace_trusted_key(directory: Path, name: str, public: bytes) -> None:
     """Trust a public key as the key of `name`, and delete a stored secret key that does not match it."""
     secret_path = _key_path(directory, name, SECRET_SUFFIX)
-    if secret_path.exists() and zmq.curve_public(_read_key(secret_path)) != public:
+    if path_exists(secret_path) and zmq.curve_public(_read_key(secret_path)) != public:
         secret_path.unlink(missing_ok=True)
     trust_key(directory, name, public)
 
@@ -132,7 +133,7 @@ def update_trusted_keys(directory: Path, trusted: Mapping[str, str], revoked: It
 
 def has_secret_key(directory: Path, name: str) -> bool:
     """Return whether the directory holds the secret key of `name`."""
-    return _key_path(directory, name, SECRET_SUFFIX).exists()
+    return path_exists(_key_path(directory, name, SECRET_SUFFIX))
 
 
 def revoke_keys(directory: Path, name: str) -> None:
@@ -211,7 +212,7 @@ def _read_key(path: Path) -> bytes:
 
 def _write_key_file(path: Path, text: bytes, mode: int) -> None:
     """Write a key file atomically and durably, unless it already has this content and mode."""
-    if path.exists() and path.read_bytes().strip() == text and path.stat().st_mode & 0o777 == mode:
+    if path_exists(path) and path.read_bytes().strip() == text and path.stat().st_mode & 0o777 == mode:
         return
     path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
     # Other processes may write the same key concurrently, and have the same ID in another PID namespace.

@@ -24,6 +24,7 @@ from kubus.bus import Client, Context, Directory, Empty, Keyring, Publisher, Rem
 from kubus.bus.address import ipc_endpoint, node_of
 from kubus.bus.link_faults import FaultyTransport, LinkFault
 from kubus.bus.zeromq.socket import destroy_context
+from kubus.path_checks import path_exists
 from kubus.runtime import background, cluster_time, environment, tracing
 from kubus.runtime.clock import Clock, SystemClock
 from kubus.runtime.exposition import render_metrics_text
@@ -181,7 +182,7 @@ class Actor:
         self.__stopping = asyncio.Event()
         self.__activity_reporter: ActivityReporter | None = None
         self.__peers_generation = 0
-        if setup.settings.get("cluster", {}).get("tracing") or (self.dir / TRACING_MARKER).exists():
+        if setup.settings.get("cluster", {}).get("tracing") or path_exists(self.dir / TRACING_MARKER):
             tracing.of_process().switch(self.name, True)
 
     async def start(self) -> None:

@@ -18,6 +18,7 @@ from collections.abc import AsyncIterator, Callable, Iterator
 from pathlib import Path
 from typing import Any, Protocol
 
+from kubus.path_checks import is_symlink, path_exists
 from kubus.runtime import environment
 
 OFFSET_FILE = "time-offset"  # in the data directory; exists only after an advance
@@ -132,7 +133,7 @@ def prepare_offset_file(data_dir: Path) -> None:
     """Validate the stored offset, and let unprivileged actors read it. Raises OSError or ValueError."""
     read_offset_s(data_dir)
     path = data_dir / OFFSET_FILE
-    if path.exists() and not path.is_symlink():
+    if path_exists(path) and not is_symlink(path):
         path.chmod(0o644)  # a fork or a manual copy has the umask of its user
 
 

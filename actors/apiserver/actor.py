@@ -117,6 +117,7 @@ from kubus.api.messages import (
 )
 from kubus.api.monitoring.collectors import ProcessMetrics, RestClientMetrics, WorkQueueMetrics
 from kubus.bus import BusError
+from kubus.path_checks import path_exists
 from kubus.runtime import environment
 from kubus.runtime.actor import Actor, CannotServe
 from kubus.runtime.clock import ClusterClock
@@ -344,7 +345,7 @@ class ApiServerActor(Actor):
         HistoryService(recorder, self._server, self.client, self._sibling_endpoints(config)).register(self.server)
         # The control plane's user cannot list the directory of all actors.
         further = (self.dir.with_name(f"{self.name}.{number}") for number in count(len(names) + 1))
-        unused = [path / "history" for path in takewhile(Path.exists, further)]
+        unused = [path / "history" for path in takewhile(path_exists, further)]
         self.spawn(recorder.run(self.cache.revision, unused), "object history")
 
     async def _start_key_rotation_handler(self) -> None:
@@ -554,7 +555,7 @@ class ApiServerActor(Actor):
         endpoint = self.dir.with_name(self._first) / "endpoint"
         if not port and self.name != self._first:
             return open_listening_socket(address, int(endpoint.read_text().rpartition(":")[2]), is_shared=True)
-        if not port and endpoint.exists():
+        if not port and path_exists(endpoint):
             last = int(endpoint.read_text().rpartition(":")[2])
             try:
                 return open_listening_socket(address, last, is_shared=self._is_shared)

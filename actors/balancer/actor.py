@@ -30,6 +30,7 @@ from kubus.api.messages import DATASTORE_READINESS_CHECK, ApiRequest
 from kubus.bus import BusError, DeadlineExceeded
 from kubus.bus.address import node_of
 from kubus.bus.periodic import until_next_period_s
+from kubus.path_checks import path_exists
 from kubus.runtime.actor import Actor, CannotServe, Setup
 from kubus.runtime.fair_share import FairShareLimit, peer_ip
 from kubus.runtime.system.files import write_if_changed
@@ -318,14 +319,14 @@ class BalancerActor(Actor):
         if address.port:
             return address
         file = Path(self.setup.data_dir) / "actors" / name / "endpoint"
-        return parse_address(file.read_text()) if file.exists() else None
+        return parse_address(file.read_text()) if path_exists(file) else None
 
     # Listener and metrics
 
     def _listen(self, wanted: Address) -> socket.socket:
         """Open the listening socket. If the configured port is 0, prefer the port used before the last restart."""
         records = (self.dir.with_name(name) / "endpoint" for name in (*self._local_balancers, self.name))
-        if not wanted.port and (endpoint := next(filter(Path.exists, records), None)):
+        if not wanted.port and (endpoint := next(filter(path_exists, records), None)):
             try:
                 return _bind_listener(wanted._replace(port=parse_address(endpoint.read_text()).port))
             except CannotServe as error:

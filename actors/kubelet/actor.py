@@ -67,6 +67,7 @@ from kubus.bus import Context, RemoteError
 from kubus.containerd.paths import containerd_paths
 from kubus.node.standard_paths import STATIC_POD_DIR
 from kubus.node.verified_runtimes import can_verify, record_path
+from kubus.path_checks import path_exists
 from kubus.runtime.actor import Actor
 from kubus.runtime.clock import ClusterClock, wall_clock_jumps
 from kubus.runtime.http_server import StartableServer
@@ -226,7 +227,7 @@ class KubeletActor(Actor):
                 self.log.warning(
                     "cannot describe the kubelet's settings", path=str(paths.config_file), error=str(error)
                 )
-        if paths.faults.exists():
+        if path_exists(paths.faults):
             from kubus.actors.kubelet.faults.guard import revert_recorded_faults
 
             await revert_recorded_faults(paths.faults)

@@ -19,6 +19,7 @@ from typing import Any
 from kubus.api.machine import nftables
 from kubus.api.meta import Object
 from kubus.bus.periodic import next_period
+from kubus.path_checks import path_exists
 from kubus.runtime.system.command import CommandError, find_program, run
 
 CHECK_PERIOD_S = 3.0
@@ -241,6 +242,6 @@ async def _list_nftables(*words: str) -> list[Object]:
 def _uses_legacy_iptables() -> bool:
     """Return whether the legacy filter table is loaded. The kernel does not announce changes to it."""
     try:
-        return any("filter" in path.read_text().split() for path in LEGACY_TABLE_LISTS if path.exists())
+        return any("filter" in path.read_text().split() for path in LEGACY_TABLE_LISTS if path_exists(path))
     except PermissionError:  # in a user namespace, the files can belong to the host's root
         return False

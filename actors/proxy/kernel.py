@@ -14,6 +14,7 @@ from kubus.actors.proxy.nftables.family import IPV4, IPV6, IpFamily
 from kubus.api.machine import ipv6
 from kubus.api.machine.network import loopback_label, metric_of
 from kubus.api.machine.own_address import has_address
+from kubus.path_checks import path_exists
 from kubus.runtime.system.command import CommandError, run
 
 SYSCTL_ROOT = Path("/proc/sys")
@@ -46,7 +47,7 @@ async def enable_forwarding(families: Iterable[IpFamily] = (IPV4,)) -> list[str]
     except CommandError as error:
         problems.append(f"{error}; traffic between pods and services is not forwarded")
     try:
-        if not (SYSCTL_ROOT / BRIDGE_NETFILTER_SYSCTLS[IPV4]).exists():
+        if not path_exists(SYSCTL_ROOT / BRIDGE_NETFILTER_SYSCTLS[IPV4]):
             await run("modprobe", "br_netfilter")
         for family in families:
             write_sysctl(BRIDGE_NETFILTER_SYSCTLS[family], "1")

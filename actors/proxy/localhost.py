@@ -40,6 +40,7 @@ from kubus.api.machine import nftables
 from kubus.api.machine.network import instance_id, proxy_table
 from kubus.api.machine.port_claims import Claim, PortClaims
 from kubus.api.objects import ingress
+from kubus.path_checks import is_socket
 from kubus.runtime.linux.sockets import peer_pid
 from kubus.runtime.objects import Object
 from kubus.runtime.system.command import CommandError, run
@@ -219,7 +220,7 @@ class LocalhostPorts:
         self._is_enabled = config.proxy.localhost_ports is not False
         api_socket = Path(os.environ.get("ROOTLESSKIT_STATE_DIR") or os.devnull, "api.sock")
         self._claims: LocalPortClaims | RootlessPortClaims = LocalPortClaims(self._instance)
-        if api_socket.is_socket():
+        if is_socket(api_socket):
             self._claims = RootlessPortClaims(api_socket, config.network.service_cidrs[0])
         self._requests: dict[str, list[LocalhostPortRequest]] = {}
         self._latecomers: set[str] = set()  # Services that yield their ports to the one that has them on the nodes

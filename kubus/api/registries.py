@@ -12,6 +12,7 @@ from urllib.parse import SplitResult, urlsplit
 import msgspec
 
 from kubus.api.config import ClusterConfig, RegistryConfig
+from kubus.path_checks import path_exists
 from kubus.runtime.system.files import make_directory, write_if_changed
 
 ANY_REGISTRY = "*"  # the key whose mirrors apply to all registries that have no key of their own
@@ -95,7 +96,7 @@ def address_of(url: SplitResult) -> tuple[str, int]:
 def read_stored_files(data_dir: Path) -> dict[str, str]:
     """Return the stored registry credential files by their original path. Raises OSError or msgspec.DecodeError."""
     path = data_dir / STORED_FILES
-    return msgspec.json.decode(path.read_bytes(), type=dict[str, str]) if path.exists() else {}
+    return msgspec.json.decode(path.read_bytes(), type=dict[str, str]) if path_exists(path) else {}
 
 
 def write_stored_files(data_dir: Path, files: dict[str, str]) -> None:

@@ -13,6 +13,7 @@ from click.core import ParameterSource
 from kubus.cli import ROUTER_KEY
 from kubus.cli.parameter_types import PathType
 from kubus.cluster import exits, named_clusters
+from kubus.path_checks import is_directory
 from kubus.runtime import release
 from kubus.runtime.names import InvalidNameError
 from kubus.runtime.printable import printable_lines
@@ -209,7 +210,7 @@ def check_output_path(output: Path | None, is_own: OwnFilePredicate) -> None:
         check_can_overwrite(output, is_own)
     except OSError as error:
         fail(f"{output} was not written: {error.strerror}")
-    if not output.absolute().parent.is_dir():
+    if not is_directory(output.absolute().parent):
         fail(f"{output} was not written: there is no directory {output.parent}")
 
 

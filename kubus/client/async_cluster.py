@@ -24,6 +24,7 @@ from kubus.cluster.client.connection import operation, select_data_dir
 from kubus.cluster.client.targets import OMITTED, Omitted, parse_target
 from kubus.cluster.client.time_limits import time_left_s
 from kubus.cluster.up.records import running_config
+from kubus.path_checks import is_regular_file, path_exists
 from kubus.runtime.names import parse_actor_name
 from kubus.runtime.objects import ObjectT, ResourceName
 from kubus.runtime.supervisor.datadir import ROOTLESS_DIR, has_provider
@@ -193,7 +194,7 @@ class AsyncCluster(ObjectMethods, FaultMethods):
             archive: The path of the archive.
             timeout_s: The time limit of the whole call, in seconds.
         """
-        if not Path(archive).is_file():
+        if not is_regular_file(Path(archive)):
             raise FileNotFoundError(archive)
         if self.real:
             await self._run_command(*COMMAND_LINE, "image", "import", os.fspath(archive), timeout_s=timeout_s)
@@ -248,7 +249,7 @@ class AsyncCluster(ObjectMethods, FaultMethods):
             timeout_s: The time limit of the whole call, in seconds.
         """
         self._require_all_apiservers("run")
-        needs_shell = (self.data_dir / ROOTLESS_DIR).exists() or has_provider(self.data_dir)
+        needs_shell = path_exists(self.data_dir / ROOTLESS_DIR) or has_provider(self.data_dir)
         shell = (*COMMAND_LINE, "shell", "--") if needs_shell else ()
         await self._begin_call()
         redirection = deferred.redirection.lasting_redirection(self.data_dir, deferred.redirection.Scope.COMMAND)

@@ -14,6 +14,7 @@ from kubus.chaos.recording.blocks import AnyConnection, end_blocks, for_asyncio
 from kubus.client import deferred
 from kubus.cluster.client.connection import AsyncConnection, operation
 from kubus.cluster.client.fork_safety import fork_lock
+from kubus.path_checks import is_directory
 from kubus.unchecked import Duty, expect_check, expect_entry, must_be_awaited
 
 if TYPE_CHECKING:
@@ -69,7 +70,7 @@ def record(
         from kubus.runtime.system.output_files import check_can_overwrite, write_output_file
 
     page = None if report is None else Path(report).absolute()
-    if page is not None and (page.is_dir() or not page.parent.is_dir()):
+    if page is not None and (is_directory(page) or not is_directory(page.parent)):
         raise ValueError(f"report must be a file in an existing directory, not {report!r}")
     if page is not None:
         check_can_overwrite(page, is_html_report)

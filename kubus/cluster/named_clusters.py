@@ -9,6 +9,7 @@ import os
 import zlib
 from pathlib import Path
 
+from kubus.path_checks import path_exists
 from kubus.runtime.advice import address_commands, data_dir_selection
 from kubus.runtime.names import InvalidNameError, parse_cluster_name
 from kubus.runtime.supervisor.datadir import default_data_dir
@@ -71,7 +72,7 @@ def create_clusters_directory(data_dir: Path) -> None:
 
     Raises OSError.
     """
-    if cluster_name(data_dir) and not data_dir.parent.exists():
+    if cluster_name(data_dir) and not path_exists(data_dir.parent):
         data_dir.parent.mkdir(parents=True, exist_ok=True)
         data_dir.parent.chmod(0o755)
 

@@ -20,6 +20,7 @@ from kubus.containerd.paths import ContainerdPaths, containerd_paths
 from kubus.node.errors import RuntimeRejectedError
 from kubus.node.images.pull_records import UNKNOWN_ORDER, PullRecords
 from kubus.node.paths import PULL_RECORDS_DIR
+from kubus.path_checks import is_directory, is_socket
 from kubus.runtime.process.logging import get_logger
 from kubus.runtime.system.files import sync_trees
 
@@ -31,7 +32,7 @@ EXPORTED_ARCHIVE_GLOB = "image-*.tar"  # in DATA/nodes
 @contextlib.asynccontextmanager
 async def lock_imported_images(data_dir: Path) -> AsyncIterator[None]:
     """Hold the lock on the imported images of a data directory. The kernel releases it if the process dies."""
-    if not (data_dir / "nodes").is_dir():
+    if not is_directory(data_dir / "nodes"):
         yield
         return
     descriptor = os.open(data_dir / "nodes", os.O_RDONLY)
@@ -158,7 +159,7 @@ async def _list_image_names(node: ContainerdPaths) -> set[str]:
 def _other_running_nodes(node: ContainerdPaths) -> list[ContainerdPaths]:
     """Return the other nodes of the data directory whose containerd runs."""
     found = (containerd_paths(node.data_dir, folder.name) for folder in sorted((node.data_dir / "nodes").glob("*/")))
-    return [other for other in found if other.node != node.node and other.socket.is_socket()]
+    return [other for other in found if other.node != node.node and is_socket(other.socket)]
 
 
 def pull_records_of_node(node: ContainerdPaths) -> PullRecords:

@@ -28,6 +28,7 @@ from kubus.node.images.archive_reader import ArchivedImage, ArchiveReader
 from kubus.node.images.builtin import archive_path, build_pause_archive, build_toolbox_archive
 from kubus.node.images.image_names import PAUSE_IMAGE, is_valid_reference
 from kubus.node.images.manifests import chain_id, native_platform
+from kubus.path_checks import path_exists
 
 if TYPE_CHECKING:
     from kubus.containerd.rpc import Connection
@@ -142,7 +143,7 @@ async def ensure_built_in_images(
 
 async def _import_builtin_image(image: str, build: Callable[[Path], Path | None], socket: Path, folder: Path) -> None:
     cached = archive_path(folder, image)
-    if cached.exists():  # built by `kubus up`; rebuilding would allocate 6 MB, of which malloc keeps a part
+    if path_exists(cached):  # built by `kubus up`; rebuilding would allocate 6 MB, of which malloc keeps a part
         with contextlib.suppress(ImageImportError):  # rebuild a damaged archive
             await import_archive(socket, cached)
             return

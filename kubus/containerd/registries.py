@@ -8,6 +8,7 @@ from kubus.api import registries
 from kubus.api.config import ClusterConfig, RegistryConfig
 from kubus.containerd.toml import to_toml, to_toml_value
 from kubus.node.records import ImageAuth
+from kubus.path_checks import is_directory, is_regular_file
 from kubus.runtime.system.files import write_if_changed
 from kubus.runtime.system.output_files import own_file_predicate_by_prefix
 
@@ -45,7 +46,7 @@ def _path_settings(url: str) -> dict[str, bool]:
 def is_generated_directory(directory: Path) -> bool:
     """Return whether a registry's directory has only files that are generated from the config."""
     hosts = directory / HOSTS_FILE
-    is_generated = hosts.is_file() and _is_generated(hosts)
+    is_generated = is_regular_file(hosts) and _is_generated(hosts)
     return is_generated and {hosts, *directory.glob("*_file.pem")} == set(directory.iterdir())
 
 
@@ -124,7 +125,7 @@ class NodeRegistries:
             _remove_generated_files(root / name, is_outdated=name not in hosts)
         for name, host in hosts.items():
             directory = root / name
-            if name not in generated and directory.is_dir() and any(directory.iterdir()):
+            if name not in generated and is_directory(directory) and any(directory.iterdir()):
                 if host not in (self._config.registries or {}):
                     continue
                 raise OSError(f"{directory} was not created by Kubus; remove it, or remove {host} from `registries`")

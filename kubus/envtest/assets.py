@@ -11,6 +11,7 @@ from kubus.cluster.machine.kubectl import DOWNLOAD_URL
 from kubus.envtest.components import ALL
 from kubus.envtest.features import select_gates
 from kubus.envtest.flags import ETCD, KUBE_APISERVER, parse
+from kubus.path_checks import is_regular_file, path_exists
 from kubus.runtime.system.files import atomic_write
 
 HEADER = "#!/bin/sh\n# Created by Kubus for envtest.\n"
@@ -61,7 +62,7 @@ def create(directory: Path, selected: list[str], version: str | None = None) -> 
     (directory / GO_DIR).mkdir(exist_ok=True)
     for name, script in scripts.items():
         path, content = directory / name, os.fsencode(f"{HEADER}{script}\n")
-        if not path.exists() or path.read_bytes() != content:
+        if not path_exists(path) or path.read_bytes() != content:
             atomic_write(path, content, EXECUTABLE_MODE, beside=f"{os.getpid()}.new")
 
 
@@ -85,7 +86,7 @@ def version_text(program: str, words: list[str]) -> str:
 
 
 def _is_own_script(path: Path) -> bool:
-    if not path.is_file() or not os.access(path, os.R_OK):
+    if not is_regular_file(path) or not os.access(path, os.R_OK):
         return False
     with path.open("rb") as file:
         return file.read(len(HEADER)) == HEADER.encode()

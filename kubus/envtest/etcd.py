@@ -16,6 +16,7 @@ from urllib.parse import urlsplit
 from kubus.envtest import process
 from kubus.envtest.etcd_relay import HTTP2_PREFACE, EtcdRelay
 from kubus.envtest.flags import ETCD, KUBE_APISERVER, StartError, Values
+from kubus.path_checks import path_exists
 
 LOG_LEVELS = {"debug": "debug", "info": "info", "warn": "warning", "error": "error", "panic": "error", "fatal": "error"}
 REQUEST_TIMEOUT_S = 5.0
@@ -62,11 +63,11 @@ def run(values: Values, parent: int) -> int:
 
 def check_data_dir(data_dir: Path) -> None:
     """Raise StartError if the directory has files of another program, such as a cluster's keys in /var/lib/kubus."""
-    if process.lock_file(data_dir, ETCD).exists():
+    if path_exists(process.lock_file(data_dir, ETCD)):
         return
-    if data_dir.exists() and any(data_dir.iterdir()):
+    if path_exists(data_dir) and any(data_dir.iterdir()):
         raise StartError(f"--data-dir: {data_dir} was not created by this program; use another directory")
-    if (data_dir.parent / "member" / "wal").exists():
+    if path_exists(data_dir.parent / "member" / "wal"):
         raise StartError(f"--data-dir: Kubus cannot read the etcd data in {data_dir.parent}; use another directory")
 
 

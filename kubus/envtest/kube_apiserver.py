@@ -15,6 +15,7 @@ from kubus.envtest import components, controllers, credentials, options, process
 from kubus.envtest.assets import CACHE_VARIABLE
 from kubus.envtest.etcd import parse_client_url
 from kubus.envtest.flags import ETCD, KUBE_APISERVER, StartError, Values
+from kubus.path_checks import is_symlink, path_exists
 from kubus.runtime import cluster_time
 from kubus.thread_safety import prepared
 
@@ -87,7 +88,7 @@ def _request_data_dir(host: str, port: int) -> Path:
 def _link_schema_cache(data_dir: Path) -> None:
     """Share the OpenAPI documents among all suites, unless the directory of the executables is read-only."""
     link, cache = data_dir / "cache", os.environ.get(CACHE_VARIABLE, "")
-    if link.is_symlink():
+    if is_symlink(link):
         link.unlink()
-    if not link.exists() and os.access(cache, os.W_OK):
+    if not path_exists(link) and os.access(cache, os.W_OK):
         link.symlink_to(cache)

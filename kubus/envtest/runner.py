@@ -14,6 +14,7 @@ from pathlib import Path
 from kubus.cluster.redirection import variables
 from kubus.cluster.redirection.redirection import UNREACHABLE_KUBECONFIG
 from kubus.envtest import assets, go_hook, report, requested_version
+from kubus.path_checks import is_regular_file
 
 MAKE_PROGRAMS, GO_PROGRAMS = ("make", "gmake"), ("go", "ginkgo", "gotestsum")
 MAKEFILE_PATTERNS = ("GNUmakefile", "[Mm]akefile*", "*.mk", "*/*.mk")
@@ -69,4 +70,4 @@ def _read_makefiles(arguments: Sequence[str]) -> str:
         elif word.startswith(("-f", "--file", "--makefile", "--directory")):
             return ""
     paths = (path for pattern in MAKEFILE_PATTERNS for path in directory.glob(pattern))
-    return "\n".join(path.read_text(errors="replace") for path in paths if path.is_file())
+    return "\n".join(path.read_text(errors="replace") for path in paths if is_regular_file(path))

@@ -14,6 +14,7 @@ import msgspec
 from kubus.actors.apiserver.fault_injection.messages import RecordedRequest
 from kubus.explore.faults import Fault
 from kubus.explore.report import Report
+from kubus.path_checks import is_regular_file
 from kubus.runtime.system.files import atomic_write
 from kubus.thread_safety import prepared
 
@@ -69,7 +70,7 @@ def journal_file(settings: object, words: Iterable[str], outputs: Collection[Pat
     """
     try:
         named = _named_paths(words)
-        scripts = [path for path in named if path.is_file() and path.stat().st_size <= MAX_SCRIPT_BYTES]
+        scripts = [path for path in named if is_regular_file(path) and path.stat().st_size <= MAX_SCRIPT_BYTES]
         indirect = _named_paths(word for script in scripts for word in script.read_text(errors="replace").split())
         roots = {Path.cwd(), *named, *(path.parent for path in named if _SOURCE.search(path.name))}
         roots |= _named_paths(os.environ.get("PYTHONPATH", "").split(os.pathsep))

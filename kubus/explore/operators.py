@@ -32,6 +32,7 @@ from kubus.harness.clean_state import kill_pod_processes
 from kubus.harness.cluster import ResettableCluster
 from kubus.harness.guardian import Guardian, start_guarded
 from kubus.harness.launched_cluster import eventually
+from kubus.path_checks import path_exists
 from kubus.runtime.user_files.documents import LARGE_SETTINGS, read_settings
 from kubus.runtime.user_files.writing import dump_yaml
 from kubus.verdict import last_lines
@@ -282,7 +283,7 @@ class _Actor(Operator):
         self._log_start = 0
 
     def prepare(self) -> None:
-        self._log_start = self._log.stat().st_size if self._log.exists() else 0
+        self._log_start = self._log.stat().st_size if path_exists(self._log) else 0
         if not self._is_built_in:
             self._grant_all_permissions()
 
@@ -452,4 +453,4 @@ def _split_name(text: str) -> tuple[str, str]:
 
 
 def _read_text(path: Path, start: int = 0) -> str:
-    return path.read_bytes()[start:].decode(errors="replace") if path.exists() else ""
+    return path.read_bytes()[start:].decode(errors="replace") if path_exists(path) else ""

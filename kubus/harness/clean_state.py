@@ -40,6 +40,7 @@ from kubus.cluster.client.method_calls import MethodCaller
 from kubus.containerd.container_processes import container_pids
 from kubus.containerd.paths import containerd_paths
 from kubus.errors import KubusTimeoutError
+from kubus.path_checks import is_directory, path_exists
 from kubus.runtime.cluster_time import read_offset_s
 from kubus.runtime.supervisor.datadir import ROOTLESS_DIR
 from kubus.runtime.system import deletion
@@ -54,7 +55,7 @@ def kill_pod_processes(data_dir: Path, uids: Collection[str]) -> None:
     wanted = {f"pod{uid}" for uid in uids}
     for node in (data_dir / "nodes").glob("*/"):
         paths = containerd_paths(data_dir, node.name)
-        if (data_dir / ROOTLESS_DIR).exists():  # its cgroups, if it has any, are in another cgroup namespace
+        if path_exists(data_dir / ROOTLESS_DIR):  # its cgroups, if it has any, are in another cgroup namespace
             for pid in container_pids(paths, uids):
                 with contextlib.suppress(ProcessLookupError):
                     os.kill(pid, signal.SIGKILL)
@@ -68,7 +69,7 @@ def kill_pod_processes(data_dir: Path, uids: Collection[str]) -> None:
 def _cgroup_directory(cgroup: str) -> Path:
     """Return a cgroup's directory. With cgroup v1, any hierarchy is used, because all list the same processes."""
     places = (CGROUP_ROOT / cgroup, *(hierarchy / cgroup for hierarchy in sorted(CGROUP_ROOT.glob("*"))))
-    return next((place for place in places if place.is_dir()), CGROUP_ROOT / cgroup)
+    return next((place for place in places if is_directory(place)), CGROUP_ROOT / cgroup)
 
 
 OBJECT_KEY_RANGE = (b"/registry/", b"/registry0")

@@ -27,6 +27,7 @@ from kubus.harness.cluster_usage import ClusterUsage
 from kubus.harness.guardian import PYTHON_MODULE, Guardian
 from kubus.kind import SUITE_VARIABLE
 from kubus.kind.script import script
+from kubus.path_checks import path_exists
 from kubus.runtime.system import deletion
 
 KUBUS = (*PYTHON_MODULE, "kubus.cli.main")
@@ -77,7 +78,7 @@ class SuiteCluster:
 
     @property
     def is_kept(self) -> bool:
-        return (self.scratch_dir / KEPT_MARKER).exists()
+        return path_exists(self.scratch_dir / KEPT_MARKER)
 
     def start(self, up_options: Sequence[str], report: Callable[[str], None], pass_fds: Sequence[int] = ()) -> None:
         """Run `kubus up`, and report each line of its notices and errors. Raises StartError."""
@@ -105,7 +106,7 @@ class SuiteCluster:
 
     def is_used(self) -> bool:
         """Return False if the cluster has received no request since its start, other than those of this object."""
-        return self._usage is None or (self.scratch_dir / USED_MARKER).exists() or self._usage.is_used()
+        return self._usage is None or path_exists(self.scratch_dir / USED_MARKER) or self._usage.is_used()
 
     def describe_created_clusters(self) -> list[str]:
         return self._usage.describe_created_clusters() if self._usage else []
@@ -244,7 +245,7 @@ def _purge(data_dir: Path, environment: dict[str, str] | None = None) -> str:
 
 
 def _remove_directory(directory: Path) -> None:
-    if directory.exists():
+    if path_exists(directory):
         deletion.remove_tree(directory, inside=directory.parent)
 
 

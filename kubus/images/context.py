@@ -17,6 +17,7 @@ from kubus.images.files import MAX_DEPTH, Entry
 from kubus.images.layers import XATTR_HEADER_PREFIX
 from kubus.images.sources import expand_wildcards, has_wildcards
 from kubus.node.images.tar_reader import normalize_member_path
+from kubus.path_checks import is_directory, is_symlink
 from kubus.runtime.linux.files import get_xattr, list_xattrs
 from kubus.runtime.user_files.files import UserFileError, read_bytes
 
@@ -66,10 +67,10 @@ class BuildContext:
         return sorted(os.listdir(self.folder / folder)) if self.is_folder(folder) else []
 
     def is_link(self, path: str) -> bool:
-        return (self.folder / path).is_symlink()
+        return is_symlink(self.folder / path)
 
     def is_folder(self, path: str) -> bool:
-        return (self.folder / path).is_dir()
+        return is_directory(self.folder / path)
 
     def entry(self, path: str) -> Entry:
         """Return a context file's metadata and content for the image, with root as its owner. Raises BuildError."""

@@ -20,6 +20,7 @@ from kubus.images.instructions import flag_values, parse_flags, validate_instruc
 from kubus.images.mounts import parse_mount_options
 from kubus.node.images.archive import ArchiveError
 from kubus.node.images.image_names import full_repository_of, is_valid_reference
+from kubus.path_checks import is_directory, is_regular_file
 from kubus.runtime.system.architecture import go_architecture
 
 
@@ -271,7 +272,7 @@ def load_dockerfile(
     folder: Path, dockerfile: Path | None = None, arguments: Mapping[str, str] | None = None, target: str = ""
 ) -> Dockerfile:
     """Return the validated Dockerfile for a build context. Raises BuildError."""
-    if not folder.is_dir():
+    if not is_directory(folder):
         raise BuildError(f"{folder} is not a directory")
     path = dockerfile or find_default_dockerfile(folder)
     plan = _parse_dockerfile(read_text(path) if path else IMPLICIT_DOCKERFILE, path, arguments or {}, target)
@@ -289,7 +290,7 @@ def find_default_dockerfile(folder: Path) -> Path | None:
         if os.path.lexists(folder / name):
             return folder / name
     if similar := sorted(
-        path for path in folder.iterdir() if DOCKERFILE_LIKE_NAME.fullmatch(path.name) and path.is_file()
+        path for path in folder.iterdir() if DOCKERFILE_LIKE_NAME.fullmatch(path.name) and is_regular_file(path)
     ):
         raise BuildError(
             f"{folder} has no {DEFAULT_FILE_NAMES[0]}; to build from {similar[0].name}, pass --file {similar[0]}"

@@ -26,7 +26,7 @@ from kubus.node.images.image_names import PAUSE_IMAGE, full_name_of
 from kubus.node.images.pull_records import PullRecords
 from kubus.node.paths import PULL_RECORDS_DIR
 from kubus.node.records import Container, Image, image_ids_in_use
-from kubus.runtime.system.files import is_directory
+from kubus.path_checks import is_directory, is_regular_file, is_socket
 
 if TYPE_CHECKING:
     from kubus.actors.kubelet.docker.images import DockerImages
@@ -57,8 +57,8 @@ def find_containerd_nodes(data_dir: Path, *, allow_docker_only: bool = False) ->
     """
     directory = data_dir / "nodes"
     entries = directory.iterdir() if is_directory(directory) else []
-    names = sorted(path.name for path in entries if path.is_dir())
-    nodes = [paths for paths in (containerd_paths(data_dir, name) for name in names) if paths.socket.is_socket()]
+    names = sorted(path.name for path in entries if is_directory(path))
+    nodes = [paths for paths in (containerd_paths(data_dir, name) for name in names) if is_socket(paths.socket)]
     if not nodes and docker_images_by_node(data_dir):
         if allow_docker_only:
             return []
@@ -103,7 +103,7 @@ async def import_archive(
     data_dir: Path, archive: Path, sockets: Sequence[Path] = (), only: Sequence[str] = ()
 ) -> list[str]:
     """Import an archive into every node, or `only` into some, and return the image names. Raises ImageCommandError."""
-    if not archive.is_file():
+    if not is_regular_file(archive):
         raise ImageCommandError(f"{archive} is not a file")
     names: list[str] = []
     begun_ns = time.time_ns() - FILE_TIME_LAG_NS

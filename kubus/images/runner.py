@@ -27,6 +27,7 @@ from kubus.images.layers import Layer
 from kubus.images.runtime_mounts import prepare_mounts
 from kubus.node import mounting
 from kubus.node.machine import uses_cgroups
+from kubus.path_checks import path_exists
 from kubus.runtime.linux import libc
 from kubus.runtime.linux.sockets import listener_pid
 from kubus.runtime.system import command, deletion, network_namespace
@@ -190,7 +191,7 @@ def _file_mounts(step: RunCommand, bundle: Path) -> list[dict[str, Any]]:
     hosts, script = bundle / "hosts", bundle / "script"
     hosts.write_text(container.HOSTS_FILE_CONTENT)
     found = [container.read_only_file_mount(container.HOSTS_FILE, str(hosts))]
-    if Path(RESOLV_CONF_PATH).exists():
+    if path_exists(Path(RESOLV_CONF_PATH)):
         found.append(container.read_only_file_mount(RESOLV_CONF_PATH, RESOLV_CONF_PATH))
     if step.script:
         script.write_text(step.script)

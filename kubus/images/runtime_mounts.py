@@ -18,6 +18,7 @@ from typing import Any
 
 from kubus.images.layers import Layer
 from kubus.images.mounts import CACHE, LOCKED, SECRET, SHARED, TMPFS, Mount, int_mount_option, tmpfs_size_bytes
+from kubus.path_checks import is_directory, path_exists
 from kubus.runtime.system import deletion
 
 BIND_SOURCE_NAME = "bound"  # name of the bind mount's source inside its temporary layer
@@ -97,7 +98,7 @@ def _acquire_cache_directory(mount: Mount, folder: Path, scratch_dir: Path, lock
                 fcntl.flock(lock, fcntl.LOCK_EX)
             else:
                 folder = Path(tempfile.mkdtemp(dir=scratch_dir)) / folder.name
-    if not folder.exists():
+    if not path_exists(folder):
         folder.mkdir()
         folder.chmod(int_mount_option(mount, "mode", CACHE_MODE, 8))
         os.chown(folder, int_mount_option(mount, "uid", 0), int_mount_option(mount, "gid", 0))
@@ -107,6 +108,6 @@ def _acquire_cache_directory(mount: Mount, folder: Path, scratch_dir: Path, lock
 
 def _delete_expired_caches(caches: Path) -> None:
     for directory in caches.iterdir():
-        if directory.is_dir() and directory.stat().st_mtime < time.time() - CACHE_MOUNT_TTL_S:
+        if is_directory(directory) and directory.stat().st_mtime < time.time() - CACHE_MOUNT_TTL_S:
             with contextlib.suppress(OSError):  # the next build tries again
                 deletion.remove_tree(directory, inside=caches)

@@ -14,6 +14,7 @@ from pathlib import Path
 from kubus.api.machine.volume_store import size_of
 from kubus.containerd.paths import containerd_paths
 from kubus.node.machine import CGROUP_ROOT
+from kubus.path_checks import is_directory
 from kubus.runtime.supervisor.process import start_time
 from kubus.runtime.system import deletion
 from kubus.runtime.system.files import locked_directory
@@ -59,7 +60,7 @@ def scratch_directory(data_dir: Path) -> Iterator[Path]:
 
 def clear_builds_directory(data_dir: Path, *, dry_run: bool) -> int:
     """Delete the build cache and what killed builds left, and return its size. Raises BlockingIOError if in use."""
-    if not (top := containerd_paths(data_dir, "").builds_dir).is_dir():
+    if not is_directory(top := containerd_paths(data_dir, "").builds_dir):
         return 0
     with locked_directory(top, fcntl.LOCK_EX | fcntl.LOCK_NB):
         size_bytes = size_of(top)

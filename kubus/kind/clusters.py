@@ -18,6 +18,7 @@ from kubus.cluster.up.records import (
     recorded_config_if_readable,
 )
 from kubus.kind import KindError, suite
+from kubus.path_checks import is_regular_file, is_symlink, path_exists
 from kubus.runtime.supervisor import datadir
 from kubus.runtime.system.output_files import open_output_file
 from kubus.runtime.system.ownership import is_data_dir
@@ -73,9 +74,9 @@ def _kind_name(data_dir: Path) -> str:
 def exists(name: str) -> bool:
     """Return whether there is a cluster, or the remains of a failed start. Raises KindError for a foreign cluster."""
     data_dir = data_dir_of(name)
-    if (data_dir / CONFIG_RECORD).exists() and _kind_name(data_dir) != name:
+    if path_exists(data_dir / CONFIG_RECORD) and _kind_name(data_dir) != name:
         raise KindError(f"{data_dir} contains a cluster that this command did not create; use another name")
-    return data_dir.exists()
+    return path_exists(data_dir)
 
 
 def record_empty_name(name: str) -> None:
@@ -84,7 +85,7 @@ def record_empty_name(name: str) -> None:
 
 
 def has_empty_name(name: str) -> bool:
-    return (data_dir_of(name) / EMPTY_KIND_NAME.pattern).exists()
+    return path_exists(data_dir_of(name) / EMPTY_KIND_NAME.pattern)
 
 
 @contextlib.contextmanager
@@ -117,7 +118,7 @@ def claim(name: str) -> Iterator[int]:
 
 def _is_used(data_dir: Path) -> bool:
     if not is_data_dir(data_dir):
-        return os.path.lexists(data_dir) and (data_dir.is_symlink() or not datadir.is_empty_data_dir(data_dir))
+        return os.path.lexists(data_dir) and (is_symlink(data_dir) or not datadir.is_empty_data_dir(data_dir))
     return bool(datadir.lock_holder_pid(data_dir)) or any(os.path.lexists(data_dir / name) for name in SIGNS_OF_USE)
 
 
@@ -133,7 +134,7 @@ def nodes_in(data_dir: Path | None) -> list[str]:
 
 def export_logs(name: str, data_dir: Path, directory: Path, version: str) -> None:
     """Copy the logs into one directory per node. Only an earlier export is overwritten. Raises OSError."""
-    is_export = (directory / EXPORT_MARKER).is_file()
+    is_export = is_regular_file(directory / EXPORT_MARKER)
     directory.mkdir(parents=True, exist_ok=True)
     for source, target in _log_files(name, data_dir):
         (directory / target).parent.mkdir(parents=True, exist_ok=True)
@@ -149,11 +150,11 @@ def export_logs(name: str, data_dir: Path, directory: Path, version: str) -> Non
 
 def _log_files(name: str, data_dir: Path) -> Iterator[tuple[Path, Path]]:
     """Yield each log file with its path in the export."""
-    for path in filter(Path.is_file, sorted(data_dir.glob("logs/*"))):
+    for path in filter(is_regular_file, sorted(data_dir.glob("logs/*"))):
         actor = re.fullmatch(r"(.+)@(.+?)(\.log(?:\.\d+)?)", path.name)
         yield path, Path(actor[2], actor[1] + actor[3]) if actor else Path(path.name)
     for node in node_names(name):
         logs = data_dir / "nodes" / node / "logs"
         for path in sorted(logs.glob("pods/*/*/*")):
-            if path.is_file() and not path.is_symlink():
+            if is_regular_file(path) and not is_symlink(path):
                 yield path, node / path.relative_to(logs)

@@ -9,6 +9,7 @@ from urllib.parse import urlsplit
 from kubus.api.registries import ANY_REGISTRY, LOOPBACK_HOSTS
 from kubus.kind import settings
 from kubus.kind.draft import HOSTS_DIRECTORY, Draft, Settings, host_file, leaves, mount_source
+from kubus.path_checks import is_directory
 from kubus.runtime.user_files.files import MAX_SETTINGS_BYTES, read_text, shorten
 
 CRI_PLUGINS = ("io.containerd.grpc.v1.cri", "io.containerd.cri.v1.images", "io.containerd.cri.v1.runtime", "cri")
@@ -140,7 +141,7 @@ def translate_hosts_files(draft: Draft, directory: str, mounts: Mounts) -> bool:
     targets = (Path(target).relative_to(directory) for _, target in mounts if Path(target).is_relative_to(directory))
     hosts = {target.parts[0] for target in targets if target.parts}
     if source := mount_source(directory, mounts):
-        hosts |= {path.name for path in Path(source).glob("*") if path.is_dir()}
+        hosts |= {path.name for path in Path(source).glob("*") if is_directory(path)}
     for host in sorted(hosts):
         draft.spend(len(mounts))
         with draft.translating(node_path := f"{directory}/{host}/hosts.toml"):

@@ -18,6 +18,7 @@ from pathlib import Path
 from typing import BinaryIO
 
 from kubus.node import mounting
+from kubus.path_checks import is_directory
 from kubus.runtime.system import command, deletion
 from kubus.runtime.system.user_namespace import is_in_user_namespace
 
@@ -89,7 +90,7 @@ def grow(wanted: DeviceFileSystem, target: Path) -> None:
 
 def remove_mount_points(directory: Path) -> None:
     """Remove the empty mount points of a Pod's local volumes, for the same reason as `nfs.remove_mount_points`."""
-    for point in directory.iterdir() if directory.is_dir() else ():
+    for point in directory.iterdir() if is_directory(directory) else ():
         try:
             point.rmdir()
         except OSError as error:

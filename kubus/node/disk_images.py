@@ -17,6 +17,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import BinaryIO
 
+from kubus.path_checks import is_directory, is_symlink
 from kubus.runtime.linux import ext4, libc, loop
 from kubus.runtime.linux.ext4 import BLOCK_BYTES
 from kubus.runtime.linux.loop import Failure, LoopFileSystem
@@ -138,7 +139,7 @@ def _file_system_bytes(file: BinaryIO) -> int:
 def _prepare_root(device: BinaryIO, image: Path, mode: int | None = None) -> None:
     """Remove an empty lost+found, because PostgreSQL and others refuse a data directory that is not empty."""
     with LoopFileSystem.of_device(device, image) as file_system:
-        if (directory := file_system.root / "lost+found").is_dir() and not any(directory.iterdir()):
+        if is_directory(directory := file_system.root / "lost+found") and not any(directory.iterdir()):
             directory.rmdir()
         if mode is not None:
             file_system.root.chmod(mode)
@@ -247,7 +248,7 @@ def _trim(file_system: LoopFileSystem) -> None:
 @contextlib.contextmanager
 def open_if_mounted(image: Path) -> Iterator[LoopFileSystem | None]:
     """Open the file system of an image if it is mounted in any namespace."""
-    is_file = os.path.isfile(image) and not image.is_symlink()  # a Pod can use the name in a plain volume
+    is_file = os.path.isfile(image) and not is_symlink(image)  # a Pod can use the name in a plain volume
     if not is_file or _is_unused(image) or (device := loop.find_device(image)) is None:
         yield None
         return

@@ -8,6 +8,7 @@ import re
 import struct
 from pathlib import Path
 
+from kubus.path_checks import path_exists
 from kubus.runtime.system.user_namespace import is_in_user_namespace
 
 CGROUP_ROOT = Path("/sys/fs/cgroup")
@@ -79,7 +80,7 @@ def find_busybox() -> Path | None:
     """Return the path of a statically linked busybox, or None."""
     for name in BUSYBOX_PATHS:
         path = Path(name)
-        if path.exists() and is_statically_linked(path.read_bytes()):
+        if path_exists(path) and is_statically_linked(path.read_bytes()):
             return path
     return None
 

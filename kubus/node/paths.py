@@ -5,6 +5,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from kubus.node.standard_paths import CNI_CONF_DIR
+from kubus.path_checks import path_exists
 
 PULL_RECORDS_DIR = "image_manager"  # in a node's directory, as in the upstream kubelet
 INIT_PROGRAM = "namespaces/sleep"  # in a node's directory
@@ -38,7 +39,7 @@ class RuntimePaths:
 
     @property
     def has_namespaces(self) -> bool:
-        return self.machine_id_file.exists()
+        return path_exists(self.machine_id_file)
 
     @property
     def init_record(self) -> Path:

@@ -16,6 +16,7 @@ from collections.abc import Iterable, Sequence
 from pathlib import Path
 
 from kubus.node.standard_paths import LOG_DIR
+from kubus.path_checks import is_directory, is_symlink, path_exists
 from kubus.runtime.system import deletion
 
 MAX_CREATE_ATTEMPTS = 3
@@ -30,7 +31,7 @@ class SystemLogs:
     def create_pod_log_directory(self, folder: str, containers: Iterable[str]) -> None:
         """Create a Pod's log directory, with a subdirectory for each container."""
         own, shown = self._own / folder, self._pods / folder
-        if not own.is_symlink() and not own.is_dir():
+        if not is_symlink(own) and not is_directory(own):
             self._own.mkdir(parents=True, exist_ok=True)
             if own == shown or not self._create_linked_directory(own, shown):
                 own.mkdir()
@@ -40,7 +41,7 @@ class SystemLogs:
 
     def _create_linked_directory(self, own: Path, shown: Path) -> bool:
         """Create a Pod's log directory under /var/log. Its symlink is created first, so that a crash cannot leak it."""
-        if shown.exists():
+        if path_exists(shown):
             return False
         own.symlink_to(shown)
         for _ in range(MAX_CREATE_ATTEMPTS):
@@ -76,7 +77,7 @@ class SystemLogs:
             if target.is_relative_to(kept):
                 link.unlink(missing_ok=True)
         with contextlib.suppress(OSError):  # logs must not block a Pod's deletion; the link remains for a purge
-            if own.is_symlink() and kept == (self._pods / folder).resolve():
+            if is_symlink(own) and kept == (self._pods / folder).resolve():
                 deletion.remove_tree(self._pods / folder, inside=self._pods)
             deletion.remove_tree(own, inside=self._own)
 
@@ -104,7 +105,7 @@ def _read_links(directory: Path, prefix: str = "") -> dict[Path, Path]:
     targets = {}
     for link in (directory / name for name in names if name.startswith(prefix)):
         with contextlib.suppress(FileNotFoundError):
-            if link.is_symlink():
+            if is_symlink(link):
                 targets[link] = Path(os.path.normpath(directory / os.readlink(link)))
     return targets
 

@@ -10,6 +10,7 @@ import stat
 from collections.abc import Iterable
 from pathlib import Path
 
+from kubus.path_checks import is_directory
 from kubus.runtime.linux import libc
 from kubus.runtime.linux.files import open_path
 from kubus.runtime.linux.libc import MS_BIND, MS_NODEV, MS_NOSUID, MS_RDONLY, MS_REC, MS_REMOUNT
@@ -67,7 +68,7 @@ def find_inaccessible_parents(places: Iterable[Path], user: int) -> dict[Path, l
     The result maps each outermost such directory to the paths inside it, with outer paths first.
     """
     found: dict[Path, list[Path]] = {}
-    for place in sorted({each for path in places if path.is_dir() for each in (path, path.resolve())}):
+    for place in sorted({each for path in places if is_directory(path) for each in (path, path.resolve())}):
         private = next((folder for folder in reversed(place.parents) if not can_traverse(folder.stat(), user)), None)
         if private is not None and not any(outer in place.parents for outer in found.get(private, ())):
             found.setdefault(private, []).append(place)

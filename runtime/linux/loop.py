@@ -15,6 +15,7 @@ import sys
 from pathlib import Path
 from typing import BinaryIO, Self
 
+from kubus.path_checks import path_exists
 from kubus.runtime.linux import ext4, libc, unavailable
 from kubus.runtime.linux.files import get_xattr
 
@@ -105,7 +106,7 @@ def find_device(image: Path) -> BinaryIO | None:
 
 def _open_device(name: str, is_writable: bool = False) -> BinaryIO:
     path = Path("/dev", name)
-    if not path.exists():  # a container's /dev lacks the devices that were added after its start
+    if not path_exists(path):  # a container's /dev lacks the devices that were added after its start
         major, minor = map(int, (SYS_BLOCK / name / "dev").read_text().split(":"))
         with contextlib.suppress(FileExistsError):
             os.mknod(path, stat.S_IFBLK | 0o600, os.makedev(major, minor))

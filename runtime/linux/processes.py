@@ -5,6 +5,7 @@ import sys
 import time
 from pathlib import Path
 
+from kubus.path_checks import path_exists
 from kubus.runtime.linux import unavailable
 
 
@@ -33,7 +34,7 @@ def set_session_priority(nice: int) -> None:
     session. Other systems set only the latter. Raises PermissionError for a negative value without CAP_SYS_NICE.
     """
     os.setpriority(os.PRIO_PROCESS, 0, nice)
-    if (autogroup := Path("/proc/self/autogroup")).exists():
+    if path_exists(autogroup := Path("/proc/self/autogroup")):
         autogroup.write_text(str(nice))
 
 

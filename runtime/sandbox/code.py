@@ -16,6 +16,7 @@ from collections.abc import Collection, Iterator, Sequence
 from importlib.machinery import all_suffixes
 from pathlib import Path
 
+from kubus.path_checks import is_regular_file, is_symlink
 from kubus.runtime.system import deletion
 
 MODULE_SUFFIXES = (".py", ".so")
@@ -61,14 +62,14 @@ def _module_files(root: Path, name: str, hidden: Collection[Path]) -> list[Path]
     package = root / name
     files = [root / f"{name}{suffix}" for suffix in all_suffixes()]
     files = [
-        file for file in (*files, *_walk_package(package, hidden)) if file.is_file() and not _is_inside(file, hidden)
+        file
+        for file in (*files, *_walk_package(package, hidden))
+        if is_regular_file(file) and not _is_inside(file, hidden)
     ]
     modules = [file for file in files if _is_module(file)]
-    if not modules or package.is_symlink():
+    if not modules or is_symlink(package):
         return modules
-    return [
-        file for file in files if _is_module(file) or (not file.is_symlink() and _has_mode_bits(file, stat.S_IROTH))
-    ]
+    return [file for file in files if _is_module(file) or (not is_symlink(file) and _has_mode_bits(file, stat.S_IROTH))]
 
 
 def _walk_package(package: Path, hidden: Collection[Path]) -> Iterator[Path]:
@@ -104,7 +105,7 @@ def _find_imports(file: Path) -> set[str]:
 def _is_readable(root: Path, files: Sequence[Path]) -> bool:
     """Return whether other users can read the given module files. Symbolic links count as unreadable."""
     directories = {root, *(root / parent for file in files for parent in file.relative_to(root).parents)}
-    if any(path.is_symlink() for path in (*files, *directories - {root})):
+    if any(is_symlink(path) for path in (*files, *directories - {root})):
         return False
     return all(_has_mode_bits(each, WORLD_TRAVERSABLE_BITS) for each in directories) and all(
         _has_mode_bits(file, stat.S_IROTH) for file in files

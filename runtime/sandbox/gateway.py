@@ -14,6 +14,7 @@ from pathlib import Path
 from kubus.bus import BadKeys, Keyring, Server, keys
 from kubus.bus.address import ipc_endpoint, role_of
 from kubus.bus.transport import ZMQ
+from kubus.path_checks import is_directory, is_symlink
 from kubus.runtime.system import deletion
 
 LONGEST_DIRECTORY_NAME = f"u{2**32 - 1}/"  # the most that a gateway adds to a socket path
@@ -37,7 +38,7 @@ def sandbox_directories(run_dir: Path, user: int) -> list[Path]:
 def create_sandbox_socket_dirs(run_dir: Path, users: Iterable[int]) -> None:
     """Create an empty socket directory for each sandbox user, replacing any existing one. Raises OSError."""
     for stale in run_dir.glob("u[0-9]*"):
-        if stale.is_dir() and not stale.is_symlink():
+        if is_directory(stale) and not is_symlink(stale):
             deletion.remove_tree(stale, inside=run_dir)
     for user in users:
         directory = sandbox_socket_dir(run_dir, user)

@@ -8,6 +8,7 @@ import fcntl
 import os
 from pathlib import Path
 
+from kubus.path_checks import is_directory, is_symlink, path_exists
 from kubus.runtime.advice import data_dir_selection
 from kubus.runtime.system.ownership import LOCK_FILE, MARKER_FILE, MAX_LOCK_BYTES, is_being_purged, is_data_dir
 from kubus.runtime.system.user_namespace import is_root
@@ -132,7 +133,7 @@ class DataDir:
             raise DataDirError(f"data directory {self.path}: {error.strerror}") from error
 
     def _create(self) -> None:
-        if self.path.is_symlink() and not self.path.exists():
+        if is_symlink(self.path) and not path_exists(self.path):
             raise DataDirError(
                 f"{self.path} is a link to {os.readlink(self.path)}, which does not exist; "
                 "mount its disk, create that directory, or remove the link"
@@ -164,7 +165,7 @@ def is_empty_data_dir(path: Path) -> bool:
 
 def has_no_files(path: Path) -> bool:
     """Return whether a path is a directory that contains only empty directories and `lost+found`."""
-    if path.is_symlink() or not path.is_dir():
+    if is_symlink(path) or not is_directory(path):
         return False
     return all(item.name in NEW_FILESYSTEM_ENTRIES or has_no_files(item) for item in path.iterdir())
 

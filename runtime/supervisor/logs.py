@@ -13,6 +13,7 @@ from collections.abc import AsyncGenerator
 from pathlib import Path
 from typing import BinaryIO
 
+from kubus.path_checks import path_exists
 from kubus.runtime.printable import printable
 from kubus.runtime.problems import MAX_PROBLEM_CHARS
 from kubus.runtime.process.stack_dump import location_in_traceback
@@ -49,7 +50,7 @@ class OpenLogs:
         for name, descriptor in self._descriptors.items():
             if os.fstat(descriptor).st_nlink:
                 continue
-            if not (self._directory / f"{name}.log").exists():
+            if not path_exists(self._directory / f"{name}.log"):
                 created.append(name)
             with open(self._open(name), "ab") as log:
                 output = _read_tail(descriptor, 0)
@@ -67,7 +68,7 @@ class OpenLogs:
         return _read_tail(self._descriptors[name], start if start <= self.size(name) else 0).decode(errors="replace")
 
     def _open(self, name: str) -> int:
-        if not self._directory.exists():
+        if not path_exists(self._directory):
             self._directory.mkdir(0o700)
             if os.geteuid() == 0:
                 os.chown(self._directory, self._directory_status.st_uid, self._directory_status.st_gid)

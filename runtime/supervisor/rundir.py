@@ -10,6 +10,7 @@ from collections.abc import Iterable
 from pathlib import Path
 
 from kubus.bus.address import MAX_IPC_PATH_BYTES, SOCKET_NAMES
+from kubus.path_checks import is_socket
 from kubus.runtime.process.exits import EXIT_REASON_SUFFIX
 from kubus.runtime.supervisor.datadir import DataDirError
 from kubus.runtime.system.user_namespace import is_root
@@ -37,7 +38,7 @@ def prepare_run_dir(data_dir: Path, names: Iterable[str]) -> Path:
         record.unlink(missing_ok=True)
     _create_run_dir(run_dir)
     for left_over in run_dir.iterdir():
-        if left_over.is_socket() or left_over.suffix == EXIT_REASON_SUFFIX:
+        if is_socket(left_over) or left_over.suffix == EXIT_REASON_SUFFIX:
             left_over.unlink()  # its replacement may be created by another user
     return run_dir
 

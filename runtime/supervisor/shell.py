@@ -20,6 +20,7 @@ from kubus.bus.errors import BusError
 from kubus.bus.keys import Keyring
 from kubus.bus.record import Request
 from kubus.bus.server import Handler, Server
+from kubus.path_checks import path_exists
 from kubus.runtime.clock import Clock, SystemClock
 from kubus.runtime.forkserver import messages as warm
 from kubus.runtime.forkserver.link import ForkServerClient
@@ -382,7 +383,7 @@ class Supervisor:
             return ""
         reason_file = exit_reason_path(self.cluster.run_dir, name)
         text = ""
-        if reason_file.exists():
+        if path_exists(reason_file):
             with reason_file.open(errors="replace") as file:
                 text = file.read(MAX_EXIT_REASON_BYTES)
         return text or "the actor cannot start; see its log for the reason"

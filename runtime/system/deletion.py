@@ -18,6 +18,7 @@ from collections.abc import Callable, Iterable
 from pathlib import Path
 from typing import Literal
 
+from kubus.path_checks import is_directory, is_symlink
 from kubus.runtime.system.mountinfo import MountEntry, parse_mountinfo
 from kubus.runtime.system.ownership import NODE_LINK, enclosing_data_dir
 
@@ -64,7 +65,7 @@ def remove_tree(path: Path, *, inside: Path) -> None:
     if not os.path.lexists(path):
         return
     target = check_owned(path, inside=inside)
-    if target.is_symlink() or not target.is_dir():
+    if is_symlink(target) or not is_directory(target):
         target.unlink(missing_ok=True)
         return
     if mounts := mounts_below(target):
@@ -133,7 +134,7 @@ def unmount(path: Path, *, inside: Path) -> None:
 def unmount_tree(path: Path, *, inside: Path) -> None:
     """Unmount everything at and below a path."""
     target = check_owned(path, inside=inside)
-    if not target.is_symlink():
+    if not is_symlink(target):
         mounts = _mount_entries_below(target)
         for point in sorted(Path(mount.point) for mount in mounts if mount.is_share):
             detach_share(point, inside=point.parent)
@@ -187,7 +188,7 @@ def detach_from_node(mount_point: Path) -> None:
     """Detach a mount, if there is one, from the mount namespace of a node, which this process must have entered."""
     from kubus.runtime.linux import libc
 
-    if not NODE_LINK.is_symlink():
+    if not is_symlink(NODE_LINK):
         raise NotOwnedError(mount_point, "this process is not inside a node")
     try:
         libc.umount2(mount_point, libc.MNT_DETACH)
@@ -200,7 +201,7 @@ def detach_from_container(mount_point: Path) -> None:
     """Detach all mounts at a path of the Docker provider's container in which this process runs."""
     from kubus.runtime.linux import libc
 
-    if not CONTAINER_STATE_DIR.is_dir():
+    if not is_directory(CONTAINER_STATE_DIR):
         raise NotOwnedError(mount_point, "this process is not inside the container of a node")
     try:
         while True:

@@ -9,11 +9,11 @@ import contextlib
 import errno
 import fcntl
 import os
-import stat
 import sys
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 
+from kubus.path_checks import is_directory, is_regular_file, is_symlink
 from kubus.runtime.system.user_namespace import can_preserve_owner
 
 SYNCFS_FILE_THRESHOLD = 1000
@@ -43,13 +43,13 @@ def atomic_write(path: Path, content: bytes | str, mode: int = 0o644, *, beside:
 def write_if_changed(path: Path, content: bytes | str, mode: int = 0o644, *, beside: str = "new") -> None:
     """Write a file atomically unless it already has this content, which avoids needless syncs at startup."""
     wanted = content.encode() if isinstance(content, str) else content
-    if not path.is_file() or path.read_bytes() != wanted:
+    if not is_regular_file(path) or path.read_bytes() != wanted:
         atomic_write(path, wanted, mode, beside=beside)
 
 
 def make_directory(path: Path, mode: int = 0o777) -> None:
     """Create a directory and its parents durably. Raises OSError."""
-    if path.is_dir():
+    if is_directory(path):
         return
     make_directory(path.parent)
     path.mkdir(mode=mode, exist_ok=True)
@@ -97,7 +97,7 @@ def sync_trees(roots: Iterable[Path]) -> None:
     for directory, names in directories:
         for path in (Path(directory), *(Path(directory, name) for name in names)):
             with contextlib.suppress(FileNotFoundError):  # removed concurrently
-                if path.is_symlink() or not (path.is_file() or path.is_dir()):
+                if is_symlink(path) or not (is_regular_file(path) or is_directory(path)):
                     continue
                 _fsync_path(path)
 
@@ -113,29 +113,6 @@ def _fsync_path(path: Path) -> None:
         os.fsync(descriptor)
     finally:
         os.close(descriptor)
-
-
-def path_exists(path: Path) -> bool:
-    """Return whether a path exists. Raises OSError if that is unknown, as with a denied access or a failing disk.
-
-    From Python 3.14, `Path.exists` returns False for every error. Use this function where a missing file means that
-    Kubus creates a new one, leaves it out of a backup, or reports that there is no cluster.
-    """
-    return _mode(path) is not None
-
-
-def is_directory(path: Path) -> bool:
-    """Return whether a path is a directory. Like `path_exists`, it raises OSError if that is unknown."""
-    return stat.S_ISDIR(_mode(path) or 0)
-
-
-def _mode(path: Path) -> int | None:
-    try:
-        return path.stat().st_mode
-    except OSError as error:
-        if error.errno in (errno.ENOENT, errno.ENOTDIR, errno.ELOOP):
-            return None
-        raise
 
 
 def file_fingerprint(path: Path) -> Fingerprint:

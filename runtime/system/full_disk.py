@@ -12,6 +12,8 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import TextIO
 
+from kubus.path_checks import path_exists
+
 DISK_FULL_ERRNOS = (errno.ENOSPC, errno.EDQUOT, errno.EFBIG)
 
 
@@ -54,7 +56,7 @@ def full_disk_message(place: Path, code: int | None = errno.ENOSPC) -> str:
         return f"this user's disk quota is used up at {place}"
     if code == errno.EFBIG:
         return f"a file at {place} has reached this process's file size limit (`ulimit -f`)"
-    there = next((path for path in (place, *place.parents) if path.exists()), Path("/"))
+    there = next((path for path in (place, *place.parents) if path_exists(path)), Path("/"))
     disk = os.statvfs(there)
     if disk.f_files and not disk.f_favail and disk.f_bavail:
         return f"no inodes are left on the disk of {place} (all {disk.f_files} are in use)"

@@ -14,6 +14,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import BinaryIO
 
+from kubus.path_checks import is_regular_file, path_exists
 from kubus.runtime.system.files import sync_directory
 from kubus.runtime.system.user_namespace import can_preserve_owner, check_not_in_memory
 
@@ -58,7 +59,7 @@ def open_output_file(path: Path, is_own: OwnFilePredicate, mode: int = 0o600) ->
     A symbolic link is followed and kept. A pipe or a character device, such as /dev/stdout, is written directly.
     """
     check_can_overwrite(path, is_own)
-    if path.exists() and not path.is_file():
+    if path_exists(path) and not is_regular_file(path):
         with path.open("wb") as stream:
             yield stream
         return
@@ -73,7 +74,7 @@ def open_output_file(path: Path, is_own: OwnFilePredicate, mode: int = 0o600) ->
             file.flush()
             os.fsync(file.fileno())
             check_can_overwrite(path, is_own)  # another program may have created the file meanwhile
-            if can_preserve_owner() and target.exists():
+            if can_preserve_owner() and path_exists(target):
                 before = target.stat()
                 os.fchown(file.fileno(), before.st_uid, before.st_gid)
             partial.replace(target)

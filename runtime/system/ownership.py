@@ -11,6 +11,8 @@ import re
 from collections.abc import Collection
 from pathlib import Path
 
+from kubus.path_checks import is_directory, is_symlink, path_exists
+
 MARKER_FILE = "kubus-data-dir"
 PURGE_MARKER_FILE = "kubus-data-dir.purging"
 LOCK_FILE = "lock"
@@ -55,7 +57,7 @@ def enclosing_data_dir(path: Path) -> Path | None:
 
 def find_data_dir_below(path: Path, skipped: Collection[Path] = ()) -> Path | None:
     """Return a data directory at or below `path`, without following links or entering `skipped`, or None."""
-    pending = [(path, 0)] if path not in skipped and path.is_dir() and not path.is_symlink() else []
+    pending = [(path, 0)] if path not in skipped and is_directory(path) and not is_symlink(path) else []
     while pending:
         directory, depth = pending.pop()
         if directory in skipped:
@@ -78,9 +80,9 @@ def _is_of_earlier_release(path: Path) -> bool:
                 return False
         if any(any(path.glob(pattern)) for pattern in _EARLIER_RELEASE_PATHS):
             return True
-        entries = {entry.name for entry in path.iterdir() if not entry.is_dir() or any(entry.iterdir())}
-        has_evidence = entries == {LOCK_FILE} or any((path / name).exists() for name in _UNFINISHED_EVIDENCE)
-        return has_evidence and entries <= _UNFINISHED_ENTRIES and (path / "logs").is_dir()
+        entries = {entry.name for entry in path.iterdir() if not is_directory(entry) or any(entry.iterdir())}
+        has_evidence = entries == {LOCK_FILE} or any(path_exists(path / name) for name in _UNFINISHED_EVIDENCE)
+        return has_evidence and entries <= _UNFINISHED_ENTRIES and is_directory(path / "logs")
     except PermissionError, FileNotFoundError:  # another user's directory, or one that is being deleted
         return False
 

@@ -5,6 +5,8 @@ import os
 import sys
 from pathlib import Path
 
+from kubus.path_checks import is_symlink, path_exists
+
 # Exists only in the mount namespace of a rootless cluster. It is a symbolic link to DATA/rootless.
 ROOTLESS_LINK = Path("/run/kubus-rootless")
 UID_MAP = Path("/proc/self/uid_map")
@@ -15,7 +17,7 @@ IN_MEMORY_DIRECTORIES = (Path("/etc"), Path("/var/lib"))
 
 def is_rootless() -> bool:
     """Return whether this process runs inside the namespaces of a rootless cluster."""
-    return ROOTLESS_LINK.is_symlink()
+    return is_symlink(ROOTLESS_LINK)
 
 
 def is_root() -> bool:
@@ -25,7 +27,7 @@ def is_root() -> bool:
 
 def is_in_user_namespace() -> bool:
     """Return whether this process lacks machine-wide privileges, even if it appears to have every capability."""
-    return sys.platform == "linux" and UID_MAP.exists() and UID_MAP.read_text().split() != INITIAL_UID_MAP
+    return sys.platform == "linux" and path_exists(UID_MAP) and UID_MAP.read_text().split() != INITIAL_UID_MAP
 
 
 def can_preserve_owner() -> bool:
@@ -41,7 +43,7 @@ def check_not_in_memory(path: Path) -> None:
     """Raise PermissionError if a rootless cluster would create `path` on a tmpfs, where it would be lost."""
     if not is_rootless():
         return
-    parent = next((each for each in Path(os.path.realpath(path)).parents if each.exists()), Path("/"))
+    parent = next((each for each in Path(os.path.realpath(path)).parents if path_exists(each)), Path("/"))
     for directory in IN_MEMORY_DIRECTORIES:
         if parent.is_relative_to(directory) and parent.stat().st_dev == directory.stat().st_dev:
             reason = f"a rootless cluster keeps new files in {directory} only in memory; use a directory that you own"

@@ -7,6 +7,7 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 
 from kubus.errors import KubusError
+from kubus.path_checks import is_symlink
 
 MAX_SETTINGS_BYTES = 1 << 20  # far larger than any real config
 MAX_FILE_BYTES = 64 << 20  # ten times the manifests of kube-prometheus
@@ -116,4 +117,4 @@ def _reason_to_skip(path: Path, suffixes: Sequence[str], recursive: bool) -> str
         return "" if path.suffix in suffixes else f"the extension is not one of {', '.join(suffixes)}"
     if not recursive:
         return "subdirectories are not read"
-    return "links to directories are not followed" if path.is_symlink() else ""
+    return "links to directories are not followed" if is_symlink(path) else ""

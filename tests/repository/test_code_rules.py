@@ -231,6 +231,31 @@ def test_nothing_banned_is_used(trees):
     assert broken == []
 
 
+SILENT_PATH_METHODS = {"exists", "is_dir", "is_file", "is_symlink", "is_socket", "is_block_device", "is_mount"}
+# These files run without Kubus, or have a method of their own with such a name.
+WITHOUT_PATH_CHECKS = ("kubus/cluster/provider/layer_copy.py", "kubus/cel/", "kubus/former_names/")
+
+
+def silent_path_checks(tree: ast.AST) -> list[int]:
+    """Return the lines with a method of `Path` that hides errors. Those of an `os.DirEntry`, named `entry`, do not."""
+    methods = [node.func for node in nodes(tree) if isinstance(node, ast.Call) and not node.args]
+    methods += [node for node in nodes(tree) if getattr(getattr(node, "value", None), "id", None) == "Path"]
+    exempt = {"entry"} if "os.scandir" in called(tree) else set()
+    return [
+        method.lineno
+        for method in methods
+        if isinstance(method, ast.Attribute) and method.attr in SILENT_PATH_METHODS
+        if ast.unparse(method.value) not in exempt
+    ]
+
+
+def test_no_error_is_taken_for_a_missing_file(trees):
+    """Use kubus/path_checks.py instead."""
+    assert silent_path_checks(ast.parse("(a / b).exists()\nfilter(Path.is_file, c)\nstore.exists(d)")) == [1, 2]
+    checked = {path: tree for path, tree in trees.items() if not str(path).startswith(WITHOUT_PATH_CHECKS)}
+    assert [f"{path}:{line}" for path, tree in checked.items() for line in silent_path_checks(tree)] == []
+
+
 def destructive_uses(tree: ast.AST) -> list[str]:
     """Return a file's ways to delete a tree, unmount, or kill by cgroup."""
     names = {getattr(node, key, None) for node in nodes(tree) for key in ("attr", "id", "name")}

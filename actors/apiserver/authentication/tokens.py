@@ -23,6 +23,7 @@ from kubus.actors.apiserver.storage.cache.entry import Entry
 from kubus.actors.apiserver.storage.cache.watch_cache import WatchCache
 from kubus.api.meta import Object, parse_time
 from kubus.api.token_keys import TokenKeys, algorithm_of
+from kubus.path_checks import path_exists
 from kubus.runtime import cluster_time
 from kubus.runtime.clock import Clock
 from kubus.runtime.user_files.files import UserFileError, log_warning, read_text
@@ -221,7 +222,7 @@ class StaticTokenAuthenticator:
 
     def __init__(self, path: Path | None) -> None:
         self._identities: dict[str, Identity] = {}
-        if path is None or not path.exists():
+        if path is None or not path_exists(path):
             return
         rows = csv.reader(io.StringIO(read_text(path)))
         try:

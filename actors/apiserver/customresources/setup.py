@@ -13,6 +13,7 @@ from kubus.actors.apiserver.customresources.controller import CrdController
 from kubus.actors.apiserver.customresources.served import ServedResources
 from kubus.actors.apiserver.customresources.webhook import ConversionWebhooks
 from kubus.actors.apiserver.request.server import Server
+from kubus.path_checks import path_exists
 
 WriteFunction = Callable[[str, str, dict[str, Any]], Awaitable[tuple[int, str]]]
 
@@ -28,12 +29,12 @@ class ApiExtensions:
         self._webhooks = ConversionWebhooks(server)
         server.registry.converter_of = self._webhooks.converter_for
         self.controller = CrdController(server, server.registry)
-        proxy = FrontProxy(pki) if pki is not None and FrontProxy(pki).certificate.exists() else None
+        proxy = FrontProxy(pki) if pki is not None and path_exists(FrontProxy(pki).certificate) else None
         self.aggregator = Aggregator(server.registry, server.cache, proxy)
         server.aggregator = server.discovery.others = self.aggregator
         self.availability = AvailabilityController(server, server.registry, self.aggregator)
         self.auth_config_map = None
-        if pki and proxy and proxy.authority.exists():  # under envtest, the flags define this ConfigMap
+        if pki and proxy and path_exists(proxy.authority):  # under envtest, the flags define this ConfigMap
             self.auth_config_map = authentication_info.build_config_map(pki / "ca.crt", proxy)
 
     async def ensure_extension_auth_config_map(self, write: WriteFunction) -> bool:

@@ -27,6 +27,7 @@ from kubus.actors.apiserver.storage.encryption.client import SECRETS_PREFIXES, d
 from kubus.actors.apiserver.storage.encryption.keyring import Keyring
 from kubus.actors.apiserver.storage.encryption.selection import CipherSelector
 from kubus.api.messages import HistoryRecord, HistoryRequest
+from kubus.path_checks import path_exists
 from kubus.runtime.clock import Clock
 
 DEFAULT_SIZE_MB = 64  # about 8,000 revisions of Pods, and as many of other objects
@@ -146,7 +147,7 @@ class HistoryRecorder:
     def _erase_outdated_objects(self, selection: CipherSelector) -> None:
         marker = self._directory / ENCRYPTION_MARKER
         current = orjson.dumps({name: prefix.decode() for name, prefix in selection.write_prefixes().items()})
-        if not marker.exists() or marker.read_bytes() != current:
+        if not path_exists(marker) or marker.read_bytes() != current:
             self._directory.mkdir(mode=0o700, exist_ok=True)
             journal.rewrite(self._directory, partial(_erase_if_outdated, selection))
             marker.write_bytes(current)

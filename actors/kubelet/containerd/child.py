@@ -31,6 +31,7 @@ from kubus.node.machine import (
     parse_version,
     uses_cgroups,
 )
+from kubus.path_checks import is_socket
 from kubus.runtime.system.command import SYSTEM_DIRS, find_program
 from kubus.runtime.system.files import Fingerprint, file_fingerprint, write_if_changed
 from kubus.runtime.system.user_namespace import is_rootless
@@ -130,7 +131,7 @@ def check_external_containerd(socket: Path) -> None:
 
     A missing socket is accepted, but the node is not Ready until the socket appears.
     """
-    if socket.is_socket():
+    if is_socket(socket):
         with contextlib.suppress(RuntimeUnreachableError):
             asyncio.run(_check_external_runtime_name(socket))
 

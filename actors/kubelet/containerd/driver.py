@@ -69,6 +69,7 @@ from kubus.containerd.proto import cri_pb2 as cri
 from kubus.containerd.proto import snapshots_pb2, tasks_pb2
 from kubus.containerd.snapshotter import recorded_snapshotter
 from kubus.node.mounting import is_readonly
+from kubus.path_checks import path_exists
 from kubus.runtime import tracing
 from kubus.runtime.actor import Setup
 from kubus.runtime.failpoint import trigger_if_armed
@@ -203,7 +204,7 @@ class ContainerdDriver(LinuxDriver):
         # gRPC starts threads, so import it after the fork
         from kubus.containerd.rpc import Connection
 
-        if pause_profile.SECCOMP_ACTIONS_PATH.exists():
+        if path_exists(pause_profile.SECCOMP_ACTIONS_PATH):
             pause_profile.write_seccomp_profile(self.paths.pause_profile)
             self._pause_seccomp = Seccomp("Localhost", str(self.paths.pause_profile))
         if any(handler.program == str(self.paths.crun_script) for handler in self.handlers.all):

@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Any
 
 from kubus.actors.kubelet.runtime.runtime import ContainerSpec, Device, Mount, Propagation, RuntimeRejectedError
+from kubus.path_checks import is_directory
 from kubus.runtime.user_files.documents import LARGE_SETTINGS, read_settings
 from kubus.runtime.user_files.files import UserFileError, find_files, log_warning
 
@@ -75,7 +76,7 @@ def _load_cdi_devices(directories: Sequence[Path]) -> dict[str, tuple[Edits, Edi
 
 def _load_spec_files(folder: Path) -> Iterator[Edits]:
     """Yield the parsed CDI spec files in a directory. An invalid one is logged, and does not affect other devices."""
-    for path in find_files(folder, log_warning, CDI_SUFFIXES, recursive=False) if folder.is_dir() else ():
+    for path in find_files(folder, log_warning, CDI_SUFFIXES, recursive=False) if is_directory(folder) else ():
         try:
             yield _read_spec_file(path)
         except (OSError, UserFileError) as error:

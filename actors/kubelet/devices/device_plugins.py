@@ -16,6 +16,7 @@ import msgspec
 from kubus.actors.kubelet.node.paths import KubeletPaths
 from kubus.actors.kubelet.plugins.plugin import Plugin, PluginCallError, PluginRejectedError
 from kubus.api.objects.effective_resources import is_extended_resource
+from kubus.path_checks import is_regular_file, is_socket
 from kubus.runtime.system.files import write_if_changed
 
 if TYPE_CHECKING:
@@ -53,7 +54,7 @@ class DevicePlugins:
         self._folder = paths.device_plugins
         self._changed, self._spawn, self._log = changed, spawn, log
         self._file = self._folder / RESOURCES_FILE
-        names = msgspec.json.decode(self._file.read_bytes(), type=list[str]) if self._file.is_file() else []
+        names = msgspec.json.decode(self._file.read_bytes(), type=list[str]) if is_regular_file(self._file) else []
         self._resources = {name: PluginResource(self._folder) for name in names}
 
     def get(self, resource: str) -> PluginResource | None:
@@ -76,7 +77,7 @@ class DevicePlugins:
 
         self._folder.mkdir(parents=True, exist_ok=True)
         for path in self._folder.iterdir():
-            if path.is_socket():
+            if is_socket(path):
                 path.unlink()
 
         async def register(request: Any) -> Any:

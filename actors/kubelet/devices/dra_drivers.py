@@ -20,6 +20,7 @@ from kubus.actors.kubelet.plugins.plugin import Plugin, PluginCallError, PluginR
 from kubus.api.client import ApiClient
 from kubus.api.errors import ApiError
 from kubus.bus import BusError
+from kubus.path_checks import is_regular_file
 from kubus.runtime.linux.files import open_path
 from kubus.runtime.system.files import make_directory, write_if_changed
 
@@ -96,7 +97,7 @@ class ResourceSliceCleaner:
     def __init__(self, file: Path, node: str, drivers: DraDrivers, api: ApiClient, log: FilteringBoundLogger):
         """Create the cleaner. `file` stores the names of the DRA drivers that may have ResourceSlices on this node."""
         self._file, self._node, self._drivers, self._api, self._log = file, node, drivers, api, log
-        self._recorded = msgspec.json.decode(file.read_bytes(), type=list[str]) if file.is_file() else []
+        self._recorded = msgspec.json.decode(file.read_bytes(), type=list[str]) if is_regular_file(file) else []
         self._unavailable_since: dict[str, float | None] = dict.fromkeys(self._recorded)
         self._added = asyncio.Event()
 

@@ -19,6 +19,7 @@ from kubus.actors.kubelet.pods import pod as pods
 from kubus.actors.kubelet.runtime.runtime import Device, Mount
 from kubus.api.objects.pods import init_and_regular_containers, is_sidecar
 from kubus.api.quantity import to_integer
+from kubus.path_checks import is_directory
 from kubus.runtime.system.files import atomic_write, make_directory
 from kubus.thread_safety import prepared
 
@@ -39,7 +40,7 @@ class PluginDevices:
     def __init__(self, folder: Path, plugins: DevicePlugins):
         self._folder, self._plugins = folder, plugins
         self._lock = asyncio.Lock()  # makes choosing and recording devices atomic
-        files = folder.glob("*.json") if folder.is_dir() else ()
+        files = folder.glob("*.json") if is_directory(folder) else ()
         self._allocations = {
             file.stem: msgspec.json.decode(file.read_bytes(), type=prepared(list[DeviceAllocation])) for file in files
         }

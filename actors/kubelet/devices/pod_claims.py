@@ -24,6 +24,7 @@ from kubus.api.objects.resource_claims import (
     extended_resource_claim_name,
     resource_claim_names,
 )
+from kubus.path_checks import is_directory
 from kubus.runtime.failpoint import trigger_if_armed
 from kubus.runtime.objects import ResourceName
 from kubus.runtime.system.files import atomic_write, make_directory
@@ -69,7 +70,7 @@ class PreparedClaims:
 
     def __init__(self, folder: Path):
         self._folder = folder
-        files = sorted(folder.glob("*.json")) if folder.is_dir() else []
+        files = sorted(folder.glob("*.json")) if is_directory(folder) else []
         found = [msgspec.json.decode(file.read_bytes(), type=prepared(PreparedClaim)) for file in files]
         self._claims = {claim.uid: claim for claim in found}
 

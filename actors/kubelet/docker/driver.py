@@ -61,6 +61,7 @@ from kubus.actors.kubelet.runtime.runtime import (
 from kubus.actors.kubelet.stats.cgroups import CgroupReader
 from kubus.api.config import node_config_from_settings
 from kubus.node.images.image_names import PAUSE_IMAGE, full_repository_of
+from kubus.path_checks import path_exists
 from kubus.runtime.actor import Setup
 from kubus.runtime.failpoint import trigger_if_armed
 from kubus.runtime.offload import run_to_completion
@@ -234,7 +235,7 @@ class DockerDriver(LinuxDriver):
 
     def _is_sandbox_ready(self, sandbox_id: str, metadata: SandboxMetadata, state: str) -> bool:
         if metadata.network is NamespaceMode.NODE:  # without this file, no container of the sandbox could restart
-            has_network = (self._paths.sandboxes_dir / sandbox_id / "resolv.conf").exists()
+            has_network = path_exists(self._paths.sandboxes_dir / sandbox_id / "resolv.conf")
         else:
             has_network = bool(self._sandbox_ips(sandbox_id))
         return state in ("running", "paused") and has_network
@@ -264,7 +265,7 @@ class DockerDriver(LinuxDriver):
             with contextlib.suppress(NotInRuntimeError):
                 details, metadata = await self._inspect_sandbox(sandbox_id)
                 namespace = network_namespace_of(details)
-                has_lost_files = namespace is not None and not (self._paths.sandboxes_dir / sandbox_id).exists()
+                has_lost_files = namespace is not None and not path_exists(self._paths.sandboxes_dir / sandbox_id)
                 if has_lost_files and metadata.network is NamespaceMode.POD:
                     self._write_sandbox_file(sandbox_id, "ips", "")  # it may still hold an address
             await self._release_network(sandbox_id, namespace)
@@ -289,7 +290,7 @@ class DockerDriver(LinuxDriver):
     async def _release_network(self, sandbox_id: str, namespace: Path | None) -> None:
         await self._host_ports.close(sandbox_id)
         record = self._paths.sandboxes_dir / sandbox_id / "ips"
-        if record.exists():
+        if path_exists(record):
             await cni.detach_sandbox(self._paths.cni_conf, sandbox_id, namespace)
             trigger_if_armed("docker.sandbox-detached")
             record.unlink(missing_ok=True)
@@ -461,7 +462,7 @@ def _container_name(container: str, attempt: int, sandbox: SandboxMetadata) -> s
 def _create_missing_mount_sources(spec: ContainerSpec) -> None:
     """Create a directory for each mount whose source does not exist, as containerd does."""
     for source in (Path(mount.host_path) for mount in spec.mounts):
-        if not source.exists():
+        if not path_exists(source):
             source.mkdir(parents=True, exist_ok=True)
 
 

@@ -28,6 +28,7 @@ from kubus.actors.kubelet.runtime.runtime import (
     SandboxSpec,
 )
 from kubus.actors.kubelet.runtime.runtime_specs import READONLY_PATHS, default_masked_paths
+from kubus.path_checks import path_exists
 
 PAUSE_USER_ID = 65535  # the user of upstream's pause image
 PAUSE_OOM_SCORE_ADJ = -998  # as in Kubernetes, so that the kernel kills the pause process last
@@ -45,7 +46,7 @@ def sandbox_config(spec: SandboxSpec, image: str, cgroup_parent: str, *, may_low
         raise RuntimeRejectedError("Docker does not support user namespaces for Pods; remove hostUsers: false")
     is_host_network = spec.network is NamespaceMode.NODE
     options = ["no-new-privileges"]
-    if pause_profile.SECCOMP_ACTIONS_PATH.exists():
+    if path_exists(pause_profile.SECCOMP_ACTIONS_PATH):
         options.append("seccomp=" + json.dumps(pause_profile.build_seccomp_profile()))
     identity = {POD_NAME_LABEL: spec.pod_name, POD_NAMESPACE_LABEL: spec.pod_namespace, POD_UID_LABEL: spec.pod_uid}
     return {

@@ -46,6 +46,7 @@ from kubus.node import block_devices
 from kubus.node.images.pull_secrets import credentials_for_image
 from kubus.node.paths import interruption_marker
 from kubus.node.system_logs import SystemLogs, container_log_link_name
+from kubus.path_checks import is_directory, is_regular_file, path_exists
 from kubus.runtime.histograms import DurationHistograms
 from kubus.runtime.informer import Informer
 from kubus.runtime.offload import is_large_data, run_in_thread_if
@@ -366,14 +367,14 @@ class PodFiles(PodFileManager):
         self._interruption_marker(status).touch()
 
     def was_interrupted(self, status: ContainerStatus) -> bool:
-        return self._interruption_marker(status).exists()
+        return path_exists(self._interruption_marker(status))
 
     def _interruption_marker(self, status: ContainerStatus) -> Path:
         container = status.container
         return interruption_marker(self._paths.termination_log(container.pod_uid, container.name, container.attempt))
 
     def pods_on_disk(self) -> dict[str, tuple[str, str]]:
-        logs = os.listdir(self._paths.logs) if self._paths.logs.is_dir() else ()
+        logs = os.listdir(self._paths.logs) if is_directory(self._paths.logs) else ()
         parts = (directory.split("_") for directory in logs)  # NAMESPACE_NAME_UID; no part can contain "_"
         references = {part[2]: (part[0], part[1]) for part in parts if len(part) == 3}
         return (
@@ -424,11 +425,11 @@ class PodFiles(PodFileManager):
     def _create_hosts_file_mount(self, pod: Pod, pod_ips: Sequence[str]) -> Mount:
         path = self._paths.hosts_file(pods.uid(pod))
         path.parent.mkdir(parents=True, exist_ok=True)
-        own = NODE_HOSTS_FILE.read_text() if pods.is_host_network(pod) and NODE_HOSTS_FILE.is_file() else ""
+        own = NODE_HOSTS_FILE.read_text() if pods.is_host_network(pod) and is_regular_file(NODE_HOSTS_FILE) else ""
         if pods.is_host_network(pod) and self._paths.has_namespaces:  # the machine's file lacks this host name
             own += "".join(f"\n{ip}\t{self._paths.root.name}" for ip in self._host_ips) + "\n"
         text = hosts_file(pod, pod_ips, self._domain, own)
-        if not path.is_file() or path.read_text() != text:
+        if not is_regular_file(path) or path.read_text() != text:
             path.write_text(text)
             path.chmod(0o644)
         return Mount(str(path), "/etc/hosts")

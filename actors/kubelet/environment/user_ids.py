@@ -9,6 +9,7 @@ import json
 import zlib
 
 from kubus.actors.kubelet.node.paths import KubeletPaths
+from kubus.path_checks import is_directory
 
 UID_RANGE_SIZE = 1 << 16
 UID_RANGE_COUNT = (1 << 16) - 1  # the ranges in 32 bits, excluding the last (ID -1); the first is the host's
@@ -33,7 +34,7 @@ class UidRangeAllocator:
         if known:
             return known
         pods = self._paths.pods
-        taken = {self._read_first_host_uid(path.name) for path in pods.iterdir()} if pods.is_dir() else set()
+        taken = {self._read_first_host_uid(path.name) for path in pods.iterdir()} if is_directory(pods) else set()
         candidates = ((self._begin + number) % UID_RANGE_COUNT * UID_RANGE_SIZE for number in range(UID_RANGE_COUNT))
         first = next((each for each in candidates if each and each not in taken), 0)
         if not first:

@@ -42,6 +42,7 @@ from kubus.api.config import KubeletConfig
 from kubus.api.objects.pods import sidecars
 from kubus.api.quantity import bytes_of
 from kubus.node.images.pull_records import PullRecords
+from kubus.path_checks import path_exists
 from kubus.runtime import cluster_time, environment
 from kubus.runtime.clock import Clock
 from kubus.runtime.retry_log import RetryLog
@@ -229,7 +230,7 @@ class EvictionManager:
     def _image_fs_usage(self) -> DiskUsage | None:
         """Return the usage of the file system that holds the images, even if it is also the node's file system."""
         images_dir = self._driver.images_dir
-        return disk_usage(images_dir) if images_dir is not None and images_dir.exists() else None
+        return disk_usage(images_dir) if images_dir is not None and path_exists(images_dir) else None
 
     async def _report_disk_usage(self, signal: str) -> None:
         from kubus.actors.kubelet.eviction.disk_report import describe_disk  # most nodes never need it

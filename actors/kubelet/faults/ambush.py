@@ -20,6 +20,7 @@ from kubus.actors.kubelet.messages import UNSUPPORTED
 from kubus.actors.kubelet.pods import pod as pods
 from kubus.actors.kubelet.volumes.claims import claim_volumes
 from kubus.bus import RemoteError
+from kubus.path_checks import is_directory
 from kubus.runtime.linux import libc
 
 MAX_DIRECTORIES = 256  # of one volume; each takes one of the user's inotify watches, and further ones are not watched
@@ -39,7 +40,7 @@ def volumes_of(target: Target) -> dict[str, Path]:
     target.require_real_node()
     names = claim_volumes(pods.without_unused_volumes(target.pod))
     locations = {name: target.node.files.volume_location(pods.uid(target.pod), name) for name in names}
-    if not (found := {name: each.path for name, each in locations.items() if each and each.path.is_dir()}):
+    if not (found := {name: each.path for name, each in locations.items() if each and is_directory(each.path)}):
         raise RemoteError("this fault needs a persistent volume, and the Pod has none", kind=UNSUPPORTED)
     return found
 

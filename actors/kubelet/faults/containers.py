@@ -22,6 +22,7 @@ from kubus.api.errors import ApiError
 from kubus.api.meta import is_terminating
 from kubus.bus import BusError, RemoteError
 from kubus.node.machine import CGROUP_ROOT, read_text_or_empty, uses_cgroups
+from kubus.path_checks import path_exists
 from kubus.runtime.system.deletion import cgroup_pids
 
 STRESSED_V1_CONTROLLERS = ("memory", "cpu", "cpuacct")
@@ -235,7 +236,7 @@ def _memory_limit(cgroup: Path) -> int:
 
 
 def is_unified() -> bool:
-    return (CGROUP_ROOT / "cgroup.controllers").exists()
+    return path_exists(CGROUP_ROOT / "cgroup.controllers")
 
 
 def container_cgroup(target: Target, container: Container, v1_controller: str) -> Path:

@@ -21,6 +21,7 @@ from kubus.api.objects.local_volumes import DISK_CLASS
 from kubus.api.objects.pods import all_containers
 from kubus.bus import RemoteError
 from kubus.node.machine import read_text_or_empty
+from kubus.path_checks import path_exists
 from kubus.runtime import environment
 from kubus.runtime.linux.ext4 import BLOCK_BYTES
 from kubus.runtime.linux.files import preallocate
@@ -88,7 +89,7 @@ def check(target: Target, effect: DiskEffect) -> None:
     if isinstance(effect, SlowDisk):
         require_program("dd")
         file = next(iter(throttle_settings(effect, containers.is_unified())))
-        if (cgroups := _io_cgroups(target)) and not any((cgroup / file).exists() for cgroup in cgroups):
+        if (cgroups := _io_cgroups(target)) and not any(path_exists(cgroup / file) for cgroup in cgroups):
             raise RemoteError(f"this fault needs I/O throttling, but the Pod's cgroups lack {file}", kind=UNSUPPORTED)
 
 
@@ -261,7 +262,7 @@ async def _throttle(
 
     async def renew() -> str:
         effect = _strictest(effects)
-        cgroups = [cgroup for cgroup in _io_cgroups(target) if cgroup.exists()]
+        cgroups = [cgroup for cgroup in _io_cgroups(target) if path_exists(cgroup)]
         for cgroup in cgroups:
             for file, value in throttle_settings(effect, is_unified).items():
                 limits = dict(line.split(maxsplit=1) for line in read_text_or_empty(cgroup / file).splitlines())

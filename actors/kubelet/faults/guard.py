@@ -17,6 +17,7 @@ from pathlib import Path
 from types import ModuleType
 from weakref import WeakValueDictionary
 
+from kubus.path_checks import path_exists
 from kubus.runtime.system.command import CommandError, run
 from kubus.runtime.system.files import atomic_write, make_directory
 
@@ -43,7 +44,7 @@ async def reverting(record: Path, commands: Sequence[Sequence[str]]) -> AsyncIte
         yield
     finally:
         _, errors = await asyncio.to_thread(guard.communicate)
-        if record.exists():  # the shell was killed
+        if path_exists(record):  # the shell was killed
             await run("sh", str(record))
     if errors:
         raise RevertError(errors.decode(errors="replace").strip())

@@ -36,6 +36,7 @@ from kubus.actors.kubelet.volumes.claims import claim_volumes
 from kubus.actors.kubelet.volumes.disk_recovery import unpowered_pods
 from kubus.bus import RemoteError
 from kubus.node.machine import read_text_or_empty
+from kubus.path_checks import path_exists
 from kubus.runtime import environment
 from kubus.runtime.linux.loop import UNSYNCED_RENAMES
 from kubus.runtime.system import deletion
@@ -135,7 +136,7 @@ def _set_freezer(cgroups: Sequence[Path], value: str) -> None:
 
 def _are_frozen(cgroups: Sequence[Path]) -> bool:
     name, line = ("cgroup.events", "frozen 1") if containers.is_unified() else ("freezer.state", "FROZEN")
-    return all(line in read_text_or_empty(cgroup / name).splitlines() for cgroup in cgroups if cgroup.exists())
+    return all(line in read_text_or_empty(cgroup / name).splitlines() for cgroup in cgroups if path_exists(cgroup))
 
 
 @contextmanager

@@ -16,6 +16,7 @@ from kubus.actors.kubelet.pods.kuberuntime.observed import is_running
 from kubus.actors.kubelet.runtime.runtime import ContainerRuntimeError, ContainerStatus, RuntimeDriver
 from kubus.api.config import KubeletConfig
 from kubus.api.quantity import bytes_of
+from kubus.path_checks import is_directory, is_symlink, path_exists
 from kubus.runtime.problems import set_problem
 
 if TYPE_CHECKING:
@@ -44,17 +45,17 @@ def log_files(path: Path) -> list[Path]:
 
 def needs_rotation(path: Path, limits: LogLimits) -> bool:
     """Return whether a running container's log is too large or missing, and so needs a new file."""
-    if path.is_symlink():  # to a file that Docker rotates itself
+    if is_symlink(path):  # to a file that Docker rotates itself
         return False
     try:
         return path.stat().st_size > limits.file_bytes
     except FileNotFoundError:
-        return path.parent.is_dir()
+        return is_directory(path.parent)
 
 
 def rotate_file(path: Path, wall_s: float, limits: LogLimits) -> None:
     """Rename the current log file and delete the oldest rotated files."""
-    if path.exists():
+    if path_exists(path):
         for rotated in log_files(path)[:-1]:  # the names give the order, also after the clock was set back
             with contextlib.suppress(ValueError):  # not a timestamp
                 wall_s = max(wall_s, calendar.timegm(time.strptime(rotated.suffix[1:], STAMP_FORMAT)) + 1)
@@ -80,7 +81,7 @@ async def rotate_container_logs(
         try:
             if needs_rotation(path, limits):
                 rotate_file(path, wall_s, limits)
-            elif path.exists() or path.is_symlink():  # with Docker, it is a link
+            elif path_exists(path) or is_symlink(path):  # with Docker, it is a link
                 continue
             else:
                 path.parent.mkdir(parents=True, exist_ok=True)
@@ -100,7 +101,7 @@ async def rotate_container_logs(
 def _undo_rotation(path: Path) -> None:
     """Rename the newest rotated file back if the log is missing, so that an exited container's log stays readable."""
     *rotated, _ = log_files(path)
-    if rotated and not path.exists():
+    if rotated and not path_exists(path):
         with contextlib.suppress(FileNotFoundError):  # the container was removed
             rotated[-1].rename(path)
 

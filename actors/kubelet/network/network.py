@@ -23,6 +23,7 @@ from kubus.actors.kubelet.network.podnetwork import (
 from kubus.actors.kubelet.runtime.runtime import RuntimeRejectedError
 from kubus.api.machine import ipv6
 from kubus.api.machine.network import bridge_mac
+from kubus.path_checks import path_exists
 from kubus.runtime.system import command
 from kubus.runtime.system.command import find_program
 from kubus.runtime.system.files import write_if_changed
@@ -80,7 +81,7 @@ async def _ensure_bridge(network: PodNetwork) -> None:
 
 async def _enable_forwarding(instance: str, network: PodNetwork) -> None:
     _enable_sysctl(IP_FORWARD)
-    if not BRIDGE_NETFILTER_SYSCTL.exists():
+    if not path_exists(BRIDGE_NETFILTER_SYSCTL):
         await run_network_command("modprobe", "br_netfilter")
     _enable_sysctl(BRIDGE_NETFILTER_SYSCTL)
     if network.has_ipv6:
@@ -106,7 +107,7 @@ async def _allow_bridge_forwarding(program: str, instance: str, bridge: str) -> 
 def is_forwarding_enabled(network: PodNetwork) -> bool:
     """Return whether IP forwarding and bridge netfilter are enabled."""
     switches = (IP_FORWARD, BRIDGE_NETFILTER_SYSCTL, *((BRIDGE_NETFILTER_IPV6_SYSCTL,) if network.has_ipv6 else ()))
-    are_on = all(path.exists() and path.read_text().strip() != "0" for path in switches)
+    are_on = all(path_exists(path) and path.read_text().strip() != "0" for path in switches)
     return are_on and (not network.has_ipv6 or ipv6.is_forwarding_enabled())
 
 
@@ -125,7 +126,7 @@ def _mtu_of(device: str) -> int:
 def uplink_mtu() -> int:
     """Return the MTU of the default route if it is below 1500. Otherwise return 0, which selects the default MTU."""
     routes = Path("/proc/net/route")
-    device = default_route_device(routes.read_text()) if routes.exists() else None
+    device = default_route_device(routes.read_text()) if path_exists(routes) else None
     if device is None:
         return 0
     mtu = _mtu_of(device)

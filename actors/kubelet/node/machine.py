@@ -19,6 +19,7 @@ from kubus.api.machine.own_address import ipv6_on_same_interface, own_address
 from kubus.api.quantity import format_quantity
 from kubus.node.machine import read_text_or_empty
 from kubus.node.standard_paths import MACHINE_NETWORK_NAMESPACE
+from kubus.path_checks import is_directory
 from kubus.runtime.system.user_namespace import is_in_user_namespace
 
 PRODUCT_UUID = Path("/sys/class/dmi/id/product_uuid")
@@ -95,7 +96,7 @@ def _os_image() -> str:
 def _hugepages_capacity() -> dict[str, str]:
     """Return the capacity of preallocated huge pages, by page size."""
     found = {}
-    if HUGEPAGES_SYSFS_DIR.is_dir():
+    if is_directory(HUGEPAGES_SYSFS_DIR):
         for size in HUGEPAGES_SYSFS_DIR.iterdir():
             kib = size.name.removeprefix("hugepages-").removesuffix("kB")
             count = read_text_or_empty(size / "nr_hugepages")

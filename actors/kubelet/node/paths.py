@@ -10,6 +10,7 @@ from pathlib import Path
 
 from kubus.node.paths import PULL_RECORDS_DIR
 from kubus.node.standard_paths import KUBELET_ROOT, POD_LOG_DIR
+from kubus.path_checks import is_symlink, path_exists
 from kubus.runtime.system.ownership import NODE_LINK
 
 
@@ -22,7 +23,7 @@ class KubeletPaths:
     @classmethod
     def detect(cls, root: Path, *, private_host_paths: bool) -> KubeletPaths:
         """Return the paths for the kubelet process of a real node."""
-        is_inside = NODE_LINK.is_symlink() and os.path.realpath(NODE_LINK) == os.path.realpath(root)
+        is_inside = is_symlink(NODE_LINK) and os.path.realpath(NODE_LINK) == os.path.realpath(root)
         return cls(root, is_inside, is_inside and private_host_paths)
 
     @property
@@ -40,7 +41,7 @@ class KubeletPaths:
     @property
     def node_fs(self) -> Path:
         """An existing directory on the file system that holds emptyDir volumes, which can be a separate disk."""
-        return next(path for path in (self.pods, *self.pods.parents) if path.exists())
+        return next(path for path in (self.pods, *self.pods.parents) if path_exists(path))
 
     @property
     def logs(self) -> Path:

@@ -15,6 +15,7 @@ from structlog.typing import FilteringBoundLogger
 from kubus.actors.kubelet.reports.journal import CreatedContainer
 from kubus.actors.kubelet.runtime.runtime import ContainerRuntimeError, RuntimeDriver
 from kubus.api.pod_reports import FileEntry, MountReport
+from kubus.path_checks import is_directory, is_symlink, path_exists
 from kubus.runtime.linux.files import get_xattr, list_xattrs
 from kubus.runtime.offload import run_in_thread, run_to_completion
 from kubus.runtime.system.deletion import share_mount_points
@@ -73,7 +74,7 @@ def with_content(mount: MountReport, source: Path) -> MountReport:
     """Add the files of a mount. One that cannot be read keeps None as its `root`."""
     try:
         root, space = _describe_file("", source.stat()), os.statvfs(source)
-        if mount.is_projected and (source / "..data").exists():  # the kubelet's own link to the current keys
+        if mount.is_projected and path_exists(source / "..data"):  # the kubelet's own link to the current keys
             source /= "..data"
         entries = _list_directory(source) if stat.S_ISDIR(root.mode) else []
         if mount.kind == "configMap":  # no container can have replaced these files
@@ -113,7 +114,7 @@ def _find_in_layer(directory: Path, path: str) -> tuple[Path | None, bool]:
     is_opaque = False
     for part in PurePosixPath(path).parts[1:]:
         directory /= part
-        if directory.is_symlink() or not directory.is_dir():
+        if is_symlink(directory) or not is_directory(directory):
             return None, is_opaque or os.path.lexists(directory)
         is_opaque |= _is_opaque(os.fsencode(directory))
     return directory, is_opaque

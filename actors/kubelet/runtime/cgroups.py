@@ -24,6 +24,7 @@ from kubus.actors.kubelet.stats.cgroups import CgroupReader
 from kubus.api.config import NodeConfig
 from kubus.api.quantity import bytes_of
 from kubus.node.machine import CGROUP_ROOT, V2_SETTINGS, read_text_or_empty
+from kubus.path_checks import is_directory, is_symlink, path_exists
 from kubus.runtime.histograms import DurationHistograms
 from kubus.runtime.system import deletion
 
@@ -98,7 +99,7 @@ class Cgroups:
         self.pod_pids = pod_pids
         self._is_memory_limit_set = False  # written even if unlimited, to clear a previous kubelet's limit
         self._root = root
-        self.unified = (root / "cgroup.controllers").exists()
+        self.unified = path_exists(root / "cgroup.controllers")
         self.durations = DurationHistograms()
         self._levels: dict[str, tuple[str, ...]] = {}  # QoS cgroup path by Pod UID
         self._weights_lock = threading.Lock()
@@ -124,7 +125,7 @@ class Cgroups:
         return self._levels[uid]
 
     def _cgroup_exists(self, cgroup: str) -> bool:
-        return any((top / cgroup.lstrip("/")).is_dir() for top in self._hierarchies())
+        return any(is_directory(top / cgroup.lstrip("/")) for top in self._hierarchies())
 
     def container_cgroup_path(self, pod_uid: str, container_id: str) -> str:
         """Return the cgroup of a container."""
@@ -133,7 +134,7 @@ class Cgroups:
     def _hierarchies(self) -> list[Path]:
         if self.unified:
             return [self._root]
-        return [path for path in sorted(self._root.iterdir()) if path.is_dir() and not path.is_symlink()]
+        return [path for path in sorted(self._root.iterdir()) if is_directory(path) and not is_symlink(path)]
 
     def _filesystem_path(self, controller: str, cgroup: str) -> Path:
         return (self._root if self.unified else self._root / controller) / cgroup.lstrip("/")
@@ -153,7 +154,7 @@ class Cgroups:
             self._check_limit_above_usage(self.pod_cgroup_path(uid), resources.memory_limit_bytes)
             for controller, name, value in pod_cgroup_settings(self._with_pid_limit(resources), self.unified):
                 path = self._filesystem_path(controller, self.pod_cgroup_path(uid)) / name
-                if path.exists():  # a kernel may lack a controller, such as CFS bandwidth
+                if path_exists(path):  # a kernel may lack a controller, such as CFS bandwidth
                     path.write_text(value)
             self._update_qos_cpu_weights(self._qos_cgroups_of_pod(uid))
 
@@ -183,7 +184,7 @@ class Cgroups:
         name = "cpu.weight" if self.unified else "cpu.shares"
         path = self._filesystem_path("cpu", self._cgroup_path(*levels)) / name
         value = str(cpu_weight(shares) if self.unified else min(shares, MAX_SHARES))
-        if path.exists() and path.read_text().strip() != value:
+        if path_exists(path) and path.read_text().strip() != value:
             path.write_text(value)
 
     def working_set_bytes(self, cgroup: str) -> int:
@@ -194,7 +195,7 @@ class Cgroups:
     def container_settings(self, pod_uid: str) -> dict[str, str]:
         """Return the additional cgroup v2 settings for a Pod's containers that this kernel supports."""
         pod = self._root / self.pod_cgroup_path(pod_uid).lstrip("/")
-        return {name: value for name, value in V2_SETTINGS.items() if self.unified and (pod / name).exists()}
+        return {name: value for name, value in V2_SETTINGS.items() if self.unified and path_exists(pod / name)}
 
     def _check_limit_above_usage(self, cgroup: str, limit_bytes: int) -> None:
         """Reject a memory limit below current usage, as cgroup v1 does. cgroup v2 would kill processes instead."""
@@ -206,7 +207,7 @@ class Cgroups:
             self._create_cgroup_v2(cgroup)
             return
         for controller in V1_CONTROLLERS:
-            if (self._root / controller).exists():
+            if path_exists(self._root / controller):
                 self._filesystem_path(controller, cgroup).mkdir(parents=True, exist_ok=True)
         self._set_parent_cpu_weight("cpu.shares", str(SHARES_PER_CPU * (os.cpu_count() or 1)))
         self._set_parent_memory_limit("memory.limit_in_bytes", "-1")
@@ -228,13 +229,13 @@ class Cgroups:
     def _set_parent_cpu_weight(self, name: str, value: str) -> None:
         """Set the CPU weight of the cgroup that contains all Pods, relative to the machine's other processes."""
         path = self._filesystem_path("cpu", "/" + self.parent.strip("/").split("/")[0]) / name
-        if path.exists() and path.read_text().strip() != value:
+        if path_exists(path) and path.read_text().strip() != value:
             path.write_text(value)
 
     def _set_parent_memory_limit(self, name: str, unlimited: str) -> None:
         """Set the memory limit for all Pods. If they already use more, retry when the next Pod is created."""
         path = self._filesystem_path("memory", self.parent) / name
-        if self._is_memory_limit_set or not path.exists():
+        if self._is_memory_limit_set or not path_exists(path):
             return
         try:
             self._check_limit_above_usage(self.parent, self.memory_bytes)
@@ -314,7 +315,7 @@ def child_cgroup_names(path: Path) -> list[str]:
     """Return the names of a cgroup's children, or none if it no longer exists."""
     try:
         with os.scandir(path) as found:
-            return [each.name for each in found if each.is_dir()]
+            return [entry.name for entry in found if entry.is_dir()]
     except FileNotFoundError:
         return []
 

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 
 from kubus.api.addresses import nodes_of_role
 from kubus.api.config import ClusterConfig
+from kubus.path_checks import path_exists
 from kubus.runtime.http_server import LazyListener, StartableServer
 from kubus.runtime.problems import add_permanent_problem
 
@@ -55,7 +56,7 @@ def listen(port: int, host: str = ANY_ADDRESS) -> socket.socket:
 def serving_cert_paths(pki: Path) -> tuple[Path, Path]:
     """Return the paths of the kubelet's certificate and key. On a worker machine, both are in the same file."""
     bundled = pki / BUNDLE_CERT_FILE
-    return (bundled, bundled) if bundled.exists() else (pki / "kubelet.crt", pki / "kubelet.key")
+    return (bundled, bundled) if path_exists(bundled) else (pki / "kubelet.crt", pki / "kubelet.key")
 
 
 def open_port(
@@ -64,7 +65,7 @@ def open_port(
     """Open the kubelet's port. Return None if it is disabled, has no serving certificate, or cannot be opened."""
     if port is None:
         return None
-    if not serving_cert_paths(pki)[0].exists():
+    if not path_exists(serving_cert_paths(pki)[0]):
         reason = f"{pki / BUNDLE_CERT_FILE} does not exist; install a new bundle on this machine"
         log.warning("cannot open the kubelet's HTTPS port", problem=reason)
         add_permanent_problem("cannot open the HTTPS port", reason)

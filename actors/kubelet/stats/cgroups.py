@@ -4,6 +4,7 @@ from pathlib import Path
 
 from kubus.actors.kubelet.stats.usage import BlockIo, CgroupDetails, Pressure, Usage
 from kubus.node.machine import CGROUP_ROOT, read_text_or_empty
+from kubus.path_checks import is_symlink, path_exists
 
 NS_PER_US = 1000
 UNLIMITED = 2**62  # cgroup v1 shows a missing memory limit as a number above this
@@ -13,7 +14,7 @@ BLOCK_DEVICES_DIR = Path("/sys/dev/block")
 class CgroupReader:
     def __init__(self, root: Path = CGROUP_ROOT):
         self._root = root
-        self.unified = (root / "cgroup.controllers").exists()
+        self.unified = path_exists(root / "cgroup.controllers")
 
     def read(self, cgroup: str) -> Usage | None:
         """Return a cgroup's usage, or None if it or its controllers are missing. The path is relative to the root."""
@@ -104,7 +105,7 @@ class CgroupReader:
             major_page_faults=stat.get("pgmajfault"),
             processes=_process_count(path / "pids.current"),
             cache_bytes=stat.get("file"),
-            swap_bytes=_read_int(path / "memory.swap.current") if (path / "memory.swap.current").exists() else None,
+            swap_bytes=_read_int(path / "memory.swap.current") if path_exists(path / "memory.swap.current") else None,
         )
 
 
@@ -122,7 +123,7 @@ def _read_int(path: Path) -> int:
 
 def _process_count(path: Path) -> int:
     """Return the process count, or 0 if the cgroup has no pids controller."""
-    return _read_int(path) if path.exists() else 0
+    return _read_int(path) if path_exists(path) else 0
 
 
 def _read_stat_file(path: Path) -> dict[str, int]:
@@ -178,4 +179,4 @@ def _read_io_v2(path: Path) -> dict[str, BlockIo]:
 def _device_path(number: str) -> str:
     """Return the path of the block device with a number such as `8:0`."""
     link = BLOCK_DEVICES_DIR / number
-    return f"/dev/{link.resolve().name}" if link.is_symlink() else f"/dev/block/{number}"
+    return f"/dev/{link.resolve().name}" if is_symlink(link) else f"/dev/block/{number}"

@@ -12,6 +12,7 @@ from pathlib import Path
 
 from kubus.actors.kubelet.volumes.content import VolumeFile, VolumePayload
 from kubus.api import features
+from kubus.path_checks import is_directory, is_regular_file, is_symlink, path_exists
 from kubus.runtime.system import deletion
 
 DATA_LINK_NAME = "..data"
@@ -31,7 +32,7 @@ def write(root: Path, payload: VolumePayload, group: int | None = None) -> bool:
     new_dir.mkdir(mode=0o755)
     for name, file in payload.items():
         _write_file(new_dir / name, file, modes[name], group)
-    for directory in (new_dir, *(path for path in new_dir.rglob("*") if path.is_dir())):
+    for directory in (new_dir, *(path for path in new_dir.rglob("*") if is_directory(path))):
         if group is not None:
             os.chown(directory, -1, group)
         directory.chmod(0o755 if group is None else 0o2755)  # regardless of the umask
@@ -52,9 +53,11 @@ def _check_paths(payload: VolumePayload) -> None:
 
 
 def _is_up_to_date(current: Path, payload: VolumePayload, modes: dict[str, int]) -> bool:
-    if not current.is_dir():
+    if not is_directory(current):
         return False
-    existing = {str(path.relative_to(current.resolve())) for path in current.resolve().rglob("*") if path.is_file()}
+    existing = {
+        str(path.relative_to(current.resolve())) for path in current.resolve().rglob("*") if is_regular_file(path)
+    }
     if existing != {str(Path(name)) for name in payload}:
         return False
     return all(_file_matches(current / name, file, modes[name]) for name, file in payload.items())
@@ -82,19 +85,19 @@ def _update_top_level_symlinks(root: Path, payload: VolumePayload) -> None:
     wanted = {Path(name).parts[0] for name in payload}
     for name in wanted:
         link = root / name
-        if not link.is_symlink():
-            if link.exists():  # a subPath or a nested mount made it while the key was missing, and still uses it
+        if not is_symlink(link):
+            if path_exists(link):  # a subPath or a nested mount made it while the key was missing, and still uses it
                 continue
             link.symlink_to(Path(DATA_LINK_NAME) / name)
         owner = payload[name].owner if name in payload else None
         if owner is not None and features.enabled("TokenLinkHasOwner"):
             os.chown(link, owner, -1, follow_symlinks=False)
     for entry in root.iterdir():
-        if entry.is_symlink() and entry.name not in wanted and not entry.name.startswith(".."):
+        if is_symlink(entry) and entry.name not in wanted and not entry.name.startswith(".."):
             entry.unlink()
 
 
 def _remove_old_directories(root: Path, current_name: str) -> None:
     for entry in root.iterdir():
-        if entry.name.startswith("..") and entry.is_dir() and not entry.is_symlink() and entry.name != current_name:
+        if entry.name.startswith("..") and is_directory(entry) and not is_symlink(entry) and entry.name != current_name:
             deletion.remove_tree(entry, inside=root)

@@ -30,6 +30,7 @@ from kubus.api.objects.node_selector import matches_selector
 from kubus.api.objects.pods import container_statuses, volume_claim_name
 from kubus.node import block_devices
 from kubus.node.block_devices import DeviceFileSystem
+from kubus.path_checks import is_directory, path_exists
 from kubus.runtime import cluster_time
 from kubus.runtime.objects import ResourceName
 from kubus.runtime.offload import run_in_thread
@@ -184,7 +185,7 @@ def location_in_volume_store(
     if local_volumes.is_pinned_to_nodes(volume):
         _move_volume_data_into_store(store, volume, node["metadata"]["name"], has_run)
     is_disk = local_volumes.is_virtual_disk(volume)
-    if store.path(name).is_dir():
+    if is_directory(store.path(name)):
         store.record_claim(name, f"{namespace}/{claim['metadata']['name']}")
         if is_disk:
             store.record_disk(name)
@@ -337,7 +338,7 @@ class PvcResolver:
             await cluster_time.sleep(wait_s)
             volume = await self._fetch_persistent_volume(name)
         node = self._node() or {"metadata": {"name": self._paths.root.name}}
-        has_run = self._paths.containers(pods.uid(pod)).exists()
+        has_run = path_exists(self._paths.containers(pods.uid(pod)))
         return replace(
             await run_in_thread(location_in_volume_store, self._store, claim, volume, node, has_run), readonly=readonly
         )

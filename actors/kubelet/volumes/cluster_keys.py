@@ -15,6 +15,7 @@ from kubus.actors.kubelet.runtime.runtime import Mount
 from kubus.containerd.paths import containerd_paths
 from kubus.node.images.cache_location import cache_directory
 from kubus.node.standard_paths import CONTAINERD_RUN_DIR
+from kubus.path_checks import path_exists
 from kubus.runtime.supervisor.rundir import find_run_dir
 from kubus.runtime.system.mountinfo import MountEntry, parse_mountinfo
 
@@ -72,7 +73,7 @@ class ClusterKeyMasker:
 
 def _host_paths_exposing(paths: Iterable[Path], table: list[MountEntry]) -> Iterator[str]:
     for path in paths:
-        if path.exists():
+        if path_exists(path):
             yield from paths_exposing_directory(os.path.realpath(path), table)
 
 

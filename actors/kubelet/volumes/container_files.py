@@ -10,13 +10,14 @@ from pathlib import Path
 
 from kubus.actors.kubelet.node.paths import KubeletPaths
 from kubus.node.standard_paths import KUBELET_ROOT
+from kubus.path_checks import path_exists
 
 SOCKET = KUBELET_ROOT / "namespaces" / "container-files.sock"  # other nodes do not have it
 TIMEOUT_S = 5.0  # a long copy continues after this time, and the Pod tries again
 
 
 def has_container(paths: KubeletPaths) -> bool:
-    return paths.has_private_root and SOCKET.exists()
+    return paths.has_private_root and path_exists(SOCKET)
 
 
 def share(paths: KubeletPaths, path: Path) -> None:

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 from kubus.actors.kubelet.node.paths import KubeletPaths
 from kubus.actors.kubelet.runtime.runtime import RuntimeDriver
 from kubus.node import mounting
+from kubus.path_checks import is_directory
 from kubus.runtime.failpoint import trigger_if_armed
 from kubus.runtime.offload import run_in_thread, run_to_completion
 from kubus.runtime.system import deletion
@@ -53,7 +54,7 @@ class ImageVolumes:
     async def release(self, uid: str) -> None:
         """Unmount a Pod's image volumes and release their layers."""
         directory = self._path(uid, "")
-        for path in sorted(directory.iterdir()) if directory.is_dir() else ():
+        for path in sorted(directory.iterdir()) if is_directory(directory) else ():
             deletion.unmount(path, inside=directory)
             await self._driver.release_image_layers(_image_layers_lease_key(uid, path.name))
 

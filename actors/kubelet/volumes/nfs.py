@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from kubus.actors.kubelet.environment.downward import ConfigError
+from kubus.path_checks import is_directory, is_regular_file
 from kubus.runtime.offload import run_to_completion
 from kubus.runtime.system import command, deletion
 from kubus.runtime.system.user_namespace import is_rootless
@@ -87,7 +88,7 @@ def has_kernel_client() -> bool:
     if "nfs" in KERNEL_FILE_SYSTEMS.read_text().split():
         return True
     index = KERNEL_MODULES / os.uname().release / "modules.dep"
-    return index.is_file() and "/nfs.ko" in index.read_text()
+    return is_regular_file(index) and "/nfs.ko" in index.read_text()
 
 
 async def check_usable(share: Share, target: Path) -> None:
@@ -110,7 +111,7 @@ def remove_mount_points(directory: Path) -> None:
     This must precede the deletion of the Pod's directory, because a `mount.nfs` that an earlier kubelet started can
     succeed at any moment. `rmdir` fails if it has, and otherwise makes it fail.
     """
-    for name in os.listdir(directory) if directory.is_dir() else ():
+    for name in os.listdir(directory) if is_directory(directory) else ():
         os.rmdir(directory / name)
 
 

@@ -18,6 +18,7 @@ from kubus.actors.kubelet.node.paths import KubeletPaths
 from kubus.api.config import MountConfig
 from kubus.api.machine.data_dir_location import MACHINE_ID
 from kubus.node.standard_paths import KERNEL_PATHS, KUBELET_ROOT, without_run_link
+from kubus.path_checks import is_directory, is_symlink, path_exists
 
 ROOT = PurePosixPath("/")
 MAX_SYMLINKS = 40  # in one path, as in Linux
@@ -46,7 +47,7 @@ class NodeFile(NamedTuple):
 
     def check_creatable(self) -> None:
         """Raise OSError if the file is missing from a read-only mount, where the runtime would create it."""
-        if self.is_readonly() and not self.path.exists():
+        if self.is_readonly() and not path_exists(self.path):
             raise OSError(errno.EROFS, f"{self.node_path} does not exist, and is in a read-only mount of the node")
 
 
@@ -72,23 +73,23 @@ class NodeFilesystem:
 
     def resolve(self, path: str | PurePosixPath) -> NodeFile:
         """Return the file that a path of the node names."""
-        if not self.root.exists():
+        if not path_exists(self.root):
             self._create_tree()
         current, remaining, links = ROOT, str(path).split("/")[::-1], 0
         while remaining:
             name = remaining.pop()
             current = current.parent if name == ".." else current / name
             file = self._locate(current)
-            if current not in self._mounts and file.path.is_symlink():
+            if current not in self._mounts and is_symlink(file.path):
                 if (links := links + 1) > MAX_SYMLINKS:
                     raise OSError(errno.ELOOP, os.strerror(errno.ELOOP), str(path))
                 target = os.readlink(file.path)
                 current = ROOT if target.startswith("/") else current.parent
                 remaining += target.split("/")[::-1]
         file = self._locate(current)
-        if not file.mount.source.exists():
+        if not path_exists(file.mount.source):
             file.mount.source.mkdir(parents=True, exist_ok=True)
-        if current in self._fixed_paths and not file.is_readonly() and not file.path.exists():
+        if current in self._fixed_paths and not file.is_readonly() and not path_exists(file.path):
             file.path.mkdir(parents=True, exist_ok=True)
         return file
 
@@ -107,7 +108,7 @@ class NodeFilesystem:
             covered = parent.path / point.name
             if not os.path.lexists(covered):
                 NodeFile(point, covered, parent.mount).check_creatable()
-                (covered.mkdir if file.path.is_dir() else covered.touch)()
+                (covered.mkdir if is_directory(file.path) else covered.touch)()
             yield file
 
     def _locate(self, path: PurePosixPath) -> NodeFile:

@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from kubus.actors.kubelet.node.paths import KubeletPaths
+from kubus.path_checks import path_exists
 from kubus.runtime import environment
 from kubus.runtime.system.files import sync_directory
 
@@ -63,10 +64,10 @@ def apply_fs_group_on_first_mount(
     Return a warning if the volume keeps a different group; else an empty string.
     """
     record, warning = paths.volume_in_use_marker_file(uid, volume), ""
-    if record.exists():
+    if path_exists(record):
         return ""
     # A kubelet of an earlier release wrote no record, but it mounted all volumes before it created a container.
-    if group is not None and not paths.containers(uid).exists():
+    if group is not None and not path_exists(paths.containers(uid)):
         users = paths.volume_in_use_marker_files(volume)
         if not any(user.is_relative_to(paths.root) for user in users):
             # The record of another node on this machine can outlive that node, so it must not block a new group.

@@ -16,6 +16,7 @@ from kubus.actors.kubelet.pods import pod as pods
 from kubus.actors.kubelet.volumes.private_root import is_kernel_path
 from kubus.api.objects.pods import all_containers
 from kubus.node.standard_paths import KUBELET_ROOT, NODE_DIRECTORIES
+from kubus.path_checks import path_exists
 
 if TYPE_CHECKING:
     from kubus.api_types.core_v1 import Pod
@@ -30,7 +31,7 @@ def record_written_host_paths(paths: KubeletPaths, pod: Pod) -> list[str]:
     for path in _written_paths_of_machine(paths, pod):
         digest = hashlib.sha256(os.fsencode(path)).hexdigest()
         marker = paths.pod(pods.uid(pod)) / MARKERS_DIR / digest
-        if marker.exists():
+        if path_exists(marker):
             continue
         marker.parent.mkdir(parents=True, exist_ok=True)
         marker.touch()

@@ -15,6 +15,7 @@ from kubus.actors.kubelet.volumes.node_filesystem import NodeFilesystem
 from kubus.api.objects import static_volumes
 from kubus.api.objects.volume_matching import annotations
 from kubus.node.standard_paths import USED_VOLUMES_DIR
+from kubus.path_checks import is_block_device, is_directory, path_exists
 from kubus.runtime.system.files import make_directory, sync_directory
 
 if TYPE_CHECKING:
@@ -27,23 +28,23 @@ class StaticVolumeData:
         self._is_private = paths.has_private_root or filesystem is not None
 
     def exists(self, path: Path) -> bool:
-        return self._locate(path).exists()
+        return path_exists(self._locate(path))
 
     def block_device(self, path: Path) -> Path | None:
         """Return the block device that a path of the node leads to, if any."""
         found = self._locate(path)
-        return found if found.is_block_device() else None
+        return found if is_block_device(found) else None
 
     def admit(self, pod: Pod, volume: PersistentVolume) -> str:
         """Return why a Pod must not start on a volume. Otherwise record that the volume is used, and return ""."""
         node, path = self._paths.root.name, Path(static_volumes.data_path(volume))
         container_files.share(self._paths, path)  # the user may have put the files back with `docker cp`
         marker = self._locate(USED_VOLUMES_DIR / volume["metadata"]["uid"])
-        lacks_marker = self._is_private and not marker.exists()
+        lacks_marker = self._is_private and not path_exists(marker)
         was_written_here = node in static_volumes.written_on(volume) or static_volumes.has_written(pod, volume)
         is_given_up = static_volumes.LOST_UNTIL in annotations(volume)
         if holders := [node] if was_written_here else static_volumes.pinned_nodes(volume):
-            has_run = self._paths.containers(pod["metadata"]["uid"]).exists()  # earlier releases left no markers
+            has_run = path_exists(self._paths.containers(pod["metadata"]["uid"]))  # earlier releases left no markers
             if not self.exists(path) or (lacks_marker and not has_run and _is_empty_directory(self._locate(path))):
                 remedy = "Put the files back" if was_written_here else "Run the Pod there"
                 reason = f"it was written on node {', '.join(holders)}, and {node} has nothing in {path}. {remedy}"
@@ -74,7 +75,7 @@ def _needs_existing_directory(volume: PersistentVolume) -> bool:
 
 
 def _is_empty_directory(path: Path) -> bool:
-    if not path.is_dir():
+    if not is_directory(path):
         return False
     with os.scandir(path) as entries:
         return next(entries, None) is None

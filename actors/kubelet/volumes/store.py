@@ -20,6 +20,7 @@ from kubus.actors.kubelet.node.paths import KubeletPaths
 from kubus.api.machine.data_dir_location import MACHINE_ID, recorded_location
 from kubus.api.machine.volume_store import CLAIMS, DISK_IMAGE, DISKS, STORES, VOLUMES, is_volume_name, store_ids
 from kubus.api.objects.local_volumes import INSTANCE_LABEL, STORE_LABEL
+from kubus.path_checks import is_directory, is_symlink, path_exists
 from kubus.runtime import environment
 from kubus.runtime.names import InvalidNameError, parse_volume_name
 from kubus.runtime.system import deletion
@@ -69,13 +70,13 @@ class VolumeStore:
 
     def record_whether_node_was_upgraded(self) -> None:
         """Record whether an earlier release has run this node. Call this before the kubelet creates any other file."""
-        if self._paths.upgrade_history_file.exists():
+        if path_exists(self._paths.upgrade_history_file):
             return
         history = HISTORY_NEW_NODE
-        has_files = self._paths.logs.parent.is_dir() or self._paths.plugins_registry.is_dir()
+        has_files = is_directory(self._paths.logs.parent) or is_directory(self._paths.plugins_registry)
         if has_files and not self._paths.has_namespaces:
-            has_volumes = self.root.is_dir() and any(map(is_volume_name, os.listdir(self.root)))
-            was_empty = self.root.is_dir() and not has_volumes and not self.ids()
+            has_volumes = is_directory(self.root) and any(map(is_volume_name, os.listdir(self.root)))
+            was_empty = is_directory(self.root) and not has_volumes and not self.ids()
             history = (
                 HISTORY_UPGRADED_WITH_EMPTY_STORE
                 if was_empty or self._was_volumes_dir_empty_after_upgrade()
@@ -88,7 +89,7 @@ class VolumeStore:
         """Create the directory of a volume, unless it already exists."""
         path = self.path(name)
         with self._locked():
-            if not path.is_dir():
+            if not is_directory(path):
                 path.unlink(missing_ok=True)  # a link whose target is lost
                 partial = self.root / f".new-{name}"
                 partial.mkdir(exist_ok=True)
@@ -143,20 +144,20 @@ class VolumeStore:
             ]
         copies = [copy for copy in found if not copy.is_empty] or found[:1]
         return VolumeCopies(
-            copies, self._read_upgrade_history() == HISTORY_UPGRADED and (bool(found) or not legacy_path.is_dir())
+            copies, self._read_upgrade_history() == HISTORY_UPGRADED and (bool(found) or not is_directory(legacy_path))
         )
 
     def adopt(self, name: str, legacy_path: Path, chosen: Path) -> None:
         """Move a volume's data from `chosen` to its standard path. Other data at that path is renamed and kept."""
         path = self.path(name)
         with self._locked():
-            if path.is_dir() and (not chosen.exists() or path.samefile(chosen)):
+            if is_directory(path) and (not path_exists(chosen) or path.samefile(chosen)):
                 return  # in the store already, perhaps through an earlier call
             if chosen not in self._possible_data_directories(name, legacy_path):
                 raise OSError(errno.ENOENT, f"{chosen} is not a directory of volume {name}")
-            if path.is_symlink() or (path.is_dir() and any(path.iterdir())):
+            if is_symlink(path) or (is_directory(path) and any(path.iterdir())):
                 path.rename(self.root / f"{name}.unused-{environment.random_hex(3)}")
-            elif path.is_dir():
+            elif is_directory(path):
                 path.rmdir()
             _move_or_link(chosen, path)
 
@@ -168,7 +169,7 @@ class VolumeStore:
         for each in (*outside, path):
             target = each.resolve()
             # A link to a directory with another name was not created by Kubus.
-            if target.name == name and target.is_dir() and not self._is_volume_of_another_cluster(target):
+            if target.name == name and is_directory(target) and not self._is_volume_of_another_cluster(target):
                 deletion.remove_tree(target, inside=target.parent)
             each.unlink(missing_ok=True)
         for records in (DISKS, CLAIMS):
@@ -182,7 +183,7 @@ class VolumeStore:
 
     def _possible_data_directories(self, name: str, legacy_path: Path) -> list[Path]:
         path = self.path(name)
-        found = [path] if path.is_dir() else []
+        found = [path] if is_directory(path) else []
         if self._is_legacy_volume_directory(name, legacy_path) and not (found and path.samefile(legacy_path)):
             found.append(legacy_path)
         return found
@@ -196,10 +197,10 @@ class VolumeStore:
         if (
             self._read_upgrade_history() == HISTORY_NEW_NODE
             or legacy_path.parts[-2:] != (VOLUMES, name)
-            or not legacy_path.is_dir()
+            or not is_directory(legacy_path)
         ):
             return False
-        return not any(node.is_dir() for node in legacy_path.parents[1].glob("nodes/*"))
+        return not any(is_directory(node) for node in legacy_path.parents[1].glob("nodes/*"))
 
     def _read_upgrade_history(self) -> str:
         return _read_text_or_empty(self._paths.upgrade_history_file) or HISTORY_NEW_NODE
@@ -220,7 +221,7 @@ class VolumeStore:
 def _move_or_link(source: Path, target: Path) -> None:
     """Rename a directory, or symlink it if it is on another file system, because a copy would miss a Pod's writes."""
     try:
-        if source.is_symlink():
+        if is_symlink(source):
             target.symlink_to(source.resolve())
         else:
             source.rename(target)

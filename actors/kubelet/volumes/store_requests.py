@@ -28,6 +28,7 @@ from kubus.actors.kubelet.volumes.node_filesystem import NodeFilesystem
 from kubus.actors.kubelet.volumes.store import VolumeStore
 from kubus.api.machine.volume_store import STORES, is_volume_name
 from kubus.bus import Context, Empty, RemoteError, Server
+from kubus.path_checks import is_directory
 from kubus.runtime.offload import result_of
 from kubus.runtime.system.deletion import NotOwnedError, remove_tree
 from kubus.runtime.system.ownership import find_data_dir_below
@@ -56,7 +57,9 @@ class HostPathRemovalHandler:
             return Empty()
         directory = path.parent.resolve()  # so that a symlink cannot escape the allowed directories
         # A restored cluster's PersistentVolumes have the paths of the original, whose data directory can be in /tmp.
-        is_temporary = directory.is_relative_to(REMOVABLE_VOLUME_ROOT.resolve()) and not (directory / STORES).is_dir()
+        is_temporary = directory.is_relative_to(REMOVABLE_VOLUME_ROOT.resolve()) and not is_directory(
+            directory / STORES
+        )
         is_own = directory == self._volumes.resolve() and is_volume_name(path.name)
         if not (is_own or is_temporary) or path.name == "..":
             raise RemoteError(f"{path} cannot be removed: it is not a volume under /tmp", kind=BAD_REQUEST)

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 
 from kubus.actors.kubelet.volumes.claims import VirtualDisk
 from kubus.node import disk_images
+from kubus.path_checks import is_directory
 from kubus.runtime.linux.loop import LoopFileSystem
 from kubus.runtime.system import deletion
 
@@ -46,4 +47,4 @@ def _remove_dead_mounts(target: Path, pod_directory: Path) -> None:
         device = target.stat().st_dev
         for point in reversed(deletion.mounts_below(pod_directory, f"{os.major(device)}:{os.minor(device)}")):
             deletion.unmount(point, inside=pod_directory.resolve())
-            (point.rmdir if point.is_dir() else point.unlink)()
+            (point.rmdir if is_directory(point) else point.unlink)()

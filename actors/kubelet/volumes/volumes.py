@@ -31,6 +31,7 @@ from kubus.api.objects.pods import all_containers
 from kubus.api.quantity import bytes_of
 from kubus.node import mounting
 from kubus.node.block_devices import remove_mount_points
+from kubus.path_checks import is_directory, is_regular_file, path_exists
 from kubus.runtime.failpoint import trigger_if_armed
 from kubus.runtime.histograms import DurationHistograms
 from kubus.runtime.problems import add_permanent_problem
@@ -141,7 +142,7 @@ class Volumes:
     def _was_set_up(self, pod: Pod, volume: Volume) -> bool:
         """Return whether a Pod's volume has been set up. Projected volumes are detected even after a restart."""
         if _is_projected(volume):
-            return (self.path(pod, volume) / atomic.DATA_LINK_NAME).is_dir()
+            return is_directory(self.path(pod, volume) / atomic.DATA_LINK_NAME)
         location = self._location_of(pods.uid(pod), volume["name"])
         if location is not None and (location.disk or location.device) and not os.path.ismount(location.path):
             return False
@@ -219,7 +220,7 @@ class Volumes:
         if "nfs" in volume or (location and (location.share or location.device)):  # a restart forgets the locations
             return deletion.is_mount_point(self.path(pod, volume))
         try:
-            return self.path(pod, volume).exists()
+            return path_exists(self.path(pod, volume))
         except ConfigError:
             return False
 
@@ -261,14 +262,14 @@ class Volumes:
         requested = subpath
         if file := self._node_file(pod, volume, subpath):
             is_readonly |= file.is_readonly(is_privileged=_is_privileged(container))
-            if subpath and not (file.path.is_relative_to(source) and source.exists()):
+            if subpath and not (file.path.is_relative_to(source) and path_exists(source)):
                 source = file.mount.source  # the subPath is in another mount, or the volume is still to be created
             subpath = "/".join(file.path.relative_to(source).parts)
         is_host_path = "hostPath" in volume or location is not None
         protects_kernel = self._paths.has_private_root and is_host_path and not _is_privileged(container)
         host_path = source / subpath
         is_readonly |= protects_kernel and private_root.is_kernel_path(host_path)
-        recursive = _should_mount_recursive_readonly(wanted) and source.is_dir()
+        recursive = _should_mount_recursive_readonly(wanted) and is_directory(source)
         if _has_restrictive_options(location) and mounting.supports_recursive_readonly():
             # The runtime would drop the volume's flags while making its mount read-only.
             recursive, is_readonly = is_readonly or bool(wanted.get("readOnly")), False
@@ -326,15 +327,15 @@ class Volumes:
     async def remove(self, uid: str) -> None:
         """Unmount and delete a Pod's directory, in a thread because it can be large."""
         self._set_up_volumes.pop(uid, None)
-        has_shares = self._paths.volumes(uid, nfs.PLUGIN_NAME).exists()
+        has_shares = path_exists(self._paths.volumes(uid, nfs.PLUGIN_NAME))
         await (nfs.run_in_own_thread if has_shares else asyncio.to_thread)(self._remove, self._paths.pod(uid))
 
     def pods_on_disk(self) -> list[str]:
         """Return the UIDs of Pods that have a directory on the node."""
-        return os.listdir(self._paths.pods) if self._paths.pods.is_dir() else []
+        return os.listdir(self._paths.pods) if is_directory(self._paths.pods) else []
 
     def _remove(self, root: Path) -> None:
-        if not root.exists():
+        if not path_exists(root):
             return
         deletion.unmount_tree(root, inside=self._paths.pods)
         trigger_if_armed("kubelet.unmounted")
@@ -363,8 +364,8 @@ class Volumes:
                 virtual_disks.ensure_mounted(location.disk, path, self._paths.pod(pods.uid(pod)), self._log)
             if location.is_node_path:
                 self._share_with_container(pod, volume, location.kind)
-            if location.is_static_local and not path.is_dir():
-                problem = "is neither a directory nor a block device" if path.exists() else "does not exist"
+            if location.is_static_local and not is_directory(path):
+                problem = "is neither a directory nor a block device" if path_exists(path) else "does not exist"
                 raise ConfigError(f"the local volume's path {location.path} {problem}")
             self._check_host_path(path, location.kind)
             if location.is_shown or (location.is_owned and location.is_node_path and self._paths.has_namespaces):
@@ -373,7 +374,7 @@ class Volumes:
         if "emptyDir" in volume:
             self._prepare_empty_dir(path, volume["emptyDir"] or {}, group, pod, sources)
             return
-        if not path.is_dir():
+        if not is_directory(path):
             path.mkdir(parents=True)
             path.chmod(EMPTY_DIR_MODE)
         if not self._was_set_up(pod, volume):  # a new mount would hide the files that containers use
@@ -390,14 +391,14 @@ class Volumes:
 
         A user's own directory is mounted only in a mount namespace, or `rm -r` of the data directory would empty it.
         """
-        if not (target.exists() and target.samefile(source)):
+        if not (path_exists(target) and target.samefile(source)):
             mounting.bind_subpath(source, ".", target)
 
     def _share_with_container(self, pod: Pod, volume: Volume, kind: str) -> None:
         """Take the volume's files from the node's Docker container, or else create them and mount them there."""
         if container_files.has_container(self._paths) and not self._was_set_up(pod, volume):
             container_files.share(self._paths, path := self.path(pod, volume))
-            if not path.exists() and kind != "Directory":  # that type is never created, and the caller reports it
+            if not path_exists(path) and kind != "Directory":  # that type is never created, and the caller reports it
                 self._check_host_path(path, kind or "DirectoryOrCreate")
                 container_files.share(self._paths, path)
 
@@ -424,7 +425,7 @@ class Volumes:
         self, path: Path, source: EmptyDirVolumeSource, group: int | None, pod: Pod, sources: PodEnvironment
     ) -> None:
         medium, size_bytes = source.get("medium") or "", bytes_of(source.get("sizeLimit") or 0)
-        was_used = path.is_dir() and self._paths.containers(pods.uid(pod)).exists()
+        was_used = is_directory(path) and path_exists(self._paths.containers(pods.uid(pod)))
         if was_used and (not medium or os.path.ismount(path)):
             return
         path.mkdir(parents=True, exist_ok=True)
@@ -500,7 +501,9 @@ def _has_restrictive_options(location: VolumeLocation | None) -> bool:
 
 
 def _check_volume_data_exists(location: VolumeLocation) -> None:
-    if location.if_lost and not (location.disk.image.is_file() if location.disk else location.path.is_dir()):
+    if location.if_lost and not (
+        is_regular_file(location.disk.image) if location.disk else is_directory(location.path)
+    ):
         raise ConfigError(location.if_lost)
 
 
@@ -565,14 +568,14 @@ def _check_is_persistent(path: Path) -> None:
 
 def _check_host_path_type(path: Path, kind: str) -> None:
     """Check a hostPath against its type, first creating it for the `OrCreate` types."""
-    if kind == "DirectoryOrCreate" and not path.exists():
+    if kind == "DirectoryOrCreate" and not path_exists(path):
         path.mkdir(parents=True, mode=0o755, exist_ok=True)  # the Pods of a DaemonSet create it at the same time
-    elif kind == "FileOrCreate" and not path.exists():
+    elif kind == "FileOrCreate" and not path_exists(path):
         path.touch(mode=0o644)
     expected = _HOST_PATH_TYPES.get(kind.removesuffix("OrCreate"))
     if expected is None:
         return
-    mode = path.stat().st_mode if path.exists() else None
+    mode = path.stat().st_mode if path_exists(path) else None
     if mode is not None and expected[0](mode):
         return
     mismatch = f"{path} is not {expected[1]}"

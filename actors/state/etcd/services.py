@@ -29,6 +29,7 @@ from kubus.api.config import ClusterConfig, EtcdConfig
 from kubus.api.etcd import faults
 from kubus.api.etcd.proto import rpc_pb2
 from kubus.bus.errors import RemoteError
+from kubus.path_checks import path_exists
 from kubus.runtime.actor import Actor, CannotServe
 from kubus.runtime.system.files import write_if_changed
 
@@ -170,7 +171,7 @@ async def _start_listening(server: GrpcServer, bound: Address, endpoint: Path, t
 
 async def _listen_on_previous_port(server: GrpcServer, bound: Address, endpoint: Path, tls: Path | None) -> int:
     """Listen on the port that was used before the restart, and return it. Return 0 if it is unknown or in use."""
-    if not endpoint.exists():
+    if not path_exists(endpoint):
         return 0
     try:
         return await server.start(bound._replace(port=int(endpoint.read_text())), tls)

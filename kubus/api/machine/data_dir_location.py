@@ -14,6 +14,7 @@ import msgspec
 
 from kubus.api.certificate_fields import is_same_ca
 from kubus.api.machine.network import instance_id, instance_id_at
+from kubus.path_checks import is_directory, is_regular_file, path_exists
 from kubus.thread_safety import prepared
 
 RECORD = "place.json"
@@ -32,7 +33,7 @@ class DataDirLocation(msgspec.Struct, frozen=True):
 def current_location(data_dir: Path, before: DataDirLocation | None = None) -> DataDirLocation:
     """Return the current location of a data directory."""
     path = str(data_dir.resolve())
-    machine = MACHINE_ID.read_text().strip() if MACHINE_ID.is_file() else ""
+    machine = MACHINE_ID.read_text().strip() if is_regular_file(MACHINE_ID) else ""
     return DataDirLocation(path, before.owner if before is not None else instance_id(path), machine)
 
 
@@ -65,7 +66,7 @@ def previous_path(data_dir: Path) -> Path | None:
 
 def is_vacated(old: Path, data_dir: Path) -> bool:
     """Return whether a data directory has left its previous path, where at most a symbolic link to it remains."""
-    return not old.exists() or old != data_dir.resolve() == old.resolve()
+    return not path_exists(old) or old != data_dir.resolve() == old.resolve()
 
 
 def original_sharing(data_dir: Path, name: str | Path) -> Path | None:
@@ -78,7 +79,7 @@ def original_sharing(data_dir: Path, name: str | Path) -> Path | None:
 
 def is_original(path: Path, data_dir: Path) -> bool:
     """Return whether `path` is the directory that `data_dir` was copied from, or another path to `data_dir`."""
-    if not path.is_dir():
+    if not is_directory(path):
         return False
     if os.path.samefile(path, data_dir):
         return True

@@ -9,6 +9,8 @@ All functions act on the caller's network namespace.
 from ipaddress import IPv6Address
 from pathlib import Path
 
+from kubus.path_checks import path_exists
+
 CONF = Path("/proc/sys/net/ipv6/conf")
 ADDRESSES = Path("/proc/net/if_inet6")  # missing if the kernel was booted without IPv6
 ROUTES = Path("/proc/net/ipv6_route")
@@ -20,7 +22,7 @@ TEMPORARY, DEPRECATED = 0x01, 0x20
 def has_ipv6() -> bool:
     """Return whether interfaces in this network namespace can have IPv6 addresses."""
     switch = CONF / "default/disable_ipv6"
-    return ADDRESSES.exists() and switch.exists() and switch.read_text().strip() == "0"
+    return path_exists(ADDRESSES) and path_exists(switch) and switch.read_text().strip() == "0"
 
 
 def is_forwarding_enabled() -> bool:

@@ -12,6 +12,7 @@ import struct
 from collections.abc import Iterator
 from pathlib import Path
 
+from kubus.path_checks import path_exists
 from kubus.runtime.linux.sockets import open_netlink
 
 NETLINK_NETFILTER = 12
@@ -43,7 +44,7 @@ def generation() -> int:
 def can_rewrite_packets() -> bool:
     """Return whether rules may rewrite packet headers without NAT. Some kernels forbid that in a user namespace."""
     uid_map = Path("/proc/self/uid_map")
-    return not uid_map.exists() or uid_map.read_text().split() == ["0", "0", "4294967295"]
+    return not path_exists(uid_map) or uid_map.read_text().split() == ["0", "0", "4294967295"]
 
 
 def _chain_attribute(table: str, chain: str, attribute: int, default: int, family: int) -> int:

@@ -11,6 +11,7 @@ import psutil
 
 from kubus.api.machine import ipv6
 from kubus.api.machine.network import is_for_pods_or_services
+from kubus.path_checks import path_exists
 
 ADDRESS_CHECK_PERIOD_S = 2.0
 
@@ -69,7 +70,7 @@ def own_address() -> str:
 def ipv6_on_same_interface(address: str) -> str:
     """Return a routable IPv6 address of the interface that has the given IPv4 address, or "" if there is none."""
     for device, items in psutil.net_if_addrs().items():
-        if any(item.address == address for item in items) and ipv6.ADDRESSES.exists():
+        if any(item.address == address for item in items) and path_exists(ipv6.ADDRESSES):
             found = ipv6.addresses_of(device.partition(":")[0], ipv6.ADDRESSES.read_text())
             return next(filter(_is_routable, found), "")
     return ""

@@ -9,6 +9,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
+from kubus.path_checks import is_regular_file
+
 RESOLV_CONF = Path("/etc/resolv.conf")
 SYSTEMD_UPSTREAM_RESOLV_CONF = Path("/run/systemd/resolve/resolv.conf")
 
@@ -84,4 +86,4 @@ def resolv_conf(text: str) -> Dns:
 
 
 def _read_resolv_conf(path: Path) -> Dns:
-    return resolv_conf(path.read_text(errors="replace")) if path.is_file() else Dns()
+    return resolv_conf(path.read_text(errors="replace")) if is_regular_file(path) else Dns()

@@ -13,6 +13,8 @@ from fnmatch import fnmatchcase
 from pathlib import Path, PurePath
 from typing import NamedTuple
 
+from kubus.path_checks import is_directory
+
 
 class Saved(enum.Enum):
     """How a path of the data directory gets into a snapshot."""
@@ -167,7 +169,7 @@ def scan(data_dir: Path, below: str = "") -> Iterator[tuple[str, StatePath]]:
         is_mixed = entry.is_parent or any(
             len(pattern) > len(parts) and _agree(parts, pattern) for pattern, _ in _PATTERNS
         )
-        if is_mixed and name != "lost+found" and (data_dir / path).is_dir():
+        if is_mixed and name != "lost+found" and is_directory(data_dir / path):
             yield from scan(data_dir, path)
         elif name == "lost+found":
             yield path, classify(name)

@@ -14,6 +14,7 @@ import os
 from dataclasses import dataclass
 from pathlib import Path
 
+from kubus.path_checks import is_directory, is_symlink
 from kubus.runtime.names import InvalidNameError, parse_volume_name
 from kubus.runtime.system.deletion import share_mount_points
 
@@ -32,7 +33,7 @@ class StoredVolume:
 def list_volumes(data_dir: Path) -> list[StoredVolume]:
     """Return the volumes in a data directory, sorted by name. The cluster does not need to be running."""
     root = data_dir / VOLUMES
-    names = sorted(name for name in _list_directory(root) if is_volume_name(name) and (root / name).is_dir())
+    names = sorted(name for name in _list_directory(root) if is_volume_name(name) and is_directory(root / name))
     return [
         StoredVolume(name, claim_of(data_dir, name), (root / name).resolve(), size_of(root / name)) for name in names
     ]
@@ -41,7 +42,7 @@ def list_volumes(data_dir: Path) -> list[StoredVolume]:
 def disk_images_in(data_dir: Path) -> list[Path]:
     """Return the images of the virtual disks in a data directory."""
     images = (directory / DISK_IMAGE for directory in data_dir.glob(f"{VOLUMES}/*"))
-    return sorted(image for image in images if os.path.isfile(image) and not image.is_symlink())
+    return sorted(image for image in images if os.path.isfile(image) and not is_symlink(image))
 
 
 def recorded_disks(data_dir: Path) -> list[str]:

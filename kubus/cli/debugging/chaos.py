@@ -27,6 +27,7 @@ from kubus.cli.shared_options import (
     print_or_write,
 )
 from kubus.cluster import exits
+from kubus.path_checks import is_directory
 from kubus.thread_safety import prepared
 
 if TYPE_CHECKING:
@@ -330,7 +331,7 @@ def _check_report_paths(timeline: Path | None, page: Path | None, history: Path 
     from kubus.chaos.reports.report import is_html_report
 
     for path in filter(None, (timeline, page, history)):
-        if not path.absolute().parent.is_dir():  # fail now rather than after the run
+        if not is_directory(path.absolute().parent):  # fail now rather than after the run
             raise click.UsageError(f"directory {path.parent} does not exist")
     check_output_path(timeline, _is_timeline)
     check_output_path(history, _is_history)

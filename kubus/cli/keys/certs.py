@@ -16,7 +16,7 @@ from kubus.cli.shared_options import (
     format_table,
     require_running_cluster,
 )
-from kubus.runtime.system.files import is_directory
+from kubus.path_checks import is_directory, path_exists
 
 if TYPE_CHECKING:
     from kubus.cluster.keys.expiry import CertificateExpiry
@@ -76,7 +76,7 @@ def _renew_certificates(names: tuple[str, ...], due: bool, data_dir: Path) -> No
     if strange := sorted(set(wanted) - set(own)):
         fail(f"no certificate {strange[0]} to renew; valid names are {', '.join(own)}, and --due includes the CAs")
     with exit_on_error(RenewalError, PkiError, OSError):
-        if (data_dir / "pki" / "ca.key").exists():
+        if path_exists(data_dir / "pki" / "ca.key"):
             renewed(data_dir.absolute(), wanted)
         else:
             _renew_kubelet_certificate(data_dir.absolute(), due)
@@ -129,7 +129,7 @@ def _renew_kubelet_certificate(data_dir: Path, due: bool) -> None:
     from kubus.cluster.up.records import config_if_started, recorded_local_nodes
 
     pki, config = data_dir / "pki", config_if_started(data_dir)
-    if config is None or not (pki / kubelet_certificate.CERTIFICATE_FILE).exists():
+    if config is None or not path_exists(pki / kubelet_certificate.CERTIFICATE_FILE):
         return
     names = kubelet_certificate.due_files(pki, datetime.datetime.now(datetime.UTC))
     if not due:

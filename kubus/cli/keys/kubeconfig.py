@@ -17,6 +17,7 @@ from kubus.cli.shared_options import (
 )
 from kubus.cluster import exits
 from kubus.cluster.named_clusters import describe_unknown_name
+from kubus.path_checks import path_exists
 from kubus.runtime.system.output_files import ForeignFileError, own_file_predicate_by_content, write_output_file
 
 
@@ -107,7 +108,7 @@ def _create_user_kubeconfig(
     from kubus.cluster.keys.pki import LEAF_LIFETIME_DAYS, PkiError, PkiPaths, issue_client_certificate
 
     pki = PkiPaths(data_dir / "pki")
-    if not pki.ca_key.exists():
+    if not path_exists(pki.ca_key):
         fail(f"the CA key {pki.ca_key} is not on this machine; create user certificates on a control-plane machine")
     try:
         return with_user_credentials(

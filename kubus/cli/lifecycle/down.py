@@ -32,6 +32,7 @@ from kubus.cluster.named_clusters import (
     describe_unknown_name,
     remove_clusters_directory_if_empty,
 )
+from kubus.path_checks import is_directory, path_exists
 from kubus.runtime.names import NodeName
 from kubus.runtime.supervisor.datadir import has_provider, lock_holder_pid
 from kubus.runtime.system.ownership import LOCK_FILE, is_being_purged, is_data_dir
@@ -245,7 +246,7 @@ def _check_purge_target(data_dir: Path, node: NodeName | None) -> None:
     if node is None:
         with exit_on_error(purge.PurgeError):
             purge.check_can_purge(data_dir)
-    elif not is_data_dir(data_dir) or not (data_dir / "nodes" / node).is_dir():
+    elif not is_data_dir(data_dir) or not is_directory(data_dir / "nodes" / node):
         fail(f"{data_dir} has no data for node {node}")
 
 
@@ -260,7 +261,7 @@ def _print_plan(data_dir: Path, node: NodeName | None, *, keeps_files: bool) -> 
         lifecycle.print_purge_plan(data_dir)
         return
     steps = []
-    if node is None and service.unit_path(data_dir).exists():
+    if node is None and path_exists(service.unit_path(data_dir)):
         steps.append(f"remove the service {service.unit_path(data_dir)}")
     if node is None and (pid := lock_holder_pid(data_dir)):
         steps.append(f"stop the supervisor (pid {pid}) and its actors")
@@ -410,7 +411,7 @@ def _purge_data_dir(data_dir: Path, *, had_namespaces: bool) -> None:
     from kubus.cluster.machine.disks import mount_points, user_disk_mounts
     from kubus.cluster.purge import purge
 
-    if not had_namespaces and not data_dir.exists() and not purge.describe_plan(purge.cluster_scopes(data_dir)):
+    if not had_namespaces and not path_exists(data_dir) and not purge.describe_plan(purge.cluster_scopes(data_dir)):
         echo(_describe_nothing_to_purge(data_dir))
         return
     with exit_on_error(purge.PurgeError):

@@ -18,6 +18,7 @@ from kubus.cli.shared_options import (
     require_recorded_config,
 )
 from kubus.cluster import named_clusters
+from kubus.path_checks import path_exists
 from kubus.runtime.names import InvalidNameError
 from kubus.runtime.system.user_namespace import is_rootless
 
@@ -111,7 +112,7 @@ def _print_summary(plan: RestorePlan, original: ClusterConfig, seconds: float) -
         if new != old.replace(" ", ""):
             echo(f"  {title + ':':<19}{new}" + (f" instead of {old}" if old else ""))
     selection = f"--kubeconfig {shlex.quote(str(kubeconfig.path(target)))}"
-    if (target / user_kubeconfig.MERGE_RECORD).exists():
+    if path_exists(target / user_kubeconfig.MERGE_RECORD):
         selection = f"--context {kubeconfig.context_name(target, config)}"
     echo(f"\n    kubectl {selection} get pods --all-namespaces")
     echo(f"    kubus status --name {target.name}\n    kubus down --purge --name {target.name}\n")

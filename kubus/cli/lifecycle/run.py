@@ -16,6 +16,7 @@ from kubus.cli.lifecycle import up
 from kubus.cli.parameter_types import ANY_TEXT, PathType
 from kubus.cli.shared_options import echo_data, exit_on_error, fail
 from kubus.cluster import exits
+from kubus.path_checks import path_exists
 
 if TYPE_CHECKING:
     from kubus.harness.suite import SuiteCluster
@@ -94,7 +95,9 @@ def _start(cluster: SuiteCluster, up_values: dict[str, Any]) -> int:
     for option in UP_OPTIONS:
         if option.name and context.get_parameter_source(option.name) is ParameterSource.COMMANDLINE:
             value = up_values[option.name]
-            if isinstance(value, Path) and value.is_relative_to("/dev") and value.exists():  # as in `--config <(...)`
+            if (
+                isinstance(value, Path) and value.is_relative_to("/dev") and path_exists(value)
+            ):  # as in `--config <(...)`
                 descriptors.append(context.with_resource(value.open("rb")).fileno())
                 value = f"/dev/fd/{descriptors[-1]}"
             name = option.secondary_opts[0] if value is False else option.opts[0]

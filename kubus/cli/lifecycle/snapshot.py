@@ -22,6 +22,7 @@ from kubus.cli.shared_options import (
 from kubus.cli.snapshot_contents import print_contents
 from kubus.cluster import exits
 from kubus.cluster.named_clusters import describe_unknown_name
+from kubus.path_checks import path_exists
 
 if TYPE_CHECKING:
     from kubus.api.config import ClusterConfig
@@ -328,7 +329,7 @@ def _warn_about_missing_keys_and_files(plan: RestorePlan) -> None:
         root = plan.data_dir / "nodes" / node / "rootfs"
         if node not in plan.config.nodes:
             echo(f"Warning: the config has no node {node}; its files wait in {root.parent} for one.", err=True)
-        elif root.exists() and not plan.config.private_host_paths:
+        elif path_exists(root) and not plan.config.private_host_paths:
             echo(f"Warning: without private_host_paths, Pods do not see the files in {root}.", err=True)
     for problem in verification.find_unreadable_objects(plan) if plan.here else ():
         echo(f"Warning: {problem}.", err=True)
@@ -358,7 +359,7 @@ def _print_restore_summary(plan: RestorePlan) -> None:
         echo(f"  state actors: {', '.join(plan.here)} (of {len(plan.members)} in total)")
     if plan.here and plan.here != plan.members:
         echo(f"  the other state actors must be restored from the same objects: --state-from {plan.state.path}")
-    if not plan.volumes_only and (data_dir / OFFSET_FILE).exists():
+    if not plan.volumes_only and path_exists(data_dir / OFFSET_FILE):
         echo("  the cluster's time is as far ahead as when it was saved")
     if not plan.has_keys:
         echo("  etcd snapshots contain no keys, so old kubeconfigs and tokens are invalid,")

@@ -23,6 +23,7 @@ from kubus.cli.shared_options import (
     require_recorded_config,
 )
 from kubus.cluster import exits
+from kubus.path_checks import path_exists
 
 
 @click.group("bundle")
@@ -96,7 +97,7 @@ def _create_bundle(data_dir: Path, config: Any, nodes: Sequence[str], output: Pa
         control_plane.check_quorum_without(data_dir, nodes)
     # A marker outlives a command that is killed after it has created keys, so that the next run announces them.
     markers = [data_dir / "pki" / f"{node}.unannounced" for node in nodes]
-    is_new = replace or machine_bundle.needs_new_bus_keys(data_dir, config, nodes) or any(map(Path.exists, markers))
+    is_new = replace or machine_bundle.needs_new_bus_keys(data_dir, config, nodes) or any(map(path_exists, markers))
     # Exporting existing keys changes nothing. The initial members need them before the cluster has quorum.
     with admin_lock(data_dir, Scope.REPAIR if is_new else Scope.MACHINE):
         former = {

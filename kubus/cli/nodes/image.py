@@ -24,6 +24,7 @@ from kubus.cli.shared_options import (
     join_cluster_namespaces,
 )
 from kubus.cluster import exits
+from kubus.path_checks import is_regular_file
 from kubus.runtime.supervisor.datadir import lock_holder_pid
 
 if TYPE_CHECKING:
@@ -147,7 +148,7 @@ def fetch_logins(folder: Path, file: Path | None, arguments: Sequence[str], targ
     from kubus.images.errors import BuildError
     from kubus.images.logins import logins_for
 
-    if file is not None and not file.is_file():  # a pipe can be read only once
+    if file is not None and not is_regular_file(file):  # a pipe can be read only once
         return {}
     with exit_on_error(BuildError, OSError):
         return logins_for(load_dockerfile(folder, file, _parse_build_args(arguments), target))

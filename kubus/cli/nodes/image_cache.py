@@ -12,6 +12,7 @@ import click
 
 from kubus.cli.shared_options import data_dir_option, echo, echo_data, exit_on_error, fail, format_table
 from kubus.cluster import exits
+from kubus.path_checks import path_exists
 
 if TYPE_CHECKING:
     from kubus.containerd.image_cache.store import BlobStore
@@ -106,7 +107,7 @@ def _cache_of_cluster(data_dir: Path) -> Path | None:
     from kubus.node.images.cache_location import cache_directory
 
     nodes = [containerd_paths(data_dir, path.parent.name) for path in data_dir.glob("nodes/*/containerd")]
-    if not (records := [node.image_cache_record for node in nodes if node.image_cache_record.exists()]):
+    if not (records := [node.image_cache_record for node in nodes if path_exists(node.image_cache_record)]):
         return cache_directory() if nodes else None
     recorded = max(records, key=os.path.getmtime).read_bytes()
     return Path(os.fsdecode(recorded)) if recorded else None

@@ -7,6 +7,7 @@ import click
 import kubus
 from kubus.cli.parameter_types import PathType
 from kubus.cli.shared_options import echo, fail
+from kubus.path_checks import is_regular_file, is_symlink, path_exists
 
 INSTALLED_EXAMPLES_DIR = Path(kubus.__file__).parent / "examples"
 
@@ -19,7 +20,9 @@ def command(directory: Path) -> None:
     Prints the path of each example. If a file already exists with different content, the command copies nothing.
     """
     sources = [
-        path for path in sorted(INSTALLED_EXAMPLES_DIR.rglob("*")) if path.is_file() and "__pycache__" not in path.parts
+        path
+        for path in sorted(INSTALLED_EXAMPLES_DIR.rglob("*"))
+        if is_regular_file(path) and "__pycache__" not in path.parts
     ]
     copies = {directory / source.relative_to(INSTALLED_EXAMPLES_DIR): source for source in sources}
     try:
@@ -29,7 +32,7 @@ def command(directory: Path) -> None:
                 "remove them, or name another directory"
             )
         for target, source in copies.items():
-            if not target.exists():
+            if not path_exists(target):
                 _copy_new_file(source, target)
             echo(target)
     except BrokenPipeError:
@@ -39,9 +42,9 @@ def command(directory: Path) -> None:
 
 
 def _has_different_content(target: Path, source: Path) -> bool:
-    if not target.exists():
-        return target.is_symlink()
-    return not target.is_file() or target.read_bytes() != source.read_bytes()
+    if not path_exists(target):
+        return is_symlink(target)
+    return not is_regular_file(target) or target.read_bytes() != source.read_bytes()
 
 
 def _copy_new_file(source: Path, target: Path) -> None:

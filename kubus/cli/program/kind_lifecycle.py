@@ -25,6 +25,7 @@ from kubus.cluster.keys import kubeconfig, user_kubeconfig
 from kubus.cluster.machine import confinement, node_choice
 from kubus.cluster.up.report import ConsoleReport
 from kubus.kind import KindError, clusters, real_kind, suite
+from kubus.path_checks import path_exists
 from kubus.runtime.config import ConfigError, LoadedConfig
 from kubus.runtime.process.forking import IS_FORK_SAFE
 from kubus.runtime.supervisor.datadir import default_data_dir, has_provider
@@ -149,7 +150,7 @@ def delete_cluster(name: str, output: str) -> None:
     except purge.PurgeError as error:
         raise KindError(f'failed to delete cluster "{name}": {error}') from error
     down.check_lock_is_own(data_dir)
-    if kubeconfig.path(data_dir).exists():
+    if path_exists(kubeconfig.path(data_dir)):
         user_kubeconfig.remove_named_cluster_context(data_dir, log, _selected_kubeconfigs(output))
 
     def purge_quietly() -> None:

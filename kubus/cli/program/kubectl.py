@@ -10,7 +10,7 @@ from kubus.cli.parameter_types import ANY_TEXT
 from kubus.cli.shared_options import data_dir_option, fail
 from kubus.cluster import exits, named_clusters
 from kubus.cluster.machine import kubectl
-from kubus.runtime.system.files import path_exists
+from kubus.path_checks import path_exists
 
 
 @click.command("kubectl", context_settings={"ignore_unknown_options": True, "allow_interspersed_args": False})
@@ -27,7 +27,7 @@ def command(data_dir: Path, arguments: tuple[str, ...]) -> None:
         fail(f"kubectl is not installed: {kubectl.INSTALL_ADVICE}")
     kubeconfig = data_dir.absolute() / "kubeconfig"
     if not path_exists(kubeconfig):  # kubectl would fall back to localhost:8080, or to the cluster of its own Pod
-        if data_dir.exists():
+        if path_exists(data_dir):
             fail(f"{kubeconfig} does not exist; `kubus up` writes it on a control-plane machine", exits.NOT_RUNNING)
         fail(named_clusters.describe_not_running(data_dir.absolute()), exits.NOT_RUNNING)
     signal.signal(signal.SIGPIPE, signal.SIG_DFL)  # kubectl would inherit that Python ignores it

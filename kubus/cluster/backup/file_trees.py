@@ -18,6 +18,7 @@ from pathlib import Path
 import msgspec
 
 from kubus.actors.state.snapshots.archive import FileExtent, InvalidArchiveError, VolumeFileEntry
+from kubus.path_checks import is_directory
 from kubus.runtime.linux.files import get_xattr, list_xattrs, set_xattr
 from kubus.runtime.system.deletion import share_mount_points
 from kubus.runtime.system.files import non_hole_ranges
@@ -49,7 +50,7 @@ WHOLE_TREE = Selection()
 
 def _walk_tree(directory: Path, name: str, selection: Selection) -> Iterator[_WalkEntry]:
     """Yield `directory/name` and the selected files below it, depth first."""
-    is_followed = selection.follows_top_link and (directory / name).is_dir()
+    is_followed = selection.follows_top_link and is_directory(directory / name)
     encoded, selection = os.fsencode(name), _without_shares(directory, name, selection)
     top = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
     try:

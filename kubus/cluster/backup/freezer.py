@@ -21,6 +21,7 @@ from kubus.api.machine.volume_store import DISK_IMAGE
 from kubus.node import disk_images
 from kubus.node.machine import CGROUP_ROOT
 from kubus.node.paths import slice_path
+from kubus.path_checks import path_exists
 from kubus.runtime.system.mountinfo import MountEntry, parse_mountinfo
 
 FREEZE_TIMEOUT_S = 30.0  # a process freezes when its current disk write ends; after this the save fails
@@ -46,7 +47,7 @@ class Freezer:
 
 
 def detect_freezer() -> Freezer:
-    if (CGROUP_ROOT / "cgroup.controllers").exists():
+    if path_exists(CGROUP_ROOT / "cgroup.controllers"):
         return Freezer(CGROUP_ROOT, "cgroup.freeze", "1", "0", "cgroup.events", "frozen 1")
     return Freezer(CGROUP_ROOT / "freezer", "freezer.state", "FROZEN", "THAWED", "freezer.state", "FROZEN")
 

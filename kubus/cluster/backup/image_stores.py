@@ -20,9 +20,9 @@ from kubus.api.machine.state_inventory import PENDING_IMAGES, image_origin
 from kubus.containerd import snapshotter
 from kubus.containerd.paths import ContainerdPaths
 from kubus.node.errors import ContainerRuntimeError
+from kubus.path_checks import path_exists
 from kubus.runtime.linux import libc
 from kubus.runtime.system.command import find_program
-from kubus.runtime.system.files import path_exists
 
 CHUNK_BYTES = 1 << 20
 START_TIMEOUT_S = 60.0  # containerd may have to be read from a cold, slow disk

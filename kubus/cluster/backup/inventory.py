@@ -11,8 +11,8 @@ from kubus.api.machine.volume_store import CLAIMS, VOLUMES, is_volume_name, stor
 from kubus.api.objects.local_volumes import BUILTIN_PROVISIONERS, PROVISIONED_BY, is_unused, is_virtual_disk
 from kubus.api.objects.static_volumes import data_path, written_on
 from kubus.cluster.backup.file_trees import disk_usage
+from kubus.path_checks import is_directory
 from kubus.runtime.supervisor.datadir import NEW_FILESYSTEM_ENTRIES
-from kubus.runtime.system.files import is_directory
 
 PV_PREFIX = b"/registry/persistentvolumes/"
 
@@ -62,7 +62,7 @@ def volume_sizes(data_dir: Path) -> dict[str, int]:
 def volumes_without_data(data_dir: Path) -> list[str]:
     """Return the volumes that this machine has a record of, but no directory."""
     records = (data_dir / VOLUMES / CLAIMS).glob("*")
-    return sorted(record.name for record in records if not (data_dir / VOLUMES / record.name).is_dir())
+    return sorted(record.name for record in records if not is_directory(data_dir / VOLUMES / record.name))
 
 
 def volume_stores(data_dir: Path) -> list[str] | None:

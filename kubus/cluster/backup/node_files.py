@@ -11,6 +11,7 @@ from kubus.api.machine.state_inventory import NODE_LOGS, NODE_ROOT
 from kubus.cluster.backup import file_trees
 from kubus.cluster.node_namespaces.user_files import NodeRoot, user_paths
 from kubus.node.standard_paths import LOG_DIR
+from kubus.path_checks import is_symlink, path_exists
 from kubus.runtime.names import InvalidNameError, parse_node_name
 
 _NO_LINKS = file_trees.Selection(follows_top_link=False)  # for a path that a Pod can replace
@@ -60,6 +61,6 @@ def _content(data_dir: Path, tree: str) -> dict[str, Path]:
     source = data_dir / tree
     if state_inventory.classify(tree) is NODE_LOGS:
         return {str(LOG_DIR / source.name): source}
-    if source.is_symlink() and not source.exists():  # its disk is not mounted
+    if is_symlink(source) and not path_exists(source):  # its disk is not mounted
         return {"/": source}
     return {path: source / path.lstrip("/") for path in user_paths(source)}

@@ -13,6 +13,7 @@ from pathlib import Path
 from kubus.api.machine.state_inventory import KEYS
 from kubus.api.machine.volume_store import VOLUMES
 from kubus.cluster.up.records import CONFIG_RECORD, LOCAL_NODES_RECORD, REQUESTED_CONFIG_RECORD, RESTORE_IN_PROGRESS_DIR
+from kubus.path_checks import is_directory, is_symlink, path_exists
 from kubus.runtime.supervisor.datadir import NEW_FILESYSTEM_ENTRIES
 from kubus.runtime.system.deletion import remove_tree
 from kubus.runtime.system.files import atomic_write, make_directory, sync_directory, sync_trees
@@ -33,7 +34,7 @@ class RestoreTransaction:
 
     @property
     def owns_volumes(self) -> bool:
-        return (self.staging / OWNS_VOLUMES_MARKER).exists()
+        return path_exists(self.staging / OWNS_VOLUMES_MARKER)
 
     def begin(self) -> None:
         self.roll_back()  # a restore that was killed
@@ -50,9 +51,9 @@ class RestoreTransaction:
         if path.parts[0] in STAGED_NAMES:
             return self.staging / path
         for level in (*reversed(path.parents[:-1]), path):
-            if (self.data_dir / level).is_symlink():
+            if is_symlink(self.data_dir / level):
                 raise FileExistsError(f"{self.data_dir / level} is a link, which a restore does not follow; remove it")
-            if not (self.data_dir / level).exists():
+            if not path_exists(self.data_dir / level):
                 created = self._created_paths()
                 if not any(map(level.is_relative_to, created)):
                     record = b"".join(bytes(entry) + b"\0" for entry in (*created, level))
@@ -63,10 +64,10 @@ class RestoreTransaction:
     def commit(self) -> None:
         for name in STAGED_NAMES:
             staged, final = self.staging / name, self.data_dir / name
-            if staged.is_dir() and final.exists():  # an empty disk is mounted there
+            if is_directory(staged) and path_exists(final):  # an empty disk is mounted there
                 shutil.copytree(staged, final, dirs_exist_ok=True)
                 sync_trees([final])
-            elif staged.exists():
+            elif path_exists(staged):
                 staged.rename(final)
         sync_directory(self.data_dir)
         done = self.data_dir / f"{RESTORE_IN_PROGRESS_DIR}.done"
@@ -77,11 +78,11 @@ class RestoreTransaction:
 
     def roll_back(self) -> None:
         """Remove the files of an unfinished restore. The directory that marks the restore is removed last."""
-        if not self.staging.exists():
+        if not path_exists(self.staging):
             return
         for name in (*STAGED_NAMES, *([VOLUMES] if self.owns_volumes else []), *map(str, self._created_paths())):
             path = self.data_dir / name
-            if path.is_dir() and (os.path.ismount(path) or (name == VOLUMES and path.is_symlink())):
+            if is_directory(path) and (os.path.ismount(path) or (name == VOLUMES and is_symlink(path))):
                 for entry in path.iterdir():
                     if entry.name not in NEW_FILESYSTEM_ENTRIES:
                         remove_tree(entry, inside=path)

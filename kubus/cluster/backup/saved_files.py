@@ -26,6 +26,7 @@ from kubus.cluster.node_namespaces.user_files import user_paths
 from kubus.cluster.placement import local_nodes
 from kubus.cluster.up.records import CONFIG_RECORD
 from kubus.containerd.registries import is_generated_directory
+from kubus.path_checks import is_symlink, path_exists
 from kubus.runtime.system.deletion import share_mount_points
 from kubus.runtime.system.output_files import PARTIAL_SUFFIX
 
@@ -82,7 +83,7 @@ class _Collector:
             self.result.left_out[inside or _printable(str(file.path))] = "an audit log"
         elif use in (Use.SOCKET, Use.OUTPUT):
             return
-        elif inside and file.path.exists() and may_store_config_file(inside):
+        elif inside and path_exists(file.path) and may_store_config_file(inside):
             self.store(inside, is_config_file=True, follow_link=True)
         elif use is not Use.COPIED:
             missing = "" if os.path.exists(file.path) else ", but it does not exist"
@@ -135,7 +136,7 @@ class _Collector:
 def has_user_data(path: Path, entry: StatePath) -> bool:
     """Return whether the deletion of a path with this declaration would lose anything."""
     if entry is NODE_ROOT:
-        return path.is_symlink() or bool(user_paths(path))
+        return is_symlink(path) or bool(user_paths(path))
     if entry.is_recreatable or (entry is REGISTRY_HOSTS and is_generated_directory(path)):
         return False
     return entry is NODE_LOGS or _has_data(path)  # an empty directory can be a volume

@@ -25,6 +25,7 @@ from pathlib import Path
 from kubus.api.config import ClusterConfig, SnapshotsConfig
 from kubus.api.machine.state_inventory import SNAPSHOT_SERIES
 from kubus.cluster.backup.schedule_status import ScheduleStatus
+from kubus.path_checks import is_directory
 from kubus.runtime.names import InvalidNameError, parse_snapshot_name
 from kubus.runtime.system.files import sync_directory
 from kubus.runtime.system.output_files import MAX_NAME_CHARS, PARTIAL_SUFFIX
@@ -98,7 +99,7 @@ def _remove_abandoned_temp_files(directory: Path, series: str) -> None:
 
 def list_snapshots(directory: Path) -> list[Path]:
     """Return the scheduled snapshots in a directory, oldest first. Raises OSError."""
-    names = os.listdir(directory) if directory.is_dir() else []
+    names = os.listdir(directory) if is_directory(directory) else []
     matches = sorted((found[1], name) for name in names if (found := _SNAPSHOT_NAME_PATTERN.fullmatch(name)))
     return [directory / name for _, name in matches]
 

@@ -48,6 +48,7 @@ from kubus.cluster.up.kubernetes_version import is_older, version_of, with_versi
 from kubus.cluster.up.pool_nodes import with_saved_pool_nodes
 from kubus.cluster.up.records import CONFIG_RECORD, LOCAL_NODES_RECORD, RESTORE_IN_PROGRESS_DIR
 from kubus.containerd.paths import containerd_paths
+from kubus.path_checks import is_directory, is_regular_file, path_exists
 from kubus.runtime import cluster_time, names
 from kubus.runtime.config import KeyPath
 from kubus.runtime.supervisor.datadir import DataDir, has_no_files
@@ -153,8 +154,8 @@ def plan_restore(file: Path, data_dir: Path, options: RestoreOptions) -> Restore
 
 
 def _check_data_dir_unused(data_dir: Path) -> None:
-    used = [name for name in STAGED_NAMES if (data_dir / name).exists() and not has_no_files(data_dir / name)]
-    if used and not (data_dir / RESTORE_IN_PROGRESS_DIR).exists():
+    used = [name for name in STAGED_NAMES if path_exists(data_dir / name) and not has_no_files(data_dir / name)]
+    if used and not path_exists(data_dir / RESTORE_IN_PROGRESS_DIR):
         raise RestoreError(
             f"{data_dir} already contains a cluster; delete it with `kubus down --purge`, or use another --data-dir"
         )
@@ -290,7 +291,7 @@ def read_saved_config(found: Archive) -> ClusterConfig:
 def execute_restore(plan: RestorePlan) -> None:
     """Create the data directory from a restore plan. Raises RestoreError, ImageStoreError, DataDirError or OSError."""
     data_dir, transaction = plan.data_dir, RestoreTransaction(plan.data_dir)
-    is_new = not data_dir.exists()
+    is_new = not path_exists(data_dir)
     with contextlib.closing(DataDir(data_dir)):
         _check_data_dir_unused(data_dir)  # again, now that no other command can create one
         _check_snapshot_fits_machine(plan)
@@ -404,13 +405,13 @@ def _write_images(plan: RestorePlan, transaction: RestoreTransaction) -> None:
     for node in plan.image_nodes:
         paths = containerd_paths(plan.data_dir, node)
         for record in pull_records:  # first, so that no private image is ever available to all Pods
-            if not (path := transaction.claim(f"nodes/{node}/{record.path}")).exists():
+            if not path_exists(path := transaction.claim(f"nodes/{node}/{record.path}")):
                 _write_file(path, record)
         transaction.claim(paths.root.relative_to(paths.data_dir))
         image_stores.import_images(paths, [path for path, is_waiting in archives.items() if not is_waiting])
         sync_trees([paths.root])
     for path, is_waiting in archives.items():
-        if is_waiting and not (pending := transaction.claim(f"nodes/{path.name}")).exists():
+        if is_waiting and not path_exists(pending := transaction.claim(f"nodes/{path.name}")):
             make_directory(pending.parent)
             with path.open("rb") as source, pending.open("xb") as target:  # it may be on another disk
                 shutil.copyfileobj(source, target)
@@ -421,11 +422,13 @@ def _write_images(plan: RestorePlan, transaction: RestoreTransaction) -> None:
 
 def _write_file(path: Path, file: StoredFile) -> None:
     for directory in reversed(path.parents):
-        if not directory.is_dir():
+        if not is_directory(directory):
             make_directory(directory)
             directory.chmod(0o755)  # whatever the umask, because the control plane's user must reach its files
-    if path.exists():
-        if path.is_dir() != stat.S_ISDIR(file.mode) or (path.is_file() and path.read_bytes() != file.content):
+    if path_exists(path):
+        if is_directory(path) != stat.S_ISDIR(file.mode) or (
+            is_regular_file(path) and path.read_bytes() != file.content
+        ):
             raise RestoreError(f"{path} exists, and differs from the one in the snapshot; move it away")
         return
     if stat.S_ISDIR(file.mode):

@@ -51,9 +51,9 @@ from kubus.cluster.placement import local_nodes
 from kubus.cluster.up.records import RESTORE_IN_PROGRESS_DIR, recorded_local_nodes
 from kubus.containerd.paths import containerd_paths
 from kubus.node import disk_images
+from kubus.path_checks import is_regular_file, is_symlink, path_exists
 from kubus.runtime.clock import SystemClock
 from kubus.runtime.supervisor import datadir, rundir
-from kubus.runtime.system.files import path_exists
 from kubus.runtime.system.output_files import check_can_overwrite, open_output_file, own_file_predicate_by_prefix
 
 NO_API_SERVER_WARNING = (
@@ -148,7 +148,7 @@ def save(
     volumes are paused before the state is read, so that the state and all volumes are from one point in time.
     """
     _check_output_path(file, data_dir)
-    if (data_dir / RESTORE_IN_PROGRESS_DIR).exists():
+    if path_exists(data_dir / RESTORE_IN_PROGRESS_DIR):
         raise SaveError(f"a restore into {data_dir} has not finished, so there is no cluster to save")
     freezer.thaw_all_pods(_instance_id_in_cgroup_names(data_dir))
     with contextlib.ExitStack() as stack:
@@ -195,7 +195,7 @@ def _instance_id_in_cgroup_names(data_dir: Path) -> str:
 
 def _check_output_path(file: Path, data_dir: Path) -> None:
     check_can_overwrite(file, _is_snapshot)
-    if file.exists() and not file.is_file():
+    if path_exists(file) and not is_regular_file(file):
         raise SaveError("the output path is not a regular file")
     for name in ("", *inventory.volume_names(data_dir)):
         if file.resolve().is_relative_to((data_dir / VOLUMES / name).resolve()):
@@ -370,7 +370,7 @@ def _write_volumes(output: _SnapshotWriter, data_dir: Path, node_trees: list[str
             output.add(file_trees.read_tree(data_dir / VOLUMES, name))
     trees = _volume_trees(data_dir) + node_trees  # after the records, because a new volume exists before its record
     for tree in trees:
-        if classify(tree) is not NODE_LOGS and (data_dir / tree).is_symlink() and not (data_dir / tree).exists():
+        if classify(tree) is not NODE_LOGS and is_symlink(data_dir / tree) and not path_exists(data_dir / tree):
             target = os.readlink(data_dir / tree)
             raise SaveError(f"{_describe(tree)} is a link to {target}, which is missing; mount its disk")
         for share in file_trees.omitted_shares(*_source(data_dir, tree)):

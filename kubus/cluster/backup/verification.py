@@ -35,6 +35,7 @@ from kubus.cluster.backup.snapshot_restore import (
 )
 from kubus.cluster.placement import is_multi_machine
 from kubus.cluster.up.records import CONFIG_RECORD
+from kubus.path_checks import path_exists
 from kubus.runtime.linux import ext4
 
 RECORDS = (STORES, CLAIMS, DISKS)
@@ -112,7 +113,7 @@ def verify(file: Path) -> Verification:
 def find_unreadable_objects(plan: RestorePlan) -> list[str]:
     """Return why the API server of a data directory that was just restored could not read some objects."""
     own, named = plan.data_dir / ENCRYPTION_CONFIG_PATH, plan.config.apiserver.encryption_provider_config
-    own_keys = KeyFile(own) if own.exists() else None
+    own_keys = KeyFile(own) if path_exists(own) else None
     named_keys = KeyFile(plan.data_dir / named) if named else None
     return decrypt_objects(_stored_values(plan.state), own_keys, named_keys).problems
 

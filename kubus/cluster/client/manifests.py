@@ -9,6 +9,7 @@ from typing import Any, NamedTuple
 
 from kubus.api.client import ApiClient
 from kubus.api.errors import ApiError
+from kubus.path_checks import is_directory
 from kubus.runtime.objects import Object
 from kubus.runtime.user_files.documents import MANIFESTS, Document, KeyPath, parse_documents
 from kubus.runtime.user_files.files import (
@@ -52,7 +53,7 @@ def parse_manifest(manifest: Manifest, warn: Warn = log_warning) -> list[Object]
         if manifest == "":  # Path would select the working directory
             raise ValueError("the path of the manifest is empty")
         objects = read_objects(path := Path(manifest), warn, allow_pipe=True)
-        if not objects and path.is_dir():
+        if not objects and is_directory(path):
             raise UserFileError(path, f"no objects in files with the extensions {', '.join(MANIFEST_SUFFIXES)}")
         return [obj.content for obj in objects]
     values = [manifest] if isinstance(manifest, Mapping) else manifest
@@ -61,7 +62,7 @@ def parse_manifest(manifest: Manifest, warn: Warn = log_warning) -> list[Object]
 
 def read_objects(path: Path, warn: Warn, *, allow_pipe: bool = False) -> list[ManifestObject]:
     """Return the objects in a file, or in the files below a directory. Raises OSError or ValueError."""
-    if not path.is_dir():
+    if not is_directory(path):
         return _read_file(path, warn, allow_pipe)
     if not (files := find_files(path, warn)):
         warn(f"{path}: contains no manifests")

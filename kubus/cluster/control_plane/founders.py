@@ -14,6 +14,7 @@ import msgspec
 from kubus.actors.state.group import group
 from kubus.api.addresses import nodes_of_role
 from kubus.api.config import ClusterConfig
+from kubus.path_checks import is_directory, path_exists
 from kubus.runtime.system import deletion
 from kubus.thread_safety import prepared
 
@@ -74,7 +75,7 @@ def _check_initial_members_kept_data(config: ClusterConfig, data_dir: Path, new:
     if not initial or not set(initial) <= set(new) or new == every:
         return
     for name in initial:
-        if (data_dir / "logs" / f"{name}.log").exists():
+        if path_exists(data_dir / "logs" / f"{name}.log"):
             raise BootstrapError(
                 f"the data of {name} is gone, and it would start an empty cluster beside the other members. If the "
                 f"data is on a separate disk, mount it. Otherwise run `kubus member remove {name}` on another "
@@ -100,14 +101,14 @@ def _replace_initial_members(config: ClusterConfig, names: list[str]) -> Cluster
 
 def _has_data(data_dir: Path, name: str) -> bool:
     directory = data_dir / "actors" / name
-    return directory.is_dir() and any(
+    return is_directory(directory) and any(
         path.name == group.FILE_NAME or path.suffix in (".log", ".snapshot") for path in directory.iterdir()
     )
 
 
 def _initial_members(data_dir: Path, name: str) -> Collection[str]:
     """Return the founding members of the Raft group of member `name`. Without a group file, that is only `name`."""
-    if not (data_dir / "actors" / name / group.FILE_NAME).exists():
+    if not path_exists(data_dir / "actors" / name / group.FILE_NAME):
         return [name]
     found = read_raft_group(data_dir, name)
     return found.founders if found is not None else []

@@ -8,6 +8,7 @@ from pathlib import Path
 from kubus.actors.state.group import group
 from kubus.cluster.control_plane.reset_record import REPLACED_DATA_DIR
 from kubus.cluster.keys import bus_keys
+from kubus.path_checks import is_directory
 from kubus.runtime.names import parse_actor_name
 from kubus.runtime.supervisor.datadir import NEW_FILESYSTEM_ENTRIES
 from kubus.runtime.system import deletion
@@ -25,7 +26,7 @@ def create_backup_copy(data_dir: Path, members: Iterable[str]) -> Path:
     partial.mkdir(mode=0o700)
     try:
         for source in (*(data_dir / "actors" / name for name in members), bus_keys.key_directory(data_dir)):
-            if source.is_dir():
+            if is_directory(source):
                 shutil.copytree(source, partial / source.relative_to(data_dir))
         sync_trees([partial])
     except OSError:
@@ -43,7 +44,7 @@ def empty_state_directory(data_dir: Path, member: str) -> None:
     files.
     """
     directory = data_dir / "actors" / parse_actor_name(member)
-    if not directory.is_dir():
+    if not is_directory(directory):
         return
     for path in directory.iterdir():
         if path.name not in (group.FILE_NAME, *NEW_FILESYSTEM_ENTRIES):

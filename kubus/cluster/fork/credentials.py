@@ -30,6 +30,7 @@ from kubus.cluster.backup.snapshot_restore import CA_CERT_PATH, ENCRYPTION_CONFI
 from kubus.cluster.fork.objects import INGRESS_ROUTES_KEY
 from kubus.cluster.keys.pki import ensure_pki
 from kubus.cluster.up.records import FORK_IN_PROGRESS_DIR
+from kubus.path_checks import is_regular_file
 
 SECRETS, CONFIG_MAPS = b"/registry/secrets/", b"/registry/configmaps/"
 BOOTSTRAP_TOKENS = SECRETS + b"kube-system/bootstrap-token-"
@@ -121,7 +122,7 @@ def _generate_keys(plan: RestorePlan) -> Iterator[StoredFile]:
     with tempfile.TemporaryDirectory(dir=plan.data_dir / FORK_IN_PROGRESS_DIR) as scratch:
         for path in sorted(ensure_pki(Path(scratch), plan.config).directory.rglob("*")):
             name = path.relative_to(scratch).as_posix()
-            if path.is_file() and name != ENCRYPTION_CONFIG_PATH:
+            if is_regular_file(path) and name != ENCRYPTION_CONFIG_PATH:
                 yield StoredFile(name, path.stat().st_mode & 0o777, path.read_bytes())
 
 

@@ -26,6 +26,7 @@ from kubus.cluster.machine.simulate import has_real_nodes
 from kubus.cluster.named_clusters import create_clusters_directory
 from kubus.cluster.up.free_settings import PortAndCidrReservations
 from kubus.cluster.up.records import FORK_IN_PROGRESS_DIR
+from kubus.path_checks import is_directory, path_exists
 from kubus.runtime.config import ConfigError
 from kubus.runtime.supervisor.datadir import LOCK_FILE, DataDir, DataDirError, has_no_files, lock_holder_pid
 from kubus.runtime.system.command import python_subprocess_env
@@ -86,9 +87,9 @@ def fork_cluster(options: ForkOptions) -> RestorePlan:
 def _unfinished_copy(target: Path, report: Callable[[str], None]) -> Iterator[None]:
     """Create the copy's data directory, and mark it as unfinished until the block ends. Purge it if the block fails."""
     marker = target / FORK_IN_PROGRESS_DIR
-    if marker.is_dir():
+    if is_directory(marker):
         with machine_lock(marker, report):  # waits if another fork is still running
-            if marker.is_dir():
+            if is_directory(marker):
                 _purge(target)
     _check_name_is_free(target, 0)
     create_clusters_directory(target)
@@ -104,7 +105,7 @@ def _unfinished_copy(target: Path, report: Callable[[str], None]) -> Iterator[No
         except BaseException:
             try:
                 # The copy may have been purged, and its name given to another cluster.
-                if marker.exists() and os.path.samestat(marker.stat(), own_marker):
+                if path_exists(marker) and os.path.samestat(marker.stat(), own_marker):
                     _purge(target)
             except ForkError as error:
                 report(f"Warning: {error}")
@@ -115,9 +116,9 @@ def _unfinished_copy(target: Path, report: Callable[[str], None]) -> Iterator[No
 
 def _check_name_is_free(target: Path, own_pid: int) -> None:
     entries = (
-        [each for each in target.iterdir() if each.name not in (LOCK_FILE, MARKER_FILE)] if target.exists() else []
+        [each for each in target.iterdir() if each.name not in (LOCK_FILE, MARKER_FILE)] if path_exists(target) else []
     )
-    is_forking = (target / FORK_IN_PROGRESS_DIR).exists()
+    is_forking = path_exists(target / FORK_IN_PROGRESS_DIR)
     if is_forking or lock_holder_pid(target) not in (0, own_pid) or not all(map(has_no_files, entries)):
         raise ForkError(
             f"a cluster named {target.name} already exists; choose another name, or delete that cluster with "

@@ -10,6 +10,7 @@ import os
 from pathlib import Path
 
 from kubus.cluster.up.records import CONFIG_RECORD, FORK_IN_PROGRESS_DIR
+from kubus.path_checks import is_directory, path_exists
 
 
 def is_abandoned(data_dir: Path) -> bool:
@@ -24,7 +25,7 @@ def is_abandoned(data_dir: Path) -> bool:
     except BlockingIOError:
         return False
     else:
-        return marker.exists()  # the fork may have finished since the directory was opened
+        return path_exists(marker)  # the fork may have finished since the directory was opened
     finally:
         os.close(descriptor)
 
@@ -37,6 +38,6 @@ def why_cannot_start(data_dir: Path) -> str:
     """Return why a fork prevents a cluster from starting in this data directory, or an empty string."""
     if is_abandoned(data_dir):
         return abandoned_message(data_dir)
-    if (data_dir / FORK_IN_PROGRESS_DIR).is_dir() and not (data_dir / CONFIG_RECORD).exists():
+    if is_directory(data_dir / FORK_IN_PROGRESS_DIR) and not path_exists(data_dir / CONFIG_RECORD):
         return f"a fork into {data_dir} is in progress; wait until it has finished"  # or it would purge the new cluster
     return ""

@@ -22,7 +22,8 @@ from kubus.api.shared_keys import (
     is_encryption_enabled,
     render_encryption_file,
 )
-from kubus.runtime.system.files import atomic_write, path_exists
+from kubus.path_checks import path_exists
+from kubus.runtime.system.files import atomic_write
 
 FILE_MODE = 0o600
 KEY_BYTES = 32

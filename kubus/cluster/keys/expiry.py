@@ -11,6 +11,7 @@ from pathlib import Path
 import msgspec
 
 from kubus.api.certificate_fields import read_fields
+from kubus.path_checks import path_exists
 
 EXPIRY_WARNING_DAYS = 90  # less than RENEW_BEFORE_DAYS, so that automatic renewal comes first
 CA_EXPIRY_WARNING_DAYS = 365  # replacing a CA requires new kubeconfigs for all users, which takes planning
@@ -46,7 +47,7 @@ def read_expiries(data_dir: Path) -> list[CertificateExpiry]:
     pki = data_dir / "pki"
     files = [*pki.glob("*.crt"), *pki.glob("etcd/*.crt"), *pki.glob("kubelet.pem")]
     found = [_parse_expiry(str(path.relative_to(pki).with_suffix("")), path.read_bytes(), path) for path in files]
-    if (path := data_dir / KUBECONFIG).exists():
+    if path_exists(path := data_dir / KUBECONFIG):
         found.append(_parse_expiry(KUBECONFIG, _read_client_certificate(path, pki), path))
     return sorted(found, key=lambda each: (each.is_ca, each.name))
 

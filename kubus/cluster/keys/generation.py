@@ -7,6 +7,7 @@ from pathlib import Path
 from kubus.api.addresses import bus_endpoints, nodes_of_role
 from kubus.api.config import ClusterConfig
 from kubus.cluster.placement import actor_names
+from kubus.path_checks import path_exists
 
 
 def prepare_keys(data_dir: Path, config: ClusterConfig, here: Collection[str]) -> None:
@@ -17,7 +18,7 @@ def prepare_keys(data_dir: Path, config: ClusterConfig, here: Collection[str]) -
         bus_keys.generate_missing_keys(
             bus_keys.key_directory(data_dir), actor_names(config), here or tuple(config.nodes)
         )
-    if pki.PkiPaths(data_dir / "pki").ca_crt.exists() and not pki.PkiPaths(data_dir / "pki").ca_key.exists():
+    if path_exists(pki.PkiPaths(data_dir / "pki").ca_crt) and not path_exists(pki.PkiPaths(data_dir / "pki").ca_key):
         return  # a worker machine has no CA key
     pki.ensure_pki(data_dir, config)
     with contextlib.suppress(kubeconfig.EndpointUnknownError):  # it is rewritten once the port is known

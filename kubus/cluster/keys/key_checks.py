@@ -10,12 +10,13 @@ from kubus.cluster.keys import encryption, expiry, token_keys
 from kubus.cluster.machine.doctor import Check, Verdict
 from kubus.cluster.up import control_plane_user
 from kubus.cluster.up.records import recorded_config
+from kubus.path_checks import path_exists
 from kubus.runtime.supervisor.rundir import find_run_dir
 
 
 def run_credential_checks(data_dir: Path, now: datetime.datetime) -> list[Check]:
     """Return the `kubus doctor` results for a cluster's keys and certificates, or [] if there is no cluster."""
-    if not (data_dir / "pki" / "ca.crt").exists():
+    if not path_exists(data_dir / "pki" / "ca.crt"):
         return []
     return [
         _check_certificates(data_dir, now),
@@ -43,7 +44,7 @@ def _check_token_key(data_dir: Path, now: datetime.datetime) -> list[Check]:
 def _check_encryption_at_rest(data_dir: Path) -> list[Check]:
     """Check encryption at rest from local files. A worker machine stores no Secrets and is skipped."""
     name, config = "Secrets at rest", recorded_config(data_dir)
-    if config is None or not (data_dir / "pki" / "ca.key").exists():
+    if config is None or not path_exists(data_dir / "pki" / "ca.key"):
         return []
     if named := config.apiserver.encryption_provider_config:
         return [Check(name, Verdict.OK, f"configured by {named}")]

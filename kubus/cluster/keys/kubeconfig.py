@@ -24,7 +24,8 @@ from kubus.api.config import ClusterConfig
 from kubus.cluster.keys import kubeconfig_merge
 from kubus.cluster.keys.pki_files import ADMIN_RSA, PkiPaths
 from kubus.cluster.named_clusters import cluster_name, kind_name
-from kubus.runtime.system.files import make_directory, path_exists, write_if_changed
+from kubus.path_checks import is_symlink, path_exists
+from kubus.runtime.system.files import make_directory, write_if_changed
 from kubus.runtime.user_files.files import UserFileError, decode_text
 from kubus.runtime.user_files.writing import dump_yaml
 
@@ -82,7 +83,7 @@ def build_kubeconfig(
     login = login or f"{cluster}-{user}"
     urls = {cluster: server, **{f"{cluster}-{node}": url for node, url in (others or {}).items()}}
     # A cluster that an earlier release is still running has no RSA key yet.
-    pair = ADMIN_RSA if user == "admin" and pki.crt(ADMIN_RSA).exists() else user
+    pair = ADMIN_RSA if user == "admin" and path_exists(pki.crt(ADMIN_RSA)) else user
     authority = _read_base64(pki.ca_crt)
     document = {
         "apiVersion": "v1",
@@ -142,7 +143,7 @@ def write(data_dir: Path, config: ClusterConfig, here: Collection[str] = ()) -> 
     make_directory(directory, 0o700)
     content = _merge_user_additions(target, render(data_dir, config, here))
     write_if_changed(directory / target.name, content, FILE_MODE)
-    if not target.is_symlink():
+    if not is_symlink(target):
         beside = directory / "link"
         beside.unlink(missing_ok=True)
         beside.symlink_to(f"{ADMIN_DIRECTORY}/{target.name}")
@@ -190,7 +191,7 @@ def _listen_address_if_known(data_dir: Path, name: str, address: Address) -> Add
     if address.port:
         return address
     file = Path(data_dir) / "actors" / name / "endpoint"
-    return connectable_address(parse_address(file.read_text())) if file.exists() else None
+    return connectable_address(parse_address(file.read_text())) if path_exists(file) else None
 
 
 def _read_base64(file: Path) -> str:

@@ -24,6 +24,7 @@ from kubus.api.shared_keys import (
 )
 from kubus.cluster.keys import bus_keys, encryption
 from kubus.cluster.keys.pki import CERTIFICATE_MODE, KEY_MODE, PkiError, PkiPaths, issue_kubelet_certificate
+from kubus.path_checks import path_exists
 from kubus.runtime.names import InvalidNameError, parse_node_name
 from kubus.runtime.system.files import atomic_write
 from kubus.runtime.system.output_files import own_file_predicate_by_content
@@ -73,7 +74,7 @@ def create_bundle(
         keys.secret = {name: key for name, key in keys.secret.items() if not name.startswith("cli@")}
     names = (*CONTROL_PLANE_FILES, *(ETCD_FILES if config.state.etcd else ())) if is_master else (CA_CERT_FILE,)
     if is_master:
-        names += tuple(name for name in OPTIONAL_FILES if (pki.directory / name).exists())
+        names += tuple(name for name in OPTIONAL_FILES if path_exists(pki.directory / name))
     files = {name: (pki.directory / name).read_text() for name in names}
     if not is_master:
         files[KUBELET_CERT_FILE] = _kubelet_pem(pki, config, nodes)
@@ -129,7 +130,7 @@ def _kubelet_pem(pki: PkiPaths, config: ClusterConfig, nodes: Sequence[str]) -> 
 
 def _require_pki_with_ca_key(data_dir: Path) -> PkiPaths:
     pki = PkiPaths(data_dir / "pki")
-    if not pki.ca_key.exists():
+    if not path_exists(pki.ca_key):
         raise BundleError(f"{pki.ca_key} does not exist on this machine: create bundles on a control-plane machine")
     return pki
 
@@ -180,7 +181,7 @@ def unpack_bundle(data_dir: Path, config: ClusterConfig, here: Sequence[str], te
     if strange := bundle.files.keys() - {*CONTROL_PLANE_FILES, KUBELET_CERT_FILE, *ETCD_FILES, *OPTIONAL_FILES}:
         raise BundleError(f"the bundle contains {min(strange)!r}, which is not a valid bundle file")
     pki = PkiPaths(data_dir / "pki")
-    if pki.ca_crt.exists() and not is_same_ca(pki.ca_crt.read_bytes(), bundle.files.get(CA_CERT_FILE, "").encode()):
+    if path_exists(pki.ca_crt) and not is_same_ca(pki.ca_crt.read_bytes(), bundle.files.get(CA_CERT_FILE, "").encode()):
         raise BundleError(f"{pki.ca_crt} belongs to a different cluster than the bundle; use another --data-dir")
     pki.directory.mkdir(mode=0o755, parents=True, exist_ok=True)
     for name, content in _merge_with_local_key_files(pki.directory, bundle.files).items():
@@ -195,7 +196,7 @@ def unpack_bundle(data_dir: Path, config: ClusterConfig, here: Sequence[str], te
 def _merge_with_local_key_files(pki: Path, files: dict[str, str]) -> dict[str, str]:
     """Merge a join bundle's key files with this machine's, so that unpacking an old bundle loses no newer key."""
     files = dict(files)
-    for name in [name for name in files if name.endswith(CA_CERT_FILE) and (pki / name).exists()]:
+    for name in [name for name in files if name.endswith(CA_CERT_FILE) and path_exists(pki / name)]:
         offered, stored = files[name].encode(), (pki / name).read_bytes()
         if offered != stored and is_same_ca(offered, stored) and not extends_validity(offered, stored):
             del files[name]
@@ -204,7 +205,7 @@ def _merge_with_local_key_files(pki: Path, files: dict[str, str]) -> dict[str, s
             files[ENCRYPTION_FILE] = merge_encryption(own, files[ENCRYPTION_FILE])
         except KeyFileError:
             del files[ENCRYPTION_FILE]  # the administrator maintains this file by hand
-    if TOKEN_PUBLIC_FILE in files and (pki / TOKEN_KEY_FILE).exists() and (pki / TOKEN_PUBLIC_FILE).exists():
+    if TOKEN_PUBLIC_FILE in files and path_exists(pki / TOKEN_KEY_FILE) and path_exists(pki / TOKEN_PUBLIC_FILE):
         own_public = (pki / TOKEN_PUBLIC_FILE).read_bytes()
         files[TOKEN_PUBLIC_FILE] = merge_token_keys(own_public, files[TOKEN_PUBLIC_FILE].encode()).decode()
         files.pop(TOKEN_KEY_FILE, None)

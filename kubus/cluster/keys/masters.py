@@ -24,6 +24,7 @@ from kubus.api.messages import (
 )
 from kubus.api.shared_keys import ENCRYPTION_FILE, digest_of, file_mode, merge_encryption
 from kubus.bus import BusError, Client, Directory, Request, Unavailable
+from kubus.path_checks import path_exists
 from kubus.runtime.system.files import write_if_changed
 
 CONNECT_TIMEOUT_S = 10.0
@@ -151,7 +152,7 @@ class KeyChangeClient:
 
     def _read_key_file(self, name: str) -> bytes:
         path = self._pki / name
-        return path.read_bytes() if path.exists() else b""
+        return path.read_bytes() if path_exists(path) else b""
 
     async def _request_keyring(self, name: str, request: KeyringRequest) -> KeyringReply:
         reply: KeyringReply = await self._request(name, request, RESPONSE_TIMEOUT_S)

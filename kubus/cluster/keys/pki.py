@@ -33,7 +33,8 @@ from kubus.api.pem import pem_blocks
 from kubus.api.token_keys import public_key_pem, split_pem_blocks
 from kubus.cluster.keys import encryption
 from kubus.cluster.keys.pki_files import ADMIN_RSA, PkiPaths
-from kubus.runtime.system.files import atomic_write, path_exists
+from kubus.path_checks import path_exists
+from kubus.runtime.system.files import atomic_write
 
 LEAF_LIFETIME_DAYS = 365  # the same as in kubeadm
 RENEW_BEFORE_DAYS = LEAF_LIFETIME_DAYS // 3  # a wide margin for machines that are off for a long time
@@ -199,7 +200,7 @@ def _ensure_ca(pki: PkiPaths, name: str, common_name: str, when: RenewalOptions)
 def _ensure_leaf_certificate(ca: _Issuer, name: str, subject: x509.Name, hosts: ServerNames = None) -> None:
     """Create a private key and certificate (NAME.key, NAME.crt) if they are missing, empty, invalid or due."""
     for file in (ca.pki.crt(name), ca.pki.key(name)):
-        if file.exists() and not file.stat().st_size:
+        if path_exists(file) and not file.stat().st_size:
             file.unlink()
     path, key = ca.pki.crt(name), _load_or_create_any_key(ca.pki.key(name), is_rsa=name == ADMIN_RSA)
     if path not in ca.when.wanted and path_exists(path):

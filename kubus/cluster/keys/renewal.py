@@ -16,6 +16,7 @@ from pathlib import Path
 from kubus.api.certificate_fields import read_fields
 from kubus.api.machine.own_address import own_address, wait_for_address_change
 from kubus.cluster.keys.pki_files import ADMIN_RSA
+from kubus.path_checks import path_exists
 from kubus.runtime.clock import Clock, wall_clock_jumps
 from kubus.runtime.system.command import python_subprocess_env
 
@@ -39,13 +40,13 @@ def renew(data_dir: Path, names: Iterable[str] = (), now: datetime.datetime | No
     config = recorded_config(data_dir)
     if config is None:
         raise RenewalError(f"{data_dir} does not contain a cluster")
-    if not pki.ca_key.exists():
+    if not path_exists(pki.ca_key):
         raise RenewalError("this machine has no CA key; its certificate is renewed while the cluster runs")
     wanted = frozenset(pki.crt(name) for name in names)
     if pki.crt("admin") in wanted:
         wanted |= {pki.crt(ADMIN_RSA)}
     ensure_pki(data_dir, config, RenewalOptions(now or datetime.datetime.now(datetime.UTC), wanted))
-    if kubeconfig.path(data_dir).exists():
+    if path_exists(kubeconfig.path(data_dir)):
         kubeconfig.write(data_dir, config, recorded_local_nodes(data_dir))
 
 
@@ -69,7 +70,7 @@ async def renew_periodically(
 def has_invalid_certificate(data_dir: Path) -> bool:
     """Return whether a certificate that each machine has is expired or not yet valid."""
     now = datetime.datetime.now(datetime.UTC)
-    for name in ("ca.crt", "kubelet.crt" if (data_dir / "pki" / "ca.key").exists() else "kubelet.pem"):
+    for name in ("ca.crt", "kubelet.crt" if path_exists(data_dir / "pki" / "ca.key") else "kubelet.pem"):
         with contextlib.suppress(OSError, ValueError):  # `kubus status` reports a missing or damaged file
             fields = read_fields((data_dir / "pki" / name).read_bytes())
             if not fields.start <= now < fields.end:

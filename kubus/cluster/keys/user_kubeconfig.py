@@ -17,6 +17,7 @@ from kubus.cluster.keys.kubeconfig_merge import MergeError
 from kubus.cluster.locking.machine_lock import POLL_INTERVAL_S, LockError, machine_lock
 from kubus.cluster.named_clusters import cluster_name
 from kubus.cluster.up.records import recorded_config, recorded_local_nodes
+from kubus.path_checks import is_directory, is_regular_file, path_exists
 from kubus.runtime.system.files import write_if_changed
 from kubus.runtime.system.output_files import ForeignFileError, write_output_file
 from kubus.runtime.user_files.files import UserFileError, decode_text, read_bytes
@@ -35,7 +36,9 @@ class KubeconfigUpdateError(Exception):
 def default_kubeconfig() -> Path:
     """Return the file to which kubectl adds entries: the first of $KUBECONFIG that exists, else the last."""
     listed = [Path(name) for name in os.environ.get("KUBECONFIG", "").split(os.pathsep) if name]
-    return next((path for path in listed if path.exists()), listed[-1]) if listed else Path.home() / ".kube" / "config"
+    return (
+        next((path for path in listed if path_exists(path)), listed[-1]) if listed else Path.home() / ".kube" / "config"
+    )
 
 
 def merge_context(data_dir: Path, text: str, output: Path, report: Reporter) -> None:
@@ -65,10 +68,12 @@ def _record_merge(data_dir: Path, output: Path, report: Reporter) -> None:
 
 def add_named_cluster_context(data_dir: Path, report: Reporter) -> None:
     """Merge a named cluster's context into the user's kubeconfig. A failure is reported and raises no exception."""
-    if not kubeconfig.path(data_dir).exists():  # a worker machine has no administrator
+    if not path_exists(kubeconfig.path(data_dir)):  # a worker machine has no administrator
         return
     output = default_kubeconfig()
-    if not output.parent.is_dir():  # $KUBECONFIG may point into a purged data directory, which must not be recreated
+    if not is_directory(
+        output.parent
+    ):  # $KUBECONFIG may point into a purged data directory, which must not be recreated
         output = Path.home() / ".kube" / "config"
     if output.resolve() == kubeconfig.path(data_dir).resolve():
         return
@@ -81,7 +86,7 @@ def add_named_cluster_context(data_dir: Path, report: Reporter) -> None:
 def refresh_named_cluster_context(data_dir: Path, report: Reporter) -> None:
     """Put renewed certificates into the files that a named cluster was merged into. A failure is only reported."""
     try:
-        for output in filter(Path.is_file, map(Path, _merged_kubeconfig_paths(data_dir))):
+        for output in filter(is_regular_file, map(Path, _merged_kubeconfig_paths(data_dir))):
             _update_file(output, lambda text: kubeconfig_merge.refresh(text, render_admin_kubeconfig(data_dir)), report)
     except (KubeconfigUpdateError, OSError, ValueError, msgspec.DecodeError) as error:
         report(f"Warning: your kubeconfig still has the old certificates: {error}")
@@ -115,7 +120,7 @@ def remove_foreign_context(name: str, files: Sequence[str], report: Reporter, wh
             report(f"Removing the entries {name}, which another program wrote, from {output}")
         return edited
 
-    for output in filter(Path.is_file, map(Path, files)):
+    for output in filter(is_regular_file, map(Path, files)):
         try:
             text = decode_text(read_bytes(output), output)
             if name not in text or kubeconfig_merge.remove_foreign_entries(text, name) == text:
@@ -139,7 +144,7 @@ def render_admin_kubeconfig(data_dir: Path) -> str:
 
 def _merged_kubeconfig_paths(data_dir: Path) -> list[str]:
     record = data_dir / MERGE_RECORD
-    return list(json.loads(record.read_bytes())) if record.exists() else []
+    return list(json.loads(record.read_bytes())) if path_exists(record) else []
 
 
 def _create_lock_file(lock: Path) -> None:
@@ -164,7 +169,7 @@ def _lock_as_kubectl(output: Path) -> Iterator[None]:
     """Hold FILE.lock, with which kubectl, kind and other users of client-go exclude each other."""
     lock, deadline_s = Path(f"{output}.lock"), time.monotonic() + LOCK_FILE_TIMEOUT_S
     with contextlib.ExitStack() as stack:
-        while output.is_file() or not output.exists():
+        while is_regular_file(output) or not path_exists(output):
             try:
                 _create_lock_file(lock)
             except FileExistsError:
@@ -187,7 +192,7 @@ def _update_file(output: Path, edit: Callable[[str], str], report: Reporter) -> 
         output.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
         # Kubus' commands queue for the first lock, which a killed command cannot leave behind.
         with machine_lock(output.resolve().parent, report), _lock_as_kubectl(output):
-            existing = read_bytes(output) if output.is_file() else b""
+            existing = read_bytes(output) if is_regular_file(output) else b""
             text = decode_text(existing, output)
             if (edited := edit(text)) != text:
                 write_output_file(output, edited, lambda path: path.read_bytes() == existing)

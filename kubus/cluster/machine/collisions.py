@@ -14,6 +14,7 @@ from pathlib import Path
 from kubus.api.config import ClusterConfig
 from kubus.api.machine import ipv6
 from kubus.api.machine.network import route_protocol
+from kubus.path_checks import path_exists
 from kubus.runtime.system.command import find_program
 
 PROC_ROUTE_FILE = Path("/proc/net/route")  # the main table, IPv4; its numbers are in the machine's byte order
@@ -22,7 +23,7 @@ OVERLAP_MESSAGE = "network.{key} {own} overlaps {taken} on interface {device}; c
 
 def networks_in_use(instance: str) -> list[ipaddress.IPv4Network]:
     """Return the networks that this machine has routes to, except those on the cluster's own devices."""
-    routes = _parse_routes(PROC_ROUTE_FILE.read_text()) if PROC_ROUTE_FILE.exists() else []
+    routes = _parse_routes(PROC_ROUTE_FILE.read_text()) if path_exists(PROC_ROUTE_FILE) else []
     return [network for device, network in routes if instance not in device]
 
 
@@ -50,12 +51,12 @@ def network_collisions(
     """
     keys = ["pod_cidr", "service_cidr"] if makes_pod_network else ["service_cidr"]
     found = []
-    if len(config.network.pod_cidrs) > 1 and ipv6.ROUTES.exists():
+    if len(config.network.pod_cidrs) > 1 and path_exists(ipv6.ROUTES):
         found = ipv6_overlaps(config, bridges, ipv6.ROUTES.read_text(), keys)
     if config.network.node_cidr:
         keys.append("node_cidr")
     return (
-        ipv4_overlaps(config, bridges, PROC_ROUTE_FILE.read_text(), keys, left) if PROC_ROUTE_FILE.exists() else []
+        ipv4_overlaps(config, bridges, PROC_ROUTE_FILE.read_text(), keys, left) if path_exists(PROC_ROUTE_FILE) else []
     ) + found
 
 

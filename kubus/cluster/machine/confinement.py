@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 from kubus.node.machine import CGROUP_ROOT, can_create_cgroups, has_capability, uses_cgroups
+from kubus.path_checks import path_exists
 from kubus.runtime.linux import libc
 
 REQUIRED_CAPABILITIES = {21: "CAP_SYS_ADMIN", 12: "CAP_NET_ADMIN"}  # linux/capability.h
@@ -41,7 +42,7 @@ def prepare_cgroups(report: Callable[[str], None], progress: Callable[[str], Non
     """
     from kubus.cluster.rootless import delegation
 
-    is_container = (CGROUP_ROOT / "cgroup.type").exists()  # the host's root cgroup has no such file
+    is_container = path_exists(CGROUP_ROOT / "cgroup.type")  # the host's root cgroup has no such file
     if not uses_cgroups():
         reason = delegation.why_limits_unavailable() or "the cluster has no cgroup"
         report(f"CPU and memory limits are not enforced, and Pods have no resource metrics: {reason}.")
@@ -86,7 +87,7 @@ def _ancestors() -> Iterator[Path]:
 
 def _is_caller_of_ip_netns(process: Path, data_dir: Path) -> bool:
     """Return whether a process appears to be the one that started this process through `ip netns exec`."""
-    existing = next(path for path in (data_dir.resolve(), *data_dir.resolve().parents) if path.exists())
+    existing = next(path for path in (data_dir.resolve(), *data_dir.resolve().parents) if path_exists(path))
     paths = (Path("/"), Path.cwd(), existing, Path(__file__).resolve())
     try:
         return (

@@ -10,6 +10,7 @@ import re
 from collections.abc import Collection, Iterable
 from pathlib import Path
 
+from kubus.path_checks import is_directory, is_symlink
 from kubus.runtime.supervisor.datadir import NEW_FILESYSTEM_ENTRIES
 from kubus.runtime.system.deletion import mounts_below
 
@@ -41,7 +42,7 @@ def entries_left_to_purge(path: Path, disks: Collection[str], closed: Collection
     """
     if str(path) in closed or not os.path.lexists(path):
         return []
-    if path.is_symlink() or not path.is_dir():
+    if is_symlink(path) or not is_directory(path):
         return [path]
     if not any(Path(point).is_relative_to(path) for point in (*disks, *closed)):
         return [path]

@@ -16,6 +16,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from kubus.node.machine import CNI_PLUGINS, find_busybox, find_cni_dir
+from kubus.path_checks import is_directory
 from kubus.runtime.system.command import find_program
 
 APT_LOCK_WAIT_S = 120  # unattended upgrades hold dpkg's lock for a minute or two
@@ -160,7 +161,7 @@ def install_missing(report: Callable[[str], None] = lambda line: None) -> list[s
     except InstallError as error:
         report(f"continuing without {' '.join(better)}: {error}")
         return packages
-    if "haproxy" in better and SYSTEMD_RUN_DIR.is_dir():
+    if "haproxy" in better and is_directory(SYSTEMD_RUN_DIR):
         _disable_haproxy_service(report)
     return [*packages, *better]
 
@@ -237,7 +238,7 @@ def _install_packages(packages: Sequence[str]) -> None:
 
 
 def _has_package_lists() -> bool:
-    return APT_LISTS_DIR.is_dir() and any(
+    return is_directory(APT_LISTS_DIR) and any(
         path.name.endswith(("_Packages", "_Packages.lz4")) for path in APT_LISTS_DIR.iterdir()
     )
 

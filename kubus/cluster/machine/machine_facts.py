@@ -29,8 +29,8 @@ from kubus.cluster.rootless.prerequisites import RootlessFacts
 from kubus.containerd import handlers
 from kubus.containerd.paths import containerd_paths
 from kubus.node.machine import CGROUP_ROOT, has_capability, parse_version
+from kubus.path_checks import is_directory, path_exists
 from kubus.runtime.system.command import find_program
-from kubus.runtime.system.files import path_exists
 
 PROGRAM_TIMEOUT_S = 5.0  # for one `--version`
 KERNEL_FEATURES = ("overlay", "veth", "bridge", "nf_tables", "nft_fib_ipv4", "br_netfilter")
@@ -112,7 +112,7 @@ def gather_facts(
         kernel=parse_version(platform.release() + ".0"),
         capabilities=frozenset(number for number in range(41) if has_capability(number, status)),
         kernel_features={name: _has_kernel_feature(name) for name in KERNEL_FEATURES},
-        network_namespaces=Path("/proc/self/ns/net").exists(),
+        network_namespaces=path_exists(Path("/proc/self/ns/net")),
         cgroup_version=version,
         cgroup_controllers=controllers,
         programs={need.name: need.present() for need in prerequisites_for(root=is_root)},
@@ -138,7 +138,7 @@ def _count_inotify_instances() -> tuple[int, int]:
     for descriptor in glob.iglob("/proc/[0-9]*/fd/*"):
         with contextlib.suppress(OSError):  # it was closed meanwhile
             count += os.readlink(descriptor) == "anon_inode:inotify" and os.lstat(descriptor).st_uid == os.geteuid()
-    return count, int(limit.read_text()) if limit.exists() else 0
+    return count, int(limit.read_text()) if path_exists(limit) else 0
 
 
 _VERSION_COMMANDS = {
@@ -189,16 +189,16 @@ def _version_of(*command: str) -> str:
 
 def _has_kernel_feature(module: str) -> bool:
     """Return whether the kernel has a feature: built in, loaded, or as a module that can be loaded."""
-    if (Path("/sys/module") / module).exists():
+    if path_exists(Path("/sys/module") / module):
         return True
     if module == "overlay" and "overlay" in Path("/proc/filesystems").read_text():
         return True
-    if module == "br_netfilter" and Path("/proc/sys/net/bridge").exists():
+    if module == "br_netfilter" and path_exists(Path("/proc/sys/net/bridge")):
         return True
     modules = Path("/lib/modules") / platform.release()
     for index in ("modules.builtin", "modules.dep"):
         path = modules / index
-        if path.exists() and f"/{module}.ko" in path.read_text():
+        if path_exists(path) and f"/{module}.ko" in path.read_text():
             return True
     return _is_enabled_in_kernel_config(module)
 
@@ -206,7 +206,7 @@ def _has_kernel_feature(module: str) -> bool:
 def _is_enabled_in_kernel_config(module: str) -> bool:
     """Return whether /proc/config.gz enables a feature. Without that file, assume that it is enabled."""
     config = Path("/proc/config.gz")
-    if config.exists():
+    if path_exists(config):
         import gzip
 
         option = {
@@ -224,11 +224,11 @@ def _is_enabled_in_kernel_config(module: str) -> bool:
 
 def cgroup_state(root: Path = CGROUP_ROOT) -> tuple[int, frozenset[str]]:
     """Return the cgroup version and controllers. A hybrid setup counts as version 1, as it does for runtimes."""
-    if (root / "cgroup.controllers").exists():
+    if path_exists(root / "cgroup.controllers"):
         return 2, frozenset((root / "cgroup.controllers").read_text().split())
-    if not root.is_dir():
+    if not is_directory(root):
         return 0, frozenset()
-    names = frozenset(path.name for path in root.iterdir() if path.is_dir())
+    names = frozenset(path.name for path in root.iterdir() if is_directory(path))
     return (1, names) if "memory" in names or "cpu" in names else (0, frozenset())
 
 

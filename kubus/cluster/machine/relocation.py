@@ -13,6 +13,7 @@ import msgspec
 
 from kubus.api.config import ClusterConfig
 from kubus.api.machine import data_dir_location
+from kubus.path_checks import path_exists
 from kubus.runtime.advice import data_dir_selection
 from kubus.runtime.supervisor.records import RECORDS_FILE
 from kubus.runtime.system import deletion
@@ -67,7 +68,7 @@ def _clean_up_old_path(data_dir: Path, old: Path, config: ClusterConfig, report:
     if data_dir_location.is_vacated(old, data_dir):
         if failures := purge.purge_old_path(old, data_dir, config):
             raise OSError(("could not clean up the old data directory path:\n  ") + "\n  ".join(failures))
-        if not old.exists() and service.unit_path(old).exists():
+        if not path_exists(old) and path_exists(service.unit_path(old)):
             report(
                 f"systemd would still start a cluster in {old}; remove that service with `kubus service uninstall "
                 f"{data_dir_selection(old)}`."

@@ -20,6 +20,7 @@ from pathlib import Path
 from kubus.containerd.container_processes import read_proc_file
 from kubus.containerd.installed_runtimes import is_shim
 from kubus.containerd.paths import ContainerdPaths, containerd_paths, shim_socket
+from kubus.path_checks import is_directory
 from kubus.runtime.linux.sockets import peer_pid
 from kubus.runtime.supervisor import process
 from kubus.runtime.supervisor.child import is_cpu_starved
@@ -34,7 +35,7 @@ SHIM_REQUEST = struct.pack("!IIBB", 8, 1, 1, 0) + b"\x0a\x06health"  # length, s
 
 async def find_runtime_problems(data_dir: Path, nodes: Collection[str]) -> list[str]:
     """Return a line for each shim or Docker daemon of these nodes that does not respond."""
-    checks = [_check_docker(data_dir, node) for node in nodes if (data_dir / "nodes" / node / "docker").is_dir()]
+    checks = [_check_docker(data_dir, node) for node in nodes if is_directory(data_dir / "nodes" / node / "docker")]
     by_address = {str(paths.socket): paths for paths in (containerd_paths(data_dir, node) for node in nodes)}
     for pid, arguments in _processes_of(is_shim):
         options = dict(itertools.pairwise(arguments))

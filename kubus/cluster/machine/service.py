@@ -18,6 +18,7 @@ from kubus.api.config import ClusterConfig
 from kubus.api.machine.network import instance_id
 from kubus.cluster import exits
 from kubus.cluster.locking.machine_lock import LockError, machine_lock
+from kubus.path_checks import is_directory, path_exists
 from kubus.runtime.supervisor.datadir import lock_holder_pid
 from kubus.runtime.system.command import find_program
 from kubus.runtime.system.output_files import own_file_predicate_by_prefix, write_output_file
@@ -88,7 +89,7 @@ def render_unit(data_dir: Path, config: ClusterConfig, options: Sequence[str]) -
 
 def _kubus_command() -> list[str]:
     script = Path(sys.executable).with_name("kubus")
-    return [str(script)] if script.exists() else [sys.executable, "-m", "kubus.cli.main"]
+    return [str(script)] if path_exists(script) else [sys.executable, "-m", "kubus.cli.main"]
 
 
 def quote_systemd_argument(word: str) -> str:
@@ -143,7 +144,7 @@ def _is_unit_active(name: str) -> bool:
 def uninstall(data_dir: Path) -> Path | None:
     """Stop the service and remove its unit. Return the unit's path, or None if there is none. Raises ServiceError."""
     path = unit_path(data_dir)
-    if not path.exists():
+    if not path_exists(path):
         return None
     _require_systemd()
     try:
@@ -159,7 +160,7 @@ def uninstall(data_dir: Path) -> Path | None:
 
 
 def _require_systemd() -> None:
-    if not SYSTEMD_RUNTIME_DIR.is_dir():
+    if not is_directory(SYSTEMD_RUNTIME_DIR):
         raise ServiceError("this machine does not use systemd; configure its service manager to run `kubus up`")
 
 

@@ -21,6 +21,7 @@ from kubus.cluster.node_namespaces.layout import Copy, Directory, Link, Mount, S
 from kubus.node import mounting
 from kubus.node.machine import CGROUP_ROOT
 from kubus.node.standard_paths import CNI_BIN_DIR
+from kubus.path_checks import is_symlink, path_exists
 from kubus.runtime.linux import libc
 from kubus.runtime.system import deletion
 
@@ -56,9 +57,9 @@ def apply_layout(pid: int, steps: Sequence[Step], mounted: Collection[str]) -> N
 
 
 def _ensure_directory(wanted: Directory) -> None:
-    if wanted.path.is_symlink():
+    if is_symlink(wanted.path):
         wanted.path.unlink()
-    if not wanted.path.exists():
+    if not path_exists(wanted.path):
         wanted.path.mkdir(parents=True)
         wanted.path.chmod(wanted.mode)
 
@@ -71,7 +72,7 @@ def _ensure_link(wanted: Link) -> None:
         Path(os.path.realpath(wanted.path.parent)).mkdir(parents=True)
         os.symlink(wanted.target, wanted.path)
     except FileExistsError:
-        if wanted.path.is_symlink() and os.readlink(wanted.path) != wanted.target:
+        if is_symlink(wanted.path) and os.readlink(wanted.path) != wanted.target:
             wanted.path.unlink()
             os.symlink(wanted.target, wanted.path)
 
@@ -121,7 +122,7 @@ def _rebuild_in_memory(directory: Path, needed: Path) -> None:
     entries = sorted(directory.iterdir()) if os.access(directory, os.R_OK | os.X_OK) else []
     if len(entries) > MAX_ENTRIES_TO_REBUILD or directory == directory.parent:
         raise OSError(errno.EROFS, f"{needed} does not exist, and cannot be created in {directory}")
-    links = {entry: os.readlink(entry) for entry in entries if entry.is_symlink()}
+    links = {entry: os.readlink(entry) for entry in entries if is_symlink(entry)}
     trees = {entry: libc.clone_mount_tree(entry) for entry in entries if entry not in links}
     libc.mount("tmpfs", directory, 0, "tmpfs", "mode=755,size=1m")
     for entry, target in links.items():

@@ -20,6 +20,7 @@ from kubus.containerd.paths import SHIM_SOCKET_DIR, ContainerdPaths
 from kubus.node import mounting
 from kubus.node.machine import find_busybox
 from kubus.node.standard_paths import RUN
+from kubus.path_checks import is_symlink
 from kubus.runtime.linux import libc
 from kubus.runtime.linux.libc import MS_NODEV, MS_NOEXEC, MS_NOSUID, MS_RDONLY
 from kubus.runtime.system import deletion, network_namespace
@@ -120,7 +121,7 @@ def _create_private_root(spec: InitSpec) -> None:
     root = Path(os.path.realpath(spec.paths.private_root))
     mounting.bind_recursively(root, root)
     for name in ("dev", "proc", "run", "sys"):
-        if (root / name).is_symlink():
+        if is_symlink(root / name):
             (root / name).unlink()
         (root / name).mkdir(exist_ok=True)
     libc.mount("proc", root / "proc", KERNEL_MOUNT_FLAGS, "proc")

@@ -17,6 +17,7 @@ from kubus.api.machine.data_dir_location import MACHINE_ID
 from kubus.containerd.paths import ContainerdPaths
 from kubus.node import standard_paths as standard
 from kubus.node.machine import CGROUP_ROOT, CNI_PLUGINS
+from kubus.path_checks import path_exists
 from kubus.runtime.system.ownership import NODE_LINK
 
 USR, MACHINE_USR = Path("/usr"), Path("/usr/.machine")
@@ -105,7 +106,7 @@ def shared_layout(paths: ContainerdPaths, machine: MachineFiles) -> list[Step]:
     def is_covered(path: Path) -> bool:
         return any(directory in path.parents for directory in standard.NODE_DIRECTORIES)
 
-    identity = [mount for mount in _identity_mounts(paths) if mount.path.exists()]  # nothing is added to /etc
+    identity = [mount for mount in _identity_mounts(paths) if path_exists(mount.path)]  # nothing is added to /etc
     needed = [mount for mount in _machine_mounts(machine) if is_covered(mount.path)]
     return [
         *_outermost_first([*needed, *_standard_mounts(paths, STANDARD_SOCKET), *identity]),
@@ -215,7 +216,7 @@ def _standard_files(paths: ContainerdPaths, machine: MachineFiles, socket: Path)
         *([Link(socket, paths.socket.name)] if paths.socket.name != socket.name else []),
         Link(NODE_LINK, str(paths.node_dir)),
         *map(Directory, (standard.POD_LOG_DIR, standard.CONTAINER_LOG_DIR, standard.NETWORK_NAMESPACES_DIR)),
-        *(Copy(standard.CNI_BIN_DIR / plugin.name, plugin) for plugin in plugins if plugin.exists()),
+        *(Copy(standard.CNI_BIN_DIR / plugin.name, plugin) for plugin in plugins if path_exists(plugin)),
     ]
 
 

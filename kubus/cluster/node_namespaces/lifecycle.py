@@ -25,6 +25,7 @@ from kubus.cluster.node_network.desired_state import namespace_path
 from kubus.containerd.container_processes import read_proc_file
 from kubus.containerd.paths import ContainerdPaths, containerd_paths
 from kubus.node.standard_paths import runtime_socket
+from kubus.path_checks import path_exists
 from kubus.runtime.supervisor import process
 from kubus.runtime.system.files import atomic_write, make_directory
 from kubus.runtime.system.node_init import InitRecord, read_record
@@ -82,7 +83,7 @@ def _prepare_layout(config: ClusterConfig, data_dir: Path, paths: ContainerdPath
     node = config.nodes[paths.node]
     for source in layout.own_directories(paths).values():
         source.mkdir(parents=True, exist_ok=True)
-    if not paths.hostname_file.exists() or not paths.hostname_file.stat().st_size:
+    if not path_exists(paths.hostname_file) or not paths.hostname_file.stat().st_size:
         paths.hostname_file.write_text(f"{paths.node}\n")
     machine = find_machine_files(paths, node, data_dir)
     if not config.private_host_paths:
@@ -91,7 +92,7 @@ def _prepare_layout(config: ClusterConfig, data_dir: Path, paths: ContainerdPath
     steps = layout.private_layout(paths, machine, node.mounts or (), socket)
     own = (paths.private_root, paths.state_dir, paths.root)  # a root without a state directory would look damaged
     for source in (*own, *(Path(mount.host_path) for mount in node.mounts or ())):
-        if not source.exists():
+        if not path_exists(source):
             source.mkdir(parents=True, exist_ok=True)
     return steps
 

@@ -24,6 +24,7 @@ from kubus.node import verified_runtimes
 from kubus.node.images.cache_location import prepare_cache
 from kubus.node.machine import find_busybox, find_cni_dir
 from kubus.node.standard_paths import RUN
+from kubus.path_checks import is_symlink
 from kubus.runtime.supervisor.rundir import find_run_dir
 from kubus.runtime.system.command import find_program
 from kubus.runtime.system.user_namespace import ROOTLESS_LINK
@@ -61,7 +62,7 @@ def find_machine_files(paths: ContainerdPaths, node: NodeConfig, data_dir: Path)
         *_program_files(),
         *_resolver_directories(),
     ]
-    rootless = [Link(ROOTLESS_LINK, os.readlink(ROOTLESS_LINK))] if ROOTLESS_LINK.is_symlink() else []
+    rootless = [Link(ROOTLESS_LINK, os.readlink(ROOTLESS_LINK))] if is_symlink(ROOTLESS_LINK) else []
     links = [link for path in (*writable, *read_only) if os.path.exists(path) for link in links_along(path.absolute())]
     return MachineFiles(
         writable=_real_paths(writable),
@@ -94,7 +95,7 @@ def _real_paths(paths: Iterable[Path]) -> list[Path]:
 def _links_to_disks(paths: ContainerdPaths) -> list[Path]:
     """Return the symbolic links with which a user can move parts of the data directory to other disks."""
     patterns = ("*", "actors/*", "volumes/*", "nodes/*", f"nodes/{paths.node}/*", f"nodes/{paths.node}/containerd/root")
-    return [path for pattern in patterns for path in paths.data_dir.glob(pattern) if path.is_symlink()]
+    return [path for pattern in patterns for path in paths.data_dir.glob(pattern) if is_symlink(path)]
 
 
 def _python_files() -> Iterator[Path]:
@@ -104,7 +105,7 @@ def _python_files() -> Iterator[Path]:
     yield from (Path(entry) for entry in sys.path if entry.endswith(("-packages", "/lib-dynload")))
     yield Path(msgspec.__file__).parents[1]  # the dependencies can be on PYTHONPATH
     package = Path(kubus.__file__).parent
-    yield from (package, *(entry for entry in package.iterdir() if entry.is_symlink()))
+    yield from (package, *(entry for entry in package.iterdir() if is_symlink(entry)))
 
 
 def _program_files() -> Iterator[Path]:

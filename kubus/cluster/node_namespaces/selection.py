@@ -8,6 +8,7 @@ from pathlib import Path
 
 from kubus.api.config import ClusterConfig, NodeConfig
 from kubus.containerd.paths import containerd_paths
+from kubus.path_checks import path_exists
 
 
 def needs_containerd(node: NodeConfig) -> bool:
@@ -31,5 +32,5 @@ def has_namespaces(config: ClusterConfig, data_dir: Path, name: str) -> bool:
     if not needs_containerd(config.nodes[name]):
         return False
     paths = containerd_paths(data_dir, name)
-    had_namespaces = (paths.node_dir / "cni" / "state").exists()  # only a node with namespaces has this directory
-    return paths.has_namespaces or had_namespaces or (not paths.config.exists() and wants_namespaces(config, name))
+    had_namespaces = path_exists(paths.node_dir / "cni" / "state")  # only a node with namespaces has this directory
+    return paths.has_namespaces or had_namespaces or (not path_exists(paths.config) and wants_namespaces(config, name))

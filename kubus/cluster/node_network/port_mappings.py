@@ -17,6 +17,7 @@ from kubus.api.config import ClusterConfig, PortMappingConfig
 from kubus.api.machine import nftables
 from kubus.cluster.node_network.desired_state import NodeNetworks
 from kubus.cluster.node_network.kernel import NodeNetworkError, apply_rules
+from kubus.path_checks import path_exists
 from kubus.runtime.system.user_namespace import is_rootless
 
 INTERFACE_SETTINGS = Path("/proc/sys/net/ipv4/conf")
@@ -92,7 +93,7 @@ class PortMappings:
         """`route_localnet` lets connections from 127.0.0.1 leave. It is set only while the input chain guards it."""
         if is_rootless() or not (self.forwards or self._has_rules()):
             return
-        if not self.forwards and self._route_localnet.exists():
+        if not self.forwards and path_exists(self._route_localnet):
             self._route_localnet.write_text("0")
         apply_rules(render_rules(self._networks, self.forwards))
         if self.forwards:

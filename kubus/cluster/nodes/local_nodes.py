@@ -36,6 +36,7 @@ from kubus.cluster.up.changes import store_bridge_numbers
 from kubus.cluster.up.checks import check
 from kubus.cluster.up.pool_nodes import without_pool_nodes
 from kubus.cluster.up.records import write_config_records
+from kubus.path_checks import path_exists
 from kubus.runtime.config import ConfigError, LoadedConfig
 from kubus.runtime.forkserver.messages import PrivilegeDropSpec
 from kubus.runtime.names import InvalidNameError, parse_node_name
@@ -218,7 +219,7 @@ class LocalNodeManager:
         if runs_containers(node):
             await self._run_node_task(node_tasks.CLEAN, name, supervisor_messages.REMOVE_TIMEOUT_S)
         self._remove_node_record(name)
-        if runs_containers(node) and (kept := self._supervisor.cluster.data_dir / "nodes" / name).exists():
+        if runs_containers(node) and path_exists(kept := self._supervisor.cluster.data_dir / "nodes" / name):
             self._supervisor.log_event("nodes", f"kept the files of {name} in {kept} for a new node with that name")
         if "proxy" in node.roles and not node.own_network:
             await self._replace_host_network_proxy()

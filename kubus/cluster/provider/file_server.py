@@ -16,6 +16,7 @@ from typing import NoReturn
 from kubus.cluster.provider import mount_slots
 from kubus.cluster.provider.layer_copy import ROOT, SET_ASIDE, Trees
 from kubus.cluster.provider.shared_files import CACHE, SharedFiles
+from kubus.path_checks import is_directory, path_exists
 from kubus.runtime.linux import libc
 from kubus.runtime.system.deletion import CONTAINER_STATE_DIR
 
@@ -33,7 +34,7 @@ def restore_programs(trees: Trees) -> None:
     commands = [
         ["cp", "--archive", "--update=none", "--no-target-directory", str(kept), str(ROOT / kept.name)]
         for kept in (trees.in_node(SET_ASIDE / name) for name in ("usr", "etc"))
-        if kept.is_dir()
+        if is_directory(kept)
     ]
     if any(trees.in_node(LOCAL_CAS).rglob("*.crt")):
         commands.append(["update-ca-certificates"])
@@ -70,9 +71,9 @@ def _answer(files: SharedFiles, listener: socket.socket) -> None:
 
 
 def start(files: SharedFiles, trees: Trees) -> None:
-    if not STARTED.exists():
+    if not path_exists(STARTED):
         files.start()
-        if not RESTORED.exists():
+        if not path_exists(RESTORED):
             restore_programs(trees)
         STARTED.touch()
     (directory := trees.node_dir / "namespaces").mkdir(exist_ok=True)
@@ -104,7 +105,7 @@ def main() -> None:
         if action == "start":
             start(files, trees)
         else:
-            if not STARTED.exists():  # the container has only restored a snapshot
+            if not path_exists(STARTED):  # the container has only restored a snapshot
                 files.start()
             files.stop()
     except OSError as error:

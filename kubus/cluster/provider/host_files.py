@@ -14,6 +14,7 @@ from kubus.api.config import ClusterConfig
 from kubus.cluster.provider import docker
 from kubus.cluster.provider.docker import ProviderError
 from kubus.cluster.provider.layout import HOST_FILES
+from kubus.path_checks import path_exists
 
 
 def copy_into(
@@ -39,7 +40,7 @@ def copy_into(
         try:
             with contextlib.suppress(BrokenPipeError), tarfile.open(fileobj=copying.stdin, mode="w|") as archive:
                 for path in paths:
-                    if (source := path if path.exists() else path.parent).exists():
+                    if path_exists(source := path if path_exists(path) else path.parent):
                         real, selected = os.path.realpath(source), (members or {}).get(path)
                         archive.add(real, f"{root}{source}", source == path and selected is None, filter=as_root)
                         for name in selected or ():

@@ -17,6 +17,7 @@ from kubus.cluster.provider.docker import ProviderError
 from kubus.containerd import exporter, image_sharing
 from kubus.containerd.paths import containerd_paths
 from kubus.node.errors import ContainerRuntimeError
+from kubus.path_checks import path_exists
 from kubus.runtime.supervisor.datadir import DataDir, DataDirError
 
 PROGRAM = ("python", "-P", "-m", "kubus.cluster.provider.image_transfer")
@@ -52,7 +53,9 @@ def serve(data_dir: Path, step: str, node: str, *arguments: str) -> None:
     elif step == "send":
         asyncio.run(send())
     elif step == "receive":
-        if not (data_dir / "nodes").exists():  # a start refuses a directory that has files but is not marked as Kubus'
+        if not path_exists(
+            data_dir / "nodes"
+        ):  # a start refuses a directory that has files but is not marked as Kubus'
             DataDir(data_dir).close()
         partial.parent.mkdir(exist_ok=True)
         with partial.open("wb") as file:

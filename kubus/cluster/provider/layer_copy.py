@@ -57,7 +57,7 @@ class Trees:
         if has_parents and (not os.path.lexists(inner) or is_placeholder(inner)):
             self._copy(outer, inner)
             yield own
-        elif has_parents and is_directory(outer) and is_directory(inner) and own == path:
+        elif has_parents and is_plain_directory(outer) and is_plain_directory(inner) and own == path:
             for name in sorted(os.listdir(outer)):
                 yield from self.copy_into_node(path / name)
         elif not has_parents or _listing(outer) != _listing(inner):
@@ -85,7 +85,7 @@ class Trees:
                 os.chown(partial, status.st_uid, status.st_gid)
                 partial.chmod(stat.S_IMODE(status.st_mode))
                 partial.rename(inner)
-            elif not is_directory(inner):
+            elif not is_plain_directory(inner):
                 return False
         return True
 
@@ -93,7 +93,7 @@ class Trees:
         """The node gets the whole tree or nothing."""
         _run("cp", "--archive", outer, partial := self._clear_partial())
         libc.sync_file_system(self.node_dir)
-        if is_placeholder(inner) and is_directory(inner) != is_directory(partial):
+        if is_placeholder(inner) and is_plain_directory(inner) != is_plain_directory(partial):
             deletion.remove_tree(inner, inside=self.node_dir)
         partial.rename(inner)
         libc.sync_file_system(self.node_dir)
@@ -105,7 +105,7 @@ class Trees:
         return partial
 
 
-def is_directory(path: Path) -> bool:
+def is_plain_directory(path: Path) -> bool:
     return path.is_dir() and not path.is_symlink()
 
 

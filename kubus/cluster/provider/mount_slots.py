@@ -18,6 +18,7 @@ import os
 from dataclasses import dataclass
 from pathlib import Path
 
+from kubus.path_checks import is_directory, is_regular_file, is_symlink, path_exists
 from kubus.runtime.system import deletion
 
 COUNT = 40  # Docker mounts all of them for each start and each `docker cp`; most nodes use about a dozen
@@ -50,9 +51,9 @@ class Slots:
             # A daemon that has mounted another directory than that of the volume does not follow the links either.
             # One that has refused the slots has left no destination.
             if (
-                destination.exists()
-                and not destination.is_symlink()
-                and source.exists()
+                path_exists(destination)
+                and not is_symlink(destination)
+                and path_exists(source)
                 and source.samefile(destination)
             ):
                 deletion.unmount(destination, inside=self.destinations)
@@ -67,7 +68,7 @@ class Slots:
 
     def assign(self, number: str, source: Path, destination: Path) -> None:
         """Let Docker show a directory or file of the volume at a path of the container, which must have that type."""
-        _make_link(self.sources / number, os.path.relpath(source, self.sources) + "/" * source.is_dir())
+        _make_link(self.sources / number, os.path.relpath(source, self.sources) + "/" * is_directory(source))
         _make_link(self.destinations / number, os.path.relpath(destination, self.destinations))
 
     def release(self, number: str) -> None:
@@ -80,24 +81,24 @@ class Slots:
         return _is_intact(link) and os.path.realpath(link) == str(source)
 
     def _targets(self) -> dict[str, Path]:
-        links = filter(Path.is_symlink, (self.destinations / str(number) for number in range(COUNT)))
+        links = filter(is_symlink, (self.destinations / str(number) for number in range(COUNT)))
         return {link.name: Path(os.path.normpath(self.destinations / link.readlink())) for link in links}
 
 
 def repair(data_dir: Path) -> None:
     """Give each slot whose source is gone an empty one of the same type. The container then releases the slot."""
     for link in data_dir.glob(f"{SOURCES}/[0-9]*"):
-        if link.is_symlink() and not _is_intact(link):
+        if is_symlink(link) and not _is_intact(link):
             (link.parent / UNUSED_FILE).touch()
             _make_link(link, UNUSED_DIRECTORY if os.readlink(link).endswith("/") else UNUSED_FILE)
 
 
 def _is_intact(source: Path) -> bool:
-    return source.is_dir() if os.readlink(source).endswith("/") else source.is_file()
+    return is_directory(source) if os.readlink(source).endswith("/") else is_regular_file(source)
 
 
 def _make_link(path: Path, target: str) -> None:
-    if path.is_dir() and not path.is_symlink():
+    if is_directory(path) and not is_symlink(path):
         path.rmdir()
     new = path.with_name(f".{path.name}.new")
     new.unlink(missing_ok=True)

@@ -14,6 +14,7 @@ from typing import IO, Any, Self
 from kubus.cluster.provider import docker
 from kubus.cluster.provider.docker import ProviderError
 from kubus.cluster.provider.host_files import copy_into
+from kubus.path_checks import is_directory, is_regular_file, path_exists
 from kubus.runtime.system.files import file_fingerprint
 from kubus.runtime.system.output_files import open_output_file
 
@@ -39,7 +40,7 @@ class Session:
     def share(self, typed: str) -> str:
         """Return the argument that names a path of the host in the container. Raises ProviderError."""
         path = Path(os.path.abspath(typed))
-        if path.exists() and not (path.is_file() or path.is_dir()):
+        if path_exists(path) and not (is_regular_file(path) or is_directory(path)):
             raise ProviderError(f"{typed} is not a regular file or a directory, so it cannot be passed to a container")
         self._files[path] = file_fingerprint(path)
         return f"{self._directory}/files{path}" if os.path.isabs(typed) or ".." in typed else typed
@@ -78,7 +79,7 @@ class Session:
         status = self._process.wait()
         for path, before in self._files.items():
             try:
-                if not path.is_dir():
+                if not is_directory(path):
                     self._fetch_if_written(path, before)
             except (OSError, tarfile.TarError) as error:
                 raise ProviderError(f"{path} was not copied from the container: {error}") from error

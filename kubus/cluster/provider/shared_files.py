@@ -18,10 +18,11 @@ from pathlib import Path
 from kubus.cluster.node_namespaces import layout
 from kubus.cluster.node_namespaces.user_files import NodeRoot
 from kubus.cluster.provider import tree_users
-from kubus.cluster.provider.layer_copy import ROOT, Trees, is_directory, is_placeholder, is_same_file
+from kubus.cluster.provider.layer_copy import ROOT, Trees, is_placeholder, is_plain_directory, is_same_file
 from kubus.cluster.provider.mount_slots import Slots
 from kubus.node import mounting
 from kubus.node import standard_paths as standard
+from kubus.path_checks import is_directory, is_regular_file, is_symlink, path_exists
 from kubus.runtime.linux import libc
 from kubus.runtime.system import deletion
 
@@ -70,7 +71,7 @@ class SharedFiles:
                 inner.mkdir(parents=True)
                 inner.chmod(mode)
         self._release_outdated()
-        if self._journal.is_symlink() and not is_placeholder(self._trees.in_node(path := self._journal.readlink())):
+        if is_symlink(self._journal) and not is_placeholder(self._trees.in_node(path := self._journal.readlink())):
             self._adopt(path)
         self._journal.unlink(missing_ok=True)
         for path in self._slots.assigned():  # Docker's own mounts would not pass on the mounts below them
@@ -91,7 +92,7 @@ class SharedFiles:
         root = NodeRoot(self._trees.in_node(ROOT))
         lacking = [path for path in self._entries() if self._only_node_has(path) and not root.is_layout(str(path))]
         lacking = [path for path in lacking if not self._is_temporary_file(path)]
-        lacking.sort(key=lambda path: (not self._trees.in_node(path).is_dir(), len(path.parts), path))
+        lacking.sort(key=lambda path: (not is_directory(self._trees.in_node(path)), len(path.parts), path))
         return [path for path in lacking if not self._mount_in_container(path, RESERVED_SLOTS)]
 
     def share(self, wanted: Path) -> None:
@@ -103,7 +104,7 @@ class SharedFiles:
                 return
             if self._only_node_has(path):
                 self._mount_in_container(path)
-            elif outer.exists() and not os.path.lexists(inner) and not self._contains_unshared(path):
+            elif path_exists(outer) and not os.path.lexists(inner) and not self._contains_unshared(path):
                 self._give_to_node(path)
             if not self._is_common_directory(path):
                 return
@@ -137,7 +138,7 @@ class SharedFiles:
 
     def _is_common_directory(self, path: Path) -> bool:
         outer, inner = self._trees.in_container(path), self._trees.in_node(path)
-        if path in self._unshared or not is_directory(inner) or not is_directory(outer):
+        if path in self._unshared or not is_plain_directory(inner) or not is_plain_directory(outer):
             return False
         return not is_placeholder(inner) and not is_same_file(outer, inner)
 
@@ -148,7 +149,7 @@ class SharedFiles:
 
     def _is_temporary_file(self, path: Path) -> bool:
         """Programs write a hidden file and rename it. Until its slot was released, `docker cp` would fail."""
-        return path.name.startswith(".") and not self._trees.in_node(path).is_dir()
+        return path.name.startswith(".") and not is_directory(self._trees.in_node(path))
 
     def _only_node_has(self, path: Path) -> bool:
         outer, inner = self._trees.in_container(path), self._trees.in_node(path)
@@ -160,9 +161,9 @@ class SharedFiles:
     def _mount_in_container(self, path: Path, reserved_slots: int = 0) -> bool:
         """Return False if that would leave fewer than `reserved_slots`."""
         outer, inner = self._trees.in_container(path), self._trees.in_node(path)
-        if inner.is_symlink():
+        if is_symlink(inner):
             outer.symlink_to(inner.readlink())
-        elif inner.is_dir() or inner.is_file():
+        elif is_directory(inner) or is_regular_file(inner):
             if len(free := self._slots.free()) <= reserved_slots:
                 return False
             try:
@@ -177,7 +178,7 @@ class SharedFiles:
         inner = self._trees.in_node(self._path_of(outer))
         if not os.path.lexists(outer):
             outer.parent.mkdir(parents=True, exist_ok=True)
-            (outer.mkdir if inner.is_dir() else outer.touch)(exist_ok=True)
+            (outer.mkdir if is_directory(inner) else outer.touch)(exist_ok=True)
         mounting.bind_recursively(inner, outer)
 
     def _path_of(self, outer: Path) -> Path:
@@ -205,7 +206,7 @@ class SharedFiles:
         """
         outer, inner = self._trees.in_container(path), self._trees.in_node(path)
         has_mounts = any(point.is_relative_to(outer) for point in deletion.mounts_below(outer.parent))
-        if has_mounts or outer.is_symlink() or not (outer.is_dir() or outer.is_file()):
+        if has_mounts or is_symlink(outer) or not (is_directory(outer) or is_regular_file(outer)):
             return self._lend(path)
         tree_users.check_no_writer(outer)  # so that the kubelet's retries do not disturb one
         mounting.bind_readonly(outer, outer)
@@ -223,7 +224,7 @@ class SharedFiles:
 
     def _lend(self, path: Path) -> None:
         outer, inner = self._trees.in_container(path), self._trees.in_node(path)
-        if outer.is_symlink():
+        if is_symlink(outer):
             inner.symlink_to(outer.readlink())
         else:
             self._trees.create_placeholder(path)
@@ -249,7 +250,7 @@ class SharedFiles:
         if not is_placeholder(inner):  # the user had mounted something on a file of the node
             return
         deletion.remove_tree(inner, inside=self._trees.node_dir)  # it would pass for an empty volume
-        if outer.exists():
+        if path_exists(outer):
             self._lend(path)
         elif not was_mounted:
             self._warn(f"{path} is lost. It was created through Docker, in a container that was removed by force")
@@ -266,18 +267,22 @@ class SharedFiles:
         if outer in self._slots.assigned():
             self._replace_with_mount(outer, inner)
         else:
-            _run_without_mounts([outer], outer.rmdir if is_directory(outer) else outer.unlink)
+            _run_without_mounts([outer], outer.rmdir if is_plain_directory(outer) else outer.unlink)
         self._journal.unlink()
 
     def _move_content(self, path: Path) -> None:
         outer, inner = self._trees.in_container(path), self._trees.in_node(path)
         list(self._trees.copy_into_node(path))
-        if outer not in self._slots.assigned() and (free := self._slots.free()) and (inner.is_dir() or inner.is_file()):
+        if (
+            outer not in self._slots.assigned()
+            and (free := self._slots.free())
+            and (is_directory(inner) or is_regular_file(inner))
+        ):
             self._slots.assign(free[0], inner, outer)
         list(self._trees.copy_into_node(path))  # what `docker cp` has added meanwhile
         for tree in (self._trees.node_dir, self._trees.container_root):
             libc.sync_file_system(tree)
-        for entry in outer.iterdir() if is_directory(outer) else ():
+        for entry in outer.iterdir() if is_plain_directory(outer) else ():
             deletion.remove_tree(entry, inside=outer)
 
     def _replace_with_mount(self, outer: Path, inner: Path) -> None:
@@ -286,7 +291,7 @@ class SharedFiles:
         A rename does that without a moment in which the path is missing or unmounted.
         """
         _remove_mount_point(new := outer.with_name(NEW_MOUNT_POINT))
-        (new.mkdir if inner.is_dir() else new.touch)()
+        (new.mkdir if is_directory(inner) else new.touch)()
         mounting.bind_recursively(inner, new)
         try:
             _run_without_mounts([outer, new], lambda: new.rename(outer))
@@ -303,7 +308,7 @@ def _run_without_mounts(mount_points: list[Path], work: Callable[[], object]) ->
 
 
 def _remove_mount_point(path: Path) -> None:
-    if is_directory(path) and not os.listdir(path):
+    if is_plain_directory(path) and not os.listdir(path):
         path.rmdir()
-    elif path.is_file() and not path.stat().st_size:
+    elif is_regular_file(path) and not path.stat().st_size:
         path.unlink()

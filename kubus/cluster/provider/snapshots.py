@@ -15,6 +15,7 @@ import msgspec
 from kubus.actors.state.snapshots.archive import BackupInventory
 from kubus.cluster.backup.snapshot_restore import RestoreError
 from kubus.cluster.provider.record import Record
+from kubus.path_checks import is_regular_file
 from kubus.runtime.names import InvalidNameError, parse_node_name
 from kubus.runtime.system.output_files import open_output_file
 from kubus.runtime.user_files.files import MAX_FILE_BYTES
@@ -32,7 +33,7 @@ class Unpacked(NamedTuple):
 
 def is_snapshot_of_containers(path: Path) -> bool:
     """Raises OSError."""
-    if not path.is_file():  # a pipe can be read only once
+    if not is_regular_file(path):  # a pipe can be read only once
         return False
     with path.open("rb") as file:
         return file.read(len(RECORD_MEMBER)) == RECORD_MEMBER.encode()

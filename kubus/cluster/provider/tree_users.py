@@ -10,6 +10,8 @@ from pathlib import Path
 
 import psutil
 
+from kubus.path_checks import is_regular_file
+
 MAX_SEARCHES = 20  # three suffice, unless a process hangs in a system call; the kubelet then asks again
 POLL_INTERVAL_S = 0.01
 HALTED_STATES = (psutil.STATUS_STOPPED, psutil.STATUS_TRACING_STOP, psutil.STATUS_ZOMBIE, psutil.STATUS_DEAD)
@@ -19,7 +21,7 @@ def check_no_writer(tree: Path) -> None:
     """Raise OSError if a process has opened or mapped a file of a tree for writing."""
     for pid, link in _references(tree):
         with contextlib.suppress(FileNotFoundError, ProcessLookupError):  # it has closed the file
-            if link.is_file() and link.lstat().st_mode & stat.S_IWUSR:
+            if is_regular_file(link) and link.lstat().st_mode & stat.S_IWUSR:
                 raise OSError(f"{tree} is still being written by process {pid}")
 
 

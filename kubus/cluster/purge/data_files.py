@@ -28,6 +28,7 @@ from kubus.containerd.paths import containerd_paths
 from kubus.node.images.pull_records import PullRecords
 from kubus.node.paths import PULL_RECORDS_DIR
 from kubus.node.standard_paths import RUN, without_run_link
+from kubus.path_checks import path_exists
 from kubus.runtime.names import NodeName
 from kubus.runtime.supervisor import datadir
 from kubus.runtime.system import deletion
@@ -52,7 +53,7 @@ DELETED_LAST = (
 
 def why_not_purgeable(path: Path) -> str:
     """Return why a purge must not delete the directory at this real path, or an empty string. Raises OSError."""
-    if not path.exists():
+    if not path_exists(path):
         return ""
     if not is_data_dir(path):
         if (owner := enclosing_data_dir(path)) is not None:
@@ -134,7 +135,7 @@ def is_deleted_with_node(data_dir: Path, node: str, volume: Object) -> bool:
     if not source or is_local(volume) or not paths.has_namespaces:
         return False
     path = without_run_link(source["path"])
-    if path.is_relative_to(RUN) or (path.is_relative_to("/dev/shm") and paths.private_root.exists()):
+    if path.is_relative_to(RUN) or (path.is_relative_to("/dev/shm") and path_exists(paths.private_root)):
         return True
     places = (own / path.relative_to(top) for top, own in own_directories(paths).items() if path.is_relative_to(top))
     return any(state_inventory.classify(place.relative_to(paths.data_dir) / "file").is_recreatable for place in places)
@@ -195,7 +196,7 @@ def remove_data_dir(path: Path) -> None:
     """Delete a data directory. Raises OSError."""
     if reason := why_not_purgeable(path):
         raise deletion.NotOwnedError(path, reason)
-    if not path.exists():
+    if not path_exists(path):
         return
     _check_unmounted(path)
     if is_data_dir(path):

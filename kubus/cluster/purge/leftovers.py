@@ -18,6 +18,7 @@ from kubus.containerd.paths import ContainerdPaths, containerd_paths, shim_socke
 from kubus.node.machine import CGROUP_ROOT, uses_cgroups
 from kubus.node.paths import SLICE_SUFFIX, slice_path
 from kubus.node.system_logs import find_system_logs
+from kubus.path_checks import is_directory, is_socket, is_symlink
 from kubus.runtime.names import NodeName, parse_node_name
 from kubus.runtime.system import deletion
 from kubus.runtime.system.command import find_program
@@ -126,7 +127,10 @@ def _existing_cgroups(instance: str, node: NodeName | None) -> list[tuple[Path, 
     """Return the cgroups of a cluster or one node in every hierarchy, each with the cluster's cgroup."""
     parts = [f"kubus-{instance}", *([] if node is None else [node])]
     names = [("/".join(parts), parts[0]), (slice_path(parts).strip("/"), slice_path(parts[:1]).strip("/"))]
-    tops = [CGROUP_ROOT, *(path for path in _list_directory(CGROUP_ROOT) if path.is_dir() and not path.is_symlink())]
+    tops = [
+        CGROUP_ROOT,
+        *(path for path in _list_directory(CGROUP_ROOT) if is_directory(path) and not is_symlink(path)),
+    ]
     return [(top / name, top / cluster) for name, cluster in names for top in tops if os.path.isdir(top / name)]
 
 
@@ -190,7 +194,7 @@ def _shim_sockets(nodes: Iterable[ContainerdPaths]) -> list[str]:
 
 def _is_socket(path: Path) -> bool:
     try:
-        return path.is_socket()
+        return is_socket(path)
     except PermissionError:  # the directory is root's, whereas a rootless cluster had its own
         return False
 

@@ -55,6 +55,7 @@ from kubus.containerd.paths import (
 from kubus.node import disk_images
 from kubus.node.paths import INIT_PROGRAM
 from kubus.node.system_logs import remove_empty_log_dirs
+from kubus.path_checks import is_directory, is_symlink, path_exists
 from kubus.runtime.names import NodeName, parse_node_name
 from kubus.runtime.supervisor import datadir, rundir
 from kubus.runtime.system.ownership import enclosing_data_dir, is_data_dir
@@ -271,7 +272,7 @@ def _run_dirs(used_at: Path, data_dir: Path) -> list[Path]:
         fallback_socket_dir(instance_id_at(used_at)),
         *([recorded] if rundir.is_named_after(recorded, used_at) else []),
     ]
-    return [path for path in paths if path.exists()]
+    return [path for path in paths if path_exists(path)]
 
 
 def check_can_purge(data_dir: Path) -> None:
@@ -301,7 +302,7 @@ def node_containerd_paths(data_dir: Path) -> tuple[ContainerdPaths, ...]:
     if old is not None and is_data_dir(old) and not data_dir_location.is_vacated(old, data_dir):
         return ()
     own = (None, data_dir.resolve())
-    nodes = [path for path in sorted(data_dir.glob("nodes/*")) if path.is_dir()]
+    nodes = [path for path in sorted(data_dir.glob("nodes/*")) if is_directory(path)]
     return tuple(containerd_paths(data_dir, path.name) for path in nodes if enclosing_data_dir(path.resolve()) in own)
 
 
@@ -329,7 +330,7 @@ def node_scope(data_dir: Path, node: NodeName, *, keeps_files: bool = False) -> 
     path = Path(os.path.realpath(data_dir))
     if not is_data_dir(path):
         raise PurgeError(f"{path} is not a Kubus data directory")
-    if (directory := path / "nodes" / node).is_symlink():
+    if is_symlink(directory := path / "nodes" / node):
         raise PurgeError(f"{directory} is a symbolic link, which a purge does not follow")
     owner = data_dir_location.original_sharing(path, f"nodes/{node}") or enclosing_data_dir(directory.resolve())
     if owner not in (None, path):
@@ -409,7 +410,7 @@ def describe_plan(scopes: Iterable[PurgeScope]) -> list[str]:
 
 
 def _docker_nodes(scope: PurgeScope) -> list[ContainerdPaths]:
-    return [paths for paths in scope.nodes if (paths.data_dir / "nodes" / paths.node / "docker").is_dir()]
+    return [paths for paths in scope.nodes if is_directory(paths.data_dir / "nodes" / paths.node / "docker")]
 
 
 def _recorded_or_default_config(data_dir: Path) -> ClusterConfig:

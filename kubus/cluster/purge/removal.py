@@ -18,6 +18,7 @@ from pathlib import Path
 from kubus.cluster.purge import leftovers
 from kubus.cluster.purge.data_files import remove_data_dir, remove_except_disks, remove_node_except_data
 from kubus.cluster.purge.leftovers import PROGRAM_TIMEOUT_S
+from kubus.path_checks import path_exists
 from kubus.runtime.supervisor.process import start_time
 from kubus.runtime.system import deletion
 from kubus.runtime.system.command import find_program
@@ -101,7 +102,7 @@ def _execute(action: PurgeAction) -> None:
 def _still_exists(action: PurgeAction) -> bool:
     match action.verb:
         case ActionKind.DELETE_NAMESPACE:
-            return (leftovers.NETNS_DIRECTORY / action.target).exists()
+            return path_exists(leftovers.NETNS_DIRECTORY / action.target)
         case ActionKind.DELETE_LINK:
             return any(name == action.target for _, name in socket.if_nameindex())
         case ActionKind.DELETE_ADDRESS:

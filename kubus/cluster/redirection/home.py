@@ -5,6 +5,8 @@ import os
 import shutil
 from pathlib import Path
 
+from kubus.path_checks import is_symlink
+
 
 def create_stand_in(home: Path, stand_in: Path, kubeconfig: Path) -> None:
     stand_in.mkdir(0o700)
@@ -23,7 +25,7 @@ def keep_changes(stand_in: Path, home: Path) -> list[str]:
     messages = []
     for entry in sorted(stand_in.iterdir()) if os.path.isdir(stand_in) and os.access(home, os.W_OK) else ():
         target = home / entry.name
-        if entry.name == ".kube" or (entry.is_symlink() and entry.readlink() == target):
+        if entry.name == ".kube" or (is_symlink(entry) and entry.readlink() == target):
             continue
         if os.path.lexists(target):
             names = (target.with_name(f"{target.name}.replaced-{number}") for number in itertools.count(1))

@@ -15,6 +15,7 @@ import time
 from pathlib import Path
 
 from kubus.node.machine import CGROUP_ROOT
+from kubus.path_checks import path_exists
 from kubus.runtime.system import deletion
 from kubus.runtime.system.command import find_program
 
@@ -29,7 +30,7 @@ SYSTEMD_MANAGER = ("org.freedesktop.systemd1", "/org/freedesktop/systemd1", "org
 
 def why_limits_unavailable() -> str:
     """Return why this user cannot enforce resource limits, or an empty string."""
-    if not (CGROUP_ROOT / "cgroup.controllers").exists():
+    if not path_exists(CGROUP_ROOT / "cgroup.controllers"):
         return "this machine does not use cgroup v2"
     subtree = _delegated_subtree()
     if subtree is None:
@@ -135,7 +136,7 @@ def _enable_controllers(cgroup: Path) -> None:
 def remove(instance: str) -> None:
     """Remove a cluster's cgroup, whose processes must have exited. Raises OSError."""
     name = f"kubus-{instance}"
-    subtree = _delegated_subtree() if (CGROUP_ROOT / "cgroup.controllers").exists() else None
+    subtree = _delegated_subtree() if path_exists(CGROUP_ROOT / "cgroup.controllers") else None
     if subtree is None:
         return
     deletion.remove_cgroup(subtree / name, inside=subtree / name)

@@ -26,6 +26,7 @@ from kubus.containerd.container_processes import container_pids, pid_namespace_d
 from kubus.containerd.paths import SHIM_SOCKET_DIR, containerd_paths
 from kubus.node import mounting
 from kubus.node.machine import CGROUP_ROOT
+from kubus.path_checks import path_exists
 from kubus.runtime.linux import libc
 from kubus.runtime.supervisor import datadir, process
 from kubus.runtime.supervisor.datadir import ROOTLESS_DIR
@@ -151,7 +152,7 @@ def describe_damage(found: Namespaces, network_pids: Mapping[str, int]) -> str:
     if not process.start_time(network_pids[SLIRP4NETNS]):
         return f"{SLIRP4NETNS} has exited"
     paths = (Path(found.data_dir, ROOTLESS_DIR, name) for name in (API_SOCKET_FILE, "log"))
-    return next((f"{path} was removed" for path in paths if not path.exists()), "")
+    return next((f"{path} was removed" for path in paths if not path_exists(path)), "")
 
 
 def repair(data_dir: Path, say: Callable[[str], None]) -> None:
@@ -367,7 +368,7 @@ def stop(data_dir: Path) -> bool:
 
 def discard_if_unused(data_dir: Path) -> None:
     """Remove the rootless namespaces if the command failed before it created a cluster. Raises RootlessError."""
-    if is_data_dir(data_dir) and not datadir.lock_holder_pid(data_dir) and not (data_dir / CONFIG_RECORD).exists():
+    if is_data_dir(data_dir) and not datadir.lock_holder_pid(data_dir) and not path_exists(data_dir / CONFIG_RECORD):
         stop(data_dir)
         if not any(data_dir.glob("volumes/*")):  # otherwise a purge needs the user namespace to delete them
             remove_state(data_dir)

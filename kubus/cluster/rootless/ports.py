@@ -25,6 +25,7 @@ from kubus.api.config import ClusterConfig, PortMappingConfig
 from kubus.api.machine.free_port import NON_EPHEMERAL_PORTS, TRIES
 from kubus.cluster.placement import local_nodes
 from kubus.cluster.rootless.namespaces import API_SOCKET_FILE
+from kubus.path_checks import path_exists
 from kubus.runtime.system.user_namespace import ROOTLESS_LINK
 
 API_SOCKET = ROOTLESS_LINK / API_SOCKET_FILE
@@ -69,7 +70,7 @@ def _server_ports(config: ClusterConfig, data_dir: Path, here: Collection[str]) 
 
 def _forward_free_port(address: Address, endpoint_file: Path) -> None:
     """Forward a free host port into the cluster, and record the port so that the server inside listens on it."""
-    previous = [int(endpoint_file.read_text().rpartition(":")[2])] if endpoint_file.exists() else []
+    previous = [int(endpoint_file.read_text().rpartition(":")[2])] if path_exists(endpoint_file) else []
     failure = None
     for port in (*previous, *random.SystemRandom().sample(NON_EPHEMERAL_PORTS, TRIES)):
         try:

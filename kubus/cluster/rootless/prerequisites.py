@@ -14,6 +14,7 @@ from kubus.api.addresses import is_loopback, is_unspecified
 from kubus.api.config import ClusterConfig
 from kubus.cluster.machine import install
 from kubus.cluster.machine.simulate import runs_containers
+from kubus.path_checks import path_exists
 from kubus.runtime.system.command import find_program
 
 SUBORDINATE_IDS = 65536  # images use user and group IDs up to 65535
@@ -69,7 +70,7 @@ def gather() -> RootlessFacts:
         [name for name in USER_NAMESPACE_SYSCTLS if _read_sysctl(name) == "0"],
         _program_restricted_by_apparmor(),
         os.access(TUN_DEVICE, os.R_OK | os.W_OK),
-        (SYSCTL_ROOT / "net/bridge").exists(),
+        path_exists(SYSCTL_ROOT / "net/bridge"),
     )
 
 

@@ -71,6 +71,7 @@ from kubus.cluster.up.records import (
 from kubus.cluster.up.registries import store_registry_files
 from kubus.cluster.up.report import ProgressReport
 from kubus.containerd.paths import containerd_paths
+from kubus.path_checks import is_regular_file, path_exists
 from kubus.runtime import release
 from kubus.runtime.config import ConfigError
 from kubus.runtime.forkserver.link import ForkServerClient
@@ -196,7 +197,7 @@ def _prepare_startup(
 
     if reason := marker.why_cannot_start(data_dir):
         raise StartupError(reason)
-    if (data_dir / RESTORE_IN_PROGRESS_DIR).exists():
+    if path_exists(data_dir / RESTORE_IN_PROGRESS_DIR):
         fault = f"`kubus snapshot restore` into {data_dir} was interrupted"
         raise StartupError(f"{fault}: run it again, or delete the partial data with `kubus down --purge`")
     try:
@@ -292,7 +293,7 @@ def _prepare_data_dir(data_dir: Path, up_options: UpOptions, report: Callable[[s
     _kill_unrecorded_containers(data_dir, config, here, report)
     make_pki = functools.partial(prepare_keys, data_dir, config, here)
     makers: list[Callable[[], object]] = [make_pki, *setup_steps(config, data_dir, here)]
-    if not (data_dir / CONFIG_RECORD).exists():
+    if not path_exists(data_dir / CONFIG_RECORD):
         custom_users.enable_custom_actor_sandbox_by_default(data_dir)
     if any(map(needs_containerd, local_nodes(config, here).values())):
         importlib.import_module("kubus.actors.kubelet.containerd.child")  # or both processes would, one after the other
@@ -313,7 +314,7 @@ def _remove_empty_records(data_dir: Path) -> None:
     """Remove the emptied files that their writers would otherwise take for valid, so that they are created again."""
     for pattern in REWRITTEN_IF_MISSING:
         for path in data_dir.glob(pattern):
-            if not path.lstat().st_size and path.is_file():
+            if not path.lstat().st_size and is_regular_file(path):
                 path.unlink()
 
 
@@ -344,7 +345,7 @@ def _restart_nodes_with_another_root(
         paths = containerd_paths(data_dir, name)
         record = read_record(paths.init_record)  # a node without namespaces has none
         was_private = record.is_private if record else bool((before or config).private_host_paths)
-        has_run = record or any((paths.node_dir / marker).exists() for marker in changes.RUNTIME_MARKERS.values())
+        has_run = record or any(path_exists(paths.node_dir / marker) for marker in changes.RUNTIME_MARKERS.values())
         if not has_run or was_private == bool(config.private_host_paths):
             continue
         from kubus.cluster.purge.purge import kill_node_processes  # rarely needed
@@ -363,7 +364,7 @@ def _kill_unrecorded_containers(
     """A containerd without its state would start the running containers a second time. Raises StartupError."""
     for name, node in local_nodes(config, here).items():
         paths = containerd_paths(data_dir, name)
-        if needs_containerd(node) and paths.root.exists() and not paths.state_dir.exists():
+        if needs_containerd(node) and path_exists(paths.root) and not path_exists(paths.state_dir):
             from kubus.cluster.purge.purge import kill_node_processes  # rarely needed
             from kubus.containerd.container_processes import container_pids
 
@@ -385,13 +386,13 @@ def _thaw_pods(data_dir: Path) -> None:
 def _check_encryption_keys_exist(data_dir: Path, config: ClusterConfig, here: Collection[str]) -> None:
     named = config.apiserver.encryption_provider_config
     has_api_server = any("apiserver" in node.roles for node in local_nodes(config, here).values())
-    if named and has_api_server and not (data_dir / named).exists():
+    if named and has_api_server and not path_exists(data_dir / named):
         raise ConfigError(
             f"apiserver.encryption_provider_config: {data_dir / named} does not exist. Restore this file from your "
             "backup, because objects that were encrypted with its keys cannot be read with new ones"
         )
     own = data_dir / "pki" / ENCRYPTION_FILE
-    if not named and has_api_server and not own.exists() and any(data_dir.glob(ENCRYPTION_IN_USE.pattern)):
+    if not named and has_api_server and not path_exists(own) and any(data_dir.glob(ENCRYPTION_IN_USE.pattern)):
         raise StartupError(
             f"{own} does not exist, but this cluster encrypts its Secrets with the keys in that file. Restore it from "
             "a backup or from another control-plane machine. To start with unreadable Secrets and store new ones as "
@@ -515,7 +516,7 @@ def install_bundle(data_dir: Path, up_options: UpOptions) -> None:
 
     founder, fault = bootstrap_node(config), ""
     names = bus_endpoints(config).keys() & set(actor_names(config, here))
-    if not (data_dir / "pki" / "ca.crt").exists():
+    if not path_exists(data_dir / "pki" / "ca.crt"):
         fault = f"this machine has no credentials for the cluster that {founder} bootstraps"
     elif lacking := bus_keys.actors_without_secret_key(bus_keys.key_directory(data_dir), names):
         fault = f"this machine has no keys for {', '.join(lacking)}, which are generated on the machine of {founder}"
@@ -551,8 +552,8 @@ def _without_dns_role_if_no_bus_key(
 
 def _record_kubus_version(data_dir: Path, report: Callable[[str], None]) -> None:
     before = release.record_release(data_dir)
-    if before is None and (data_dir / SNAPSHOT_SERIES.pattern).exists():
+    if before is None and path_exists(data_dir / SNAPSHOT_SERIES.pattern):
         return  # a restore has created the directory, so it has never run
     version = before.version if before is not None else release.LAST_UNRECORDED_VERSION
-    if version != release.VERSION and (data_dir / LOCAL_NODES_RECORD).exists():
+    if version != release.VERSION and path_exists(data_dir / LOCAL_NODES_RECORD):
         report(f"{data_dir} last ran with Kubus {version} and now runs with Kubus {release.VERSION}.")

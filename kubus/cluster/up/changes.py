@@ -21,6 +21,7 @@ from kubus.cluster.control_plane.founders import members_with_data
 from kubus.cluster.placement import has_roster, local_nodes
 from kubus.cluster.up.pool_nodes import node_names
 from kubus.cluster.up.records import recorded_config_if_readable
+from kubus.path_checks import path_exists
 from kubus.runtime.system.files import make_directory, write_if_changed
 
 NEW_CLUSTER_ADVICE = "to start a new cluster instead, run `kubus down --purge` and `kubus up --config NEW`"
@@ -56,7 +57,7 @@ def summarize_existing_data(data_dir: Path, config: ClusterConfig) -> ExistingDa
         directory.name: runtime
         for directory in directories
         for runtime, marker in RUNTIME_MARKERS.items()
-        if (directory / marker).exists()
+        if path_exists(directory / marker)
     }
     states = members_with_data(data_dir)
     if has_roster(config):

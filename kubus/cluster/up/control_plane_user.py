@@ -24,6 +24,7 @@ from kubus.bus.address import role_of
 from kubus.cluster.compose import UNPRIVILEGED_ROLES
 from kubus.cluster.keys.child_process import ChildProcess, ForkedTaskError
 from kubus.cluster.placement import actor_names
+from kubus.path_checks import is_directory, is_symlink, path_exists
 from kubus.runtime.forkserver.drop_privileges import drop_privileges
 from kubus.runtime.forkserver.link import IMPORT_ROOT
 from kubus.runtime.forkserver.messages import PrivilegeDropSpec
@@ -123,7 +124,7 @@ def _set_permissions_for_pool_hooks(data_dir: Path, user: int, *, is_allowed: bo
     """Set the file permissions that a node pool's hook needs to run `kubus node` as the control-plane user."""
     readable = stat.S_IRGRP if is_allowed else 0
     data_dir.chmod(ENTER | readable)
-    if (data_dir / LOCK_FILE).exists():
+    if path_exists(data_dir / LOCK_FILE):
         _share_with_group(data_dir / LOCK_FILE, user, 0o600 | readable)
 
 
@@ -147,7 +148,7 @@ def _chown_tree(top: Path, user: int) -> None:
     A compromised process of that user may be modifying the tree. Symbolic links are therefore not followed, and in the
     user's own directories, files with several hard links keep their owner.
     """
-    if top.is_dir() and not top.is_symlink():
+    if is_directory(top) and not is_symlink(top):
         for _, directories, files, descriptor in os.fwalk(top, topdown=False):
             is_users_directory = os.fstat(descriptor).st_uid == user
             for name in (*directories, *files):
@@ -187,7 +188,7 @@ def _check_access(to_read: Collection[Path], to_write: Path | None) -> None:
         # connecting to a socket requires write access
         if not os.access(path, os.R_OK if os.path.isfile(path) else os.W_OK):
             raise UserAccessError(f"{path} is not readable")
-    while to_write is not None and not to_write.exists():
+    while to_write is not None and not path_exists(to_write):
         to_write = to_write.parent
     if to_write is not None and not os.access(to_write, os.W_OK | os.X_OK):
         raise UserAccessError(f"the audit log directory {to_write} is not writable")

@@ -17,6 +17,7 @@ import msgspec
 from kubus.api.config import ClusterConfig, NodeConfig
 from kubus.cluster.keys.child_process import ChildProcess, ForkedTaskError
 from kubus.cluster.up import control_plane_user
+from kubus.path_checks import path_exists
 from kubus.runtime.config import ConfigError
 from kubus.runtime.system.files import write_if_changed
 from kubus.runtime.system.user_namespace import is_root
@@ -34,7 +35,7 @@ def custom_roles(config: ClusterConfig) -> list[str]:
 
 def enable_custom_actor_sandbox_by_default(data_dir: Path) -> None:
     """Record in a new data directory that user-written components run as unprivileged users by default."""
-    if not (data_dir / ROLE_LIST_FILE).exists():
+    if not path_exists(data_dir / ROLE_LIST_FILE):
         (data_dir / ROLE_LIST_FILE).parent.mkdir(mode=0o700, exist_ok=True)
         _write_role_list(data_dir, [])
 
@@ -58,7 +59,7 @@ def _user_ids_by_role(config: ClusterConfig, data_dir: Path, report: Callable[[s
         if first is not msgspec.UNSET:
             report(f"{CONFIG_KEY} has no effect: only root on Linux can run custom actors as another user.")
         return {}
-    if first is msgspec.UNSET and not (data_dir / ROLE_LIST_FILE).exists():
+    if first is msgspec.UNSET and not path_exists(data_dir / ROLE_LIST_FILE):
         report(
             f"Custom actors run as root, as they did before. "
             f"To confine them, set `{CONFIG_KEY}: {DEFAULT_FIRST_USER_ID}` in the config."
@@ -87,7 +88,7 @@ def _user_id_offsets(data_dir: Path, roles: list[str]) -> dict[str, int]:
     """Return the UID offset of each user-written role. Offsets are never reused, as removed roles may leave files."""
     path = data_dir / ROLE_LIST_FILE
     try:
-        recorded = msgspec.json.decode(path.read_bytes(), type=list[str]) if path.exists() else []
+        recorded = msgspec.json.decode(path.read_bytes(), type=list[str]) if path_exists(path) else []
     except msgspec.DecodeError as error:
         raise ConfigError(
             f"{path} is damaged ({error}). Replace its content with [] to assign new user IDs."

@@ -13,6 +13,7 @@ import msgspec
 from kubus.api.config import ClusterConfig
 from kubus.cluster.placement import is_multi_machine
 from kubus.cluster.up.records import LOCAL_NODES_RECORD, last_config_path, requested_config_if_readable
+from kubus.path_checks import path_exists
 from kubus.runtime.config import ConfigError, KeyPath
 from kubus.runtime.supervisor.datadir import has_provider
 
@@ -90,6 +91,6 @@ def existing_config(data_dir: Path) -> ClusterConfig | None:
         except docker.ProviderError as error:
             raise ConfigError(str(error)) from error
     config = requested_config_if_readable(data_dir)
-    if config is None and (last_config_path(data_dir) or (data_dir / LOCAL_NODES_RECORD).exists()):
+    if config is None and (last_config_path(data_dir) or path_exists(data_dir / LOCAL_NODES_RECORD)):
         raise ConfigError(f"key nodes is missing, and the nodes of the cluster in {data_dir} cannot be read")
     return config

@@ -9,6 +9,7 @@ from kubus.api.config import ClusterConfig
 from kubus.cluster.backup.snapshot_restore import ENCRYPTION_CONFIG_PATH
 from kubus.cluster.control_plane.founders import members_with_data
 from kubus.cluster.up.changes import ConfigChangeError
+from kubus.path_checks import path_exists
 
 MAX_LISTED_LOSSES = 10  # so that the message fits a screen
 
@@ -19,7 +20,7 @@ def check_downgrade(data_dir: Path, existing_version: str, config: ClusterConfig
     if config.state.backend == "etcd":
         raise ConfigChangeError(f"{refusal}, because Kubus cannot check the objects in an external etcd")
     own, named = data_dir / ENCRYPTION_CONFIG_PATH, config.apiserver.encryption_provider_config
-    keys = KeyFile(own) if own.exists() else None, KeyFile(data_dir / named) if named else None
+    keys = KeyFile(own) if path_exists(own) else None, KeyFile(data_dir / named) if named else None
     for member in members_with_data(data_dir):
         try:
             store = read_stopped_member(data_dir / "actors" / member).machine.store

@@ -12,6 +12,7 @@ from kubus.api.config import ClusterConfig
 from kubus.bus.errors import BusError
 from kubus.cluster.nodes.local_nodes import LocalNodeManager
 from kubus.cluster.up.records import CONFIG_RECORD, running_config
+from kubus.path_checks import path_exists
 from kubus.runtime.problems import set_problem
 from kubus.runtime.sandbox import gateway
 from kubus.runtime.supervisor.child import ChildPhase
@@ -120,7 +121,7 @@ class FileRepair:
     def _may_repair(self) -> bool:
         """A data directory that is being deleted, or that another cluster has replaced, is left alone."""
         path = self._data_dir.path
-        is_own = (path / CONFIG_RECORD).exists() and os.path.samestat(path.stat(), self._directory_status)
+        is_own = path_exists(path / CONFIG_RECORD) and os.path.samestat(path.stat(), self._directory_status)
         return is_own and not self._supervisor.core.stopping
 
     async def _repair_nodes(self) -> None:

@@ -28,6 +28,7 @@ from kubus.cluster.up.pool_nodes import (
 )
 from kubus.cluster.up.registries import with_absolute_registry_files
 from kubus.cluster.up.scheduler_config import with_checked_scheduler
+from kubus.path_checks import is_directory, is_regular_file, path_exists
 from kubus.runtime.config import ConfigError, LoadedConfig, load, parse, suggest_key
 from kubus.runtime.user_files.files import base_directory, log_warning
 
@@ -98,7 +99,7 @@ def resolve_config_path(path: Path) -> Path:
 
 def is_config_file(path: Path) -> bool:
     """A pipe also counts. A directory must not hide a config, because a data directory can be named after it."""
-    return path.exists() and not path.is_dir()
+    return path_exists(path) and not is_directory(path)
 
 
 def _disable_own_network_if_multi_machine(config: ClusterConfig) -> ClusterConfig:
@@ -115,7 +116,7 @@ def _find_builtin_config(path: Path | None) -> Path | None:
     if path is not None and (is_config_file(path) or len(path.parts) != 1):
         return None
     found = Path(kubus.configs.__file__).parent / name  # the importer of pytest 6 hides it from importlib.resources
-    return found if found.is_file() else None
+    return found if is_regular_file(found) else None
 
 
 def with_overrides(

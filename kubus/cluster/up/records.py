@@ -10,7 +10,8 @@ from kubus.api.config import ClusterConfig
 from kubus.bus.address import Directory, socket_file_name
 from kubus.bus.errors import Unavailable
 from kubus.cluster.placement import actor_names, is_multi_machine, possible_kubelet_processes
-from kubus.runtime.system.files import file_fingerprint, path_exists, write_if_changed
+from kubus.path_checks import path_exists
+from kubus.runtime.system.files import file_fingerprint, write_if_changed
 from kubus.thread_safety import prepared
 
 CONFIG_RECORD = "cluster.json"  # the config that the cluster last ran with
@@ -64,7 +65,7 @@ def running_config(data_dir: Path) -> ClusterConfig:
     if (config := recorded_config_if_readable(data_dir)) is None:
         path = data_dir / CONFIG_RECORD
         raise LostConfigError(
-            f"{path} is {'damaged' if path.exists() else 'missing'}; put a copy back, "
+            f"{path} is {'damaged' if path_exists(path) else 'missing'}; put a copy back, "
             "or run `kubus down` and then `kubus up --config FILE` with the cluster's config"
         )
     return config
@@ -102,7 +103,7 @@ def recorded_directory(data_dir: Path, run_dir: Path) -> Directory:
     local = actor_names(config, recorded_local_nodes(data_dir))
     elsewhere = {name: sockets for name, sockets in bus_endpoints(config).items() if name not in local}
     more_kubelets = [
-        name for name in possible_kubelet_processes(config) if (run_dir / socket_file_name(name, "control")).exists()
+        name for name in possible_kubelet_processes(config) if path_exists(run_dir / socket_file_name(name, "control"))
     ]
     directory = Directory(run_dir, [*actor_names(config), *more_kubelets], elsewhere)
 

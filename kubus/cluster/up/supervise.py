@@ -48,6 +48,7 @@ from kubus.cluster.up.records import FORK_IN_PROGRESS_DIR
 from kubus.cluster.up.remote_control import serve_checks, serve_other_machines
 from kubus.cluster.up.report import ProgressReport
 from kubus.node.verified_runtimes import can_verify, record_path
+from kubus.path_checks import path_exists
 from kubus.runtime.clock import SystemClock
 from kubus.runtime.forkserver.link import ForkServerClient
 from kubus.runtime.linux import libc
@@ -202,7 +203,7 @@ def _has_node_with_detected_ip(config: ClusterConfig) -> bool:
 async def _stop_if_fork_is_abandoned(supervisor: Supervisor) -> None:
     """Stop a copy whose `kubus fork` was killed, so that it holds no new data when the next fork replaces it."""
     data_dir = supervisor.cluster.data_dir
-    while (data_dir / FORK_IN_PROGRESS_DIR).exists():
+    while path_exists(data_dir / FORK_IN_PROGRESS_DIR):
         await asyncio.sleep(FORK_POLL_INTERVAL_S)
         if marker.is_abandoned(data_dir):
             supervisor.log_event("fork", marker.abandoned_message(data_dir))
@@ -491,7 +492,7 @@ async def _wait_for_pools(
 
 def _write_kubeconfig(data_dir: Path, nodes: LocalNodeManager) -> str:
     """Write the administrator's kubeconfig and return its path. On a worker machine, return an empty string."""
-    if not (data_dir / "pki" / "admin.crt").exists():
+    if not path_exists(data_dir / "pki" / "admin.crt"):
         return ""
     return str(kubeconfig.write(data_dir, nodes.config, nodes.here))
 

@@ -18,6 +18,7 @@ from kubus.api.registries import registry_url
 from kubus.containerd.image_cache.store import CacheError
 from kubus.containerd.paths import ContainerdPaths
 from kubus.containerd.registries import ANY_REGISTRY_DIRECTORY, HOSTS_FILE, PULL_CAPABILITIES
+from kubus.path_checks import path_exists
 from kubus.runtime.linux.sockets import listener_pid
 from kubus.thread_safety import prepared
 
@@ -70,7 +71,7 @@ def read_endpoints(root: Path, search_path: Sequence[Path], registry: str) -> li
     names = [*([f"{name}_{port}_"] if colon else []), registry, ANY_REGISTRY_DIRECTORY]
     default_url = registry_url(registry, RegistryConfig())
     for directory in (parent / name for parent in search_path for name in names):
-        if _inside(root, directory).exists():
+        if path_exists(_inside(root, directory)):
             settings = tomllib.loads(_inside(root, directory / HOSTS_FILE).read_text())
             try:
                 file = msgspec.convert(settings, prepared(_HostsFile))

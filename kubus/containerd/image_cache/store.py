@@ -25,6 +25,7 @@ from urllib.parse import quote
 
 from kubus.node.images.archive import Blob
 from kubus.node.images.manifests import MAX_DOCUMENT_BYTES
+from kubus.path_checks import path_exists
 from kubus.runtime.system.files import atomic_write
 
 DEFAULT_LIMIT_BYTES = 10 * 10**9  # the compressed images of several projects
@@ -100,7 +101,7 @@ class BlobStore:
 
     def trim(self) -> None:
         """Restore the size limit and the disk's reserve."""
-        if self.directory.exists():
+        if path_exists(self.directory):
             self.shrink_to(self.capacity_bytes())
 
     def make_room(self, blob: Blob) -> None:
@@ -127,7 +128,7 @@ class BlobStore:
         return removed_bytes
 
     def _files(self, suffix: str) -> list[Path]:
-        names = os.listdir(self.directory) if self.directory.exists() else []
+        names = os.listdir(self.directory) if path_exists(self.directory) else []
         stems = (name.removesuffix(suffix) for name in names if name.endswith(suffix))
         return [self.directory / f"{stem}{suffix}" for stem in stems if _ENTRY_PATTERN.fullmatch(stem)]
 
@@ -241,7 +242,7 @@ class ImageEntries:
 
     def is_stored_or_claimed(self, blob: Blob) -> bool:
         # In this order, a claim that becomes an entry meanwhile is not missed.
-        return self.claim_on(blob).progress_of_holder() is not None or self._path(blob.digest).exists()
+        return self.claim_on(blob).progress_of_holder() is not None or path_exists(self._path(blob.digest))
 
     def open_unverified(self, blob: Blob) -> BinaryIO | None:
         """Return an entry, or None if there is none. The caller checks its digest, and the permission to use it."""

@@ -16,6 +16,7 @@ from collections.abc import Collection, Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
+from kubus.path_checks import is_directory, is_symlink, path_exists
 from kubus.runtime.linux import libc, sockets
 
 DNS_PORT = 53
@@ -71,7 +72,7 @@ def _mirror(directory: Path, copy: Path, targets: Collection[Path]) -> None:
     ancestors = {parent for target in targets for parent in target.parents}
     for entry in set(directory.iterdir()).difference(targets):
         with contextlib.suppress(FileNotFoundError, PermissionError):  # it has just been removed, or is another user's
-            if entry.is_symlink():
+            if is_symlink(entry):
                 (copy / entry.name).symlink_to(entry.readlink())
             elif entry in ancestors:
                 (copy / entry.name).mkdir()
@@ -81,8 +82,8 @@ def _mirror(directory: Path, copy: Path, targets: Collection[Path]) -> None:
 
 
 def _bind(source: Path, target: Path) -> None:
-    (target if source.is_dir() else target.parent).mkdir(parents=True, exist_ok=True)
-    if not target.exists():
+    (target if is_directory(source) else target.parent).mkdir(parents=True, exist_ok=True)
+    if not path_exists(target):
         target.touch()
     libc.mount(source, target, libc.MS_BIND | libc.MS_REC)
 

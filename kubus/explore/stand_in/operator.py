@@ -33,6 +33,7 @@ from kubus.explore.stand_in.readiness import WebhookReadiness
 from kubus.explore.stand_in.sandbox import LOOPBACK, ClusterAccess, Sandbox
 from kubus.harness.cluster import ResettableCluster
 from kubus.harness.launched_cluster import eventually
+from kubus.path_checks import path_exists
 from kubus.runtime.system import deletion
 
 if TYPE_CHECKING:
@@ -114,7 +115,7 @@ class StandIn(Command):
                 apply_leniently(self.cluster, webhook)
         except (ApiError, LookupError) as error:
             raise ExplorationError(f"cannot install the webhooks: {error}") from error
-        if self._volumes.exists():
+        if path_exists(self._volumes):
             deletion.remove_tree(self._volumes, inside=self._directory)
         if self._servers is not None:
             self._servers.open()
@@ -200,7 +201,7 @@ class StandIn(Command):
     def _write_hosts(self) -> Path:
         """Write a hosts file in which the names of the API server's Service lead to the sandbox's own address."""
         self._directory.mkdir(parents=True, exist_ok=True)
-        file, existing = self._directory / "hosts", HOSTS_FILE.read_bytes() if HOSTS_FILE.exists() else b""
+        file, existing = self._directory / "hosts", HOSTS_FILE.read_bytes() if path_exists(HOSTS_FILE) else b""
         file.write_bytes(f"{LOOPBACK} localhost {API_SERVER_NAMES}\n".encode() + existing)
         return file
 
@@ -216,7 +217,7 @@ class StandIn(Command):
                 atomic.write(directory, {name: replace(file, owner=None) for name, file in files.items()})
             elif os.path.exists(target):  # such as /tmp, where an empty volume would hide the operator's own files
                 continue
-            if not source.exists():
+            if not path_exists(source):
                 source.mkdir(parents=True)
             mounts[target] = str(source)
         return mounts
@@ -226,7 +227,7 @@ class StandIn(Command):
         directory = self._volumes / ".tmp"
         directory.mkdir(parents=True, exist_ok=True)
         for target, source in mounts.items():
-            if target.startswith("/tmp/") and not (link := directory / target.removeprefix("/tmp/")).exists():
+            if target.startswith("/tmp/") and not path_exists(link := directory / target.removeprefix("/tmp/")):
                 link.parent.mkdir(parents=True, exist_ok=True)
                 link.symlink_to(source)
         return {"TMPDIR": str(directory)}

@@ -26,6 +26,7 @@ from kubus.explore.scenario import ExplorationError, Server
 from kubus.explore.stand_in.pod_network import PodNetwork
 from kubus.explore.stand_in.sandbox import LISTEN_POLL_S, LOOPBACK
 from kubus.harness.guardian import start_guarded
+from kubus.path_checks import path_exists
 from kubus.runtime.system import deletion
 from kubus.verdict import last_lines
 
@@ -184,5 +185,5 @@ class PodServers:
             self._is_open = False
             while self._processes:
                 self._processes.popitem()[1].kill()
-            if self._directory.exists():
+            if path_exists(self._directory):
                 deletion.remove_tree(self._directory, inside=self._directory.parent)

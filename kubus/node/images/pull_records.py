@@ -23,6 +23,7 @@ from kubus.api.meta import rfc3339
 from kubus.node.errors import ImagePullError
 from kubus.node.images.image_names import full_name_of, full_repository_of, matches_allowlist
 from kubus.node.records import Image, ImageAuth
+from kubus.path_checks import is_directory, path_exists
 from kubus.runtime.system.files import atomic_write
 
 API_VERSION = "kubelet.config.k8s.io/v1beta1"
@@ -64,8 +65,8 @@ class PullRecords:
     def can_use_cached_image(self, reference: str, image_id: str, auths: Iterable[ImageAuth]) -> bool:
         """Return whether a Pod with these credentials can use a cached image without pulling it."""
         record = _read_record(_record_path(self._pulled, image_id))
-        loaded = _record_path(self._loaded, full_name_of(reference)).exists()
-        is_pulled = not loaded and (record is not None or _record_path(self._pulling, reference).exists())
+        loaded = path_exists(_record_path(self._loaded, full_name_of(reference)))
+        is_pulled = not loaded and (record is not None or path_exists(_record_path(self._pulling, reference)))
         if not self._verification.requires_verification(reference, is_pulled):
             return True
         known = (record or {}).get("credentialMapping", {}).get(full_repository_of(reference), {})
@@ -146,7 +147,7 @@ class PullRecords:
 
     def was_imported_after(self, reference: str, time_ns: int) -> bool:
         record = _record_path(self._loaded, full_name_of(reference))
-        return record.exists() and record.stat().st_mtime_ns > time_ns
+        return path_exists(record) and record.stat().st_mtime_ns > time_ns
 
     def origin_of(self, name: str, image_id: str) -> ImageOrigin:
         """Return how the image with this tag or digest got onto the node.
@@ -154,7 +155,7 @@ class PullRecords:
         The records of imports are not enough: an import has none while it runs, or if another tool made it.
         """
         repositories = (_read_record(_record_path(self._pulled, image_id)) or {}).get("credentialMapping", {})
-        was_imported = _record_path(self._loaded, full_name_of(name)).exists()
+        was_imported = path_exists(_record_path(self._loaded, full_name_of(name)))
         return image_origin(name, has_pull_record=full_repository_of(name) in repositories and not was_imported)
 
     def is_irreplaceable(self, image: Image) -> bool:
@@ -167,7 +168,7 @@ class PullRecords:
 
     def prune(self, image_ids: Collection[str], before_s: float) -> None:
         """Delete the records of images that are not in `image_ids`, unless they were written after `before_s`."""
-        for path in self._pulled.glob("*") if self._pulled.is_dir() else ():
+        for path in self._pulled.glob("*") if is_directory(self._pulled) else ():
             record = _read_record(path)
             if record is None or (record["imageRef"] not in image_ids and path.stat().st_mtime < before_s):
                 path.unlink(missing_ok=True)

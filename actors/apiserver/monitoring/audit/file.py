@@ -10,6 +10,7 @@ import time
 from pathlib import Path
 from typing import Any
 
+from kubus.path_checks import path_exists
 from kubus.runtime.clock import Clock
 
 FLUSH_INTERVAL_S = 0.5
@@ -45,7 +46,7 @@ class RotatingFile:
         now = self._clock.wall()
         stamp = time.strftime("%Y-%m-%dT%H-%M-%S", time.gmtime(now)) + f".{int(now * 1000) % 1000:03d}"
         target, number = self._backup_path(stamp), 0
-        while target.exists():
+        while path_exists(target):
             number += 1
             target = self._backup_path(f"{stamp}.{number}")
         self._path.rename(target)

@@ -17,13 +17,14 @@ from kubus.actors.apiserver.storage.store import Write
 from kubus.api import features
 from kubus.api.errors import ApiError
 from kubus.api.meta import Object, deep_copy
+from kubus.path_checks import path_exists
 from kubus.runtime.system.files import write_if_changed
 
 
 async def prune_statuses(server: Server, version_file: Path) -> None:
     """The file has this server's last version, and is written last, so that a restart resumes the work."""
     version = features.current().version
-    previous = version_file.read_text(errors="replace") if version_file.exists() else features.UNRECORDED_VERSION
+    previous = version_file.read_text(errors="replace") if path_exists(version_file) else features.UNRECORDED_VERSION
     if previous == version:
         return
     if previous not in features.VERSIONS[: features.VERSIONS.index(version)]:

@@ -20,8 +20,9 @@ from kubus.actors.apiserver.storage.encryption.ciphers import Cipher, IdentityCi
 from kubus.actors.apiserver.storage.encryption.configuration import Provider, Rule
 from kubus.actors.apiserver.storage.encryption.selection import CipherSelector
 from kubus.bus.periodic import next_period
+from kubus.path_checks import path_exists
 from kubus.runtime.clock import Clock
-from kubus.runtime.system.files import Fingerprint, file_fingerprint, path_exists
+from kubus.runtime.system.files import Fingerprint, file_fingerprint
 
 MANAGED_CONFIG_FILE = "encryption.yaml"  # in DATA/pki
 POLL_INTERVAL_S = 2.0  # interval between checks for changed files; Kubernetes uses a minute

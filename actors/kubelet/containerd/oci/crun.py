@@ -26,6 +26,7 @@ from kubus.actors.kubelet.runtime import pause_profile
 from kubus.containerd.handlers import CRUN, CrunSelfTestResult
 from kubus.node import mounting
 from kubus.node.machine import CGROUP_ROOT, V2_SETTINGS, find_busybox, uses_cgroups
+from kubus.path_checks import is_directory, path_exists
 from kubus.runtime.system import deletion
 from kubus.runtime.system.command import find_program
 from kubus.runtime.system.files import Fingerprint, file_fingerprint
@@ -163,7 +164,7 @@ def _run_program(command: Sequence[str]) -> tuple[int, str]:
 
 def _remove_cgroup(cgroup: str) -> None:
     """Remove the test container's cgroup from every hierarchy in which crun left it."""
-    tops = [CGROUP_ROOT, *(path for path in CGROUP_ROOT.iterdir() if path.is_dir())]
+    tops = [CGROUP_ROOT, *(path for path in CGROUP_ROOT.iterdir() if is_directory(path))]
     for top in tops:
         with contextlib.suppress(OSError):  # missing, or still has a stuck process
             (top / cgroup.lstrip("/")).rmdir()
@@ -221,7 +222,7 @@ def self_test_container_spec(
         linux["resources"]["unified"] = dict(V2_SETTINGS)
     if not uses_cgroups():
         del linux["cgroupsPath"], linux["resources"]
-    if pause_profile.SECCOMP_ACTIONS_PATH.exists():
+    if path_exists(pause_profile.SECCOMP_ACTIONS_PATH):
         linux["seccomp"] = pause_profile.build_seccomp_profile()
     root = {"path": "rootfs", "readonly": False}
     return {"ociVersion": version, "process": process, "root": root, "mounts": mounts, "linux": linux}

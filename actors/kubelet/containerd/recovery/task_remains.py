@@ -18,6 +18,7 @@ from kubus.containerd.container_processes import read_proc_file
 from kubus.containerd.handlers import HANDLER_NAMES
 from kubus.containerd.installed_runtimes import is_shim
 from kubus.containerd.paths import CONTAINERD_NAMESPACE, ContainerdPaths, shim_socket
+from kubus.path_checks import path_exists
 from kubus.runtime.linux.sockets import listener_pid
 from kubus.runtime.supervisor.process import start_time
 from kubus.runtime.system import command, deletion
@@ -34,7 +35,7 @@ class TaskRemains:
 
     def owners(self, candidates: Iterable[str] = ()) -> set[str]:
         """Return the owners of files, and the `candidates` that have a shim's socket, whose name is only a hash."""
-        owners = {owner for owner in candidates if shim_socket(self._paths.socket, owner).exists()}
+        owners = {owner for owner in candidates if path_exists(shim_socket(self._paths.socket, owner))}
         for parent in self._parents:
             try:
                 names = os.listdir(parent)
@@ -79,7 +80,7 @@ class TaskRemains:
         """Remove everything of an owner. Raises RuntimeRejectedError or OSError."""
         await asyncio.to_thread(self._kill_shim, owner)
         for program, records in self._records.items():
-            if (records / owner).exists():
+            if path_exists(records / owner):
                 arguments = ("--root", str(records), "delete", "--force", owner)
                 try:
                     await command.run(program, *arguments, deadline_s=RUNTIME_DELETE_TIMEOUT_S)

@@ -35,6 +35,7 @@ from kubus.api.errors import ApiError
 from kubus.api.meta import Object, rfc3339
 from kubus.api.quantity import bytes_of
 from kubus.bus import BusError
+from kubus.path_checks import is_directory, path_exists
 from kubus.runtime.clock import Clock
 from kubus.runtime.failpoint import trigger_if_armed
 from kubus.runtime.offload import run_in_thread
@@ -382,7 +383,11 @@ class CsiVolumes:
 
     def _is_mount_in_use(self, pod: Pod, record: MountRecord) -> bool:
         """Return whether the Pod's containers already use a CSI mount, which is the case after a kubelet restart."""
-        return self._paths.containers(pods.uid(pod)).exists() and record.path.is_dir() and any(record.path.iterdir())
+        return (
+            path_exists(self._paths.containers(pods.uid(pod)))
+            and is_directory(record.path)
+            and any(record.path.iterdir())
+        )
 
     async def _apply_fs_group(self, mount: _MountRequest, record: MountRecord) -> None:
         """Apply the Pod's fsGroup to the volume, unless the driver does that itself."""

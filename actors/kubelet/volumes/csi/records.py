@@ -13,6 +13,7 @@ from pathlib import Path
 from kubus.actors.kubelet.node.paths import KubeletPaths
 from kubus.actors.kubelet.volumes.csi.csi_volume import CsiVolume
 from kubus.api.objects.attachments import unique_name
+from kubus.path_checks import is_directory, path_exists
 
 CSI_PLUGIN_NAME = "csi"
 RECORD_FILE_NAME = "vol_data.json"
@@ -65,12 +66,12 @@ def write(record: MountRecord) -> None:
 
 
 def record_exists(record: MountRecord) -> bool:
-    return (record.path.parent / RECORD_FILE_NAME).exists()
+    return path_exists(record.path.parent / RECORD_FILE_NAME)
 
 
 def remove(record: MountRecord) -> None:
     """Remove a released volume's record and directories. Raises `OSError` if they are still mounted or not empty."""
-    if record.path.is_dir():
+    if is_directory(record.path):
         record.path.rmdir()
     else:
         record.path.unlink(missing_ok=True)
@@ -84,7 +85,7 @@ def published_for_pod(paths: KubeletPaths, uid: str) -> list[MountRecord]:
 
 def all_published_records(paths: KubeletPaths) -> dict[str, list[MountRecord]]:
     """Return the records of published volumes by Pod UID."""
-    uids = sorted(path.name for path in paths.pods.iterdir()) if paths.pods.is_dir() else ()
+    uids = sorted(path.name for path in paths.pods.iterdir()) if is_directory(paths.pods) else ()
     return {uid: found for uid in uids if (found := published_for_pod(paths, uid))}
 
 

@@ -3,6 +3,7 @@
 import asyncio
 import errno
 import fcntl
+import stat
 import subprocess
 from pathlib import Path
 from types import SimpleNamespace
@@ -195,7 +196,7 @@ class Api:
 
 
 def test_device_that_appears_later_is_mounted_in_the_pod_directory(tmp_path, monkeypatch):
-    monkeypatch.setattr(Path, "is_block_device", Path.is_file)
+    monkeypatch.setattr("stat.S_ISBLK", stat.S_ISREG)
     api = Api(tmp_path, fsType="xfs")
     assert api.locate().device is None
     api.path.touch()
@@ -212,7 +213,7 @@ def test_claim_of_a_directory_gets_the_new_capacity(tmp_path):
 
 
 def test_claim_keeps_its_capacity_if_the_file_system_does_not_grow(tmp_path, monkeypatch):
-    monkeypatch.setattr(Path, "is_block_device", Path.is_file)
+    monkeypatch.setattr("stat.S_ISBLK", stat.S_ISREG)
     api = Api(tmp_path, fsType="btrfs")
     api.path.touch()
     with pytest.raises(OSError, match="cannot expand a file system of type btrfs"):
@@ -249,7 +250,7 @@ class Kubelet:
 
 @pytest.fixture
 def kubelet(tmp_path, machine, monkeypatch):
-    monkeypatch.setattr(Path, "is_block_device", Path.is_file)
+    monkeypatch.setattr("stat.S_ISBLK", stat.S_ISREG)
     return Kubelet(tmp_path, machine)
 
 

@@ -1,8 +1,8 @@
-"""A file whose status cannot be read does not count as missing, on any version of Python."""
+"""A file whose status cannot be read does not count as missing."""
 
 import pytest
 
-from kubus.runtime.system.files import is_directory, path_exists
+from kubus.path_checks import is_directory, is_regular_file, is_symlink, path_exists
 
 
 def test_files_directories_and_missing_paths(tmp_path):
@@ -12,9 +12,11 @@ def test_files_directories_and_missing_paths(tmp_path):
     names = (".", "file", "file/below", "loop", "dangling", "missing")
     assert [name for name in names if path_exists(tmp_path / name)] == [".", "file"]
     assert [name for name in names if is_directory(tmp_path / name)] == ["."]
+    assert [name for name in names if is_regular_file(tmp_path / name)] == ["file"]
+    assert [name for name in names if is_symlink(tmp_path / name)] == ["loop", "dangling"]
 
 
-@pytest.mark.parametrize("check", [path_exists, is_directory])
+@pytest.mark.parametrize("check", [path_exists, is_directory, is_regular_file, is_symlink])
 def test_another_error_is_raised(tmp_path, check):
     with pytest.raises(OSError, match="name too long"):  # root can provoke this error too
         check(tmp_path / ("x" * 256))
