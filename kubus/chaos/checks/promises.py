@@ -32,7 +32,7 @@ def describe_missing_power_loss(timeline: Observations) -> str:
     if timeline.no_power_loss:
         return "power loss could not be tested"
     is_partial = any(text in event.text for event in timeline.events for text in (SPARED_VOLUME, SPARED_RENAMES))
-    return "power loss could be tested only in part" * is_partial
+    return "power loss could be tested only in part" if is_partial else ""
 
 
 def list_promises(timeline: Observations, outcome: str) -> tuple[str, ...]:

@@ -80,9 +80,11 @@ def tally_faults(faults: Iterable[str]) -> tuple[str, ...]:
     """Return a line for each distinct fault, whatever its durations were."""
     counts = Counter(re.sub(r" for \S+ s$", "", fault) for fault in faults)
     listed = list(counts.items())[:MAX_TALLIED_FAULTS]
-    lines = [fault + f" ({count} times)" * (count > 1) for fault, count in listed]
+    lines = [fault + (f" ({count} times)" if count > 1 else "") for fault, count in listed]
     others = counts.total() - sum(count for _, count in listed)
-    return (*lines, *[f"and {others} more, which --verbose and --timeline show"] * bool(others))
+    if others:
+        lines.append(f"and {others} more, which --verbose and --timeline show")
+    return tuple(lines)
 
 
 def _subject(timeline: Observations) -> tuple[str, Accountant]:
@@ -115,12 +117,12 @@ def _faults_during_work(timeline: Observations) -> tuple[str, ...] | None:
 
 def _last_output(timeline: Observations) -> str:
     suspects = [actor for actor in timeline.custom_actors if actor.is_judged or actor.down]
-    return "\n".join(f"{actor.name}:\n" * (len(suspects) > 1) + actor.output for actor in suspects)
+    return "\n".join((f"{actor.name}:\n" if len(suspects) > 1 else "") + actor.output for actor in suspects)
 
 
 def account_for_steps(timeline: Observations) -> Account:
     """Everything that was asked for must have taken effect, have lasted for its whole time, and have been undone."""
-    ending = (f"the test ended before its final checks: {timeline.interrupted}",) * bool(timeline.interrupted)
+    ending = (f"the test ended before its final checks: {timeline.interrupted}",) if timeline.interrupted else ()
     doubts = [*ending, *(SKIPPED + text for text in timeline.skipped)]
     proved = timeline.proofs()
     problems = {event.step: event.text for event in timeline.events if event.what == UNPROVED}
@@ -158,7 +160,7 @@ def account_for_pods(timeline: Observations) -> Account:
     notes = tuple(
         f"{pod} exited with an error {counted(count, 'time')}" for pod, count in exits.most_common(MAX_LISTED_OBJECTS)
     )
-    work = ("recovered (without a workload, no data was checked)",) * (not timeline.interrupted)
+    work = () if timeline.interrupted else ("recovered (without a workload, no data was checked)",)
     return Account(work, doubts=tuple(_describe_simulated_pods(timeline)), notes=notes)
 
 
@@ -179,7 +181,7 @@ def account_for_cluster(timeline: Observations) -> Account:
     if started < len(delays_s):
         note += ", which is no failure: a fault can strike the only scheduler or worker, or end before a takeover"
     is_subject = _subject(timeline)[1] is account_for_cluster
-    account = Account(work, tuple(_lost_objects(timeline)), notes=(note,) * bool(delays_s and is_subject))
+    account = Account(work, tuple(_lost_objects(timeline)), notes=(note,) if delays_s and is_subject else ())
     return account.plus(missed_deadlines(timeline, _cluster_delays(timeline)))
 
 
@@ -204,7 +206,11 @@ def account_for_custom_actors(timeline: Observations) -> Account:
         return Account()
     actors = [actor for actor in timeline.custom_actors if actor.is_selected]
     writes, calls = sum(actor.writes for actor in actors), sum(actor.calls for actor in actors)
-    work = (f"made {counted(writes, 'write')}",) * bool(writes) + (f"answered {counted(calls, 'call')}",) * bool(calls)
+    work = []
+    if writes:
+        work.append(f"made {counted(writes, 'write')}")
+    if calls:
+        work.append(f"answered {counted(calls, 'call')}")
     judged = [actor for actor in timeline.custom_actors if actor.is_judged]
     notes = tuple(_describe_struck_actor(actor) for actor in judged if not actor.is_selected)
     unfinished = [
@@ -214,7 +220,7 @@ def account_for_custom_actors(timeline: Observations) -> Account:
     ]
     problems = [problem for actor in timeline.custom_actors for problem in _custom_actor_problems(actor)]
     errors = tuple(text for text, is_delay in problems if not is_delay)
-    account = Account(work, errors, (*_custom_actor_doubts(timeline), *unfinished), notes)
+    account = Account(tuple(work), errors, (*_custom_actor_doubts(timeline), *unfinished), notes)
     return account.plus(missed_deadlines(timeline, (text for text, is_delay in problems if is_delay)))
 
 

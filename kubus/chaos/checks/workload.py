@@ -31,7 +31,7 @@ def account_for_workload(timeline: Observations) -> Account:
     if not (failures or doubts or any(delays)):
         notes += _describe_unjudged(workload, history, _longest(outages))
         notes += _describe_untested_writes(timeline) if workload.selector and workload.has_read else ()
-    untested = ("the data, because the workload has no read",) * (not workload.has_read)
+    untested = () if workload.has_read else ("the data, because the workload has no read",)
     return Account(check.work, failures, tuple(doubts), tuple(notes), untested).plus(delays)
 
 
@@ -65,7 +65,7 @@ def account_for_probe(timeline: Observations) -> Account:
     times = f"longest outage {longest_outage(timeline).length_s:.2f} s, slowest {timeline.slowest_probe_s:.2f} s"
     work = f"passed {counted(len(timeline.answers), 'probe')} ({times})"
     omitted = "the recorded probe did not run; add --run-recorded-probe to run it, or replace it with --probe"
-    return Account((work,) * bool(timeline.probe), doubts=(omitted,) * bool(timeline.omitted_probe)).plus(delays)
+    return Account((work,) if timeline.probe else (), doubts=(omitted,) if timeline.omitted_probe else ()).plus(delays)
 
 
 def _exceeded_gap(timeline: Observations, subject: str, outages: Sequence[Outage]) -> Account:

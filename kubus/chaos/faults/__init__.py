@@ -341,12 +341,15 @@ class PodFault(msgspec.Struct, frozen=True, omit_defaults=True, tag_field="fault
         text = f"{self._action()} {self.pods}"
         if isinstance(self.effect, PacketEffect):
             hosts = [*self.hosts, *(f"{host}:{port}" for host, port in self.tcp_hosts)]
-            others = ", ".join([str(self.peers)] * bool(self.peers) + hosts) or "all addresses"
+            others = ", ".join([str(self.peers), *hosts] if self.peers else hosts) or "all addresses"
             text += f" {'to and from' if self.direction == 'both' else self.direction} {others}"
-            text += f" on port {' or '.join(map(str, self.effect.ports))}" * bool(self.effect.ports)
+            if self.effect.ports:
+                text += f" on port {' or '.join(map(str, self.effect.ports))}"
         elif isinstance(self.effect, Disrupt):
             text += f" at an endpoint lag of {self.effect.lag_s:g} s"
-        return f"{self.name}: " * bool(self.name) + text + f" for {self.for_s:g} s" * bool(self.for_s)
+        if self.for_s:
+            text += f" for {self.for_s:g} s"
+        return f"{self.name}: {text}" if self.name else text
 
     def _action(self) -> str:
         match effect := self.effect:
@@ -362,9 +365,11 @@ class PodFault(msgspec.Struct, frozen=True, omit_defaults=True, tag_field="fault
             case StopContainers() | KillAtFileChange():
                 return "stop the containers of"
             case Stress():
-                loads = [f"{effect.cpu_workers * effect.cpu_percent / 100:g} CPU"] * bool(effect.cpu_workers)
-                loads += [f"{effect.memory_bytes / 2**20:.0f} MiB"] * bool(effect.memory_bytes)
-                loads += [f"{effect.memory_percent:g} % of the machine's memory"] * bool(effect.memory_percent)
+                loads = [f"{effect.cpu_workers * effect.cpu_percent / 100:g} CPU"] if effect.cpu_workers else []
+                if effect.memory_bytes:
+                    loads.append(f"{effect.memory_bytes / 2**20:.0f} MiB")
+                if effect.memory_percent:
+                    loads.append(f"{effect.memory_percent:g} % of the machine's memory")
                 default = "the first container" if effect.first_container_only else "each container"
                 return f"use {' and '.join(loads)} in {', '.join(effect.containers) or default} of"
             case FailDns():
@@ -372,13 +377,17 @@ class PodFault(msgspec.Struct, frozen=True, omit_defaults=True, tag_field="fault
                 return f"{verb} DNS queries for {', '.join(effect.patterns) or 'all names'} in"
             case PowerLoss(torn=True):
                 return "tear the last write and cut the power of"
+            case PowerLoss(whole_node=True) if not self.pods.all_namespaces:
+                return "cut the power of the nodes of"
             case PowerLoss():
-                return "cut the power of" + " the nodes of" * (effect.whole_node and not self.pods.all_namespaces)
+                return "cut the power of"
             case StallDisk() | FillDisk():
                 verb = "stall" if isinstance(effect, StallDisk) else "fill"
                 return f"{verb} {', '.join(effect.volumes) or 'the disks'} of"
             case SlowDisk():
-                limits = [f"{effect.iops} IOPS"] * bool(effect.iops) + [f"{effect.bytes_s} B/s"] * bool(effect.bytes_s)
+                limits = [
+                    f"{limit} {unit}" for limit, unit in ((effect.iops, "IOPS"), (effect.bytes_s, "B/s")) if limit
+                ]
                 return f"limit to {' and '.join(limits)} {', '.join(effect.volumes) or 'the disks'} of"
             case DropPackets():
                 return "drop the packets of"
@@ -536,7 +545,7 @@ class ScheduledFault(msgspec.Struct, frozen=True, omit_defaults=True):
     at_next_write: bool = False
 
     def __str__(self) -> str:
-        return self.block or str(self.fault) + TWICE * (self.strikes > 1)
+        return self.block or str(self.fault) + (TWICE if self.strikes > 1 else "")
 
     @property
     def effect(self) -> object:

@@ -278,7 +278,7 @@ class _HeldFault:
 
     def _summarize(self, evidence: Mapping[str, str]) -> FaultProof:
         listed = [f"{pod}: {text}" for pod, text in evidence.items()]
-        more = [f"and {len(listed) - MAX_LISTED_PODS} more"] * (len(listed) > MAX_LISTED_PODS)
+        more = [f"and {len(listed) - MAX_LISTED_PODS} more"] if len(listed) > MAX_LISTED_PODS else []
         proof = FaultProof([key_of(each.pod) for each in self._assignments], "; ".join(listed[:MAX_LISTED_PODS] + more))
         proof.struck = list(map(key_of, self._sides[0].pods)) if self._sides else proof.pods
         return proof
@@ -381,5 +381,5 @@ def is_temporary(error: BusError) -> bool:
 
 
 def _describe(pod: Object, error: BusError) -> str:
-    advice = "; faults of Pods need a current kubelet and a control-plane machine" * isinstance(error, Refused)
+    advice = "; faults of Pods need a current kubelet and a control-plane machine" if isinstance(error, Refused) else ""
     return f"Pod {key_of(pod)} on {pod['spec']['nodeName']}: {error.message}{advice}"

@@ -126,7 +126,7 @@ async def explain_selection(api: ApiClient, selection: PodSelection, workload: s
     if named and diagnoses and len(diagnoses[0].causes) > 1 and named[0]["kind"] != "Job":
         # The first line counts the workload's Pods, which the message has already done. That of a Job has its reason.
         return "\n" + str(diagnoses[0]).partition("\n")[2]
-    return ": " * bool(diagnoses) + "\n".join(map(str, diagnoses))
+    return (": " if diagnoses else "") + "\n".join(map(str, diagnoses))
 
 
 async def working_pods(diagnostician: Diagnostician, pods: Sequence[Object]) -> list[Object]:

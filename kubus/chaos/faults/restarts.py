@@ -59,7 +59,9 @@ class PodRestarter:
                 await ambush.wait(AMBUSH_WAIT_S)
             evidence = await self.restart(pod)
         if ambush.change:
-            evidence = f"{key_of(pod)}: {KILLED_AS} {ambush.change}" + " in its shutdown" * is_graceful
+            evidence = f"{key_of(pod)}: {KILLED_AS} {ambush.change}"
+            if is_graceful:
+                evidence += " in its shutdown"
         elif ambush.problem:
             evidence += f"; {NOT_WATCHED}: {ambush.problem}"
         return evidence, ambush.change

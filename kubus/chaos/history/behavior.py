@@ -174,7 +174,7 @@ def _pair(
     def ranked(behaviors: Sequence[Behavior]) -> dict[tuple[Kind, str], list[Behavior]]:
         groups = defaultdict(list)
         for each in sorted(behaviors, key=attrgetter("error_share")):
-            groups[each.kind, each.member * is_route(each.member)].append(each)
+            groups[each.kind, each.member if is_route(each.member) else ""].append(each)
         return groups
 
     ranks = ranked(current)

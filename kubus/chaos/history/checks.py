@@ -40,7 +40,9 @@ class Anomaly(msgspec.Struct, frozen=True):
 
     def __str__(self) -> str:
         omitted = len(self.counterexample[:-MAX_SHOWN_OPERATIONS])
-        lines = [self.summary, *[f"({counted(omitted, 'earlier operation')})"] * bool(omitted)]
+        lines = [self.summary]
+        if omitted:
+            lines.append(f"({counted(omitted, 'earlier operation')})")
         return "\n    ".join([*lines, *map(str, self.counterexample[omitted:])]) + self.remark
 
 
@@ -143,7 +145,8 @@ class _Checker:
                 summary += (
                     f" (the reads stopped growing at {len(read.value)} values; check that read returns every page)"
                 )
-            yield Anomaly("lost", summary, (*older, first, read), f", without {first.value!r}" * (first.key is None))
+            remark = f", without {first.value!r}" if first.key is None else ""
+            yield Anomaly("lost", summary, (*older, first, read), remark)
         else:
             yield from self._find_temporary_loss()
 
@@ -312,7 +315,9 @@ def _judge(history: History, checks: Sequence[Check], min_operations: int, unrea
         findings += BUILT_IN_CHECKS[check](checker) if isinstance(check, str) else _run_function(check, history)
     anomalies = tuple(each for each in findings if isinstance(each, Anomaly))
     doubts = tuple(dict.fromkeys(each for each in findings if isinstance(each, str)))
-    work = [f"acknowledged {writes}", *[f"answered {counted(checker.read_count, 'read')}"] * bool(checker.read_count)]
+    work = [f"acknowledged {writes}"]
+    if checker.read_count:
+        work.append(f"answered {counted(checker.read_count, 'read')}")
     if checks and not findings:
         work.append(f"passed {counted(len(checks), 'check')} ({', '.join(map(_name_of, checks))})")
     lost, stale = tuple(checker.lost), tuple(checker.stale_reads())

@@ -70,7 +70,7 @@ class Operation(msgspec.Struct, frozen=True, omit_defaults=True, gc=False):
             return f"write {'' if self.key is None else f'{self.key} = '}{self.value!r}: {result}"
         if self.status is Status.ACKNOWLEDGED:
             result = counted(self.size or len(self.value), "value") if self.key is None else repr(self.value)
-        return f"{'final ' * self.final}read{'' if self.key is None else f' {self.key}'}: {result}"
+        return f"{'final ' if self.final else ''}read{'' if self.key is None else f' {self.key}'}: {result}"
 
 
 def is_set_read(operation: Operation) -> bool:

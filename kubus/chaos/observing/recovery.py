@@ -167,7 +167,7 @@ class RecoveryCheck:
         namespace = workload.split()[1].split("/")[0]
         selection = next((each for each in self.selections if namespace in each.namespaces), PodSelection((namespace,)))
         causes = await explain_selection(self._api, selection, workload)
-        return causes or "; nothing replaces a Pod that has no owner" * workload.startswith("Pod ")
+        return causes or ("; nothing replaces a Pod that has no owner" if workload.startswith("Pod ") else "")
 
 
 class PodObserver(Observer):

@@ -74,7 +74,8 @@ class BackgroundWorkload(Observer):
     async def settle(self) -> None:
         for loop in self._loops:
             loop.cancel()
-        self._recorder.report_progress("for the last rollout and " * self._rolls_out + "for all actors to recover")
+        rollout = "for the last rollout and " if self._rolls_out else ""
+        self._recorder.report_progress(f"{rollout}for all actors to recover")
         await self.collect_final_state()
 
     async def close(self) -> None:

@@ -398,7 +398,7 @@ def _expression(expression: _Expression) -> str:
         raise ValueError(f"expressionSelectors: the expression for the key {expression.key!r} is invalid")
     if expression.values:
         return f"{expression.key} {expression.operator.lower()} ({','.join(expression.values)})"
-    return "!" * (expression.operator == "DoesNotExist") + expression.key
+    return ("!" if expression.operator == "DoesNotExist" else "") + expression.key
 
 
 def _pod_effect(spec: _PodChaos) -> Fields:

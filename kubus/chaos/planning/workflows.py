@@ -28,7 +28,7 @@ class Calendar:
         fields = text.split()
         seconds = f"{fields.pop(0) if len(fields) == 6 and 'TZ=' not in text else 0} * * * *"  # the range of minutes
         if (
-            problem := "a time zone is not supported" * ("TZ=" in text)
+            problem := ("a time zone is not supported" if "TZ=" in text else "")
             or cron_error(seconds)
             or cron_error(" ".join(fields))
         ):
@@ -110,7 +110,9 @@ def lay_out(nodes: Sequence[Node], default_s: float, limit_s: float | None, on_s
     layout.place(Group(nodes), _End(0.0, ()), math.inf if limit_s is None else layout.skipped_s + limit_s, ())
     unreached = [node for position, node in layout.too_late.items() if position not in layout.reached]
     for name in _experiment_names(unreached, set()):
-        what = "does not run" + " at each of its places" * (name in layout.counts)
+        what = "does not run"
+        if name in layout.counts:
+            what += " at each of its places"
         on_skip(f"{name} {what}: it is due after --duration or a deadline, or follows a step without an end")
     if not layout.steps:
         raise ValueError("no fault of the manifests is due during the run")
@@ -154,7 +156,9 @@ class _Layout:
 
     def _place_experiment(self, node: Experiment, previous: _End, until_s: float) -> _End:
         self.counts[node.name] += 1
-        name = node.name + f" #{self.counts[node.name]}" * (self.counts[node.name] > 1)
+        name = node.name
+        if self.counts[node.name] > 1:
+            name += f" #{self.counts[node.name]}"
         end_s = min(until_s, previous.at_s + node.duration_s)
         for_s = self._default_s if end_s == math.inf else round(end_s - previous.at_s, 6)
         fault = msgspec.structs.replace(node.create(), name=name, for_s=for_s, after=previous.last_faults)

@@ -147,7 +147,9 @@ class _Caller:
                 result = await asyncio.wrap_future(outcome)
                 return await result if inspect.isawaitable(result) else result
         except Exception as error:
-            late = self._late + "; a function of the action is still running" * (not outcome.done())
+            late = self._late
+            if not outcome.done():
+                late += "; a function of the action is still running"
             raise NoEffectError(late if limit.expired() else describe_error(error)) from error
 
     async def undo(self, code: Code) -> None:

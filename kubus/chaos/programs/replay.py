@@ -105,11 +105,11 @@ def _replayed_traffic(recorded: Traffic, given: Traffic | None) -> Traffic:
     if given is None and not (recorded.headers or recorded.body):
         return recorded
     if given is None:
-        parts = ["URL", *["method"] * (recorded.method != "GET"), *["headers"] * bool(recorded.headers)]
-        needed = ", ".join(parts + ["body"] * bool(recorded.body))
+        parts = {"URL": True, "method": recorded.method != "GET", "headers": recorded.headers, "body": recorded.body}
+        needed = ", ".join(part for part, is_needed in parts.items() if is_needed)
         raise InvalidFaultsError(f"a timeline has no values of headers and no body; pass these to the replay: {needed}")
     if (given.method == "GET" and recorded.method != "GET") or (recorded.body and not given.body):
-        with_body = " and a body" * bool(recorded.body)
+        with_body = " and a body" if recorded.body else ""
         raise InvalidFaultsError(f"the recorded requests had the method {recorded.method}{with_body}; pass the same")
     return given
 

@@ -98,7 +98,8 @@ class ScheduleRunner:
             aiming_s = AMBUSH_WAIT_S * (step.aims_at_files and step.effect == CrashPods())
             busy_s += turns * (step.fault.for_s + USUAL_RECOVERY_S) + aiming_s
         stops_early = any(step.promise for step in timeline.steps)
-        return f", about {math.ceil(max(end_s, busy_s) / 60)} min" + " unless a promise breaks earlier" * stops_early
+        estimate = f", about {math.ceil(max(end_s, busy_s) / 60)} min"
+        return f"{estimate} unless a promise breaks earlier" if stops_early else estimate
 
     def _stop(self, reason: str) -> NoEffectError:
         self._stop_reason = self._stop_reason or reason
@@ -216,7 +217,7 @@ class ScheduleRunner:
                         await pause.enter_async_context(self.recording.quiet())
                     async with self.pod_injector.holding(fault) as proof:
                         await pause.aclose()
-                        prove(proof.evidence + WRITERS_STOPPED * step.is_quiet, pods=struck_pods(proof))
+                        prove(proof.evidence + (WRITERS_STOPPED if step.is_quiet else ""), pods=struck_pods(proof))
                         await _sleep_unless(self._cut_short, fault.for_s)
             case CustomFault():
                 async with performing(self.actions[fault.name], self.launch) as is_lasting:

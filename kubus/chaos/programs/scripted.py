@@ -100,7 +100,7 @@ class _OpenStep:
 
     async def prove(self, proof: Any) -> None:
         await self.resume_writers()
-        self.record_proof(proof.evidence + WRITERS_STOPPED * self._step.is_quiet, pods=struck_pods(proof))
+        self.record_proof(proof.evidence + (WRITERS_STOPPED if self._step.is_quiet else ""), pods=struck_pods(proof))
 
     def leave(self) -> None:
         """Note for a replay how long the user's code has held the fault."""

@@ -113,13 +113,13 @@ def _render_verdict(timeline: Observations) -> Iterator[str]:
         yield f'<p class="{result.outcome}"><strong>{result.outcome}</strong></p><ul>'
         for reason in result.reasons or [result.evidence.summary]:
             first_line, _, rest = map(escape, reason.partition("\n"))
-            opened = " open" * bool(timeline.traffic)  # no other section has the causes and the advice
+            opened = " open" if timeline.traffic else ""  # no other section has the causes and the advice
             details = rest and f"<details{opened}><summary>Details</summary><pre>{rest}</pre></details>"
             yield f"<li>{first_line}{details}</li>"
         yield "</ul>"
         # The timelines of earlier releases have only a scope.
         scope = result.evidence.scope
-        for heading, lines in result.evidence.sections or [("Notes", (scope,))] * bool(scope):
+        for heading, lines in result.evidence.sections or ([("Notes", (scope,))] if scope else []):
             yield f"<p>{escape(heading)}:</p><ul>{''.join(f'<li>{escape(line)}</li>' for line in lines)}</ul>"
         if result.output:
             yield f"<h2>Last output</h2><pre>{escape(result.output)}</pre>"
@@ -205,7 +205,7 @@ def _render_counterexample(anomaly: Anomaly) -> Iterator[str]:
             f"{each.start_s:.4f} s",
             f"{each.end_s:.4f} s",
             escape(each.member),
-            escape(each.describe() + anomaly.remark * (each is operations[-1])),
+            escape(each.describe() + (anomaly.remark if each is operations[-1] else "")),
             render_bar(positions[each.start_s], positions[each.deadline_s], outcome_of(each)),
         )
         for each in operations
@@ -221,8 +221,8 @@ def _render_crashes(timeline: Observations) -> Iterator[str]:
     first = {(crash.pod, crash.container, crash.exit_code): crash for crash in reversed(timeline.crashes)}
     for crash in timeline.crashes:
         title = f"{crash.at_s:.1f} s: container {crash.container} of {crash.pod} exited with status {crash.exit_code}"
-        yield f"<details{' open' * (first[crash.pod, crash.container, crash.exit_code] is crash)}>"
-        yield f"<summary>{escape(title + f' ({crash.reason})' * bool(crash.reason))}</summary>"
+        yield f"<details{' open' if first[crash.pod, crash.container, crash.exit_code] is crash else ''}>"
+        yield f"<summary>{escape(title + (f' ({crash.reason})' if crash.reason else ''))}</summary>"
         yield f"<pre>{escape(crash.log or 'There is no log.')}</pre></details>"
 
 

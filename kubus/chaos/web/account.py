@@ -48,7 +48,9 @@ def account_for_traffic(timeline: Observations) -> Account:
     failed, doubts = Account(), list(_doubts(record))
     if _exceeds(dropped, sent, allowed):
         summary = f"{_name_steps(timeline, dropped)} dropped {len(dropped):,} of {len(sent):,} requests"
-        summary += f" ({allowed:g} % are allowed)" * bool(allowed) + f", with an endpoint lag of {lag_s:g} s"
+        if allowed:
+            summary += f" ({allowed:g} % are allowed)"
+        summary += f", with an endpoint lag of {lag_s:g} s"
         failed = Account(failures=(summary + _describe_causes(dropped, record, lag_s),))
         late = [request for request, hazard in dropped if _has_missed_deadline(request, hazard)]
         if not _exceeds([pair for pair in dropped if not _has_missed_deadline(*pair)], sent, allowed):
@@ -73,7 +75,7 @@ def account_for_traffic(timeline: Observations) -> Account:
     answered = [each.end_s - each.start_s for each in sent if not each.error]
     work = f"answered {len(answered):,} of {len(sent):,} requests (slowest {max(answered, default=0):.2f} s)"
     notes = () if failed.failures else tuple(_notes(record, lag_s))
-    return Account((work,) * bool(answered), doubts=tuple(doubts), notes=notes).plus(failed)
+    return Account((work,) if answered else (), doubts=tuple(doubts), notes=notes).plus(failed)
 
 
 def _has_missed_deadline(request: HttpRequest, hazard: Hazard | None) -> bool:
@@ -201,4 +203,4 @@ def _describe_causes(dropped: Explained, record: TrafficRecord, lag_s: float) ->
 
 def _count_errors(requests: Sequence[HttpRequest]) -> str:
     counts = Counter(each.error for each in requests).most_common()
-    return ", ".join(f"{count:,} {'with ' * error.startswith('status')}{error}" for error, count in counts)
+    return ", ".join(f"{count:,} {'with ' if error.startswith('status') else ''}{error}" for error, count in counts)

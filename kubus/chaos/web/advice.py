@@ -41,7 +41,7 @@ class _Plan:
     def __init__(self, record: TrafficRecord, lag_s: float, causes: Collection[Cause]) -> None:
         assert record.settings is not None
         self._record, self._settings, self._causes = record, record.settings, frozenset(causes)
-        self._namespace = f" -n {record.namespace}" * (record.namespace != "default")
+        self._namespace = f" -n {record.namespace}" if record.namespace != "default" else ""
         self._sleep_s = max(math.ceil(lag_s + ROUTING_DELAY_S), self._settings.sleep_s)
         self._exit_s = math.ceil(record.usual_s) + EXIT_TIME_S
         self._grace_s = self._settings.grace_s
@@ -116,7 +116,7 @@ class _Plan:
             pod["terminationGracePeriodSeconds"] = self._grace_s
         spec = self._spec | ({"template": {"spec": pod}} if pod else {})
         patch = f"`kubectl patch {settings.kind.lower()}/{settings.name}{self._namespace} -p {_quote(spec)}`"
-        return [patch] * bool(spec) + self._budget_commands
+        return ([patch] if spec else []) + self._budget_commands
 
     def _add_budget(self) -> str:
         name, budget, selector = self._settings.name, self._settings.budget, shlex.quote(self._settings.selector)
@@ -148,7 +148,7 @@ class _Plan:
         if settings.sleep_s == self._sleep_s and settings.grace_s < self._sleep_s + self._exit_s:
             return f"Lengthen the grace period, which ends the preStop sleep.{by_hand}"
         verb = "Lengthen the" if 0 < settings.sleep_s < self._sleep_s else "Add a"
-        others = ", and a longer one to the other containers" * bool(settings.other_hooks)
+        others = ", and a longer one to the other containers" if settings.other_hooks else ""
         return f"{verb} preStop sleep{others}.{by_hand}"
 
     def _outlive_proxy(self) -> str:

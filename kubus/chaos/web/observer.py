@@ -67,9 +67,8 @@ class GeneratorProcess:
                 self.complete_s = self._clock.since(0.0, batch.complete_s)
         except asyncio.IncompleteReadError, msgspec.DecodeError:
             output = last_lines((await errors).decode(errors="replace"), 1)
-            self.error = f"the traffic generator exited with status {await process.wait()}" + f": {output}" * bool(
-                output
-            )
+            ending = f"the traffic generator exited with status {await process.wait()}"
+            self.error = f"{ending}: {output}" if output else ending
         except TimeoutError:
             self.error = f"the traffic generator was silent for {SILENCE_TIMEOUT_S:g} s"
         finally:

@@ -34,7 +34,7 @@ class Traffic:
     def target(self) -> str:
         """The path and query, encoded as in a request line."""
         parts = urlsplit(self.url)
-        return quote((parts.path or "/") + f"?{parts.query}" * bool(parts.query), safe="!$%&'()*+,/:;=?@[]")
+        return quote((parts.path or "/") + (f"?{parts.query}" if parts.query else ""), safe="!$%&'()*+,/:;=?@[]")
 
     def __post_init__(self) -> None:
         parts = urlsplit(self.url if isinstance(self.url, str) else "")

@@ -109,7 +109,7 @@ class Workload:
             raise TypeError(f"failures must be a list of exception classes or exit statuses, not {self.failures!r}")
         if not isinstance(self.clients, int) or not 1 <= self.clients <= MAX_CLIENTS:
             raise ValueError(f"clients must be an integer from 1 to {MAX_CLIENTS}, not {self.clients!r}")
-        for name in ("timeout_s", "recovery_timeout_s", *["rate"] * (self.rate is not None)):
+        for name in ("timeout_s", "recovery_timeout_s", *(["rate"] if self.rate is not None else [])):
             if not isinstance(number := getattr(self, name), int | float) or not 0 < number < math.inf:
                 raise ValueError(f"{name} must be a number greater than 0, not {number!r}")
 

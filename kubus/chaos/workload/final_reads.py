@@ -43,7 +43,8 @@ class FinalReader:
             awaited = (read for read in reads if read.member not in refusing and (awaits_all or not read.error))
             state = self._state_of(list(awaited))
             if has_changed := state != previous:
-                relapses += [result] * (state is None and not is_queue)
+                if state is None and not is_queue:
+                    relapses.append(result)
                 changed_s, previous = self._now_s(), state
             if state is not None and self._now_s() > changed_s + settle_time_s and not self._awaits_redelivery():
                 return result

@@ -27,7 +27,7 @@ class RouteMembers:
         if self._members is None:
             self._members = [await self._look_up(route) for route in self._routes if route != PODS_ROUTE]
         pods = await self._list_pods()  # this also records their restarts
-        return self._members + pods * (PODS_ROUTE in self._routes)
+        return self._members + (pods if PODS_ROUTE in self._routes else [])
 
     async def _look_up(self, route: str) -> Member:
         kind, _, name = route.partition("/")
