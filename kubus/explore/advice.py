@@ -65,7 +65,7 @@ def _format_block(entries: Sequence[Entry], problems: Sequence[Difference]) -> s
     purpose = TO_SUPPLY if entries else TO_IGNORE
     lines = [f"{purpose}, add these lines to a scenario file, and name it after `kubus explore`:\n"]
     for section, reasons in sections.items():
-        lines.append("# " * all(line.startswith("#") for line in reasons) + f"{section}:")
+        lines.append(("# " if all(line.startswith("#") for line in reasons) else "") + f"{section}:")
         lines += [f"  {line}  # {_as_comment(reason)}" for line, reason in reasons.items()]
     return "\n".join([*lines, ""]) if sections else ""
 

@@ -81,7 +81,7 @@ class Baseline:
 
         tasks = [partial(run, quiet_s), partial(run, quiet_s), partial(run, SLOW_FACTOR * quiet_s, awaits_polls=True)]
         has_free_job = len(pool.workers[: self._options.jobs]) > len(tasks) and not self._options.replay
-        *runs, slow = pool.run([*tasks, *[start_cluster] * has_free_job], self._options.jobs)[: len(tasks)]
+        *runs, slow = pool.run([*tasks, *([start_cluster] if has_free_job else [])], self._options.jobs)[: len(tasks)]
         expected, long_quiet_s = build_reference(runs).expectations, SLOW_FACTOR * quiet_s
         if _needed_quiet_s(slow) > quiet_s and any(expected.compare(*step) for step in enumerate(slow.snapshots)):
             quiet_s = _needed_quiet_s(slow)
@@ -101,7 +101,7 @@ class Baseline:
         changes = (self.run_change(variant, worker) for variant in variants if not problems)
         reacts = any(case and health.reacts_after_creation(case.reference.runs[0]) for case in changes)
         is_blocked = not reacts and not health.explain_idleness(reference.runs)
-        return problems + self._scenario.without_ignored([NO_REACTION] * is_blocked)
+        return problems + self._scenario.without_ignored([NO_REACTION] if is_blocked else [])
 
     def _lasting_errors(self, worker: Worker) -> list[Difference]:
         scenario, main = replace(self._scenario, checks=[]), self.cases[""]

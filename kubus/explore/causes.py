@@ -167,5 +167,5 @@ def describe_loss(differences: Sequence[Difference]) -> str:
     elif first.path:
         clause = f"`{first.path}` of {subject} {message}"
     else:
-        clause = f"{subject}{' has' * message[0].isdigit()} {message}"
-    return clause + f" (and {counted(len(differences) - 1, 'further difference')})" * (len(differences) > 1)
+        clause = f"{subject}{' has' if message[0].isdigit() else ''} {message}"
+    return clause + (f" (and {counted(len(differences) - 1, 'further difference')})" if len(differences) > 1 else "")

@@ -48,9 +48,13 @@ def describe_excuses(excuses: Iterable[Excuse]) -> Iterator[str]:
     """Yield one line for each reason and object."""
     groups: dict[tuple[str, str], list[Excuse]] = {}
     for each in sorted(excuses):
-        reason = each.reason + f": {each.changed_field}" * (each.reason == UNFINISHED)
+        reason = each.reason
+        if each.reason == UNFINISHED:
+            reason += f": {each.changed_field}"
         groups.setdefault((f"{each.resource} {each.name}".strip(), reason), []).append(each)
     for (subject, reason), group in groups.items():
         steps, paths = sorted({each.step for each in group}), sorted({each.path or "existence" for each in group})
-        fields = ", ".join(paths[:MAX_SHOWN_FIELDS]) + ", ..." * (len(paths) > MAX_SHOWN_FIELDS)
-        yield f"step{'s' * (len(steps) > 1)} {', '.join(map(str, steps))}: {subject}: {fields} ({reason})"
+        fields = ", ".join(paths[:MAX_SHOWN_FIELDS])
+        if len(paths) > MAX_SHOWN_FIELDS:
+            fields += ", ..."
+        yield f"step{'s' if len(steps) > 1 else ''} {', '.join(map(str, steps))}: {subject}: {fields} ({reason})"

@@ -244,7 +244,7 @@ class Exploration:
         if failed := next((run for run in runs if run.differences), None):
             report.outcomes.append(self._findings.describe(main, None, failed, failed.differences))
             self._on_progress(report.outcomes[-1])
-        suspects = [*runs, *changes * ("update" not in self._types)]  # an update reports a crash as a finding
+        suspects = [*runs, *(changes if "update" not in self._types else [])]  # an update reports a crash as a finding
         undone = [denial for denial, is_work in health.survived_denials(runs).items() if is_work]
         problems = self._scenario.without_ignored([*health.find_crashes(suspects), *undone])
         report.doubts = report.doubts or [*map(health.describe_problem, problems)]

@@ -115,7 +115,7 @@ class Fault:
         if self.type in REQUEST_FAULT_TYPES:
             write = self.write()
             resource, name = f"{write.resource}/{write.subresource}".strip("/"), f"{write.namespace}/{write.name}"
-            number = f" number {write.occurrence}" * (write.occurrence > 1)
+            number = f" number {write.occurrence}" if write.occurrence > 1 else ""
             text = f"`{write.verb} {resource} {name.strip('/')}`{number}"
             return f"in {steps}, {_WRITE_OUTCOMES[self.type].format(text)}"
         if self.type == "stale-restart":
@@ -320,16 +320,19 @@ def _view_faults(run: Sequence[StepTrace]) -> Iterator[Fault]:
             for resource in [each for each in causes if step and each in trace.watched][:1]:
                 yield from (Fault("stale-restart", step, last, resource) for last in lasts if last > step)
             yield from (Fault("stale-restart", step, last) for last in lasts)
-            longer += [Fault("stale-restart", step, step)] * has_next
+            if has_next:
+                longer.append(Fault("stale-restart", step, step))
         if step:
-            yield from [Fault("down", step, step + 1)] * has_next
+            if has_next:
+                yield Fault("down", step, step + 1)
             longer.append(Fault("down", step, step))
         for resource in sorted(trace.watched):
             changes = [(key, revision) for key, revision in trace.changes if key[0] == resource]
             keys = [key for key, _ in changes]
             if writes and any(revision > writes[0].revision for _, revision in changes):
                 yield Fault("stale-cache", step, step, resource + AFTER_WRITE)
-                longer += [Fault("stale-cache", step, step + 1, resource + AFTER_WRITE)] * has_next
+                if has_next:
+                    longer.append(Fault("stale-cache", step, step + 1, resource + AFTER_WRITE))
             elif step and changes and has_next:
                 longer.append(Fault("stale-cache", step, step + 1, resource))
             if step and any(key not in trace.snapshot or keys.count(key) > 1 for key in keys):

@@ -21,7 +21,7 @@ def describe_fault(case: Case, fault: Fault) -> str:
     if change and fault.type == "update":
         return fault.describe(str(change.reversed() if fault.step == REVERSAL_STEP else change))
     if change:
-        reversal = f", and step {REVERSAL_STEP} changes it back" * (fault.last == REVERSAL_STEP)
+        reversal = f", and step {REVERSAL_STEP} changes it back" if fault.last == REVERSAL_STEP else ""
         return f"{fault.describe(_edit(case, fault))} (step {CHANGE_STEP} changes {change}{reversal})"
     return fault.describe(_edit(case, fault))
 

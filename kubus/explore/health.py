@@ -59,7 +59,7 @@ def output_pattern(line: str) -> str:
     """Return a line with `*` for the words that contain digits, such as times, addresses and IDs."""
     masked = re.sub(r"[\w-]+", lambda word: "*" if re.search(r"\d", word[0]) else word[0], line)
     pattern = re.sub(r"\*(\W*\*)+", "*", masked)
-    return pattern[:MAX_ERROR_CHARS] + "*" * (len(pattern) > MAX_ERROR_CHARS)
+    return pattern[:MAX_ERROR_CHARS] + ("*" if len(pattern) > MAX_ERROR_CHARS else "")
 
 
 def describe_problem(problem: Difference) -> str:
@@ -91,7 +91,8 @@ def explain_idleness(runs: Sequence[RunResult]) -> str:
         watched = {watch.namespace for watch in watches if watch.group_resource == resource}
         if watched and watched.isdisjoint(["", key.partition("/")[0]]):
             advice = f"it does not watch the namespace of {resource} {key}; set `metadata.namespace: {min(watched)}`"
-    return f"the operator changed nothing{' after its start' * any(run.steps[0].actions for run in runs)} ({advice})"
+    when = " after its start" if any(run.steps[0].actions for run in runs) else ""
+    return f"the operator changed nothing{when} ({advice})"
 
 
 def reacts_after_creation(run: RunResult) -> bool:

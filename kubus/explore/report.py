@@ -54,7 +54,9 @@ class Outcome:
         """How long Kubus has waited for a repair, and how to wait longer. It is "" if no wait could help."""
         if not self.waited_s:
             return ""
-        restart = " A restart of the operator repairs it, so a slower resync may too." * self.is_repaired_by_restart
+        restart = (
+            " A restart of the operator repairs it, so a slower resync may too." if self.is_repaired_by_restart else ""
+        )
         return (
             f"Kubus waited {self.waited_s:.0f} s for a repair.{restart} If the operator needs longer, raise --patience."
         )
@@ -66,7 +68,7 @@ class Outcome:
     @property
     def accepting_line(self) -> str:
         """Whoever accepts a leak has not accepted a loss with the same cause."""
-        return self.cause + ":leak" * (causes.harm_of(self.differences[0]) == causes.Harm.LEAK)
+        return self.cause + (":leak" if causes.harm_of(self.differences[0]) == causes.Harm.LEAK else "")
 
     def __str__(self) -> str:
         if self.verdict != "finding":
@@ -214,8 +216,9 @@ class Report:
         decided = [each for each in self.outcomes if each.verdict in ("passed", "accepted", "finding")]
         struck = tuple(each.fault for each in decided if each.struck_during_work)
         tried = sum(bool(each.fault) for each in self.outcomes)
-        scope = f"tried {tried} of {counted(self.planned - self.equivalent, 'planned fault')}" * bool(self.planned)
-        scope += " before the budget ended" * bool(scope and self.is_cut_short and self.untried)
+        scope = f"tried {tried} of {counted(self.planned - self.equivalent, 'planned fault')}" if self.planned else ""
+        if scope and self.is_cut_short and self.untried:
+            scope += " before the budget ended"
         if scope and self.is_cut_short and not self.untried:
             rest = "further faults were planned" if self.unplanned_fields else "the remaining runs had finished"
             scope += f", but the budget ended before {rest}"
@@ -241,12 +244,12 @@ class Report:
                 f"{counted(count, 'difference')} {'were' if count > 1 else 'was'} seen only once, which may be a race"
             ]
         if slow := [each for each in self.outcomes if each.verdict == "slow"]:
-            return [f"after {slow[0].fault}, " * bool(slow[0].fault) + slow[0].reason]
+            return [(f"after {slow[0].fault}, " if slow[0].fault else "") + slow[0].reason]
         if self.outcomes and (types := {fault.partition(":")[0] for fault in self.pending} - self.tried_types):
             return [f"the time ran out before any fault of type {', '.join(sorted(types))}; raise --budget"]
         if any(each.fault for each in self.outcomes):
             struck = {each.verdict for each in self.outcomes if each.struck_during_work}
-            return ["each fault that struck is not triggered"] * (struck == {"not triggered"})
+            return ["each fault that struck is not triggered"] if struck == {"not triggered"} else []
         if self.planned or self.is_cut_short:
             return ["the time ran out before the first fault; raise --budget"]
         return ["no fault applies to this operator and scenario; check --faults, --replay and --shards"]
@@ -254,10 +257,12 @@ class Report:
     def summary(self) -> str:
         counts = Counter(each.verdict for each in self.outcomes if each.verdict != "finding")
         parts = [counted(len(self.findings), "finding")]
-        late = f" ({len(self._late)} late)" * bool(self._late)
-        parts += [f"{count} {verdict}{late * (verdict == 'passed')}" for verdict, count in counts.most_common()]
-        parts += [f"{self.equivalent} skipped as equivalent"] * bool(self.equivalent)
-        parts += [f"{self.untried} not tried"] * bool(self.untried)
+        late = f" ({len(self._late)} late)" if self._late else ""
+        parts += [f"{count} {verdict}{late if verdict == 'passed' else ''}" for verdict, count in counts.most_common()]
+        if self.equivalent:
+            parts.append(f"{self.equivalent} skipped as equivalent")
+        if self.untried:
+            parts.append(f"{self.untried} not tried")
         return f"{counted(self.planned, 'fault')}: {', '.join(parts)}"
 
     def conclusion(self, *, with_conduct: bool = False) -> str:
@@ -272,7 +277,10 @@ class Report:
         conduct = [f"{self.conduct}\n"] if with_conduct and self.conduct else []
         verdict = self.verdict
         last_line, *more = str(msgspec.structs.replace(verdict, output="")).splitlines()
-        sections = {"Reasons": "\n".join(verdict.reasons) * bool(more), "Last output of the operator": verdict.output}
+        sections = {
+            "Reasons": "\n".join(verdict.reasons) if more else "",
+            "Last output of the operator": verdict.output,
+        }
         details = [f"{title}:\n{textwrap.indent(text, '  ')}\n" for title, text in sections.items() if text]
         if more:
             last_line = f"{last_line.rstrip(';')} (and more, see above)"
@@ -293,7 +301,8 @@ class Report:
 
     def _describe_late(self) -> str:
         lines = [f"  after {each.late_s:.0f} s: {each.description}\n" for each in self._late[:MAX_RELATED_FAULTS]]
-        lines += [f"  and {len(self._late) - len(lines)} more\n"] * (len(self._late) > len(lines))
+        if len(self._late) > len(lines):
+            lines.append(f"  and {len(self._late) - len(lines)} more\n")
         return "".join(["Late repairs, which count as passed:\n", *lines]) if lines else ""
 
     def _describe_unreached(self) -> str:
@@ -352,8 +361,13 @@ def describe_writes(result: RunResult, fault_step: int) -> tuple[str, ...]:
     start = max(0, (faulted[0] if faulted else sum(step < fault_step for step, _ in writes)) - WRITES_BEFORE_FAULT)
     lines = [f"step {step}: {_describe_write(request)}" for step, request in writes[start : start + MAX_WRITES]]
     later = len(writes) - start - len(lines)
-    omitted = [f"({total - len(writes)} unrelated writes)"] * (total > len(writes))
-    return (*[f"({start} earlier writes)"] * (start > 0), *lines, *[f"({later} later writes)"] * (later > 0), *omitted)
+    if start > 0:
+        lines.insert(0, f"({start} earlier writes)")
+    if later > 0:
+        lines.append(f"({later} later writes)")
+    if total > len(writes):
+        lines.append(f"({total - len(writes)} unrelated writes)")
+    return tuple(lines)
 
 
 def timeline_of(result: RunResult) -> Timeline:
@@ -382,4 +396,5 @@ def _describe_write(request: RecordedRequest) -> str:
     resource = f"{request.group_resource}/{request.subresource}".strip("/")
     name = _name_of(request) + (request.command and f" -- {request.command}")
     note = "" if request.changed or request.code >= 300 or request.command else ", no change"
-    return f"{request.verb} {resource} {name} ({request.code}{note})" + f"  <- {request.fault}" * bool(request.fault)
+    text = f"{request.verb} {resource} {name} ({request.code}{note})"
+    return f"{text}  <- {request.fault}" if request.fault else text

@@ -80,7 +80,7 @@ def _group_section(group: FindingGroup) -> str:
 
 
 def _folded(title: str, content: str, *, is_open: bool = False) -> str:
-    return f"<details{' open' * is_open}><summary>{html.escape(title)}</summary>{content}</details>"
+    return f"<details{' open' if is_open else ''}><summary>{html.escape(title)}</summary>{content}</details>"
 
 
 def _finding_section(finding: Outcome) -> str:

@@ -181,7 +181,9 @@ class Run:
         try:
             self._perform(step)
         except ActionError as error:
-            log = f"\nThe operator's last output was:\n{self._operator.log()}" * ("calling webhook" in str(error))
+            log = (
+                f"\nThe operator's last output was:\n{self._operator.log()}" if "calling webhook" in str(error) else ""
+            )
             raise StepFailedError(step, f"step {step} failed without any fault: {error}{log}") from error
         self._wait_for_end(step, terminating)
         return True

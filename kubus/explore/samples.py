@@ -63,7 +63,7 @@ def _find_schema(sample: Object, objects: Sequence[Object]) -> Object | None:
 
 
 def _variant(base: Scenario, subjects: Sequence[Object], sample: Object, change: Change) -> Variant:
-    name = f"{sample['kind']}/{sample['metadata']['name']}/" * (len(subjects) > 1) + change.field
+    name = (f"{sample['kind']}/{sample['metadata']['name']}/" if len(subjects) > 1 else "") + change.field
     patch = change.patch(sample)
     steps = [
         apply_action(subjects),

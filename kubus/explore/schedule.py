@@ -53,7 +53,7 @@ class Phase:
         # The expectation counts as one more task, because all jobs finish their first task at about the same time.
         task_s = (now - self.began + self.task_s) / (self.done + 1) if self.done else self.task_s
         remaining_s = min((self.total - self.done) * task_s, max(self.deadline - now, task_s))
-        left = f"{format_duration(remaining_s)} left{' of the budget' * (now + remaining_s >= self.deadline)}"
+        left = f"{format_duration(remaining_s)} left{' of the budget' if now + remaining_s >= self.deadline else ''}"
         return f"{self.name}, {self.done} of {self.total} tasks done, about {left}"
 
 

@@ -416,7 +416,7 @@ def changed_fields(before: State, after: State) -> set[tuple[Identity, str]]:
 def describe_count(count: int, expected: int) -> str:
     if (count, expected) == (0, 1):
         return MISSING
-    return SURPLUS if (count, expected) == (1, 0) else f"{count} object{'s' * (count != 1)}, expected {expected}"
+    return SURPLUS if (count, expected) == (1, 0) else f"{count} object{'s' if count != 1 else ''}, expected {expected}"
 
 
 def _describe_values(value: str | None, expected: str | None) -> str:

@@ -71,5 +71,5 @@ def outcome_of(variation: Variation, case: Case, findings: Findings) -> Outcome:
         description="the result varies without any fault" + (f" (an update changes {change})" if change else ""),
         verdict=variation.verdict,
         cause=f"{causes.PREFIX}{causes.NO_FAULT}:{variation.identity[0]}",
-        reason=reason * (variation.verdict == "slow"),
+        reason=reason if variation.verdict == "slow" else "",
     )
