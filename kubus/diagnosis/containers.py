@@ -172,7 +172,9 @@ class ContainerCheck:
 
     @property
     def _title(self) -> str:
-        return f"{'simulated ' * is_simulated(self.pod)}{'init ' * self._is_init}container {self.spec['name']}"
+        kind = "init container" if self._is_init else "container"
+        title = f"{kind} {self.spec['name']}"
+        return f"simulated {title}" if is_simulated(self.pod) else title
 
     @property
     def _always_restarts(self) -> bool:
@@ -250,12 +252,15 @@ class ContainerCheck:
         elif probe.spec:
             allowed_s = max(allowed_s, probe.allowed_s + GRACE_S)
             if failure := probe.describe_failure(inspection):
-                text = f"has lost its readiness {counted(losses, 'time')}, and " * bool(losses) + f"fails {failure}"
+                text = f"fails {failure}"
+                if losses:
+                    text = f"has lost its readiness {counted(losses, 'time')}, and {text}"
                 is_mistaken = not (report_of(self.pod, self.facts).is_late or probe.may_be_warming_up(inspection))
                 has_failed = age_s >= allowed_s and (is_mistaken or age_s >= WARM_UP_S)
             else:
                 text = f"has not passed {probe}"
-                text += f", which has initialDelaySeconds {probe.delay_s}" * (age_s <= probe.delay_s > 0)
+                if age_s <= probe.delay_s > 0:
+                    text += f", which has initialDelaySeconds {probe.delay_s}"
         if ended and (reason := self._kill_reason(ended)):
             text += f"; it was restarted after {reason}"
         run = Run(

@@ -47,7 +47,7 @@ def diagnose_job(job: Job, facts: Facts) -> Diagnosis:
                 failed(job, text), worst(facts.map(diagnose_pod, attempts)) or _explain_deleted_pod(job, facts)
             )
     if job["spec"].get("suspend") or job["spec"].get("parallelism") == 0:
-        return working(job, "it is suspended" + " by parallelism 0" * (not job["spec"].get("suspend")))
+        return working(job, "it is suspended" + ("" if job["spec"].get("suspend") else " by parallelism 0"))
     active = list(filter(is_active, pods))
     confirmed, cause = examine_pods(active, facts)
     has_succeeded = any(phase(pod) == "Succeeded" for pod in pods)
@@ -55,7 +55,7 @@ def diagnose_job(job: Job, facts: Facts) -> Diagnosis:
         return tolerated(because(progressing(job, "it is retrying"), diagnose_pod(attempts[0], facts)))
     if confirmed or (has_succeeded and not any(map(facts.is_overdue, active))):
         return working(job, "a Pod has succeeded or is running")
-    waiting = progressing(job, f"none of its {'remaining ' * has_succeeded}Pods has succeeded or stayed up")
+    waiting = progressing(job, f"none of its {'remaining ' if has_succeeded else ''}Pods has succeeded or stayed up")
     waiting = amended(waiting, *describe_waits(job, facts))
     if not pods and (manager := job["spec"].get("managedBy")):
         waiting = amended(waiting, f"it is managedBy {manager}")
@@ -138,8 +138,8 @@ def _explain_long_run(job: Job, facts: Facts) -> Diagnosis | None:
 def _describe_vanished_job(cron_job: CronJob, events: Sequence[Event]) -> str:
     ends = [each.get("message", "") for each in events if each.get("reason") == "SawCompletedJob"]
     if ends:
-        return f"its last finished Job has failed and is deleted: {ends[0]}" * ends[0].endswith("Failed")
+        return f"its last finished Job has failed and is deleted: {ends[0]}" if ends[0].endswith("Failed") else ""
     is_replaced = cron_job["spec"].get("concurrencyPolicy") == "Replace" and any(
         each.get("reason") == "SuccessfulDelete" for each in events
     )
-    return "its concurrencyPolicy Replace has deleted each Job before it finished" * is_replaced
+    return "its concurrencyPolicy Replace has deleted each Job before it finished" if is_replaced else ""

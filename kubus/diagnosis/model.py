@@ -153,7 +153,7 @@ def joined(*parts: object) -> str:
 def listed(items: Iterable[object]) -> str:
     """Name the first few distinct items."""
     names = list(dict.fromkeys(map(str, items)))
-    return ", ".join(names[:MAX_NAMED]) + f" and {len(names) - MAX_NAMED} more" * (len(names) > MAX_NAMED)
+    return ", ".join(names[:MAX_NAMED]) + (f" and {len(names) - MAX_NAMED} more" if len(names) > MAX_NAMED else "")
 
 
 def missing_evidence(components: Iterable[str]) -> str:

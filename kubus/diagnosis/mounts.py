@@ -92,7 +92,7 @@ class _MountCheck:
         elif mount.root and stat.S_ISDIR(mount.root.mode) and not self._names:
             name = mount.path.rpartition("/")[2]
             if self._is_named or any(entry.name == name for entry in mount.entries):
-                yield f"{self._title} is a directory" + ", because its mount has no subPath" * (not mount.sub_path)
+                yield f"{self._title} is a directory" + ("" if mount.sub_path else ", because its mount has no subPath")
 
     def _describe_conflict(self) -> Iterator[str]:
         entries = self._mount.entries

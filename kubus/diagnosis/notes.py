@@ -61,7 +61,8 @@ def diagnose_with_notes(found: ReadOnlyObject, facts: Facts) -> Diagnosis:
     ready = sorted(filter(is_ready, filter(is_active, pods)), key=restarts_of, reverse=True)[:MAX_NOTED_PODS]
     symptoms = [each for of_pod in facts.map(_pod_symptoms, ready) for each in of_pod]
     symptoms += [each for each in _object_symptoms(found, pods, facts) if each and not each.is_working]
-    symptoms += [progressing(found, SIMULATED)] * any(map(is_simulated, pods))
+    if any(map(is_simulated, pods)):
+        symptoms.append(progressing(found, SIMULATED))
     notes = {note.text: note for note in map(_as_note, symptoms)}  # replicas have the same symptoms
     log = symptoms[0].log if symptoms else None
     logs = (main_log(pod) for pod in ready or pods if not is_simulated(pod) and phase(pod) in ("Running", "Succeeded"))

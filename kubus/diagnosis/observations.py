@@ -68,7 +68,7 @@ def report_from(node: str, uid: str, facts: Facts) -> PodReport:
 
 
 def setup_of(pod: Pod, container: str, facts: Facts, *, with_hidden: bool) -> Setup:
-    parameters = {"uid": [kubelet_uid(pod)], "container": [container], "hidden": ["true"] * with_hidden}
+    parameters = {"uid": [kubelet_uid(pod)], "container": [container], "hidden": ["true"] if with_hidden else []}
     return msgspec.convert(_ask_kubelet(_observing_node(pod), SETUP_PATH, parameters, facts), prepared(Setup))
 
 
@@ -145,9 +145,8 @@ def container_named(pod: Pod, name: str) -> Container:
 def describe_handler(handler: ReadOnlyObject) -> str:
     """Describe the action of a probe or a lifecycle hook."""
     if http := handler.get("httpGet"):
-        return f"GET {http.get('path', '/')} on port {http['port']}" + f" of the host {http.get('host')}" * (
-            "host" in http
-        )
+        request = f"GET {http.get('path', '/')} on port {http['port']}"
+        return f"{request} of the host {http['host']}" if "host" in http else request
     if socket := handler.get("tcpSocket") or handler.get("grpc"):
         return f"port {socket['port']}"
     if pause := handler.get("sleep"):
@@ -215,9 +214,13 @@ def describe_limit(pod: Pod, container: Container, resource: str) -> str:
         return f"the {resource} of its Pod or node"
     defaults = (pod["metadata"].get("annotations") or {}).get("kubernetes.io/limit-ranger", "")
     is_default = re.search(rf"{resource}[^;]* limit for (init )?container {container['name']}(;|$)", defaults)
-    text = f"its {resource} limit of {limit}" + " (the default of a LimitRange)" * bool(is_default)
+    text = f"its {resource} limit of {limit}"
+    if is_default:
+        text += " (the default of a LimitRange)"
     volumes = [each["name"] for each in pod["spec"].get("volumes") or () if (each.get("emptyDir") or {}).get("medium")]
-    return text + f", which includes the emptyDir {listed(volumes)} in memory" * bool(volumes and resource == "memory")
+    if volumes and resource == "memory":
+        text += f", which includes the emptyDir {listed(volumes)} in memory"
+    return text
 
 
 def reached_limits(pod: Pod, container: Container, inspection: Inspection | None) -> Iterator[str]:

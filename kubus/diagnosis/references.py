@@ -32,7 +32,7 @@ def config_problems(pod: Pod, facts: Facts) -> Iterator[Diagnosis]:
         keys = [*(found.get("data") or ()), *(found.get("binaryData") or ())]
         for item in reference.get("items") or [reference]:
             if "key" in item and item["key"] not in keys:
-                yield failed(found, f"it has no key {item['key']}" + f", only {', '.join(keys)}" * bool(keys))
+                yield failed(found, f"it has no key {item['key']}" + (f", only {', '.join(keys)}" if keys else ""))
 
 
 def _config_references(spec: PodSpec) -> Iterator[tuple[str, ReadOnlyObject | None]]:
@@ -127,7 +127,8 @@ def _creation_problem(claim: PersistentVolumeClaim, facts: Facts) -> Diagnosis |
 def _describe_volume(volume: PersistentVolume) -> str:
     spec = volume["spec"]
     traits = [spec["capacity"]["storage"], *spec["accessModes"], (volume.get("status") or {}).get("phase", "Pending")]
-    traits += ["Block"] * (spec.get("volumeMode") == "Block")
+    if spec.get("volumeMode") == "Block":
+        traits.append("Block")
     if holder := spec.get("claimRef"):
         traits.append(f"claimRef {holder.get('namespace')}/{holder.get('name')}")
     return f"the PersistentVolume {volume['metadata']['name']} ({', '.join(map(str, traits))})"

@@ -198,7 +198,8 @@ def diagnose_port(service: Service, wanted: int | str | None, facts: Facts, prot
     )
     if ports and not port:
         offers = (f"{each.get('name', '')} {each['port']}/{each['protocol']}".strip() for each in ports)
-        return failed(service, f"it has no port {wanted}{f'/{protocol}' * (protocol != 'TCP')}, only {listed(offers)}")
+        suffix = "" if protocol == "TCP" else f"/{protocol}"
+        return failed(service, f"it has no port {wanted}{suffix}, only {listed(offers)}")
     return diagnose_endpoints(service, facts, port)
 
 

@@ -36,7 +36,7 @@ def related_settings(pod: Pod, name: str, error: str, facts: Facts, *, previous:
     states = (each.get("lastState") if previous else each.get("state") for each in statuses)
     ended = (next(states, None) or {}).get("terminated")
     if ended:
-        error += f"\n{ended.get('message', '')}" + "\nSIGBUS" * (ended["exitCode"] == _SIGBUS_EXIT_CODE)
+        error += f"\n{ended.get('message', '')}" + ("\nSIGBUS" if ended["exitCode"] == _SIGBUS_EXIT_CODE else "")
     setup = setup_of(pod, name, facts, with_hidden=bool(re.search(ABSENCE_ERROR, error, re.IGNORECASE)))
     texts = [*describe_mounts(setup, error)]
     texts += (
@@ -62,7 +62,7 @@ def related_settings(pod: Pod, name: str, error: str, facts: Facts, *, previous:
         texts.append(describe_command(container))  # the only lead if the program is silent
     if ended and (first := setup.first_exit) and first.exit_code not in (None, ended["exitCode"]):
         texts.append(f"its first run {describe_exit_status(first.exit_code or 0, first.reason)}")
-    texts.append(missing_evidence(["its kubelet"] * setup.is_late))
+    texts.append(missing_evidence(["its kubelet"] if setup.is_late else []))
     return list(filter(None, texts))
 
 

@@ -183,7 +183,7 @@ class TrafficCheck:
         is_api = any(port.get("port") == target.port for each in slices for port in each.get("ports") or ()) and any(
             target.ip in (endpoint["addresses"] or ()) for each in slices for endpoint in each.get("endpoints") or ()
         )
-        return "the API server " * is_api + target.ip
+        return ("the API server " if is_api else "") + target.ip
 
     def _pod_at(self, ip: str) -> Pod | None:
         if ip in pod_ips(self._pod):
