@@ -62,7 +62,9 @@ class Evidence(msgspec.Struct, frozen=True):
 
     def __str__(self) -> str:
         faults = self.faults or ()
-        listed = "; ".join(faults[:MAX_LISTED_FAULTS]) + "; ..." * (len(faults) > MAX_LISTED_FAULTS)
+        listed = "; ".join(faults[:MAX_LISTED_FAULTS])
+        if len(faults) > MAX_LISTED_FAULTS:
+            listed += "; ..."
         return self.summary + (listed and f" ({listed})")
 
 
@@ -133,7 +135,7 @@ def overall_outcome(outcomes: Iterable[Outcome]) -> Outcome:
 
 
 def counted(count: int, noun: str) -> str:
-    return f"{count} {noun}{'s' * (count != 1)}"
+    return f"{count} {noun}{'s' if count != 1 else ''}"
 
 
 def last_lines(output: str, count: int = MAX_OUTPUT_LINES) -> str:

@@ -232,9 +232,9 @@ class Waiter:
         if waiting.is_ruled_out(found, condition):
             return _Observation(waiting.NOT_WORKING, found, is_final=True)
         if reason := await waiting.check_object(self._diagnostician, found, condition):
-            advice = waiting.TASK_ADVICE * (reason != waiting.NOT_WORKING)
+            advice = waiting.TASK_ADVICE if reason != waiting.NOT_WORKING else ""
             advice = advice if waiting.runs_pods(found) else waiting.EXISTENCE_ADVICE
-            return _Observation(reason, found, advice=advice * (condition is None))
+            return _Observation(reason, found, advice=advice if condition is None else "")
         if condition is None and found["kind"] == "DaemonSet" and not found["status"].get("desiredNumberScheduled"):
             (diagnosis,) = await self._diagnostician.evaluate(diagnose, [found], explains=True)
             return _Observation(diagnosis.causes[0].text, found, is_conclusive=False)

@@ -24,7 +24,7 @@ def summarize(content: str) -> tuple[list[str], bool]:
     counts = Counter(line.partition("\t")[::2] for line in content.splitlines())
     lines = []
     for (kind, text), count in sorted(counts.items()):
-        control_planes = f"{count} control plane{'s' * (count > 1)}"
+        control_planes = f"{count} control plane{'s' if count > 1 else ''}"
         if kind == STARTED:
             lines.append(f"{control_planes} ran on Kubus as Kubernetes {text}")
         elif kind == OTHER:

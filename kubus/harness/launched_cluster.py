@@ -59,7 +59,7 @@ class LaunchedCluster:
 
     def up(self, *more: str, in_docker: bool = False) -> str:
         """Start the cluster, wait until it is ready, and return the command's output."""
-        words = ("up", "--config", str(self.config), "--detach", *more, *["--provider=docker"] * in_docker)
+        words = ("up", "--config", str(self.config), "--detach", *more, *(["--provider=docker"] if in_docker else []))
         return self.kubus(*words, limit_s=FIRST_DOCKER_STARTUP_TIMEOUT_S if in_docker else STARTUP_TIMEOUT_S).stdout
 
     def purge(self) -> None:

@@ -69,7 +69,7 @@ class Trace:
         if not self.spans:
             return "<Trace without steps>"
         steps = (
-            f"{counted(len(self.spans), 'step')} in {self.duration_s:.3f} s{', unfinished' * bool(self.waiting_for)}"
+            f"{counted(len(self.spans), 'step')} in {self.duration_s:.3f} s{', unfinished' if self.waiting_for else ''}"
         )
         return f"<Trace of {self.root.name} {self.root.object}: {steps}; print() shows the tree>"
 

@@ -13,6 +13,7 @@ from kubus.runtime.printable import printable
 from kubus.tracing.forest import is_event
 from kubus.tracing.model import Change, Span, Trace
 from kubus.tracing.timing import time_shares, with_waits
+from kubus.verdict import counted
 
 MAX_LISTED_REASONS = 10  # of the waits and of the gaps; a large rollout can wait for thousands of Pods
 EXPLANATION = "explanation"  # the key of the details that are printed below their step
@@ -33,7 +34,7 @@ def trace_lines(trace: Trace, *, show_events: bool = False, screen: os.terminal_
     width = max(len(span.actor) for span in spans)
     head = [
         *map(printable, f"{trace.diagnosis}\n\n".splitlines() if trace.diagnosis else ()),
-        f"Change {trace.root.id} at {_time(trace.root)}: {writes} write{'s' * (writes != 1)} in {duration}{shown}",
+        f"Change {trace.root.id} at {_time(trace.root)}: {counted(writes, 'write')} in {duration}{shown}",
         printable(describe_time(spans)),
         f"  {'START':>9} {'TOOK':>9}  {'ACTOR':{width}}  STEP (* critical path)",
     ]

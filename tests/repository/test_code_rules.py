@@ -21,6 +21,7 @@ BANNED_MODULES = {"pickle", "marshal", "shelve", "dill"}  # nothing that a peer 
 GENERATED = re.compile(r"(_pb2|_pb2_grpc|/api_types/\w+_v\d\w*)\.py$")
 BANNED_CALLS = {"eval"}
 IMPORTED = re.compile(r"^ *from (kubus\.[\w.]+) import (?:\(([^)]*)\)|(.*))", re.M)
+TRUTH_NAME = re.compile(r"bool|any|all|startswith|endswith|exists|is[a-z]+|_?(is|has|was|can|are|needs)_\w+")
 HAND_SOCKETS_OVER = {"aiohttp", "aiohappyeyeballs"}  # to the loop, for TLS
 
 
@@ -254,6 +255,34 @@ def test_no_error_is_taken_for_a_missing_file(trees):
     assert silent_path_checks(ast.parse("(a / b).exists()\nfilter(Path.is_file, c)\nstore.exists(d)")) == [1, 2]
     checked = {path: tree for path, tree in trees.items() if not str(path).startswith(WITHOUT_PATH_CHECKS)}
     assert [f"{path}:{line}" for path, tree in checked.items() for line in silent_path_checks(tree)] == []
+
+
+def is_truth_value(node: ast.expr) -> bool:
+    """A variable or a call is recognized only by its name."""
+    if isinstance(node, ast.Compare | ast.BoolOp) or isinstance(getattr(node, "op", None), ast.Not):
+        return True
+    named = node.func if isinstance(node, ast.Call) else node
+    return bool(TRUTH_NAME.fullmatch(getattr(named, "id", getattr(named, "attr", ""))))
+
+
+def repeats_by_truth_value(node: ast.AST) -> bool:
+    """A text or a list is recognized only as a literal, because numbers and arrays may be multiplied like this."""
+    if not (isinstance(node, ast.BinOp) and isinstance(node.op, ast.Mult)):
+        return False
+    sides = (node.left, node.right)
+    return any(map(is_truth_value, sides)) and any(
+        isinstance(side, ast.List | ast.ListComp | ast.Tuple | ast.JoinedStr)
+        or (isinstance(side, ast.Constant) and isinstance(side.value, str | bytes))
+        for side in sides
+    )
+
+
+def test_no_text_or_list_is_multiplied_with_a_truth_value(trees):
+    """Write a condition as a condition."""
+    for example in ("'s' * (n > 1)", "[a] * bool(a)", "(not a) * (b,)", "f'{a}' * self._is_init"):
+        assert repeats_by_truth_value(ast.parse(example, mode="eval").body), example
+    found = [f"{path}:{n.lineno}" for path, tree in trees.items() for n in nodes(tree) if repeats_by_truth_value(n)]
+    assert found == []
 
 
 def destructive_uses(tree: ast.AST) -> list[str]:

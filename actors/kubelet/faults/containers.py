@@ -245,4 +245,4 @@ def container_cgroup(target: Target, container: Container, v1_controller: str) -
 
 
 def _names(containers: Sequence[Container]) -> str:
-    return f"container{'s' * (len(containers) > 1)} {', '.join(container.name for container in containers)}"
+    return f"container{'s' if len(containers) > 1 else ''} {', '.join(container.name for container in containers)}"

@@ -132,7 +132,7 @@ async def disturb(target: Target, effect: PacketEffect, first: HoldFaultRequest)
         async def read_evidence() -> str:
             counts = await _read_counters(namespace, table)
             count = counts.total() - counts[TRAFFIC_CHAIN]
-            return await queue.read_evidence() if queue else f"{count} packets were dropped" * bool(count)
+            return await queue.read_evidence() if queue else (f"{count} packets were dropped" if count else "")
 
         async def observe(request: HoldFaultRequest) -> str:
             nonlocal rules, evidence, has_traffic

@@ -80,8 +80,9 @@ def main(orders: Orders) -> None:
         _exit_if_over(orders, 0)
     while orders.cpu_workers and time.process_time() - time.thread_time() < MIN_PROVEN_CPU_S:
         _exit_if_over(orders, PERIOD_S)
-    loads = [f"keeps {orders.cpu_workers} threads busy"] * bool(orders.cpu_workers)
-    loads += [f"holds {orders.memory_bytes / MIB:.0f} MiB"] * bool(orders.memory_bytes)
+    loads = [f"keeps {orders.cpu_workers} threads busy"] if orders.cpu_workers else []
+    if orders.memory_bytes:
+        loads.append(f"holds {orders.memory_bytes / MIB:.0f} MiB")
     print("a process", " and ".join(loads), flush=True)
     while True:
         _exit_if_over(orders, PERIOD_S)

@@ -38,7 +38,7 @@ def resource_metrics(sample: UsageSample) -> str:
         ("resource_scrape_error", "gauge", "1 if there was an error while getting container metrics, 0 otherwise",
          [({}, 0)], False),
     ]  # fmt: skip
-    return SIMULATION_COMMENT * sample.node.is_simulated + "".join(
+    return (SIMULATION_COMMENT if sample.node.is_simulated else "") + "".join(
         _format_metric_family(name, kind, text, lines, at_ms if timed else 0)
         for name, kind, text, lines, timed in families
     )
@@ -79,7 +79,7 @@ def cadvisor_metrics(sample: UsageSample, details: Mapping[str, CgroupDetails] |
         ("machine_memory_bytes", "gauge", "Amount of memory installed on the machine.",
          [({}, sample.node.capacity_bytes)]),
     ]  # fmt: skip
-    return SIMULATION_COMMENT * sample.node.is_simulated + "".join(
+    return (SIMULATION_COMMENT if sample.node.is_simulated else "") + "".join(
         _format_metric_family(name, kind, text, lines, at_ms) for name, kind, text, lines in families
     )
 

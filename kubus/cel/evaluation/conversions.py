@@ -132,7 +132,7 @@ def text_of_double(value: float) -> str:
         return plain_text_of_double(value)
     text = "".join(map(str, digits))
     point = "." if len(text) > 1 else ""
-    return f"{'-' * sign}{text[0]}{point}{text[1:]}e{exponent:+03d}"
+    return f"{'-' if sign else ''}{text[0]}{point}{text[1:]}e{exponent:+03d}"
 
 
 def plain_text_of_double(value: float) -> str:

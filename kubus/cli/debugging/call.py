@@ -72,7 +72,7 @@ def command(actor: str, method: str | None, argument: str, data_dir: Path, timeo
 def _print_methods(methods: list[MethodInfo]) -> None:
     for method in methods:
         signature = "".join(filter(str.isprintable, method.name + method.signature))  # a custom actor controls it
-        echo_data(signature + " (stream)" * method.stream, bold=True)
+        echo_data(signature + (" (stream)" if method.stream else ""), bold=True)
         if method.description:
             echo_data(f"    {method.description}")
     echo_data("\nRecords, which are JSON objects:")

@@ -397,7 +397,7 @@ def _plan_replay(values: dict[str, Any], given: dict[str, Any]) -> dict[str, Any
             f"recorded probe ({fate}): {recorded_probe if recorded_probe.isprintable() else ascii(recorded_probe)}"
         )
     elif not probe:
-        unused = ["gap"] * (recorded.workload is None or recorded.workload.has_read)
+        unused = ["gap"] if recorded.workload is None or recorded.workload.has_read else []
         refuse_given([*unused, "probe_timeout", "run_recorded_probe"], f"needs a probe, and {path} has none")
     elif gap_s is None:
         raise click.UsageError("--probe and --gap must be used together")

@@ -68,7 +68,7 @@ def command(namespace: str | None, output: str, data_dir: Path) -> None:
         echo_data(json.dumps(msgspec.to_builtins({"problems": problems, **degraded}), indent=2))
     elif problems:
         echo_data("\n".join(map(_describe, problems)))
-        echo(f"\n{failures} failed, {progressing} progressing{f', {noted} working with a note' * bool(noted)}.")
+        echo(f"\n{failures} failed, {progressing} progressing{f', {noted} working with a note' if noted else ''}.")
     else:
         echo(f"No problems found in {f'the namespace {namespace}' if namespace else 'the cluster'}.")
     for each in degraded.values() if output == "text" else ():

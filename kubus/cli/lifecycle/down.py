@@ -54,7 +54,7 @@ def confirm_deletion(data_dir: Path, *, yes: bool) -> None:
     except OSError as error:
         fail(f"cannot list the data in {error.filename or data_dir}: {error.strerror}")
     if (has_volumes or has_files) and not yes:
-        _prompt_on_terminal("`kubus snapshot save FILE --volumes` saves the volumes." * has_volumes)
+        _prompt_on_terminal("`kubus snapshot save FILE --volumes` saves the volumes." if has_volumes else "")
 
 
 def _print_files_of_node(data_dir: Path, node: str) -> bool:

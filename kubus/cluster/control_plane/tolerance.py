@@ -25,7 +25,8 @@ class Tolerance(msgspec.Struct, frozen=True):
 
     def describe(self) -> list[str]:
         """Return a summary, followed by indented details."""
-        summary = f"control plane: {'degraded, ' * self.is_degraded}{self.may_fail} of {self.nodes} nodes may fail"
+        state = "degraded, " if self.is_degraded else ""
+        summary = f"control plane: {state}{self.may_fail} of {self.nodes} nodes may fail"
         unknown = f"not checked: which API servers {', '.join(self.unchecked)} can reach" if self.unchecked else ""
         return [summary, *(f"  {line}" for line in (*self.reasons, unknown) if line)]
 

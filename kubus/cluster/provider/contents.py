@@ -43,7 +43,7 @@ def outside_snapshots(creator: Creator, record: Record) -> dict[str, str]:
     removed = sorted(set(creator.existing("volume")) - set(map(record.volume, record.machines)))
     found = of_objects(creator, record, {"container": creator.existing("container"), "volume": removed})
     return {
-        line: f"in the Docker {name}{' of a removed node' * name.startswith('volume')}"
+        line: f"in the Docker {name}{' of a removed node' if name.startswith('volume') else ''}"
         for name, lines in found.items()
         for line in lines
     }

@@ -68,7 +68,7 @@ class Slots:
 
     def assign(self, number: str, source: Path, destination: Path) -> None:
         """Let Docker show a directory or file of the volume at a path of the container, which must have that type."""
-        _make_link(self.sources / number, os.path.relpath(source, self.sources) + "/" * is_directory(source))
+        _make_link(self.sources / number, os.path.relpath(source, self.sources) + ("/" if is_directory(source) else ""))
         _make_link(self.destinations / number, os.path.relpath(destination, self.destinations))
 
     def release(self, number: str) -> None:

@@ -188,7 +188,7 @@ def container_options(record: Record, machine: Machine) -> list[str]:
         "KUBUS_DATA_DIR": record.data_dir,
         "KUBUS_DATA_HOME": default_data_dir().parent,
         "KUBECONFIG": Path(record.data_dir, "kubeconfig"),
-        "KUBUS_HAS_KUBELET": "yes" * machine.has_role("kubelet"),
+        "KUBUS_HAS_KUBELET": "yes" if machine.has_role("kubelet") else "",
     }
     return [
         f"--name={record.container(machine)}",
@@ -212,7 +212,9 @@ def container_options(record: Record, machine: Machine) -> list[str]:
 
 def _bind_option(mount: layout.BindMount) -> str:
     """If the daemon cannot see the source, `--volume` would mount an empty directory instead of failing."""
-    fields = ["type=bind", f"source={mount.source}", f"target={mount.target}", *["readonly"] * mount.is_read_only]
+    fields = ["type=bind", f"source={mount.source}", f"target={mount.target}"]
+    if mount.is_read_only:
+        fields.append("readonly")
     return f"--mount={csv_row(fields)}"
 
 

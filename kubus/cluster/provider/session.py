@@ -58,7 +58,9 @@ class Session:
             copy_into(
                 self._container, f"{self._directory}/files", {**self._files, **self._members}, members=self._members
             )
-        options = ["--interactive"] * (has_terminal or reads_input) + ["--tty"] * has_terminal
+        options = ["--interactive"] if has_terminal or reads_input else []
+        if has_terminal:
+            options.append("--tty")
         options += [f"--env={name}" for name in variables]  # the values stay out of the process list
         run = ("kubus-node", "run", self._directory, os.getcwd(), "kubus", *words)
         self._process = subprocess.Popen(

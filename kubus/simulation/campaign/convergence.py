@@ -73,7 +73,7 @@ class Convergence:
         """Evaluate each condition only if the earlier ones are met."""
         cluster = self._cluster
         is_working = is_active and waited_s < NEVER_QUIET_S
-        yield _Condition("convergence", ["a custom actor keeps sending requests"] * is_working, math.inf)
+        yield _Condition("convergence", ["a custom actor keeps sending requests"] if is_working else [], math.inf)
         reports = cluster.run(self._fetch_reports()) if self._actors else {}
         denials = [f"{actor}: {text}" for actor, (_, report) in reports.items() for text in report.access_problems]
         yield _Condition(ACCESS, denials, ACCESS_LIMIT_S)
@@ -99,7 +99,7 @@ class Convergence:
             yield _Condition("convergence", undecided, math.inf)
             is_overdue = any(report.longest_work_s >= SLOW_WORK_TIMEOUT_S for _, report in reports.values())
             is_patient = not is_overdue and waited_s < SLOW_WORK_TIMEOUT_S
-            yield _Condition("convergence", self.unfinished * is_patient, math.inf)
+            yield _Condition("convergence", self.unfinished if is_patient else [], math.inf)
         else:
             yield _Condition("convergence", busy if waited_s < BUSY_LIMIT_S else [], math.inf)
         if runs_checks:

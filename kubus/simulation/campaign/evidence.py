@@ -72,7 +72,7 @@ def _evidence(observed: SeedObservations) -> Evidence:
     else:
         changes = observed.workload_changes
         struck = [strike for strike in strikes if strike.struck and strike.began_s <= observed.workload_ended_s]
-    work = [f"made {counted(changes, 'change')}"] * bool(changes)
+    work = [f"made {counted(changes, 'change')}"] if changes else []
     if work and observed.passed_checks:
         work.append(f"met the checks {counted(observed.passed_checks, 'time')}")
     faults = None if observed.strikes is None else tuple(strike.text for strike in struck)

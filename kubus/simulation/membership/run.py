@@ -255,7 +255,7 @@ def _trim_log(core: MemberCore) -> None:
 
 def _members_stopped_by(fault: PermanentFault) -> list[str]:
     is_total = fault.kind in ("pause", "power-loss", "disk-full") or fault.delay_s >= HUNG_DISK_S
-    return [fault.target if "@" in fault.target else f"state@{fault.target}"] * is_total
+    return [fault.target if "@" in fault.target else f"state@{fault.target}"] if is_total else []
 
 
 async def _run_until_first_ends(coroutines: Sequence[Coroutine[Any, Any, None]]) -> None:

@@ -60,7 +60,7 @@ def check_app_armor(metadata: Object, spec: Object, minor: int) -> Finding | Non
         and not value.startswith("localhost/")
     )
     if annotations:
-        who += " and " * bool(who) + pluralize("annotation", "annotations", len(annotations))
+        who += (" and " if who else "") + pluralize("annotation", "annotations", len(annotations))
     if not who:
         return None
     reason = pluralize("forbidden AppArmor profile", "forbidden AppArmor profiles", len(values + annotations))

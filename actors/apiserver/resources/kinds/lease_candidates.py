@@ -28,7 +28,8 @@ class LeaseCandidateStrategy(Strategy):
         spec = obj.get("spec") or {}
         strategy = spec.get("strategy", "")
         required = ["leaseName", "binaryVersion", "strategy"]
-        required += ["emulationVersion"] * (strategy == OLDEST_EMULATION_VERSION)
+        if strategy == OLDEST_EMULATION_VERSION:
+            required.append("emulationVersion")
         causes = [field.required(f"spec.{name}") for name in required if not spec.get(name)]
         versions = {}
         for name in filter(spec.get, ("emulationVersion", "binaryVersion")):

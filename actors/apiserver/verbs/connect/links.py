@@ -51,7 +51,7 @@ _unescape_slashes = re.compile(rb"&(?:#x2[fF]|#47|sol);").sub
 
 def clean_path(path: str) -> str:
     """Resolve the dots and repeated slashes of an absolute path, and keep a final slash."""
-    return posixpath.normpath("/" + path.lstrip("/")).rstrip("/") + "/" * path.endswith("/")
+    return posixpath.normpath("/" + path.lstrip("/")).rstrip("/") + ("/" if path.endswith("/") else "")
 
 
 @dataclass(frozen=True, slots=True)

@@ -81,7 +81,7 @@ def _advance_rollout(rollout: Rollout, observed: ObservedState, status: Deployme
         actions.append(Wait.of(rollout.deployment, "its strategy Recreate waits until the old Pods are gone"))
     elif not rollout.has_size_changes and (old := rollout.total_replicas(rollout.old)):
         floor = min_available(rollout.deployment)
-        reason = f"its rolling update keeps {old} old Pod{'s' * (old > 1)} until a new one is available"
+        reason = f"its rolling update keeps {old} old Pod{'s' if old > 1 else ''} until a new one is available"
         actions.append(Wait.of(rollout.deployment, f"{reason} (maxUnavailable requires {floor})"))
     if not waits and not rollout.has_size_changes and is_deployment_complete(rollout.deployment, status):
         actions += _prune_history(rollout)
