@@ -29,7 +29,7 @@ from kubus.actors.apiserver.authentication.jwt_issuers import Issuer, load_authe
 from kubus.actors.apiserver.authentication.oidc import OidcAuthenticator, create_https_fetcher
 from kubus.actors.apiserver.authentication.tokens import ServiceAccountTokens, StaticTokenAuthenticator
 from kubus.actors.apiserver.authorization.authorization_config import load_authorizers
-from kubus.actors.apiserver.authorization.authorizer import Authorizer, authorization_attributes
+from kubus.actors.apiserver.authorization.authorizer import Authorizer
 from kubus.actors.apiserver.authorization.webhook_authorizer import WebhookAuthorizer, create_review_sender
 from kubus.actors.apiserver.customresources.served import ServedResources
 from kubus.actors.apiserver.customresources.setup import ApiExtensions
@@ -433,7 +433,7 @@ class ApiServerActor(Actor):
             load_policy(config, data_dir),
             writer,
             self.clock,
-            lambda call, info: authorizer.decide(call.identity, authorization_attributes(info)),
+            authorizer.decision_on,
         )
         self.spawn(writer.run(), "audit log")
         return writer

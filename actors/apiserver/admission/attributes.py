@@ -3,6 +3,7 @@
 from dataclasses import dataclass, field
 from typing import Any
 
+from kubus.actors.apiserver.authorization.rules import Decision
 from kubus.actors.apiserver.request.call import ApiCall, Identity
 from kubus.actors.apiserver.request.dependencies import Dependencies
 from kubus.actors.apiserver.resources.resource import Resource
@@ -35,6 +36,7 @@ class AdmissionAttributes:
     size_bytes: int = 0
     verb: str = ""  # the verb that was authorized, which tells a patch from an update
     call: ApiCall | None = None  # its response has the warnings even if the request fails
+    decisions: dict[bytes, Decision] | None = None  # on the checks of CEL expressions that needed a webhook
 
     def __post_init__(self) -> None:
         if self.call is not None:

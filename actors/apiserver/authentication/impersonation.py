@@ -35,7 +35,7 @@ class Impersonation(NamedTuple):
     constraint: str = ""  # the constrained verb that allowed it, for the audit log
 
 
-def impersonate(
+async def impersonate(
     authorizer: Authorizer, caller: Identity, headers: Iterable[tuple[bytes, bytes]], request: Attributes
 ) -> Impersonation:
     """Return the identity for a request, which is the caller's if the headers name no user.
@@ -49,7 +49,7 @@ def impersonate(
         return Impersonation(caller)
     denials = []
     for mode in (*_constrained_modes(caller, target), UNCONSTRAINED):
-        denial = _first_denial(authorizer, caller, target, mode, request)
+        denial = await _first_denial(authorizer, caller, target, mode, request)
         if denial is None:
             identity = identity_with_groups(target.user, _with_implied_groups(target, mode), target.uid, target.extra)
             return Impersonation(identity, f"impersonate:{mode}" if mode else "")
@@ -94,17 +94,23 @@ def _constrained_modes(caller: Identity, target: Identity) -> tuple[str, ...]:
     return (ASSOCIATED_NODE, ARBITRARY_NODE) if node_of_pod_token(caller) == node else (ARBITRARY_NODE,)
 
 
-def _first_denial(
+async def _first_denial(
     authorizer: Authorizer, caller: Identity, target: Identity, mode: str, request: Attributes
 ) -> errors.ApiError | None:
-    if mode and not authorizer.allows(caller, action := replace(request, verb=f"impersonate-on:{mode}:{request.verb}")):
-        return forbidden_error(caller, action)
+    action = replace(request, verb=f"impersonate-on:{mode}:{request.verb}")
+    if mode and (denial := await _denial(authorizer, caller, action)):
+        return denial
     for permission in _identity_permissions(target, mode):
         if mode and (excluded := _excluded_from_constrained_modes(permission)):
             return forbidden_error(caller, permission, excluded)
-        if not authorizer.allows(caller, permission):
-            return forbidden_error(caller, permission)
+        if denial := await _denial(authorizer, caller, permission):
+            return denial
     return None
+
+
+async def _denial(authorizer: Authorizer, caller: Identity, permission: Attributes) -> errors.ApiError | None:
+    found = await authorizer.decide(caller, permission)
+    return None if found.allowed else forbidden_error(caller, permission, found.reason or found.failure)
 
 
 def _identity_permissions(target: Identity, mode: str) -> Iterator[Attributes]:

@@ -1,8 +1,7 @@
 """The authorizer chain. Members of system:masters are always allowed, and others need the Node authorizer or RBAC.
 
-Configured webhooks take part in their configured order, and the first authorizer that allows or denies decides. The
-following checks are synchronous and therefore do not call webhooks: impersonation, permission to grant roles or sign
-certificates, and the CEL `authorizer` variable.
+Configured webhooks take part in their configured order, and the first authorizer that allows or denies decides. Every
+check uses the whole chain. Code that cannot wait gets either the chain's decision or none.
 """
 
 from collections.abc import Sequence
@@ -10,13 +9,15 @@ from collections.abc import Sequence
 from kubus.actors.apiserver.authorization.authorization_config import DEFAULT_AUTHORIZERS, NODE, RBAC
 from kubus.actors.apiserver.authorization.node_authorizer import NodeAuthorizer
 from kubus.actors.apiserver.authorization.rbac import RbacAuthorizer
-from kubus.actors.apiserver.authorization.rules import Attributes
-from kubus.actors.apiserver.authorization.webhook_authorizer import Decision, WebhookAuthorizer
-from kubus.actors.apiserver.request.call import Identity
+from kubus.actors.apiserver.authorization.rules import Attributes, Decision
+from kubus.actors.apiserver.authorization.webhook_authorizer import WebhookAuthorizer
+from kubus.actors.apiserver.request.call import ApiCall, Identity
 from kubus.actors.apiserver.request.request_info import RequestInfo
 from kubus.actors.apiserver.storage.cache.selection import name_from_field_selector
 from kubus.actors.apiserver.storage.cache.watch_cache import WatchCache
 from kubus.api import errors
+
+_ALLOWED, _NO_OPINION = Decision(True), Decision(None)
 
 
 class Authorizer:
@@ -27,66 +28,73 @@ class Authorizer:
         self.node = NodeAuthorizer(cache)
         self.steps = tuple(steps)
         self.has_webhooks = any(isinstance(step, WebhookAuthorizer) for step in self.steps)
-        self._has_node, self._has_rbac = NODE in self.steps, RBAC in self.steps
+        self._uses_rbac_cache = RBAC in self.steps and not self.has_webhooks
 
-    def decide(self, identity: Identity, attrs: Attributes) -> tuple[bool, str]:
-        """Return whether the Node authorizer or RBAC allows a request, and the reason. Webhooks are not called."""
+    async def decide(self, identity: Identity, attrs: Attributes) -> Decision:
         if identity.is_master:
-            return True, ""
-        if self._has_node and identity.nodes and self.node.allows(identity, attrs):
-            return True, ""
-        reason = self.rbac.allow_reason(identity, attrs) if self._has_rbac else None
-        return reason is not None, reason or ""
-
-    async def decide_with_webhooks(self, identity: Identity, attrs: Attributes) -> Decision:
-        """Return the authorization decision of all configured authorizers, including webhooks."""
-        if identity.is_master:
-            return Decision(True)
-        reasons: list[str] = []
-        failures: list[str] = []
+            return _ALLOWED
+        undecided: list[Decision] = []
         for step in self.steps:
             if isinstance(step, WebhookAuthorizer):
                 found = await step.decide(identity, attrs)
-                if found.allowed is not None:
-                    return found
-                reasons += [found.reason] if found.reason else []
-                failures += [found.failure] if found.failure else []
-            elif step == NODE:
-                if identity.nodes and self.node.allows(identity, attrs):
-                    return Decision(True)
-            elif (reason := self.rbac.allow_reason(identity, attrs)) is not None:
-                return Decision(True, reason)
-        return Decision(None, "\n".join(reasons), ", ".join(failures))
+            else:
+                found = self._decide_builtin(step, identity, attrs)
+            if found.allowed is not None:
+                return found
+            undecided.append(found)
+        reasons = "\n".join(each.reason for each in undecided if each.reason)
+        return Decision(None, reasons, ", ".join(each.failure for each in undecided if each.failure))
 
-    def allows(self, identity: Identity, attrs: Attributes) -> bool:
+    def decide_at_once(self, identity: Identity, attrs: Attributes) -> Decision | None:
+        """Return what `decide` would return, or None if that depends on a webhook."""
         if identity.is_master:
-            return True
-        if self._has_node and identity.nodes and self.node.allows(identity, attrs):
-            return True
-        return self._has_rbac and self.rbac.allows(identity, attrs)
+            return _ALLOWED
+        for step in self.steps:
+            if isinstance(step, WebhookAuthorizer):
+                return None
+            if (found := self._decide_builtin(step, identity, attrs)).allowed:
+                return found
+        return _NO_OPINION
 
-    def check(self, identity: Identity, info: RequestInfo) -> None:
-        """Raise ApiError Forbidden unless the request is allowed."""
+    def _decide_builtin(self, step: str, identity: Identity, attrs: Attributes) -> Decision:
+        if step == NODE:
+            return _ALLOWED if identity.nodes and self.node.allows(identity, attrs) else _NO_OPINION
+        reason = self.rbac.allow_reason(identity, attrs)
+        return _NO_OPINION if reason is None else Decision(True, reason)
+
+    async def allows(self, identity: Identity, attrs: Attributes) -> bool:
+        return bool((await self.decide(identity, attrs)).allowed)
+
+    def allows_at_once(self, identity: Identity, info: RequestInfo) -> bool:
+        """Return whether a request is allowed without asking a webhook. After False, a webhook may still allow it."""
         if identity.is_master or (
-            self._has_rbac and info.is_resource and self.rbac.is_cached_as_allowed(identity, info)
+            self._uses_rbac_cache and info.is_resource and self.rbac.is_cached_as_allowed(identity, info)
         ):
-            return
-        attrs = authorization_attributes(info)
-        if not self.allows(identity, attrs):
-            raise forbidden_error(identity, attrs)
+            return True
+        found = self.decide_at_once(identity, authorization_attributes(info))
+        return found is not None and bool(found.allowed)
 
-    async def check_with_webhooks(self, identity: Identity, attrs: Attributes) -> None:
-        """Raise ApiError unless the configured authorizers allow the request. A webhook failure gives a 500."""
-        if not self.has_webhooks:
-            if not self.allows(identity, attrs):
-                raise forbidden_error(identity, attrs)
-            return
-        found = await self.decide_with_webhooks(identity, attrs)
-        if found.allowed:
-            return
-        if found.failure:  # a webhook failed, which is not a denial
-            raise errors.internal(found.failure)
-        raise forbidden_error(identity, attrs, found.reason)
+    async def check(self, identity: Identity, attrs: Attributes) -> None:
+        """Raise ApiError unless an action is allowed."""
+        _enforce(await self.decide(identity, attrs), identity, attrs)
+
+    async def check_request(self, call: ApiCall, info: RequestInfo) -> None:
+        """Raise ApiError unless a request is allowed, and keep the decision for the audit log."""
+        attrs = authorization_attributes(info)
+        call.decision = await self.decide(call.identity, attrs)
+        _enforce(call.decision, call.identity, attrs)
+
+    def decision_on(self, call: ApiCall, info: RequestInfo) -> Decision | None:
+        """Return the decision on a handled request, or None if it was rejected before a webhook could decide."""
+        return call.decision or self.decide_at_once(call.identity, authorization_attributes(info))
+
+
+def _enforce(found: Decision, identity: Identity, attrs: Attributes) -> None:
+    if found.allowed:
+        return
+    if found.failure:  # a webhook failed, which is not a denial
+        raise errors.internal(found.failure)
+    raise forbidden_error(identity, attrs, found.reason)
 
 
 def authorization_attributes(info: RequestInfo) -> Attributes:

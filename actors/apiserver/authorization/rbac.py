@@ -37,9 +37,6 @@ class RbacAuthorizer:
         self._apply_rbac_changes()
         return _cache_key(identity, attrs) in self._known
 
-    def allows(self, identity: Identity, attrs: Attributes) -> bool:
-        return self.allow_reason(identity, attrs) is not None
-
     def allow_reason(self, identity: Identity, attrs: Attributes) -> str | None:
         """Return a description of the binding that allows a request, or None if none does."""
         for rules, grant in self._iter_granted_rules(identity, attrs.namespace):

@@ -7,7 +7,6 @@ is invalid. Match conditions select the requests that are sent to the webhook.
 import asyncio
 from collections import OrderedDict
 from collections.abc import Awaitable, Callable
-from dataclasses import dataclass
 from typing import Any
 
 import orjson
@@ -17,7 +16,7 @@ from kubus.actors.apiserver.authorization.authorization_config import (
     WebhookConfig,
     WebhookEndpoint,
 )
-from kubus.actors.apiserver.authorization.rules import Attributes
+from kubus.actors.apiserver.authorization.rules import Attributes, Decision
 from kubus.actors.apiserver.http.client.client import Client, Request, RequestFailedError
 from kubus.actors.apiserver.http.client.error_messages import error_message
 from kubus.actors.apiserver.http.client.trust import TlsSettings, tls_context
@@ -33,15 +32,6 @@ RETRY_AFTER_S = (0.5, 0.75, 1.125, 1.6875)  # backoff after a connection reset o
 _HEADERS = [("Content-Type", "application/json"), ("Accept", "application/json"), ("User-Agent", "kube-apiserver")]
 
 ReviewSender = Callable[[bytes], Awaitable[bytes]]  # raises WebhookError
-
-
-@dataclass(frozen=True, slots=True)
-class Decision:
-    """An authorization decision. `allowed` is None for no opinion, and `failure` is the error of a failed webhook."""
-
-    allowed: bool | None
-    reason: str = ""
-    failure: str = ""
 
 
 class WebhookError(Exception):

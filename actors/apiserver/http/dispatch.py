@@ -141,7 +141,7 @@ class HttpDispatcher:
             self.user_request_count += not identity.user.startswith("system:")
             if not connection.is_authenticated and identity is not ANONYMOUS:
                 connection.mark_authenticated()
-            self._set_identity_and_check_request(call, identity, request)
+            await self._set_identity_and_check_request(call, identity, request)
         except errors.ApiError as error:
             response = self._handler.reject_request(call, error)
         else:
@@ -183,7 +183,7 @@ class HttpDispatcher:
             identity = self._authenticate(connection, request.authorization)
             if identity is None:
                 identity = await self._authenticate_with_key_refresh(connection.token or "")
-            self._set_identity_and_check_request(call, identity, request)
+            await self._set_identity_and_check_request(call, identity, request)
             request.user = call.identity.user
             return await self._handler.preauthorize(call)
         except errors.ApiError:
@@ -197,7 +197,7 @@ class HttpDispatcher:
         """Log an internal error that closed a connection."""
         self._log.error("a connection failed", error=repr(error), exc_info=error)
 
-    def _set_identity_and_check_request(self, call: ApiCall, identity: Identity, request: Request) -> None:
+    async def _set_identity_and_check_request(self, call: ApiCall, identity: Identity, request: Request) -> None:
         """Set the user of a request, applying impersonation. Raises ApiError if the request is denied or invalid."""
         call.identity = identity
         if request.impersonation:
@@ -205,7 +205,7 @@ class HttpDispatcher:
                 attributes = authorization_attributes(parse_request_info(call.method, call.raw_path, call.query))
             except ValueError as error:
                 raise errors.bad_request(f"the query string is invalid: {error}") from error
-            call.identity, call.impersonation_constraint = impersonate(
+            call.identity, call.impersonation_constraint = await impersonate(
                 self._authorizer, identity, request.impersonation, attributes
             )
             call.impersonator = identity

@@ -39,9 +39,7 @@ async def _has_access(server: Server, identity: Identity, request: WaitForAccess
     attrs = Attributes(
         request.verb, request.group, request.resource, request.subresource, request.namespace, request.name
     )
-    if server.authorizer.has_webhooks:
-        return bool((await server.authorizer.decide_with_webhooks(identity, attrs)).allowed)
-    return server.authorizer.allows(identity, attrs)
+    return await server.authorizer.allows(identity, attrs)
 
 
 def _is_served(server: Server, request: WaitForAccessRequest) -> bool:

@@ -142,7 +142,8 @@ class PodBatch(_Batch):
             return None
         if call.query or call.accept != JSON or len(call.body) > LARGE_OBJECT_BYTES:
             return None
-        server.authorizer.check(call.identity, info)
+        if not server.authorizer.allows_at_once(call.identity, info):
+            return None
         if info.verb == "create" and not info.subresource:
             if (pod := await self._pods.create(call, info)) is None:
                 return None
@@ -174,7 +175,8 @@ class RenewalBatch(_Batch):
         server, info, (name, revision) = self._server, self._infos[index], self._request.leases[index]
         identity = self._calls[index].identity
         attributes = Attributes(info.verb, info.group, info.resource, "", info.namespace, name)
-        if not server.authorizer.allows(identity, attributes):
+        decision = server.authorizer.decide_at_once(identity, attributes)
+        if decision is None or not decision.allowed:
             return None
         entry = self._cached_entry(self._resource.key(info.namespace, name))
         if entry is None or entry.revision != revision:

@@ -13,6 +13,7 @@ import orjson
 from kubus.api.errors import ApiError, PageNotFound
 
 if TYPE_CHECKING:
+    from kubus.actors.apiserver.authorization.rules import Decision
     from kubus.actors.apiserver.verbs.connect.upgraded_connection import UpgradedConnection
     from kubus.api.messages import LeaderTerm, Trigger
     from kubus.runtime.messages import SpanRecord
@@ -89,6 +90,7 @@ class ApiCall:
         "body",
         "cause",
         "content_type",
+        "decision",
         "encoding",
         "has_updated",
         "identity",
@@ -145,6 +147,7 @@ class ApiCall:
         self.response_headers = b""  # additional response header lines, already encoded
         self.impersonator: Identity | None = None  # the real user if `identity` is impersonated
         self.impersonation_constraint = ""  # the verb that allowed a constrained impersonation
+        self.decision: Decision | None = None  # of the authorizers, unless they allowed the request at once
         self.source = ""  # the client's IP address
         self.over_bus = False  # whether the client is an actor or the Python API
         self.unhurried = False  # watch events may be delayed by a few milliseconds

@@ -12,7 +12,6 @@ from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from kubus.actors.apiserver.authorization.authorizer import authorization_attributes
 from kubus.actors.apiserver.flowcontrol.disconnects import hold_unless_client_leaves, was_cancelled_by_disconnect
 from kubus.actors.apiserver.flowcontrol.gate import FlowControlGate
 from kubus.actors.apiserver.flowcontrol.limits import HeartbeatLimiter, InFlightLimiter, estimate_write_memory
@@ -240,7 +239,7 @@ class RequestHandler:
             return False
         if call.identity is ANONYMOUS and info.path not in nonresource.PUBLIC_PATHS:
             self._check_anonymous_allowed(info.path)
-        await self.server.authorizer.check_with_webhooks(call.identity, authorization_attributes(info))
+        await self.server.authorizer.check_request(call, info)
         return True
 
     def _check_anonymous_allowed(self, path: str) -> None:
@@ -293,7 +292,7 @@ class RequestHandler:
             try:
                 if not pacer.try_start():
                     if info.path not in nonresource.PUBLIC_PATHS:  # a denied request must not take a place in the queue
-                        await authorizer.check_with_webhooks(call.identity, authorization_attributes(info))
+                        await authorizer.check_request(call, info)
                     await pacer.wait((info.resource, user))
                 return await work(pacer, (info.resource, user))
             except asyncio.CancelledError as cancelled:
@@ -340,13 +339,12 @@ class RequestHandler:
         server = self.server
         if not info.is_resource:
             return self._handle_nonresource(call, info)
-        if server.authorizer.has_webhooks:
-            return self._authorize_with_webhooks(call, info)
-        server.authorizer.check(call.identity, info)
-        return self._route_resource_request(call, info)
+        if server.authorizer.allows_at_once(call.identity, info):
+            return self._route_resource_request(call, info)
+        return self._route_after_decision(call, info)
 
-    async def _authorize_with_webhooks(self, call: ApiCall, info: RequestInfo) -> ApiResponse | StreamResponse:
-        await self.server.authorizer.check_with_webhooks(call.identity, authorization_attributes(info))
+    async def _route_after_decision(self, call: ApiCall, info: RequestInfo) -> ApiResponse | StreamResponse:
+        await self.server.authorizer.check_request(call, info)
         return await self._route_resource_request(call, info)
 
     def _route_resource_request(self, call: ApiCall, info: RequestInfo) -> Awaitable[ApiResponse | StreamResponse]:
@@ -390,7 +388,7 @@ class RequestHandler:
     async def _handle_nonresource(self, call: ApiCall, info: RequestInfo) -> ApiResponse | StreamResponse:
         server = self.server
         if info.path not in nonresource.PUBLIC_PATHS:
-            await server.authorizer.check_with_webhooks(call.identity, authorization_attributes(info))
+            await server.authorizer.check_request(call, info)
         extension_server = nonresource.extension_server_for(server, info.path)
         if extension_server is not None:
             return await extension_server.forward(server, encodings.restore_accept_header(call))

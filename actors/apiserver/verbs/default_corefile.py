@@ -38,7 +38,7 @@ async def create_config_map(server: Server, call: ApiCall, info: RequestInfo, re
             raise
         exists = error
     attrs = Attributes("update", info.group, info.resource, "", info.namespace, COREDNS)
-    decision = await server.authorizer.decide_with_webhooks(call.identity, attrs)
+    decision = await server.authorizer.decide(call.identity, attrs)
     if call.identity.user == APISERVER_USER or not decision.allowed:
         raise exists
     obj, warnings = await read_object(call, info, resource)

@@ -85,7 +85,7 @@ async def _create_by_apply(
     server: Server, call: ApiCall, info: RequestInfo, resource: Resource, config: Object
 ) -> tuple[Entry, list[str]]:
     attrs = Attributes("create", info.group, info.resource, "", info.namespace, info.name)
-    await server.authorizer.check_with_webhooks(call.identity, attrs)
+    await server.authorizer.check(call.identity, attrs)
     create.forbid_creation_for_terminating_crd(resource, info.name)
     if "create" not in resource.verbs:
         raise errors.not_found(resource.group_resource, info.name)

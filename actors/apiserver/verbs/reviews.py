@@ -50,20 +50,20 @@ def _serve_self_subject_review(server: Server, call: ApiCall, info: RequestInfo,
 
 def _serve_self_access_review(
     server: Server, call: ApiCall, info: RequestInfo, obj: dict[str, Any]
-) -> ReviewStatus | Awaitable[ReviewStatus]:
+) -> Awaitable[ReviewStatus]:
     return _evaluate_access(server, call.identity, obj)
 
 
 def _serve_subject_access_review(
     server: Server, call: ApiCall, info: RequestInfo, obj: dict[str, Any]
-) -> ReviewStatus | Awaitable[ReviewStatus]:
+) -> Awaitable[ReviewStatus]:
     spec = obj.get("spec") or {}
     extra = {key: list(values or ()) for key, values in (spec.get("extra") or {}).items()}
     identity = identity_with_groups(spec.get("user", ""), tuple(spec.get("groups") or ()), spec.get("uid", ""), extra)
     return _evaluate_access(server, identity, obj)
 
 
-def _evaluate_access(server: Server, identity: Identity, obj: dict[str, Any]) -> ReviewStatus | Awaitable[ReviewStatus]:
+async def _evaluate_access(server: Server, identity: Identity, obj: dict[str, Any]) -> ReviewStatus:
     spec = obj.get("spec") or {}
     resource, path = spec.get("resourceAttributes"), spec.get("nonResourceAttributes")
     if resource is None:
@@ -82,16 +82,7 @@ def _evaluate_access(server: Server, identity: Identity, obj: dict[str, Any]) ->
             version=resource.get("version", ""),
         )
     ignored = _ignored_selector_messages(resource or {})
-    if server.authorizer.has_webhooks:
-        return _evaluate_access_with_webhooks(server, identity, attrs, ignored)
-    allowed, reason = server.authorizer.decide(identity, attrs)
-    return _access_review_status(allowed, reason=reason, evaluationError="; ".join(ignored))
-
-
-async def _evaluate_access_with_webhooks(
-    server: Server, identity: Identity, attrs: Attributes, ignored: list[str]
-) -> ReviewStatus:
-    found = await server.authorizer.decide_with_webhooks(identity, attrs)
+    found = await server.authorizer.decide(identity, attrs)
     failures = "; ".join(filter(None, [found.failure, *ignored]))
     denied = found.allowed is False
     return _access_review_status(bool(found.allowed), denied=denied, reason=found.reason, evaluationError=failures)
@@ -155,7 +146,8 @@ def _serve_self_rules_review(server: Server, call: ApiCall, info: RequestInfo, o
         if rule.resources:
             fields = ("verbs", "apiGroups", "resources", "resourceNames")
             resources.append({name: source[name] for name in fields if source.get(name)})
-    return {"resourceRules": resources, "nonResourceRules": paths, "incomplete": bool(call.identity.nodes)}
+    is_incomplete = bool(call.identity.nodes) or server.authorizer.has_webhooks  # these authorizers have no rules
+    return {"resourceRules": resources, "nonResourceRules": paths, "incomplete": is_incomplete}
 
 
 async def _serve_token_review(server: Server, call: ApiCall, info: RequestInfo, obj: dict[str, Any]) -> dict[str, Any]:

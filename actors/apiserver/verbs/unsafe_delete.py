@@ -24,7 +24,7 @@ async def delete_unreadable_object(
     server: Server, call: ApiCall, info: RequestInfo, resource: Resource, *, dry_run: bool
 ) -> ApiResponse:
     call.annotations[AUDIT_ANNOTATION] = ""
-    await server.authorizer.check_with_webhooks(call.identity, replace(authorization_attributes(info), verb=VERB))
+    await server.authorizer.check(call.identity, replace(authorization_attributes(info), verb=VERB))
     key = resource.key(info.namespace, info.name)
     stored = (await server.state.range(Range(key))).result.kvs
     if not stored:

@@ -97,7 +97,7 @@ async def handle_update(server: Server, call: ApiCall, info: RequestInfo, resour
 async def _create_by_update(server: Server, call: ApiCall, info: RequestInfo, resource: Resource) -> ApiResponse:
     """Create a missing object by PUT, for kinds that allow it. This requires the `create` verb."""
     attrs = Attributes("create", info.group, info.resource, "", info.namespace, info.name)
-    await server.authorizer.check_with_webhooks(call.identity, attrs)
+    await server.authorizer.check(call.identity, attrs)
     obj, warnings = await read_object(call, info, resource)
     check_name(resource, info, obj)
     check_version_syntax(obj["metadata"])

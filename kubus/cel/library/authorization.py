@@ -19,7 +19,7 @@ from kubus.cel import opaque
 from kubus.cel.library.declarations import AUTHORIZER, BOOL, STRING, declare, method
 
 Question = dict[str, str]
-Decide = Callable[[Question], tuple[bool, str]]  # -> (allowed, reason)
+Decide = Callable[[Question], tuple[bool, str, str]]  # -> (allowed, reason, error)
 
 _CURRENT_CALLBACK: ContextVar[Decide] = ContextVar("authorize_callback")
 _DECISION_KEY = "outcome"
@@ -55,12 +55,16 @@ def _check_access(value: Any, verb: str) -> Any:
     attributes = _decode_attributes(value)
     if not attributes.keys() & {"resource", "path"}:
         raise ValueError("authorizer check() needs a resource or a path; call resource() or path() first")
-    allowed, reason = _CURRENT_CALLBACK.get()({**attributes, "verb": verb})
-    return authorizer(outcome="yes" if allowed else "no", reason=reason)
+    allowed, reason, error = _CURRENT_CALLBACK.get()({**attributes, "verb": verb})
+    return authorizer(outcome="yes" if allowed else "no", reason=reason, error=error)
 
 
 def _is_decision_allowed(value: Any) -> bool:
     return _decode_attributes(value).get(_DECISION_KEY) == "yes"
+
+
+def _decision_error(value: Any) -> str:
+    return _decode_attributes(value).get("error", "")
 
 
 def functions() -> list[Any]:
@@ -89,6 +93,6 @@ def functions() -> list[Any]:
             "reason",
             method("decision_reason", STRING, [AUTHORIZER], lambda value: _decode_attributes(value).get("reason", "")),
         ),
-        declare("errored", method("decision_errored", BOOL, [AUTHORIZER], lambda value: False)),
-        declare("error", method("decision_error", STRING, [AUTHORIZER], lambda value: "")),
+        declare("errored", method("decision_errored", BOOL, [AUTHORIZER], lambda value: bool(_decision_error(value)))),
+        declare("error", method("decision_error", STRING, [AUTHORIZER], _decision_error)),
     ]

@@ -188,13 +188,13 @@ def test_an_authorizer_check_is_expensive():
     program = dynamic_environment("authorizer").compile(
         "authorizer.group('apps').resource('deployments').check('create').allowed()"
     )
-    with use_authorizer(lambda question: (True, "")):
+    with use_authorizer(lambda question: (True, "", "")):
         assert measured(program, {"authorizer": authorizer()}) == (True, 350_004)
     selected = dynamic_environment("authorizer").compile(
         "authorizer.group('').resource('pods')"
         ".fieldSelector('spec.nodeName=example-node-name.fully.qualified.domain.name.example.com').check('get').allowed()"
     )
-    with use_authorizer(lambda question: (True, "")):
+    with use_authorizer(lambda question: (True, "", "")):
         assert measured(selected, {"authorizer": authorizer()}) == (True, 1821 + 350_001)
 
 

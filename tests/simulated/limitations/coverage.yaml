@@ -81,8 +81,6 @@ tested:
   - actors/apiserver/customresources/test_conversion.py::test_a_refused_object_blocks_only_lists_until_it_is_deleted
   Anonymous requests:
   - actors/apiserver/authentication/test_jwt_issuers.py::test_anonymous_requests_are_limited_to_configured_paths
-  Authorization webhooks:
-  - actors/apiserver/authorization/test_authorization.py::test_a_webhook_cannot_allow_an_escalation
   Controller identity:
   - simulated/limitations/test_cluster_limitations.py::test_controllers_have_no_service_accounts
   Certificate authorities:

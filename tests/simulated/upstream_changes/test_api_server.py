@@ -7,7 +7,6 @@ import orjson
 
 from kubus.actors.apiserver.admission.policies.status_controller import PolicyStatusController
 from kubus.actors.apiserver.aggregator.remote import identity_headers
-from kubus.actors.apiserver.authorization.authorizer import authorization_attributes
 from kubus.actors.apiserver.flowcontrol import defaults
 from kubus.actors.apiserver.flowcontrol.ensurer import DefaultConfigReconciler
 from kubus.actors.apiserver.monitoring.audit.auditor import Auditor
@@ -90,12 +89,10 @@ class AuditEvents(list):
 
 
 def audit(api) -> AuditEvents:
-    events, decide = AuditEvents(), api.server.authorizer.decide
+    events = AuditEvents()
     rules = [{"level": "Request", "omitStages": ["RequestReceived", "ResponseStarted"]}]
     compiled = compile_policy({"apiVersion": "audit.k8s.io/v1", "kind": "Policy", "rules": rules}, "test")
-    api.handler.auditor = Auditor(
-        compiled, events, api.clock, lambda call, info: decide(call.identity, authorization_attributes(info))
-    )
+    api.handler.auditor = Auditor(compiled, events, api.clock, api.server.authorizer.decision_on)
     return events
 
 

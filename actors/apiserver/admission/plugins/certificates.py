@@ -44,25 +44,25 @@ def admit_create(attrs: AdmissionAttributes, obj: dict[str, Any], _: None) -> No
         raise errors.forbidden(CSR_RESOURCE, obj["metadata"].get("name", ""), reason)
 
 
-def admit_update(attrs: AdmissionAttributes, obj: dict[str, Any], old: dict[str, Any]) -> None:
+async def admit_update(attrs: AdmissionAttributes, obj: dict[str, Any], old: dict[str, Any]) -> None:
     """Raise ApiError unless the user has permission to approve or sign the CSR that the request updates."""
     status, before = obj.get("status") or {}, old.get("status") or {}
     if attrs.subresource == "approval":
-        _check_signer_permission(attrs, "approve", old)
+        await _check_signer_permission(attrs, "approve", old)
     elif attrs.subresource == "status" and (
         status.get("certificate") != before.get("certificate")
         or _failed_conditions(status) != _failed_conditions(before)
     ):
-        _check_signer_permission(attrs, "sign", old)
+        await _check_signer_permission(attrs, "sign", old)
 
 
-def check_trust_bundle(attrs: AdmissionAttributes, bundle: Object, old: Object | None) -> None:
+async def check_trust_bundle(attrs: AdmissionAttributes, bundle: Object, old: Object | None) -> None:
     """The garbage collector needs no permission to change finalizers and owners. Labels matter, as Pods select them."""
     signer = bundle["spec"].get("signerName")
     if (
         signer
         and (old is None or _attested_parts(bundle) != _attested_parts(old))
-        and not _may(attrs, "attest", signer)
+        and not await _may(attrs, "attest", signer)
     ):
         reason = f'user not permitted to attest for signerName "{signer}"'
         raise errors.forbidden(TRUST_BUNDLES, bundle["metadata"]["name"], reason)
@@ -72,26 +72,28 @@ def _attested_parts(bundle: Object) -> tuple[object, ...]:
     return bundle["spec"], bundle["metadata"].get("labels"), bundle["metadata"].get("annotations")
 
 
-def check_pod_request_update(attrs: AdmissionAttributes, request: Object, old: Object) -> None:
+async def check_pod_request_update(attrs: AdmissionAttributes, request: Object, old: Object) -> None:
     """Kubernetes makes this check during validation, so the error is Invalid."""
     signer = old["spec"]["signerName"]
-    if request.get("status") != old.get("status") and not _may(attrs, "sign", signer):
+    if request.get("status") != old.get("status") and not await _may(attrs, "sign", signer):
         detail = f'User "{attrs.identity.user}" is not permitted to "sign" for signer "{signer}"'
         raise errors.invalid(attrs.resource.kind, attrs.name, [field.forbidden("spec.signerName", detail)], group=GROUP)
 
 
-def _check_signer_permission(attrs: AdmissionAttributes, verb: str, request: dict[str, Any]) -> None:
+async def _check_signer_permission(attrs: AdmissionAttributes, verb: str, request: dict[str, Any]) -> None:
     signer = request["spec"].get("signerName", "")
-    if not _may(attrs, verb, signer):
+    if not await _may(attrs, verb, signer):
         reason = f'user not permitted to {verb} requests with signerName "{signer}"'
         raise errors.forbidden(CSR_RESOURCE, request["metadata"]["name"], reason)
 
 
-def _may(attrs: AdmissionAttributes, verb: str, signer: str) -> bool:
-    return any(
-        attrs.deps.authorizer.allows(attrs.identity, Attributes(verb, GROUP, "signers", name=name))
-        for name in (signer, f"{signer.partition('/')[0]}/*")
-    )
+async def _may(attrs: AdmissionAttributes, verb: str, signer: str) -> bool:
+    for name in (signer, f"{signer.partition('/')[0]}/*"):
+        if await attrs.deps.authorizer.allows(
+            attrs.identity, Attributes(verb, GROUP, "signers", name=name, version="*")
+        ):
+            return True
+    return False
 
 
 def _failed_conditions(status: dict[str, Any]) -> list[dict[str, Any]]:

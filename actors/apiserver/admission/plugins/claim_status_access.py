@@ -38,7 +38,7 @@ async def _denial(attrs: AdmissionAttributes, verbs: list[str], part: str, names
     """Return "" if one of the verbs is allowed, and otherwise the message for the first."""
     choices = [Attributes(verb, attrs.resource.group, "resourceclaims", part, namespace, name) for verb in verbs]
     for choice in choices:
-        if (await attrs.deps.authorizer.decide_with_webhooks(attrs.identity, choice)).allowed:
+        if await attrs.deps.authorizer.allows(attrs.identity, choice):
             return ""
     return forbidden_error(attrs.identity, choices[0]).message
 

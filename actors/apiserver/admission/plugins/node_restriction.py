@@ -4,7 +4,7 @@ The Node authorizer sees only the URL path. This plugin checks the request body,
 and the objects that a Pod references.
 """
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 
 from cryptography.x509.oid import NameOID
 
@@ -24,7 +24,7 @@ PV_PREFIX = b"/registry/persistentvolumes/"
 CSI_DRIVER_PREFIX = b"/registry/storage.k8s.io/csidrivers/"
 
 
-def check_token_audiences(attrs: AdmissionAttributes, audiences: Sequence[str], pod: Object) -> None:
+async def check_token_audiences(attrs: AdmissionAttributes, audiences: Sequence[str], pod: Object) -> None:
     """Raise ApiError if a kubelet requests a token audience that the Pod's volumes do not use and RBAC does not allow.
 
     This is the ServiceAccountNodeAudienceRestriction feature. Without it, a compromised node could authenticate to
@@ -37,7 +37,7 @@ def check_token_audiences(attrs: AdmissionAttributes, audiences: Sequence[str], 
     if wanted in _pod_token_audiences(attrs, pod):
         return
     attributes = Attributes(AUDIENCE_VERB, "", wanted, namespace=attrs.namespace, name=attrs.name, version="v1")
-    if not wanted or not attrs.deps.authorizer.allows(attrs.identity, attributes):
+    if not wanted or not await attrs.deps.authorizer.allows(attrs.identity, attributes):
         reason = f'audience "{wanted}" not found in pod spec volume, {attrs.identity.user} is not authorized to request'
         raise attrs.forbidden(f"{reason} tokens for this audience")
 
@@ -84,10 +84,9 @@ _KUBELET_LABELS = frozenset(
 _KUBELET_LABEL_DOMAINS = ("kubelet.kubernetes.io", "node.kubernetes.io")
 
 
-def admit_create(attrs: AdmissionAttributes, obj: Object, _: None) -> None:
+def admit_create(attrs: AdmissionAttributes, obj: Object, _: None) -> Awaitable[None] | None:
     check = _CREATE_CHECKS.get(attrs.resource.group_resource)
-    if check is not None:
-        check(attrs, obj)
+    return None if check is None else check(attrs, obj)
 
 
 def admit_update(attrs: AdmissionAttributes, obj: Object, old: Object) -> None:
@@ -114,7 +113,7 @@ def admit_delete(attrs: AdmissionAttributes, _: None, pod: Object) -> None:
     _check_pod_is_on_node(attrs, pod, "delete pods")
 
 
-def admit_token_request(attrs: AdmissionAttributes, request: Object, _: None) -> None:
+async def admit_token_request(attrs: AdmissionAttributes, request: Object, _: None) -> None:
     """Deny a kubelet's token request unless the token is bound to a Pod on that node."""
     bound = (request.get("spec") or {}).get("boundObjectRef") or {}
     if bound.get("kind") != "Pod" or not bound.get("name"):
@@ -129,7 +128,7 @@ def admit_token_request(attrs: AdmissionAttributes, request: Object, _: None) ->
         raise errors.conflict("pods", bound["name"], "the UID in the bound object reference does not match")
     if (pod.get("spec") or {}).get("nodeName") not in attrs.identity.nodes:
         raise attrs.forbidden("node requested token bound to a pod scheduled on a different node")
-    check_token_audiences(attrs, (request.get("spec") or {}).get("audiences") or [], pod)
+    await check_token_audiences(attrs, (request.get("spec") or {}).get("audiences") or [], pod)
 
 
 def _check_new_pod(attrs: AdmissionAttributes, pod: Object) -> None:
@@ -206,7 +205,7 @@ def _check_csr_common_name(attrs: AdmissionAttributes, obj: Object) -> None:
         raise attrs.forbidden(f"can only create a node CSR with CN={attrs.identity.user}")
 
 
-def _check_pod_certificate_request(attrs: AdmissionAttributes, request: Object) -> None:
+async def _check_pod_certificate_request(attrs: AdmissionAttributes, request: Object) -> None:
     """Verify the Pod, ServiceAccount and Node of a request, because signers put them in certificates unchecked."""
     spec = request["spec"]
     node, account, signer = (spec.get(name, "") for name in ("nodeName", "serviceAccountName", "signerName"))
@@ -226,7 +225,7 @@ def _check_pod_certificate_request(attrs: AdmissionAttributes, request: Object) 
     _get_certificate_subject(attrs, "serviceaccount", f"{attrs.namespace}/{account}", spec.get("serviceAccountUID"))
     mounted = (source.get("podCertificate", {}).get("signerName") for source in _projected_volume_sources(pod["spec"]))
     exception = Attributes(SIGNER_VERB, attrs.resource.group, signer.replace("/", ":"), "", attrs.namespace, account)
-    if signer not in mounted and not attrs.deps.authorizer.allows(attrs.identity, exception):
+    if signer not in mounted and not await attrs.deps.authorizer.allows(attrs.identity, exception):
         raise attrs.forbidden(f'pod "{key}" does not mount a podCertificate projected volume for signer "{signer}"')
 
 
@@ -287,7 +286,7 @@ def requesting_node_name(attrs: AdmissionAttributes) -> str:
 
 
 # The check for a new object, by resource.
-_CREATE_CHECKS: dict[str, Callable[[AdmissionAttributes, Object], None]] = {
+_CREATE_CHECKS: dict[str, Callable[[AdmissionAttributes, Object], Awaitable[None] | None]] = {
     "nodes": _check_new_node,
     "pods": _check_new_pod,
     "leases.coordination.k8s.io": _require_name_of_own_node("node lease"),

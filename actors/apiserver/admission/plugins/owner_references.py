@@ -26,7 +26,7 @@ async def check_permissions(attrs: AdmissionAttributes, obj: Object, old: Object
 
 
 async def _check_may_block_deletion(attrs: AdmissionAttributes, owner: Object) -> None:
-    if attrs.deps.authorizer.allows(attrs.identity, Attributes("update", "*", "*", "finalizers", name="*")):
+    if await attrs.deps.authorizer.allows(attrs.identity, Attributes("update", "*", "*", "finalizers", name="*")):
         return
     version, kind = owner["apiVersion"], owner["kind"]
     resource = attrs.deps.registry.by_kind(version, kind)
@@ -44,7 +44,7 @@ async def _check_may_block_deletion(attrs: AdmissionAttributes, owner: Object) -
 
 
 async def _require(attrs: AdmissionAttributes, permission: Attributes, message: str) -> None:
-    decision = await attrs.deps.authorizer.decide_with_webhooks(attrs.identity, permission)
+    decision = await attrs.deps.authorizer.decide(attrs.identity, permission)
     if not decision.allowed:
         raise attrs.forbidden(f"{message}: {decision.reason}, {decision.failure or '<nil>'}")  # Kubernetes' format
 

@@ -43,7 +43,7 @@ async def deny_privilege_escalation(attrs: AdmissionAttributes, obj: Object, old
     rules = attrs.deps.authorizer.rbac.role_rules(reference, attrs.namespace)
     plural = "clusterroles" if reference.get("kind") == "ClusterRole" else "roles"
     if rules is None:
-        if not _user_has_verb(attrs, "bind", plural, reference.get("name", "")):
+        if not await _user_has_verb(attrs, "bind", plural, reference.get("name", "")):
             raise errors.not_found(f"{plural}.{GROUP}", reference.get("name", ""))
         return
     await _check_no_escalation(attrs, "bind", plural, reference.get("name", ""), list(rules))
@@ -58,7 +58,7 @@ _FULL_AUTHORITY_RULES = (
 async def _check_no_escalation(
     attrs: AdmissionAttributes, verb: str, plural: str, name: str, wanted: list[Rule]
 ) -> None:
-    if _user_has_verb(attrs, verb, plural, name):
+    if await _user_has_verb(attrs, verb, plural, name):
         return
     held = attrs.deps.authorizer.rbac.rules_for_user(attrs.identity, attrs.namespace)
     missing = await offload_if_large(RULE_BYTES * (len(wanted) + len(held)), uncovered_permissions, wanted, held)
@@ -85,6 +85,6 @@ def _quote_list(words: Iterable[str]) -> str:
     return "[" + " ".join(orjson.dumps(word).decode() for word in words) + "]"
 
 
-def _user_has_verb(attrs: AdmissionAttributes, verb: str, plural: str, name: str) -> bool:
-    attributes = Attributes(verb, GROUP, plural, "", attrs.namespace, name)
-    return attrs.deps.authorizer.allows(attrs.identity, attributes)
+async def _user_has_verb(attrs: AdmissionAttributes, verb: str, plural: str, name: str) -> bool:
+    attributes = Attributes(verb, GROUP, plural, "", attrs.namespace, name, version="*")
+    return await attrs.deps.authorizer.allows(attrs.identity, attributes)

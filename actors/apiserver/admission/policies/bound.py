@@ -58,8 +58,8 @@ class MatchedPolicy:
         for params in find_params(attrs, self.policy, binding):
             inputs = {**build_cel_variables(attrs, request), "params": params, "namespaceObject": namespace}
             conditions = self.policy.conditions
-            if not conditions or all_conditions_match(attrs, conditions, inputs, MATCH_CONDITION_VARIABLES):
-                yield PolicyEvaluation(attrs, inputs, self.policy.variables)
+            if not conditions or all_conditions_match(conditions, inputs, MATCH_CONDITION_VARIABLES):
+                yield PolicyEvaluation(inputs, self.policy.variables)
 
 
 def match_policy_and_bindings(

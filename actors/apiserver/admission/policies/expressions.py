@@ -5,18 +5,14 @@ example, `has(object.x) && variables.y > 0` is false if x is absent, regardless 
 """
 
 from collections.abc import Sequence
-from functools import partial
 from typing import Any
 
-from kubus.actors.apiserver.admission.attributes import AdmissionAttributes
 from kubus.actors.apiserver.admission.policies.literals import rewrite_object_literals
 from kubus.actors.apiserver.admission.webhooks.conditions import VARIABLE_NAMES as INPUTS
-from kubus.actors.apiserver.admission.webhooks.conditions import check_authorization
 from kubus.api.meta import Object
 from kubus.cel.cost.limits import RUNTIME_COST_BUDGET, Budget
 from kubus.cel.environment import Program, dynamic_environment
 from kubus.cel.errors import CostExceeded, EvaluationError
-from kubus.cel.library.authorization import use_authorizer
 from kubus.cel.values import MISSING, Lookup
 
 # available to policies but not to webhook match conditions
@@ -33,11 +29,10 @@ class PolicyEvaluation:
     """The evaluation of one policy for one request and one parameter object.
 
     `inputs` holds all CEL variables except `variables`. The expressions share one CEL cost budget, and a policy
-    variable is charged to the first expression that reads it.
+    variable is charged to the first expression that reads it. Use it inside `evaluate_with_authorizer`.
     """
 
-    def __init__(self, attrs: AdmissionAttributes, inputs: Object, variables: Sequence[tuple[str, str]]) -> None:
-        self._attrs = attrs
+    def __init__(self, inputs: Object, variables: Sequence[tuple[str, str]]) -> None:
         self._declared = tuple(variables)
         self._inputs = inputs
         self._budget = Budget(RUNTIME_COST_BUDGET)
@@ -45,16 +40,15 @@ class PolicyEvaluation:
 
     def evaluate(self, expression: str) -> Any:
         """Evaluate an expression. Raises CelError, or OutOfBudget, after which no other expression can be evaluated."""
-        with use_authorizer(partial(check_authorization, self._attrs)):
-            return compile_expression(expression).evaluate(self._seen, self._budget)
+        return compile_expression(expression).evaluate(self._seen, self._budget)
 
     def with_new_budget(self) -> PolicyEvaluation:
         """Return a copy of this evaluation with a new cost budget."""
-        return PolicyEvaluation(self._attrs, self._inputs, self._declared)
+        return PolicyEvaluation(self._inputs, self._declared)
 
     def with_object(self, obj: Object | None) -> PolicyEvaluation:
         """Return a copy of this evaluation with an updated `object` and a new cost budget."""
-        return PolicyEvaluation(self._attrs, self._inputs | {"object": obj}, self._declared)
+        return PolicyEvaluation(self._inputs | {"object": obj}, self._declared)
 
 
 class _LazyVariables(Lookup):

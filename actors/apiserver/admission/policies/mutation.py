@@ -14,7 +14,7 @@ from kubus.actors.apiserver.admission.policies.bound import MatchedPolicy
 from kubus.actors.apiserver.admission.policies.configuration import Binding, Mutation
 from kubus.actors.apiserver.admission.policies.expressions import PolicyEvaluation
 from kubus.actors.apiserver.admission.policies.parameters import PolicyConfigError
-from kubus.actors.apiserver.admission.webhooks.conditions import MatchConditionError
+from kubus.actors.apiserver.admission.webhooks.conditions import MatchConditionError, evaluate_with_authorizer
 from kubus.actors.apiserver.resources.apply.kind_types import merge_type_for_kind
 from kubus.actors.apiserver.resources.apply.values import (
     InvalidConfigurationError,
@@ -49,19 +49,23 @@ class PolicyMutator:
             return False
         view = self.bound.object_converter(attrs)
         request = await self.bound.build_admission_request(attrs, view, obj, old)
-        seen = before = request["object"]
         try:
-            for evaluation in self.bound.iter_evaluations(attrs, request, self.binding):
-                for mutation in self.bound.policy.mutations:
-                    seen = _apply_mutation(evaluation.with_object(seen), mutation, seen)
+            seen = await evaluate_with_authorizer(attrs, self._mutated_object, attrs, request)
         except (PolicyConfigError, MatchConditionError, MutationError) as error:
             if self.bound.policy.fails_closed:
                 raise self._denial_error(attrs, str(error)) from error
             return False
-        if seen == before:
+        if seen == request["object"]:
             return False
         await view.apply_changes(obj, seen, old)
         return True
+
+    def _mutated_object(self, attrs: AdmissionAttributes, request: Object) -> Object:
+        seen: Object = request["object"]
+        for evaluation in self.bound.iter_evaluations(attrs, request, self.binding):
+            for mutation in self.bound.policy.mutations:
+                seen = _apply_mutation(evaluation.with_object(seen), mutation, seen)
+        return seen
 
     def _denial_error(self, attrs: AdmissionAttributes, reason: str) -> ApiError:
         by = f"policy '{self.bound.policy.name}' with binding '{self.binding.name}' denied request"

@@ -14,7 +14,7 @@ from kubus.actors.apiserver.admission.policies.bound import MatchedPolicy
 from kubus.actors.apiserver.admission.policies.configuration import Binding, Policy, Validation
 from kubus.actors.apiserver.admission.policies.expressions import PolicyEvaluation
 from kubus.actors.apiserver.admission.policies.parameters import PolicyConfigError
-from kubus.actors.apiserver.admission.webhooks.conditions import MatchConditionError
+from kubus.actors.apiserver.admission.webhooks.conditions import MatchConditionError, evaluate_with_authorizer
 from kubus.api.errors import ApiError
 from kubus.api.meta import Object
 from kubus.cel.errors import CelError, OutOfBudget
@@ -45,7 +45,7 @@ async def enforce_validating_policies(
         request: Object | None = None
         for binding in bound.matching_bindings(attrs, obj, old):
             request = request or await bound.build_admission_request(attrs, bound.object_converter(attrs), obj, old)
-            for failure in _iter_validation_failures(bound, binding, attrs, request):
+            for failure in await evaluate_with_authorizer(attrs, _list_failures, bound, binding, attrs, request):
                 _apply_validation_actions(attrs, binding, failure, denied)
     if denied:
         raise denial_error(attrs, denied[0])
@@ -82,6 +82,12 @@ def _apply_validation_actions(
             }
         )
         attrs.annotations[AUDIT_KEY] = orjson.dumps(failures).decode()
+
+
+def _list_failures(
+    bound: MatchedPolicy, binding: Binding, attrs: AdmissionAttributes, request: Object
+) -> list[ValidationFailure]:
+    return list(_iter_validation_failures(bound, binding, attrs, request))
 
 
 def _iter_validation_failures(

@@ -7,8 +7,11 @@ This module also builds the CEL variables that conditions and policies share: ob
 Importing it loads CEL.
 """
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
+from functools import partial
 from typing import Any
+
+import orjson
 
 from kubus.actors.apiserver.admission.attributes import AdmissionAttributes
 from kubus.actors.apiserver.authorization.rules import Attributes
@@ -35,8 +38,39 @@ def build_cel_variables(attrs: AdmissionAttributes, request: Object) -> Object:
     }
 
 
-def check_authorization(attrs: AdmissionAttributes, question: Question) -> tuple[bool, str]:
-    """Run the authorization check that a CEL expression requests through `authorizer`. Return (allowed, reason)."""
+class _DecisionNeededError(Exception):
+    """Interrupts the evaluation of CEL at a check that only an authorization webhook can decide."""
+
+    def __init__(self, question: Question) -> None:
+        super().__init__(question)
+        self.question = question
+
+
+async def evaluate_with_authorizer[T](attrs: AdmissionAttributes, evaluate: Callable[..., T], *args: Any) -> T:
+    """Call a function that evaluates CEL expressions, and decide their `authorizer` checks.
+
+    CEL cannot wait for a webhook. The function is therefore interrupted at each new check that needs one, and called
+    again when the decision is known. It must be safe to repeat. The cost limits of CEL allow only a few checks.
+    """
+    while True:
+        try:
+            with use_authorizer(partial(_check_authorization, attrs)):
+                return evaluate(*args)
+        except _DecisionNeededError as needed:
+            question = needed.question
+        decision = await attrs.deps.authorizer.decide(*_parse_question(attrs, question))
+        attrs.decisions = (attrs.decisions or {}) | {orjson.dumps(question): decision}
+
+
+def _check_authorization(attrs: AdmissionAttributes, question: Question) -> tuple[bool, str, str]:
+    found = (attrs.decisions or {}).get(orjson.dumps(question))
+    found = found or attrs.deps.authorizer.decide_at_once(*_parse_question(attrs, question))
+    if found is None:
+        raise _DecisionNeededError(question)
+    return bool(found.allowed), found.reason, found.failure
+
+
+def _parse_question(attrs: AdmissionAttributes, question: Question) -> tuple[Identity, Attributes]:
     identity = attrs.identity
     if "accountName" in question:
         namespace, name = question.get("accountNamespace", ""), question["accountName"]
@@ -52,8 +86,10 @@ def check_authorization(attrs: AdmissionAttributes, question: Question) -> tuple
             question.get("subresource", ""),
             question.get("namespace", ""),
             question.get("name", ""),
+            field_selector=question.get("fieldSelector", ""),
+            version="*",
         )
-    return attrs.deps.authorizer.allows(identity, attributes), ""
+    return identity, attributes
 
 
 def _request_authorization_check(attrs: AdmissionAttributes) -> Question:
@@ -72,7 +108,6 @@ class MatchConditionError(Exception):
 
 
 def all_conditions_match(
-    attrs: AdmissionAttributes,
     conditions: Iterable[tuple[str, str]],
     inputs: Mapping[str, Any],
     names: tuple[str, ...] = VARIABLE_NAMES,
@@ -82,8 +117,7 @@ def all_conditions_match(
     failed: list[str] = []
     for name, expression in conditions:
         try:
-            with use_authorizer(lambda question: check_authorization(attrs, question)):
-                value = environment.compile(expression).evaluate(inputs, budget)
+            value = environment.compile(expression).evaluate(inputs, budget)
         except OutOfBudget as error:
             raise MatchConditionError(str(error)) from error
         except CelError as error:

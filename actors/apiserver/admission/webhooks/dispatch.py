@@ -184,7 +184,7 @@ class MatchedWebhook:
             return None
         view = converter_for_resource(attrs, self._match.resource)
         request = build_request(attrs, view.kinds, new_uid(), await view.convert(obj), await view.convert(old))
-        if hook.conditions and not self._conditions_match(attrs, request):
+        if hook.conditions and not await self._conditions_match(attrs, request):
             return None
         if attrs.dry_run and not hook.is_dry_runnable:
             raise errors.bad_request(f'admission webhook "{hook.name}" does not support dry run')
@@ -211,15 +211,17 @@ class MatchedWebhook:
             raise denial_error(hook.name, response.status)
         return response
 
-    def _conditions_match(self, attrs: AdmissionAttributes, request: Object) -> bool:
+    async def _conditions_match(self, attrs: AdmissionAttributes, request: Object) -> bool:
         from kubus.actors.apiserver.admission.webhooks.conditions import (  # loads CEL
             MatchConditionError,
             all_conditions_match,
             build_cel_variables,
+            evaluate_with_authorizer,
         )
 
+        inputs = build_cel_variables(attrs, request)
         try:
-            return all_conditions_match(attrs, self._hook.conditions, build_cel_variables(attrs, request))
+            return await evaluate_with_authorizer(attrs, all_conditions_match, self._hook.conditions, inputs)
         except MatchConditionError as error:
             if self._hook.fails_closed:
                 raise attrs.forbidden(f"error evaluating match conditions: {error}") from error

@@ -8,6 +8,7 @@ from typing import Any
 
 from prometheus_client.core import CounterMetricFamily, Metric
 
+from kubus.actors.apiserver.authorization.rules import Decision
 from kubus.actors.apiserver.monitoring.audit import event
 from kubus.actors.apiserver.monitoring.audit.file import BufferedLineWriter
 from kubus.actors.apiserver.monitoring.audit.policy import COMPLETE, RECEIVED, STARTED, Level, Policy, Rule
@@ -20,7 +21,7 @@ from kubus.runtime.clock import Clock
 
 SLOW_REQUEST_S = 0.5  # the event of a longer request records its latency, as in Kubernetes
 
-AuthorizeFunction = Callable[[ApiCall, RequestInfo], tuple[bool, str]]
+AuthorizeFunction = Callable[[ApiCall, RequestInfo], Decision | None]
 
 
 class AuditTrail:
@@ -40,7 +41,8 @@ class AuditTrail:
 
     def record_response(self, response: ApiResponse | StreamResponse) -> None:
         """Write the audit event for a response. For a stream, write one when it starts and one when it closes."""
-        event.add_authorization_decision(self._event, *self._auditor.decide(self._call, self._info))
+        if decision := self._auditor.decide(self._call, self._info):
+            event.add_authorization_decision(self._event, bool(decision.allowed), decision.reason)
         event.add_annotations(self._event, self._rule, self._call.annotations)
         if isinstance(response, StreamResponse):
             event.add_status(self._event, response.status, b"")

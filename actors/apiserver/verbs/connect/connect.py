@@ -179,7 +179,7 @@ async def _authorize_and_admit(
     attrs = authorization_attributes(info)
     if attrs.verb != "create" and features.enabled("AuthorizePodWebsocketUpgradeCreatePermission"):
         attrs = replace(attrs, verb="create")
-        await server.authorizer.check_with_webhooks(call.identity, attrs)
+        await server.authorizer.check(call.identity, attrs)
     if not call.upgrade:
         raise errors.bad_request("Upgrade request required")
     await wait_for_version(server, "")

@@ -190,10 +190,10 @@ async def test_components_have_their_required_permissions(api):
         identity = identities.for_sender(name, name.partition("@")[0])
         for verb, group, resource, subresource in requests:
             attributes = Attributes(verb, group, resource, subresource, "default")
-            assert api.server.authorizer.allows(identity, attributes), (name, attributes)
+            assert await api.server.authorizer.allows(identity, attributes), (name, attributes)
     for name, requests in refused.items():
         identity = identities.for_sender(name, name.partition("@")[0])
-        assert not api.server.authorizer.allows(identity, Attributes(*requests, "default")), name
+        assert not await api.server.authorizer.allows(identity, Attributes(*requests, "default")), name
     assert identities.for_sender("state@m1", "state") is None
 
 
@@ -499,15 +499,17 @@ async def test_impersonation_is_authorized_by_name(api):
     authorizer = api.server.authorizer
     headers = [(b"impersonate-user", b"system:serviceaccount:default:bob")]
     request = Attributes("list", "", "pods")
-    assert impersonate(authorizer, api.identity, headers, request).identity == Identity(
+    assert (await impersonate(authorizer, api.identity, headers, request)).identity == Identity(
         "system:serviceaccount:default:bob", ("system:serviceaccounts", "system:serviceaccounts:default", AUTHENTICATED)
     )
     for refused in (headers, [(b"impersonate-user", b"x")]):
         with pytest.raises(ApiError, match="cannot impersonate"):
-            impersonate(authorizer, JANE, refused, request)
+            await impersonate(authorizer, JANE, refused, request)
     with pytest.raises(ApiError, match="without a user"):
-        impersonate(authorizer, api.identity, [(b"impersonate-group", b"g")], request)
-    nobody = impersonate(authorizer, api.identity, [(b"impersonate-user", b"system:anonymous")], request).identity
+        await impersonate(authorizer, api.identity, [(b"impersonate-group", b"g")], request)
+    nobody = (
+        await impersonate(authorizer, api.identity, [(b"impersonate-user", b"system:anonymous")], request)
+    ).identity
     assert (await api.get("/apis", identity=nobody))[0] == 403, (
         "a client that impersonates the anonymous user has authenticated"
     )

@@ -17,8 +17,8 @@ from kubus.actors.apiserver.authorization.authorization_config import (
     compile_authorizers,
 )
 from kubus.actors.apiserver.authorization.authorizer import Authorizer
+from kubus.actors.apiserver.authorization.rules import Decision
 from kubus.actors.apiserver.authorization.webhook_authorizer import (
-    Decision,
     WebhookAuthorizer,
     WebhookError,
     parse_decision,
@@ -270,18 +270,5 @@ def test_create_by_put_or_apply_is_authorized_as_create(beside: Path):
         )  # fmt: skip
         assert status == 201
         assert [spec["resourceAttributes"]["verb"] for spec in found.requests] == ["patch", "create"]
-
-    check()
-
-
-def test_a_webhook_cannot_allow_an_escalation(beside: Path):
-    @with_api()
-    async def check(api: Any) -> None:
-        webhook = with_hook(api, beside)
-        role = {"metadata": {"name": "a"}, "rules": [{"verbs": ["get"], "apiGroups": [""], "resources": ["secrets"]}]}
-        assert (await api.call("POST", "/apis/rbac.authorization.k8s.io/v1/clusterroles", role, identity=JANE))[
-            0
-        ] == 403
-        assert [request["resourceAttributes"]["verb"] for request in webhook.requests] == ["create"]
 
     check()

@@ -91,8 +91,8 @@ def test_a_change_of_one_binding_reads_no_other(monkeypatch):
     for number in range(100):
         world.put("rolebindings", f"b{number}", "a", **binds("ClusterRole", "view", {"kind": "User", "name": "joe"}))
     rbac, content = RbacAuthorizer(world.cache), Entry.content
-    assert not rbac.allows(PEOPLE[0], get_request("a", "pods"))
+    assert rbac.allow_reason(PEOPLE[0], get_request("a", "pods")) is None
     monkeypatch.setattr(Entry, "content", lambda entry: read.append(entry.key) or content(entry))
     world.put("rolebindings", "new", "a", **binds("ClusterRole", "view", {"kind": "User", "name": "jane"}))
-    assert rbac.allows(PEOPLE[0], get_request("a", "pods"))
+    assert rbac.allow_reason(PEOPLE[0], get_request("a", "pods"))
     assert read == [f"{RBAC_STORAGE_PREFIX}rolebindings/a/new".encode()]

@@ -7,7 +7,6 @@ import orjson
 import pytest
 import structlog
 
-from kubus.actors.apiserver.authorization.authorizer import authorization_attributes
 from kubus.actors.apiserver.monitoring.audit.auditor import Auditor
 from kubus.actors.apiserver.monitoring.audit.file import BufferedLineWriter, RotatingFile
 from kubus.actors.apiserver.monitoring.audit.policy import (
@@ -113,12 +112,11 @@ class Lines(list):
 
 def audited(api, policy: dict) -> Lines:
     lines = Lines()
-    decide = api.server.authorizer.decide
     api.handler.auditor = Auditor(
         compile_policy(policy, "test"),
         lines,
         api.clock,
-        lambda call, info: decide(call.identity, authorization_attributes(info)),
+        api.server.authorizer.decision_on,
     )
     return lines
 

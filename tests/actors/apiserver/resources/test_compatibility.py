@@ -90,7 +90,7 @@ async def test_role_binding_service_accounts_default_to_its_namespace(api):
     await api.server.barrier.wait_until_fresh()
     for namespace, may in (("default", True), ("kube-system", False)):
         someone = Identity(f"system:serviceaccount:{namespace}:someone", (AUTHENTICATED,))
-        assert api.server.authorizer.allows(someone, Attributes("list", "", "pods", "", "default", "")) == may
+        assert await api.server.authorizer.allows(someone, Attributes("list", "", "pods", "", "default", "")) == may
 
 
 @with_api()

@@ -362,6 +362,6 @@ async def test_bug_in_one_request_is_a_500(api, monkeypatch=None):
     def broken(*arguments):
         raise KeyError("bug")
 
-    api.server.authorizer.check = broken
+    api.server.authorizer.allows_at_once = broken
     status, answer = await api.get(CMS)
     assert status == 500 and answer["reason"] == "InternalError"

@@ -162,14 +162,14 @@ def old_binding(name: str, group: str, **metadata) -> dict:
 @with_api()
 async def test_bootstrap_tokens_have_no_default_bindings(api):
     may = Attributes("create", "certificates.k8s.io", "certificatesigningrequests", "nodeclient")
-    assert not api.server.authorizer.allows(BOOTSTRAPPER, may)
+    assert not await api.server.authorizer.allows(BOOTSTRAPPER, may)
     for name, group in rbac_reconciliation.OBSOLETE_BINDINGS.items():
         await api.must("POST", f"{RBAC}/clusterrolebindings", old_binding(name, group))
     await api.server.barrier.wait_until_fresh()
-    assert api.server.authorizer.allows(BOOTSTRAPPER, may)
+    assert await api.server.authorizer.allows(BOOTSTRAPPER, may)
     await ensure_system_objects(api.server, api.handler, ("127.0.0.1", 6443))
     await api.server.barrier.wait_until_fresh()
-    assert not api.server.authorizer.allows(BOOTSTRAPPER, may)
+    assert not await api.server.authorizer.allows(BOOTSTRAPPER, may)
     for name in rbac_reconciliation.OBSOLETE_BINDINGS:
         assert (await api.get(f"{RBAC}/clusterrolebindings/{name}"))[0] == 404
 
