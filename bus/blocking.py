@@ -10,7 +10,7 @@ import contextvars
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Coroutine, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
-from typing import Any, Self, TypeVar
+from typing import Any, Self
 
 from kubus.bus.client import Client, Endpoints
 from kubus.bus.keys import Keyring
@@ -22,8 +22,6 @@ from kubus.bus.transport import ZmqTransport
 # another to handle them.
 CATCH_UP_LOOP_ITERATIONS = 2
 SUBSCRIBE_TIMEOUT_S = 1.0  # wait for publishers to register a subscriber; slower ones are still received later
-
-Result = TypeVar("Result")
 
 
 class BlockingClient:
@@ -49,11 +47,11 @@ class BlockingClient:
         self._closed = False
         self._thread: ThreadPoolExecutor | None = None
 
-    def run(self, work: Callable[[Client], Coroutine[Any, Any, Result]]) -> Result:
+    def run[Result](self, work: Callable[[Client], Coroutine[Any, Any, Result]]) -> Result:
         """Call the coroutine function `work` with the underlying asynchronous client, and block until it returns."""
         return self._run_coroutine(self._call_with_client(work))
 
-    def each(self, work: Callable[[Client], AsyncIterator[Result]]) -> Iterator[Result]:
+    def each[Result](self, work: Callable[[Client], AsyncIterator[Result]]) -> Iterator[Result]:
         """Call the async generator function `work` with the underlying asynchronous client, and yield its items."""
 
         async def items() -> AsyncIterator[Result]:
@@ -115,13 +113,13 @@ class BlockingClient:
             self._client = Client(self.sender, ZmqTransport(self._keyring))
         return self._client
 
-    async def _call_with_client(self, work: Callable[[Client], Coroutine[Any, Any, Result]]) -> Result:
+    async def _call_with_client[Result](self, work: Callable[[Client], Coroutine[Any, Any, Result]]) -> Result:
         client = self._async_client()
         for _ in range(CATCH_UP_LOOP_ITERATIONS):
             await asyncio.sleep(0)
         return await work(client)
 
-    def _run_coroutine(self, work: Coroutine[Any, Any, Result]) -> Result:
+    def _run_coroutine[Result](self, work: Coroutine[Any, Any, Result]) -> Result:
         tasks: list[asyncio.Task[Result]] = []
 
         def run_as_known_task() -> Result:
@@ -135,7 +133,7 @@ class BlockingClient:
                 task.get_loop().call_soon_threadsafe(task.cancel)
             raise
 
-    def _run_outside_loop(self, step: Callable[[], Result]) -> Result:
+    def _run_outside_loop[Result](self, step: Callable[[], Result]) -> Result:
         """Run a function that uses the private event loop, in a thread that has no other loop running."""
         if not has_running_loop():
             return step()  # outside any `except` block, so exceptions are not chained

@@ -16,7 +16,7 @@ import typing
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 
@@ -40,7 +40,7 @@ from kubus.runtime.actor import CannotServe, Setup
 from kubus.runtime.clock import ClusterClock
 from kubus.runtime.informer import Informer
 from kubus.runtime.messages import Health, HealthRequest
-from kubus.runtime.objects import ObjectT, ResourceName
+from kubus.runtime.objects import ReadOnlyObject, ResourceName
 from kubus.runtime.own_events import EventBacklog, SubscribeRequest, receive_events
 from kubus.runtime.own_methods import (
     OPERATOR_ROLES,
@@ -81,15 +81,13 @@ RESERVED_MEMBERS |= dict.fromkeys(
     "__call__",
 )  # fmt: skip
 
-Function = TypeVar("Function", bound=Callable[..., Any])
-Result = TypeVar("Result")
 Related = Informer[Any] | ResourceName[Any] | str
 
 
 @typing.overload
 def method[Function: Callable[..., Any]](function: Function, /) -> Function: ...
 @typing.overload
-def method(*, roles: Iterable[str]) -> Callable[[Function], Function]: ...
+def method[Function: Callable[..., Any]](*, roles: Iterable[str]) -> Callable[[Function], Function]: ...
 def method(function: Any = None, /, *, roles: Iterable[str] = ()) -> Any:
     """Expose an actor's method on the bus. `function` may be a plain function, a coroutine function, or an async
     generator for a stream.
@@ -99,7 +97,7 @@ def method(function: Any = None, /, *, roles: Iterable[str] = ()) -> Any:
     data or dataclasses. Arguments are validated against the annotations.
     """
 
-    def marked(function: Function) -> Function:
+    def marked[Function: Callable[..., Any]](function: Function) -> Function:
         setattr(function, ROLES_ATTRIBUTE, frozenset([roles] if isinstance(roles, str) else roles))
         return function
 
@@ -211,7 +209,7 @@ class Actor(RuntimeActor):
             for task in tasks:
                 task.cancel()
 
-    def informer(
+    def informer[ObjectT: ReadOnlyObject](
         self,
         resource: ResourceName[ObjectT] | str,
         namespace: str | None = None,
@@ -328,7 +326,7 @@ class Actor(RuntimeActor):
         finally:
             await elector.release()
 
-    async def __run_in_term(self, work: Callable[..., Awaitable[Result]], *arguments: Any) -> Result:
+    async def __run_in_term[Result](self, work: Callable[..., Awaitable[Result]], *arguments: Any) -> Result:
         """A task that outlives the work leaves the term, because a program may start it once for all terms."""
         term = current_term() or (self.__elector.term if self.__elector is not None else None)
         with TermScope(term, is_lasting=False):

@@ -17,7 +17,7 @@ from contextvars import ContextVar
 from pathlib import Path
 from queue import SimpleQueue
 from random import Random, SystemRandom
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
     from kubus.bus import Keyring, Publisher
@@ -25,7 +25,6 @@ if TYPE_CHECKING:
 
     from .system.disk import Disk
 
-State = TypeVar("State")
 Worker = Callable[[Callable[[], None] | None], None]  # queues a call for a thread; None ends the thread
 
 
@@ -36,7 +35,7 @@ class Environment:
         self.random: Random = SystemRandom()
         self._states: dict[type, Any] = {}
 
-    def local(self, kind: type[State]) -> State:
+    def local[State](self, kind: type[State]) -> State:
         """Return this process's instance of a class, in place of a global variable. The first call creates it."""
         state = self._states.get(kind)
         return self._states.setdefault(kind, kind()) if state is None else state

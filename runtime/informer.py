@@ -11,7 +11,7 @@ collection is watched in the meantime, because the list's version could otherwis
 import asyncio
 import builtins
 from collections.abc import AsyncIterator, Callable, Collection, Iterable, Mapping
-from typing import Any, Generic
+from typing import Any
 
 from kubus.bus import BusError
 from kubus.runtime import cluster_time, environment, tracing
@@ -24,7 +24,7 @@ from kubus.runtime.lister_watcher import (
     PagedLister,
     VersionExpiredError,
 )
-from kubus.runtime.objects import Object, ObjectT, ReadOnlyObject
+from kubus.runtime.objects import Object, ReadOnlyObject
 from kubus.runtime.offload import is_large_data, run_in_thread_if
 from kubus.runtime.process.logging import get_logger
 from kubus.runtime.retry_log import RetryLog
@@ -34,7 +34,7 @@ MAX_BACKOFF_S = 10.0
 RELIST_BATCH_SIZE = 100  # listed objects to process before yielding to the event loop, with `in_slices`
 HEALTHY_AFTER_S = 5.0  # a watch that lasted this long resets the backoff
 
-Handler = Callable[[str, ObjectT | None, ObjectT | None], None]
+type Handler[ObjectT: ReadOnlyObject = Object] = Callable[[str, ObjectT | None, ObjectT | None], None]
 Transform = Callable[[Object], Object]
 
 
@@ -46,7 +46,7 @@ async def _list_pages(source: ListerWatcher[Any], cached: Lookup) -> AsyncIterat
         yield ListedPage(*await source.list(), is_last=True)
 
 
-class TransformingListerWatcher(Generic[ObjectT]):
+class TransformingListerWatcher[ObjectT: ReadOnlyObject = Object]:
     """A ListerWatcher that applies a function to each object, typically to drop unneeded fields."""
 
     def __init__(
@@ -76,7 +76,7 @@ class TransformingListerWatcher(Generic[ObjectT]):
         return await run_in_thread_if(self._is_expensive and is_large_data(found), self._transform, found)
 
 
-class Informer(Generic[ObjectT]):
+class Informer[ObjectT: ReadOnlyObject = Object]:
     """A cache of one resource that a watch keeps up to date. A custom actor gets one from `Actor.informer`.
 
     A key is `NAMESPACE/NAME`, or `NAME` for a cluster-scoped object. Objects share values, so never modify them.

@@ -3,7 +3,7 @@
 from collections.abc import AsyncIterator, Callable
 from typing import Any, NamedTuple, Protocol, runtime_checkable
 
-from kubus.runtime.objects import ObjectT
+from kubus.runtime.objects import Object, ReadOnlyObject
 
 Lookup = Callable[[str], Any]  # returns the cached object for a key, or None
 
@@ -16,7 +16,7 @@ class ListWatchError(Exception):
     """A list or watch request failed or was rejected. The informer retries it later."""
 
 
-class ListerWatcher(Protocol[ObjectT]):
+class ListerWatcher[ObjectT: ReadOnlyObject = Object](Protocol):
     """A collection that can be listed and watched. Keys are strings, versions opaque."""
 
     async def list(self) -> tuple[dict[str, ObjectT], str]:

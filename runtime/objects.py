@@ -5,22 +5,13 @@ may add any key, so a function that only reads objects of any kind takes a `Read
 """
 
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 Object = dict[str, Any]
 ReadOnlyObject = Mapping[str, Any]
 
-if TYPE_CHECKING:
-    from typing import TypeVar  # type checkers bundle it; `typing` has defaults only from Python 3.13
 
-    ObjectT = TypeVar("ObjectT", bound=ReadOnlyObject, default=Object)
-else:
-    from typing import TypeVar
-
-    ObjectT = TypeVar("ObjectT", bound=ReadOnlyObject)
-
-
-class ResourceName[ObjectT: ReadOnlyObject]:
+class ResourceName[ObjectT: ReadOnlyObject = Object]:
     """The name of a resource together with the type of its objects, such as `ResourceName[Pod]("pods")`.
 
     Clients and informers that get it return that type instead of `Object`. It is not a `str`, because a call with a

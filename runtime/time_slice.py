@@ -6,14 +6,12 @@ piece of a bounded size, and its caller passes it to `run_in_slices`.
 
 import asyncio
 from collections.abc import Generator
-from typing import TypeVar
 
 from kubus.runtime import environment
 
 SLICE_S = 0.005  # an iteration of the event loop runs one slice of each such task, so their times add up
 
-ResultT = TypeVar("ResultT")
-Steps = Generator[None, None, ResultT]
+type Steps[ResultT] = Generator[None, None, ResultT]
 
 
 class TimeSlice:

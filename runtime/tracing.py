@@ -19,7 +19,7 @@ from collections import deque
 from collections.abc import Coroutine, Hashable
 from contextlib import AbstractContextManager, nullcontext
 from contextvars import ContextVar
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 from msgspec.structs import replace
@@ -35,7 +35,6 @@ MAX_TEXT_CHARS = 320  # a namespace and a name fit; clients choose user agents, 
 MAX_CAUSE_CHARS = 2048  # a longer `cause` in a message is ignored, so that a sender cannot enlarge a buffer
 
 Causes = tuple[int, ...]  # revisions, in ascending order
-Result = TypeVar("Result")
 
 
 class Step:
@@ -79,7 +78,7 @@ class Scope:
             _scope.set(self._outer)
         self.step = self._finishes = self._outer = None
 
-    async def run(self, work: Coroutine[Any, Any, Result]) -> Result:
+    async def run[Result](self, work: Coroutine[Any, Any, Result]) -> Result:
         with self:
             return await work
 

@@ -73,7 +73,7 @@ from kubus.runtime.clock import ClusterClock, wall_clock_jumps
 from kubus.runtime.http_server import StartableServer
 from kubus.runtime.informer import Informer
 from kubus.runtime.lister_watcher import ListerWatcher
-from kubus.runtime.objects import ObjectT, ResourceName
+from kubus.runtime.objects import ReadOnlyObject, ResourceName
 from kubus.runtime.system.files import write_if_changed
 from kubus.runtime.task_throttle import TaskThrottle
 
@@ -327,7 +327,7 @@ class KubeletActor(Actor):
         kubelets = kubelet_by_simulated_node(self._cluster, self.setup.node, additional)
         return [name for name, actor in kubelets.items() if actor == self.setup.name]
 
-    def _create_node_informer(
+    def _create_node_informer[ObjectT: ReadOnlyObject](
         self, api: ApiClient, resource: ResourceName[ObjectT], field: str, names: list[str]
     ) -> Informer[ObjectT]:
         """Create an informer of the objects whose `field` is the name of one of this process's nodes."""
@@ -337,7 +337,7 @@ class KubeletActor(Actor):
         own, (section, key) = frozenset(names), field.split(".")
         return self._create_informer(OwnObjects(source, lambda found: found[section].get(key) in own), resource.name)
 
-    def _create_informer(self, source: ListerWatcher[ObjectT], name: str) -> Informer[ObjectT]:
+    def _create_informer[ObjectT: ReadOnlyObject](self, source: ListerWatcher[ObjectT], name: str) -> Informer[ObjectT]:
         return Informer(source, name=name, log=self.log, clock=self.clock, in_slices=True)
 
     def _create_runtime_driver(self, name: str) -> RuntimeDriver:

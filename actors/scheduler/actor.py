@@ -12,7 +12,7 @@ import asyncio
 from collections import OrderedDict
 from collections.abc import Callable, Coroutine, Iterable
 from functools import partial
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from kubus.actors.scheduler.binding import BindingError, BindingRejectedError, bind_pod, write_unscheduled_status
 from kubus.actors.scheduler.claims import device_claims
@@ -58,7 +58,7 @@ from kubus.runtime.clock import ClusterClock
 from kubus.runtime.cluster_time import Pace
 from kubus.runtime.informer import Handler, Informer, TransformingListerWatcher
 from kubus.runtime.lister_watcher import ListerWatcher
-from kubus.runtime.objects import ObjectT, ResourceName
+from kubus.runtime.objects import ReadOnlyObject, ResourceName
 from kubus.runtime.progress import Backlog, WorkTracker
 from kubus.runtime.user_modules import UnloadableClassError
 
@@ -93,8 +93,6 @@ CSI_NODES: ResourceName[CSINode] = ResourceName("csinodes.storage.k8s.io")
 VOLUME_ATTACHMENTS: ResourceName[VolumeAttachment] = ResourceName(ATTACHMENTS)
 
 PAUSE_AFTER_BLOCKING_S = 0.2  # lets the Lease be renewed before a plugin blocks for the next Pod
-
-StateT = TypeVar("StateT")  # an object, or None if it does not exist
 
 
 class SchedulerActor(Actor):
@@ -214,7 +212,7 @@ class SchedulerActor(Actor):
         self._watch(CSI_NODES, partial(self._forward_to_core, core.csi_node_changed))
         self._watch(VOLUME_ATTACHMENTS, partial(self._forward_to_core, core.attachment_changed))
 
-    def _watch(
+    def _watch[ObjectT: ReadOnlyObject](
         self, resource: ResourceName[ObjectT], handler: Handler[ObjectT], source: ListerWatcher[ObjectT] | None = None
     ) -> Informer[ObjectT]:
         informer = Informer(source or self.api.source(resource), name=resource.name, log=self.log, clock=self.clock)
@@ -222,13 +220,15 @@ class SchedulerActor(Actor):
         self._informers.append(informer)
         return informer
 
-    def _forward_to_core(
+    def _forward_to_core[StateT](
         self, handler: Callable[[str, StateT, float], None], key: str, old: StateT, new: StateT
     ) -> None:
         handler(key, new, self.clock.monotonic())
         self._wake.set()
 
-    def _on_storage_event(self, handler: Callable[[str, StateT], None], key: str, old: StateT, new: StateT) -> None:
+    def _on_storage_event[StateT](
+        self, handler: Callable[[str, StateT], None], key: str, old: StateT, new: StateT
+    ) -> None:
         handler(key, new)
         self.core.volumes_changed(self.clock.monotonic())
         self._wake.set()

@@ -12,7 +12,7 @@ from typing import Any, Self
 import msgspec
 
 from kubus.errors import KubusError
-from kubus.runtime.objects import ObjectT
+from kubus.runtime.objects import ReadOnlyObject
 
 MAX_CAUSES = 200  # maximum causes in one response
 NO_QUORUM_CAUSE = "NoQuorum"  # the reason in `details.causes` of an API error
@@ -204,7 +204,7 @@ def _retry_details(after_s: int) -> dict[str, Any]:
     return {"retryAfterSeconds": after_s} if after_s else {}
 
 
-async def none_if_not_found(request: Awaitable[ObjectT]) -> ObjectT | None:
+async def none_if_not_found[ObjectT: ReadOnlyObject](request: Awaitable[ObjectT]) -> ObjectT | None:
     """Await an API request and return its result, or None if it fails with NotFound."""
     try:
         return await request

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any, cast, overload
 
 import orjson
 
-from kubus.runtime.objects import Object, ObjectT, ReadOnlyObject
+from kubus.runtime.objects import Object, ReadOnlyObject
 
 if TYPE_CHECKING:
     from kubus.api_types.core_v1 import Node, NodeCondition, ObjectReference, Pod, PodCondition
@@ -117,7 +117,7 @@ def object_reference(obj: ReadOnlyObject) -> ObjectReference:
     return cast("ObjectReference", {name: value for name, value in fields.items() if value})
 
 
-def get_condition(conditions: Iterable[ObjectT] | None, kind: str) -> ObjectT | None:
+def get_condition[ObjectT: ReadOnlyObject](conditions: Iterable[ObjectT] | None, kind: str) -> ObjectT | None:
     """Return the condition whose type is `kind`, or None."""
     for condition in conditions or ():
         if condition["type"] == kind:
@@ -150,7 +150,7 @@ def true_conditions(obj: ReadOnlyObject) -> set[str]:
     return {condition.get("type", "") for condition in conditions if condition.get("status") == "True"}
 
 
-def set_condition(
+def set_condition[ObjectT: ReadOnlyObject](
     conditions: list[ObjectT] | None, kind: str, status: str, reason: str, message: str, now: str
 ) -> list[ObjectT]:
     """Return a copy of `conditions` with one condition set. `lastTransitionTime` changes only if the status changes."""

@@ -11,7 +11,7 @@ import copy
 import json
 from collections.abc import Callable, Collection, Iterator, Mapping
 from dataclasses import dataclass, field
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from kubus.runtime.config import suggest_key
 from kubus.runtime.user_files.documents import KeyPath
@@ -58,8 +58,6 @@ DEFAULT_RESOURCE_WEIGHTS = (("cpu", 1), ("memory", 1))
 
 # kube-scheduler no longer has these, and ignores them in a list of disabled plugins.
 REMOVED_PLUGINS = ("AzureDiskLimits", "CinderLimits", "EBSLimits", "GCEPDLimits", "SelectorSpread")
-
-T = TypeVar("T")
 
 
 class _Unimplemented(NamedTuple):
@@ -325,7 +323,7 @@ class _Parser:
                 self._report((*place, key), f"Kubus does not support this field; {suggest_key(str(key), known)}")
         return {key: item for key, item in fields.items() if item is not None}
 
-    def _typed(self, value: Any, place: KeyPath, kind: type[T], description: str) -> T:
+    def _typed[T](self, value: Any, place: KeyPath, kind: type[T], description: str) -> T:
         if value is not None and not isinstance(value, kind):
             self._report(place, f"expected {description}")
         return value if isinstance(value, kind) else kind()

@@ -26,7 +26,7 @@ from kubus.cluster.client.time_limits import time_left_s
 from kubus.cluster.up.records import running_config
 from kubus.path_checks import is_regular_file, path_exists
 from kubus.runtime.names import parse_actor_name
-from kubus.runtime.objects import ObjectT, ResourceName
+from kubus.runtime.objects import ReadOnlyObject, ResourceName
 from kubus.runtime.supervisor.datadir import ROOTLESS_DIR, has_provider
 
 if TYPE_CHECKING:
@@ -98,7 +98,7 @@ class AsyncCluster(ObjectMethods, FaultMethods):
     # -- Pods
 
     @operation
-    async def logs(
+    async def logs[ObjectT: ReadOnlyObject](
         self,
         pod: ResourceName[ObjectT] | str | ObjectT,
         name: str | Omitted = OMITTED,
@@ -124,7 +124,7 @@ class AsyncCluster(ObjectMethods, FaultMethods):
         return await deferred.pod_access.read_log(self._api, found, container, previous=previous, tail=tail)
 
     @operation
-    async def exec(
+    async def exec[ObjectT: ReadOnlyObject](
         self,
         pod: ResourceName[ObjectT] | str | ObjectT,
         *command: str,
@@ -163,7 +163,7 @@ class AsyncCluster(ObjectMethods, FaultMethods):
         return stdout
 
     @operation
-    async def port_forward(
+    async def port_forward[ObjectT: ReadOnlyObject](
         self,
         pod: ResourceName[ObjectT] | str | ObjectT,
         port: int | str,
@@ -301,7 +301,7 @@ class AsyncCluster(ObjectMethods, FaultMethods):
             raise Unavailable(f"tracing is now {'on' if enabled else 'off'}, except in {', '.join(others)}")
 
     @operation
-    async def trace(
+    async def trace[ObjectT: ReadOnlyObject](
         self,
         target: ResourceName[ObjectT] | str | ObjectT,
         namespace: str = "default",

@@ -5,7 +5,7 @@ from collections import deque
 from collections.abc import Awaitable, Callable
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Literal, TypeVar, overload
+from typing import TYPE_CHECKING, Literal, overload
 
 from kubus.api.client import ApiClient
 from kubus.bus.address import Directory
@@ -17,12 +17,10 @@ from kubus.client.objects import DEFAULT_WAIT_TIMEOUT_S, Patch, WaitError
 from kubus.cluster.client import connection
 from kubus.cluster.client.connection import blocking, blocking_iterator, select_data_dir
 from kubus.cluster.client.targets import OMITTED, Omitted
-from kubus.runtime.objects import ObjectT, ReadOnlyObject, ResourceName
+from kubus.runtime.objects import ReadOnlyObject, ResourceName
 
 if TYPE_CHECKING:
     from kubus.verdict import Verdict
-
-Result = TypeVar("Result")
 
 
 class Cluster(connection.SyncConnection):
@@ -90,7 +88,7 @@ class Cluster(connection.SyncConnection):
     # With `blocking`, mypy would not infer the results of these for a resource that is a plain string.
     # They repeat the docstrings of `AsyncCluster`, because an editor does not see an assignment to `__doc__`.
 
-    def create(
+    def create[ObjectT: ReadOnlyObject](
         self,
         resource: ResourceName[ObjectT] | str | ObjectT,
         obj: ReadOnlyObject | Omitted = OMITTED,
@@ -108,7 +106,7 @@ class Cluster(connection.SyncConnection):
         """
         return self._run(lambda cluster: cluster.create(resource, obj, namespace, timeout_s=timeout_s))
 
-    def get(
+    def get[ObjectT: ReadOnlyObject](
         self,
         resource: ResourceName[ObjectT] | str | ObjectT,
         name: str | Omitted = OMITTED,
@@ -126,7 +124,7 @@ class Cluster(connection.SyncConnection):
         """
         return self._run(lambda cluster: cluster.get(resource, name, namespace, timeout_s=timeout_s))
 
-    def update(
+    def update[ObjectT: ReadOnlyObject](
         self,
         resource: ResourceName[ObjectT] | str | ObjectT,
         name: str | ObjectT | Omitted = OMITTED,
@@ -151,7 +149,7 @@ class Cluster(connection.SyncConnection):
         options = {"change": change, "subresource": subresource, "timeout_s": timeout_s}
         return self._run(lambda cluster: cluster.update(resource, name, namespace, **options))
 
-    def patch(
+    def patch[ObjectT: ReadOnlyObject](
         self,
         resource: ResourceName[ObjectT] | str | ObjectT,
         name: str | Patch | Omitted = OMITTED,
@@ -179,7 +177,7 @@ class Cluster(connection.SyncConnection):
     @overload
     def wait(self, target: float | None = None, *, limit_s: float = ..., timeout_s: float | None = None) -> None: ...
     @overload
-    def wait(
+    def wait[ObjectT: ReadOnlyObject](
         self,
         target: ResourceName[ObjectT] | str | ObjectT,
         name: str | None = None,
@@ -192,7 +190,7 @@ class Cluster(connection.SyncConnection):
         timeout_s: float | None = None,
     ) -> ObjectT: ...
     @overload
-    def wait(
+    def wait[ObjectT: ReadOnlyObject](
         self,
         target: list[ObjectT],
         *,
@@ -203,7 +201,7 @@ class Cluster(connection.SyncConnection):
         limit_s: float = ...,
         timeout_s: float | None = None,
     ) -> list[ObjectT]: ...
-    def wait(
+    def wait[ObjectT: ReadOnlyObject](
         self,
         target: ResourceName[ObjectT] | str | ObjectT | list[ObjectT] | float | None = None,
         name: str | None = None,
@@ -282,10 +280,10 @@ class Cluster(connection.SyncConnection):
     def _names(self) -> Directory:
         return self._async._names
 
-    def _with_api(self, work: Callable[[ApiClient], Awaitable[Result]]) -> Result:
+    def _with_api[Result](self, work: Callable[[ApiClient], Awaitable[Result]]) -> Result:
         return self._run(lambda cluster: work(cluster._api))
 
-    def _with_resource(
+    def _with_resource[Result](
         self, resource: str, namespace: str | None, send: Callable[[ApiClient, str, str | None], Awaitable[Result]]
     ) -> Result:
         return self._run(lambda cluster: cluster._request(resource, namespace, partial(send, cluster._api)))

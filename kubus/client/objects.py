@@ -5,7 +5,7 @@ from collections import deque
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Literal, TypeVar, cast, overload
+from typing import TYPE_CHECKING, Literal, cast, overload
 
 from kubus.api.client import ApiClient
 from kubus.api.client.api_client import Propagation
@@ -19,7 +19,7 @@ from kubus.cluster.client.fork_safety import LazyAttribute
 from kubus.cluster.client.targets import OMITTED, Omitted, Target, check_namespace, parse_target, resource_of, target_of
 from kubus.cluster.client.time_limits import requests_within
 from kubus.errors import KubusTimeoutError
-from kubus.runtime.objects import Object, ObjectT, ReadOnlyObject, ResourceName
+from kubus.runtime.objects import Object, ReadOnlyObject, ResourceName
 from kubus.unchecked import must_be_awaited
 
 if TYPE_CHECKING:
@@ -32,7 +32,6 @@ DEFAULT_WAIT_TIMEOUT_S = 60.0
 MAX_VERDICTS = 1000  # a long-running script forgets the earlier ones
 
 Patch = ReadOnlyObject | Sequence[ReadOnlyObject]
-Result = TypeVar("Result")
 
 
 class WaitError(AssertionError, KubusTimeoutError):
@@ -72,7 +71,7 @@ class ObjectMethods(AsyncConnection):
         return [await deferred.manifests.apply_object(self._user_api, obj) for obj in objects]
 
     @operation
-    async def create(
+    async def create[ObjectT: ReadOnlyObject](
         self,
         resource: ResourceName[ObjectT] | str | ObjectT,
         obj: ReadOnlyObject | Omitted = OMITTED,
@@ -99,7 +98,7 @@ class ObjectMethods(AsyncConnection):
         return cast(ObjectT, created)
 
     @operation
-    async def get(
+    async def get[ObjectT: ReadOnlyObject](
         self,
         resource: ResourceName[ObjectT] | str | ObjectT,
         name: str | Omitted = OMITTED,
@@ -119,7 +118,7 @@ class ObjectMethods(AsyncConnection):
         return await self._request(resource, namespace, lambda served, scope: self._user_api.get(served, name, scope))
 
     @operation
-    async def objects(
+    async def objects[ObjectT: ReadOnlyObject](
         self,
         resource: ResourceName[ObjectT] | str,
         namespace: str | None = None,
@@ -141,7 +140,7 @@ class ObjectMethods(AsyncConnection):
         return [*(await self._request(str(resource), namespace or None, send))["items"]]
 
     @operation
-    async def update(
+    async def update[ObjectT: ReadOnlyObject](
         self,
         resource: ResourceName[ObjectT] | str | ObjectT,
         name: str | ObjectT | Omitted = OMITTED,
@@ -182,7 +181,7 @@ class ObjectMethods(AsyncConnection):
         return await self._request(target.resource, target.namespace, send)
 
     @operation
-    async def patch(
+    async def patch[ObjectT: ReadOnlyObject](
         self,
         resource: ResourceName[ObjectT] | str | ObjectT,
         name: str | Patch | Omitted = OMITTED,
@@ -218,7 +217,7 @@ class ObjectMethods(AsyncConnection):
         return await self._request(target.resource, target.namespace, send)
 
     @operation
-    async def delete(
+    async def delete[ObjectT: ReadOnlyObject](
         self,
         resource: ResourceName[ObjectT] | Manifest,
         name: str | Omitted = OMITTED,
@@ -265,7 +264,7 @@ class ObjectMethods(AsyncConnection):
         else:
             raise TypeError("uid and resource_version apply to one object, and not to a manifest")
 
-    def watch(
+    def watch[ObjectT: ReadOnlyObject](
         self,
         resource: ResourceName[ObjectT] | str | ObjectT,
         namespace: str | None = None,
@@ -307,7 +306,7 @@ class ObjectMethods(AsyncConnection):
         self, target: float | None = None, *, limit_s: float = ..., timeout_s: float | None = None
     ) -> None: ...
     @overload
-    async def wait(
+    async def wait[ObjectT: ReadOnlyObject](
         self,
         target: ResourceName[ObjectT] | str | ObjectT,
         name: str | None = None,
@@ -320,7 +319,7 @@ class ObjectMethods(AsyncConnection):
         timeout_s: float | None = None,
     ) -> ObjectT: ...
     @overload
-    async def wait(
+    async def wait[ObjectT: ReadOnlyObject](
         self,
         target: list[ObjectT],
         *,
@@ -332,7 +331,7 @@ class ObjectMethods(AsyncConnection):
         timeout_s: float | None = None,
     ) -> list[ObjectT]: ...
     @must_be_awaited
-    async def wait(
+    async def wait[ObjectT: ReadOnlyObject](
         self,
         target: ResourceName[ObjectT] | str | ObjectT | list[ObjectT] | float | None = None,
         name: str | None = None,
@@ -402,7 +401,7 @@ class ObjectMethods(AsyncConnection):
         endpoints = list(map(names.work, self._only_apiservers or ())) or names.work_of_role("apiserver")
         return QueueingApiClient(self._actor_client, endpoints, self._explain)
 
-    async def _request(
+    async def _request[Result](
         self, resource: str, namespace: str | None, send: Callable[[str, str | None], Awaitable[Result]]
     ) -> Result:
         return await request_resource(self._api, resource, namespace, send)

@@ -20,7 +20,7 @@ from kubus.client.resource_names import find_resource
 from kubus.cluster.client.connection import create_blocking_client
 from kubus.cluster.client.targets import OMITTED, Omitted, own_namespace, parse_target
 from kubus.errors import KubusError
-from kubus.runtime.objects import ObjectT, ResourceName
+from kubus.runtime.objects import ReadOnlyObject, ResourceName
 
 if TYPE_CHECKING:
     from kubus.api_types.core_v1 import Pod
@@ -51,7 +51,7 @@ class CannotExecuteError(CommandFailedError, RemoteError):
         RemoteError.__init__(self, message, kind=kubelet.FAILED)
 
 
-async def find_pod(
+async def find_pod[ObjectT: ReadOnlyObject](
     api: ApiClient, target: ResourceName[ObjectT] | str | ObjectT, name: str | Omitted, namespace: str
 ) -> tuple[Pod, Object]:
     """Return the Pod for a name, a TYPE/NAME, a type and a name or an object, and the object that `target` names.

@@ -10,13 +10,15 @@ from typing import cast
 from kubus.api.client import ApiClient
 from kubus.api.errors import ApiError
 from kubus.cluster.client.time_limits import time_left_s
-from kubus.runtime.objects import ObjectT
+from kubus.runtime.objects import ReadOnlyObject
 
 RETRY_LIMIT_S = 60.0  # without `timeout_s`; after it, the conflict is raised
 BACKOFF_RANGE_S = (0.01, 1.0)  # initial and maximum; a random part of it keeps writers from colliding again
 
 
-async def replace_object(api: ApiClient, path: str, obj: ObjectT, original: ObjectT | None = None) -> ObjectT:
+async def replace_object[ObjectT: ReadOnlyObject](
+    api: ApiClient, path: str, obj: ObjectT, original: ObjectT | None = None
+) -> ObjectT:
     """Write an object, which was read as `original`. Raises ApiError, or ValueError if its new status is ignored."""
     stored = await api.call("PUT", path, body=obj)
     if obj.get("status") and obj["status"] != stored.get("status") and not path.endswith("/status"):
@@ -28,7 +30,9 @@ async def replace_object(api: ApiClient, path: str, obj: ObjectT, original: Obje
     return cast(ObjectT, stored)
 
 
-async def change_object(api: ApiClient, path: str, change: Callable[[ObjectT], object]) -> ObjectT:
+async def change_object[ObjectT: ReadOnlyObject](
+    api: ApiClient, path: str, change: Callable[[ObjectT], object]
+) -> ObjectT:
     """Read an object, let `change` modify it or return another one, and write that back. Raises ApiError."""
     now_s = asyncio.get_running_loop().time
     deadline_s, backoff_s = now_s() + time_left_s(RETRY_LIMIT_S), BACKOFF_RANGE_S[0]

@@ -4,7 +4,7 @@ import asyncio
 import re
 from collections.abc import AsyncGenerator, Awaitable, Callable, Generator
 from contextlib import aclosing
-from typing import Any, Generic, Literal, NamedTuple, Self
+from typing import Any, Literal, NamedTuple, Self
 from urllib.parse import urlencode
 
 import orjson
@@ -16,12 +16,12 @@ from kubus.bus.errors import DeadlineExceeded, Overloaded, StreamLost, Unavailab
 from kubus.client.resource_names import names_object, request_resource
 from kubus.cluster.client.fork_safety import LazyAttribute
 from kubus.cluster.client.time_limits import TimeLimitError, with_deadline
-from kubus.runtime.objects import Object, ObjectT
+from kubus.runtime.objects import Object, ReadOnlyObject
 
 RESUME_DELAY_S = 0.1  # keeps a watch that fails at once from using a whole core
 
 
-class WatchEvent(NamedTuple, Generic[ObjectT]):
+class WatchEvent[ObjectT: ReadOnlyObject = Object](NamedTuple):
     """A change of an object. For a deletion, `object` is its last state."""
 
     type: Literal["ADDED", "MODIFIED", "DELETED"]
@@ -34,7 +34,7 @@ class _Listing(NamedTuple):
     field_selector: str
 
 
-class Watch(AsyncGenerator[WatchEvent[ObjectT]]):
+class Watch[ObjectT: ReadOnlyObject = Object](AsyncGenerator[WatchEvent[ObjectT]]):
     """Yields an ADDED event for each existing object, and then the changes. Awaiting it waits for the initial list.
 
     Raises TimeoutError after `timeout_s`, ApiError, with code 410 if the changes since the last event were compacted,
@@ -124,7 +124,7 @@ def _with_name(field_selector: str, name: str) -> str:
     return f"metadata.name={escaped},{field_selector}" if field_selector else f"metadata.name={escaped}"
 
 
-async def _follow(
+async def _follow[ObjectT: ReadOnlyObject](
     api: ApiClient, get_listing: Callable[[], Awaitable[_Listing]], label_selector: str
 ) -> AsyncGenerator[WatchEvent[ObjectT]]:
     path, listed, field_selector = await get_listing()

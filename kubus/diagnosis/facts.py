@@ -3,13 +3,13 @@
 import dataclasses
 import functools
 from collections.abc import Callable, Iterable, Mapping
-from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from kubus.actors.controller_manager.messages import WAITS_PATH
 from kubus.api.meta import Object, parse_time
 from kubus.api.pod_reports import DENIALS_PATH, REPORT_PATH, SETUP_PATH, TRAFFIC_PATH
 from kubus.diagnosis.resources import PODS
-from kubus.runtime.objects import ObjectT, ReadOnlyObject, ResourceName
+from kubus.runtime.objects import ReadOnlyObject, ResourceName
 
 if TYPE_CHECKING:
     from kubus.api_types.core_v1 import Event, Pod
@@ -26,8 +26,6 @@ KUBELET_PATHS = (RUNNING_PODS, REPORT_PATH, SETUP_PATH, TRAFFIC_PATH)  # their q
 CONTROL_PLANE_PATHS = (WAITS_PATH, DENIALS_PATH)  # each has one answer for all objects
 SAMPLED_LEASES = 5  # to read the cluster's time, even if some nodes are down
 
-Item = TypeVar("Item")
-Result = TypeVar("Result")
 Instance = tuple[str, str, str, int]  # a run of a container: the Pod's UID, the name, the ID and the restart count
 
 
@@ -65,13 +63,19 @@ class Facts:
             raise MissingFactsError([query])
         return answer
 
-    def get(self, resource: ResourceName[ObjectT] | str, name: str, namespace: str = "") -> ObjectT | None:
+    def get[ObjectT: ReadOnlyObject](
+        self, resource: ResourceName[ObjectT] | str, name: str, namespace: str = ""
+    ) -> ObjectT | None:
         return next(iter(self.ask(Query(str(resource), namespace, name))), None) if name else None
 
-    def select(self, resource: ResourceName[ObjectT] | str, namespace: str = "", fields: str = "") -> list[ObjectT]:
+    def select[ObjectT: ReadOnlyObject](
+        self, resource: ResourceName[ObjectT] | str, namespace: str = "", fields: str = ""
+    ) -> list[ObjectT]:
         return self.ask(Query(str(resource), namespace, field_selector=fields))
 
-    def beside(self, found: ReadOnlyObject, resource: ResourceName[ObjectT] | str) -> list[ObjectT]:
+    def beside[ObjectT: ReadOnlyObject](
+        self, found: ReadOnlyObject, resource: ResourceName[ObjectT] | str
+    ) -> list[ObjectT]:
         """Return the objects of a resource in the namespace of an object."""
         return self.select(resource, namespace_of(found))
 
@@ -86,7 +90,9 @@ class Facts:
         candidates = min((self._by_label[namespace].get(label, []) for label in labels.items()), key=len, default=[])
         return [pod for pod in candidates if labels.items() <= pod["metadata"]["labels"].items()]
 
-    def owned(self, owner: ReadOnlyObject, resource: ResourceName[ObjectT] | str) -> list[ObjectT]:
+    def owned[ObjectT: ReadOnlyObject](
+        self, owner: ReadOnlyObject, resource: ResourceName[ObjectT] | str
+    ) -> list[ObjectT]:
         """Return the objects of a resource that belong to an owner, newest first."""
         query = Query(str(resource), namespace_of(owner))
         if query not in self._by_owner:
@@ -120,7 +126,7 @@ class Facts:
     def is_overdue(self, found: ReadOnlyObject) -> bool:
         return self.age_s(found["metadata"].get("creationTimestamp")) > GRACE_S
 
-    def map(self, rule: Callable[[Item, Facts], Result], items: Iterable[Item]) -> list[Result]:
+    def map[Item, Result](self, rule: Callable[[Item, Facts], Result], items: Iterable[Item]) -> list[Result]:
         """Apply a rule to each item. Their missing facts are raised together, so that one round fetches them all."""
         results, queries = [], []
         for item in items:

@@ -26,10 +26,8 @@ from kubus.diagnosis.facts import (
     MIN_UPTIME_S,
     Facts,
     Instance,
-    Item,
     MissingFactsError,
     Query,
-    Result,
 )
 from kubus.diagnosis.listings import Listings
 from kubus.diagnosis.model import Cause, ContainerLog, Diagnosis, Health, amended, failed, subject_of
@@ -149,7 +147,7 @@ class Diagnostician:
 
         return await self.evaluate_once(add_settings)
 
-    async def evaluate_once(
+    async def evaluate_once[Result](
         self, rule: Callable[[Facts], Result], known: Mapping[str, Sequence[Object]] | None = None
     ) -> Result:
         """Apply a rule that needs no object."""
@@ -180,7 +178,7 @@ class Diagnostician:
         problems = await self.complete([each for each in diagnoses if not each.is_working])
         return sorted(problems, key=lambda each: each.health is not Health.FAILED)
 
-    async def evaluate(
+    async def evaluate[Result](
         self,
         rule: Callable[[Object, Facts], Result],
         objects: Sequence[Object],
@@ -195,7 +193,7 @@ class Diagnostician:
         """
         return await self._apply([partial(rule, each) for each in objects], objects, explains=explains, known=known)
 
-    async def _apply(
+    async def _apply[Result](
         self,
         rules: Sequence[Callable[[Facts], Result]],
         objects: Sequence[Object] = (),
@@ -225,7 +223,7 @@ class Diagnostician:
         self._note_objects(objects, explains)
         results: dict[int, Result] = {}
 
-        def apply_rule(index: int, facts: Facts) -> Result:
+        def apply_rule[Result](index: int, facts: Facts) -> Result:
             if index not in results:
                 results[index] = rules[index](facts)
             return results[index]
@@ -304,7 +302,7 @@ class Diagnostician:
             return f"{UNREADABLE_LOG}{str(error) or 'the kubelet does not respond'})"
 
 
-def or_else(
+def or_else[Item, Result](
     rule: Callable[[Item, Facts], Result], substitute: Callable[[Item, Exception], Result]
 ) -> Callable[[Item, Facts], Result]:
     """Return a rule whose error affects only its own object, so that one object cannot hide the others of a list."""

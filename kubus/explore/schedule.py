@@ -15,7 +15,7 @@ from collections.abc import Callable, Collection, Iterator
 from concurrent.futures import Future
 from dataclasses import dataclass, field
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 import psutil
 
@@ -33,7 +33,6 @@ MIN_IDLE_CPUS, MIN_FREE_BYTES = 0.3, 2 << 30
 MIN_TASKS_PER_JOB, MIN_REMAINING_S = 4, 30.0
 
 Task = Callable[[Worker], None]
-Result = TypeVar("Result")
 
 
 @dataclass
@@ -144,7 +143,7 @@ class Schedule:
                     self._offers.clear()
                 self._offering.release()
 
-    def offer(self, work: Callable[[Worker], Result]) -> Offer[Result]:
+    def offer[Result](self, work: Callable[[Worker], Result]) -> Offer[Result]:
         """Put work before all tasks, until the caller's turn ends."""
         with self._changed:
             self._offers.append(offer := Offer(work))

@@ -8,7 +8,7 @@ import signal
 import tempfile
 from collections.abc import Callable, Coroutine, Sequence
 from pathlib import Path
-from typing import Any, Self, TypeVar
+from typing import Any, Self
 
 import orjson
 from msgspec.structs import replace
@@ -45,8 +45,6 @@ RUN_LIMIT_S = 600.0
 SETTLE_LIMIT_S = 120.0
 QUIET_S = 1.5  # longer than the delays with which controllers batch changes, and shorter than a Pod's backoff
 PERIODIC_PREFIXES = ("/registry/events/", "/registry/coordination.k8s.io/leases/")
-
-Result = TypeVar("Result")
 
 
 class NotSettledError(Exception):
@@ -115,7 +113,7 @@ class InProcessCluster:
 
     # -- running
 
-    def run(self, coroutine: Coroutine[Any, Any, Result], limit_s: float = RUN_LIMIT_S) -> Result:
+    def run[Result](self, coroutine: Coroutine[Any, Any, Result], limit_s: float = RUN_LIMIT_S) -> Result:
         """Run a coroutine in the client process, where it can use `api` and `bus`. Raises TimeoutError."""
         task = self.client_process.spawn(coroutine)
         try:

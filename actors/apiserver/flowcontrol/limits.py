@@ -14,7 +14,6 @@ import re
 from collections import Counter, deque
 from collections.abc import Awaitable, Callable
 from functools import partial
-from typing import TypeVar
 
 import msgspec
 
@@ -105,7 +104,6 @@ _YAML_ALIAS = re.compile(rb"[\s\[{,:]\*[\w-]")
 _JSON_PATCH_COPY = re.compile(rb'"copy"|\\u00[67]')  # the name of the operation, or an escaped letter
 
 ReleaseFunction = Callable[[], None]
-T = TypeVar("T")
 
 
 class MemoryBudget:
@@ -183,13 +181,13 @@ class RequestMemoryBudgets:
         self.medium_writes = MemoryBudget(MEDIUM_WRITE_BUDGET_BYTES)
         self.large_writes = MemoryBudget(LARGE_WRITE_BUDGET_BYTES)
 
-    def run_within_memory_budget(
+    def run_within_memory_budget[T](
         self, user: str, estimate_bytes: int, write: Callable[[], Awaitable[T]]
     ) -> Awaitable[T]:
         """Return an awaitable that reserves the estimated memory for a write request and then runs the request."""
         return write() if estimate_bytes <= EXEMPT_BYTES else self._reserve_and_run(user, estimate_bytes, write)
 
-    async def _reserve_and_run(self, user: str, estimate_bytes: int, write: Callable[[], Awaitable[T]]) -> T:
+    async def _reserve_and_run[T](self, user: str, estimate_bytes: int, write: Callable[[], Awaitable[T]]) -> T:
         budget = self.medium_writes if estimate_bytes <= MAX_MEDIUM_WRITE_BYTES else self.large_writes
         release = await budget.reserve(user, estimate_bytes)
         try:

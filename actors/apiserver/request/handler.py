@@ -10,7 +10,7 @@ import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable
 from functools import partial
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from kubus.actors.apiserver.flowcontrol.disconnects import hold_unless_client_leaves, was_cancelled_by_disconnect
 from kubus.actors.apiserver.flowcontrol.gate import FlowControlGate
@@ -67,8 +67,8 @@ _STREAMING_SUBRESOURCES = frozenset({"log", "exec", "attach", "portforward", "pr
 MAX_ENCODING_THREADS = 2  # concurrent threads that encode large responses as YAML or Protobuf
 DRAIN_TIMEOUT_S = 2.0  # how long bus requests may take at shutdown, after HTTPS has drained
 
-_Result = TypeVar("_Result")
-_Work = Callable[[RequestPacer, tuple[str, str]], Awaitable[_Result]]  # takes the pacer and the flow of the request
+# Takes the pacer and the flow of the request.
+type _Work[Result] = Callable[[RequestPacer, tuple[str, str]], Awaitable[Result]]
 
 
 class RequestHandler:
@@ -225,7 +225,7 @@ class RequestHandler:
             return self._handle_streaming_request(call, info)
         return self.run_with_limits(call, info, lambda pacer, flow: self._authorize_and_route(call, info))
 
-    def run_with_limits(self, call: ApiCall, info: RequestInfo, work: _Work[_Result]) -> Awaitable[_Result]:
+    def run_with_limits[Result](self, call: ApiCall, info: RequestInfo, work: _Work[Result]) -> Awaitable[Result]:
         """Return an awaitable that does a non-streaming request's work when it is that request's turn."""
         if may_be_heartbeat(call, info) and self.gate.enter_as_heartbeat(call, info):
             return self._handle_heartbeat(call, info, work)
@@ -257,7 +257,7 @@ class RequestHandler:
             return
         call.encoding, call.accept = encoding, encoding.accept
 
-    async def _handle_with_flow_control(self, call: ApiCall, info: RequestInfo, work: _Work[_Result]) -> _Result:
+    async def _handle_with_flow_control[Result](self, call: ApiCall, info: RequestInfo, work: _Work[Result]) -> Result:
         """Handle a non-streaming request under the in-flight limit, its timeout, and API Priority and Fairness."""
         limits, gate = self.in_flight, self.gate
         is_read = call.method in _READ_METHODS
@@ -282,7 +282,7 @@ class RequestHandler:
         finally:
             limits.release(is_read)
 
-    async def _handle_heartbeat(self, call: ApiCall, info: RequestInfo, work: _Work[_Result]) -> _Result:
+    async def _handle_heartbeat[Result](self, call: ApiCall, info: RequestInfo, work: _Work[Result]) -> Result:
         """Handle a Lease request or a health check, which shares no queue or limit with ordinary requests."""
         pacer, authorizer, user = self._heartbeat_pacer, self.server.authorizer, call.identity.user
         limits = self._lease_requests if info.is_resource else self._health_checks

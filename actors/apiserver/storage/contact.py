@@ -11,7 +11,7 @@ the datastore counts as progress of the read, and any change as progress of the 
 import asyncio
 import contextlib
 from collections.abc import Callable, Coroutine
-from typing import Any, TypeVar
+from typing import Any
 
 from kubus.actors.apiserver.storage.cache.reflector import Reflector
 from kubus.actors.apiserver.storage.cache.watch_cache import WatchCache
@@ -26,8 +26,6 @@ TICK_S = 0.125
 # Covers a pause of 3 s and an election. An informer also resets its backoff after a watch that has lasted this long, so
 # it is not late when the quorum returns.
 CUT_OFF_AFTER_S = 6.0
-
-T = TypeVar("T")
 
 
 class ContactMonitor:
@@ -71,7 +69,7 @@ class ContactMonitor:
             except BusError:  # the silence reports it
                 await asyncio.sleep(CHECK_PAUSE_S)
 
-    async def _count_silence(
+    async def _count_silence[T](
         self, step: Coroutine[Any, Any, T], read_progress: Callable[[], int], on_cut_off: Callable[[], None]
     ) -> T:
         task = asyncio.create_task(step, name="check of the datastore contact")

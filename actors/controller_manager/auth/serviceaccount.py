@@ -5,13 +5,13 @@ name to avoid caching unrelated ConfigMaps.
 """
 
 from collections.abc import Iterable
-from typing import TYPE_CHECKING, Generic
+from typing import TYPE_CHECKING
 
 from kubus.actors.controller_manager.auth.ca_controller import CaController
 from kubus.actors.controller_manager.control_loop.actions import Action, Create, Failure, Update
 from kubus.actors.controller_manager.control_loop.controller import Controller
 from kubus.api.meta import is_terminating, split_key
-from kubus.runtime.objects import ObjectT, ResourceName
+from kubus.runtime.objects import Object, ReadOnlyObject, ResourceName
 
 if TYPE_CHECKING:
     from kubus.api_types.core_v1 import ConfigMap, Namespace, ServiceAccount
@@ -57,7 +57,7 @@ def reconcile_root_ca(namespace: Namespace | None, published: ConfigMap | None, 
     return [Update("configmaps", {**published, "data": data})]
 
 
-class _PerNamespaceController(Controller, Generic[ObjectT]):
+class _PerNamespaceController[ObjectT: ReadOnlyObject = Object](Controller):
     """The base class of controllers that keep one object with a fixed name in every Namespace."""
 
     resource: ResourceName[ObjectT]

@@ -4,7 +4,7 @@ Kubus serves resource metrics (metrics.k8s.io) itself. Extension API servers ser
 validated strictly, and an invalid response counts as an unavailable metric.
 """
 
-from typing import TYPE_CHECKING, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, NamedTuple
 from urllib.parse import quote, urlencode
 
 import msgspec
@@ -75,9 +75,6 @@ class _PodMetricsList(msgspec.Struct):
 
 class _MetricValueList(msgspec.Struct):
     items: list[_MetricValue]
-
-
-_ListT = TypeVar("_ListT", _PodMetricsList, _MetricValueList)
 
 
 class MetricsReader:
@@ -186,7 +183,9 @@ class MetricsReader:
             reason = f"no custom metrics API ({CUSTOM}) registered"
             raise MetricsUnavailableError(f"unable to fetch metrics from custom metrics API: {reason}") from error
 
-    async def _query_metrics_api(self, path: str, api: str, shape: type[_ListT], **query: str) -> _ListT:
+    async def _query_metrics_api[ListT: (_PodMetricsList, _MetricValueList)](
+        self, path: str, api: str, shape: type[ListT], **query: str
+    ) -> ListT:
         try:
             response = await self._api.call(
                 "GET", path, urlencode({name: text for name, text in query.items() if text})

@@ -12,7 +12,7 @@ from kubus.api.meta import Object
 from kubus.runtime.clock import Clock
 from kubus.runtime.informer import Informer, TransformingListerWatcher
 from kubus.runtime.lister_watcher import ListerWatcher
-from kubus.runtime.objects import ObjectT, ResourceName
+from kubus.runtime.objects import ReadOnlyObject, ResourceName
 
 # The fields that the ownership graph needs. Annotations and managedFields, the largest parts, are dropped.
 _METADATA_FIELDS = (
@@ -45,7 +45,7 @@ class SharedInformers:
         self._indexed: set[tuple[int, str]] = set()
         self._group: asyncio.TaskGroup | None = None
 
-    def informer(
+    def informer[ObjectT: ReadOnlyObject](
         self, resource: ResourceName[ObjectT] | str, *, field_selector: str = "", metadata_only: bool = False
     ) -> Informer[ObjectT]:
         """Return the shared informer for a resource across all namespaces.
@@ -70,7 +70,9 @@ class SharedInformers:
             self._start_informer(name)
         return informer
 
-    def index(self, informer: Informer[ObjectT], name: str, values: Callable[[ObjectT], Iterable[str]]) -> None:
+    def index[ObjectT: ReadOnlyObject](
+        self, informer: Informer[ObjectT], name: str, values: Callable[[ObjectT], Iterable[str]]
+    ) -> None:
         """Add an index to a shared informer, unless it already has one with this name."""
         if (id(informer), name) not in self._indexed:
             self._indexed.add((id(informer), name))

@@ -17,7 +17,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
-from typing import Any, ParamSpec, TypeVar, overload
+from typing import Any, overload
 
 from kubus.actors.controller_manager.control_loop.accounts import account_of
 from kubus.actors.controller_manager.control_loop.actions import Action, Batch, Failure, Wait
@@ -42,7 +42,7 @@ from kubus.runtime import environment, tracing
 from kubus.runtime.clock import Clock
 from kubus.runtime.cluster_time import Pace
 from kubus.runtime.informer import Handler, Informer
-from kubus.runtime.objects import ObjectT, ReadOnlyObject, ResourceName
+from kubus.runtime.objects import Object, ReadOnlyObject, ResourceName
 from kubus.runtime.process.cpu_limit import CpuLimit, CpuLimitExceededError, limit_cpu_per_step
 from kubus.runtime.time_slice import SharedTimeSlice
 from kubus.runtime.workqueue import MAX_DELAY_S, RetryLimiter, WorkQueue
@@ -66,12 +66,10 @@ MAX_LARGE_BATCHES = DEFAULT_WORKER_COUNT // 2
 DECISION_CPU_LIMIT_S = 1.0
 MAX_OBJECTS_ON_LOOP = 1500  # in a list argument of a decision; a Service takes about 20 us for each Pod
 
-P = ParamSpec("P")
-T = TypeVar("T")
-ChangeToKeysMapper = Callable[[str, ObjectT | None, ObjectT | None], Iterable[str]]
+type ChangeToKeysMapper[ObjectT: ReadOnlyObject] = Callable[[str, ObjectT | None, ObjectT | None], Iterable[str]]
 
 
-def _own_key(key: str, old: ObjectT | None, new: ObjectT | None) -> Iterable[str]:
+def _own_key[ObjectT: ReadOnlyObject](key: str, old: ObjectT | None, new: ObjectT | None) -> Iterable[str]:
     return (key,)
 
 
@@ -159,7 +157,7 @@ class Controller:
         """Return the actions for a key. `failure` is the error from the previous attempt, if any."""
         raise NotImplementedError
 
-    async def decide(self, key: str, function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
+    async def decide[**P, T](self, key: str, function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
         """Call a pure function, in a thread if it gets a long list or the key has proved too slow for the event loop.
 
         The caches can change meanwhile. The function may look up single objects in them, but must not iterate.
@@ -178,7 +176,7 @@ class Controller:
         """Return the object that gets the Event for a failed reconcile. By default, search the caches in order."""
         return next(filter(None, (informer.get(key) for informer in self._informers)), None)
 
-    def cache(
+    def cache[ObjectT: ReadOnlyObject](
         self, resource: ResourceName[ObjectT] | str, *, field_selector: str = "", metadata_only: bool = False
     ) -> Informer[ObjectT]:
         """Return the shared informer for a resource whose changes do not trigger a reconcile."""
@@ -188,7 +186,7 @@ class Controller:
         return informer
 
     @overload
-    def watch(
+    def watch[ObjectT: ReadOnlyObject](
         self,
         resource: ResourceName[ObjectT],
         keys_of: ChangeToKeysMapper[ObjectT] = _own_key,
@@ -200,7 +198,7 @@ class Controller:
     def watch(
         self,
         resource: str,
-        keys_of: ChangeToKeysMapper = _own_key,
+        keys_of: ChangeToKeysMapper[Object] = _own_key,
         *,
         field_selector: str = "",
         after_sync: bool = False,

@@ -9,7 +9,7 @@ from kubus.actors.controller_manager.control_loop.caches import SharedInformers
 from kubus.api.meta import controller_of, is_terminating, key_of
 from kubus.api.selectors import Selector, from_label_selector
 from kubus.runtime.informer import Informer
-from kubus.runtime.objects import ObjectT, ReadOnlyObject
+from kubus.runtime.objects import ReadOnlyObject
 
 BY_CONTROLLER = "controller"
 BY_NAMESPACE = "namespace"
@@ -18,27 +18,29 @@ BY_LABEL = "label"
 BY_SELECTOR = "selector"
 
 
-def index_by_controller(caches: SharedInformers, informer: Informer[ObjectT]) -> None:
+def index_by_controller[ObjectT: ReadOnlyObject](caches: SharedInformers, informer: Informer[ObjectT]) -> None:
     """Index objects by the UID of their controller. Objects without a controller are indexed by namespace."""
     caches.index(informer, BY_CONTROLLER, _controller_index_values)
 
 
-def index_by_namespace(caches: SharedInformers, informer: Informer[ObjectT]) -> None:
+def index_by_namespace[ObjectT: ReadOnlyObject](caches: SharedInformers, informer: Informer[ObjectT]) -> None:
     caches.index(informer, BY_NAMESPACE, lambda obj: (namespace_of(obj),))
 
 
-def index_by_node(caches: SharedInformers, pods: Informer[ObjectT]) -> None:
+def index_by_node[ObjectT: ReadOnlyObject](caches: SharedInformers, pods: Informer[ObjectT]) -> None:
     """Index Pods by the node that they are bound to."""
     caches.index(pods, BY_NODE, lambda pod: (pod["spec"]["nodeName"],) if pod["spec"].get("nodeName") else ())
 
 
-def index_by_label(caches: SharedInformers, informer: Informer[ObjectT]) -> None:
+def index_by_label[ObjectT: ReadOnlyObject](caches: SharedInformers, informer: Informer[ObjectT]) -> None:
     """Add the indexes that `select_by_labels` needs."""
     index_by_namespace(caches, informer)
     caches.index(informer, BY_LABEL, lambda obj: _label_terms(namespace_of(obj), obj["metadata"].get("labels")))
 
 
-def select_by_labels(informer: Informer[ObjectT], namespace: str, selector: Selector) -> list[ObjectT]:
+def select_by_labels[ObjectT: ReadOnlyObject](
+    informer: Informer[ObjectT], namespace: str, selector: Selector
+) -> list[ObjectT]:
     """Return the matching objects of a namespace. Only those that have the rarest required label are examined."""
     if selector.nothing:
         return []
@@ -55,7 +57,7 @@ def select_by_labels(informer: Informer[ObjectT], namespace: str, selector: Sele
     return [obj for obj in found if selector.matches(obj["metadata"].get("labels"))]
 
 
-def index_by_selector(caches: SharedInformers, informer: Informer[ObjectT]) -> None:
+def index_by_selector[ObjectT: ReadOnlyObject](caches: SharedInformers, informer: Informer[ObjectT]) -> None:
     """Index objects by one label that their `spec.selector` requires, or by namespace if it has no `matchLabels`."""
 
     def values(obj: ObjectT) -> list[str]:
@@ -65,7 +67,9 @@ def index_by_selector(caches: SharedInformers, informer: Informer[ObjectT]) -> N
     caches.index(informer, BY_SELECTOR, values)
 
 
-def objects_selecting(informer: Informer[ObjectT], namespace: str, labels: dict[str, str] | None) -> list[ObjectT]:
+def objects_selecting[ObjectT: ReadOnlyObject](
+    informer: Informer[ObjectT], namespace: str, labels: dict[str, str] | None
+) -> list[ObjectT]:
     """Return the objects whose `spec.selector` matches the labels. The informer needs `index_by_selector`."""
     return [
         obj
@@ -83,12 +87,12 @@ def namespace_of(obj: ReadOnlyObject) -> str:
     return obj["metadata"].get("namespace", "")
 
 
-def dependents(informer: Informer[ObjectT], owner: ReadOnlyObject) -> list[ObjectT]:
+def dependents[ObjectT: ReadOnlyObject](informer: Informer[ObjectT], owner: ReadOnlyObject) -> list[ObjectT]:
     """Return the objects that `owner` controls, sorted by name."""
     return _sorted_by_name(informer.by_index(BY_CONTROLLER, owner["metadata"]["uid"]))
 
 
-def owned_and_orphaned(informer: Informer[ObjectT], owner: ReadOnlyObject) -> list[ObjectT]:
+def owned_and_orphaned[ObjectT: ReadOnlyObject](informer: Informer[ObjectT], owner: ReadOnlyObject) -> list[ObjectT]:
     """Return the objects that `owner` controls, followed by the orphans in its namespace."""
     orphans = informer.by_index(BY_CONTROLLER, _orphan_index_value(namespace_of(owner)))
     return dependents(informer, owner) + _sorted_by_name(orphans)
@@ -103,7 +107,7 @@ def _orphan_index_value(namespace: str) -> str:
     return f"orphans of {namespace}"  # cannot collide with a UID
 
 
-def _sorted_by_name(found: list[ObjectT]) -> list[ObjectT]:
+def _sorted_by_name[ObjectT: ReadOnlyObject](found: list[ObjectT]) -> list[ObjectT]:
     return sorted(found, key=lambda obj: obj["metadata"]["name"])
 
 

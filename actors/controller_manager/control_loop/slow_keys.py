@@ -6,12 +6,9 @@ CPU limit once, it would do so on every retry. A higher limit would delay the re
 
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
-from typing import TypeVar
 
 from kubus.runtime import environment
 from kubus.runtime.process.cpu_limit import run_in_thread_with_cpu_limit
-
-T = TypeVar("T")
 
 # Stops only a decision that would never finish. A workload takes tens of microseconds for each Pod.
 THREAD_CPU_LIMIT_S = 120.0
@@ -33,7 +30,7 @@ class SlowKeys:
     def add(self, key: str) -> None:
         self._cpu_s[key] = 0.0
 
-    async def run_in_thread(self, key: str, function: Callable[[], T]) -> T:
+    async def run_in_thread[T](self, key: str, function: Callable[[], T]) -> T:
         """Call a function for a slow key. Raises CpuLimitExceededError after THREAD_CPU_LIMIT_S."""
 
         def call_and_measure() -> tuple[T, float]:

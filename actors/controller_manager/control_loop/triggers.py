@@ -1,13 +1,15 @@
 """Tracks which watch event queued each key of a controller, for `kubus history`."""
 
 from kubus.api.messages import Trigger
-from kubus.runtime.objects import ObjectT
+from kubus.runtime.objects import ReadOnlyObject
 from kubus.runtime.workqueue import WorkQueue
 
 Change = tuple[str, str, str, str]  # the resource, the object's key, the type of the event, and the resourceVersion
 
 
-def describe_change(resource: str, key: str, old: ObjectT | None, new: ObjectT | None) -> Change:
+def describe_change[ObjectT: ReadOnlyObject](
+    resource: str, key: str, old: ObjectT | None, new: ObjectT | None
+) -> Change:
     if new is None:
         return resource, key, "deleted", ""  # the informer does not report the resourceVersion of a deletion
     return resource, key, "created" if old is None else "updated", new["metadata"].get("resourceVersion", "")

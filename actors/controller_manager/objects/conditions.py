@@ -4,19 +4,19 @@
 converged object causes no write.
 """
 
-from typing import Generic, TypedDict, cast
+from typing import TypedDict, cast
 
 from kubus.api import meta
-from kubus.runtime.objects import Object, ObjectT, ReadOnlyObject
+from kubus.runtime.objects import Object, ReadOnlyObject
 
 
-class HasConditions(TypedDict, Generic[ObjectT], total=False):
+class HasConditions[ObjectT: ReadOnlyObject = Object](TypedDict, total=False):
     """The status of any kind that has conditions. The parameter is the kind's condition type."""
 
     conditions: list[ObjectT]
 
 
-def set_condition(
+def set_condition[ObjectT: ReadOnlyObject](
     status: HasConditions[ObjectT], type_: str, value: str, reason: str, message: str, now: float
 ) -> None:
     conditions = status.get("conditions")
@@ -37,7 +37,7 @@ def with_observed_condition(
     return status
 
 
-def remove_condition(status: HasConditions[ObjectT], type_: str) -> None:
+def remove_condition[ObjectT: ReadOnlyObject](status: HasConditions[ObjectT], type_: str) -> None:
     conditions = status.get("conditions")
     if not conditions:
         return
@@ -48,7 +48,7 @@ def remove_condition(status: HasConditions[ObjectT], type_: str) -> None:
         del status["conditions"]
 
 
-def set_or_remove_fields(status: ObjectT, fields: ObjectT) -> None:
+def set_or_remove_fields[ObjectT: ReadOnlyObject](status: ObjectT, fields: ObjectT) -> None:
     """Copy fields to a status, and remove those whose value is zero or empty, as Kubernetes does."""
     target = cast(Object, status)  # a TypedDict cannot be written by a computed key
     for name, value in fields.items():

@@ -9,11 +9,11 @@ orphaned. The owner is therefore confirmed with an uncached read before the firs
 
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Generic
+from typing import TYPE_CHECKING
 
 from kubus.actors.controller_manager.control_loop.actions import Action, ConfirmExists, Patch, conditional_patch
 from kubus.api.meta import controller_of, is_terminating, owner_reference
-from kubus.runtime.objects import ObjectT, ReadOnlyObject
+from kubus.runtime.objects import Object, ReadOnlyObject
 
 if TYPE_CHECKING:
     from kubus.api_types.meta_v1 import OwnerReference
@@ -26,14 +26,14 @@ def controller_uid(obj: ReadOnlyObject) -> str | None:
 
 
 @dataclass(frozen=True, slots=True)
-class ClaimedObjects(Generic[ObjectT]):
+class ClaimedObjects[ObjectT: ReadOnlyObject = Object]:
     """The actions with which a controller adopts and releases objects, and the objects that it owns afterwards."""
 
     owned: list[ObjectT]
     actions: list[Action]
 
 
-def claim_objects(
+def claim_objects[ObjectT: ReadOnlyObject](
     owner_resource: str,
     owner: ReadOnlyObject,
     resource: str,

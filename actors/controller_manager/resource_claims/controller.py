@@ -15,7 +15,7 @@ from kubus.actors.controller_manager.resource_claims.pods import (
     requests_devices,
 )
 from kubus.api.meta import controller_of, key_of
-from kubus.runtime.objects import ObjectT, ResourceName
+from kubus.runtime.objects import ReadOnlyObject, ResourceName
 
 if TYPE_CHECKING:
     from kubus.api_types.core_v1 import Pod
@@ -86,5 +86,5 @@ def _claim_template_names(pod: Pod) -> list[str]:
     return [one["resourceClaimTemplateName"] for one in pod_claims if one.get("resourceClaimTemplateName")]
 
 
-def _index_by_name(found: Iterable[ObjectT | None]) -> dict[str, ObjectT]:
+def _index_by_name[ObjectT: ReadOnlyObject](found: Iterable[ObjectT | None]) -> dict[str, ObjectT]:
     return {one["metadata"]["name"]: one for one in found if one is not None}

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 from kubus.api.client import ApiClient
 from kubus.runtime.clock import Clock
 from kubus.runtime.informer import Informer
-from kubus.runtime.objects import ObjectT, ResourceName
+from kubus.runtime.objects import ReadOnlyObject, ResourceName
 
 if TYPE_CHECKING:
     from structlog.typing import FilteringBoundLogger
@@ -59,7 +59,9 @@ class ObjectCache:
     def release(self, uid: str) -> None:
         self._release_watches(uid, keep=set())
 
-    def get(self, kind: ResourceName[ObjectT] | str, namespace: str, name: str) -> ObjectT | None:
+    def get[ObjectT: ReadOnlyObject](
+        self, kind: ResourceName[ObjectT] | str, namespace: str, name: str
+    ) -> ObjectT | None:
         watched = self._watched.get((str(kind), namespace, name))
         return watched.informer.get(f"{namespace}/{name}") if watched else None
 

@@ -1,14 +1,13 @@
 """A filter for the informers of a kubelet process that simulates several nodes."""
 
 from collections.abc import AsyncIterator, Callable
-from typing import Generic
 
 from kubus.api.client.list_watch import ListWatch
 from kubus.runtime.lister_watcher import ListedPage, Lookup
-from kubus.runtime.objects import ObjectT
+from kubus.runtime.objects import Object, ReadOnlyObject
 
 
-class OwnObjects(Generic[ObjectT]):
+class OwnObjects[ObjectT: ReadOnlyObject = Object]:
     """An informer source that omits the objects of other processes. A field selector cannot name a set of nodes."""
 
     def __init__(self, source: ListWatch[ObjectT], is_own: Callable[[ObjectT], bool]):

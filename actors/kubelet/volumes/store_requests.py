@@ -7,7 +7,7 @@ list or change PersistentVolumes, and the controller manager is unprivileged and
 import asyncio
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from kubus.actors.kubelet.messages import (
     BAD_REQUEST,
@@ -91,9 +91,6 @@ def _remove_volume(path: Path, is_own: bool) -> None:
     remove_tree(path, inside=path.parent if is_own else REMOVABLE_VOLUME_ROOT.resolve())
 
 
-T = TypeVar("T")
-
-
 class VolumeStoreHandlers:
     def __init__(self, store: VolumeStore):
         self._store = store
@@ -137,7 +134,7 @@ class VolumeStoreHandlers:
         await self._run_once(self._store.delete, request.name, Path(request.former) if request.former else None)
         return Empty()
 
-    async def _run_once(self, function: Callable[..., T], *arguments: object) -> T:
+    async def _run_once[T](self, function: Callable[..., T], *arguments: object) -> T:
         """Run a slow operation. If its request times out, it continues, and a retry waits for it."""
         key = (function, *arguments)
         if key not in self._operations:

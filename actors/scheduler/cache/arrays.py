@@ -7,7 +7,7 @@ writes the arrays, and filters and scores read them.
 
 from collections import OrderedDict
 from collections.abc import Callable, Hashable
-from typing import Any, TypeVar
+from typing import Any
 
 import numpy as np
 
@@ -56,7 +56,6 @@ BUILTIN_RESOURCES = ("cpu", "memory", "ephemeral-storage", "pods")
 INITIAL_NODE_CAPACITY = 64  # initial number of rows
 MAX_MEMOIZED_VALUES = 512  # size of the LRU cache for values that depend only on Node objects
 
-MemoizedValue = TypeVar("MemoizedValue")
 Rows = slice | np.ndarray  # a row selector: slice(0, size) or an array of row numbers
 
 
@@ -106,7 +105,7 @@ class NodeArrays:
             self.nominated = np.concatenate([self.nominated, row])
         return column
 
-    def memoize(self, key: Hashable, make: Callable[[], MemoizedValue]) -> MemoizedValue:
+    def memoize[MemoizedValue](self, key: Hashable, make: Callable[[], MemoizedValue]) -> MemoizedValue:
         """Return the result of `make()`, cached under `key` until any Node changes."""
         if self._memoized_at != self.node_changes.position:
             self._memoized.clear()

@@ -44,7 +44,7 @@ from kubus.api.objects.volume_matching import (
     waits_for_consumer,
 )
 from kubus.api.quantity import bytes_of
-from kubus.runtime.objects import ObjectT
+from kubus.runtime.objects import ReadOnlyObject
 
 if TYPE_CHECKING:
     from kubus.api_types.core_v1 import (
@@ -385,7 +385,7 @@ def _is_pinned_to_nodes(volume: PersistentVolume) -> bool:
     return has_path and local_volumes.is_pinned_to_nodes(volume) and local_volumes.is_local(volume)
 
 
-def _put_or_delete(known: dict[str, ObjectT], key: str, obj: ObjectT | None) -> None:
+def _put_or_delete[ObjectT: ReadOnlyObject](known: dict[str, ObjectT], key: str, obj: ObjectT | None) -> None:
     if obj is None:
         known.pop(key, None)
     else:

@@ -2,13 +2,10 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable
-from typing import TypeVar
 
 from kubus.actors.state.wal.damage import NoSpaceError, translate_disk_full_error
 
 DISK_SPACE_POLL_S = 1.0  # while the disk is full; an operator has to free the space, so this is often enough
-
-T = TypeVar("T")
 
 
 class DiskSpaceWaiter:
@@ -20,7 +17,7 @@ class DiskSpaceWaiter:
         """The reason why the oldest waiting write failed, or None if no write waits."""
         return next(iter(self._reasons.values()), None)
 
-    async def retry_while_full(self, purpose: str, write: Callable[[], Awaitable[T]]) -> T:
+    async def retry_while_full[T](self, purpose: str, write: Callable[[], Awaitable[T]]) -> T:
         """Repeat an idempotent write until it fits on the disk. `purpose` follows "cannot" in the alarm."""
         ticket = object()
         try:

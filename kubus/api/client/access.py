@@ -24,7 +24,7 @@ from kubus.bus import BusError, Client
 from kubus.runtime.clock import Clock
 from kubus.runtime.informer import INITIAL_BACKOFF_S, Informer
 from kubus.runtime.lister_watcher import ListerWatcher
-from kubus.runtime.objects import ObjectT
+from kubus.runtime.objects import Object, ReadOnlyObject
 
 MAX_DENIALS = 16  # each has an open stream; further denials are reported once these are granted
 MAX_REMEMBERED_WARNINGS = 256  # each is logged once, because a reconcile loop repeats its requests
@@ -259,7 +259,7 @@ class AccessTrackingClient(ApiClient):
     delete_collection = _with_version_discovery(ApiClient.delete_collection)
 
 
-class AccessAwareInformer(Informer[ObjectT]):
+class AccessAwareInformer[ObjectT: ReadOnlyObject = Object](Informer[ObjectT]):
     """An informer that continues as soon as its resource is served and it is authorized."""
 
     def __init__(

@@ -19,7 +19,7 @@ import time
 from collections import Counter
 from collections.abc import AsyncGenerator, Callable, Iterator, Sequence
 from contextvars import ContextVar
-from typing import TYPE_CHECKING, Any, Generic, Literal, NoReturn, TypedDict, overload
+from typing import TYPE_CHECKING, Any, Literal, NoReturn, TypedDict, overload
 from urllib.parse import urlencode
 
 import orjson
@@ -44,7 +44,7 @@ from kubus.bus import BusError, Client, Directory, Overloaded, RemoteError
 from kubus.bus.address import role_of
 from kubus.runtime import tracing
 from kubus.runtime.histograms import DurationHistograms
-from kubus.runtime.objects import ObjectT, ReadOnlyObject, ResourceName
+from kubus.runtime.objects import ReadOnlyObject, ResourceName
 from kubus.runtime.time_slice import SharedTimeSlice
 
 if TYPE_CHECKING:  # only a leader needs that module
@@ -79,7 +79,7 @@ def current_term() -> Term | None:
     return scope.term if scope is not None else None
 
 
-class ObjectList(TypedDict, Generic[ObjectT]):
+class ObjectList[ObjectT: ReadOnlyObject = Object](TypedDict):
     apiVersion: str
     kind: str
     metadata: Object
@@ -118,7 +118,7 @@ class ApiClient:
         client._service_account = name
         return client
 
-    async def get(
+    async def get[ObjectT: ReadOnlyObject](
         self,
         resource: ResourceName[ObjectT] | str,
         name: str,
@@ -136,7 +136,7 @@ class ApiClient:
         return await self.call("GET", object_path(resource, namespace, name, subresource))
 
     @overload
-    async def list(
+    async def list[ObjectT: ReadOnlyObject](
         self,
         resource: ResourceName[ObjectT],
         namespace: str | None = None,
@@ -197,7 +197,7 @@ class ApiClient:
         return await self.call("GET", path, query, timeout_s=LIST_TIMEOUT_S, decode=decode)
 
     @overload
-    async def create(
+    async def create[ObjectT: ReadOnlyObject](
         self,
         resource: ResourceName[ObjectT],
         obj: ObjectT,
@@ -238,7 +238,7 @@ class ApiClient:
         return await self.call("POST", path_of(resource, namespace, name or None, subresource), body=obj)
 
     @overload
-    async def update(
+    async def update[ObjectT: ReadOnlyObject](
         self, resource: ResourceName[ObjectT], obj: ObjectT, subresource: str | None = None
     ) -> ObjectT: ...
     @overload
@@ -257,7 +257,7 @@ class ApiClient:
         path = object_path(resource, metadata.get("namespace"), metadata["name"], subresource)
         return await self.call("PUT", path, body=obj)
 
-    async def patch(
+    async def patch[ObjectT: ReadOnlyObject](
         self,
         resource: ResourceName[ObjectT] | str,
         name: str,
@@ -283,7 +283,7 @@ class ApiClient:
         return await self.call("PATCH", path, body=patch, content_type=PATCH_TYPES[kind], decode=decode)
 
     @overload
-    async def apply(
+    async def apply[ObjectT: ReadOnlyObject](
         self, resource: ResourceName[ObjectT], obj: ObjectT, *, field_manager: str = "", subresource: str | None = None
     ) -> ObjectT: ...
     @overload
@@ -458,7 +458,7 @@ class ApiClient:
                 raise ApiError.from_status(error.detail) from error
             raise
 
-    def source(
+    def source[ObjectT: ReadOnlyObject](
         self,
         resource: ResourceName[ObjectT] | str,
         namespace: str | None = None,

@@ -4,7 +4,7 @@ import asyncio
 import io
 from collections.abc import AsyncIterator, Callable
 from functools import partial
-from typing import TYPE_CHECKING, Any, Generic, TypedDict
+from typing import TYPE_CHECKING, Any, TypedDict
 
 import msgspec
 import orjson
@@ -13,7 +13,7 @@ from kubus.api.client.shared_values import RawObject, SharingDecoder
 from kubus.api.errors import ApiError
 from kubus.api.meta import Object, key_of
 from kubus.runtime.lister_watcher import ListedPage, ListWatchError, Lookup, VersionExpiredError
-from kubus.runtime.objects import ObjectT
+from kubus.runtime.objects import ReadOnlyObject
 from kubus.thread_safety import prepared
 
 if TYPE_CHECKING:
@@ -50,7 +50,7 @@ _decode_raw_event = msgspec.json.Decoder(_Event[RawObject]).decode
 _decode_raw_object = msgspec.json.Decoder(RawObject).decode
 
 
-class ListWatch(Generic[ObjectT]):
+class ListWatch[ObjectT: ReadOnlyObject = Object]:
     """An Informer source that lists a collection in pages and watches it with bookmarks.
 
     `managedFields` is dropped, because it takes more memory than the rest of a Pod and no component reads it. An update

@@ -6,7 +6,7 @@ the values that it has not seen recently. The results are ordinary dicts and lis
 
 import functools
 import sys
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 import orjson
@@ -25,7 +25,6 @@ INSTANCES_UNTIL_COMPACT = 30  # CPython reserves one spare slot less for each in
 MAX_SHARED_VALUES = 1024
 MAX_SHARED_VALUE_BYTES = 4096
 
-_Value = TypeVar("_Value")
 _OPEN_BRACE, _OPEN_BRACKET = b"{["
 _MISSING = object()
 _NULL = msgspec.Raw(b"null")
@@ -46,7 +45,7 @@ _split_array = msgspec.json.Decoder(list[msgspec.Raw]).decode
 _decode_shared = functools.lru_cache(MAX_SHARED_VALUES)(orjson.loads)
 
 
-def share[Value](value: _Value) -> _Value:
+def share[Value](value: Value) -> Value:
     """Return an equal JSON value that other callers may have too."""
     try:
         encoded = orjson.dumps(value)

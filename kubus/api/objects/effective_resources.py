@@ -8,7 +8,7 @@ Pod overhead is added last. During an in-place resize, pass the spec from `held_
 """
 
 from collections.abc import Callable, Mapping
-from typing import TYPE_CHECKING, Literal, Protocol, Self, TypeVar
+from typing import TYPE_CHECKING, Literal, Protocol, Self
 
 from kubus.api import names
 from kubus.api.objects.pods import is_sidecar
@@ -25,8 +25,8 @@ class _Amount(Protocol):
     def __gt__(self, other: Self, /) -> bool: ...
 
 
-AmountT = TypeVar("AmountT", bound=_Amount)
-Parser = Callable[[Mapping[str, str] | None], dict[str, AmountT]]  # returns a new dict for a ResourceList
+# Returns a new dict for a ResourceList.
+type Parser[AmountT: _Amount] = Callable[[Mapping[str, str] | None], dict[str, AmountT]]
 Side = Literal["requests", "limits"]
 
 

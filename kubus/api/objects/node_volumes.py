@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 from kubus.api.meta import Object
 from kubus.api.objects.node_selector import matches_selector, node_name_term
 from kubus.api.objects.static_volumes import pinned_nodes
-from kubus.api.objects.volume_matching import VolumeT, node_affinity_of
+from kubus.api.objects.volume_matching import node_affinity_of
 
 if TYPE_CHECKING:
     from kubus.api_types.core_v1 import Node, NodeSelector, PersistentVolume
@@ -25,7 +25,9 @@ def node_selector_of(volume: PersistentVolume | Object) -> NodeSelector | None:
     return None if "csi" in volume["spec"] else node_affinity_of(volume)
 
 
-def volumes_only_on(node: Node | Object, nodes: Collection[Node | Object], volumes: Iterable[VolumeT]) -> list[VolumeT]:
+def volumes_only_on[VolumeT: PersistentVolume | Object](
+    node: Node | Object, nodes: Collection[Node | Object], volumes: Iterable[VolumeT]
+) -> list[VolumeT]:
     """Return the PersistentVolumes that are accessible from `node` but from no other node in `nodes`."""
     others = [other for other in nodes if other["metadata"]["name"] != node["metadata"]["name"]]
     found = []

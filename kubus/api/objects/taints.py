@@ -2,7 +2,7 @@
 
 from collections.abc import Collection, Iterable
 
-from kubus.runtime.objects import ObjectT, ReadOnlyObject
+from kubus.runtime.objects import ReadOnlyObject
 
 BLOCKING_EFFECTS = frozenset({"NoSchedule", "NoExecute"})  # keep new Pods away
 EVICTING_EFFECTS = frozenset({"NoExecute"})  # also apply to Pods that are already bound
@@ -23,11 +23,11 @@ def is_tolerated(taint: ReadOnlyObject, tolerations: Iterable[ReadOnlyObject] | 
     return any(tolerates(toleration, taint) for toleration in tolerations or ())
 
 
-def with_effects(taints: Iterable[ObjectT] | None, effects: Collection[str]) -> list[ObjectT]:
+def with_effects[ObjectT: ReadOnlyObject](taints: Iterable[ObjectT] | None, effects: Collection[str]) -> list[ObjectT]:
     return [taint for taint in taints or () if taint.get("effect") in effects]
 
 
-def untolerated_taints(
+def untolerated_taints[ObjectT: ReadOnlyObject](
     taints: Iterable[ObjectT] | None, tolerations: Collection[ReadOnlyObject] | None, effects: Collection[str]
 ) -> list[ObjectT]:
     """Return the taints that have one of the effects and match none of the tolerations."""

@@ -6,7 +6,7 @@ in Kubernetes, so its documentation and tools apply.
 """
 
 from collections.abc import Iterable
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from kubus.api.meta import Object, is_terminating
 from kubus.api.objects.local_volumes import fixed_affinity
@@ -27,8 +27,6 @@ CLASS_ANNOTATION = "volume.beta.kubernetes.io/storage-class"  # deprecated, but 
 NO_PROVISIONER = "kubernetes.io/no-provisioner"
 
 PENDING, AVAILABLE, BOUND, RELEASED, FAILED, LOST = "Pending", "Available", "Bound", "Released", "Failed", "Lost"
-
-VolumeT = TypeVar("VolumeT", bound="PersistentVolume | Object")
 
 
 def matching_volumes[VolumeT: "PersistentVolume | Object"](

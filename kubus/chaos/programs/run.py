@@ -8,7 +8,7 @@ import dataclasses
 from collections.abc import AsyncIterator, Callable, Coroutine, Sequence
 from contextlib import asynccontextmanager
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from msgspec.structs import replace
 
@@ -91,8 +91,6 @@ from kubus.runtime.process import forking
 REQUEST_TIMEOUT_S = 5.0
 SUPERVISOR_POLL_S = 1.0  # interval for checking that the cluster is still running
 
-Settings = TypeVar("Settings", bound=RecordingSettings)
-
 
 async def run_chaos(
     client: Client, data_dir: Path, run_dir: Path, options: ChaosOptions, on_event: Callable[[Event], None]
@@ -174,7 +172,9 @@ class ChaosRunner:
         found = await self._run_repeatedly(options, steps, on_event)
         return await self.minimize_faults(options, found, on_event) if options.shrink else found
 
-    async def resolve_subjects(self, options: Settings, steps: Sequence[ScheduledFault]) -> Settings:
+    async def resolve_subjects[Settings: RecordingSettings](
+        self, options: Settings, steps: Sequence[ScheduledFault]
+    ) -> Settings:
         """Return the options with the workload's members. Raises InvalidFaultsError if there is nothing to observe."""
         if options.workload is not None and options.has_members:
             namespace, selector = options.select_members(steps)

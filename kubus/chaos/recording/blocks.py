@@ -22,7 +22,7 @@ from contextlib import (
     suppress,
 )
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Concatenate, Protocol, TypeVar
+from typing import TYPE_CHECKING, Any, Concatenate, Protocol
 
 from kubus.bus.client import Client
 from kubus.bus.errors import DeadlineExceeded
@@ -35,8 +35,7 @@ if TYPE_CHECKING:
 
 INTERRUPTIONS = (KeyboardInterrupt, SystemExit, asyncio.CancelledError)  # a block then does not wait for a recovery
 
-Proof = TypeVar("Proof")
-Injection = Callable[[Client, "Block"], AbstractAsyncContextManager[Proof]]
+type Injection[Proof] = Callable[[Client, Block], AbstractAsyncContextManager[Proof]]
 
 
 class AnyConnection(Protocol):

@@ -17,7 +17,7 @@ from collections.abc import AsyncGenerator, Awaitable, Callable, Coroutine, Iter
 from contextlib import ExitStack, aclosing, closing, contextmanager
 from functools import wraps
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Concatenate, Self, TypeVar, cast
+from typing import TYPE_CHECKING, Any, Concatenate, Self, cast
 
 from kubus.api.supervisor_messages import ADVANCE_TIMEOUT_S, BAD_ADVANCE, NOT_QUIET
 from kubus.bus.address import SOCKET_NAMES, Directory, role_of
@@ -41,7 +41,7 @@ from kubus.cluster.client.pool import ConnectionPool
 from kubus.cluster.client.targets import OMITTED, Omitted, parse_target
 from kubus.cluster.client.time_limits import TimeLimitError, requests_within, with_deadline
 from kubus.cluster.named_clusters import DEFAULT_NAME, address_cluster, data_dir_for, describe_not_running
-from kubus.runtime.objects import ObjectT, ResourceName
+from kubus.runtime.objects import ReadOnlyObject, ResourceName
 from kubus.runtime.supervisor.datadir import has_provider, lock_holder_pid
 from kubus.runtime.supervisor.messages import SUPERVISOR_NAME, ChildStatus, Status, StatusRequest
 from kubus.runtime.supervisor.rundir import find_run_dir
@@ -50,7 +50,6 @@ from kubus.runtime.system.ownership import is_data_dir
 if TYPE_CHECKING:
     from kubus.cluster.history.revisions import History
 
-Result = TypeVar("Result")
 
 EXPLANATION_TIMEOUT_S = 2.0  # for the status after a failure; without it, the error only names the actor
 # A call is cancelled this long after its limit. Until then, its last request can fail with a more precise error.
@@ -226,7 +225,7 @@ class AsyncConnection:
         return await self._merged_status(StatusRequest(memory=memory))
 
     @operation
-    async def history(
+    async def history[ObjectT: ReadOnlyObject](
         self,
         resource: ResourceName[ObjectT] | str | ObjectT,
         name: str | Omitted = OMITTED,
@@ -492,7 +491,7 @@ class SyncConnection:
         second._attach(self._async._connect_again())
         return second
 
-    def _run(self, work: Callable[[Any], Awaitable[Result]]) -> Result:
+    def _run[Result](self, work: Callable[[Any], Awaitable[Result]]) -> Result:
         """Call a coroutine function with the asyncio connection, and block until it returns."""
         __tracebackhide__ = True
         try:

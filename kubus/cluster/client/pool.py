@@ -12,7 +12,7 @@ import sys
 import threading
 from collections.abc import AsyncGenerator, Awaitable, Callable, Generator, Iterator
 from contextlib import contextmanager
-from typing import Protocol, Self, TypeVar, cast
+from typing import Protocol, Self, cast
 
 from kubus.bus.blocking import BlockingClient
 from kubus.bus.client import Client
@@ -23,9 +23,6 @@ CLOSED_MESSAGE = "the client is closed"
 class Connection(Protocol):
     async def close(self) -> None: ...
     def _connect_again(self) -> Self: ...
-
-
-Result = TypeVar("Result")
 
 
 def _create_loop() -> asyncio.AbstractEventLoop:
@@ -52,7 +49,7 @@ class _Worker[ConnectionT: Connection]:
     def is_idle(self) -> bool:
         return self._task is None
 
-    def run(self, work: Callable[[ConnectionT], Awaitable[Result]]) -> Result:
+    def run[Result](self, work: Callable[[ConnectionT], Awaitable[Result]]) -> Result:
         async def run_until_closed(_: Client) -> Result:
             self._task = asyncio.current_task()
             try:
@@ -95,11 +92,11 @@ class ConnectionPool[ConnectionT: Connection]:
         self._idle = list(self._workers)
         self._is_closed = False
 
-    def run(self, work: Callable[[ConnectionT], Awaitable[Result]]) -> Result:
+    def run[Result](self, work: Callable[[ConnectionT], Awaitable[Result]]) -> Result:
         with self._borrow() as worker:
             return worker.run(work)
 
-    def iterate(self, start: Callable[[ConnectionT], Awaitable[AsyncGenerator[Result]]]) -> Iterator[Result]:
+    def iterate[Result](self, start: Callable[[ConnectionT], Awaitable[AsyncGenerator[Result]]]) -> Iterator[Result]:
         """Call `start` now, and return an iterator over its result."""
 
         def generate() -> Generator[Result | None]:

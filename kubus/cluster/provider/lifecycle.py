@@ -16,7 +16,6 @@ import tarfile
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor, as_completed
 from pathlib import Path
-from typing import TypeVar
 
 from kubus.api.addresses import Address, connectable_address
 from kubus.api.config import ClusterConfig, PortMappingConfig
@@ -55,7 +54,6 @@ LOST_IMAGE_ADVICE = (
 )
 
 Reporter = Callable[[str], None]
-T = TypeVar("T")
 
 
 def create(
@@ -262,7 +260,7 @@ class LockedCluster:
         for line in container_layer.describe_copy(copies):
             self._report(f"{machine.name}: {line}")
 
-    def _despite_mount_slots(self, machine: Machine, action: Callable[[], T], if_refused: Callable[[str], T]) -> T:
+    def _despite_mount_slots[T](self, machine: Machine, action: Callable[[], T], if_refused: Callable[[str], T]) -> T:
         """If `action` fails and the daemon refuses the mount slots, call `if_refused` with the daemon's error."""
         try:
             return self._after_repair_if_needed(machine, action)
@@ -271,7 +269,7 @@ class LockedCluster:
                 raise
         return if_refused(refusal)
 
-    def _after_repair_if_needed(self, machine: Machine, action: Callable[[], T]) -> T:
+    def _after_repair_if_needed[T](self, machine: Machine, action: Callable[[], T]) -> T:
         """A container that was killed just as its node removed a shared file has a mount without a source."""
         try:
             return action()

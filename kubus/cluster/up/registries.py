@@ -3,7 +3,6 @@
 import re
 from collections.abc import Callable, Iterator
 from pathlib import Path
-from typing import TypeVar
 from urllib.parse import urlsplit
 
 import msgspec
@@ -15,8 +14,6 @@ from kubus.runtime.user_files.files import MAX_SETTINGS_BYTES, UserFileError, re
 
 _HOST_PATTERN = re.compile(r"[a-z0-9](?:[-a-z0-9.]{0,200}[a-z0-9])?(?::(?P<port>[1-9][0-9]{0,4}))?")
 _NO_PROXY_PATTERN = re.compile(r"[-\w.:/*\[\]]+", re.ASCII)
-
-Section = TypeVar("Section", RegistryConfig, RegistryProxyConfig)
 
 
 def check_registries(loaded: LoadedConfig[ClusterConfig]) -> None:
@@ -65,7 +62,7 @@ def _check_set_together[Section: (RegistryConfig, RegistryProxyConfig)](
 def with_absolute_registry_files(config: ClusterConfig, base: Path) -> ClusterConfig:
     """Return the config with the paths of certificates and passwords resolved against the directory `base`."""
 
-    def resolve(section: Section) -> Section:
+    def resolve[Section: (RegistryConfig, RegistryProxyConfig)](section: Section) -> Section:
         return msgspec.structs.replace(section, **{key: str(base / path) for key, path in _credential_files(section)})
 
     if config.registries:

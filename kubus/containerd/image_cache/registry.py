@@ -8,7 +8,6 @@ from collections.abc import Callable, Iterable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from http import HTTPStatus
-from typing import TypeVar
 from urllib.parse import urlencode, urlsplit
 from urllib.request import parse_http_list
 
@@ -32,8 +31,6 @@ MANIFEST_TYPES = (
 )
 PARALLEL_REQUESTS = 16  # checks all blobs of most images at once; each takes a thread and a connection
 MAX_TOKEN_BYTES = 1024 * 1024  # real responses have a few kB
-
-T = TypeVar("T")
 
 
 class RefusedError(CacheError):
@@ -83,7 +80,7 @@ class Repository:
         """Raise RefusedError unless the repository has all these blobs, and the credentials may read them."""
         await self._run_all([partial(self._authorize, blob) for blob in blobs if blob not in self._granted])
 
-    async def _run_all(self, calls: Iterable[Callable[[], T]]) -> list[T]:
+    async def _run_all[T](self, calls: Iterable[Callable[[], T]]) -> list[T]:
         """All calls share one deadline, which includes their name lookups, logins and redirects."""
         try:
             async with asyncio.timeout(DEADLINE_S):

@@ -12,7 +12,7 @@ from collections import defaultdict
 from collections.abc import Iterator
 from dataclasses import dataclass
 from datetime import date
-from typing import IO, TypeVar
+from typing import IO
 
 import msgspec
 
@@ -34,8 +34,6 @@ DOCKER_MANIFEST_TYPE = "application/vnd.docker.distribution.manifest.v2+json"
 DOCKER_CONFIG_TYPE = "application/vnd.docker.container.image.v1+json"
 DOCKER_LAYER_TYPE = "application/vnd.docker.image.rootfs.diff.tar"  # containerd detects the compression of this type
 _NOT_AN_IMAGE_ADVICE = "create one with `docker save`, or ADD a file system archive in a Dockerfile"
-
-T = TypeVar("T")
 
 
 class DockerImage(msgspec.Struct, rename="pascal"):
@@ -104,7 +102,7 @@ class ArchiveReader:
         assert file is not None, "only regular files are in the table of contents"
         return file
 
-    def decode(self, path: str, schema: type[T]) -> T:
+    def decode[T](self, path: str, schema: type[T]) -> T:
         if self._size_of(path) > manifests.MAX_DOCUMENT_BYTES:
             raise ArchiveError(f"{self.label} has an invalid {path}: it exceeds {manifests.MAX_DOCUMENT_BYTES} bytes")
         with translate_corruption_errors(self.label), self.open(path) as file:

@@ -11,7 +11,7 @@ from collections import deque
 from collections.abc import Callable, Coroutine, MutableMapping
 from pathlib import Path
 from random import Random
-from typing import Any, NamedTuple, NoReturn, TypeVar, cast
+from typing import Any, NamedTuple, NoReturn, cast
 
 import structlog
 
@@ -23,8 +23,6 @@ from kubus.simulation.world.network import SimulatedNetwork, SimulatedTransport
 
 EPOCH_S = 1_700_000_000.0  # the wall time at which every simulation begins
 MAX_LOG_LINES = 20_000  # the latest are kept
-
-Result = TypeVar("Result")
 
 
 class LogLine(NamedTuple):
@@ -97,7 +95,7 @@ class SimulatedProcess(environment.Environment):
         self._transport = world.network.transport(host)
         self._message_ids = map(f"{self.pid}-{{}}".format, itertools.count(1))
 
-    def spawn(self, coroutine: Coroutine[Any, Any, Result]) -> asyncio.Task[Result]:
+    def spawn[Result](self, coroutine: Coroutine[Any, Any, Result]) -> asyncio.Task[Result]:
         return self.context.copy().run(self.loop.create_task, coroutine)
 
     def call_soon(self, callback: Callable[..., object], *arguments: Any) -> None:

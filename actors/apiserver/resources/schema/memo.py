@@ -10,7 +10,7 @@ import re
 from collections.abc import Callable
 from hashlib import sha256
 from itertools import count
-from typing import Any, TypeVar
+from typing import Any
 
 import orjson
 
@@ -21,8 +21,6 @@ MAX_RESULTS = 8192  # for all checks together; about 1.5 MB
 _find_token_volume_name = re.compile(rb'"kube-api-access-[a-z0-9]{5}"').search
 _passed: set[tuple[int, bytes, features.FeatureSet]] = set()
 _check_ids = count()
-
-_Finding = TypeVar("_Finding")
 
 
 def json_digest(value: Any) -> bytes:
@@ -82,12 +80,12 @@ def memoize_predicate(check: Callable[[Any], bool], digest_of: Callable[[Any], b
 
 
 def memoize_pod_spec_check[Finding](
-    check: Callable[[Any, str], list[_Finding]],
-) -> Callable[[Any, str], list[_Finding]]:
+    check: Callable[[Any, str], list[Finding]],
+) -> Callable[[Any, str], list[Finding]]:
     """Wrap `check(spec, path)` so that it does not run again for a Pod spec in which it found nothing."""
     passed = PassedValues()
 
-    def check_once(spec: Any, path: str) -> list[_Finding]:
+    def check_once(spec: Any, path: str) -> list[Finding]:
         digest = pod_spec_digest(spec)
         if digest in passed:
             return []

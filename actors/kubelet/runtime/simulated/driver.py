@@ -9,7 +9,7 @@ import dataclasses
 import ipaddress
 import itertools
 from collections.abc import AsyncGenerator, Iterator, Mapping, Sequence, Set
-from typing import TYPE_CHECKING, Any, TypeVar, cast
+from typing import TYPE_CHECKING, Any, cast
 
 from kubus.actors.kubelet.messages import SIMULATED_RUNTIME_NAME
 from kubus.actors.kubelet.pods import pod as pods
@@ -56,7 +56,6 @@ if TYPE_CHECKING:
     from kubus.api_types import core_v1
     from kubus.api_types.core_v1 import ContainerStateTerminated, Pod
 
-T = TypeVar("T")
 READY, UNREADY = ProbeHealth(), ProbeHealth(ready=False)
 
 
@@ -436,7 +435,7 @@ class SimulatedDriver:
                 return address
         raise RuntimeRejectedError("no free IP address is left in the node's pod CIDR")
 
-    def _reuse_if_equal(self, purpose: str, value: T) -> T:
+    def _reuse_if_equal[T](self, purpose: str, value: T) -> T:
         """Return the previous value for this purpose if it is equal, so that similar Pods share its memory."""
         if self._last_values.get(purpose) != value:
             self._last_values[purpose] = value
