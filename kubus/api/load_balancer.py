@@ -7,8 +7,7 @@ Without a pool, the first Service on a port gets the nodes' addresses, and later
 IPs. Those are unique, every machine with a proxy reaches them, and they need no announcement. If the nodes have
 only loopback addresses, the first Service is published at its cluster IPs too.
 
-Releases up to 0.2.0 use an annotation instead, which tools report as drift. It is written only while their proxies need
-it. It takes precedence, because their controller manager updates the annotation and not the condition.
+A Service that a release up to 0.2.0 has stored has an annotation instead, which the controller manager replaces.
 """
 
 import ipaddress

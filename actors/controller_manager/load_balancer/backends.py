@@ -61,12 +61,6 @@ def backend_for_node(node: Node | None) -> BackendNode | None:
     return BackendNode(address, kubelet.get("Port") or 0, ipv6) if address else None
 
 
-def node_runs_older_kubus_release(node: Node | None) -> bool:
-    """Return whether a Node runs Kubus 0.2.0 or earlier. Call this only if load balancer addresses are configured."""
-    info = ((node or {}).get("status") or {}).get("nodeInfo") or {}
-    return "+kubus" in info.get("kubeletVersion", "") and not info.get("kubeProxyVersion")
-
-
 def backends_for_family(backends: Mapping[str, BackendNode], family: str) -> dict[str, BackendNode]:
     """Return the load balancer's backend nodes that have an address of the given IP family, with that address."""
     return {

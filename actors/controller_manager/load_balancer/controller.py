@@ -24,7 +24,6 @@ from kubus.actors.controller_manager.load_balancer.backends import (
     dual_stack_addresses_of_node,
     eligible_addresses,
     is_offline_node,
-    node_runs_older_kubus_release,
     nodes_with_endpoints,
     truncate_address_list,
 )
@@ -94,7 +93,6 @@ class ServiceController(Controller):
         self._ports = NodePortAllocator(cluster_reserved_ports(self.context.config))
         self._allocator = self._pool if self._config.addresses else self._ports
         self._waiting: set[str] = set()
-        self._old_nodes: set[str] = set()  # nodes whose proxy needs the annotation of earlier releases
         self._offline_nodes: set[str] = set()
         self._backends: dict[str, BackendNode] = {}
         self._given: dict[str, tuple[tuple[str, ...], ...]] = {}  # per Service, its previous and its assigned addresses
@@ -192,7 +190,7 @@ class ServiceController(Controller):
 
     def _publish_addresses(self, key: str, service: Service, assigned: LoadBalancerAddresses) -> list[Action]:
         self._given[key] = (tuple(ingress_ips(service)), assigned.addresses)
-        return publish_addresses(service, assigned, now_rfc3339(self.clock), bool(self._old_nodes))
+        return publish_addresses(service, assigned, now_rfc3339(self.clock))
 
     def _is_managed_externally(self, key: str, service: Service) -> bool:
         """Return whether another controller, such as MetalLB, assigned the Service's address.
@@ -288,14 +286,11 @@ class ServiceController(Controller):
         before, backend = self._backends.pop(key, None), backend_for_node(new)
         if backend is not None:
             self._backends[key] = backend
-        had_old_nodes, had_offline_nodes = bool(self._old_nodes), bool(self._offline_nodes)
+        had_offline_nodes = bool(self._offline_nodes)
         self._offline_nodes.discard(key)
         if is_offline_node(new):
             self._offline_nodes.add(key)
-        self._old_nodes.discard(key)
-        if self._config.addresses and node_runs_older_kubus_release(new):
-            self._old_nodes.add(key)
-        if had_old_nodes != bool(self._old_nodes) or had_offline_nodes != bool(self._offline_nodes):
+        if had_offline_nodes != bool(self._offline_nodes):
             return [key_of(service) for service in self.services.by_index(_BY_TYPE, LOAD_BALANCER)]
         if before == backend:
             return []

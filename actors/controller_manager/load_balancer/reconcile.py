@@ -50,11 +50,10 @@ def build_ingress(service: Service, addresses: Iterable[str]) -> list[LoadBalanc
     return [{"ip": address, "ipMode": "Proxy" if address in cluster_ips else "VIP"} for address in addresses]
 
 
-def publish_addresses(service: Service, wanted: LoadBalancerAddresses, now: str, has_old_proxies: bool) -> list[Action]:
+def publish_addresses(service: Service, wanted: LoadBalancerAddresses, now: str) -> list[Action]:
     """Return the patch that publishes the Service's addresses, or [] if they are up to date."""
     metadata, by, present = service["metadata"], wanted.announced_by, announcement_condition(service) or {}
     ingress = build_ingress(service, wanted.addresses)
-    annotation = by if has_old_proxies and by != BY_NODES else None
     status = "False" if by == BY_NOBODY else "True"
     since = present.get("lastTransitionTime") if present.get("status") == status else now
     reason = wanted.reason or _REASONS.get(by, "PoolAddresses")
@@ -66,20 +65,20 @@ def publish_addresses(service: Service, wanted: LoadBalancerAddresses, now: str,
         "lastTransitionTime": since,
     }
     is_changed = ingress != load_balancer_ingress(service)
-    is_annotated = (metadata.get("annotations") or {}).get(ANNOUNCED_BY) == annotation
-    if not is_changed and is_annotated and condition == present and FINALIZER in (metadata.get("finalizers") or ()):
+    is_annotated = ANNOUNCED_BY in (metadata.get("annotations") or {})
+    if not is_changed and not is_annotated and condition == present and FINALIZER in (metadata.get("finalizers") or ()):
         return []
     message = "Ensured load balancer"
     if wanted.reason:
         message += f" at the cluster IP, which only the cluster's machines reach, because {wanted.explanation}"
     event = EmitEvent(service, "Normal", "EnsuredLoadBalancer", message) if ingress and is_changed else None
-    return [_build_service_patch(service, condition, annotation, ingress, event)]
+    return [_build_service_patch(service, condition, ingress, event)]
 
 
 def unpublish_addresses(service: Service) -> list[Action]:
     """Return the patch that removes this controller's addresses, condition and finalizer from the Service."""
     event = EmitEvent(service, "Normal", "DeletedLoadBalancer", "Deleted load balancer")
-    return [_build_service_patch(service, None, None, [], event)]
+    return [_build_service_patch(service, None, [], event)]
 
 
 def hand_over_service_to_other_controller(service: Service) -> list[Action]:
@@ -90,7 +89,7 @@ def hand_over_service_to_other_controller(service: Service) -> list[Action]:
 
 def release_service(service: Service, event: EmitEvent) -> Patch:
     """Return the patch that removes this controller's condition and finalizer, and keeps the addresses as they are."""
-    return _build_service_patch(service, None, None, load_balancer_ingress(service), event)
+    return _build_service_patch(service, None, load_balancer_ingress(service), event)
 
 
 def report_sync_failure(service: Service, reason: str) -> list[Action]:
@@ -99,11 +98,7 @@ def report_sync_failure(service: Service, reason: str) -> list[Action]:
 
 
 def _build_service_patch(
-    service: Service,
-    condition: Condition | None,
-    annotation: str | None,
-    ingress: list[LoadBalancerIngress],
-    event: EmitEvent | None,
+    service: Service, condition: Condition | None, ingress: list[LoadBalancerIngress], event: EmitEvent | None
 ) -> Patch:
     """Return the patch that sets a Service's load balancer status. If `condition` is None, it removes the finalizer."""
     metadata, status = service["metadata"], service.get("status") or {}
@@ -116,7 +111,7 @@ def _build_service_patch(
         "metadata": {
             "resourceVersion": metadata["resourceVersion"],
             "finalizers": finalizers or None,
-            "annotations": {ANNOUNCED_BY: annotation},
+            "annotations": {ANNOUNCED_BY: None},
         },
         "status": {"loadBalancer": {"ingress": ingress or None}, "conditions": conditions or None},
     }

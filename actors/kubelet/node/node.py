@@ -74,7 +74,6 @@ class NodeObservation:
     max_images: int = DEFAULT_MAX_IMAGES  # -1 for all
     features: RuntimeFeatures = RuntimeFeatures()
     port: int = KUBELET_PORT  # the kubelet's HTTPS port
-    has_address_pool: bool = False  # whether the cluster has a pool of load balancer addresses
     volumes_in_use: Sequence[str] = ()  # volumes that must stay attached
     # device plugin resource -> (capacity, allocatable)
     devices: Mapping[str, tuple[str, str]] = field(default_factory=dict)
@@ -141,8 +140,7 @@ def node_status(name: str, machine: Machine, observed: NodeObservation, previous
         "nodeInfo": dict(machine.info)
         | {
             "kubeletVersion": version,
-            # Earlier releases clear this field, by which the service controller recognizes their proxies.
-            "kubeProxyVersion": version if observed.has_address_pool else "",
+            "kubeProxyVersion": "",
             "containerRuntimeVersion": observed.runtime or "unknown://unknown",
             "operatingSystem": machine.os,
             "architecture": machine.arch,

@@ -575,7 +575,6 @@ class NodeKubelet:
             images=images,
             max_images=max_images_in_status(self._shared.config.kubelet),
             port=self._shared.port,
-            has_address_pool=bool(self._shared.cluster.load_balancer.addresses),
             features=self._runtime.features,
             volumes_in_use=self._csi.volumes_in_use if self._csi is not None else (),
             devices=self._device_plugins.capacity_and_allocatable(),

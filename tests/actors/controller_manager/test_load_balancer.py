@@ -449,17 +449,6 @@ def test_annotation_of_an_earlier_release_is_removed_and_its_announcer_kept(conf
     assert not service(simulation.world, "web")["metadata"].get("annotations")
 
 
-def test_pool_service_is_annotated_only_while_a_node_runs_an_earlier_release():
-    simulation = cluster(POOL)
-    put_service(simulation.world, "web")
-    for proxy_version in ("", "v1.36.0+kubus", ""):  # before the upgrade, after it, and after a rollback
-        info = {"kubeletVersion": "v1.36.0+kubus", "kubeProxyVersion": proxy_version}
-        simulation.world.edit("nodes", "w1", {"status": {"nodeInfo": info}}, "status")
-        by = announcer(simulation, "web")
-        annotations = service(simulation.world, "web")["metadata"].get("annotations") or {}
-        assert annotations == ({} if proxy_version else {ANNOUNCED_BY: by})
-
-
 process_of = port_claims.process_of  # a fixture
 
 
