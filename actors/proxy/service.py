@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from kubus.actors.proxy.nftables.family import IPV4, IpFamily
+from kubus.api.load_balancer import SOURCE_RANGES_ANNOTATION
 from kubus.api.meta import Object
 from kubus.api.names import parsed_cidr, unambiguous_address
 
@@ -47,11 +48,7 @@ def service_ports(service: Object, family: IpFamily = IPV4) -> tuple[ServicePort
         "cluster_ips": cluster_ips,
         "external_ips": tuple(filter(family.matches_address, map(unambiguous_address, spec.get("externalIPs") or ()))),
         "load_balancer_ips": load_balancer_ips(service, family),
-        "source_ranges": tuple(
-            str(parsed_cidr(r.strip()) or r.strip())
-            for r in spec.get("loadBalancerSourceRanges") or ()
-            if family.matches_address(r)
-        ),
+        "source_ranges": tuple(filter(family.matches_address, _source_ranges(service))),
         "affinity_timeout_s": _affinity_timeout_s(spec),
         "internal_local": spec.get("internalTrafficPolicy") == "Local",
         "external_local": spec.get("externalTrafficPolicy") == "Local",
@@ -75,6 +72,13 @@ def load_balancer_ips(service: Object, family: IpFamily = IPV4) -> tuple[str, ..
     ingress = ((service.get("status") or {}).get("loadBalancer") or {}).get("ingress") or ()
     addresses = (point.get("ip") or "" for point in ingress if point.get("ipMode", "VIP") == "VIP")
     return tuple(filter(family.matches_address, map(unambiguous_address, addresses)))
+
+
+def _source_ranges(service: Object) -> list[str]:
+    """As in Kubernetes, the annotation applies only if the field is empty."""
+    annotation = (service["metadata"].get("annotations") or {}).get(SOURCE_RANGES_ANNOTATION) or ""
+    texts = map(str.strip, service["spec"].get("loadBalancerSourceRanges") or annotation.split(","))
+    return [str(parsed_cidr(text) or text) for text in texts if text]
 
 
 def _affinity_timeout_s(spec: Object) -> int:

@@ -21,6 +21,7 @@ if TYPE_CHECKING:
 LOAD_BALANCER = "LoadBalancer"  # the Service type
 CONDITION = "kubus.io/Announced"  # on every Service whose addresses Kubus assigned; its message is the announcer
 ANNOUNCED_BY = "kubus.io/announced-by"  # the annotation of earlier releases, with the same value
+SOURCE_RANGES_ANNOTATION = "service.beta.kubernetes.io/load-balancer-source-ranges"
 BY_NODES = "nodes"  # announcer: the Service uses the nodes' addresses
 BY_NOBODY = "none"  # announcer: no node is currently eligible to announce the address
 PORT_IN_USE = "PortInUse"  # the condition's reason if another Service has one of the ports on the nodes' addresses

@@ -135,12 +135,6 @@ UNSUPPORTED_FIELDS = (
     ),
     _annotation("services", "service.kubernetes.io/topology-mode", _NO_ZONE_HEURISTIC, _is_auto),
     _annotation("services", "service.kubernetes.io/topology-aware-hints", _NO_ZONE_HEURISTIC, _is_auto),
-    _annotation(
-        "services",
-        "service.beta.kubernetes.io/load-balancer-source-ranges",
-        "the built-in load balancer admits all clients; use spec.loadBalancerSourceRanges",
-        lambda value, service: not service["spec"].get("loadBalancerSourceRanges"),
-    ),
     _annotation(POD, "kubernetes.io/ingress-bandwidth", _NO_BANDWIDTH_LIMIT),
     _annotation(POD, "kubernetes.io/egress-bandwidth", _NO_BANDWIDTH_LIMIT),
     _annotation(

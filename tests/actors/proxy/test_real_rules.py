@@ -22,7 +22,7 @@ from kubus.actors.proxy.nftables.model import Ruleset
 from kubus.actors.proxy.nftables.render import render_service
 from kubus.actors.proxy.nftables.transaction import render_full_sync
 from kubus.actors.proxy.node import render_node_sets
-from kubus.api.load_balancer import ANNOUNCED_BY
+from kubus.api.load_balancer import ANNOUNCED_BY, SOURCE_RANGES_ANNOTATION
 from kubus.api.machine.conntrack import delete_stale_flows
 from tests.actors.proxy.network import CLUSTER_IP, NODE_IP, OUTSIDE_IP, POD_CIDR, SERVICE_CIDR, TABLE, A, B, Net
 from tests.actors.proxy.objects import NODE, Object, endpoint, endpoint_slice, service
@@ -194,9 +194,13 @@ def test_external_policy_local_shows_the_clients_address(net):
     assert net.fetch("node", NODE_IP, 30080) == ["b 10.244.0.1"]
 
 
-def test_a_load_balancers_address_admits_its_source_ranges_only(net):
+@pytest.mark.parametrize("place", ["field", "annotation"])
+def test_a_load_balancers_address_admits_its_source_ranges_only(net, place):
     def exposed(*ranges: str) -> Object:
-        return service(type="LoadBalancer", ingress=("198.51.100.7",), loadBalancerSourceRanges=list(ranges))
+        in_field, annotated = (ranges, ["0.0.0.0/0"]) if place == "field" else ((), ranges)
+        balancer = service(type="LoadBalancer", ingress=("198.51.100.7",), loadBalancerSourceRanges=list(in_field))
+        balancer["metadata"]["annotations"] = {SOURCE_RANGES_ANNOTATION: " , ".join(annotated)}
+        return balancer
 
     net.put(exposed("203.0.113.0/24"), both())
     assert net.is_dropped("outside", "198.51.100.7")

@@ -173,7 +173,7 @@ def test_limitations_page_lists_the_unsupported_fields():
     assert {path.rpartition(".")[2] for path in listed - keys} == names
 
 
-BANDWIDTH, RANGES = "kubernetes.io/egress-bandwidth", "service.beta.kubernetes.io/load-balancer-source-ranges"
+BANDWIDTH = "kubernetes.io/egress-bandwidth"
 
 
 @pytest.mark.parametrize(
@@ -203,12 +203,6 @@ BANDWIDTH, RANGES = "kubernetes.io/egress-bandwidth", "service.beta.kubernetes.i
             "services",
             "metadata: {annotations: {service.kubernetes.io/topology-mode: Auto, other: a}}",
             ["metadata.annotations[service.kubernetes.io/topology-mode]"],
-        ),
-        ("services", f"{{metadata: {{annotations: {{{RANGES}: a}}}}, spec: {{loadBalancerSourceRanges: [a]}}}}", []),
-        (
-            "services",
-            f"{{metadata: {{annotations: {{{RANGES}: a}}}}, spec: {{}}}}",
-            [f"metadata.annotations[{RANGES}]"],
         ),
         ("pods", f"metadata: {{annotations: {{{BANDWIDTH}: 1M}}}}", [f"metadata.annotations[{BANDWIDTH}]"]),
         ("deployments.apps", f"metadata: {{annotations: {{{BANDWIDTH}: 1M}}}}", []),

@@ -15,6 +15,7 @@ from kubus.actors.apiserver.resources.validation import field, go_structs
 from kubus.actors.apiserver.resources.validation.metadata import validate_labels
 from kubus.api import features, names
 from kubus.api.errors import Cause
+from kubus.api.load_balancer import SOURCE_RANGES_ANNOTATION
 from kubus.api.meta import Object
 from kubus.api.objects.services import load_balancer_ingress
 from kubus.runtime.objects import ReadOnlyObject
@@ -22,7 +23,6 @@ from kubus.runtime.objects import ReadOnlyObject
 DEFAULT_IP_MODE = "VIP"
 _IP_MODES = (DEFAULT_IP_MODE, "Proxy")
 _LOAD_BALANCER_INGRESS_PATH = "status.loadBalancer.ingress"
-_SOURCE_RANGES_ANNOTATION = "service.beta.kubernetes.io/load-balancer-source-ranges"
 
 
 def set_default_ip_modes(service: Object) -> None:
@@ -348,7 +348,7 @@ def _validate_annotations(annotations: dict[str, str], spec: dict) -> list[Cause
     if mode is not None and annotations.get(_TOPOLOGY_HINTS_ANNOTATION, mode) != mode:
         detail = f"must match annotations[{_TOPOLOGY_HINTS_ANNOTATION}] when both are specified"
         causes.append(field.invalid(f"metadata.annotations[{_TOPOLOGY_MODE_ANNOTATION}]", mode, detail))
-    ranges, at = annotations.get(_SOURCE_RANGES_ANNOTATION), f"metadata.annotations[{_SOURCE_RANGES_ANNOTATION}]"
+    ranges, at = annotations.get(SOURCE_RANGES_ANNOTATION), f"metadata.annotations[{SOURCE_RANGES_ANNOTATION}]"
     if ranges is None or spec.get("loadBalancerSourceRanges"):
         return causes
     if spec["type"] != "LoadBalancer":
