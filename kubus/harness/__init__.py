@@ -14,6 +14,5 @@ For `kubus run` and `pytest --kubus`:
 suite              the cluster of an existing test suite
 cluster_usage      finds out whether the suite has used its cluster
 suite_command      runs the suite's command, and forwards signals
-signal_witness     tells signals to a process group from signals to one process
 artifacts          saves logs and objects after a failure
 """

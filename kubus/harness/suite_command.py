@@ -1,8 +1,10 @@
 """Runs the command of `kubus run`, so that a shell or a script can treat `kubus run` as if it were that command.
 
-The command stays in this process group, where the terminal and signals to the group reach it directly. A signal to this
-process alone is forwarded. This process stops when the command stops. Under a shell, it also ends by the signal that
-ended the command.
+The command stays in this process group, where the terminal's signals reach it directly. Every other signal is
+forwarded. The kernel does not say whether a program has signalled this process or its whole group, so in the second
+case the command can receive the signal twice.
+
+This process stops when the command stops. Under a shell, it also ends by the signal that ended the command.
 
 Without a terminal, the TREE_SIGNALS are forwarded to the command's descendants too. Scripts and CI runners rely on that
 to cancel a whole suite.
@@ -21,12 +23,13 @@ from typing import NamedTuple
 import psutil
 
 from kubus.harness.guardian import PYTHON_MODULE, Guardian
-from kubus.harness.signal_witness import CATCHABLE_SIGNALS, SignalWitness
 
 SIGNAL_STATUS_BASE = 128  # as in a shell
 SHELLS = frozenset({"sh", "bash", "dash", "ash", "busybox", "ksh", "ksh93", "mksh", "zsh", "fish"})
 UNWINDING_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 TREE_SIGNALS = (*UNWINDING_SIGNALS, signal.SIGQUIT, signal.SIGUSR1, signal.SIGUSR2)
+TERMINAL_SIGNALS = (signal.SIGINT, signal.SIGQUIT, signal.SIGTSTP, signal.SIGTTIN, signal.SIGTTOU, signal.SIGWINCH)
+CATCHABLE_SIGNALS = signal.valid_signals() - {signal.SIGKILL, signal.SIGSTOP}
 
 
 class CommandResult(NamedTuple):
@@ -82,13 +85,10 @@ def run_command(
         cleanup.callback(signal.pthread_sigmask, signal.SIG_SETMASK, mask)
         guardian = Guardian([*PYTHON_MODULE, __name__])
         cleanup.callback(guardian.close)
-        witness = SignalWitness()
-        cleanup.callback(witness.close)
 
         def prepare_child() -> None:
             """The child names itself, because this process can be killed as soon as the command runs."""
             guardian.set_argument(str(os.getpid()))
-            witness.announce_command()
             if enter:
                 enter()
             signal.signal(signal.SIGCHLD, handler)
@@ -98,39 +98,53 @@ def run_command(
             signal.pthread_sigmask(signal.SIG_SETMASK, mask)
 
         process = subprocess.Popen(command, env=environment, close_fds=False, preexec_fn=prepare_child)
-        received = _follow(process, witness)
+        received = _follow(process)
     if process.returncode < 0:
         return CommandResult(SIGNAL_STATUS_BASE - process.returncode, received, -process.returncode)
     return CommandResult(process.returncode, received, None)
 
 
-def _follow(process: subprocess.Popen[bytes], witness: SignalWitness) -> set[int]:
+def _follow(process: subprocess.Popen[bytes]) -> set[int]:
     """Forward signals and share the command's stops until it has ended. Return the signals that were received."""
     received: set[int] = set()
+    early: set[int] = {*signal.sigpending()}  # the terminal may have sent these before the command existed
     while process.returncode is None:
         if not signal.sigpending():  # a pending SIGCONT would end the stop that waitpid reports
             pid, status = os.waitpid(process.pid, os.WNOHANG | os.WUNTRACED)
-            if pid and not os.WIFSTOPPED(status):
+            if pid and os.WIFSTOPPED(status):
+                _share_stop(os.WSTOPSIG(status))
+            elif pid:
                 process.returncode = os.waitstatus_to_exitcode(status)
-            elif pid and signal.SIGCONT not in signal.sigpending():  # this process may have been stopped meanwhile
-                with witness.sharing_stop():
-                    _take_default_action(os.WSTOPSIG(status))
             if pid:
                 continue
-        if number := _wait_for_signal():
-            received.add(number)
-            _forward(number, process.pid, was_sent_to_group=witness.has_reached_group(number))
+        number, is_from_kernel = _wait_for_signal()
+        if number == signal.SIGCHLD and is_from_kernel:
+            continue
+        is_from_terminal = is_from_kernel and number in TERMINAL_SIGNALS and _has_terminal()
+        _forward(number, process.pid, has_reached_group=is_from_terminal and number not in early)
+        received.add(number)
+        early.discard(number)
     while late := signal.sigpending():  # there is no command left to receive these
         received.add(signal.sigwait(late))
     return received
 
 
-def _forward(number: int, pid: int, *, was_sent_to_group: bool) -> None:
+def _share_stop(number: int) -> None:
+    if signal.SIGCONT in signal.sigpending():  # this process was stopped too, and has been continued
+        return
+    # Without job control, whoever has sent SIGSTOP to the command will continue only the command.
+    if number != signal.SIGSTOP or _has_terminal():
+        _take_default_action(number)
+
+
+def _forward(number: int, pid: int, *, has_reached_group: bool) -> None:
     with contextlib.suppress(ProcessLookupError, PermissionError):  # it has exited, or changed its user
-        if not was_sent_to_group:
-            (_signal_tree if number in TREE_SIGNALS and not _has_terminal() else os.kill)(pid, number)
-        elif (group := os.getpgid(pid)) != os.getpgrp():  # a program such as `timeout` has made a group of its own
+        if (group := os.getpgid(pid)) != os.getpgrp():  # a program such as `timeout` has made a group of its own
             os.killpg(group, number)
+        elif number in TREE_SIGNALS and not _has_terminal():
+            _signal_tree(pid, number)
+        elif not has_reached_group:
+            os.kill(pid, number)
 
 
 def _has_terminal() -> bool:
@@ -141,13 +155,12 @@ def _has_terminal() -> bool:
     return True
 
 
-def _wait_for_signal() -> int | None:
-    """Return the next signal, or None if it only reports a change of a child. macOS does not name the cause."""
+def _wait_for_signal() -> tuple[int, bool]:
+    """Return the next signal, and whether the kernel has sent it. macOS does not name the sender, so assume that."""
     if sys.platform == "darwin":
-        number = signal.sigwait(CATCHABLE_SIGNALS)
-        return None if number == signal.SIGCHLD else number
+        return signal.sigwait(CATCHABLE_SIGNALS), True
     received = signal.sigwaitinfo(CATCHABLE_SIGNALS)
-    return None if received.si_signo == signal.SIGCHLD and received.si_code > 0 else received.si_signo
+    return received.si_signo, received.si_code > 0
 
 
 def _take_default_action(number: int) -> None:

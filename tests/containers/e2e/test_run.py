@@ -118,7 +118,7 @@ def test_each_signal_arrives_once(project: Project, terminal):
             if "preexec_fn" in options:
                 os.write(keyboard, b"\x03")
             else:
-                os.killpg(process.pid, signal.SIGINT)
+                process.send_signal(signal.SIGINT)
             assert process.stdout.readline() == "SIGINT\n"
             process.send_signal(signal.SIGUSR1)
             assert process.stdout.readline() == "SIGUSR1\n"
