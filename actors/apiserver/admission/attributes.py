@@ -3,8 +3,7 @@
 from dataclasses import dataclass, field
 from typing import Any
 
-from kubus.actors.apiserver.authorization.rules import Decision
-from kubus.actors.apiserver.request.call import ApiCall, Identity
+from kubus.actors.apiserver.request.call import ApiCall, Decision, Identity
 from kubus.actors.apiserver.request.dependencies import Dependencies
 from kubus.actors.apiserver.resources.resource import Resource
 from kubus.api import errors

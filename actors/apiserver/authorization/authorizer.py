@@ -9,9 +9,9 @@ from collections.abc import Sequence
 from kubus.actors.apiserver.authorization.authorization_config import DEFAULT_AUTHORIZERS, NODE, RBAC
 from kubus.actors.apiserver.authorization.node_authorizer import NodeAuthorizer
 from kubus.actors.apiserver.authorization.rbac import RbacAuthorizer
-from kubus.actors.apiserver.authorization.rules import Attributes, Decision
+from kubus.actors.apiserver.authorization.rules import Attributes
 from kubus.actors.apiserver.authorization.webhook_authorizer import WebhookAuthorizer
-from kubus.actors.apiserver.request.call import ApiCall, Identity
+from kubus.actors.apiserver.request.call import ApiCall, Decision, Identity
 from kubus.actors.apiserver.request.request_info import RequestInfo
 from kubus.actors.apiserver.storage.cache.selection import name_from_field_selector
 from kubus.actors.apiserver.storage.cache.watch_cache import WatchCache

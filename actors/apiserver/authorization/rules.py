@@ -22,15 +22,6 @@ class Attributes:
     version: str = ""  # API version; used only by webhooks
 
 
-@dataclass(frozen=True, slots=True)
-class Decision:
-    """An authorization decision. `allowed` is None for no opinion, and `failure` is the error of a failed webhook."""
-
-    allowed: bool | None
-    reason: str = ""
-    failure: str = ""
-
-
 MAX_PERMISSIONS = 10_000  # limit for expanding one rule; the largest upstream rule has a few hundred
 
 

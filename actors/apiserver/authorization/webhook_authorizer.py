@@ -16,12 +16,12 @@ from kubus.actors.apiserver.authorization.authorization_config import (
     WebhookConfig,
     WebhookEndpoint,
 )
-from kubus.actors.apiserver.authorization.rules import Attributes, Decision
+from kubus.actors.apiserver.authorization.rules import Attributes
 from kubus.actors.apiserver.http.client.client import Client, Request, RequestFailedError
 from kubus.actors.apiserver.http.client.error_messages import error_message
 from kubus.actors.apiserver.http.client.trust import TlsSettings, tls_context
 from kubus.actors.apiserver.http.client.urls import normalize_url
-from kubus.actors.apiserver.request.call import Identity
+from kubus.actors.apiserver.request.call import Decision, Identity
 from kubus.runtime.clock import Clock
 
 MAX_RESPONSE_BYTES = 1 << 20

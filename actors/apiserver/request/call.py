@@ -13,7 +13,6 @@ import orjson
 from kubus.api.errors import ApiError, PageNotFound
 
 if TYPE_CHECKING:
-    from kubus.actors.apiserver.authorization.rules import Decision
     from kubus.actors.apiserver.verbs.connect.upgraded_connection import UpgradedConnection
     from kubus.api.messages import LeaderTerm, Trigger
     from kubus.runtime.messages import SpanRecord
@@ -71,6 +70,15 @@ class ResponseEncoding(Protocol):
 
     def encode_response(self, response: ApiResponse | StreamResponse) -> ApiResponse | StreamResponse:
         """Return the response in this encoding."""
+
+
+@dataclass(frozen=True, slots=True)
+class Decision:
+    """An authorization decision. `allowed` is None for no opinion, and `failure` is the error of a failed webhook."""
+
+    allowed: bool | None
+    reason: str = ""
+    failure: str = ""
 
 
 class ApiCall:

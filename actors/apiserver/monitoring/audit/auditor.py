@@ -8,11 +8,10 @@ from typing import Any
 
 from prometheus_client.core import CounterMetricFamily, Metric
 
-from kubus.actors.apiserver.authorization.rules import Decision
 from kubus.actors.apiserver.monitoring.audit import event
 from kubus.actors.apiserver.monitoring.audit.file import BufferedLineWriter
 from kubus.actors.apiserver.monitoring.audit.policy import COMPLETE, RECEIVED, STARTED, Level, Policy, Rule
-from kubus.actors.apiserver.request.call import JSON, ApiCall, ApiResponse, StreamResponse
+from kubus.actors.apiserver.request.call import JSON, ApiCall, ApiResponse, Decision, StreamResponse
 from kubus.actors.apiserver.request.request_info import RequestInfo
 from kubus.actors.apiserver.resources.prepare import new_uid
 from kubus.api import features

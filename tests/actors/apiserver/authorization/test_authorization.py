@@ -17,13 +17,12 @@ from kubus.actors.apiserver.authorization.authorization_config import (
     compile_authorizers,
 )
 from kubus.actors.apiserver.authorization.authorizer import Authorizer
-from kubus.actors.apiserver.authorization.rules import Decision
 from kubus.actors.apiserver.authorization.webhook_authorizer import (
     WebhookAuthorizer,
     WebhookError,
     parse_decision,
 )
-from kubus.actors.apiserver.request.call import Identity
+from kubus.actors.apiserver.request.call import Decision, Identity
 from tests.actors.apiserver.api_harness import with_api
 
 KUBECONFIG = """
