@@ -38,7 +38,6 @@ class Keyring:
         self.directory = Path(directory)
         self.name = name
         self._names: dict[bytes, str] = {}  # trusted names by public key
-        self._trusted: frozenset[str] = frozenset()
         # At the last load: the directory's mtime and inode, and its entries if the mtime had not settled.
         self._seen: tuple[tuple[int, int], dict[str, int] | None] | None = None
 
@@ -55,16 +54,11 @@ class Keyring:
         self._reload_if_changed()
         return self._names.get(public, "")
 
-    def believes(self, name: str) -> bool:
-        """Return whether the public key of a given peer is still trusted."""
-        self._reload_if_changed()
-        return name in self._trusted
-
     def _reload_if_changed(self) -> None:
         try:
             status = self.directory.stat()
         except FileNotFoundError:
-            self._names, self._trusted, self._seen = {}, frozenset(), None
+            self._names, self._seen = {}, None
             return
         stamp = status.st_mtime_ns, status.st_ino
         if self._seen == (stamp, None):
@@ -75,7 +69,7 @@ class Keyring:
         state = stamp, None if is_settled else _inodes_by_name(self.directory)
         if state != self._seen:
             self._names = _names_by_public_key(self.directory)
-            self._trusted, self._seen = frozenset(self._names.values()), state
+            self._seen = state
 
 
 def generate_key_pair() -> tuple[bytes, bytes]:

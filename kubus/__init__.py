@@ -30,7 +30,7 @@ A request that the Kubernetes API rejects raises `ApiError`. A failed call to an
 `Unavailable`, `Overloaded` and `DeadlineExceeded` are transient, but a call that timed out may have taken effect.
 `KubusError` is the base class of these errors, and `KubusTimeoutError` that of the timeouts.
 
-The names in `__all__` are stable across releases. So are `__version__`, `kubus.bus.Client`, the fixtures, and
+The names in `__all__` are the public interface. So are `__version__`, `kubus.bus.Client`, the fixtures, and
 `kubus.api_types`, which has the types of Kubernetes objects for use with `ResourceName`. Everything else is internal.
 In the repository, see docs/guides/bus-client.md, docs/guides/python.md and docs/reference/python-api.md.
 """

@@ -17,7 +17,7 @@ from typing import Any, cast
 
 MAX_OPEN_DUTIES = 100  # a verdict keeps its timeline alive, so a long-running script forgets the earlier ones
 # Reading one of these attributes of a verdict, timeline or report checks its outcome.
-OUTCOME_ATTRIBUTES = frozenset({"passed", "outcome", "reasons", "exit_status", "held", "verdict"})
+OUTCOME_ATTRIBUTES = frozenset({"passed", "outcome", "reasons", "exit_status", "verdict"})
 # These tell the outcome only if they are not empty, because an inconclusive exploration has no findings either.
 FINDING_ATTRIBUTES = frozenset({"findings", "bugs", "to_confirm"})
 

@@ -5,7 +5,6 @@ Values are JSON types, bytes, and Protobuf Timestamp and Duration.
 
 from collections.abc import Mapping
 from functools import lru_cache
-from typing import Any
 
 from google.protobuf.duration_pb2 import Duration
 from google.protobuf.timestamp_pb2 import Timestamp
@@ -29,11 +28,9 @@ class Environment:
     were known. `is_new` selects the exact signatures of list functions, which a stored expression may violate.
     """
 
-    def __init__(
-        self, variables: Mapping[str, Type], pool: Any = None, is_typed: bool = False, is_new: bool = False
-    ) -> None:
+    def __init__(self, variables: Mapping[str, Type], is_typed: bool = False, is_new: bool = False) -> None:
         self._interpreter = Interpreter(frozenset(variables), is_typed)
-        self._checker = Checker(variables, pool, is_new, is_prechecked=is_typed)
+        self._checker = Checker(variables, is_new, is_prechecked=is_typed)
         self.compile = lru_cache(maxsize=CACHED_PROGRAMS)(self._compile)
 
     def _compile(self, expression: str) -> Program:

@@ -13,14 +13,9 @@ from kubus.cel.values import to_python
 
 
 class Checker:
-    """A type checker for a set of variables.
+    """A type checker for a set of variables."""
 
-    `pool` is accepted for compatibility. The fields of an object come from its type, not from Protobuf descriptors.
-    """
-
-    def __init__(
-        self, variables: Mapping[str, Type], pool: Any = None, is_new: bool = False, is_prechecked: bool = False
-    ) -> None:
+    def __init__(self, variables: Mapping[str, Type], is_new: bool = False, is_prechecked: bool = False) -> None:
         self._is_new, self._is_prechecked = is_new, is_prechecked
         self._variables = dict(variables)
 

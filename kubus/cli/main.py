@@ -61,14 +61,5 @@ def _import_asyncio_without_tls() -> None:
             del sys.modules["ssl"]
 
 
-def __getattr__(name: str) -> object:
-    """Provide the click group under the name that it has in every release."""
-    if name != "kubus":
-        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-    from kubus.cli.root import kubus
-
-    return kubus
-
-
 if __name__ == "__main__":
     main()

@@ -44,8 +44,7 @@ class AsyncCluster(ObjectMethods, FaultMethods):
     A `resource` is a name such as "pods", "deploy" or "deployments.apps", or a `ResourceName`, which also gives the
     objects a static type. The namespace is ignored for a cluster-scoped resource. A rejected request raises ApiError.
 
-    A method for one object takes that object, "KIND/NAME", or a resource and a name. `timeout_s` limits a whole call,
-    and `limit_s` is its former name.
+    A method for one object takes that object, "KIND/NAME", or a resource and a name. `timeout_s` limits a whole call.
 
     kubeconfig  the path of a kubeconfig for any Kubernetes client
     verdicts    the verdict of each `wait`
@@ -132,7 +131,6 @@ class AsyncCluster(ObjectMethods, FaultMethods):
         namespace: str = "default",
         container: str = "",
         stdin: str = "",
-        limit_s: float = DEFAULT_WAIT_TIMEOUT_S,
         timeout_s: float | None = None,
     ) -> str:
         """Run a command in a container and return its output. Raises CommandFailedError if it fails or times out.
@@ -144,12 +142,11 @@ class AsyncCluster(ObjectMethods, FaultMethods):
             namespace: The object's namespace, unless you pass an object that has one.
             container: The container's name. The default is the one that kubectl would choose.
             stdin: The text for the standard input.
-            limit_s: The former name of `timeout_s`.
             timeout_s: The seconds after which the command is killed, by default 60.
         """
         if not command or not all(isinstance(word, str) for word in command):
             raise TypeError('pass the command as separate strings, as in exec("web", "ls", "/")')
-        limit_s = limit_s if timeout_s is None else timeout_s
+        limit_s = DEFAULT_WAIT_TIMEOUT_S if timeout_s is None else timeout_s
         found, _ = await deferred.pod_access.find_pod(self._api, pod, name, namespace)
         endpoint = await self._kubelet_endpoint(found)
         status, stdout, stderr = await deferred.pod_access.run_in_container(

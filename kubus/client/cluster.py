@@ -13,7 +13,7 @@ from kubus.chaos.programs import actor_faults, disk_faults, disruptions, pod_fau
 from kubus.client import faults
 from kubus.client.async_cluster import AsyncCluster
 from kubus.client.commands import CommandFailedError
-from kubus.client.objects import DEFAULT_WAIT_TIMEOUT_S, Patch, WaitError
+from kubus.client.objects import Patch, WaitError
 from kubus.cluster.client import connection
 from kubus.cluster.client.connection import blocking, blocking_iterator, select_data_dir
 from kubus.cluster.client.targets import OMITTED, Omitted
@@ -175,7 +175,7 @@ class Cluster(connection.SyncConnection):
         return self._run(lambda cluster: cluster.patch(resource, name, patch, namespace, **options))
 
     @overload
-    def wait(self, target: float | None = None, *, limit_s: float = ..., timeout_s: float | None = None) -> None: ...
+    def wait(self, target: float | None = None, *, timeout_s: float | None = None) -> None: ...
     @overload
     def wait[ObjectT: ReadOnlyObject](
         self,
@@ -186,7 +186,6 @@ class Cluster(connection.SyncConnection):
         namespace: str | None = ...,
         deleted: bool = False,
         exists: bool = False,
-        limit_s: float = ...,
         timeout_s: float | None = None,
     ) -> ObjectT: ...
     @overload
@@ -198,7 +197,6 @@ class Cluster(connection.SyncConnection):
         namespace: str | None = ...,
         deleted: bool = False,
         exists: bool = False,
-        limit_s: float = ...,
         timeout_s: float | None = None,
     ) -> list[ObjectT]: ...
     def wait[ObjectT: ReadOnlyObject](
@@ -210,7 +208,6 @@ class Cluster(connection.SyncConnection):
         namespace: str | None = "default",
         deleted: bool = False,
         exists: bool = False,
-        limit_s: float = DEFAULT_WAIT_TIMEOUT_S,
         timeout_s: float | None = None,
     ) -> ObjectT | list[ObjectT] | None:
         """Wait for one object, or for each in a list such as the result of `apply`, and return the new state.
@@ -226,11 +223,10 @@ class Cluster(connection.SyncConnection):
             namespace: The object's namespace, unless you pass an object that has one.
             deleted: Wait until the object is gone.
             exists: Wait only until the object exists, whether or not it works.
-            limit_s: The former name of `timeout_s`.
             timeout_s: The time limit in seconds, by default 60.
         """
         __tracebackhide__ = True
-        options = {"namespace": namespace, "deleted": deleted, "limit_s": limit_s, "timeout_s": timeout_s}
+        options = {"namespace": namespace, "deleted": deleted, "timeout_s": timeout_s}
         return self._run(lambda cluster: cluster.wait(target, name, condition, exists=exists, **options))
 
     @property

@@ -288,8 +288,7 @@ class FaultMethods(AsyncConnection):
 
         kinds, actions = split_faults(faults)
         probe_s = PROBE_TIMEOUT_S if probe_timeout_s is None else probe_timeout_s
-        # `()` is a former default. The steps of a run are a list, so the replay of an empty one injects nothing.
-        schedule = None if steps is None or steps == () else tuple(steps)
+        schedule = None if steps is None else tuple(steps)
         wanted = ChaosOptions(
             seed, duration_s, kinds, steps=schedule, shrink=shrink, repeat=repeat,
             probe=probe, gap_s=gap_s or 0.0, probe_timeout_s=probe_s, workload=resolve_workload(workload),

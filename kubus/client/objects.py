@@ -271,7 +271,6 @@ class ObjectMethods(AsyncConnection):
         *,
         label_selector: str = "",
         field_selector: str = "",
-        limit_s: float | None = None,
         timeout_s: float | None = None,
     ) -> Watch[ObjectT]:
         """Yield an ADDED event for each object that exists at this call, and then every change.
@@ -286,7 +285,6 @@ class ObjectMethods(AsyncConnection):
             namespace: The namespace to watch. By default, a resource is watched in all namespaces.
             label_selector: Selects objects by their labels, as in "app=web,tier=db".
             field_selector: Selects objects by their fields, as in "status.phase=Running".
-            limit_s: Like `timeout_s`, but counted from the first iteration.
             timeout_s: The seconds after which the watch raises TimeoutError. By default, it never ends.
         """
         self._check_process()
@@ -294,7 +292,7 @@ class ObjectMethods(AsyncConnection):
         if isinstance(resource, Mapping):
             resource, name, namespace = parse_target(resource, OMITTED, "default" if namespace is None else namespace)
         watch = deferred.watch.Watch[ObjectT](
-            self._user_api, str(resource), namespace, label_selector, field_selector, timeout_s, limit_s, name=name
+            self._user_api, str(resource), namespace, label_selector, field_selector, timeout_s, name=name
         )
         if has_running_loop():
             self._starting.add(watch.listing)
@@ -302,9 +300,7 @@ class ObjectMethods(AsyncConnection):
         return watch
 
     @overload
-    async def wait(
-        self, target: float | None = None, *, limit_s: float = ..., timeout_s: float | None = None
-    ) -> None: ...
+    async def wait(self, target: float | None = None, *, timeout_s: float | None = None) -> None: ...
     @overload
     async def wait[ObjectT: ReadOnlyObject](
         self,
@@ -315,7 +311,6 @@ class ObjectMethods(AsyncConnection):
         namespace: str | None = ...,
         deleted: bool = False,
         exists: bool = False,
-        limit_s: float = ...,
         timeout_s: float | None = None,
     ) -> ObjectT: ...
     @overload
@@ -327,7 +322,6 @@ class ObjectMethods(AsyncConnection):
         namespace: str | None = ...,
         deleted: bool = False,
         exists: bool = False,
-        limit_s: float = ...,
         timeout_s: float | None = None,
     ) -> list[ObjectT]: ...
     @must_be_awaited
@@ -340,7 +334,6 @@ class ObjectMethods(AsyncConnection):
         namespace: str | None = "default",
         deleted: bool = False,
         exists: bool = False,
-        limit_s: float = DEFAULT_WAIT_TIMEOUT_S,
         timeout_s: float | None = None,
     ) -> ObjectT | list[ObjectT] | None:
         """Wait for one object, or for each in a list such as the result of `apply`, and return the new state.
@@ -356,12 +349,11 @@ class ObjectMethods(AsyncConnection):
             namespace: The object's namespace, unless you pass an object that has one.
             deleted: Wait until the object is gone.
             exists: Wait only until the object exists, whether or not it works.
-            limit_s: The former name of `timeout_s`.
             timeout_s: The time limit in seconds, by default 60.
         """
         actors = partial(deferred.failure_report.describe_custom_actors, self._actor_client, self._names, self.data_dir)
         waiter = deferred.wait_loop.Waiter(self._api, actors, self.verdicts.append)
-        limit_s = limit_s if timeout_s is None else timeout_s
+        limit_s = DEFAULT_WAIT_TIMEOUT_S if timeout_s is None else timeout_s
         await self._begin_call()
         if isinstance(target, str) and "/" in target:
             with requests_within(max(min(limit_s, deferred.wait_loop.MAX_CHECK_S), deferred.wait_loop.MIN_CHECK_S)):

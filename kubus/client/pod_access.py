@@ -43,14 +43,6 @@ class SimulatedNodeError(RuntimeError, KubusError):
     """The operation needs a running container, but the Pod's node is simulated."""
 
 
-class CannotExecuteError(CommandFailedError, RemoteError):
-    """The runtime could not run a command, such as a missing program. Earlier releases raised only a RemoteError."""
-
-    def __init__(self, message: str, stdout: str = "", stderr: str = "") -> None:
-        super().__init__(message, CANNOT_EXECUTE_STATUS, stdout, stderr)
-        RemoteError.__init__(self, message, kind=kubelet.FAILED)
-
-
 async def find_pod[ObjectT: ReadOnlyObject](
     api: ApiClient, target: ResourceName[ObjectT] | str | ObjectT, name: str | Omitted, namespace: str
 ) -> tuple[Pod, Object]:
@@ -110,7 +102,7 @@ async def find_real_kubelet(api: ApiClient, pod: Pod) -> str:
 async def run_in_container(
     client: Client, endpoint: str, pod: Pod, container: str, command: Sequence[str], stdin: str, timeout_s: float
 ) -> tuple[int | None, str, str]:
-    """Return a command's exit status, stdout and stderr. Raises CannotExecuteError or BusError.
+    """Return a command's exit status, stdout and stderr. Raises CommandFailedError or BusError.
 
     Cancellation and the timeout kill the command. The status is None after the timeout.
     """
@@ -142,7 +134,8 @@ async def run_in_container(
         if error.kind != kubelet.FAILED:
             raise
         message = f"{' '.join(command)} in Pod {key_of(pod)}: {error.message}"
-        raise CannotExecuteError(message, stdout.decode(errors="replace"), stderr.decode(errors="replace")) from None
+        output = stdout.decode(errors="replace"), stderr.decode(errors="replace")
+        raise CommandFailedError(message, CANNOT_EXECUTE_STATUS, *output) from None
     return status, stdout.decode(errors="replace"), stderr.decode(errors="replace")
 
 

@@ -2,7 +2,7 @@
 
 import asyncio
 import re
-from collections.abc import AsyncGenerator, Awaitable, Callable, Generator
+from collections.abc import AsyncGenerator, Awaitable, Generator
 from contextlib import aclosing
 from typing import Any, Literal, NamedTuple, Self
 from urllib.parse import urlencode
@@ -39,10 +39,6 @@ class Watch[ObjectT: ReadOnlyObject = Object](AsyncGenerator[WatchEvent[ObjectT]
 
     Raises TimeoutError after `timeout_s`, ApiError, with code 410 if the changes since the last event were compacted,
     or BusError if no API server responds.
-
-    Up to release 0.7.0, a watch did nothing before its first iteration, so programs may create the CRD in between. Only
-    later programs can pass `timeout_s` or `name`. Without them, a start that has failed without being awaited is
-    therefore repeated at the first iteration, from which `limit_s` also counts.
     """
 
     def __init__(
@@ -53,15 +49,12 @@ class Watch[ObjectT: ReadOnlyObject = Object](AsyncGenerator[WatchEvent[ObjectT]
         label_selector: str,
         field_selector: str,
         timeout_s: float | None = None,
-        limit_s: float | None = None,
         *,
         name: str | None = None,
     ) -> None:
         if name is not None:
             field_selector = _with_name(field_selector, name)
         self._api, self._resource, self._namespace, self._has_name = api, resource, namespace, name is not None
-        self._starts_once = timeout_s is not None or self._has_name
-        timeout_s = limit_s if timeout_s is None else timeout_s
         self._labels, self._fields, self._timeout_s = label_selector or "", field_selector or "", timeout_s
         self._timeout_message = f"the watch of {resource} has reached its limit of {timeout_s} s"
         self._deadline_s: float | None = None
@@ -69,7 +62,8 @@ class Watch[ObjectT: ReadOnlyObject = Object](AsyncGenerator[WatchEvent[ObjectT]
     @LazyAttribute
     def listing(self) -> asyncio.Task[_Listing]:
         """The initial list, from whose revision the changes are reported. The first access starts the watch."""
-        self._set_deadline()
+        if self._timeout_s is not None:
+            self._deadline_s = asyncio.get_running_loop().time() + self._timeout_s
         return asyncio.create_task(self._list())
 
     def __await__(self) -> Generator[object, None, Self]:
@@ -85,9 +79,6 @@ class Watch[ObjectT: ReadOnlyObject = Object](AsyncGenerator[WatchEvent[ObjectT]
     async def aclose(self) -> None:
         self.listing.cancel()
         await self._events.aclose()
-
-    def _set_deadline(self) -> None:
-        self._deadline_s = None if self._timeout_s is None else asyncio.get_running_loop().time() + self._timeout_s
 
     async def _list(self) -> _Listing:
         resource, namespace, fields = self._resource, self._namespace, self._fields
@@ -110,12 +101,8 @@ class Watch[ObjectT: ReadOnlyObject = Object](AsyncGenerator[WatchEvent[ObjectT]
 
     @LazyAttribute
     def _events(self) -> AsyncGenerator[WatchEvent[ObjectT]]:
-        listing = self.listing
-        if not self._starts_once:
-            self._set_deadline()
-        has_failed = listing.done() and not listing.cancelled() and listing.exception() is not None
-        get_listing = self._list if has_failed and not self._starts_once else lambda: listing
-        return with_deadline(_follow(self._api, get_listing, self._labels), self._deadline_s, self._timeout_message)
+        events = _follow(self._api, self.listing, self._labels)  # sets the deadline, unless the watch has started
+        return with_deadline(events, self._deadline_s, self._timeout_message)
 
 
 def _with_name(field_selector: str, name: str) -> str:
@@ -125,9 +112,9 @@ def _with_name(field_selector: str, name: str) -> str:
 
 
 async def _follow[ObjectT: ReadOnlyObject](
-    api: ApiClient, get_listing: Callable[[], Awaitable[_Listing]], label_selector: str
+    api: ApiClient, listing: Awaitable[_Listing], label_selector: str
 ) -> AsyncGenerator[WatchEvent[ObjectT]]:
-    path, listed, field_selector = await get_listing()
+    path, listed, field_selector = await listing
     head = {"apiVersion": listed["apiVersion"], "kind": listed["kind"].removesuffix("List")}
     for item in listed["items"]:
         yield WatchEvent("ADDED", head | item)

@@ -115,19 +115,18 @@ def test_damaged_files_invalid_names_and_keys_with_two_names_are_not_trusted(dir
     assert keys.trusted_keys(directory) == keys.node_public_keys(directory, "m1") == {"a@m1": PUBLIC, "e@m1": THIRD}
 
 
-@pytest.mark.parametrize("first_call", [lambda ring: ring.believes("b@m2"), lambda ring: ring.name_of(OTHER)])
-def test_a_keyring_follows_revocation_and_the_loss_of_its_directory(directory, first_call):
+def test_a_keyring_follows_revocation_and_the_loss_of_its_directory(directory):
     keyring = Keyring(directory, "a@m1")
-    assert first_call(keyring)
+    assert keyring.name_of(OTHER)
     keys.revoke_keys(directory, "b@m2")
-    assert not first_call(keyring)
+    assert not keyring.name_of(OTHER)
     keys.trust_key(directory, "b@m2", OTHER)
     os.utime(directory, (0, 0))
-    assert (keyring.name_of(OTHER), keyring.name_of(THIRD), keyring.believes("c@m3")) == ("b@m2", "", False)
+    assert (keyring.name_of(OTHER), keyring.name_of(THIRD)) == ("b@m2", "")
     away = directory.rename(directory.with_name("away"))
-    assert not first_call(keyring)
+    assert not keyring.name_of(OTHER)
     away.rename(directory)
-    assert first_call(keyring)
+    assert keyring.name_of(OTHER)
 
 
 @pytest.mark.parametrize(("age_s", "reads_again"), [(0, True), (3600, False), (-3600, False)])
@@ -136,10 +135,10 @@ def test_a_keyring_relies_on_an_unchanged_timestamp_only_if_that_is_not_recent(
 ):
     keyring, changed_ns = Keyring(directory, "a@m1"), directory.stat().st_mtime_ns
     monkeypatch.setattr(time, "time_ns", lambda: changed_ns + age_s * 10**9)
-    assert keyring.believes("b@m2")
+    assert keyring.name_of(OTHER)
     keys.revoke_keys(directory, "b@m2")
     os.utime(directory, ns=(0, changed_ns))
-    assert keyring.believes("b@m2") != reads_again
+    assert bool(keyring.name_of(OTHER)) != reads_again
 
 
 def test_a_recent_timestamp_does_not_make_a_keyring_read_its_keys_for_every_message(directory, monkeypatch):
@@ -147,7 +146,7 @@ def test_a_recent_timestamp_does_not_make_a_keyring_read_its_keys_for_every_mess
     monkeypatch.setattr(time, "time_ns", lambda: changed_ns)
     assert keyring.name_of(OTHER) == "b@m2"
     monkeypatch.setattr(Path, "read_bytes", lambda path, read=Path.read_bytes: reads.append(path) or read(path))
-    assert (keyring.name_of(OTHER), keyring.believes("b@m2"), reads) == ("b@m2", True, [])
+    assert (keyring.name_of(OTHER), reads) == ("b@m2", [])
     keys.trust_key(directory, "b@m2", THIRD)
     os.utime(directory, ns=(0, changed_ns))
     assert (keyring.name_of(OTHER), keyring.name_of(THIRD)) == ("", "b@m2")
@@ -156,14 +155,14 @@ def test_a_recent_timestamp_does_not_make_a_keyring_read_its_keys_for_every_mess
 def test_a_keyring_notices_another_timestamp_or_another_directory_with_the_same(directory):
     keyring, copy = Keyring(directory, "a@m1"), shutil.copytree(directory, directory.with_name("copy"))
     os.utime(directory, (0, 0))
-    assert keyring.believes("b@m2")
+    assert keyring.name_of(OTHER)
     keys.revoke_keys(directory, "b@m2")
     for path in (directory, copy):
         os.utime(path, (1, 1))
-    assert not keyring.believes("b@m2")
+    assert not keyring.name_of(OTHER)
     directory.rename(directory.with_name("old"))
     copy.rename(directory)
-    assert keyring.believes("b@m2")
+    assert keyring.name_of(OTHER)
 
 
 @in_virtual_time

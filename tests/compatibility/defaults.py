@@ -11,6 +11,7 @@ import enum
 import inspect
 import os
 import sys
+from annotationlib import Format
 from collections.abc import Iterator
 from pathlib import Path, PurePath
 
@@ -48,7 +49,7 @@ def of_callable(thing: object) -> Iterator[tuple[str, object]]:
     if inspect.isclass(thing) and issubclass(thing, dict):  # a TypedDict has no defaults
         return
     if any(name.endswith("=") for name in interface.parameters(thing)):
-        parameters = inspect.signature(thing).parameters.values()
+        parameters = inspect.signature(thing, annotation_format=Format.FORWARDREF).parameters.values()
         yield from ((each.name, each.default) for each in parameters if each.default is not each.empty)
 
 

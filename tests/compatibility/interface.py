@@ -20,6 +20,7 @@ import pkgutil
 import re
 import sys
 import typing
+from annotationlib import Format
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 from types import SimpleNamespace
@@ -48,7 +49,7 @@ def parameters(thing: object) -> list[str]:
     ):
         return [NOT_CALLABLE]
     try:
-        signature = inspect.signature(thing)
+        signature = inspect.signature(thing, annotation_format=Format.FORWARDREF)
     except ValueError:  # built-in constructors, such as that of Exception
         return ["*args"]
     found: list[str] = []

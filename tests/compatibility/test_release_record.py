@@ -7,7 +7,7 @@ import pytest
 from click.testing import CliRunner
 
 from kubus.cli import shared_options
-from kubus.cli.main import kubus
+from kubus.cli.root import kubus
 from kubus.cluster.up import bringup
 from kubus.runtime import release
 

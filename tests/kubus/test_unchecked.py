@@ -25,7 +25,7 @@ from kubus.verdict import Evidence, decide
 
 def timeline(failures):
     made = kubus.Timeline(0, 1.0, [])
-    made.conclude(decide(Evidence("the store", ("kept 1 write",), ("kill",)), failures=failures))
+    made.result = decide(Evidence("the store", ("kept 1 write",), ("kill",)), failures=failures)
     return made
 
 
@@ -99,11 +99,9 @@ def test_what_is_ignored_fails_only_its_test(run_tests, body, message):
     [
         "chaos(failures=0)",
         "assert not chaos()",
-        "assert not chaos().held",
         "assert not chaos().result",
         "assert not chaos().result.passed",
         "assert chaos().result.outcome == 'failed'",
-        "assert chaos().verdict.outcome == 'broken'",
         "assert 'lost' in chaos().result.reasons[0]",
         "assert 'lost' in str(chaos().result)",
         "with Cluster.record(client) as run: pass\n    assert not run",

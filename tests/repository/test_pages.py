@@ -23,7 +23,7 @@ from kubus.actors.apiserver.authentication import jwt_issuers
 from kubus.actors.apiserver.authorization import authorization_config
 from kubus.actors.apiserver.storage.encryption import configuration
 from kubus.api.config import ApiServerConfig, ClusterConfig
-from kubus.cli.main import kubus
+from kubus.cli.root import kubus
 from kubus.cluster.client import method_calls
 from kubus.cluster.up.kubernetes_version import with_version
 from kubus.cluster.up.plan import load_cluster

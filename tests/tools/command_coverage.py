@@ -12,7 +12,7 @@ from pathlib import Path
 
 import click
 
-from kubus.cli.main import kubus
+from kubus.cli.root import kubus
 from tests.support import installed
 
 LOG = Path(sys.prefix) / "kubus-commands.log"

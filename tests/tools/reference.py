@@ -20,7 +20,7 @@ import msgspec
 
 from kubus.api import config
 from kubus.bus.record import Request
-from kubus.cli.main import kubus
+from kubus.cli.root import kubus
 from kubus.cluster import exits
 from kubus.cluster.client import method_calls, record_json
 from kubus.cluster.up.checks import ROLES

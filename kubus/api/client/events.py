@@ -134,8 +134,8 @@ class EventBroadcaster:
 class EventRecorder:
     """A recorder that emits Events on behalf of one component and, optionally, one node."""
 
-    def __init__(self, outbox: EventBroadcaster, component: str, host: str, clock: Clock):
-        self._broadcaster = outbox  # the parameter keeps its former name for compatibility
+    def __init__(self, broadcaster: EventBroadcaster, component: str, host: str, clock: Clock):
+        self._broadcaster = broadcaster
         self._source = {"component": component, "host": host} if host else {"component": component}
         self._clock = clock
         self._tokens: OrderedDict[str, tuple[float, float]] = OrderedDict()

@@ -52,5 +52,3 @@ class Budget:
                 raise LoopBudgetExceededError()
             self.left = -1
             raise CpuTimeExceededError("operation interrupted")
-
-    look_at_the_clock = check_time_limit  # former name, kept for compatibility

@@ -1,6 +1,5 @@
 """The data that is recorded during a chaos test. Times are in seconds from the start of the test."""
 
-from enum import StrEnum
 from operator import attrgetter
 from typing import NamedTuple
 
@@ -8,7 +7,7 @@ import msgspec
 from msgspec.structs import replace
 
 from kubus.bus.address import role_of
-from kubus.chaos.faults import RECOVERY_TIMEOUT_S, ApplicationFault, Promise, ScheduledFault, fault_targets
+from kubus.chaos.faults import RECOVERY_TIMEOUT_S, ApplicationFault, ScheduledFault, fault_targets
 from kubus.chaos.history.behavior import Behavior
 from kubus.chaos.history.checks import Judgement
 from kubus.chaos.history.operations import Operation
@@ -120,27 +119,6 @@ class WorkloadRecord(msgspec.Struct):
     checks: list[str] = []  # the built-in ones that it has
 
 
-class Outcome(StrEnum):
-    """The names of the outcomes in `Observations.verdict`."""
-
-    HELD = "held"
-    BROKEN = "broken"
-    UNPROVED = "unproved"
-
-
-class VerdictSummary(msgspec.Struct, frozen=True):
-    """A verdict in the form that scripts and stored timelines of all releases use."""
-
-    outcome: Outcome
-    reasons: tuple[str, ...]
-
-    def __bool__(self) -> bool:
-        return self.outcome == Outcome.HELD
-
-    def __str__(self) -> str:
-        return f"{self.outcome}: {'; '.join(self.reasons)}"
-
-
 class Observations(msgspec.Struct):
     """The data that decides whether a chaos test passed. A field is None if it was not checked or was unreadable."""
 
@@ -158,7 +136,6 @@ class Observations(msgspec.Struct):
     answers: list[float] = []  # times of successful probes
     watched_s: float = 0.0  # time at which probing stopped
     left: str = ""  # describes resources that could not be cleaned up
-    verdict: VerdictSummary | None = None
     outages: list[Outage] = []
     slowest_probe_s: float = 0.0  # the longest duration of a successful probe
     unreplaced: str = ""  # describes Pods that were not replaced, or did not become ready again
@@ -190,7 +167,6 @@ class Observations(msgspec.Struct):
     pod_starts: list[tuple[float, float]] | None = None
     unbegun: list[str] = []  # the faults that the user's code has built during a recording, and has not entered
     untested: list[str] = []  # what a pass does not cover, each with the way to test it
-    kept_promise: Promise | None = None  # only in the timelines of 1.1.0
     load: list[tuple[float, float]] = []  # times, each with the machine's runnable threads for each core
     checked_steps: int = 0  # how many of the first steps were followed by checks that all held
     waived: list[str] = []  # the names of the promises that the store does not make
@@ -230,10 +206,6 @@ class Observations(msgspec.Struct):
     def all_operations(self) -> list[Operation]:
         return sorted([*self.history, *self.set_reads], key=attrgetter("start_s"))
 
-    def conclude(self, result: Verdict) -> None:
-        outcome = {"passed": Outcome.HELD, "failed": Outcome.BROKEN, "inconclusive": Outcome.UNPROVED}[result.outcome]
-        self.result, self.verdict = result, VerdictSummary(outcome, result.reasons or (str(result.evidence),))
-
     @property
     def selected_roles(self) -> list[str]:
         """The roles of the custom actors that are the subjects of the test."""
@@ -250,10 +222,6 @@ class Observations(msgspec.Struct):
             if event.what == FAULT_VERIFIED and any(event.at_s <= time_s + RECENT_WORK_S for time_s in work_times_s)
         ]
         return [str(fault) for fault in faults if {role, *names}.intersection(fault_targets(fault, names))]
-
-    @property
-    def held(self) -> bool:
-        return self.verdict is not None and self.verdict.outcome == Outcome.HELD
 
 
 class Account(NamedTuple):

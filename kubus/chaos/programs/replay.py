@@ -5,7 +5,7 @@ import os
 import warnings
 from collections.abc import Callable, Sequence
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import Any, Literal, NamedTuple
 
 import msgspec
 
@@ -20,6 +20,7 @@ from kubus.chaos.workload.definition import Workload
 from kubus.chaos.workload.members import Leader
 from kubus.runtime.user_files.files import UserFileError, read_text
 from kubus.thread_safety import prepared
+from kubus.verdict import Evidence, decide
 
 UNSET_FAULT_OPTIONS = (0, 30.0, None, None, ())  # the defaults of `Cluster.chaos`
 RECORDING_WARNING = "the replay of a recording repeats its steps, but not the code between them"
@@ -32,12 +33,26 @@ class Replay(NamedTuple):
     warnings: Sequence[str] = ()
 
 
+class _Summary(msgspec.Struct):
+    """The verdict in a timeline of release 0.6.0 or earlier, which has no `result`."""
+
+    outcome: Literal["held", "broken", "unproved"]
+    reasons: tuple[str, ...]  # of a pass, its evidence
+
+
+class _SummarizedTimeline(msgspec.Struct):
+    verdict: _Summary | None = None
+
+
 def read_timeline(path: Path) -> Timeline:
     """Raises InvalidFaultsError."""
     try:
-        recorded: Timeline = msgspec.json.decode(
-            read_text(path, MAX_TIMELINE_BYTES, allow_pipe=True), type=prepared(Timeline)
-        )
+        text = read_text(path, MAX_TIMELINE_BYTES, allow_pipe=True)
+        recorded: Timeline = msgspec.json.decode(text, type=prepared(Timeline))
+        if recorded.result is None and (old := msgspec.json.decode(text, type=prepared(_SummarizedTimeline)).verdict):
+            reasons = {old.outcome: old.reasons}
+            evidence = Evidence("the cluster", reasons.get("held", ()), tuple(map(str, recorded.steps)) or None)
+            recorded.result = decide(evidence, failures=reasons.get("broken", ()), doubts=reasons.get("unproved", ()))
     except UserFileError as error:
         raise InvalidFaultsError(str(error)) from None
     except (OSError, RecursionError, msgspec.MsgspecError) as error:

@@ -24,7 +24,6 @@ from kubus.chaos.checks.observations import (
     WAITING_EVENT,
     WARNING_EVENT,
     Event,
-    Outcome,
 )
 from kubus.chaos.checks.verdict import evaluate_timeline
 from kubus.chaos.faults import (
@@ -87,6 +86,7 @@ from kubus.cluster.redirection.redirection import unchanged_launch
 from kubus.runtime.clock import Clock, SystemClock
 from kubus.runtime.messages import FailpointsRequest
 from kubus.runtime.process import forking
+from kubus.verdict import Outcome
 
 REQUEST_TIMEOUT_S = 5.0
 SUPERVISOR_POLL_S = 1.0  # interval for checking that the cluster is still running
@@ -221,7 +221,7 @@ class ChaosRunner:
             on_event(Event(0.0, REPETITION_EVENT, f"Run {number} of {options.repeat}: {outcomes[-1]}"))
         worst = next(runs[outcome] for outcome in ("failed", "inconclusive", "passed") if outcome in runs)
         worst.repeats = outcomes
-        worst.conclude(evaluate_timeline(worst))
+        worst.result = evaluate_timeline(worst)
         return worst
 
     def _infer_selection(self, steps: Sequence[ScheduledFault]) -> tuple[str, ...]:
@@ -417,4 +417,4 @@ def _pod_faults(steps: Sequence[ScheduledFault]) -> list[PodFault]:
 
 
 def _has_test_failed(timeline: Timeline) -> bool:
-    return timeline.verdict is not None and timeline.verdict.outcome == Outcome.BROKEN
+    return timeline.result is not None and timeline.result.outcome == Outcome.FAILED

@@ -50,7 +50,7 @@ class Recording:
                 self.timeline.watched_s = self.recorder.elapsed_s()
 
     def _conclude(self, on_verdict: Callable[[Timeline], object]) -> None:
-        self.timeline.conclude(evaluate_timeline(self.timeline))
+        self.timeline.result = evaluate_timeline(self.timeline)
         on_verdict(self.timeline)
 
     async def wait_until_working(self) -> bool:

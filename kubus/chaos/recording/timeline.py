@@ -55,7 +55,7 @@ class Timeline(Observations):
 
     def __bool__(self) -> bool:
         """Make `assert cluster.chaos(...)` fail unless the test has passed."""
-        return self.held
+        return self.result is not None and self.result.passed
 
     def __repr__(self) -> str:
         name = "recording" if self.is_scripted else f"chaos run with seed {self.seed}"

@@ -62,7 +62,6 @@ from kubus.cluster.up.options import UpOptions
 from kubus.cluster.up.pool_checks import placeholder_node_name
 from kubus.cluster.up.pool_nodes import with_current_pool_configs
 from kubus.cluster.up.records import (
-    CONFIG_RECORD,
     LOCAL_NODES_RECORD,
     RESTORE_IN_PROGRESS_DIR,
     recorded_config_if_readable,
@@ -293,8 +292,6 @@ def _prepare_data_dir(data_dir: Path, up_options: UpOptions, report: Callable[[s
     _kill_unrecorded_containers(data_dir, config, here, report)
     make_pki = functools.partial(prepare_keys, data_dir, config, here)
     makers: list[Callable[[], object]] = [make_pki, *setup_steps(config, data_dir, here)]
-    if not path_exists(data_dir / CONFIG_RECORD):
-        custom_users.enable_custom_actor_sandbox_by_default(data_dir)
     if any(map(needs_containerd, local_nodes(config, here).values())):
         importlib.import_module("kubus.actors.kubelet.containerd.child")  # or both processes would, one after the other
     making = ChildProcess([explain_full_disk(data_dir, DISK_FULL_REMEDY)(make) for make in makers])

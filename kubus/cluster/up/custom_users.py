@@ -1,9 +1,7 @@
 """Decides which user each user-written component (custom actor) runs as when root starts the cluster.
 
 Each custom role has a user ID of its own. The file `pki/custom-actors.json` lists the roles in the order of their IDs,
-so that a role keeps its ID. The file is created with every new data directory and is included in snapshots. A data
-directory without the file was created by release 0.1.0, and its custom actors run as root unless the config sets
-`custom_actor_user`. `kubus.runtime.sandbox` does the confinement.
+so that a role keeps its ID. Snapshots include the file. `kubus.runtime.sandbox` does the confinement.
 """
 
 import os
@@ -33,13 +31,6 @@ def custom_roles(config: ClusterConfig) -> list[str]:
     return sorted({role for node in nodes for role in node.actors})
 
 
-def enable_custom_actor_sandbox_by_default(data_dir: Path) -> None:
-    """Record in a new data directory that user-written components run as unprivileged users by default."""
-    if not path_exists(data_dir / ROLE_LIST_FILE):
-        (data_dir / ROLE_LIST_FILE).parent.mkdir(mode=0o700, exist_ok=True)
-        _write_role_list(data_dir, [])
-
-
 def prepare_custom_users(
     config: ClusterConfig, data_dir: Path, run_dir: Path, report: Callable[[str], None]
 ) -> dict[str, int]:
@@ -58,12 +49,6 @@ def _user_ids_by_role(config: ClusterConfig, data_dir: Path, report: Callable[[s
     if not is_root() or sys.platform != "linux":
         if first is not msgspec.UNSET:
             report(f"{CONFIG_KEY} has no effect: only root on Linux can run custom actors as another user.")
-        return {}
-    if first is msgspec.UNSET and not path_exists(data_dir / ROLE_LIST_FILE):
-        report(
-            f"Custom actors run as root, as they did before. "
-            f"To confine them, set `{CONFIG_KEY}: {DEFAULT_FIRST_USER_ID}` in the config."
-        )
         return {}
     users = {
         role: (first or DEFAULT_FIRST_USER_ID) + offset for role, offset in _user_id_offsets(data_dir, roles).items()
@@ -94,12 +79,8 @@ def _user_id_offsets(data_dir: Path, roles: list[str]) -> dict[str, int]:
             f"{path} is damaged ({error}). Replace its content with [] to assign new user IDs."
         ) from error
     recorded += [role for role in roles if role not in recorded]
-    _write_role_list(data_dir, recorded)
+    write_if_changed(path, msgspec.json.encode(recorded), 0o600)
     return {role: recorded.index(role) for role in roles}
-
-
-def _write_role_list(data_dir: Path, roles: list[str]) -> None:
-    write_if_changed(data_dir / ROLE_LIST_FILE, msgspec.json.encode(roles), 0o600)
 
 
 def _check_sandbox_works_for_user(user: int, data_dir: Path) -> None:

@@ -14,7 +14,6 @@ import pytest
 
 import kubus
 from kubus.api.machine.network import instance_id, veth_name
-from kubus.chaos.checks.observations import Outcome
 from kubus.chaos.faults import (
     ClockSkewFault,
     ContainerdDownFault,
@@ -26,6 +25,7 @@ from kubus.chaos.faults import (
     ScheduledFault,
     ThrottleFault,
 )
+from kubus.verdict import Outcome
 from tests.conftest import brought_up
 from tests.kubus.dashboard.browser import arrow, check_geometry, opened, quiet_network, served
 from tests.support.cluster import Cluster
@@ -163,7 +163,7 @@ def test_chaos_node_faults_are_applied_and_reverted(torn: Cluster, marks: Path):
     faults += [DiskFullFault("state@m1", 3.0), NodeDownFault("w2", 0.5)]
     with kubus.connect(torn.data_dir) as cluster:
         run = cluster.chaos(steps=[ScheduledFault(0.1, fault) for fault in faults], duration_s=0.5)
-    assert run.held, run.verdict
+    assert run, run.result
     assert "chaos" not in torn.run("nft", "list", "tables").stdout and "tbf" not in torn.run("tc", "qdisc").stdout
     flows_again(marks, "chaos")
 
@@ -203,8 +203,8 @@ def storm(seed: int, duration_s: float) -> list[ScheduledFault]:
 def test_policies_hold_under_random_network_faults(seed: int, torn: Cluster, marks: Path):
     with kubus.connect(torn.data_dir) as cluster:
         run = cluster.chaos(steps=storm(seed, STORM_S), duration_s=STORM_S)
-    assert run.verdict is not None
-    assert run.verdict.outcome != Outcome.BROKEN, run.verdict  # what another cut has dropped already proves nothing
+    assert run.result is not None
+    assert run.result.outcome != Outcome.FAILED, run.result  # what another cut has dropped already proves nothing
     flows_again(marks, f"the storm of seed {seed}")
 
 

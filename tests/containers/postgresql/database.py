@@ -14,7 +14,6 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-from kubus.chaos.checks.observations import Outcome
 from tests import releases
 from tests.compatibility.upgrade import upgrade
 from tests.containers.faults.api_history import Clients, Door
@@ -115,7 +114,7 @@ class Database:
         host, file = self.primary_host(), f"chaos-{seed}.json"
         host.run(f"kubus chaos --seed {seed} --duration {duration_s} --timeline {file} {options} || test $? = 7")
         timeline = json.loads(host.run(f"cat {file}"))
-        doubts = [] if timeline["verdict"]["outcome"] == Outcome.HELD else timeline["verdict"]["reasons"]
+        doubts = timeline["result"]["reasons"]
         unreached = re.compile(r"crash \S+ at failpoint .*: the fault did not take effect")
         assert all(map(unreached.fullmatch, doubts)), doubts
         excuse("unreached failpoints", doubts, limit=len(timeline["steps"]) // 4)

@@ -137,7 +137,7 @@ def open_streams(task: Task) -> None:
     """Use the Pod that stays, because the deletion of a Pod would free what its streams have leaked."""
     client = task.client
     assert task.cluster.kubectl("exec", "-i", "resident", "--", "cat", stdin=task.name) == task.name
-    with pytest.raises(kubus.RemoteError, match="not found"):
+    with pytest.raises(kubus.CommandFailedError, match="not found"):
         client.exec("resident", task.name)
     assert "started" in client.logs("resident")
     with client.port_forward("resident", PORT) as port, socket.create_connection(("127.0.0.1", port), LIMIT_S) as peer:

@@ -39,7 +39,7 @@ class Reader(HTMLParser):
 
 def test_user_input_is_escaped_and_nothing_is_loaded():
     shown = timeline(probe=ODD, outages=[Outage(0.5, 6, ODD)], events=[Event(1, FAULT_VERIFIED, ODD, 0)], left=ODD)
-    shown.conclude(evaluate_timeline(shown))
+    shown.result = evaluate_timeline(shown)
     read = Reader(shown.html())
     assert read.words.count(ODD) == 4  # the probe, a proof as such and as an event, a reason
     assert not read.tags & {"script", "img", "link", "iframe", "a", "form"}

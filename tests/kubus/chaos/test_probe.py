@@ -131,7 +131,7 @@ def monitored(attempts: list[tuple[float, str]], gap_s: float = 2.0, baseline=No
         await asyncio.sleep(30)
         await monitor.settle()
         running.cancel()
-        recorder.timeline.conclude(evaluate_timeline(recorder.timeline))
+        recorder.timeline.result = evaluate_timeline(recorder.timeline)
         return recorder.timeline
 
     return virtual_time.run(scenario())
@@ -152,7 +152,7 @@ def monitored(attempts: list[tuple[float, str]], gap_s: float = 2.0, baseline=No
     ],
 )
 def test_an_outage_is_the_time_without_an_answer_beyond_the_usual(attempts, held):
-    assert monitored(attempts).held == held
+    assert bool(monitored(attempts)) == held
 
 
 @pytest.mark.parametrize(
@@ -166,7 +166,7 @@ def test_an_outage_is_the_time_without_an_answer_beyond_the_usual(attempts, held
     ],
 )
 def test_the_usual_duration_is_that_of_most_successes_before_the_faults(baseline, held):
-    assert monitored([(9, ""), (0.1, "")], baseline=baseline).held == held
+    assert bool(monitored([(9, ""), (0.1, "")], baseline=baseline)) == held
 
 
 def recorded(usual_s: float, gap_s: float, *attempts: tuple[float, float, str]) -> Timeline:
@@ -225,7 +225,7 @@ def test_only_successes_are_answers():
     ],
 )
 def test_the_run_ends_only_with_a_new_success_or_an_outage_that_is_too_long(attempts, held):
-    assert monitored(attempts, gap_s=40).held == held
+    assert bool(monitored(attempts, gap_s=40)) == held
 
 
 def test_errors_are_shown_during_the_run_and_before_it():

@@ -6,7 +6,7 @@ import pytest
 from kubus.chaos.checks.verdict import evaluate_timeline
 from kubus.chaos.faults import InvalidFaultsError
 from kubus.chaos.programs.options import ChaosOptions
-from kubus.chaos.programs.replay import plan_replay
+from kubus.chaos.programs.replay import plan_replay, read_timeline
 from kubus.chaos.recording.timeline import Timeline
 from kubus.chaos.web.records import TrafficRecord
 from kubus.chaos.web.traffic import Traffic, redact
@@ -44,9 +44,13 @@ def test_a_recorded_command_runs_only_on_request_and_is_needed_for_a_pass(record
     assert evaluate_timeline(timeline(probe=probe, omitted_probe=omitted)).exit_status == (7 if omitted else 0)
 
 
-def test_the_timeline_of_an_earlier_release_is_replayed():
-    stored = b'{"seed": 1, "duration_s": 2, "steps": [], "verdict": {"outcome": "broken", "reasons": ["lost"]}}'
-    assert plan_replay(msgspec.json.decode(stored, type=Timeline)).options["probe_timeout_s"] == 30
+@pytest.mark.parametrize(("word", "outcome"), [("held", "passed"), ("broken", "failed"), ("unproved", "inconclusive")])
+def test_a_timeline_without_a_result_keeps_its_verdict_and_is_replayed(tmp_path, word, outcome):
+    stored = {"seed": 1, "duration_s": 2, "steps": [], "verdict": {"outcome": word, "reasons": ["kept 3 objects"]}}
+    (tmp_path / "old.json").write_bytes(msgspec.json.encode(stored))
+    recorded = read_timeline(tmp_path / "old.json")
+    assert recorded.result.outcome == outcome and "kept 3 objects" in str(recorded.result)
+    assert plan_replay(recorded).options["probe_timeout_s"] == 30
 
 
 def test_a_replay_needs_the_method_and_the_body_of_the_recorded_requests():

@@ -302,20 +302,10 @@ def test_the_first_counterexample_follows_all_reasons():
 
 def test_a_timeline_is_read_as_it_was_written():
     written = timeline(outages=[Outage(1, 2, "exit status 1")])
-    written.conclude(evaluate_timeline(written))
-    assert written.held
+    assert not written, "it has no verdict yet"
+    written.result = evaluate_timeline(written)
+    assert written
     assert msgspec.json.decode(written.json(), type=Timeline) == written
-
-
-@pytest.mark.parametrize(("changes", "word"), [({}, "held"), ({"found": []}, "broken"), ({"events": []}, "unproved")])
-def test_the_field_verdict_keeps_its_released_form(changes, word):
-    run = timeline(**changes)
-    assert not run, "it has no verdict yet"
-    run.conclude(result := evaluate_timeline(run))
-    reasons = list(result.reasons) or [str(result.evidence)]
-    assert msgspec.json.decode(run.json())["verdict"] == {"outcome": word, "reasons": reasons}
-    assert (run.result, str(run.verdict)) == (result, f"{word}: {'; '.join(reasons)}")
-    assert run.held == bool(run) == bool(run.verdict) == (word == "held")
 
 
 def test_a_verdict_names_the_volumes_that_a_power_loss_has_spared():
@@ -332,7 +322,7 @@ def test_a_pass_shows_its_conditions_and_the_exits_that_no_signal_explains():
     )
     run.events[1] = replace(run.events[1], text=f"db-0: {WRITE_BACK} 30 s, stopped")
     assert evaluate_timeline(run).evidence.scope == f"db-0 exited with an error 1 time; {WRITE_BACK} 30 s; a note"
-    run.conclude(evaluate_timeline(run))
+    run.result = evaluate_timeline(run)
     assert "30 s</li><li>a note" in run.html()
 
 

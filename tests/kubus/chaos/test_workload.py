@@ -156,7 +156,7 @@ class TestClients:
         assert "no fault struck while the application was working" in str(evaluate_timeline(run))
         assert self.run("echo $VALUE >>$HOST", "cat $HOST")
         lossy = self.run(fault=self.file.unlink)
-        assert not lossy and not lossy.verdict
+        assert not lossy and not lossy.result
         assert len(lossy.workload.check.lost) >= 40 and "Smallest counterexample (lost)" in str(lossy.result)
 
     def test_a_write_that_hangs_crashes_or_raises_is_unknown_unless_declared(self):

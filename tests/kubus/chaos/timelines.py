@@ -58,7 +58,7 @@ def timeline_with_loss(writes: int, text: str = "db-1") -> Timeline:
         history=history,
         workload=WorkloadRecord("set", members=members, check=judge(History(history), ["lost"])),
     )
-    run.conclude(evaluate_timeline(run))
+    run.result = evaluate_timeline(run)
     return run
 
 

@@ -44,14 +44,14 @@ def test_new_node_is_trusted_after_introduction_until_revoked(founder, tmp_path)
     other = tmp_path / "w1"
     bus_keys.import_keys(other, bus_keys.export_key_bundle(founder, "w1"))
     bus_keys.generate_missing_keys(founder, ["state@m3"])
-    keyring = Keyring(other, "kubelet@w1")
-    assert not keyring.believes("state@m3")
+    keyring, key = Keyring(other, "kubelet@w1"), Keyring(founder, "state@m1").public_of("state@m3")
+    assert not keyring.name_of(key)
     introduction = bus_keys.export_public_keys(founder, ["state@m3"])
     assert b'"secret": {}' in introduction
     bus_keys.import_keys(other, introduction)
-    assert keyring.believes("state@m3")
+    assert keyring.name_of(key) == "state@m3"
     assert bus_keys.revoke_node_keys(other, "m3") == ["state@m3"]
-    assert not keyring.believes("state@m3")
+    assert not keyring.name_of(key)
 
 
 @pytest.mark.parametrize(

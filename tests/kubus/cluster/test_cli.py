@@ -16,7 +16,7 @@ import yaml
 from click.testing import CliRunner
 from cryptography import x509
 
-from kubus.cli import main, overview, shared_options
+from kubus.cli import overview, root, shared_options
 from kubus.cli.debugging.tap import describe_unknown_topic
 from kubus.cluster import exits
 from kubus.cluster.up.control_plane_user import DEFAULT_USER_ID
@@ -143,7 +143,7 @@ def test_up_works_after_all_processes_are_killed(kubus):
 
 def test_ctrl_c_is_a_success_only_for_a_command_that_runs_until_then(kubus, monkeypatch):
     def exit_status(*words: str) -> int:
-        return CliRunner().invoke(main.kubus, [*words, "--data-dir", str(kubus.data_dir)]).exit_code
+        return CliRunner().invoke(root.kubus, [*words, "--data-dir", str(kubus.data_dir)]).exit_code
 
     def interrupt_output(*_, err=False, **__):
         if not err:
@@ -307,10 +307,10 @@ def test_help_completion_and_usage(kubus):
     for name in ("up", "down", "status", "logs", "call", "tap", "kill", "kubeconfig", "image", "doctor"):
         assert f"\n  {name} " in help_text
     for name in overview.COMMANDS:
-        shown = CliRunner().invoke(main.kubus, [name, "--help"], prog_name="kubus")
+        shown = CliRunner().invoke(root.kubus, [name, "--help"], prog_name="kubus")
         assert f"Usage: kubus {name}" in shown.output and "..." not in shown.output.partition("Commands:")[2], name
     assert "Exit status" in help_text
-    assert all(option in help_text for parameter in main.kubus.params for option in parameter.opts)
+    assert all(option in help_text for parameter in root.kubus.params for option in parameter.opts)
     assert "_KUBUS_COMPLETE" in kubus.run("completion", "bash").stdout
     assert "did you mean status?" in kubus.run("statsu", check=2).stderr
     kubus.run("kill", "state", "--signal", "NOPE", check=2)

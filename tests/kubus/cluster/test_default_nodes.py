@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner
 
-from kubus.cli import main
+from kubus.cli import root
 from kubus.cli.lifecycle import up as up_command
 from kubus.cluster import exits
 from kubus.cluster.machine import kubectl, runtime_choice
@@ -43,7 +43,7 @@ class Machine:
     def up(self, config: str, *flags: str, status: int = exits.OK) -> str:
         self.file.write_text(config)
         words = ["up", f"--config={config if config.isalpha() else self.file}", f"--data-dir={self.data_dir}", *flags]
-        done = CliRunner().invoke(main.kubus, words, catch_exceptions=False)
+        done = CliRunner().invoke(root.kubus, words, catch_exceptions=False)
         assert done.exit_code == status, done.output
         return done.output
 

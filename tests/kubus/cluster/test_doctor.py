@@ -8,7 +8,7 @@ import pytest
 from click.testing import CliRunner
 
 from kubus.api.config import ClusterConfig, NodeConfig
-from kubus.cli import main
+from kubus.cli import root
 from kubus.cli.lifecycle import doctor_sandbox
 from kubus.cluster.machine.doctor import CAP_SYS_RESOURCE, Verdict, can_run_containers, evaluate_machine, table_rows
 from kubus.cluster.machine.install import PREREQUISITES, apt_error_message, format_missing_prerequisites, packages_of
@@ -130,7 +130,7 @@ def test_cgroup_state_reports_controllers_available_to_pods(tmp_path, files, fou
 
 def test_colors_can_be_disabled():
     for environment, has_colours in (({}, True), ({"NO_COLOR": "1"}, False)):
-        done = CliRunner(env={"NO_COLOR": None} | environment).invoke(main.kubus, ["doctor"], color=True)
+        done = CliRunner(env={"NO_COLOR": None} | environment).invoke(root.kubus, ["doctor"], color=True)
         assert ("\x1b[" in done.output) is has_colours
 
 

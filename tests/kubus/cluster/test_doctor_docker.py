@@ -12,7 +12,7 @@ import pytest
 from click.testing import CliRunner
 
 from kubus.actors.kubelet.docker import daemon
-from kubus.cli import main
+from kubus.cli import root
 from kubus.cli.lifecycle import doctor_sandbox
 from kubus.cluster.machine import doctor, machine_facts
 from kubus.cluster.up.plan import load_cluster
@@ -55,7 +55,7 @@ def fake_daemon(directory: Path, status: int = 200, **changes: object) -> Iterat
 
 def docker_check(directory: Path, *options: str) -> str:
     """Return the Docker check as one line, or an empty string if there is none."""
-    done = CliRunner().invoke(main.kubus, ["doctor", "-o", "json", "--data-dir", str(directory / "data"), *options])
+    done = CliRunner().invoke(root.kubus, ["doctor", "-o", "json", "--data-dir", str(directory / "data"), *options])
     lines = ["{verdict}: {why}: {cure}".format(**each) for each in json.loads(done.stdout) if each["name"] == "Docker"]
     assert done.exit_code == int(any(line.startswith("missing") for line in lines))
     return "".join(lines)

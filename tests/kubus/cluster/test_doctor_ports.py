@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner
 
-from kubus.cli import main
+from kubus.cli import root
 from kubus.cluster.machine import doctor, machine_facts
 from kubus.cluster.up import free_settings, records
 from kubus.cluster.up.plan import load_cluster
@@ -20,7 +20,7 @@ def test_a_taken_default_port_matters_only_to_a_cluster_that_has_it(tmp_path: Pa
             raise OSError(errno.EADDRINUSE, "in use")
 
     def checked_ports() -> list[int]:
-        CliRunner().invoke(main.kubus, ["doctor", "-o", "json", "--data-dir", str(tmp_path)], catch_exceptions=False)
+        CliRunner().invoke(root.kubus, ["doctor", "-o", "json", "--data-dir", str(tmp_path)], catch_exceptions=False)
         return [address.port for address in checked.pop()]
 
     checked = []

@@ -4,7 +4,7 @@ import click
 import pytest
 from click.testing import CliRunner
 
-from kubus.cli.main import kubus
+from kubus.cli.root import kubus
 from tests.compatibility.interface import click_commands
 
 pytestmark = pytest.mark.processes

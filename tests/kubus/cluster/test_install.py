@@ -9,7 +9,7 @@ from click.testing import CliRunner
 
 from kubus.actors.apiserver.resources.discovery.discovery import version_info
 from kubus.api import features
-from kubus.cli import main
+from kubus.cli import root
 from kubus.cluster.machine import install, kubectl
 from kubus.cluster.machine.install import Prerequisite
 from kubus.cluster.up import bringup
@@ -86,7 +86,7 @@ class Distribution:
 
     def up(self, *words: str) -> str:
         data_dir = str(self.directory / "data")
-        done = CliRunner().invoke(main.kubus, ["up", "--config", "simulated", "--data-dir", data_dir, *words])
+        done = CliRunner().invoke(root.kubus, ["up", "--config", "simulated", "--data-dir", data_dir, *words])
         assert done.exit_code == 0, done.output
         return done.output
 

@@ -9,7 +9,7 @@ import yaml
 from click.testing import CliRunner, Result
 
 from kubus.api.config import ClusterConfig, NodeConfig
-from kubus.cli import main
+from kubus.cli import root
 from kubus.cluster.keys import kubeconfig, pki, renewal
 from kubus.cluster.up import records
 from tests.support.pages import examples, words_of
@@ -56,7 +56,7 @@ def file(tmp_path) -> Path:
 
 
 def run(data_dir: Path, *words: str | Path, status: int = 0) -> Result:
-    result = CliRunner().invoke(main.kubus, ["kubeconfig", "--data-dir", str(data_dir), *map(str, words)])
+    result = CliRunner().invoke(root.kubus, ["kubeconfig", "--data-dir", str(data_dir), *map(str, words)])
     assert result.exit_code == status, result.output
     assert not isinstance(result.exception, Exception), "a traceback"
     return result

@@ -10,7 +10,7 @@ from cryptography import x509
 
 from kubus.api.config import ClusterConfig, NodeConfig
 from kubus.bus import keys
-from kubus.cli import main
+from kubus.cli import root
 from kubus.cli.nodes import bundle as bundle_command
 from kubus.cluster.keys import bus_keys, encryption, machine_bundle, pki
 from kubus.cluster.keys.generation import prepare_keys
@@ -145,12 +145,12 @@ def test_bundle_for_another_machine_is_rejected_and_stores_nothing(founder, tmp_
 
 
 def test_introduce_requires_existing_keys(founder):
-    done = CliRunner().invoke(main.kubus, ["bundle", "introduce", "w1", "m9", "--data-dir", str(founder)])
+    done = CliRunner().invoke(root.kubus, ["bundle", "introduce", "w1", "m9", "--data-dir", str(founder)])
     assert (done.exit_code, done.output) == (
         1,
         f"kubus: no keys found for m9; run `kubus bundle create --data-dir {founder}` to generate them\n",
     )
-    done = CliRunner().invoke(main.kubus, ["bundle", "introduce", "w1", "--data-dir", str(founder)])
+    done = CliRunner().invoke(root.kubus, ["bundle", "introduce", "w1", "--data-dir", str(founder)])
     assert set(json.loads(done.output)["public"]) == {"kubelet@w1", "cli@w1"}
 
 
@@ -194,7 +194,7 @@ def test_an_introduction_of_replaced_keys_discards_the_old_secret_keys(founder, 
 
 def create_bundle(founder, *words):
     records.write_config_records(founder, CONFIG, ["m1"])
-    return CliRunner().invoke(main.kubus, ["bundle", "create", "m2", "--data-dir", str(founder), *map(str, words)])
+    return CliRunner().invoke(root.kubus, ["bundle", "create", "m2", "--data-dir", str(founder), *map(str, words)])
 
 
 def test_a_bundle_replaces_only_a_bundle_and_a_refusal_changes_no_key(founder, tmp_path):
@@ -222,7 +222,7 @@ def test_keys_that_an_interrupted_command_created_are_announced_by_the_next_run(
 def test_accept_refuses_an_input_beyond_the_size_limit(tmp_path):
     with (tmp_path / "keys").open("wb") as file:
         file.truncate(65 << 20)
-    result = CliRunner().invoke(main.kubus, ["bundle", "accept", file.name, f"--data-dir={tmp_path / 'data'}"])
+    result = CliRunner().invoke(root.kubus, ["bundle", "accept", file.name, f"--data-dir={tmp_path / 'data'}"])
     assert result.exit_code == 1 and "keys: more than the size limit of 64 MiB" in result.output
 
 

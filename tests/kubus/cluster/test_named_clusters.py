@@ -14,7 +14,7 @@ from click.testing import CliRunner
 
 import kubus
 from kubus.api.config import ClusterConfig
-from kubus.cli.main import kubus as kubus_command
+from kubus.cli.root import kubus as kubus_command
 from kubus.cli.shared_options import data_dir_option, fail
 from kubus.cluster.keys import kubeconfig, pki, user_kubeconfig
 from kubus.cluster.named_clusters import data_dir_for

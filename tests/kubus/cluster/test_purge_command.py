@@ -12,7 +12,7 @@ import pytest
 from click.testing import CliRunner
 
 from kubus.api.machine import data_dir_location
-from kubus.cli.main import kubus
+from kubus.cli.root import kubus
 from kubus.cluster.keys import user_kubeconfig
 from kubus.cluster.named_clusters import address_cluster
 from kubus.cluster.purge import purge

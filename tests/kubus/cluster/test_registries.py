@@ -9,7 +9,7 @@ from click.testing import CliRunner
 
 from kubus.api.config import ClusterConfig
 from kubus.api.registries import STORED_FILES
-from kubus.cli.main import kubus
+from kubus.cli.root import kubus
 from kubus.cluster.keys import machine_bundle
 from kubus.cluster.keys.generation import prepare_keys
 from kubus.cluster.up.plan import load_cluster

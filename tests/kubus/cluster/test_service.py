@@ -9,7 +9,7 @@ import pytest
 from click.testing import CliRunner
 
 from kubus.api.config import ClusterConfig, KubeletConfig, NodeConfig
-from kubus.cli import main
+from kubus.cli import root
 from kubus.cluster import exits
 from kubus.cluster.machine import service
 from kubus.cluster.up.notify import create_console_report
@@ -92,10 +92,10 @@ def test_the_command_selects_nodes_and_starts_the_service_unless_it_only_prints(
     }
     (config := machine / "cluster.yaml").write_bytes(msgspec.json.encode({"nodes": nodes}))
     words = ["service", "install", f"--data-dir={machine}/data", f"--config={config}", "--only=w1", "--start"]
-    printed = CliRunner().invoke(main.kubus, [*words, "--print"])
+    printed = CliRunner().invoke(root.kubus, [*words, "--print"])
     assert "--only w1\n" in printed.stdout and "--start has no effect" in printed.stderr
     assert not [*machine.glob("*.service")]
-    assert CliRunner().invoke(main.kubus, words).exit_code == exits.OK
+    assert CliRunner().invoke(root.kubus, words).exit_code == exits.OK
     (unit,) = machine.glob("*.service")
     assert (unit.read_text(), recorded_calls(machine)[-1]) == (printed.stdout, f"start {unit.name}")
 
@@ -103,7 +103,7 @@ def test_the_command_selects_nodes_and_starts_the_service_unless_it_only_prints(
 def test_a_directory_does_not_replace_a_built_in_config_in_the_unit(machine, monkeypatch):
     monkeypatch.chdir(machine)
     (machine / "ha").mkdir()
-    printed = CliRunner().invoke(main.kubus, ["service", "install", "--data-dir=ha", "--config=ha", "--print"])
+    printed = CliRunner().invoke(root.kubus, ["service", "install", "--data-dir=ha", "--config=ha", "--print"])
     assert "--config ha\n" in printed.stdout
 
 
@@ -127,7 +127,7 @@ def test_two_clusters_have_two_services(machine):
 
 def test_a_purge_removes_the_service(machine, tmp_path):
     path = service.install(tmp_path / "gone", TEXT, start=False)
-    done = CliRunner().invoke(main.kubus, ["down", "--purge", "--data-dir", str(tmp_path / "gone")])
+    done = CliRunner().invoke(root.kubus, ["down", "--purge", "--data-dir", str(tmp_path / "gone")])
     assert (done.exit_code, path.exists()) == (0, False)
     assert f"Removed {path}." in done.output
 
@@ -137,14 +137,14 @@ def test_a_unit_that_kubus_did_not_write_is_neither_replaced_nor_removed(machine
     path.write_text("[Unit]")
     with pytest.raises(service.ServiceError, match="content that this command did not write"):
         service.install(tmp_path / "gone", TEXT, start=False)
-    done = CliRunner().invoke(main.kubus, ["down", "--purge", "--data-dir", str(tmp_path / "gone")])
+    done = CliRunner().invoke(root.kubus, ["down", "--purge", "--data-dir", str(tmp_path / "gone")])
     assert (done.exit_code, path.read_text()) == (0, "[Unit]")
     assert "was not written by Kubus and is kept" in done.output
 
 
 def test_install_fails_without_systemd(machine, monkeypatch):
     monkeypatch.setattr(service, "SYSTEMD_RUNTIME_DIR", machine / "none")
-    done = CliRunner().invoke(main.kubus, ["service", "install", "--data-dir", str(machine / "data")])
+    done = CliRunner().invoke(root.kubus, ["service", "install", "--data-dir", str(machine / "data")])
     assert done.exit_code == exits.FAILURE
     assert "this machine does not use systemd" in done.output
 
@@ -175,7 +175,7 @@ def test_install_rejects_a_rootless_cluster(machine):
     (machine / "data/rootless").mkdir(parents=True)
     if os.geteuid() == 0:
         os.chown(machine / "data/rootless", 1000, 1000)
-    done = CliRunner().invoke(main.kubus, ["service", "install", "--data-dir", str(machine / "data")])
+    done = CliRunner().invoke(root.kubus, ["service", "install", "--data-dir", str(machine / "data")])
     assert done.exit_code == exits.FAILURE
     assert "contains a rootless cluster" in done.output
     assert not list(machine.glob("*.service"))

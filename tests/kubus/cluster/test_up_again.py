@@ -8,7 +8,7 @@ import pytest
 from click.testing import CliRunner
 
 from kubus.api.config import ClusterConfig, NodeConfig
-from kubus.cli import main
+from kubus.cli import root
 from kubus.cluster.machine import runtime_choice
 from kubus.cluster.machine.simulate import with_simulated_nodes
 from kubus.cluster.purge import purge
@@ -35,7 +35,7 @@ class Machine:
 
     def up(self, *words: str) -> ClusterConfig:
         """Return the config that the cluster came up with."""
-        done = CliRunner().invoke(main.kubus, ["up", "--data-dir", str(self._data_dir), *words])
+        done = CliRunner().invoke(root.kubus, ["up", "--data-dir", str(self._data_dir), *words])
         assert done.exit_code == 0, done.output
         config = records.recorded_config(self._data_dir)
         assert config is not None
@@ -44,7 +44,7 @@ class Machine:
     def refuses(self, *words: str) -> str:
         """Return the error of a start that has left the recorded config as it was."""
         before = records.recorded_config(self._data_dir)
-        done = CliRunner().invoke(main.kubus, ["up", "--data-dir", str(self._data_dir), *words])
+        done = CliRunner().invoke(root.kubus, ["up", "--data-dir", str(self._data_dir), *words])
         assert done.exit_code and records.recorded_config(self._data_dir) == before, done.output
         return done.output
 

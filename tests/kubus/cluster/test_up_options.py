@@ -3,7 +3,7 @@
 import pytest
 from click.testing import CliRunner
 
-from kubus.cli import main
+from kubus.cli import root
 from kubus.cli.provider import lifecycle
 from kubus.cluster.machine import install, kubectl
 from kubus.cluster.provider import record
@@ -16,7 +16,7 @@ def up(tmp_path, monkeypatch):
     monkeypatch.setattr(lifecycle, "up", lambda *arguments, **options: None)
 
     def run(*options: str) -> str:
-        result = CliRunner().invoke(main.kubus, ["up", "--detach", f"--data-dir={tmp_path}", *options])
+        result = CliRunner().invoke(root.kubus, ["up", "--detach", f"--data-dir={tmp_path}", *options])
         assert result.exit_code == 0, (result.output, result.exception)
         return result.output
 

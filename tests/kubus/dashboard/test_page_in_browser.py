@@ -277,7 +277,7 @@ def test_rollout_is_shown_as_a_sequence_diagram(page, cluster):
 def test_chaos_report_is_accessible(page, tmp_path):
     steps = [ScheduledFault(1.0, KillFault("state@m1"))]
     run = Timeline(7, 2.0, steps, ODD, 1.0, events=[Event(1.0, FAULT_VERIFIED, ODD, 0)], answers=[0.5], watched_s=3.0)
-    run.conclude(evaluate_timeline(run))
+    run.result = evaluate_timeline(run)
     (tmp_path / "chaos.html").write_text(run.html())
     with page.context.browser.new_page() as shown:
         shown.on("console", lambda message: page.faults.append(message.text))

@@ -10,8 +10,8 @@ import pytest
 import yaml
 from click.testing import CliRunner, Result
 
-from kubus.cli.main import kubus
 from kubus.cli.program import kind_lifecycle
+from kubus.cli.root import kubus
 from kubus.cluster import named_clusters
 from kubus.cluster.keys import kubeconfig, user_kubeconfig
 from kubus.cluster.keys.generation import prepare_keys

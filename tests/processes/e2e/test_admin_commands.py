@@ -13,7 +13,7 @@ import click
 import pytest
 from click.testing import CliRunner
 
-from kubus.cli import main
+from kubus.cli import root
 from kubus.cluster.locking.machine_lock import TIMEOUT_ENV_VAR
 from kubus.cluster.machine import service
 from tests.support.cluster import Cluster
@@ -114,7 +114,7 @@ INPUTS = {
 }
 
 
-def commands(group: click.Group = main.kubus, prefix: str = "") -> Iterator[tuple[str, click.Command]]:
+def commands(group: click.Group = root.kubus, prefix: str = "") -> Iterator[tuple[str, click.Command]]:
     context = click.Context(group)
     for name in group.list_commands(context):
         command = group.get_command(context, name)
@@ -178,9 +178,9 @@ def test_a_service_command_waits_for_the_lock(tmp_path, monkeypatch, name):
     monkeypatch.setattr(service, "_systemctl", lambda *words: None)
     options = ["--data-dir", str(tmp_path)]
     if name != "service install":
-        assert CliRunner().invoke(main.kubus, ["service", "install", *options]).exit_code == 0
+        assert CliRunner().invoke(root.kubus, ["service", "install", *options]).exit_code == 0
     with held(tmp_path):
-        result = CliRunner().invoke(main.kubus, [*name.split(), *options])
+        result = CliRunner().invoke(root.kubus, [*name.split(), *options])
     assert "another administrative command is in progress" in result.output
 
 

@@ -150,7 +150,7 @@ def test_a_step_may_wait_for_the_operator(tmp_path):
 def test_a_function_may_wait_for_the_operator(tmp_path, monkeypatch):
     def create_and_wait(cluster):
         cluster.apply(DATABASE)
-        cluster.wait("configmaps", "data", limit_s=120)
+        cluster.wait("configmaps", "data", timeout_s=120)
 
     (tmp_path / "databases.py").write_text(OPERATOR)
     monkeypatch.setenv("PYTHONPATH", str(PLANTED))

@@ -14,7 +14,7 @@ import kubus
 from kubus.chaos.observing import probe
 from kubus.chaos.programs.replay import read_timeline
 from kubus.chaos.workload import runner
-from kubus.cli import main
+from kubus.cli import root
 from kubus.cluster import exits
 from kubus.cluster.client.method_calls import CALL_TIMEOUT_S
 from tests.processes.python.workloads import workload
@@ -52,7 +52,7 @@ def command(cluster, monkeypatch, tmp_path):
     monkeypatch.chdir(tmp_path)
 
     def run(*words: str, status: int = exits.OK) -> str:
-        result = CliRunner().invoke(main.kubus, words, catch_exceptions=False)
+        result = CliRunner().invoke(root.kubus, words, catch_exceptions=False)
         assert result.exit_code == status, result.output
         return result.output
 

@@ -11,7 +11,7 @@ import pytest
 from click.testing import CliRunner
 
 import kubus
-from kubus.cli import main
+from kubus.cli import root
 from kubus.client import async_cluster
 from kubus.client.commands import COMMAND_LINE
 from kubus.cluster.client import connection
@@ -46,7 +46,7 @@ def node(monkeypatch):
 @pytest.fixture
 def cluster(monkeypatch, tmp_path):
     async def run_command(words, environment, stdin, timeout_s):
-        result = await asyncio.to_thread(CliRunner().invoke, main.kubus, words[len(COMMAND_LINE) :], env=environment)
+        result = await asyncio.to_thread(CliRunner().invoke, root.kubus, words[len(COMMAND_LINE) :], env=environment)
         assert result.exit_code == 0, (result.output, result.exception)
 
     monkeypatch.setattr(async_cluster, "run_command", run_command)

@@ -89,7 +89,7 @@ def test_the_import_keeps_the_settings_of_the_garbage_collector(setup):
 def test_objects_are_created_patched_and_watched(cluster):
     made = cluster.create("cm", {"metadata": {"generateName": "a-", "labels": {"test": "watch"}}})
     name = made["metadata"]["name"]
-    events = cluster.watch("cm", "default", label_selector="test=watch", limit_s=60)
+    events = cluster.watch("cm", "default", label_selector="test=watch", timeout_s=60)
     assert next(events) == ("ADDED", made)
     patched = cluster.patch("ConfigMap", name, [{"op": "add", "path": "/data", "value": {"a": "1"}}], kind="json")
     cluster.kill("apiserver")
@@ -111,7 +111,7 @@ def test_objects_are_created_patched_and_watched(cluster):
             request()
         assert refused.value.code == code
     with pytest.raises(TimeoutError, match="the watch of ns has reached its limit"):
-        list(cluster.watch("ns", limit_s=0.05))
+        list(cluster.watch("ns", timeout_s=0.05))
 
 
 def test_every_method_that_blocks_has_a_timeout():
@@ -269,7 +269,7 @@ def test_a_notebook_can_interrupt_a_call_and_go_on(cluster):
 
     async def cell():
         with pytest.raises(KeyboardInterrupt):
-            cluster.wait("ns", "default", interrupt, limit_s=3600)
+            cluster.wait("ns", "default", interrupt, timeout_s=3600)
         return cluster.get("ns", "default")
 
     interrupts = []

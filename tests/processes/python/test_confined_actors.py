@@ -10,7 +10,7 @@ import yaml
 
 import kubus
 from kubus.bus import keys
-from kubus.cluster.up.custom_users import DEFAULT_FIRST_USER_ID, ROLE_LIST_FILE
+from kubus.cluster.up.custom_users import DEFAULT_FIRST_USER_ID
 from kubus.runtime.supervisor.datadir import lock_holder_pid
 from kubus.testing.cluster import Cluster as PluginCluster
 from tests.support.cluster import Cluster
@@ -206,7 +206,7 @@ def test_the_pytest_plugin_confines_actors_of_a_private_project(tmp_path):
         cluster.end()
 
 
-def test_an_earlier_data_directory_keeps_root_until_the_config_sets_a_user(tmp_path):
+def test_an_actor_that_ran_as_root_keeps_its_files_under_another_user(tmp_path):
     cluster = Cluster(real=False, config=yaml.safe_dump(write_project(tmp_path, custom_actor_user=0)))
 
     def user_and_count(config: dict) -> tuple[int, int]:
@@ -220,10 +220,8 @@ def test_an_earlier_data_directory_keeps_root_until_the_config_sets_a_user(tmp_p
     try:
         config = yaml.safe_load(cluster.config.read_text())
         assert user_and_count(config) == (0, 1)
-        (cluster.data_dir / ROLE_LIST_FILE).unlink()  # release 0.1.0 did not create it
         del config["custom_actor_user"]
-        assert user_and_count(config) == (0, 2)
-        assert "custom_actor_user" not in (cluster.data_dir / "cluster.json").read_text(), "0.1.0 rejects the key"
+        assert user_and_count(config) == (DEFAULT_FIRST_USER_ID, 2)
         assert user_and_count(config | {"custom_actor_user": 61000}) == (61000, 3)
     finally:
         cluster.purge()

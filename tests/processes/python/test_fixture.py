@@ -137,7 +137,7 @@ def test_chaos_affects_only_the_selected_custom_actor(cluster: Cluster) -> None:
     new_widget = json.dumps(widget("") | {"metadata": {"generateName": "probe-"}})  # gives the operator work
     probe = f"echo '{new_widget}' | kubectl create --validate=false -f -"
     run = cluster.chaos(duration_s=0.1, faults=["kill"], actors=["widgets"], probe=probe, gap_s=30, probe_timeout_s=30)
-    assert run.held, run.verdict
+    assert run, run.result
     assert [name for name, actor in cluster.status().items() if actor.pid != before[name]] == ["widgets@w1"]
     eventually(lambda: cluster.status()["widgets@w1"].health == "serving", "the actor has restarted")
 
@@ -158,7 +158,7 @@ def test_wait_for_conditions_predicates_and_deletion(cluster: Cluster) -> None:
     conditions = [{"type": "Ready", "status": "False"}, {"type": "Old", "status": "True", "observedGeneration": 0}]
     _, made, web = cluster.apply([CRD, widget("a", status={"conditions": conditions}), pod("web")])
     assert cluster.wait("pods", "web", "Ready")["status"]["phase"] == "Running"
-    assert cluster.wait(30) is None and cluster.wait(limit_s=30) is None
+    assert cluster.wait(30) is None and cluster.wait(timeout_s=30) is None
     assert "has 1 container that Kubus only simulated" in str(cluster.verdicts[-1])
     assert cluster.wait(web, condition=lambda found: cluster.objects("nodes")), "a predicate can use the cluster"
     assert cluster.wait(made, condition="ready=false") == cluster.wait("widgets.example.com", "a", lambda found: True)
@@ -169,11 +169,11 @@ def test_wait_for_conditions_predicates_and_deletion(cluster: Cluster) -> None:
         (lambda found: found["status"]["size"], r"the predicate raised KeyError\('size'\)"),
     ):
         with pytest.raises(AssertionError, match=seen):
-            cluster.wait(made, condition=condition, limit_s=0)
+            cluster.wait(made, condition=condition, timeout_s=0)
     with pytest.raises(AssertionError, match="the object still exists"):
-        cluster.wait(made, deleted=True, limit_s=0)
+        cluster.wait(made, deleted=True, timeout_s=0)
     with pytest.raises(AssertionError, match="does not serve this resource"):
-        cluster.wait("widgts.example.com", "a", deleted=True, limit_s=0)
+        cluster.wait("widgts.example.com", "a", deleted=True, timeout_s=0)
     cluster.delete("widgets.example.com", "a")
     assert cluster.wait("widgets.example.com", "a", deleted=True) is None
     cluster.apply(widget("a"))
@@ -201,11 +201,11 @@ def test_resources_are_named_as_in_kubectl(cluster: Cluster) -> None:
         assert cluster.objects(resource) == [made]
     for resource in ("gadgets.example.com/v1", "gadgets.example.org"):
         with pytest.raises(AssertionError, match="does not serve this resource"):
-            cluster.wait(resource, "a", deleted=True, limit_s=0)
+            cluster.wait(resource, "a", deleted=True, timeout_s=0)
     assert cluster.wait("node", "w1", "Ready")["kind"] == "Node"
     for resource in ("namespaces", "ns"):
         with pytest.raises(AssertionError, match="the object still exists"):
-            cluster.wait(resource, "shop", deleted=True, limit_s=0)
+            cluster.wait(resource, "shop", deleted=True, timeout_s=0)
     cluster.delete("gd", "a")
     assert cluster.wait("gd", "a", deleted=True) is None
     assert cluster.wait("po", "web") and cluster.logs("po/web") == ""
@@ -250,7 +250,7 @@ def test_report_describes_this_test_without_secret_values(cluster: Cluster) -> N
     with pytest.raises(AssertionError, match="Pod default/stuck .*cannot be scheduled"):
         cluster.wait(0)
     with pytest.raises(AssertionError, match="pin: <redacted>") as timeout:
-        cluster.wait("secrets", "s", "Ready", limit_s=0)
+        cluster.wait("secrets", "s", "Ready", timeout_s=0)
     report = eventually(lambda: denied in (text := cluster.picture()) and text, "the report has the denial")
     for expected in (
         "password: <redacted>",
@@ -271,7 +271,7 @@ def test_timeout_omits_an_object_that_cannot_be_redacted(started: Cluster, monke
 
     monkeypatch.setattr(failure_report, "create_redactor", fail)
     with pytest.raises(AssertionError, match=r"timed out .* the last state is omitted.* it is down$"):
-        started.wait("nodes", "w1", "Ready=Unknown", namespace=None, limit_s=0)
+        started.wait("nodes", "w1", "Ready=Unknown", namespace=None, timeout_s=0)
 
 
 def test_escaped_secret_values_are_redacted() -> None:

@@ -214,8 +214,3 @@ def test_the_error_names_the_argument(cluster, call, message):
 
 def test_a_controller_finds_no_object_under_an_impossible_name(cluster):
     assert cluster._with_api(lambda api: none_if_not_found(api.get("nodes", ""))) is None
-
-
-def test_the_former_default_of_steps_generates_a_schedule(cluster):
-    with pytest.raises(ValueError, match="unknown fault 'misspelled'"):  # a replay would not read `faults`
-        cluster.chaos(steps=(), faults=["misspelled"], duration_s=1)

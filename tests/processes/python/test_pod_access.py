@@ -57,13 +57,12 @@ def test_the_named_or_else_the_default_container_is_used(client, chosen, name):
 def test_a_missing_program_is_a_failed_command(client):
     with pytest.raises(kubus.CommandFailedError, match=r"no-such-program in Pod .*not found") as raised:
         client.exec("deployment/web", "no-such-program", namespace=NAMESPACE)
-    assert raised.value.status == 126 and isinstance(raised.value, kubus.RemoteError)
+    assert raised.value.status == 126
 
 
-@pytest.mark.parametrize("keyword", ["timeout_s", "limit_s"])
-def test_a_command_ends_at_its_timeout(client, keyword):
+def test_a_command_ends_at_its_timeout(client):
     with pytest.raises(kubus.CommandFailedError, match="timed out after 3 s"):
-        client.exec("deployment/web", "sleep", "600", namespace=NAMESPACE, **{keyword: 3})
+        client.exec("deployment/web", "sleep", "600", namespace=NAMESPACE, timeout_s=3)
 
 
 @pytest.mark.parametrize("port", ["first", "second"])

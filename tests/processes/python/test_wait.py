@@ -83,7 +83,7 @@ def test_a_deployment_that_cannot_start_fails_with_its_last_output():
         assert cluster.verdicts[-1].evidence.work == ("exists", "has 1 container that stayed up for 2 s")
         [broken] = cluster.apply(workload("Deployment", script="echo no $((1 + 1)) databases; exit 3"))
         with pytest.raises(AssertionError, match="waiting for deployments.apps.* default/web"):
-            cluster.wait(broken, limit_s=3)
+            cluster.wait(broken, timeout_s=3)
 
         def is_backing_off(pod):
             return pod["status"]["containerStatuses"][0]["state"]["waiting"]["reason"] == "CrashLoopBackOff"
@@ -92,7 +92,7 @@ def test_a_deployment_that_cannot_start_fails_with_its_last_output():
         cluster.wait("pods", pod["metadata"]["name"], is_backing_off)
         for target in (broken, None):
             with pytest.raises(AssertionError, match=r"(?s)exited with status 3.*Log of Pod .*\n  no 2 databases"):
-                cluster.wait(target, limit_s=0)
+                cluster.wait(target, timeout_s=0)
             assert cluster.verdicts[-1].outcome == "failed" and "no 2 databases" in cluster.verdicts[-1].output
     finally:
         cluster.end()

@@ -10,7 +10,6 @@ import pytest
 from msgspec.structs import replace
 
 from kubus.api.config import NodeConfig
-from kubus.chaos.checks.observations import Outcome
 from kubus.chaos.faults import ClockSkewFault, KeepDownFault, PodKillFault, ScheduledFault
 from kubus.chaos.faults.pods import PodKiller
 from kubus.chaos.observing.steady_state import deployment_manifest
@@ -19,6 +18,7 @@ from kubus.chaos.programs.options import ChaosOptions
 from kubus.chaos.reports.report import summarize
 from kubus.simulation.cluster import InProcessCluster
 from kubus.simulation.setup import default_config
+from kubus.verdict import Outcome
 from tests.simulated.faults.chaos_runs import (
     API,
     CONTROLLERS,
@@ -40,7 +40,7 @@ ENOUGH = 30  # seeds, for a bug to be found
 def digest(seed: int) -> str:
     """Return a hash of all events and their times."""
     run = disturb(ChaosOptions(seed, 10.0, ALL))
-    assert run.held, f"seed {seed}: {run.verdict}"
+    assert run, f"seed {seed}: {run.result}"
     return hashlib.sha256(run.json().encode()).hexdigest()
 
 
@@ -55,14 +55,14 @@ def test_the_same_seed_gives_the_same_faults_at_the_same_moments():
 @pytest.mark.sweep
 def test_the_control_plane_survives_partitions_delays_and_outages_of_its_nodes():
     run = disturb(ChaosOptions(1, 20.0, ("partition", "slow-link", "node-down")), config=default_config(1, 3))
-    assert run.held, run.verdict
+    assert run, run.result
     assert {str(step.fault).split()[0] for step in run.steps if step.fault.target != "w1"} == {"drop", "delay", "keep"}
 
 
 @pytest.mark.sweep
 def test_the_control_plane_survives_lost_messages_and_slow_disks():
     run = disturb(ChaosOptions(1, 12.0, ("lose-messages", "slow-disk")), config=default_config(1, 3))
-    assert run.held, run.verdict
+    assert run, run.result
     assert {str(step.fault).split()[0] for step in run.steps} == {"lose", "delay"}
 
 
@@ -85,7 +85,7 @@ def test_a_node_is_tested_in_a_cluster_without_workers(roles):
 
 def test_a_supervisor_of_an_earlier_release_gets_signals_and_no_partition_is_pretended(monkeypatch):
     monkeypatch.setattr(ChaosHost, "has_holds", False)
-    assert disturb(ChaosOptions(1, 8.0, ("pause", "keep-down"))).held
+    assert disturb(ChaosOptions(1, 8.0, ("pause", "keep-down")))
     result = disturb(ChaosOptions(1, 1.0, ("isolate",))).result
     assert result.outcome == "inconclusive"
 
@@ -136,7 +136,7 @@ PLANTED = [  # the first few are found quickly
 def test_injected_bug_is_found_by_faults_of_its_actor_and_reduced_to_one(number, kind, actor):
     options = ChaosOptions(0, 6.0, (kind,), actors=(actor,), shrink=True)
     run = disturb(options, PLANTED[number])
-    assert (run.verdict.outcome, len(run.steps)) == (Outcome.BROKEN, 1)
+    assert (run.result.outcome, len(run.steps)) == (Outcome.FAILED, 1)
     assert run.duration_s < options.duration_s, "the result is that of a reduced run"
 
 
@@ -166,8 +166,8 @@ def test_a_replacement_that_is_ready_only_for_an_instant_does_not_count():
 def test_injected_bug_is_found_and_reduced_to_few_faults(number):
     for seed in range(ENOUGH):
         run = disturb(ChaosOptions(seed, 30.0, TELLING, shrink=True), PLANTED[number])
-        assert run.verdict is not None
-        if run.verdict.outcome == Outcome.BROKEN:
+        assert run.result is not None
+        if run.result.outcome == Outcome.FAILED:
             assert 1 <= len(run.steps) <= 5, [str(step.fault) for step in run.steps]
             return
     raise AssertionError(f"not found by {ENOUGH} seeds")

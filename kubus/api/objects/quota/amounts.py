@@ -70,15 +70,6 @@ def add_amounts(one: Mapping[str, Amount], other: Mapping[str, Amount]) -> Amoun
     return total
 
 
-def max_amounts(one: Mapping[str, Amount], other: Mapping[str, Amount]) -> Amounts:
-    """Return the larger amount of each resource."""
-    result = dict(one)
-    for name, more in other.items():
-        if name not in result or more.value > result[name].value:
-            result[name] = more
-    return result
-
-
 def masked(listed: Mapping[str, Amount], names: Iterable[str]) -> Amounts:
     """Return a resource list reduced to the resources in `names`."""
     return {name: listed[name] for name in names if name in listed}

@@ -17,7 +17,7 @@ from kubus.actors.state.state_machine.commands import TxnCommand
 from kubus.actors.state.wal import frames
 from kubus.actors.state.wal.data_dir import Storage
 from kubus.api.config import ClusterConfig, NodeConfig
-from kubus.cli import main
+from kubus.cli import root
 from kubus.cluster.backup import snapshot_restore as snapshots
 from kubus.cluster.machine import runtime_choice
 from kubus.cluster.up import bringup
@@ -206,6 +206,6 @@ def test_a_restore_prints_why_the_cluster_cannot_be_rootless(tmp_path, monkeypat
     monkeypatch.setattr(os, "geteuid", lambda: 1000)
     monkeypatch.setattr(runtime_choice, "why_real_nodes_cannot_run", lambda *_: "real nodes need containerd")
     options = ["--config", "single", "--data-dir", str(tmp_path / "data")]
-    done = CliRunner().invoke(main.kubus, ["snapshot", "restore", str(file), *options])
+    done = CliRunner().invoke(root.kubus, ["snapshot", "restore", str(file), *options])
     assert done.exit_code == 1 and "real nodes need containerd" in done.output and "--config simulated" in done.output
     assert not (tmp_path / "data" / "cluster.json").exists()

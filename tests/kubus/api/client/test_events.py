@@ -51,7 +51,7 @@ def scenario(play: Callable[[Api, EventBroadcaster, EventRecorder], Coroutine[An
         clock = VirtualClock(asyncio.get_running_loop())
         api = Api(clock)
         broadcaster = EventBroadcaster(api, clock)  # type: ignore[arg-type]
-        await play(api, broadcaster, EventRecorder(outbox=broadcaster, component="kubelet", host="w1", clock=clock))
+        await play(api, broadcaster, EventRecorder(broadcaster, component="kubelet", host="w1", clock=clock))
 
     run(main())
 

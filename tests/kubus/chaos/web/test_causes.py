@@ -262,7 +262,7 @@ def test_a_pod_that_still_warms_up_at_the_end_is_explained_by_an_earlier_one():
 
 def test_the_report_shows_the_dropped_requests_and_the_life_of_each_pod():
     run = run_with([EARLY, NEW], failed(REFUSED, 11))
-    run.conclude(evaluate_timeline(run))
+    run.result = evaluate_timeline(run)
     page = run.html()
     assert "<title>1 refused</title>" in page and "<td>10.01 s</td><td>12.00 s</td>" in page
     assert page.index("<details open>") < page.index("Add a preStop sleep") < page.index("<svg")

@@ -14,7 +14,7 @@ from kubus.actors.state.state_machine.commands import TxnCommand
 from kubus.actors.state.state_machine.machine import StateMachine
 from kubus.api import shared_keys
 from kubus.api.config import ClusterConfig, NodeConfig
-from kubus.cli import main
+from kubus.cli import root
 
 ROLES = ["state", "apiserver"]
 ONE = ClusterConfig(nodes={"m1": NodeConfig(roles=ROLES)})
@@ -41,7 +41,7 @@ def kubus(tmp_path, monkeypatch):
     """Run a command line in `tmp_path`, check its exit status, and return its output."""
 
     def run(line: str, status: int = 0) -> str:
-        done = CliRunner().invoke(main.kubus, line, catch_exceptions=False)
+        done = CliRunner().invoke(root.kubus, line, catch_exceptions=False)
         assert done.exit_code == status, done.output
         return done.output
 

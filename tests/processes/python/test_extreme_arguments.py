@@ -1,8 +1,7 @@
-"""Calls that one release has changed, as the programs of the releases before and after it make them."""
+"""What the Python client does with empty and extreme arguments that are valid."""
 
 import asyncio
 import math
-import time
 import warnings
 
 import pytest
@@ -31,7 +30,7 @@ def namespaces_of(objects):
 
 def test_the_empty_namespace_lists_and_watches_all(cluster):
     assert namespaces_of(cluster.objects("secrets", "")) == ["default", "kube-public"]
-    events = cluster.watch("secrets", "", field_selector="metadata.name=both", limit_s=60)
+    events = cluster.watch("secrets", "", field_selector="metadata.name=both", timeout_s=60)
     assert namespaces_of(next(events).object for _ in range(2)) == ["default", "kube-public"]
 
 
@@ -72,48 +71,27 @@ def test_an_empty_group_is_no_group(cluster):
 
 
 def test_a_wait_may_have_no_limit(cluster):
-    assert cluster.wait("secrets/v1", "both", limit_s=math.inf)["metadata"]["name"] == "both"
+    assert cluster.wait("secrets/v1", "both", timeout_s=math.inf)["metadata"]["name"] == "both"
 
 
-def test_a_watch_raises_at_the_call(cluster):
+def test_a_watch_that_cannot_start_raises_at_once(cluster):
     async def await_start():
         async with cluster.connect_async() as client:
             await client.watch("misspelled")
 
+    async def iterate():
+        async with cluster.connect_async() as client:
+            await anext(client.watch("misspelled"))
+
     for start in (
+        lambda: asyncio.run(iterate()),
         lambda: cluster.watch("misspelled"),
-        lambda: cluster.watch("misspelled", limit_s=60),
         lambda: cluster.watch("misspelled", timeout_s=60),
         lambda: cluster.watch({"apiVersion": "v1", "kind": "Misspelled", "metadata": {"name": "a"}}),
         lambda: asyncio.run(await_start()),
     ):
         with pytest.raises(kubus.ApiError, match="doesn't have a resource type"):
             start()
-
-
-def test_an_asyncio_watch_may_precede_its_resource(cluster):
-    async def watch_and_create():
-        async with cluster.connect_async() as client:
-            events = client.watch("widgets.example.com", limit_s=60)
-            await client.create("crd", {"metadata": {"name": "widgets.example.com"}, "spec": spec})
-            await client.wait("crd", "widgets.example.com", "Established")
-            (made,) = await client.apply({"apiVersion": "example.com/v1", "kind": "Widget", "metadata": {"name": "a"}})
-            assert await anext(events) == ("ADDED", made)
-
-    version = {"name": "v1", "served": True, "storage": True, "schema": {"openAPIV3Schema": {"type": "object"}}}
-    names = {"kind": "Widget", "plural": "widgets"}
-    spec = {"group": "example.com", "scope": "Namespaced", "names": names, "versions": [version]}
-    asyncio.run(watch_and_create())
-
-
-def test_limit_s_counts_from_the_first_iteration(cluster):
-    events = cluster.watch("secrets", field_selector="metadata.name=absent", limit_s=0.5)
-    with pytest.raises(TimeoutError):
-        next(cluster.watch("secrets", field_selector="metadata.name=absent", timeout_s=0.5))
-    began_s = time.monotonic()
-    with pytest.raises(TimeoutError):
-        next(events)
-    assert time.monotonic() - began_s > 0.4
 
 
 @pytest.mark.parametrize("subject", [{}, {"category": kubus.ApiWarning}, {"message": "unknown field"}])
