@@ -10,7 +10,7 @@ import functools
 import os
 import stat
 import threading
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from pathlib import Path
 
 from kubus.runtime.linux import libc
@@ -18,6 +18,9 @@ from kubus.runtime.linux.files import open_path
 from kubus.runtime.linux.libc import MS_BIND, MS_NODEV, MS_NOEXEC, MS_NOSUID, MS_RDONLY, MS_REC, MS_REMOUNT, MS_SHARED
 from kubus.runtime.system import deletion
 from kubus.runtime.system.user_namespace import is_in_user_namespace
+
+_RESTRICTION_FLAGS = {"noexec": MS_NOEXEC, "nosuid": MS_NOSUID, "nodev": MS_NODEV, "nosymfollow": libc.MS_NOSYMFOLLOW}
+_ACCESS_TIME_FLAGS = {"noatime": libc.MS_NOATIME, "nodiratime": libc.MS_NODIRATIME}
 
 
 def has_restrictive_mount_flags(path: Path) -> bool:
@@ -79,6 +82,18 @@ def allow_execution(path: Path) -> None:
     """Clear the noexec flag that a bind mount has inherited from its source."""
     if (flags := os.statvfs(path).f_flag) & MS_NOEXEC:
         libc.mount("", path, MS_REMOUNT | MS_BIND | flags & (MS_NOSUID | MS_NODEV))
+
+
+def apply_bind_options(path: Path, options: Iterable[str]) -> None:
+    """Add mount options to a bind mount. As for mount(8), those of a file system have no effect on it.
+
+    A user namespace is not allowed to change how access times are kept.
+    """
+    known = _RESTRICTION_FLAGS if is_in_user_namespace() else _RESTRICTION_FLAGS | _ACCESS_TIME_FLAGS
+    flags = os.statvfs(path).f_flag & (MS_RDONLY | MS_NOSUID | MS_NODEV | MS_NOEXEC)
+    for option in options:
+        flags |= known.get(option, 0)
+    libc.mount("", path, MS_REMOUNT | MS_BIND | flags)
 
 
 def bind_readonly(source: Path, target: Path) -> None:

@@ -10,7 +10,6 @@ from typing import Any
 
 from kubus.api.features.fields import POD_SPEC_PATHS
 from kubus.api.meta import Object
-from kubus.api.objects.local_volumes import BUILTIN_PROVISIONERS
 
 _FieldTree = dict[str, "_FieldTree | UnsupportedField"]
 
@@ -24,18 +23,7 @@ _VOLUME_PLUGINS = (
 )  # fmt: skip
 _NO_VOLUME_PLUGIN = "Pods with this volume do not start; use a CSI driver"
 _NO_SELINUX = "SELinux labels are not applied"
-_NO_FILE_OWNERS = "the files belong to root; use fsGroup"
 _NO_GANGS = "each Pod is scheduled on its own"
-_FILE_OWNER_PATHS = (
-    *(
-        f"{volume}.{path}"
-        for volume in ("configMap", "secret", "downwardAPI")
-        for path in ("defaultUser", "items.user")
-    ),
-    *(f"projected.sources.{source}.items.user" for source in ("configMap", "secret", "downwardAPI")),
-    *(f"projected.sources.{source}.user" for source in ("serviceAccountToken", "clusterTrustBundle", "podCertificate")),
-    "projected.defaultUser",
-)
 _ONLY_V1 = "the webhook receives v1 reviews; add v1 to this list"
 _AUTOSCALER_ANNOTATIONS = (
     "behavior", "conditions", "current-metrics", "metrics", "scale-down-tolerance", "scale-up-tolerance",
@@ -63,18 +51,6 @@ def _lacks_review_version_v1(versions: list[str], obj: Object) -> bool:
     return "v1" not in versions
 
 
-def _uses_builtin_provisioner(value: Any, storage_class: Object) -> bool:
-    return storage_class.get("provisioner") in BUILTIN_PROVISIONERS
-
-
-def _ignores_mount_options(options: Any, volume: Object) -> bool:
-    """Only a node can tell whether a local path is a block device, but an fsType or a path in /dev suggests it."""
-    spec = volume["spec"]
-    local = {} if spec.get("volumeMode") == "Block" else spec.get("local") or {}
-    is_device = local.get("fsType") or (local.get("path") or "").startswith("/dev/")
-    return not (is_device or "csi" in spec or "nfs" in spec)
-
-
 def _is_auto(mode: str, service: Object) -> bool:
     return mode in ("Auto", "auto")
 
@@ -93,7 +69,6 @@ UNSUPPORTED_FIELDS = (
         UnsupportedField(POD_SPEC, f"{owner}securityContext.seLinuxOptions", _NO_SELINUX)
         for owner in ("", "containers.", "initContainers.", "ephemeralContainers.")
     ),
-    *(UnsupportedField(POD_SPEC, f"volumes.{path}", _NO_FILE_OWNERS) for path in _FILE_OWNER_PATHS),
     UnsupportedField(POD_SPEC, "schedulingGroup", _NO_GANGS),
     *(UnsupportedField(f"{plural}.scheduling.k8s.io", "spec", _NO_GANGS) for plural in ("podgroups", "workloads")),
     UnsupportedField("nodes", "spec.podPreemptionPolicy", "a deferred resize never preempts Pods"),
@@ -101,21 +76,9 @@ UNSUPPORTED_FIELDS = (
     *(UnsupportedField("persistentvolumes", f"spec.{name}", _NO_VOLUME_PLUGIN) for name in _VOLUME_PLUGINS),
     UnsupportedField(
         "persistentvolumes",
-        "spec.mountOptions",
-        "only CSI volumes, NFS volumes and block devices are mounted with options",
-        _ignores_mount_options,
-    ),
-    UnsupportedField(
-        "persistentvolumes",
         "spec.persistentVolumeReclaimPolicy",
         "a released volume fails instead of being recycled; use Retain or Delete",
         lambda value, volume: value == "Recycle",
-    ),
-    *(
-        UnsupportedField(
-            "storageclasses.storage.k8s.io", name, "the built-in provisioner ignores it", _uses_builtin_provisioner
-        )
-        for name in ("mountOptions", "parameters")
     ),
     UnsupportedField("csidrivers.storage.k8s.io", "spec.seLinuxMount", _NO_SELINUX),
     *(
@@ -141,15 +104,6 @@ UNSUPPORTED_FIELDS = (
         "deployments.apps",
         "deprecated.deployment.rollback.to",
         "the Deployment is not rolled back; use kubectl rollout undo",
-    ),
-    _annotation(
-        "persistentvolumes", "pv.beta.kubernetes.io/gid", "Pods do not join this group; use supplementalGroups"
-    ),
-    _annotation(
-        "persistentvolumes",
-        "volume.beta.kubernetes.io/mount-options",
-        "only NFS volumes are mounted with these options",
-        lambda value, volume: "nfs" not in volume["spec"],
     ),
     # Kubernetes only validates or removes the following annotations.
     _annotation(POD, "scheduler.alpha.kubernetes.io/tolerations", "it is only stored; use tolerations"),

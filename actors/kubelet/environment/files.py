@@ -68,6 +68,10 @@ class PodFileManager:
     async def check_shares(self, pod: Pod, container: Container) -> None:
         """Raise `ConfigError` unless a container's NFS volumes are mounted and their servers respond."""
 
+    def volume_groups(self, pod: Pod) -> Sequence[int]:
+        """Return the supplemental groups that the Pod's PersistentVolumes give to its containers."""
+        return ()
+
     def needs_mount_flags(self, pod: Pod) -> bool:
         """Return whether a volume has noexec, nosuid or nodev flags that must also apply in containers."""
         return False

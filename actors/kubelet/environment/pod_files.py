@@ -32,7 +32,7 @@ from kubus.actors.kubelet.runtime.runtime import ContainerStatus, Device, Dns, I
 from kubus.actors.kubelet.volumes import container_files, content, nfs, ownership
 from kubus.actors.kubelet.volumes.claims import PvcResolver, VolumeLocation, claim_volumes
 from kubus.actors.kubelet.volumes.cluster_keys import ClusterKeyMasker
-from kubus.actors.kubelet.volumes.csi.csi_volume import is_resize_pending
+from kubus.actors.kubelet.volumes.csi.csi_volume import is_expanded_on_each_node, is_resize_pending
 from kubus.actors.kubelet.volumes.image_volumes import ImageVolumes
 from kubus.actors.kubelet.volumes.node_filesystem import NodeFilesystem
 from kubus.actors.kubelet.volumes.shared_host_paths import record_written_host_paths
@@ -187,10 +187,13 @@ class PodFiles(PodFileManager):
                 self._claims.location(uid, volume),
                 self._objects.get(PERSISTENT_VOLUME_CLAIMS, pods.namespace(pod), name),
             )
-            if location is None or claim is None or not is_resize_pending(claim):
+            if location is None or claim is None:
                 continue
             try:
-                if location.csi is not None:
+                if not is_resize_pending(claim):
+                    if location.csi is not None and is_expanded_on_each_node(claim):
+                        await self._csi.follow_expansion(uid, location.csi, claim)
+                elif location.csi is not None:
                     await self._csi.expand(uid, location.csi, claim)
                 elif location.is_static_local and not location.readonly:
                     await self._claims.expand(location, claim)
@@ -278,6 +281,9 @@ class PodFiles(PodFileManager):
 
     async def container_devices(self, pod: Pod, container: Container) -> ContainerDevices:
         return await self._node_devices.for_container(pod, container)
+
+    def volume_groups(self, pod: Pod) -> Sequence[int]:
+        return [each.group for each in self._claims.locations(pods.uid(pod)) if each.group is not None]
 
     def needs_mount_flags(self, pod: Pod) -> bool:
         return self._volumes.needs_mount_flags(pods.without_unused_volumes(pod))

@@ -26,6 +26,7 @@ from kubus.api.errors import ApiError
 from kubus.api.machine.volume_store import DISK_IMAGE
 from kubus.api.meta import is_controlled_by, is_terminating
 from kubus.api.objects import local_volumes, static_volumes
+from kubus.api.objects.mount_settings import mount_options, supplemental_group
 from kubus.api.objects.node_selector import matches_selector
 from kubus.api.objects.pods import container_statuses, volume_claim_name
 from kubus.node import block_devices
@@ -75,6 +76,8 @@ class VolumeLocation:
     disk      the virtual disk to mount at the path
     share     the NFS share to mount at the path, which must not be accessed (see `nfs`)
     device    the file system on a block device to mount at the path
+    options   the mount options for the bind mounts of a directory or a virtual disk
+    group     a supplemental group for the Pod's containers
     """
 
     path: Path
@@ -89,6 +92,12 @@ class VolumeLocation:
     disk: VirtualDisk | None = None
     share: nfs.Share | None = None
     device: DeviceFileSystem | None = None
+    options: tuple[str, ...] = ()
+    group: int | None = None
+
+    @property
+    def has_restrictive_options(self) -> bool:
+        return not nfs.RESTRICTIVE_OPTIONS.isdisjoint((self.share or self.device or self).options)
 
     @property
     def is_node_path(self) -> bool:
@@ -130,6 +139,11 @@ def volume_location(
     name, spec = volume["metadata"]["name"], volume["spec"]
     _check_claim_binding(claim, volume)
     _check_volume_node_affinity(volume, node)
+    if spec.get("hostPath") and mount_options(volume):
+        raise ClaimNotReadyError(
+            f'MountVolume.MountOptionSupport check failed for volume "{name}" : '
+            "mount options are not supported for this volume type"
+        )
     if spec.get("csi"):
         return csi_location(csi_volume.from_persistent_volume(volume, readonly))
     if (spec.get("volumeMode") or "Filesystem") == "Block":
@@ -140,21 +154,26 @@ def volume_location(
     if spec.get("hostPath"):
         return VolumeLocation(Path(spec["hostPath"]["path"]), spec["hostPath"].get("type") or "", readonly)
     if spec.get("nfs"):
-        share = nfs.share_of(spec["nfs"], volume)
+        share = nfs.share_of(spec["nfs"], mount_options(volume))
         readonly = readonly or bool(spec["nfs"].get("readOnly")) or "ro" in share.options
         return VolumeLocation(Path(), readonly=readonly, name=name, share=share)
     if spec.get("local"):
-        return VolumeLocation(Path(spec["local"]["path"]), "Directory", readonly, is_owned=True, name=name)
+        directory = VolumeLocation(Path(spec["local"]["path"]), "Directory", is_owned=True, name=name)
+        return _with_bind_options(directory, volume, readonly)
     raise ClaimNotReadyError(
         f'no volume plugin matched for PersistentVolume "{name}": only hostPath, local, nfs and csi are supported'
     )
 
 
+def _with_bind_options(location: VolumeLocation, volume: PersistentVolume, readonly: bool) -> VolumeLocation:
+    options = mount_options(volume)
+    return replace(location, readonly=readonly or "ro" in options, options=options)
+
+
 def device_location(volume: PersistentVolume, device: Path, readonly: bool, if_blank: str) -> VolumeLocation:
     """Return the location of a local volume on a block device. Its mount path depends on the Pod and is added later."""
     fs_type = volume["spec"]["local"].get("fsType") or block_devices.DEFAULT_FS_TYPE
-    options = ",".join(volume["spec"].get("mountOptions") or ()).split(",")
-    wanted = DeviceFileSystem(device, fs_type, tuple(filter(None, map(str.strip, options))), if_blank)
+    wanted = DeviceFileSystem(device, fs_type, mount_options(volume), if_blank)
     readonly = readonly or "ro" in wanted.options
     return VolumeLocation(Path(), readonly=readonly, is_owned=True, name=volume["metadata"]["name"], device=wanted)
 
@@ -304,7 +323,9 @@ class PvcResolver:
             _check_ephemeral_pvc_owner(pod, volume, claim)
             if is_read_write_once_pod(claim) and not known:  # other Pods already wait for this one
                 self._check_not_used_by_other_pod(pod, volume, name)
-            locations[volume] = await self._locate_volume(pod, claim, bound, readonly)
+            persistent = await self._fetch_persistent_volume(bound)
+            location = await self._locate_volume(pod, claim, persistent, readonly)
+            locations[volume] = replace(location, group=supplemental_group(persistent))
         for source in (item for item in pod["spec"].get("volumes") or () if "csi" in item):
             locations[source["name"]] = csi_location(csi_volume.from_inline_volume(pod, source))
         locations |= _share_locations(pod, locations, self._paths)
@@ -321,8 +342,10 @@ class PvcResolver:
         is_device = known.is_static_local and self._static_data.block_device(known.path)
         return not is_device and self._static_data.exists(known.path)
 
-    async def _locate_volume(self, pod: Pod, claim: PersistentVolumeClaim, name: str, readonly: bool) -> VolumeLocation:
-        volume = await self._fetch_persistent_volume(name)
+    async def _locate_volume(
+        self, pod: Pod, claim: PersistentVolumeClaim, volume: PersistentVolume, readonly: bool
+    ) -> VolumeLocation:
+        name = volume["metadata"]["name"]
         if not local_volumes.is_local(volume):
             location = volume_location(claim, volume, self._node(), readonly)
             if static_volumes.data_path(volume) and (loss := await run_in_thread(self._static_data.admit, pod, volume)):
@@ -339,9 +362,8 @@ class PvcResolver:
             volume = await self._fetch_persistent_volume(name)
         node = self._node() or {"metadata": {"name": self._paths.root.name}}
         has_run = path_exists(self._paths.containers(pods.uid(pod)))
-        return replace(
-            await run_in_thread(location_in_volume_store, self._store, claim, volume, node, has_run), readonly=readonly
-        )
+        location = await run_in_thread(location_in_volume_store, self._store, claim, volume, node, has_run)
+        return _with_bind_options(location, volume, readonly)
 
     async def expand(self, location: VolumeLocation, claim: PersistentVolumeClaim) -> None:
         """Give a PVC the capacity of its enlarged local volume, after growing the file system if it is on a device.

@@ -4,7 +4,7 @@ A missing object or key raises `ConfigError`, unless it is optional.
 """
 
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Final, Literal
 
 from kubus.actors.kubelet.environment.downward import ConfigError, field_ref_value, resource_field_value
@@ -58,8 +58,9 @@ def build_volume_files(pod: Pod, volume: Volume, sources: PodEnvironment, tokens
     if source is None:
         raise ConfigError(f"volume {volume['name']} has no configMap, secret, downwardAPI or projected source")
     files: dict[str, VolumeFile] = {}
+    mode, owner = source.get("defaultMode", DEFAULT_MODE), source.get("defaultUser")
     for projection in _projections(volume):
-        files |= _projection_files(pod, projection, source.get("defaultMode", DEFAULT_MODE), sources, tokens)
+        files |= _projection_files(pod, projection, VolumeFile(b"", mode, owner), sources, tokens)
     return files
 
 
@@ -104,18 +105,21 @@ def _projections(volume: Volume) -> list[VolumeProjection]:
 
 
 def _projection_files(
-    pod: Pod, projection: VolumeProjection, mode: int, sources: PodEnvironment, tokens: Tokens
+    pod: Pod, projection: VolumeProjection, default: VolumeFile, sources: PodEnvironment, tokens: Tokens
 ) -> dict[str, VolumeFile]:
-    """Return the files of a projection, which has at most one source."""
+    """Return the files of a projection, which has at most one source. `default` has the volume's mode and owner."""
     for field, resource in _RESOURCE_BY_SOURCE_TYPE.items():
         if field in projection:
-            return _object_files(resource, projection[field], mode, sources)
+            return _object_files(resource, projection[field], default, sources)
     if "downwardAPI" in projection:
-        return _downward_files(pod, projection["downwardAPI"], mode, sources)
-    user = common_run_as_user(pod)
+        return _downward_files(pod, projection["downwardAPI"], default, sources)
+    user, mode = common_run_as_user(pod), default.mode
     if user is not None or (pod["spec"].get("securityContext") or {}).get("fsGroup") is not None:
         mode = RESTRICTED_TOKEN_MODE
-    return {path: VolumeFile(data, mode, user) for path, data in _credentials(projection, sources, tokens).items()}
+    part = projection.get("serviceAccountToken") or projection.get("clusterTrustBundle")
+    owners = ((part or projection.get("podCertificate") or {}).get("user"), default.owner, user)
+    owner = next((each for each in owners if each is not None), None)
+    return {path: VolumeFile(data, mode, owner) for path, data in _credentials(projection, sources, tokens).items()}
 
 
 def _credentials(projection: VolumeProjection, sources: PodEnvironment, tokens: Tokens) -> dict[str, bytes]:
@@ -164,7 +168,7 @@ def common_run_as_user(pod: Pod) -> int | None:
 
 
 def _object_files(
-    kind: str, part: ConfigMapProjection | SecretProjection, mode: int, sources: PodEnvironment
+    kind: str, part: ConfigMapProjection | SecretProjection, default: VolumeFile, sources: PodEnvironment
 ) -> dict[str, VolumeFile]:
     found = find_referenced_object(kind, part, sources.lookup)
     if found is None:
@@ -172,17 +176,19 @@ def _object_files(
     data = decoded_data(kind, found)
     items = part.get("items")
     if not items:
-        return {key: VolumeFile(value, mode) for key, value in data.items()}
+        return {key: replace(default, data=value) for key, value in data.items()}
     files = {}
     for item in items:
         if item["key"] in data:
-            files[item["path"]] = VolumeFile(data[item["key"]], _file_mode(item, mode))
+            files[item["path"]] = _item_file(item, data[item["key"]], default)
         elif not part.get("optional"):
             raise ConfigError(f"{_MISSING_KEY_MESSAGES[kind]}: {item['key']}")
     return files
 
 
-def _downward_files(pod: Pod, part: DownwardAPIProjection, mode: int, sources: PodEnvironment) -> dict[str, VolumeFile]:
+def _downward_files(
+    pod: Pod, part: DownwardAPIProjection, default: VolumeFile, sources: PodEnvironment
+) -> dict[str, VolumeFile]:
     files = {}
     for item in part.get("items") or ():
         if item.get("fieldRef"):
@@ -191,7 +197,7 @@ def _downward_files(pod: Pod, part: DownwardAPIProjection, mode: int, sources: P
             )
         else:
             text = resource_field_value(pod, "", item["resourceFieldRef"], sources.allocatable or {})
-        files[item["path"]] = VolumeFile(text.encode(), _file_mode(item, mode))
+        files[item["path"]] = _item_file(item, text.encode(), default)
     return files
 
 
@@ -205,6 +211,7 @@ def _with_kubelet_annotations(pod: Pod) -> Pod:
     return {**pod, "metadata": {**metadata, "annotations": own | pods.annotations_of(pod)}}
 
 
-def _file_mode(item: KeyToPath | DownwardAPIVolumeFile, default: int) -> int:
-    """Return a file's mode, or the default if it is unset. 0 is a valid mode."""
-    return default if item.get("mode") is None else int(item["mode"])
+def _item_file(item: KeyToPath | DownwardAPIVolumeFile, data: bytes, default: VolumeFile) -> VolumeFile:
+    """Return an item's file, with the default mode or owner if the item sets none. 0 is valid for both."""
+    mode, owner = item.get("mode"), item.get("user")
+    return VolumeFile(data, default.mode if mode is None else int(mode), default.owner if owner is None else owner)

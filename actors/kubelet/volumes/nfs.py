@@ -21,17 +21,17 @@ from kubus.runtime.system import command, deletion
 from kubus.runtime.system.user_namespace import is_rootless
 
 if TYPE_CHECKING:
-    from kubus.api_types.core_v1 import NFSVolumeSource, PersistentVolume
+    from kubus.api_types.core_v1 import NFSVolumeSource
 
 
 PLUGIN_NAME = "nfs"
 MOUNT_PROGRAM = "mount.nfs"
 KERNEL_FILE_SYSTEMS = Path("/proc/filesystems")
 KERNEL_MODULES = Path("/lib/modules")
-MOUNT_OPTIONS_ANNOTATION = "volume.beta.kubernetes.io/mount-options"  # replaces `mountOptions`, as in Kubernetes
 MOUNT_TIMEOUT_S = 60.0  # enough for a NAS to spin up its disks; the Pod then gets an Event, and the mount is retried
 RESPONSE_TIMEOUT_S = 10.0  # after this, a container's start is postponed with an Event
-RESTRICTIVE_OPTIONS = frozenset({"noexec", "nosuid", "nodev", "user", "users"})  # the last two imply the others
+# The last two imply the first three.
+RESTRICTIVE_OPTIONS = frozenset({"noexec", "nosuid", "nodev", "nosymfollow", "user", "users"})
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,12 +45,8 @@ class Share:
         return f"[{self.server}]:{self.path}" if is_bare_ipv6 else f"{self.server}:{self.path}"
 
 
-def share_of(source: NFSVolumeSource, volume: PersistentVolume | None = None) -> Share:
-    text = ""
-    if volume is not None:
-        listed = ",".join(volume["spec"].get("mountOptions") or ())
-        text = (volume["metadata"].get("annotations") or {}).get(MOUNT_OPTIONS_ANNOTATION, listed)
-    return Share(source["server"], source["path"], tuple(filter(None, map(str.strip, text.split(",")))))
+def share_of(source: NFSVolumeSource, options: tuple[str, ...] = ()) -> Share:
+    return Share(source["server"], source["path"], options)
 
 
 async def mount(share: Share, target: Path) -> None:

@@ -207,10 +207,9 @@ class Volumes:
             if "image" in volume:
                 return True
             location = self._location_of(pods.uid(pod), volume["name"])
-            if location is not None and location.share is not None:
-                if _has_restrictive_options(location):
-                    return True
-            elif "hostPath" in volume or location is not None:
+            if location is not None and location.has_restrictive_options:
+                return True
+            if "hostPath" in volume or (location is not None and location.share is None):
                 sources.append(self.path(pod, volume))
         return any(mounting.has_restrictive_mount_flags(source) for source in sources)
 
@@ -270,15 +269,18 @@ class Volumes:
         host_path = source / subpath
         is_readonly |= protects_kernel and private_root.is_kernel_path(host_path)
         recursive = _should_mount_recursive_readonly(wanted) and is_directory(source)
-        if _has_restrictive_options(location) and mounting.supports_recursive_readonly():
+        if location is not None and location.has_restrictive_options and mounting.supports_recursive_readonly():
             # The runtime would drop the volume's flags while making its mount read-only.
             recursive, is_readonly = is_readonly or bool(wanted.get("readOnly")), False
         is_missing = bool(subpath) and not os.path.lexists(host_path)
-        if subpath or recursive:
+        options = location.options if location is not None else ()
+        if subpath or recursive or options:
             target = self._paths.subpath(pods.uid(pod), volume["name"], container["name"], index)
             try:
                 is_bidirectional = wanted.get("mountPropagation") == "Bidirectional"
                 mounting.bind_subpath(source, subpath or ".", target, is_bidirectional=is_bidirectional)
+                if options:
+                    mounting.apply_bind_options(target, options)
                 if recursive:
                     mounting.make_recursive_readonly(target)
             except OSError as error:
@@ -493,11 +495,6 @@ def huge_page_bytes(medium: str, pod: Pod) -> int:
     if not wanted:
         raise ConfigError(f"the Pod requests no huge pages that match medium {medium}")
     return wanted.pop()
-
-
-def _has_restrictive_options(location: VolumeLocation | None) -> bool:
-    mounted = (location.share or location.device) if location else None
-    return bool(mounted and nfs.RESTRICTIVE_OPTIONS.intersection(mounted.options))
 
 
 def _check_volume_data_exists(location: VolumeLocation) -> None:

@@ -27,6 +27,8 @@ DISK_PROVISIONER = "kubus.dev/disk"
 BUILTIN_PROVISIONERS = (PROVISIONER, DISK_PROVISIONER)
 KIND_PROVISIONER = "rancher.io/local-path"  # an alias of PROVISIONER, while its Deployment is the built-in add-on
 DISK_CLASS = "virtual-disk"
+# The mount options that can be applied to a bind mount, through which a container gets a directory or a virtual disk.
+BIND_OPTIONS = ("ro", "rw", "noexec", "nosuid", "nodev", "nosymfollow", "noatime", "nodiratime", "relatime", "defaults")
 PROVISIONED_BY = "pv.kubernetes.io/provisioned-by"
 
 STORE_LABEL = "store.volumes.kubus.dev/"  # on a Node, followed by the identity

@@ -1,7 +1,7 @@
 """Selection of the registry credentials for an image from a Pod's image pull Secrets.
 
 Matching follows the Kubernetes keyring. Hostname labels can contain wildcards (`*.registry.example`), the port must be
-equal, and the path must be a prefix of the image's path.
+equal, and the path must be a prefix of the image's path as text, so that `team` also matches `team-a/app`.
 """
 
 import base64
@@ -56,7 +56,7 @@ def _normalize_server(server: str) -> str:
     path = f"/{path}"
     if path.startswith(_REGISTRY_API_PATHS):
         path = path[len(_REGISTRY_API_PATHS[0]) - 1 :]
-    return _REGISTRY_ALIASES.get(host, host) + path.rstrip("/")
+    return _REGISTRY_ALIASES.get(host, host) + ("" if path == "/" else path)
 
 
 def _server_matches_image(where: str, image: str) -> bool:
@@ -66,7 +66,7 @@ def _server_matches_image(where: str, image: str) -> bool:
     parts, parts_of_image = name.split("."), name_of_image.split(".")
     if port != port_of_image or len(parts) != len(parts_of_image):
         return False
-    if path and not f"{path_of_image}/".startswith(f"{path}/"):
+    if not path_of_image.startswith(path):
         return False
     return all(
         fnmatch.fnmatchcase(part, pattern.replace("[^", "[!"))

@@ -22,7 +22,7 @@ from kubus.actors.controller_manager.control_loop.actions import (
 )
 from kubus.actors.controller_manager.volumes.persistent_volume import provisioner
 from kubus.api.meta import Object, is_controlled_by, is_terminating, owner_reference
-from kubus.api.objects.local_volumes import BUILTIN_PROVISIONERS, KIND_PROVISIONER, PROVISIONED_BY, has_disk_image
+from kubus.api.objects.local_volumes import BUILTIN_PROVISIONERS, PROVISIONED_BY, has_disk_image
 from kubus.api.objects.node_selector import matches_selector
 from kubus.api.objects.pods import is_terminal, volume_claim_name
 from kubus.api.objects.volume_matching import (
@@ -205,20 +205,14 @@ def _provision_volume(claim: PersistentVolumeClaim, context: ClaimContext) -> li
         return [EmitEvent(claim, "Normal", "ExternalProvisioning", message)]
     if is_terminating(claim):
         return []
-    if reason := provisioner.unsupported_claim_reason(claim):
+    if reason := provisioner.unsupported_claim_reason(claim) or provisioner.unsupported_class_reason(storage_class):
         message = f'failed to provision volume with StorageClass "{name}": {reason}'
         return [EmitEvent(claim, "Warning", "ProvisioningFailed", message)]
     success_message = f"Successfully provisioned volume {provisioner.volume_name(claim)} using {provisioner_name}"
-    actions: list[Action] = [
-        provisioner.create_volume(
-            claim, storage_class, context.data_dir, context.volume_type, virtual_disks=context.virtual_disks
-        )
-    ]
-    # The API server gives this warning for Kubus' own names. It cannot know who will serve this one.
-    if provisioner_name == KIND_PROVISIONER and (storage_class.get("parameters") or storage_class.get("mountOptions")):
-        message = f'the built-in provisioner ignores the parameters and mountOptions of StorageClass "{name}"'
-        actions.append(EmitEvent(claim, "Warning", "IgnoredParameters", message))
-    return [*actions, EmitEvent(claim, "Normal", "ProvisioningSucceeded", success_message)]
+    create = provisioner.create_volume(
+        claim, storage_class, context.data_dir, context.volume_type, virtual_disks=context.virtual_disks
+    )
+    return [create, EmitEvent(claim, "Normal", "ProvisioningSucceeded", success_message)]
 
 
 def _clear_selected_node(claim: PersistentVolumeClaim, message: str) -> list[Action]:

@@ -13,14 +13,17 @@ from kubus.actors.controller_manager.control_loop.actions import Action, Create,
 from kubus.api.objects.default_classes import DEFAULT_STORAGE_CLASS_ANNOTATION, default_class_name
 from kubus.api.objects.local_volumes import (
     ANY_NODE,
+    BIND_OPTIONS,
     DISK_CLASS,
     DISK_PROVISIONER,
     DISK_SIZE,
+    KIND_PROVISIONER,
     PROVISIONED_BY,
     PROVISIONER,
     UNUSED,
     host_path_in,
 )
+from kubus.api.objects.mount_settings import split_options
 from kubus.api.objects.volume_matching import (
     BOUND_BY_CONTROLLER,
     CLASSES,
@@ -40,6 +43,7 @@ DELETABLE_HOST_PATH_ROOT = Path("/tmp")  # Kubernetes deletes user-created hostP
 # Claims for `standard` are written for directories, whose size is not enforced, so they request anything from 1Mi to
 # 1Ti. A sparse disk of this size holds what any test writes, and is created as quickly as a small one.
 STANDARD_DISK_BYTES = 64 << 30
+KIND_PARAMETERS = {"nodePath", "pathPattern"}  # kind's provisioner ignores all others
 SINGLE_NODE_MODES = {"ReadWriteOnce", "ReadWriteOncePod"}
 
 
@@ -91,6 +95,19 @@ def unsupported_claim_reason(claim: PersistentVolumeClaim) -> str:
         return "a dataSource is not supported: volumes of this class are created empty"
     if claim["spec"].get("volumeAttributesClassName"):
         return "volumeAttributesClassName is not supported: only CSI volumes have attributes"
+    return ""
+
+
+def unsupported_class_reason(storage_class: StorageClass) -> str:
+    """Return which setting of a StorageClass this provisioner cannot apply, or "" if there is none."""
+    parameters = set(storage_class.get("parameters") or ())
+    if storage_class["provisioner"] == KIND_PROVISIONER:
+        parameters &= KIND_PARAMETERS
+    if parameters:
+        return f'the parameter "{min(parameters)}" is not supported; recreate the StorageClass without it'
+    options = set(split_options(storage_class.get("mountOptions") or ())).difference(BIND_OPTIONS)
+    if options and storage_class["provisioner"] == DISK_PROVISIONER:
+        return f'the mount option "{min(options)}" is not supported: virtual disks have only {", ".join(BIND_OPTIONS)}'
     return ""
 
 

@@ -323,6 +323,9 @@ class ContainerStarter:
         mounts = self._files.mounts(pod, container, start.restart_count, ips, env)
         devices = self._files.devices(pod, container)
         spec = container_spec(pod, container, start.restart_count, image, env, mounts, self._node, devices, target)
+        if volume_groups := self._files.volume_groups(pod):
+            groups = tuple(dict.fromkeys([*spec.security.supplemental_groups, *volume_groups]))
+            spec = replace(spec, security=replace(spec.security, supplemental_groups=groups))
         if has_restart_all_containers_rule(pod):
             return replace(spec, annotations={**spec.annotations, KNOWN_RESTART_OF_ALL: str(start.all_restart_ns)})
         return spec

@@ -12,6 +12,7 @@ from kubus.actors.kubelet.plugins.plugin import PluginCallError
 from kubus.actors.kubelet.pods import pod as pods
 from kubus.api.meta import has_true_condition
 from kubus.api.objects import attachments
+from kubus.api.objects.mount_settings import mount_options
 from kubus.api.quantity import parse_quantity
 from kubus.runtime.objects import Object
 
@@ -72,7 +73,7 @@ def from_persistent_volume(volume: PersistentVolume, readonly: bool) -> CsiVolum
         fs_type=source.get("fsType") or "",
         attributes=source.get("volumeAttributes") or {},
         access_modes=tuple(spec.get("accessModes") or ("ReadWriteOnce",)),
-        options=tuple(spec.get("mountOptions") or ()),
+        options=tuple(spec.get("mountOptions") or ()) or mount_options(volume),
         readonly=readonly,
         is_block=(spec.get("volumeMode") or "Filesystem") == "Block",
         stage_secret=_secret_reference(source.get("nodeStageSecretRef")),
@@ -151,6 +152,13 @@ RESIZE_CONDITIONS = frozenset({RESIZE_PENDING_CONDITION, "Resizing", "Controller
 RESIZE_PENDING, RESIZE_IN_PROGRESS = "NodeResizePending", "NodeResizeInProgress"
 RESIZE_INFEASIBLE = "NodeResizeInfeasible"
 INFEASIBLE_CODES = ("INVALID_ARGUMENT", "OUT_OF_RANGE", "NOT_FOUND")  # no retry with the same size can succeed
+
+NODE_EXPANSION_NOT_REQUIRED = "volume.kubernetes.io/node-expansion-not-required"  # the resizer's annotation of a PVC
+
+
+def is_expanded_on_each_node(claim: PersistentVolumeClaim) -> bool:
+    is_shared = "ReadWriteMany" in (claim["spec"].get("accessModes") or ())
+    return is_shared and NODE_EXPANSION_NOT_REQUIRED not in (claim["metadata"].get("annotations") or {})
 
 
 def node_resize_status(claim: PersistentVolumeClaim) -> str:

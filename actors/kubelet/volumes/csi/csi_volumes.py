@@ -111,7 +111,7 @@ class _VolumeState:
     is_staged: bool = False  # NodeStageVolume has succeeded in this kubelet process
     is_retrying_unstage: bool = False
     is_attachable: bool = False
-    expanded_size: str = ""  # the size of the last successful NodeExpandVolume
+    expanded_size: str = ""  # the size of the last successful NodeExpandVolume, or the first size seen
 
 
 @dataclass(frozen=True, slots=True)
@@ -226,6 +226,21 @@ class CsiVolumes:
                     state.expanded_size = size
                 capacity = found["spec"]["capacity"]["storage"]
                 await self._patch_status(claim, csi_volume.expansion_done_patch(claim, capacity))
+        except (PluginCallError, InvalidVolumeError, ApiError, BusError) as error:
+            raise VolumeError(volume.name, str(error), "NodeExpandVolume") from error
+
+    async def follow_expansion(self, uid: str, volume: CsiVolume, claim: PersistentVolumeClaim) -> None:
+        """Repeat an expansion that another node has reported as complete. Raises `VolumeError` on failure."""
+        state, capacity = self._volumes.get(volume.unique_name), (claim.get("status") or {}).get("capacity") or {}
+        if state is None or not (size := capacity.get("storage")):
+            return
+        try:
+            async with state.lock:
+                if state.expanded_size and bytes_of(size) <= bytes_of(state.expanded_size):
+                    return
+                if state.expanded_size and self.drivers.find(volume.driver).has_capability(Capability.EXPAND_VOLUME):
+                    await self._expand_file_system(state, uid, volume, bytes_of(size))
+                state.expanded_size = size
         except (PluginCallError, InvalidVolumeError, ApiError, BusError) as error:
             raise VolumeError(volume.name, str(error), "NodeExpandVolume") from error
 

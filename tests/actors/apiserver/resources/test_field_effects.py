@@ -24,7 +24,6 @@ from kubus.actors.apiserver.resources.unsupported import (
     UNSUPPORTED_FIELDS,
     unsupported_field_warnings,
 )
-from kubus.actors.controller_manager.volumes.persistent_volume.provisioner import PROVISIONER
 from kubus.api import features
 from tests.actors.apiserver.api_harness import pod, with_account, with_api
 
@@ -190,12 +189,7 @@ BANDWIDTH = "kubernetes.io/egress-bandwidth"
             "spec: {csi: {driver: a}, mountOptions: [ro], persistentVolumeReclaimPolicy: Retain}",
             [],
         ),
-        ("persistentvolumes", "spec: {local: {path: /a}, mountOptions: [ro]}", ["spec.mountOptions"]),
-        ("persistentvolumes", "spec: {local: {path: /a, fsType: xfs}, mountOptions: [ro]}", []),
-        ("persistentvolumes", "spec: {local: {path: /dev/a}, mountOptions: [ro]}", []),
         ("persistentvolumes", "spec: {persistentVolumeReclaimPolicy: Recycle}", ["spec.persistentVolumeReclaimPolicy"]),
-        ("storageclasses.storage.k8s.io", "{provisioner: example.com/a, parameters: {a: b}}", []),
-        ("storageclasses.storage.k8s.io", f"{{provisioner: {PROVISIONER}, parameters: {{a: b}}}}", ["parameters"]),
         ("csidrivers.storage.k8s.io", "spec: {seLinuxMount: false}", []),
         ("services", "metadata: {annotations: {service.kubernetes.io/topology-mode: Disabled}}", []),
         ("services", "metadata: {labels: {service.kubernetes.io/topology-mode: Auto}}", []),
@@ -210,11 +204,6 @@ BANDWIDTH = "kubernetes.io/egress-bandwidth"
             "deployments.apps",
             f"spec: {{template: {{metadata: {{annotations: {{{BANDWIDTH}: 1M}}}}}}}}",
             [f"spec.template.metadata.annotations[{BANDWIDTH}]"],
-        ),
-        (
-            "persistentvolumes",
-            "{metadata: {annotations: {volume.beta.kubernetes.io/mount-options: ro}}, spec: {nfs: {}}}",
-            [],
         ),
         (
             "validatingwebhookconfigurations.admissionregistration.k8s.io",
@@ -265,3 +254,12 @@ async def test_annotation_that_carries_a_field_in_v1_draws_a_warning_only_in_v2(
         response = await api.raw("POST", url, {"metadata": {"name": version, "annotations": annotations}, "spec": spec})
         assert (response.status, len(response.warnings)) == (201, count)
         assert (await api.must("GET", f"{url}/{version}"))["metadata"]["annotations"].keys() >= annotations.keys()
+
+
+@with_api()
+async def test_owner_of_a_file_must_be_a_user_id(api):
+    await with_account(api)
+    volume = {"name": "v", "secret": {"secretName": "a", "defaultUser": 2**40}}
+    with features.using(features.FeatureSet.of("1.38")):
+        code, status = await api.call("POST", "/api/v1/namespaces/default/pods", pod("a", volumes=[volume]))
+    assert code == 422 and "spec.volumes[0].secret.defaultUser: Invalid value" in status["message"]

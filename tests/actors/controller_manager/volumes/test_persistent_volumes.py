@@ -1,5 +1,6 @@
 """Tests for binding, provisioning, reclaiming and protecting PersistentVolumes."""
 
+import dataclasses
 from pathlib import Path
 from typing import Any
 
@@ -207,7 +208,22 @@ def test_kinds_provisioner_is_served_only_while_its_deployment_is_the_built_in_o
     simulation.run()
     volumes = world.all("persistentvolumes")
     assert [each["metadata"]["annotations"]["pv.kubernetes.io/provisioned-by"] for each in volumes] == provisioners
-    assert any(reason == "IgnoredParameters" for _, reason, _ in simulation.recorder.events) == bool(provisioners)
+
+
+@pytest.mark.parametrize(
+    ("made_by", "settings", "refused"),
+    [
+        ("kubus.dev/hostpath", {"parameters": {"encrypted": "true"}}, 'the parameter "encrypted"'),
+        ("rancher.io/local-path", {"parameters": {"a": "b", "pathPattern": "c"}}, 'the parameter "pathPattern"'),
+        ("kubus.dev/disk", {"mountOptions": ["noexec, sync"]}, 'the mount option "sync"'),
+    ],
+)
+def test_setting_of_a_class_that_cannot_be_applied_fails_the_provisioning(made_by, settings, refused):
+    waiting = claim(storage_class="standard")
+    given = dataclasses.replace(context(of=storage_class(made_by=made_by) | settings), provisioners=(made_by,))
+    waiting["metadata"]["annotations"] = reconcile_claim(waiting, given)[0].patch["metadata"]["annotations"]
+    (event,) = reconcile_claim(waiting, given)
+    assert event.reason == "ProvisioningFailed" and f"{refused} is not supported" in event.message
 
 
 def test_a_class_can_delay_provisioning_until_the_first_consumer():

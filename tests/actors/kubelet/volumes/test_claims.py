@@ -24,6 +24,7 @@ from kubus.actors.kubelet.volumes.ownership import apply_fs_group_on_first_mount
 from tests.actors.kubelet.sample_pods import container, pod
 
 CLAIM = {"metadata": {"name": "data", "uid": "c1"}, "spec": {"volumeName": "pv"}, "status": {"phase": "Bound"}}
+OPTIONS = "volume.beta.kubernetes.io/mount-options"
 NODE = {"metadata": {"name": "w1", "labels": {"kubernetes.io/hostname": "w1"}}}
 
 
@@ -74,6 +75,13 @@ def test_a_volume_is_found_at_its_path_on_the_node() -> None:
     )
 
 
+def test_annotation_sets_the_mount_options_of_any_volume() -> None:
+    local = volume_location(CLAIM, volume({OPTIONS: "ro, noexec"}, local={"path": "/x"}), NODE, False)
+    assert (local.readonly, local.options) == (True, ("ro", "noexec"))
+    csi = volume_location(CLAIM, volume({OPTIONS: "noexec"}, csi={"driver": "d", "volumeHandle": "h"}), NODE, False)
+    assert csi.csi.options == ("noexec",)
+
+
 def test_csi_volume_is_located_in_the_pod_directory() -> None:
     places, source = KubeletPaths(Path("/w1")), {"driver": "d", "volumeHandle": "h"}
     found = with_mount_path(volume_location(CLAIM, volume(csi=source), NODE, True), places, "u1")
@@ -88,6 +96,8 @@ def test_csi_volume_is_located_in_the_pod_directory() -> None:
         (volume(claimRef={"uid": "other"}, hostPath={"path": "/x"}), "not bound to this claim"),
         (volume(local={"path": "/x"}, nodeAffinity=only_on("w2")), "NodeAffinity check failed"),
         (volume(volumeMode="Block", nfs={"server": "x", "path": "/"}), "no volume plugin matched for block"),
+        (volume(hostPath={"path": "/x"}, mountOptions=["noexec"]), "mount options are not supported"),
+        (volume({OPTIONS: "ro"}, hostPath={"path": "/x"}), "mount options are not supported"),
         (volume(fc={"wwids": ["a"]}), "no volume plugin matched"),
     ],
 )

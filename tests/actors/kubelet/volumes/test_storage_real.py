@@ -47,6 +47,10 @@ def uses(name: str, **source: Any) -> dict[str, Any]:
 MOUNT = [{"name": "data", "mountPath": "/data"}]
 
 
+def mount_options(node: Cluster, name: str, path: str) -> set[str]:
+    return set(run_in(node, name, f"grep ' {path} ' /proc/mounts").split()[3].split(","))
+
+
 def test_pvc_is_provisioned_and_its_data_outlives_pods(node: Cluster) -> None:
     claim(node, "work")
     eventually(lambda: phase(node, "pvc", "work") == "Bound", "provisioned and bound", 20)
@@ -78,6 +82,28 @@ def test_pvc_is_provisioned_and_its_data_outlives_pods(node: Cluster) -> None:
     assert not directory.exists()
 
 
+def test_mount_options_of_a_class_apply_in_the_container(node: Cluster) -> None:
+    mounts, volumes = [], []
+    for name, provisioner in (("directory", "kubus.dev/hostpath"), ("disk", "kubus.dev/disk")):
+        if name == "disk" and not Path("/dev/loop-control").exists():
+            continue
+        settings = {"provisioner": provisioner, "mountOptions": ["noexec,nodev", "noatime"]}
+        header = {"apiVersion": "storage.k8s.io/v1", "kind": "StorageClass", "metadata": {"name": name}}
+        node.apply(json.dumps(header | settings))
+        claim(node, name, storageClassName=name)
+        volumes.append(uses(name) | {"name": name})
+        mounts.append({"name": name, "mountPath": f"/{name}"})
+        mounts.append({"name": name, "mountPath": f"/{name}-part", "subPath": "a", "readOnly": True})
+    run_pod(node, "restricted", container(volumeMounts=mounts), volumes=volumes)
+    await_ready(node, "restricted")
+    for mount in mounts:
+        wanted = {"noexec", "nodev", "noatime", "ro" if mount.get("readOnly") else "rw"}
+        assert wanted <= mount_options(node, "restricted", mount["mountPath"]), mount
+    remove(node, "restricted")
+    node.kubectl("delete", "pvc", *(volume["name"] for volume in volumes))
+    eventually(lambda: not node.get("pv")["items"], "the volumes are deleted", 20)
+
+
 def test_statically_provisioned_volumes_wait_for_their_claim(node: Cluster) -> None:
     directory = node.data_dir / "by-hand"
     directory.mkdir()
@@ -85,7 +111,7 @@ def test_statically_provisioned_volumes_wait_for_their_claim(node: Cluster) -> N
     os.chmod(directory, 0o755)
     where = {"matchExpressions": [{"key": "kubernetes.io/hostname", "operator": "In", "values": ["w1"]}]}
     shared = {"capacity": {"storage": "1Gi"}, "accessModes": ["ReadWriteMany", "ReadWriteOnce"],
-              "storageClassName": "manual", "local": {"path": str(directory)},
+              "storageClassName": "manual", "local": {"path": str(directory)}, "mountOptions": ["nosuid"],
               "nodeAffinity": {"required": {"nodeSelectorTerms": [where]}}}  # fmt: skip
     run_pod(node, "waits", container(volumeMounts=MOUNT), volumes=[uses("late", readOnly=True)], nodeName="w1")
     event_messages = lambda: [e["message"] for e in node.get("events")["items"] if e["reason"] == "FailedMount"]  # noqa: E731
@@ -94,8 +120,11 @@ def test_statically_provisioned_volumes_wait_for_their_claim(node: Cluster) -> N
     )
     claim(node, "late", storageClassName="manual", accessModes=["ReadWriteMany"])
     eventually(lambda: any("PVC is not bound" in text for text in event_messages()), "and now that it is not bound", 20)
-    make(node, "PersistentVolume", "by-hand", shared)
+    metadata = {"name": "by-hand", "annotations": {"pv.beta.kubernetes.io/gid": "4321"}}
+    node.apply(json.dumps({"apiVersion": "v1", "kind": "PersistentVolume", "metadata": metadata, "spec": shared}))
     await_ready(node, "waits")
+    assert "4321" in run_in(node, "waits", "id -G").split()
+    assert {"ro", "nosuid"} <= mount_options(node, "waits", "/data")
     assert run_in(node, "waits", "cat /data/there") == "before"
     assert "Read-only" in run_in(node, "waits", "touch /data/x 2>&1 || true")
     remove(node, "waits")

@@ -84,6 +84,21 @@ def test_token_mode_follows_fs_group_and_run_as_user(spec: dict[str, Any], mode:
     assert (file.mode, file.owner) == (mode, owner)
 
 
+def test_user_of_a_file_precedes_the_default_user_and_run_as_user() -> None:
+    field = {"fieldRef": {"fieldPath": "metadata.name"}}
+    sources = [
+        {"serviceAccountToken": {"path": "token"}},
+        {"serviceAccountToken": {"path": "own-token", "user": 3}},
+        {"secret": {"name": "s"}},
+        {"configMap": {"name": "cm", "items": [{"key": "a", "path": "a"}, {"key": "b", "path": "b", "user": 0}]}},
+        {"downwardAPI": {"items": [field | {"path": "name", "user": 4}]}},
+    ]
+    volume = {"name": "v", "projected": {"sources": sources, "defaultUser": 2}}
+    made = content.build_volume_files(pod(securityContext={"runAsUser": 1}), volume, AROUND, lambda source: "x")
+    owners = {name: file.owner for name, file in made.items()}
+    assert owners == {"token": 2, "own-token": 3, "pw": 2, "a": 2, "b": 0, "name": 4}
+
+
 @pytest.mark.parametrize("kind", ["clusterTrustBundle", "podCertificate"])
 def test_unsupported_projected_source_is_rejected(kind: str) -> None:
     with pytest.raises(ConfigError, match=f"projected volume source {kind} is not supported"):

@@ -252,7 +252,7 @@ def test_pull_secrets_match_by_registry_and_path() -> None:
     secret, broken = {"data": data}, {"data": {".dockerconfigjson": base64.b64encode(b"{").decode()}}
     found = credentials_for_image("r.test:5000/team/app:1", [broken, secret])
     assert [(item.username, item.password) for item in found] == [("t", "q"), ("u", "p:w")]
-    assert [item.username for item in credentials_for_image("r.test:5000/teams/app", [secret])] == ["u"]
+    assert [item.username for item in credentials_for_image("r.test:5000/other/app", [secret])] == ["u"]
     assert credentials_for_image("other/app", [secret]) == []
     assert repository_of("busybox:1") == "docker.io/busybox"
 
@@ -276,6 +276,8 @@ def pull_secret(auths: dict[str, Any], kind: str = ".dockerconfigjson", **fields
         ("r[1-3].example", "r2.example/x", ["r4.example/x"]),
         ("https://r.example/v2/team", "r.example/team/x", ["r.example/x", "r.example/other/team/x"]),
         ("http://r.example/v1/", "r.example/a/b/c", ["s.example/a"]),
+        ("r.example/team", "r.example/team-a/x", ["r.example/tea/x"]),
+        ("r.example/team/", "r.example/team/x", ["r.example/team-a/x"]),
         ("*.example/team", "r.example/team/x", ["r.example/tea/x"]),
         ("https://index.docker.io/v1/", "busybox", ["r.example/busybox"]),
         ("docker.io/library", "busybox", ["team/busybox"]),

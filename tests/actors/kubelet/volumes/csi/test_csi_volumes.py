@@ -396,3 +396,18 @@ def test_node_without_drivers_has_a_csinode(tmp_path: Path) -> None:
         assert owner["uid"] == world.node()["metadata"]["uid"]
 
     asyncio.run(scenario())
+
+
+def test_shared_volume_is_expanded_after_another_node_has_expanded_it(tmp_path: Path) -> None:
+    async def scenario() -> None:
+        world = World(tmp_path)
+        async with world.driver.running():
+            await world.drivers.register(world.plugin)
+            await world.volumes.mount(named("a"), VOLUME)
+            world.driver.calls.clear()
+            for size in ("1Gi", "1Gi", "2Gi", "2Gi"):
+                await world.volumes.follow_expansion("uid-a", VOLUME, {"status": {"capacity": {"storage": size}}})
+            assert world.driver.called_methods() == ["NodeExpandVolume"]
+        assert world.driver.last("NodeExpandVolume").capacity_range.required_bytes == 2**31
+
+    asyncio.run(scenario())
