@@ -13,6 +13,7 @@ import itertools
 import math
 import traceback
 import typing
+from annotationlib import Format
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from functools import partial
@@ -65,7 +66,7 @@ from kubus.runtime.progress import (
     running_work_limit_s,
     stuck_work,
 )
-from kubus.runtime.user_modules import UnloadableClassError, import_subclass
+from kubus.runtime.user_modules import UnloadableClassError, import_subclass, signature_of
 from kubus.runtime.workqueue import WorkQueue
 from kubus.thread_safety import prepared
 
@@ -435,8 +436,8 @@ class _MethodParameters:
     """The parameters of a remotely callable method. Arguments are validated against their type annotations."""
 
     def __init__(self, name: str, function: Callable[..., Any]) -> None:
-        kinds = typing.get_type_hints(function)
-        parameters = list(inspect.signature(function).parameters.values())[1:]
+        kinds = typing.get_type_hints(function, format=Format.FORWARDREF)
+        parameters = list(signature_of(function).parameters.values())[1:]
         fields: list[Any] = []
         for each in parameters:
             if each.kind not in (each.POSITIONAL_OR_KEYWORD, each.KEYWORD_ONLY):
@@ -444,8 +445,11 @@ class _MethodParameters:
             field = (each.name, kinds.get(each.name, Any))
             fields.append(field if each.default is each.empty else (*field, each.default))
         self._names = [each.name for each in parameters]
-        self._kind = msgspec.defstruct(name, fields, forbid_unknown_fields=True, kw_only=True)
-        self.signature = str(inspect.signature(function)).replace("(self, ", "(").replace("(self)", "()")
+        try:
+            self._kind = prepared(msgspec.defstruct(name, fields, forbid_unknown_fields=True, kw_only=True))
+        except NameError as error:
+            raise TypeError(f"{name}: arguments are validated, so import their types at run time: {error}") from None
+        self.signature = str(signature_of(function)).replace("(self, ", "(").replace("(self)", "()")
         self._name = name
 
     def validate_arguments(self, arguments: dict[str, Any]) -> dict[str, Any]:
@@ -487,7 +491,7 @@ def create_custom_actor(setup: Setup) -> RuntimeActor:
 
 def _construct(kind: type[Actor], setup: Setup) -> Actor:
     """Create an actor whose constructor either passes `setup` on to the base class, or needs no arguments."""
-    first = next(iter(inspect.signature(kind).parameters.values()), None)
+    first = next(iter(signature_of(kind).parameters.values()), None)
     if first is None or first.kind is first.VAR_KEYWORD or (first.default is not first.empty and first.name != "setup"):
         actor = kind.__new__(kind)
         Actor.__init__(actor, setup)

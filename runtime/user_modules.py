@@ -1,8 +1,10 @@
-"""Imports the classes that a config names as "module:Class": custom actors and scheduler plugins."""
+"""Imports the classes that a config names as "module:Class", and reads the signatures of users' functions."""
 
 import importlib
+import inspect
 import sys
-from collections.abc import Iterable
+from annotationlib import Format
+from collections.abc import Callable, Iterable
 from pathlib import Path
 
 from kubus.runtime.process.stack_dump import describe_error
@@ -31,3 +33,8 @@ def import_subclass(target: str, python_path: Iterable[str], *bases: type) -> ty
         expected = " or ".join(f"kubus.{base.__name__}" for base in bases)
         raise UnloadableClassError(f"{target} is not a subclass of {expected}")
     return found
+
+
+def signature_of(function: Callable[..., object]) -> inspect.Signature:
+    """Like `inspect.signature`, but an annotation may name a type that is imported only for type checkers."""
+    return inspect.signature(function, annotation_format=Format.FORWARDREF)  # noqa: TID251

@@ -107,10 +107,8 @@ class Housekeeping:
             if not self._committer.core.is_leader:
                 continue
             expired = self._service.lessor.pop_expired(self._service.lease_time_s())
-            for position in range(0, len(expired), MAX_CONCURRENT_REVOCATIONS):
-                await asyncio.gather(
-                    *map(self._revoke_lease, expired[position : position + MAX_CONCURRENT_REVOCATIONS])
-                )
+            for some in itertools.batched(expired, MAX_CONCURRENT_REVOCATIONS, strict=False):
+                await asyncio.gather(*map(self._revoke_lease, some))
 
     async def _wait_for_expiry(self) -> None:
         """Wait until the next lease expires, or a grant or an election changes when that is."""

@@ -223,7 +223,7 @@ class Diagnostician:
         self._note_objects(objects, explains)
         results: dict[int, Result] = {}
 
-        def apply_rule[Result](index: int, facts: Facts) -> Result:
+        def apply_rule(index: int, facts: Facts) -> Result:
             if index not in results:
                 results[index] = rules[index](facts)
             return results[index]

@@ -4,6 +4,7 @@ The spans have already happened and have their IDs, so they go straight to the S
 exporter reads the variables OTEL_EXPORTER_OTLP_*, and retries until its timeout.
 """
 
+import itertools
 import os
 import re
 import time
@@ -83,10 +84,10 @@ class OtlpExporter:
         converted = [self._convert(span, resources[span.actor]) for span in spans]
         while len(self._trace_ids) > MAX_LINK_TARGETS:
             self._trace_ids.popitem(last=False)
-        for start in range(0, len(converted), MAX_SPANS_PER_REQUEST):
+        for some in itertools.batched(converted, MAX_SPANS_PER_REQUEST, strict=False):
             self._session.outcome = None
             try:
-                result = self._exporter.export(converted[start : start + MAX_SPANS_PER_REQUEST])
+                result = self._exporter.export(some)
             except requests.RequestException:  # older exporters pass it on; the session has kept it
                 result = SpanExportResult.FAILURE
             if (problem := _describe_problem(self._session.outcome)) or result is not SpanExportResult.SUCCESS:

@@ -5,6 +5,7 @@ availability check is GET /apis/GROUP/VERSION. Failures are retried in the next 
 """
 
 import asyncio
+import itertools
 from collections import Counter
 from collections.abc import Awaitable, Callable
 from typing import Any
@@ -119,8 +120,8 @@ class AvailabilityController:
                 wanted[result["metadata"]["name"]] = result
         # Readiness waits for these, and concurrent writes share one sync of the disk.
         missing = [result for name, result in wanted.items() if name not in there]
-        for first in range(0, len(missing), CONCURRENT_CREATIONS):
-            await asyncio.gather(*map(self._create_api_service, missing[first : first + CONCURRENT_CREATIONS]))
+        for some in itertools.batched(missing, CONCURRENT_CREATIONS, strict=False):
+            await asyncio.gather(*map(self._create_api_service, some))
         for name, result in wanted.items():
             if name in there and _is_automanaged(there[name], is_start) and there[name]["spec"] != result["spec"]:
                 await self._update_spec(name, result["spec"])

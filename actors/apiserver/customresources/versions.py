@@ -12,6 +12,7 @@ objects. It makes no difference whether the webhook has refused them or is down.
 """
 
 import asyncio
+import itertools
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from hashlib import sha256
 from typing import NamedTuple
@@ -236,8 +237,7 @@ class ServedVersion:
         await self._ensure_schema_compiled()
         shown = [await offload_if_large(len(entry.body), self.try_convert, entry) for entry in entries]
         waiting = [i for i, one in enumerate(shown) if one is None]
-        for first in range(0, len(waiting), MAX_CONVERSION_BATCH):
-            some = waiting[first : first + MAX_CONVERSION_BATCH]
+        for some in itertools.batched(waiting, MAX_CONVERSION_BATCH, strict=False):
             assert self._conversion.convert is not None, "an unconverted object requires a conversion webhook"
             stored = [self._with_stored_defaults(entries[i].decode()) for i in some]
             made = await self._conversion.convert(stored, self.api_version)

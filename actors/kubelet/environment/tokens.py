@@ -5,6 +5,7 @@ used until it expires.
 """
 
 import asyncio
+import itertools
 from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
@@ -55,13 +56,8 @@ class TokenCache:
     async def acquire(self, pod: Pod, sources: Iterable[TokenSource]) -> None:
         """Ensure that each serviceAccountToken volume of a Pod has a valid token. Raises ApiError or BusError."""
         wanted = list({_token_cache_key(pod, source): source for source in sources}.items())
-        for first in range(0, len(wanted), MAX_CONCURRENT_REQUESTS):
-            await asyncio.gather(
-                *(
-                    self._ensure_valid_token(pod, key, source)
-                    for key, source in wanted[first : first + MAX_CONCURRENT_REQUESTS]
-                )
-            )
+        for some in itertools.batched(wanted, MAX_CONCURRENT_REQUESTS, strict=False):
+            await asyncio.gather(*(self._ensure_valid_token(pod, key, source) for key, source in some))
 
     def get(self, pod: Pod, source: TokenSource) -> str:
         """Return the cached token for a serviceAccountToken volume source. Raises `ConfigError` if there is none."""

@@ -4,6 +4,7 @@ Referenced objects are declared first and deleted last. A changed element is del
 is flushed and refilled. Packets never see the intermediate state.
 """
 
+import itertools
 from collections import defaultdict
 from collections.abc import Iterable
 
@@ -87,7 +88,7 @@ def _element_commands(verb: str, table: str, elements: Iterable[tuple[Element, I
     lines = []
     for container, texts in sorted(by_container.items()):
         texts.sort()
-        for start in range(0, len(texts), MAX_ELEMENTS_PER_COMMAND):
-            part = ", ".join(texts[start : start + MAX_ELEMENTS_PER_COMMAND])
+        for some in itertools.batched(texts, MAX_ELEMENTS_PER_COMMAND, strict=False):
+            part = ", ".join(some)
             lines.append(f"{verb} element {table} {container} {{ {part} }}")
     return lines

@@ -17,6 +17,7 @@ from kubus.chaos.history.checks import (
     Check,
     validate_checks,
 )
+from kubus.runtime.user_modules import signature_of
 
 MAX_CLIENTS = 32  # for each member; every client is a process
 PARAMETERS = {
@@ -160,7 +161,7 @@ def locate(function: Callable[..., object] | str) -> str:
 def check_function(name: str, function: Callable[..., object], parameters: Sequence[str]) -> None:
     """Raise TypeError now for a wrong signature, which during a run would look like an error of the application."""
     try:
-        inspect.signature(function).bind(*parameters)
+        signature_of(function).bind(*parameters)
     except TypeError as error:
         raise TypeError(f"{name} must be a function of ({', '.join(parameters)}): {error}") from None
     except ValueError:  # some built-in functions have no signature

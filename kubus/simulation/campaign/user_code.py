@@ -12,7 +12,7 @@ from typing import Any
 from kubus.api.errors import ApiError
 from kubus.api.meta import Object
 from kubus.bus import BusError
-from kubus.runtime.user_modules import add_to_sys_path
+from kubus.runtime.user_modules import add_to_sys_path, signature_of
 from kubus.simulation.cluster import InProcessCluster
 
 
@@ -85,7 +85,7 @@ def _load_check(name: str) -> Callable[[ClusterReader], object]:
     if inspect.iscoroutinefunction(check) or inspect.isgeneratorfunction(check) or inspect.isasyncgenfunction(check):
         raise InvalidCheckError(f"--check: {name} must be a plain function, without `async` or `yield`")
     try:
-        inspect.signature(check).bind(None)
+        signature_of(check).bind(None)
     except (TypeError, ValueError) as error:
         raise InvalidCheckError(f"--check: {name} must be a function that takes the cluster: {error}") from error
     return check

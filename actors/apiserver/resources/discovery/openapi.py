@@ -9,6 +9,7 @@ the resource exists. Building yields to the event loop after each part (`Steps`)
 """
 
 import hashlib
+import itertools
 import os
 from collections.abc import Iterable, Mapping
 from enum import Enum
@@ -242,8 +243,8 @@ def _build_builtin_document_parts(
     for row in rows:
         parts.append(_encode_document_part(form, _render_paths(form, resource_paths(row, names)), {}))
         yield
-    for first in range(0, len(found), DEFINITIONS_PER_STEP):
-        parts.append(_encode_document_part(form, {}, dict(found[first : first + DEFINITIONS_PER_STEP])))
+    for some in itertools.batched(found, DEFINITIONS_PER_STEP, strict=False):
+        parts.append(_encode_document_part(form, {}, dict(some)))
         yield
     return parts
 
