@@ -11,7 +11,7 @@ import signal
 from collections.abc import Collection, Mapping
 
 from kubus.containerd.paths import ContainerdPaths
-from kubus.runtime.system.mountinfo import unescape_octal
+from kubus.runtime.system.mountinfo import mounts_of_process
 from kubus.runtime.system.node_init import read_record
 
 NATIVE_SNAPSHOTS_GLOB = "io.containerd.snapshotter.v1.native/snapshots/*"
@@ -25,14 +25,13 @@ def container_pids(paths: ContainerdPaths, pod_uids: Collection[str] | None = No
     max_depth = 2 if init is not None and init.is_private else 1
     found = []
     for pid in (int(name) for name in os.listdir("/proc") if name.isdigit()):
-        mounts = read_proc_file(pid, "mountinfo")
-        is_overlay_snapshot = upper_directory in _root_mount(mounts)
+        is_overlay_snapshot = upper_directory in _root_overlay_options(pid)
         if not is_overlay_snapshot and not (native_snapshots and _inode_id(f"/proc/{pid}/root") in native_snapshots):
             continue
         # Kubus in a container may use the same paths, and this process may itself run in a Pod of another cluster.
         if pid_namespace_depth(pid) > max_depth or _inode_id(f"/proc/{pid}/root") == _inode_id("/"):
             continue
-        if pod_uids is None or any(f"/{uid}/".encode() in mounts for uid in pod_uids):
+        if pod_uids is None or any(mounts_of_process(pid, containing=f"/{uid}/") for uid in pod_uids):
             found.append(pid)
     return found
 
@@ -43,13 +42,13 @@ def kill_by_snapshot(paths: ContainerdPaths, snapshots: Mapping[str, str]) -> di
     `snapshots` has the writable directory of each container's snapshot. Call this inside the node.
     """
     own = {owner: directory for owner, directory in snapshots.items() if directory.startswith(f"{paths.root}/")}
-    # The mount table is read once for each root directory. Those of other users' processes are not accessible.
+    # A container's mount table is read only once. Those of other users' processes are not accessible.
     owner_by_root = {_inode_id(directory): owner for owner, directory in own.items()} | {None: "", _inode_id("/"): ""}
     killed: dict[str, list[int]] = {}
     for pid in (int(name) for name in os.listdir("/proc") if name.isdigit()):
         root = _inode_id(f"/proc/{pid}/root")
-        if root not in owner_by_root and (mount := _root_mount(read_proc_file(pid, "mountinfo"))):
-            owner_by_root[root] = next((owner for owner in own if f"upperdir={own[owner]}," in mount), "")
+        if root not in owner_by_root and (options := _root_overlay_options(pid)):
+            owner_by_root[root] = next((owner for owner in own if f"upperdir={own[owner]}," in options), "")
         if (owner := owner_by_root.get(root)) and pid_namespace_depth(pid) <= 1:  # a nested Kubus has the same paths
             with contextlib.suppress(ProcessLookupError):
                 os.kill(pid, signal.SIGKILL)
@@ -57,9 +56,12 @@ def kill_by_snapshot(paths: ContainerdPaths, snapshots: Mapping[str, str]) -> di
     return killed
 
 
-def _root_mount(mountinfo: bytes) -> str:
-    lines = (line for line in mountinfo.splitlines() if line.split(b" ", 5)[4] == b"/")
-    return unescape_octal(os.fsdecode(b"".join(lines)))
+def _root_overlay_options(pid: int) -> str:
+    try:
+        overlays = mounts_of_process(pid, containing="upperdir=")
+    except PermissionError:  # /proc hides the processes of other users
+        return ""
+    return ",".join(mount.file_system_options for mount in overlays if mount.point == "/")
 
 
 def pid_namespace_depth(pid: int) -> int:

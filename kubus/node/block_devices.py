@@ -20,6 +20,7 @@ from typing import BinaryIO
 from kubus.node import mounting
 from kubus.path_checks import is_directory
 from kubus.runtime.system import command, deletion
+from kubus.runtime.system.mountinfo import own_mounts
 from kubus.runtime.system.user_namespace import is_in_user_namespace
 
 DEFAULT_FS_TYPE = "ext4"
@@ -133,8 +134,7 @@ def _is_mounted_readonly(device: BinaryIO) -> bool:
     """Return whether the file system itself is read-only. A read-only mount of a writable one does not count."""
     number = os.fstat(device.fileno()).st_rdev
     wanted = f"{os.major(number)}:{os.minor(number)}"
-    rows = (line.split(" ") for line in deletion.MOUNT_TABLE.read_text("utf-8", "replace").split("\n") if line)
-    return any(row[2] == wanted and row[-1].partition(",")[0] == "ro" for row in rows)
+    return any(mount.device == wanted and mount.file_system_options.split(",")[0] == "ro" for mount in own_mounts())
 
 
 def _has_file_system(device: BinaryIO, fs_type: str) -> bool:

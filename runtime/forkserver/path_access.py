@@ -15,7 +15,7 @@ from kubus.runtime.linux import libc
 from kubus.runtime.linux.files import open_path
 from kubus.runtime.linux.libc import MS_BIND, MS_NODEV, MS_NOSUID, MS_RDONLY, MS_REC, MS_REMOUNT
 from kubus.runtime.system import deletion
-from kubus.runtime.system.mountinfo import unescape_octal
+from kubus.runtime.system.mountinfo import MountEntry, own_mounts
 
 # System and temporary directories, which are never unmounted.
 SYSTEM_DIRECTORIES = ("/etc", "/usr", "/lib", "/lib64", "/bin", "/sbin")
@@ -32,7 +32,7 @@ def expose_paths(places: Iterable[str], user: int, *, keeps_disks: bool = False)
     if not found:
         return
     libc.unshare_mounts()
-    mounts = "" if keeps_disks else Path("/proc/self/mountinfo").read_text(errors="surrogateescape")
+    mounts = [] if keeps_disks else own_mounts()
     deletion.detach_in_own_namespace(unneeded_mount_points(mounts, needed))  # this namespace would keep the disks busy
     umask = os.umask(0o022)
     for private, inside in found.items():
@@ -46,18 +46,17 @@ def expose_paths(places: Iterable[str], user: int, *, keeps_disks: bool = False)
     os.umask(umask)
 
 
-def unneeded_mount_points(mountinfo: str, needed: Iterable[Path]) -> list[Path]:
-    """Return the mount points in /proc/PID/mountinfo of the disks that hold none of the `needed` directories."""
+def unneeded_mount_points(mounts: Iterable[MountEntry], needed: Iterable[Path]) -> list[Path]:
+    """Return the mount points of the disks that hold none of the `needed` directories."""
     places = [each for path in needed for each in (path, path.resolve())]
     found = []
-    for line in mountinfo.splitlines():
-        mount, _, disk = line.partition(" - ")
-        point = Path(unescape_octal(mount.split(" ")[4]))
+    for mount in mounts:
+        point = Path(mount.point)
         is_needed = any(place.is_relative_to(point) or point.is_relative_to(place) for place in places)
         is_system = str(point) in TEMPORARY_DIRECTORIES or any(
             point.is_relative_to(directory) for directory in SYSTEM_DIRECTORIES
         )
-        if disk.split(" ")[1].startswith("/dev/") and not is_needed and not is_system:
+        if mount.source.startswith("/dev/") and not is_needed and not is_system:
             found.append(point)
     return found
 

@@ -19,10 +19,9 @@ from pathlib import Path
 from typing import Literal
 
 from kubus.path_checks import is_directory, is_symlink
-from kubus.runtime.system.mountinfo import MountEntry, parse_mountinfo
+from kubus.runtime.system.mountinfo import MountEntry, own_mounts
 from kubus.runtime.system.ownership import NODE_LINK, enclosing_data_dir
 
-MOUNT_TABLE = Path("/proc/thread-self/mountinfo")  # a thread of the image builder has its own mount namespace
 CONTAINER_STATE_DIR = Path("/run/kubus-node")  # only the entry point of the Docker provider creates it
 DETACH_TIMEOUT_S = 10.0  # a share leaves the mount table at once, whatever its server does; after this, it is an error
 DETACH_POLL_INTERVAL_S = 0.05
@@ -108,11 +107,11 @@ def _count_mounts_at(path: Path) -> int:
 
 def _mount_entries_below(path: Path) -> list[MountEntry]:
     try:
-        table = MOUNT_TABLE.read_text("utf-8", "surrogateescape")
+        mounts = own_mounts()
     except FileNotFoundError:
         return []
     prefix = os.path.join(os.path.realpath(path), "")
-    return [mount for mount in parse_mountinfo(table) if (mount.point + "/").startswith(prefix)]
+    return [mount for mount in mounts if (mount.point + "/").startswith(prefix)]
 
 
 def unmount(path: Path, *, inside: Path) -> None:
@@ -177,7 +176,7 @@ def detach_in_own_namespace(mount_points: Iterable[Path]) -> None:
     """
     from kubus.runtime.linux import libc
 
-    if " shared:" in MOUNT_TABLE.read_text("utf-8", "surrogateescape"):
+    if any(mount.has_shared_propagation for mount in own_mounts()):
         raise NotOwnedError(Path("/"), "its mounts are shared with another mount namespace")
     for point in mount_points:
         with contextlib.suppress(OSError):

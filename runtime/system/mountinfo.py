@@ -1,8 +1,12 @@
-"""A parser for the kernel's mount table. See proc_pid_mountinfo(5)."""
+"""Reads the kernel's mount tables. See proc_pid_mountinfo(5)."""
 
+import errno
 import re
+from pathlib import Path
 from typing import NamedTuple
 
+OWN_TABLE = Path("/proc/thread-self/mountinfo")  # a thread of the image builder has its own mount namespace
+EXITED_ERRNOS = (errno.ENOENT, errno.ESRCH, errno.EINVAL)  # a zombie's table gives the last one
 # The file systems whose server or daemon can hang, and with it every process that accesses them.
 SHARE_TYPES = frozenset({"nfs", "nfs4", "cifs", "smb3", "ceph", "fuse"})
 
@@ -14,23 +18,56 @@ class MountEntry(NamedTuple):
     root: str
     point: str
     is_writable: bool
-    is_share: bool = False
+    has_shared_propagation: bool
+    file_system_type: str
+    source: str  # such as /dev/sda1
+    file_system_options: str  # separated by commas
+
+    @property
+    def is_share(self) -> bool:
+        return self.file_system_type.partition(".")[0] in SHARE_TYPES
 
 
-def parse_mountinfo(text: str) -> list[MountEntry]:
-    """Return the mounts in the content of /proc/PID/mountinfo, in the order in which they were mounted."""
-    rows = (line.split(" ", 6) for line in text.split("\n") if line)
-    return [
-        MountEntry(row[2], unescape_octal(row[3]), unescape_octal(row[4]), row[5].startswith("rw"), _is_share(row[-1]))
-        for row in rows
-    ]
+def own_mounts() -> list[MountEntry]:
+    """Return the mounts that this thread sees. Raises OSError."""
+    return parse_mountinfo(OWN_TABLE.read_text("utf-8", "surrogateescape"))
 
 
-def _is_share(last_fields: str) -> bool:
-    file_system_type = last_fields.partition("- ")[2].partition(" ")[0]
-    return file_system_type.partition(".")[0] in SHARE_TYPES
+def mounts_of_process(pid: int, *, containing: str = "") -> list[MountEntry]:
+    """Return a process's mounts, or none if it has exited. Raises OSError."""
+    try:
+        table = Path(f"/proc/{pid}/mountinfo").read_text("utf-8", "surrogateescape")
+    except OSError as error:
+        if error.errno not in EXITED_ERRNOS:
+            raise
+        return []
+    return parse_mountinfo(table, containing=containing)
 
 
-def unescape_octal(text: str) -> str:
-    """Decode the octal escapes that the kernel writes for characters such as spaces in paths and mount options."""
+def parse_mountinfo(table: str, *, containing: str = "") -> list[MountEntry]:
+    """Return the mounts in the order in which they were mounted.
+
+    Only the lines with the text `containing` are parsed, which keeps a search through all processes fast.
+    """
+    return [_parse_line(line) for line in table.split("\n") if line and containing in line]
+
+
+def _parse_line(line: str) -> MountEntry:
+    mount, _, file_system = line.partition(" - ")
+    _, _, device, root, point, options, *tags = mount.split(" ")
+    file_system_type, source, file_system_options = file_system.split(" ", 2)
+    return MountEntry(
+        device=device,
+        root=_unescape(root),
+        point=_unescape(point),
+        is_writable=options.startswith("rw"),
+        has_shared_propagation=any(tag.startswith("shared:") for tag in tags),
+        file_system_type=file_system_type,
+        source=_unescape(source),
+        file_system_options=_unescape(file_system_options),
+    )
+
+
+def _unescape(text: str) -> str:
+    """Decode the octal escapes that the kernel writes for characters such as spaces."""
     return re.sub(r"\\([0-7]{3})", lambda octal: chr(int(octal[1], 8)), text) if "\\" in text else text

@@ -17,9 +17,7 @@ from kubus.node.images.cache_location import cache_directory
 from kubus.node.standard_paths import CONTAINERD_RUN_DIR
 from kubus.path_checks import path_exists
 from kubus.runtime.supervisor.rundir import find_run_dir
-from kubus.runtime.system.mountinfo import MountEntry, parse_mountinfo
-
-MOUNTINFO_PATH = Path("/proc/self/mountinfo")
+from kubus.runtime.system.mountinfo import MountEntry, own_mounts
 
 
 def create_cluster_key_masker(
@@ -54,7 +52,7 @@ class ClusterKeyMasker:
     def mounts_hiding_cluster_keys(self, source: Path, target: str) -> list[Mount]:
         """Return the mounts that hide the cluster's keys below a hostPath. Raises ConfigError for a key directory."""
         real = os.path.realpath(source)
-        table = parse_mountinfo(MOUNTINFO_PATH.read_text(errors="surrogateescape"))
+        table = own_mounts()
         for path in _host_paths_exposing(self._secret, table):
             if is_within_directory(real, path):
                 raise ConfigError(f"hostPath {source} would expose the cluster's keys or images; see hide_cluster_keys")

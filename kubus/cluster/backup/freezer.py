@@ -22,7 +22,7 @@ from kubus.node import disk_images
 from kubus.node.machine import CGROUP_ROOT
 from kubus.node.paths import slice_path
 from kubus.path_checks import path_exists
-from kubus.runtime.system.mountinfo import MountEntry, parse_mountinfo
+from kubus.runtime.system.mountinfo import MountEntry, mounts_of_process, own_mounts
 
 FREEZE_TIMEOUT_S = 30.0  # a process freezes when its current disk write ends; after this the save fails
 POLL_INTERVAL_S = 0.01
@@ -88,7 +88,7 @@ def group_volumes_by_shared_pods(writers: dict[str, frozenset[Path]]) -> list[Vo
 def find_writing_pods(instance: str, directory: Path, volumes: Iterable[str]) -> dict[str, frozenset[Path]]:
     """Return the cgroups of the Pods that can write to each of the volumes in `directory`."""
     pods = {pod: _mounts_of_pod(pod) for pod in _pod_cgroups(detect_freezer(), instance)}
-    host = parse_mountinfo(_read_kernel_file(Path("/proc/self/mountinfo")))
+    host = own_mounts()
     paths = {name: Path(os.path.realpath(directory / name)) for name in volumes}
     devices = {name: disk_images.device_number(path / DISK_IMAGE) for name, path in paths.items()}
     return {
@@ -117,12 +117,11 @@ def _mounts_of_pod(pod: Path) -> set[MountEntry]:
     pids = {
         pid for directory, _, _ in os.walk(pod) for pid in _read_kernel_file(Path(directory, "cgroup.procs")).split()
     }
-    tables = {_read_kernel_file(Path("/proc", pid, "mountinfo")) for pid in pids}
-    return {mount for table in tables for mount in parse_mountinfo(table)}
+    return {mount for pid in pids for mount in mounts_of_process(int(pid))}
 
 
 def _read_kernel_file(path: Path) -> str:
-    """Return the content of a /proc or cgroup file, or an empty string if its process or cgroup no longer exists."""
+    """Return the content of a cgroup's file, or an empty string if the cgroup no longer exists."""
     try:
         return path.read_text(errors="surrogateescape")
     except OSError as error:

@@ -5,7 +5,7 @@ import os
 import re
 import signal
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
@@ -15,10 +15,11 @@ from kubus.cluster.purge.purge import node_containerd_paths
 from kubus.containerd.container_processes import container_pids, read_proc_file
 from kubus.node.paths import interruption_marker
 from kubus.runtime.supervisor import process
+from kubus.runtime.system.mountinfo import MountEntry, mounts_of_process
 
-# A line of mountinfo whose source is in a Pod's directory. Each container has one, but a sandbox has none.
-# The source is relative to its file system, so it begins with the UID if the Pods' directories have their own disk.
-POD_FILE_MOUNT = re.compile(r"^(?:\S+ ){3}\S*/([0-9a-f-]{32,36})/(containers/[^/ ]+/\d+(?= ))?", re.MULTILINE)
+# The root of a mount from a Pod's directory. Each container has one, but a sandbox has none.
+# The root is relative to its file system, so it begins with the UID if the Pods' directories have their own disk.
+POD_FILE_MOUNT = re.compile(r".*/([0-9a-f-]{32,36})/(containers/[^/]+/\d+$)?")
 
 
 class ContainerFiles(NamedTuple):
@@ -38,9 +39,10 @@ class MainProcess(NamedTuple):
     files: ContainerFiles
 
 
-def container_files(mountinfo: str, pod_dirs: Mapping[str, Path]) -> ContainerFiles | None:
+def container_files(table: Iterable[MountEntry], pod_dirs: Mapping[str, Path]) -> ContainerFiles | None:
     """Identify a container by its mounts, or return None for any other process. `pod_dirs` is by UID."""
-    mounts = [(pod_dirs[uid], log) for uid, log in POD_FILE_MOUNT.findall(mountinfo) if uid in pod_dirs]
+    matches = (POD_FILE_MOUNT.match(mount.root) for mount in table)
+    mounts = [(pod_dirs[match[1]], match[2]) for match in matches if match and match[1] in pod_dirs]
     for pod_dir, log in mounts:
         if log:
             return ContainerFiles(pod_dir, pod_dir / log)
@@ -58,7 +60,7 @@ def running_containers(data_dir: Path, *, has_cgroups: bool) -> list[MainProcess
     found = {
         pid: MainProcess(process.start_time(pid), pid, files)
         for pid in pids
-        if (files := container_files(os.fsdecode(read_proc_file(pid, "mountinfo")), pod_dirs))
+        if (files := container_files(mounts_of_process(pid), pod_dirs))
     }
     by_namespace: dict[str, MainProcess] = {}
     for candidate in sorted(each for each in found.values() if _parent_of(each.pid) not in found):

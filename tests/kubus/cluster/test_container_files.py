@@ -3,12 +3,15 @@
 import pytest
 
 from kubus.cluster.purge.containers import container_files
+from kubus.runtime.system.mountinfo import parse_mountinfo
 
 UID, OTHER = "0b9d5c1e-7a52-4c3f-9d0e-52f1c8a4b6d7", "f" * 32
 
 
-def mountinfo(*sources: str) -> str:
-    return "".join(f"90 80 8:1 {source} /target rw - ext4 /dev/sda1 rw\n" for source in ("/", *sources))
+def mountinfo(*sources: str):
+    return parse_mountinfo(
+        "".join(f"90 80 8:1 {source} /target rw - ext4 /dev/sda1 rw\n" for source in ("/", *sources))
+    )
 
 
 @pytest.mark.parametrize("pods", ["/data/nodes/w1/pods", f"/{OTHER}/nodes/w1/pods", "/linked", ""])

@@ -135,6 +135,11 @@ def test_escaped_mount_points():
     assert [mount.point for mount in parse_mountinfo(line)] == ["/mnt/a b\tc"]
 
 
+def test_a_mount_may_have_no_source_and_spaces_in_its_options():
+    (mount,) = parse_mountinfo(r"36 35 0:9 / /\040-\040 ro shared:1 - fuse.sshfs  rw,upperdir=/a\040b")
+    assert mount == ("0:9", "/", "/ - ", False, True, "fuse.sshfs", "", "rw,upperdir=/a b") and mount.is_share
+
+
 def test_a_folder_that_is_not_a_data_dir_is_left_alone(tmp_path):
     (tmp_path / "thesis.txt").write_text("precious")
     with pytest.raises(PurgeError, match="not a Kubus data directory"):

@@ -13,6 +13,7 @@ import pytest
 from kubus.runtime.forkserver import path_access, syscall_filter
 from kubus.runtime.forkserver.drop_privileges import drop_privileges
 from kubus.runtime.forkserver.messages import PrivilegeDropSpec
+from kubus.runtime.system.mountinfo import parse_mountinfo
 
 USER = 60643
 as_root = pytest.mark.skipif(sys.platform != "linux" or os.geteuid() != 0, reason="root alone can become somebody")
@@ -127,7 +128,7 @@ def test_unrelated_disks_are_unmounted():
         "/srv/data/actors": "/dev/sdd", "/mnt/usb\\040stick": "/dev/sde", "/tmp/other": "/dev/loop0",
     }  # fmt: skip
     table = "\n".join(f"21 1 8:1 / {point} rw - ext4 {disk} rw" for point, disk in mounts.items())
-    assert path_access.unneeded_mount_points(table, [Path("/srv/data")]) == [
+    assert path_access.unneeded_mount_points(parse_mountinfo(table), [Path("/srv/data")]) == [
         Path("/mnt/usb stick"),
         Path("/tmp/other"),
     ]
@@ -179,4 +180,4 @@ def test_seccomp_filter_is_built_for_each_architecture(machine, mount, clone, re
 
 def test_a_mount_point_may_have_any_characters():
     table = "9 1 8:1 / /media/диск\\040Ü rw - ext4 /dev/sda1 rw\n"
-    assert path_access.unneeded_mount_points(table, []) == [Path("/media/диск Ü")]
+    assert path_access.unneeded_mount_points(parse_mountinfo(table), []) == [Path("/media/диск Ü")]

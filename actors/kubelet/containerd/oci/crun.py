@@ -30,6 +30,7 @@ from kubus.path_checks import is_directory, path_exists
 from kubus.runtime.system import deletion
 from kubus.runtime.system.command import find_program
 from kubus.runtime.system.files import Fingerprint, file_fingerprint
+from kubus.runtime.system.mountinfo import MountEntry, own_mounts
 
 TRIAL_TIMEOUT_S = 10.0  # a trial takes 0.02 s; on a failing disk, fall back to runc
 TRIAL_MEMORY_BYTES = 64 * 1024 * 1024
@@ -56,7 +57,7 @@ def probe_crun(paths: ContainerdPaths) -> CrunSelfTestResult:
     if busybox is None:
         return CrunSelfTestResult(fault="cannot check that crun works, because no static busybox is installed")
     hidden = cgroup2_controllers(UNIFIED_CGROUP_MOUNT)
-    shared = has_shared_propagation(UNIFIED_CGROUP_MOUNT, Path("/proc/self/mountinfo").read_text())
+    shared = has_shared_propagation(UNIFIED_CGROUP_MOUNT, own_mounts())
     workarounds = CrunWorkarounds(hide_unified=bool(hidden), is_shared=shared)
     try:
         passed, failure = _run_trial(workarounds, program, busybox, paths)
@@ -116,13 +117,9 @@ def cgroup2_controllers(hierarchy: Path) -> str:
         return ""
 
 
-def has_shared_propagation(mount_point: Path, mountinfo: str) -> bool:
+def has_shared_propagation(mount_point: Path, mounts: list[MountEntry]) -> bool:
     """Return whether a mount point has shared propagation. Of stacked mounts, the last one is visible."""
-    for line in reversed(mountinfo.splitlines()):
-        command = line.split(" ")
-        if command[4] == str(mount_point):
-            return any(word.startswith("shared:") for word in command[6 : command.index("-")])
-    return False
+    return next((mount.has_shared_propagation for mount in reversed(mounts) if mount.point == str(mount_point)), False)
 
 
 def _run_test_container(program: str, busybox: Path, cgroup: str) -> tuple[int, str]:

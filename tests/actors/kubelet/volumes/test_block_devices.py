@@ -19,7 +19,7 @@ from kubus.actors.kubelet.volumes.volumes import VolumeError, Volumes
 from kubus.api.objects.static_volumes import LOST_UNTIL, WRITTEN_ON
 from kubus.node import block_devices
 from kubus.node.block_devices import DeviceFileSystem
-from kubus.runtime.system import deletion
+from kubus.runtime.system import deletion, mountinfo
 from tests.actors.kubelet.volumes import static_objects
 
 SIZE_BYTES = 4 << 20
@@ -329,7 +329,7 @@ def test_formatting_is_retried_after_a_failure_and_is_an_event_even_if_the_mount
 def test_writer_is_told_if_the_file_system_is_mounted_read_only(machine, tmp_path, monkeypatch, flags, message):
     table = f"8 1 7:1 / /other ro - ext4 /dev/b ro\n9 1 0:0 / /reader ro - ext4 /dev/a {flags},errors=remount-ro\n"
     (tmp_path / "mountinfo").write_text(table)
-    monkeypatch.setattr(deletion, "MOUNT_TABLE", tmp_path / "mountinfo")
+    monkeypatch.setattr(mountinfo, "OWN_TABLE", tmp_path / "mountinfo")
     machine.results, machine.is_in_use = {"blkid": [EXT4], "mount": [(32, "", "refused")]}, True
     with pytest.raises(OSError, match=message):
         machine.mount()

@@ -6,9 +6,9 @@ import pytest
 
 from kubus.actors.kubelet.environment.downward import ConfigError
 from kubus.actors.kubelet.node.paths import KubeletPaths
-from kubus.actors.kubelet.volumes import cluster_keys
 from kubus.actors.kubelet.volumes.cluster_keys import ClusterKeyMasker, paths_exposing_directory
 from kubus.actors.kubelet.volumes.volumes import Volumes
+from kubus.runtime.system import mountinfo
 from kubus.runtime.system.mountinfo import parse_mountinfo
 from tests.actors.kubelet.sample_pods import container, pod
 
@@ -75,7 +75,7 @@ def test_mounting_the_keys_directly_is_rejected(keys, data, path):
 def test_keys_are_protected_through_other_mount_points(keys, data, tmp_path, monkeypatch):
     table = tmp_path / "mountinfo"
     table.write_text(f"21 1 254:0 / / rw - ext4 a rw\n22 21 254:0 {data} /mnt/again rw - ext4 a rw\n")
-    monkeypatch.setattr(cluster_keys, "MOUNTINFO_PATH", table)
+    monkeypatch.setattr(mountinfo, "OWN_TABLE", table)
     assert covered(keys, Path("/mnt")) == ["/host/again/admin", "/host/again/pki", "/host/again/run"]
     with pytest.raises(ConfigError):
         keys.mounts_hiding_cluster_keys(Path("/mnt/again/pki"), "/host")

@@ -27,6 +27,7 @@ from kubus.containerd.handlers import (
     save_handlers,
 )
 from kubus.containerd.paths import ContainerdPaths, containerd_paths
+from kubus.runtime.system.mountinfo import parse_mountinfo
 from tests.support.real_tier import need_real
 
 CRUN, RUNC = OciRuntime("crun", "/usr/bin/crun"), OciRuntime("runc")
@@ -89,8 +90,8 @@ def test_controllers_of_a_hierarchy(tmp_path):
 
 
 def test_shared_mount_propagation_is_detected():
-    private = "31 23 0:28 / /sys/fs/cgroup rw,relatime - tmpfs tmpfs rw,mode=755\n"
-    shared = "31 23 0:28 / /sys/fs/cgroup rw,relatime shared:9 master:2 - tmpfs tmpfs rw,mode=755\n"
+    private = parse_mountinfo("31 23 0:28 / /sys/fs/cgroup rw,relatime - tmpfs tmpfs rw,mode=755\n")
+    shared = parse_mountinfo("31 23 0:28 / /sys/fs/cgroup rw,relatime shared:9 master:2 - tmpfs tmpfs rw,mode=755\n")
     assert not has_shared_propagation(Path("/sys/fs/cgroup"), private)
     assert has_shared_propagation(Path("/sys/fs/cgroup"), shared)
     assert not has_shared_propagation(Path("/sys/fs"), shared)
