@@ -16,12 +16,10 @@ from kubus.runtime.linux import libc
 Covers = Sequence[tuple[str, str]]  # the source and the target of each bind mount
 
 
-def prepare_covers(kubeconfig: Path, files: Collection[Path], homes: Collection[Path], directory: Path) -> Covers:
-    """Create in `directory` what replaces these files, the `.kube` of these homes, and a Pod's service account."""
-    (kube_dir := directory / "kube").mkdir(0o700)
+def prepare_covers(kube_dir: Path, files: Collection[Path], homes: Collection[Path], directory: Path) -> Covers:
+    """Cover each home's `.kube` with `kube_dir`. Create in `directory` what covers the files and a service account."""
     (empty_dir := directory / "empty").mkdir()
-    (kube_dir / "config").symlink_to(kubeconfig)  # so that a context that the program adds is in both
-    copy = shutil.copy(kubeconfig, directory / "kubeconfig")  # Kubus could not replace a mounted file
+    copy = shutil.copy(kube_dir / "config", directory / "kubeconfig")  # Kubus could not replace a mounted file
     kube_dirs = {(home / ".kube").resolve() for home in homes if os.path.isdir(home / ".kube")}
     covers = [(str(copy), str(file)) for file in files if not any(map(file.is_relative_to, kube_dirs))]
     covers += [(str(kube_dir), str(target)) for target in kube_dirs]

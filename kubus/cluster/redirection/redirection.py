@@ -14,15 +14,17 @@ import shutil
 import sys
 import tempfile
 import weakref
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Hashable, Mapping
 from contextlib import ExitStack
 from pathlib import Path
 from typing import NamedTuple
 
 from kubus.cluster.redirection import home, namespace, other_clusters, python_clients, variables
 from kubus.errors import KubusError
+from kubus.path_checks import path_exists
 from kubus.runtime.supervisor.datadir import default_data_dir
 from kubus.runtime.system import deletion, outside_commands
+from kubus.runtime.system.files import file_fingerprint
 
 HIDING_VARIABLE = "KUBUS_HIDE_KUBECONFIGS"
 PREFIX, STAND_IN = "kubus-redirection-", "home"  # of the temporary directory, and the entry for $HOME in it
@@ -110,7 +112,7 @@ class Redirection:
             if always:
                 _create_mount_points(homes)
             own = {(data_dir / "kubeconfig").resolve()}  # an operator has another one, but its scenario needs this
-            covers = namespace.prepare_covers(self.kubeconfig, files - own, homes, self._directory)
+            covers = namespace.prepare_covers(self._stand_in / home.KUBE_DIR, files - own, homes, self._directory)
             if namespace.can_enter(covers) and (not always or os.path.isdir(Path.home() / ".kube")):
                 self._covers = covers
                 self._variables |= self._cleanup.enter_context(outside_commands.serving(data_dir, self._directory))
@@ -119,11 +121,9 @@ class Redirection:
         if homes and (
             always or other_clusters.lead_elsewhere(other_clusters.kubeconfigs_in(homes[0]), self.kubeconfig)
         ):
-            stand_in = self._directory / STAND_IN
-            home.create_stand_in(homes[0], stand_in, self.kubeconfig)
-            self._cleanup.callback(_keep_changes, stand_in, homes[0])
+            home.link_entries(self._stand_in, homes[0])
             # A cluster that the program creates must not record a path that leads through the stand-in.
-            self._variables |= {"HOME": str(stand_in), "KUBUS_DATA_HOME": str(default_data_dir().parent)}
+            self._variables |= {"HOME": str(self._stand_in), "KUBUS_DATA_HOME": str(default_data_dir().parent)}
 
     @functools.cached_property
     def _directory(self) -> Path:
@@ -132,18 +132,39 @@ class Redirection:
         return directory
 
     @functools.cached_property
+    def _stand_in(self) -> Path:
+        home.create_stand_in(stand_in := self._directory / STAND_IN, self.kubeconfig)
+        self._cleanup.callback(_keep_changes, stand_in, _real_home())
+        return stand_in
+
+    @functools.cached_property
     def _python_directory(self) -> Path:
         (directory := self._directory / "python").mkdir()
         shutil.copy(python_clients.__file__, directory / "sitecustomize.py")
         return directory
 
 
-_lasting: dict[tuple[object, ...], Redirection] = {}
+class _Conditions(NamedTuple):
+    data_dir: Path | None
+    scope: Scope
+    hides: bool | None
+    user_settings: Hashable
+
+
+_lasting: dict[_Conditions, Redirection] = {}
 
 
 def lasting_redirection(data_dir: Path | None, scope: Scope, hides: bool | None = None) -> Redirection:
-    """Return a redirection that lasts as long as this process, for programs whose end Kubus does not see."""
-    key = data_dir, scope, hides, os.environ.get("HOME"), os.environ.get(HIDING_VARIABLE)
+    """Return a redirection that lasts as long as this process, for programs whose end Kubus does not see.
+
+    It is decided again whenever the user's kubeconfigs have changed. That of a command ends with its cluster.
+    """
+    for key in list(_lasting):
+        has_ended = key.scope is Scope.COMMAND and key.data_dir and not path_exists(key.data_dir)
+        if has_ended and (ended := _lasting.pop(key, None)):  # another thread may have been faster
+            ended.close()
+    files = frozenset((path, file_fingerprint(path)) for path in other_clusters.find_kubeconfigs(os.environ))
+    key = _Conditions(data_dir, scope, hides, (os.environ.get("HOME"), os.environ.get(HIDING_VARIABLE), files))
     if key not in _lasting:
         _lasting[key] = Redirection(data_dir, scope, hides=hides)
     return _lasting[key]
@@ -152,10 +173,14 @@ def lasting_redirection(data_dir: Path | None, scope: Scope, hides: bool | None 
 def recover_homes(parent: Path) -> None:
     """Keep what programs have put into their $HOME, after the process that had the redirections was killed."""
     for stand_in in parent.glob(f"{PREFIX}*/{STAND_IN}"):
-        _keep_changes(stand_in, other_clusters.home_directories(os.environ)[0])
+        _keep_changes(stand_in, _real_home())
 
 
-def _keep_changes(stand_in: Path, real_home: Path) -> None:
+def _real_home() -> Path | None:
+    return next(iter(other_clusters.home_directories(os.environ)), None)
+
+
+def _keep_changes(stand_in: Path, real_home: Path | None) -> None:
     for message in home.keep_changes(stand_in, real_home):
         print(f"kubus: {message}", file=sys.stderr)
 

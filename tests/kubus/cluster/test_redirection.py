@@ -1,7 +1,9 @@
 """Directing programs to one cluster. tests/containers/e2e/test_own_cluster.py runs whole suites."""
 
+import contextlib
 import json
 import os
+import shutil
 import subprocess
 import sys
 from pathlib import Path
@@ -10,8 +12,9 @@ import pytest
 
 from kubus.cluster.redirection import namespace, other_clusters
 from kubus.cluster.redirection import variables as client_variables
-from kubus.cluster.redirection.redirection import OtherClusterError, Redirection, Scope
+from kubus.cluster.redirection.redirection import OtherClusterError, Redirection, Scope, lasting_redirection
 from kubus.cluster.redirection.variables import KUBECONFIG_VARIABLES, redirected, users_search_path
+from kubus.runtime.system import outside_commands
 from tests.support.real_tier import need_real
 
 UNRELATED = {"KUBERNETES_VERSION": "1.33", "USE_KUBECONFIG": "true", "DOCKER_CONTEXT": "own", "HELM_DEBUG": "1"}
@@ -112,6 +115,55 @@ def test_nothing_is_lost_if_a_program_replaces_an_entry_of_its_home(home: Path, 
     redirection.close()
     assert [path.read_text() for path in sorted(home.glob("db*"))] == ["only copy", "older", "old"]
     assert f"{home}/db.replaced-2" in capsys.readouterr().err
+
+
+@pytest.fixture
+def temporary(tmp_path: Path, monkeypatch) -> Path:
+    (temporary := tmp_path / "tmp").mkdir()
+    monkeypatch.setattr("tempfile.tempdir", str(temporary))
+    return temporary
+
+
+@pytest.mark.parametrize("scope", [Scope.ENVIRONMENT, Scope.COMMAND])
+@pytest.mark.parametrize("name", [".kube/keys/only-copy", ".kube/config", "report"])
+def test_files_that_cannot_go_to_the_home_are_kept(home, data_dir, temporary, scope, name, monkeypatch, capsys):
+    write_kubeconfig(home / ".kube/config", LOCAL)
+    monkeypatch.setattr(namespace, "can_enter", lambda covers: True)
+    monkeypatch.setattr(outside_commands, "serving", lambda *_: contextlib.nullcontext({}))
+    monkeypatch.setattr(os, "access", lambda path, mode: mode != os.W_OK)
+    redirection = Redirection(data_dir, scope)
+    (file := next(temporary.glob("*/home")) / name).parent.mkdir(exist_ok=True)
+    file.unlink(missing_ok=True)
+    file.write_text("data")
+    redirection.close()
+    (kept,) = temporary.iterdir()
+    assert (kept / name).read_text() == "data" and str(kept) in capsys.readouterr().err
+    assert list(home.rglob("*")) == [home / ".kube", home / ".kube/config"]
+    assert LOCAL in (home / ".kube/config").read_text()
+
+
+def test_the_caches_of_kubectl_are_not_kept(home: Path, data_dir: Path, temporary: Path):
+    write_kubeconfig(home / ".kube/config", LOCAL)
+    redirection = Redirection(data_dir, Scope.ENVIRONMENT)
+    write_kubeconfig(Path(redirection.launch().environment["HOME"], ".kube/cache/discovery/groups.json"))
+    redirection.close()
+    assert list(temporary.iterdir()) == []
+
+
+def test_a_lasting_redirection_follows_the_users_kubeconfigs(home: Path, data_dir: Path, temporary: Path, monkeypatch):
+    monkeypatch.setattr(namespace, "can_enter", lambda covers: False)
+    assert lasting_redirection(data_dir, Scope.COMMAND).launch().environment["HOME"] == str(home)
+    write_kubeconfig(home / ".kube/config", LOCAL)
+    hiding = lasting_redirection(data_dir, Scope.COMMAND)
+    assert hiding is lasting_redirection(data_dir, Scope.COMMAND)
+    assert Path(hiding.launch().environment["HOME"]).is_relative_to(temporary)
+    write_kubeconfig(home / ".kube/config", REMOTE)
+    with pytest.raises(OtherClusterError):
+        lasting_redirection(data_dir, Scope.COMMAND)
+    stand_in = Path(hiding.launch().environment["HOME"])
+    shutil.rmtree(data_dir)
+    lasting_redirection(None, Scope.ENVIRONMENT, hides=False).close()
+    assert not stand_in.exists()
 
 
 @pytest.mark.parametrize("scope", Scope)
