@@ -7,7 +7,7 @@ refused.
 import base64
 import ipaddress
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Set
 from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
@@ -37,19 +37,26 @@ USER_AND_HASH = re.compile(
 )
 
 
+def tls_hosts_of(ingress: Ingress) -> set[str]:
+    spec = ingress.get("spec") or {}
+    hosts = [rule.get("host") or "" for rule in spec.get("rules") or ()]
+    return {host for tls in spec.get("tls") or () for host in tls.get("hosts") or hosts}
+
+
 class ParsedAnnotations:
     """The route options and warnings for the annotations of one Ingress."""
 
-    def __init__(self, ingress: Ingress, find_secret: Callable[[str], Secret | None]):
+    def __init__(self, ingress: Ingress, find_secret: Callable[[str], Secret | None], all_tls_hosts: Set[str]):
+        """`all_tls_hosts` are those of all Ingresses, because only one Ingress of a host needs the certificate."""
+        annotations = {name: value.strip() for name, value in (ingress["metadata"].get("annotations") or {}).items()}
+        https_only = {name for name, value in annotations.items() if unapplied.requires_https(name, value)}
         self._unread = {
-            name: value.strip()
-            for name, value in (ingress["metadata"].get("annotations") or {}).items()
-            if unapplied.CONTROLLER_ANNOTATION.match(name)
+            name: value
+            for name, value in annotations.items()
+            if unapplied.CONTROLLER_ANNOTATION.match(name) and name not in https_only
         }
         self._namespace, self._find_secret = ingress["metadata"]["namespace"], find_secret
-        spec = ingress.get("spec") or {}
-        hosts = [rule.get("host") or "" for rule in spec.get("rules") or ()]
-        self._tls_hosts = {host for tls in spec.get("tls") or () for host in tls.get("hosts") or hosts}
+        self._tls_hosts, self._all_tls_hosts = tls_hosts_of(ingress), all_tls_hosts
         self._refusals: list[str] = []
         self.warnings: list[str] = []
         # ingress-nginx rejects an Ingress for some invalid values, so such an Ingress opens no protected path.
@@ -65,13 +72,14 @@ class ParsedAnnotations:
         rewrite_target = self._read_target("rewrite-target", REWRITE_TARGET, "a path or URL, with only $1 to $9")
         self._uses_regex = self._read_flag("use-regex")
         self.app_root = self._read_matching("app-root", APP_ROOT, "a path")
-        self._redirects_tls_hosts = self._read_flag("ssl-redirect")
+        self._allows_plain_passwords = self._unread.get(NGINX_PREFIX + "ssl-redirect") in FALSE_VALUES
+        self._redirects_tls_hosts = bool(self._pop_enabled("ssl-redirect")) | self._read_flag("ssl-redirect")
         protocol = self._read_choice("backend-protocol", BACKEND_PROTOCOLS) or "HTTP"
         is_passthrough = self._read_passthrough()
         self.options = RouteOptions(
             rewrite_target=rewrite_target,
             redirect=self._read_redirect("temporal", "302") or self._read_redirect("permanent", "301"),
-            redirects_to_https=self._read_flag("force-ssl-redirect"),
+            redirects_to_https=self._read_flag("force-ssl-redirect") or bool(https_only),
             protocol=protocol.removesuffix("S") + "S" if is_passthrough else protocol,
             detects_grpc=is_passthrough,
             access=self._read_access_rules(),  # last, because it examines the annotations that remain
@@ -89,7 +97,7 @@ class ParsedAnnotations:
     def options_for(self, host: str, path: str) -> RouteOptions:
         """Return the options for a path as the Ingress spells it."""
         options = self.options
-        if self._redirects_tls_hosts and not self._tls_hosts.isdisjoint((host, f"*.{host.partition('.')[2]}")):
+        if self._needs_https(host):
             options = replace(options, redirects_to_https=True)
         if options.rewrite_target == path:  # many Ingresses have the target / for the path /, and expect no rewrite
             options = replace(options, rewrite_target="")
@@ -97,6 +105,20 @@ class ParsedAnnotations:
             access = options.access and replace(options.access, users=(), realm="")
             options = replace(options, redirects_to_https=False, access=None if access == AccessRules() else access)
         return options
+
+    def _needs_https(self, host: str) -> bool:
+        names = (host, f"*.{host.partition('.')[2]}")
+        if self.options.access and self.options.access.users and not self._allows_plain_passwords:
+            covers_many_hosts = not host or host.startswith("*")
+            return not self._all_tls_hosts.isdisjoint(names) or (covers_many_hosts and bool(self._tls_hosts))
+        return self._redirects_tls_hosts and not self._tls_hosts.isdisjoint(names)
+
+    def _pop_enabled(self, flag: str) -> list[str]:
+        """Return the annotations that turn a flag on, with the prefix of any controller."""
+        enabled = [name for name, value in self._unread.items() if name.endswith(f"/{flag}") and value in TRUE_VALUES]
+        for name in enabled:
+            del self._unread[name]
+        return enabled
 
     def _read(self, name: str) -> str:
         return self._unread.pop(NGINX_PREFIX + name, "")
@@ -136,10 +158,8 @@ class ParsedAnnotations:
         The proxy connects with TLS instead, so that the access rules of the host still apply. That opens nothing: a
         backend that requires a client certificate checks it itself, and the proxy presents none.
         """
-        names = [name for name in self._unread if name.endswith("/ssl-passthrough")]
-        enabled = [name for name in names if self._unread[name] in TRUE_VALUES]
+        enabled = self._pop_enabled("ssl-passthrough")
         for name in enabled:
-            del self._unread[name]
             self.warnings.append(
                 f"{name} is approximated: Kubus terminates TLS and connects to the backend with TLS, so the client "
                 "and the backend do not see each other's certificates"

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 import msgspec
 from msgspec.structs import replace
 
-from kubus.actors.controller_manager.ingress.annotations import ParsedAnnotations
+from kubus.actors.controller_manager.ingress.annotations import ParsedAnnotations, tls_hosts_of
 from kubus.actors.controller_manager.ingress.certificates import InvalidCertificateError, pem_of_secret
 from kubus.actors.controller_manager.ingress.protection import (
     REFUSE_ALL,
@@ -79,7 +79,9 @@ def merge_ingresses(ingresses: Iterable[Ingress], lookups: ObjectLookups) -> Mer
     merged, size = MergedIngresses(dns_address=_dns_address(lookups)), 0
     owners: dict[tuple[str, ...], str] = {}
     ranked: list[tuple[Rank, str, Route]] = []
-    annotated = [(ingress, ParsedAnnotations(ingress, lookups.secret)) for ingress in sorted(ingresses, key=_seniority)]
+    ingresses = sorted(ingresses, key=_seniority)
+    tls_hosts = {host for ingress in ingresses for host in tls_hosts_of(ingress)}
+    annotated = [(ingress, ParsedAnnotations(ingress, lookups.secret, tls_hosts)) for ingress in ingresses]
     protection = Protection(annotated)
     regex_hosts = {  # by namespace, so that no other tenant can change which requests a route receives
         (ingress["metadata"]["namespace"], host)

@@ -1,4 +1,4 @@
-"""Decides whether an annotation that Kubus does not apply is harmless.
+"""Decides whether an annotation that Kubus does not apply is harmless, or only asks for HTTPS.
 
 An annotation of an Ingress controller is harmless only if it is listed here. To belong in the list, it must neither
 restrict which clients reach a backend, nor change which requests a path covers.
@@ -37,7 +37,7 @@ _HARMLESS_NAMES = (
     "https-redirect-status-code use-port-in-redirects permanent-redirect-code temporal-redirect-code",
     # Listeners, server certificates and cloud load balancers
     "ssl-ciphers ssl-prefer-server-ciphers ssl-policy certificate-arn listen-ports* target-type tags group.name",
-    "router.entrypoints router.tls router.tls.certresolver router.tls.domains.* router.priority ssl-protocols",
+    "router.tls router.tls.certresolver router.tls.domains.* router.priority ssl-protocols",
     "load-balancer-name subnets ip-address-type group.order backends *forwarding-rule *target-proxy url-map",
     # Keys of ingress-nginx's ConfigMap, which have no effect as annotations there either
     "use-forwarded-headers compute-full-forwarded-for use-gzip use-http2 keep-alive* enable-websocket*",
@@ -48,6 +48,14 @@ _HARMLESS_NAMES = (
 )
 HARMLESS_NAME = re.compile("|".join(re.escape(name).replace(r"\*", ".*") for name in " ".join(_HARMLESS_NAMES).split()))
 HARMLESS_SETTINGS = {("scheme", "internet-facing")}
+# Any other entry point of Traefik may listen only on a private network.
+PUBLIC_ENTRY_POINTS = re.compile(r"(web|websecure|https?)(\s*,\s*(web|websecure|https?))*")
+# The settings by which controllers keep plain HTTP from all hosts of an Ingress, in the form name=value
+HTTPS_ONLY_SETTING = re.compile(
+    r"(ingress\.)?allow-http=false|(force-ssl-redirect|redirect-to-https|router\.tls)=true|force-https=(enabled|true)"
+    r'|ssl-redirect=\d{2,5}|router\.entrypoints=(websecure|https)|listen-ports=(?!.*"http").*"https".*',
+    re.IGNORECASE | re.DOTALL,
+)
 DISABLING_VALUES = ("off", "none", "false")
 
 _HARMLESS_DIRECTIVE = (
@@ -64,10 +72,16 @@ HOST_WIDE_NAME = re.compile(r"auth-tls-|client-ca|mtls|mutual-auth|tls\.options|
 PATH_MATCHING_NAME = re.compile(r"regex|path|match|rule-type")
 
 
+def requires_https(annotation: str, value: str) -> bool:
+    return bool(HTTPS_ONLY_SETTING.fullmatch(f"{annotation.rpartition('/')[2]}={value}"))
+
+
 def is_harmless(annotation: str, value: str) -> bool:
     name = annotation.rpartition("/")[2]
     if not value or (value.lower() in DISABLING_VALUES and not name.endswith("secret")):
         return True
+    if name == "router.entrypoints":
+        return bool(PUBLIC_ENTRY_POINTS.fullmatch(value))
     if "snippet" in name:
         return bool(HARMLESS_SNIPPET.fullmatch(value))
     return bool(HARMLESS_NAME.fullmatch(name)) or (name, value) in HARMLESS_SETTINGS

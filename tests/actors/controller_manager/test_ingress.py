@@ -121,6 +121,7 @@ def test_annotations_that_are_not_applied_get_a_warning(annotations: Object):
     "annotations",
     [
         nginx(auth_type="basic"),
+        {"traefik.ingress.kubernetes.io/router.entrypoints": "intranet"},
         nginx(auth_secret="users"),
         nginx(auth_type="digest", auth_secret="users"),
         *(nginx(auth_type="basic", auth_secret=name) for name in ("missing", "apache", "good", "office/users")),
@@ -322,3 +323,44 @@ def test_text_from_users_never_appears_in_the_haproxy_configuration():
 
     assert "evil" not in render(text) and len(render(text).splitlines()) == len(render("x").splitlines())
     assert render_certificate_list("a", [("b", [text, "ok.test\n", "*.test"])]) == "a default.invalid\nb *.test\n"
+
+
+LOGIN, TLS = nginx(auth_type="basic", auth_secret="users"), [{"hosts": ["a.test"]}]
+
+
+@pytest.mark.parametrize(
+    ("host", "annotations", "tls", "needs_https"),
+    [
+        ("a.test", LOGIN, TLS, True),
+        ("a.test", LOGIN, [{"hosts": ["*.test"]}], True),
+        ("*.test", LOGIN, TLS, True),
+        ("", LOGIN, TLS, True),
+        ("a.test", LOGIN | nginx(ssl_redirect="no"), TLS, True),
+        ("a.test", LOGIN | nginx(ssl_redirect="false"), TLS, False),
+        ("b.test", LOGIN, TLS, False),
+        ("a.test", {}, TLS, False),
+        ("a.test", {"kubernetes.io/ingress.allow-http": "false"}, [], True),
+        ("a.test", {"kubernetes.io/ingress.allow-http": "true"}, [], False),
+        ("a.test", {"ingress.kubernetes.io/force-ssl-redirect": "true"}, [], True),
+        ("a.test", {"ingress.kubernetes.io/ssl-redirect": "true"}, TLS, True),
+        ("a.test", {"ingress.kubernetes.io/ssl-redirect": "true"}, [], False),
+        ("a.test", {"nginx.org/redirect-to-https": "True"}, [], True),
+        ("a.test", {"ingress.cilium.io/force-https": "enabled"}, [], True),
+        ("a.test", {"alb.ingress.kubernetes.io/ssl-redirect": "443"}, [], True),
+        ("a.test", {"alb.ingress.kubernetes.io/listen-ports": '[{"HTTPS": 443}]'}, [], True),
+        ("a.test", {"alb.ingress.kubernetes.io/listen-ports": '[{"HTTP": 80}, {"HTTPS": 443}]'}, [], False),
+        ("a.test", {"traefik.ingress.kubernetes.io/router.tls": "true"}, [], True),
+        ("a.test", {"traefik.ingress.kubernetes.io/router.entrypoints": "websecure"}, [], True),
+        ("a.test", {"traefik.ingress.kubernetes.io/router.entrypoints": "web, websecure"}, [], False),
+    ],
+)
+def test_which_ingresses_need_https(host: str, annotations: Object, tls: list, needs_https: bool):
+    merged = merge(ingress("a", rule(host), annotations=annotations, tls=tls))
+    assert [route.options.redirects_to_https for route in merged.routes] == [needs_https]
+    assert all(guard.redirects_to_https == needs_https for guard in merged.guards)
+    assert not any(route.options.access.refuses_all for route in merged.routes if route.options.access)
+
+
+def test_a_password_needs_https_if_another_ingress_has_the_certificate():
+    merged = merge(ingress("a", rule("a.test"), tls=TLS), ingress("b", rule("a.test", "/admin"), annotations=LOGIN))
+    assert {route.path: route.options.redirects_to_https for route in merged.routes} == {"": False, "/admin": True}

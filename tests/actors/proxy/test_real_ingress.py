@@ -42,6 +42,14 @@ def test_a_password_is_required_and_does_not_reach_the_backend(proxy):
     assert "authorization" not in responses["ada:secret"].body.lower()
 
 
+def test_a_host_with_tls_takes_no_password_over_http(proxy):
+    proxy.serve(ingress("a", rule("a.test"), annotations=LOGIN, tls=[{"hosts": ["a.test"]}]))
+    for response in (proxy.get(), proxy.get(**ADA)):
+        assert (response.status, response.getheader("Location")) == (308, "https://a.test/")
+    with contextlib.closing(proxy.connect(server_name="a.test")) as connection:
+        assert request(connection, **ADA).status == 200
+
+
 def test_source_ranges_apply_to_the_connection_and_not_to_headers(proxy):
     many = ", ".join(f"10.{number}.0.0/16" for number in range(100))
     annotations = nginx(whitelist_source_range=f"{many},127.0.1.7/24,::1", denylist_source_range="127.0.1.2")
