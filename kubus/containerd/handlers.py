@@ -53,13 +53,19 @@ class OciRuntimes:
         return wanted or next(fitting, "")
 
     def check_available(self, wanted: str) -> None:
-        """Raise RuntimeRejectedError if a RuntimeClass names a handler that the node lacks."""
+        """Raise RuntimeRejectedError if a RuntimeClass names a handler that the node lacks, or cannot use safely."""
         names = [handler.name for handler in self.all] + [runtime.name for runtime in self.installed]
         if wanted and wanted not in names:
             raise RuntimeRejectedError(
                 f'no runtime for "{wanted}" is configured: this node has the handlers {", ".join(names)}; '
                 "install the runtime on its machine, and restart the cluster there"
             )
+        for runtime in self.installed:
+            if runtime.name == wanted and runtime.uses_kernel_network:
+                raise RuntimeRejectedError(
+                    f"{runtime.program} cannot start gVisor's network stack on this kernel, and would isolate less "
+                    "without it; install a current release of gVisor on this machine, and restart the cluster there"
+                )
 
     def preserves_mount_flags(self, name: str) -> bool:
         """Return whether an OCI runtime (the default if `name` is empty) keeps flags such as noexec on bind mounts."""

@@ -15,7 +15,6 @@ import json
 import re
 import signal
 from collections.abc import AsyncGenerator, Awaitable, Callable, Collection, Mapping, Sequence, Set
-from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -25,7 +24,6 @@ from kubus.actors.kubelet.containerd.cri.subscription import subscribe
 from kubus.actors.kubelet.containerd.images.image_layers import ImageLayers
 from kubus.actors.kubelet.containerd.images.node_images import NodeImages
 from kubus.actors.kubelet.containerd.oci.crun_script import ReadOnlyCrunMount
-from kubus.actors.kubelet.containerd.oci.runsc_script import KERNEL_NETWORK_WARNING
 from kubus.actors.kubelet.containerd.oci.sandbox_configs import SandboxConfigs
 from kubus.actors.kubelet.containerd.paths import ContainerdPaths, containerd_paths
 from kubus.actors.kubelet.containerd.recovery.detached_calls import CrashSurvivingConnection
@@ -267,8 +265,7 @@ class ContainerdDriver(LinuxDriver):
 
     async def status(self) -> RuntimeStatus:
         reply = await self._call("Status", cri.StatusRequest(), READ_TIMEOUT_S)
-        weak = {each.name: KERNEL_NETWORK_WARNING for each in self.handlers.installed if each.uses_kernel_network}
-        self._features = replace(replies.parse_runtime_features(reply), weak_isolation=weak)
+        self._features = replies.parse_runtime_features(reply)
         return replies.parse_runtime_status(reply.status, self._features)
 
     async def ensure_network(self, pod_cidrs: Sequence[str]) -> None:

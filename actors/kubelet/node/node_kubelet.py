@@ -289,7 +289,7 @@ class NodeKubelet:
         starter = ContainerStarter(
             driver, self.pleg, images, files, self._paths, node, self.record_pod_event,
             lambda: self._network.fault, shared.api.get, self._create_start_limiter(), counts, shared.clock,
-            shared.log, self._journal, terminator, lambda: self._runtime.features,
+            shared.log, self._journal, terminator,
         )  # fmt: skip
         return WorkerDependencies(
             driver=driver,

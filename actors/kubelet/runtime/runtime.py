@@ -182,7 +182,6 @@ class RuntimeFeatures:
 
     strict_groups: bool = False  # supports supplementalGroupsPolicy: Strict
     handlers: Mapping[str, HandlerFeatures] = field(default_factory=dict)  # the default handler also has the key ""
-    weak_isolation: Mapping[str, str] = field(default_factory=dict)  # warnings for the Pods of a handler
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,11 +1,10 @@
 """Setup, update and removal of the volumes of a node's Pods.
 
 The state is on disk and setup is idempotent, so a restarted kubelet can resume. Secrets, tokens and memory-backed
-emptyDirs each get a tmpfs. Without CAP_SYS_ADMIN they are plain directories, and a warning is logged once.
+emptyDirs each get a tmpfs. If it cannot be mounted, the Pod waits.
 """
 
 import asyncio
-import errno
 import os
 import stat
 import time
@@ -34,7 +33,6 @@ from kubus.node.block_devices import remove_mount_points
 from kubus.path_checks import is_directory, is_regular_file, path_exists
 from kubus.runtime.failpoint import trigger_if_armed
 from kubus.runtime.histograms import DurationHistograms
-from kubus.runtime.problems import add_permanent_problem
 from kubus.runtime.system import deletion
 from kubus.runtime.system.user_namespace import check_not_in_memory
 
@@ -105,7 +103,6 @@ class Volumes:
         self._filesystem = filesystem
         self._location_of = location_of
         self._log = log
-        self._may_mount = True
         self._set_up_volumes: dict[str, set[str]] = {}  # Pod UID -> volumes that this kubelet process has set up
         self.mounts_s = DurationHistograms(MOUNT_DURATION_BUCKETS_S)  # by plugin and outcome
 
@@ -381,7 +378,7 @@ class Volumes:
             path.chmod(EMPTY_DIR_MODE)
         if not self._was_set_up(pod, volume):  # a new mount would hide the files that containers use
             if any(kind in volume for kind in TMPFS_SOURCE_TYPES):
-                self._mount_tmpfs(path)
+                _mount_tmpfs(path)
             if group is not None:
                 ownership.set_volume_ownership(path, group, readonly=True)
         atomic.write(path, content.build_volume_files(pod, volume, sources, tokens), group)
@@ -432,30 +429,23 @@ class Volumes:
             return
         path.mkdir(parents=True, exist_ok=True)
         if medium == "Memory":
-            self._mount_tmpfs(path, memory_size_limit(pod, size_bytes, sources))
+            _mount_tmpfs(path, memory_size_limit(pod, size_bytes, sources))
         elif medium:
             mounting.mount_huge_pages(path, huge_page_bytes(medium, pod), size_bytes)
             trigger_if_armed("kubelet.huge-pages-mounted")
-        if was_used and not os.path.ismount(path):
-            return  # mounting is not permitted, so containers already use the plain directory
         mode = TMPFS_MODE if medium == "Memory" else EMPTY_DIR_MODE
         path.chmod(mode)
         if group is not None:
             os.chown(path, -1, group)
             path.chmod(mode | FS_GROUP_DIR_MODE_BITS)
 
-    def _mount_tmpfs(self, path: Path, size_bytes: int = 0) -> None:
-        if not self._may_mount:
-            return
-        try:
-            mounting.mount_tmpfs(path, size_bytes)
-            trigger_if_armed("kubelet.tmpfs-mounted")
-        except OSError as error:
-            if error.errno != errno.EPERM:
-                raise
-            self._may_mount = False
-            self._log.warning("cannot mount tmpfs; storing Secrets and memory volumes on disk", error=str(error))
-            add_permanent_problem("cannot mount tmpfs, so Secrets and memory volumes are stored on disk", str(error))
+
+def _mount_tmpfs(path: Path, size_bytes: int = 0) -> None:
+    try:
+        mounting.mount_tmpfs(path, size_bytes)
+    except OSError as error:
+        raise ConfigError(f"cannot mount a tmpfs, which keeps this volume off the disk: {error.strerror}") from error
+    trigger_if_armed("kubelet.tmpfs-mounted")
 
 
 def volume_plugin_name(volume: Volume) -> str:

@@ -1,5 +1,6 @@
 """Pods under gVisor, from Debian's package runsc."""
 
+import json
 import os
 import subprocess
 from pathlib import Path
@@ -32,19 +33,22 @@ def processes_of(programs: Path) -> list[psutil.Process]:
 
 
 @pytest.mark.parametrize("is_private", [False, True], ids=["shared", "private"])
-def test_pod_runs_under_gvisor(programs: Path, monkeypatch: pytest.MonkeyPatch, is_private: bool):
+def test_pod_runs_under_gvisor(programs: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, is_private: bool):
+    """Debian's release runs here only with the kernel's network stack, which a script of the administrator selects."""
+
     def status() -> dict:
         return cluster.get("pod", "web")["status"]["containerStatuses"][0]
 
-    monkeypatch.setenv("PATH", str(programs), prepend=os.pathsep)
+    script = programs / "with-kernel-network"
+    script.write_text(f'#!/bin/sh\nexec {programs}/runsc --network=host "$@"\n')
+    script.chmod(0o755)
+    (tmp_path / "runsc").symlink_to(script)
+    monkeypatch.setenv("PATH", str(tmp_path), prepend=os.pathsep)
     with running(config(private_host_paths=is_private)) as cluster:
         cluster.apply(*examples("kubelet.md", "Other runtimes"))
         start(cluster, {"web": pod_spec(SERVER, runtimeClassName="gvisor"), "client": pod_spec(SERVER)})
         assert "gVisor" in in_pod(cluster, "web", "dmesg")
         assert in_pod(cluster, "web", "hostname") == "web"
-        warned = ("get", "events", "--field-selector=reason=WeakIsolation", "-ojsonpath={..involvedObject.name}")
-        expected = "web" if any("--network=host" in each.cmdline() for each in processes_of(programs)) else ""
-        eventually(lambda: cluster.kubectl(*warned) == expected, "only the kernel's network causes a warning")
         eventually(lambda: cluster.kubectl("logs", "web").strip() == "hello", "the log has the output")
         cluster.kubectl("label", "pod", "web", "sandboxed=true")
         cluster.kubectl("expose", "pod", "web", "--port=80")
@@ -56,3 +60,15 @@ def test_pod_runs_under_gvisor(programs: Path, monkeypatch: pytest.MonkeyPatch, 
         assert status()["lastState"]["terminated"]["exitCode"] == 7
         cluster.kubectl("delete", "service", "web")
     assert processes_of(programs) == []
+
+
+def test_pod_waits_if_gvisor_cannot_use_its_own_network_stack(programs: Path, monkeypatch: pytest.MonkeyPatch):
+    monkeypatch.setenv("PATH", str(programs), prepend=os.pathsep)
+    with running(config()) as cluster:
+        cluster.apply(*examples("kubelet.md", "Other runtimes"))
+        spec = pod_spec(SERVER, runtimeClassName="gvisor")
+        cluster.apply(json.dumps({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "web"}, "spec": spec}))
+        events = ("get", "events", "--field-selector=reason=FailedCreatePodSandBox")
+        eventually(lambda: "install a current release of gVisor" in cluster.kubectl(*events), "an Event says why")
+        assert cluster.get("pod", "web")["status"]["phase"] == "Pending"
+        assert processes_of(programs) == []

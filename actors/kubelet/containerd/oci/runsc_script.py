@@ -17,13 +17,9 @@ from kubus.containerd.paths import CONTAINERD_NAMESPACE, ContainerdPaths
 
 # Old releases of runsc take a network namespace with this file for the machine's own. Current kernels have it in each.
 ROOT_NAMESPACE_FILE = "/proc/sys/net/core/rmem_default"
-KERNEL_NETWORK_WARNING = (
-    "gVisor uses the kernel's network stack for this Pod, which isolates less. Install a current release of runsc."
-)
 
 # The monitor polls instead of reading a FIFO, so that it also ends if its bundle is deleted.
 _SCRIPT = r"""
-set -- $flags "$@"
 verb= id= tty=
 for word; do
   case $word in
@@ -37,7 +33,7 @@ bundle=$bundles/$id
 monitor() {
   while [ -e "$bundle/held" ]; do sleep 0.02; done
   [ -e "$bundle/starting" ] || exit 137
-  "$runsc" $flags --root "$root" --log "$bundle/log.json" --log-format json start "$id" || exit
+  "$runsc" --root "$root" --log "$bundle/log.json" --log-format json start "$id" || exit
   mv "$bundle/starting" "$bundle/started"
   exec </dev/null >/dev/null 2>&1
   status=$("$runsc" --root "$root" wait "$id" | sed -n 's/.*"exitStatus": *\([0-9]*\).*/\1/p')
@@ -78,8 +74,7 @@ def with_network_mode(runtime: InstalledRuntime) -> InstalledRuntime:
 def render_runsc_commands(runsc: InstalledRuntime, paths: ContainerdPaths) -> str:
     """Return the shell commands that precede the plain call of runsc in its wrapper script."""
     root = paths.runtime_state_dir(GVISOR) / CONTAINERD_NAMESPACE
-    flags = "--network=host" if runsc.uses_kernel_network else ""
-    variables = {"runsc": runsc.program, "flags": flags, "root": root, "bundles": paths.bundles_dir}
+    variables = {"runsc": runsc.program, "root": root, "bundles": paths.bundles_dir}
     return " ".join(f"{name}={shlex.quote(str(value))}" for name, value in variables.items()) + _SCRIPT
 
 

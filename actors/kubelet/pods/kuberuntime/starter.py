@@ -44,7 +44,6 @@ from kubus.actors.kubelet.runtime.runtime import (
     ContainerStatus,
     Image,
     RuntimeDriver,
-    RuntimeFeatures,
     RuntimeRejectedError,
     RuntimeUnreachableError,
     SandboxStatus,
@@ -109,11 +108,10 @@ class ContainerStarter:
         log: FilteringBoundLogger,
         journal: PodJournal,
         terminator: ContainerTerminator,
-        runtime_features: Callable[[], RuntimeFeatures],
     ):
         """Create the starter. `network_fault` returns the Pod network's error, and `get_object` reads API objects."""
         self._get_object, self._terminator = get_object, terminator
-        self._network_fault, self._runtime_features = network_fault, runtime_features
+        self._network_fault = network_fault
         self._driver, self._pleg, self._images, self._files = driver, pleg, images, files
         self._node, self._record_event, self._clock = node, record_event, clock
         self._slots, self._counts, self._log, self._journal = slots, counts, log, journal
@@ -155,8 +153,6 @@ class ContainerStarter:
         try:
             await self._files.prepare_devices(pod)
             handler = await resolve_runtime_handler(pod, self._get_object)
-            if warning := self._runtime_features().weak_isolation.get(handler):
-                self._record_event(pod, "Warning", "WeakIsolation", warning)
             flags = self._files.needs_mount_flags(pod)
             first_id = self._files.first_host_uid(pod) if pod["spec"].get("hostUsers") is False else 0
             dns = self._files.dns(pod)

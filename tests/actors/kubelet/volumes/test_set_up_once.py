@@ -12,7 +12,7 @@ import structlog
 from kubus.actors.kubelet.environment.environment import PodEnvironment
 from kubus.actors.kubelet.node.paths import KubeletPaths
 from kubus.actors.kubelet.volumes.claims import VolumeLocation
-from kubus.actors.kubelet.volumes.volumes import Volumes
+from kubus.actors.kubelet.volumes.volumes import VolumeError, Volumes
 from kubus.node import mounting
 from tests.actors.kubelet.sample_pods import pod
 
@@ -96,10 +96,9 @@ def test_the_next_pod_follows_its_change_policy(tmp_path: Path, pgdata: Path, po
 
 @pytest.mark.parametrize("source", [{}, {"medium": "Memory"}])
 def test_an_empty_dir_keeps_its_mode(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, source: dict[str, str]) -> None:
-    def deny(*_: Any) -> None:
-        raise OSError(errno.EPERM, "not permitted")
-
-    monkeypatch.setattr(mounting, "mount_tmpfs", deny)
+    mounted: set[Path] = set()
+    monkeypatch.setattr(mounting, "mount_tmpfs", lambda path, size_bytes: mounted.add(path))
+    monkeypatch.setattr(os.path, "ismount", mounted.__contains__)
     volume, kubelet = {"name": "scratch", "emptyDir": source}, Kubelet(tmp_path)
     path = kubelet.prepare("a", volume)
     assert mode(path) == (0o3777 if source else 0o2777)
@@ -108,6 +107,25 @@ def test_an_empty_dir_keeps_its_mode(tmp_path: Path, monkeypatch: pytest.MonkeyP
     kubelet.prepare("a", volume)
     Kubelet(tmp_path).prepare("a", volume)
     assert mode(path) == 0o700
+
+
+@pytest.mark.parametrize(
+    "source",
+    [
+        {"projected": {"sources": [{"serviceAccountToken": {"path": "token"}}]}},
+        {"emptyDir": {"medium": "Memory"}},
+    ],
+)
+def test_a_volume_in_memory_never_goes_to_disk(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, source: Any) -> None:
+    def deny(*_: Any) -> None:
+        raise OSError(errno.EPERM, "Operation not permitted")
+
+    monkeypatch.setattr(mounting, "mount_tmpfs", deny)
+    kubelet = Kubelet(tmp_path)
+    for uid in "ab":
+        with pytest.raises(VolumeError, match=r"cannot mount a tmpfs.*: Operation not permitted"):
+            kubelet.volumes.prepare(pod_with(uid, {"name": "v", **source}), AROUND, lambda source: "a token")
+    assert [path for path in tmp_path.rglob("*") if path.is_file()] == []
 
 
 def test_an_empty_dir_that_a_killed_kubelet_left_unfinished_is_completed(tmp_path: Path) -> None:
