@@ -47,7 +47,7 @@ from kubus.actors.apiserver.http.server import (
     open_listening_socket,
 )
 from kubus.actors.apiserver.monitoring.audit.auditor import AuditCollector, Auditor
-from kubus.actors.apiserver.monitoring.audit.file import BufferedLineWriter, RotatingFile
+from kubus.actors.apiserver.monitoring.audit.file import LineWriter, RotatingFile
 from kubus.actors.apiserver.monitoring.audit.policy import InvalidAuditPolicyError, load_policy
 from kubus.actors.apiserver.monitoring.component_metrics import (
     ApiServiceCollector,
@@ -374,8 +374,6 @@ class ApiServerActor(Actor):
         if self._history is not None:
             await self._history.flush()
         await self._server.hooks.close()
-        if self._audit is not None:
-            self._audit.flush()
         await self._extensions.close()
         await self._keyring.close()
         if self._backend.close is not None:
@@ -415,7 +413,7 @@ class ApiServerActor(Actor):
             pki, Path(self.setup.data_dir) / named if named else None, REGISTRY, self.clock, self.log, marker
         )
 
-    def _start_audit(self, config: AuditConfig | None) -> BufferedLineWriter | None:
+    def _start_audit(self, config: AuditConfig | None) -> LineWriter | None:
         """Start audit logging if it is configured. Raises InvalidAuditPolicyError if the audit policy is invalid."""
         if config is None:
             return None
@@ -427,7 +425,7 @@ class ApiServerActor(Actor):
             max_backups=config.max_backups,
             max_age_days=config.max_age_days,
         )
-        writer = BufferedLineWriter(file, self.log)
+        writer = LineWriter(file, self.log)
         authorizer = self._server.authorizer
         self._handler.auditor = Auditor(
             load_policy(config, data_dir),
@@ -435,7 +433,6 @@ class ApiServerActor(Actor):
             self.clock,
             authorizer.decision_on,
         )
-        self.spawn(writer.run(), "audit log")
         return writer
 
     def _audit_log_path(self, file: Path) -> Path:

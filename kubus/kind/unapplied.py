@@ -162,7 +162,7 @@ _NAMES_BY_REASON = {
                 "healthzPort"),
         *_names(f"{PROXY}.", "logging enableProfiling"),
     ],
-    "Kubus has its own buffering and rotation of the audit log": _names(
+    "Kubus writes each audit event at once, and does not compress the log": _names(
         APISERVER_FLAG, "audit-log-mode audit-log-batch-* audit-log-compress"
     ),
     "Kubus checks the size of all container logs every ten seconds": _names(

@@ -9,7 +9,7 @@ from typing import Any
 from prometheus_client.core import CounterMetricFamily, Metric
 
 from kubus.actors.apiserver.monitoring.audit import event
-from kubus.actors.apiserver.monitoring.audit.file import BufferedLineWriter
+from kubus.actors.apiserver.monitoring.audit.file import LineWriter
 from kubus.actors.apiserver.monitoring.audit.policy import COMPLETE, RECEIVED, STARTED, Level, Policy, Rule
 from kubus.actors.apiserver.request.call import JSON, ApiCall, ApiResponse, Decision, StreamResponse
 from kubus.actors.apiserver.request.request_info import RequestInfo
@@ -72,7 +72,7 @@ class AuditTrail:
 
 
 class Auditor:
-    def __init__(self, policy: Policy, writer: BufferedLineWriter, clock: Clock, decide: AuthorizeFunction) -> None:
+    def __init__(self, policy: Policy, writer: LineWriter, clock: Clock, decide: AuthorizeFunction) -> None:
         self._policy = policy
         self._writer = writer
         self.clock = clock
@@ -91,7 +91,7 @@ class Auditor:
 class AuditCollector:
     """A Prometheus collector for the audit log metrics, with the upstream metric names."""
 
-    def __init__(self, writer: BufferedLineWriter) -> None:
+    def __init__(self, writer: LineWriter) -> None:
         self._writer = writer
 
     def collect(self) -> Iterator[Metric]:

@@ -1,10 +1,9 @@
-"""A rotating log file that is written in batches from a thread, with bounded memory and disk use.
+"""The audit log's file, which is rotated to bound its size.
 
-Lines are written within FLUSH_INTERVAL_S and at shutdown. Requests never wait for the log. If the disk is too slow,
-lines beyond MAX_BUFFERED_BYTES are dropped and counted.
+As in the `blocking` mode of Kubernetes, a line is written before its request continues. The kernel therefore has the
+event of every response, even if the API server is killed. Lines are not synced, so a power loss can discard the last.
 """
 
-import asyncio
 import os
 import time
 from pathlib import Path
@@ -13,8 +12,6 @@ from typing import Any
 from kubus.path_checks import path_exists
 from kubus.runtime.clock import Clock
 
-FLUSH_INTERVAL_S = 0.5
-MAX_BUFFERED_BYTES = 64 << 20
 DAY_S = 86_400
 FILE_MODE = 0o600  # the log contains user activity and possibly request bodies
 
@@ -65,40 +62,24 @@ class RotatingFile:
         return self._path.with_name(f"{self._path.stem}-{stamp}{self._path.suffix}")
 
 
-class BufferedLineWriter:
-    """A buffer of log lines that a thread writes in batches."""
+class LineWriter:
+    """Writes and counts lines. A line that cannot be written is dropped, and its request still succeeds."""
 
     def __init__(self, file: RotatingFile, log: Any) -> None:
         self._file = file
         self._log = log
-        self._lines: list[bytes] = []
-        self._waiting_bytes = 0
+        self._is_failing = False
         self.written = 0
         self.dropped = 0
 
     def append(self, line: bytes) -> None:
-        if self._waiting_bytes + len(line) > MAX_BUFFERED_BYTES:
-            self.dropped += 1
-            return
-        self._lines.append(line)
-        self._waiting_bytes += len(line)
-
-    async def run(self) -> None:
-        """Flush the buffer every FLUSH_INTERVAL_S until cancelled."""
-        while True:
-            await asyncio.sleep(FLUSH_INTERVAL_S)
-            if self._lines:
-                await asyncio.to_thread(self.flush)
-
-    def flush(self) -> None:
-        """Write all buffered lines. If the write fails, drop them and log an error."""
-        lines, self._lines = self._lines, []
-        self._waiting_bytes = 0
-        if not lines:
-            return
         try:
-            self._file.write(b"".join(lines))
-            self.written += len(lines)
+            self._file.write(line)
         except OSError as error:
-            self.dropped += len(lines)
-            self._log.error("failed to write the audit log; events were dropped", count=len(lines), error=str(error))
+            self.dropped += 1
+            if not self._is_failing:
+                self._log.error("failed to write the audit log; events are dropped", error=str(error))
+            self._is_failing = True
+        else:
+            self.written += 1
+            self._is_failing = False

@@ -1,6 +1,8 @@
 """Tests for audit policy matching, audit events and log rotation."""
 
 import os
+import tempfile
+from pathlib import Path
 from unittest import mock
 
 import orjson
@@ -8,7 +10,7 @@ import pytest
 import structlog
 
 from kubus.actors.apiserver.monitoring.audit.auditor import Auditor
-from kubus.actors.apiserver.monitoring.audit.file import BufferedLineWriter, RotatingFile
+from kubus.actors.apiserver.monitoring.audit.file import LineWriter, RotatingFile
 from kubus.actors.apiserver.monitoring.audit.policy import (
     NAME_OF_LEVEL,
     InvalidAuditPolicyError,
@@ -110,11 +112,11 @@ class Lines(list):
         super().append(orjson.loads(line))
 
 
-def audited(api, policy: dict) -> Lines:
+def audited(api, policy: dict, writer: LineWriter | None = None) -> Lines:
     lines = Lines()
     api.handler.auditor = Auditor(
         compile_policy(policy, "test"),
-        lines,
+        writer or lines,
         api.clock,
         api.server.authorizer.decision_on,
     )
@@ -318,10 +320,20 @@ def test_backups_are_deleted_by_age(tmp_path):
 def test_write_error_drops_only_the_events(tmp_path):
     (tmp_path / "audit.log").mkdir()
     file = RotatingFile(tmp_path / "audit.log", ManualClock(), max_bytes=0, max_backups=0, max_age_days=0)
-    writer = BufferedLineWriter(file, structlog.get_logger())
+    writer = LineWriter(file, structlog.get_logger())
     writer.append(b"{}\n")
-    writer.flush()
     assert (writer.written, writer.dropped) == (0, 1)
+
+
+@with_api()
+async def test_an_acknowledged_write_is_already_in_the_file(api):
+    with tempfile.TemporaryDirectory() as directory:
+        path = Path(directory, "audit.log")
+        file = RotatingFile(path, api.clock, max_bytes=0, max_backups=0, max_age_days=0)
+        audited(api, everything("Metadata"), LineWriter(file, structlog.get_logger()))
+        assert (await api.raw("POST", CMS, {"metadata": {"name": "acknowledged"}})).status == 201
+        last = orjson.loads(path.read_bytes().splitlines()[-1])
+    assert (last["stage"], last["objectRef"]["name"]) == ("ResponseComplete", "acknowledged")
 
 
 @with_api()
