@@ -5,7 +5,6 @@ name: kubus
 mirror_pods: true
 system_workloads: true
 cluster_info: true
-volume_type: local
 
 controllers:
   use_service_account_credentials: true

@@ -244,8 +244,7 @@ class KubeletActor(Actor):
         self.server.register(HoldFaultRequest, lambda request, context: self._faults.hold(request))
         self.server.register(ReleaseFaultRequest, lambda request, context: self._faults.release(request))
         filesystem, paths = next(iter(self._kubelets.values())).filesystem, self._shared.paths_of(self.setup.node)
-        volumes = self.setup.data_dir / "volumes"
-        HostPathRemovalHandler(volumes, filesystem, has_private_root=paths.has_private_root).register(self.server)
+        HostPathRemovalHandler(filesystem, has_private_root=paths.has_private_root).register(self.server)
         if not self._simulated:
             self.server.register(LifecyclesRequest, lambda request, context: self._lifecycles.report(request))
             VolumeStoreHandlers(self._kubelets[self.setup.node].store).register(self.server)

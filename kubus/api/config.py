@@ -559,8 +559,8 @@ class ClusterConfig(msgspec.Struct, forbid_unknown_fields=True, frozen=True):
     default_storage_class: Literal["standard", "virtual-disk"] | msgspec.UnsetType = msgspec.UNSET
     # Whether the class `standard` creates [virtual disks](../guides/virtual-disks.md#disks-for-the-standard-class).
     virtual_disks: bool | msgspec.UnsetType = msgspec.UNSET
-    # The type of the PersistentVolumes that the built-in StorageClasses create. The default is hostPath, which
-    # [backup agents](stock.md#volumes) skip.
+    # The type of the PersistentVolumes that the built-in StorageClasses create. The default is local, because
+    # [backup agents](../guides/storage.md#backup-and-moving) skip hostPath volumes.
     volume_type: Literal["hostPath", "local"] | msgspec.UnsetType = msgspec.UNSET
     # Create the [workloads](stock.md#system-pods) coredns and kube-proxy. Requires `mirror_pods`. If not set, false.
     system_workloads: bool | msgspec.UnsetType = msgspec.UNSET

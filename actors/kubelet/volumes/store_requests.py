@@ -26,7 +26,7 @@ from kubus.actors.kubelet.messages import (
 from kubus.actors.kubelet.volumes import private_root
 from kubus.actors.kubelet.volumes.node_filesystem import NodeFilesystem
 from kubus.actors.kubelet.volumes.store import VolumeStore
-from kubus.api.machine.volume_store import STORES, is_volume_name
+from kubus.api.machine.volume_store import STORES
 from kubus.bus import Context, Empty, RemoteError, Server
 from kubus.path_checks import is_directory
 from kubus.runtime.offload import result_of
@@ -39,13 +39,11 @@ REMOVABLE_VOLUME_ROOT = Path("/tmp")
 class HostPathRemovalHandler:
     """Removes hostPath PersistentVolumes with the Delete reclaim policy, for the unprivileged controller manager.
 
-    As in Kubernetes, only directories below /tmp are removed. A controller manager of an earlier release also uses this
-    request for the volumes of the default StorageClass.
+    As in Kubernetes, only directories below /tmp are removed.
     """
 
-    def __init__(self, volumes: Path, filesystem: NodeFilesystem | None = None, *, has_private_root: bool = False):
-        """Create the handler. `volumes` is the directory that holds the volumes of the default StorageClass."""
-        self._volumes, self._filesystem, self._has_private_root = volumes, filesystem, has_private_root
+    def __init__(self, filesystem: NodeFilesystem | None = None, *, has_private_root: bool = False):
+        self._filesystem, self._has_private_root = filesystem, has_private_root
 
     def register(self, server: Server) -> None:
         server.register(RemoveVolumeRequest, self.remove)
@@ -60,14 +58,13 @@ class HostPathRemovalHandler:
         is_temporary = directory.is_relative_to(REMOVABLE_VOLUME_ROOT.resolve()) and not is_directory(
             directory / STORES
         )
-        is_own = directory == self._volumes.resolve() and is_volume_name(path.name)
-        if not (is_own or is_temporary) or path.name == "..":
+        if not is_temporary or path.name == "..":
             raise RemoteError(f"{path} cannot be removed: it is not a volume under /tmp", kind=BAD_REQUEST)
         try:
-            if self._has_private_root and not is_own:
+            if self._has_private_root:
                 await asyncio.to_thread(private_root.remove_volume, directory / path.name, inside=REMOVABLE_VOLUME_ROOT)
             else:
-                await asyncio.to_thread(_remove_volume, directory / path.name, is_own)
+                await asyncio.to_thread(_remove_volume, directory / path.name)
         except OSError as error:
             raise RemoteError(f"{path}: {error.strerror}", kind=FAILED) from error
         return Empty()
@@ -85,10 +82,10 @@ async def _remove_private_volume(filesystem: NodeFilesystem, path: Path) -> None
         raise RemoteError(f"{path}: {error.strerror}", kind=FAILED) from error
 
 
-def _remove_volume(path: Path, is_own: bool) -> None:
-    if not is_own and (data_dir := find_data_dir_below(path)):
+def _remove_volume(path: Path) -> None:
+    if data_dir := find_data_dir_below(path):
         raise NotOwnedError(path, f"{data_dir} is the data directory of a cluster")
-    remove_tree(path, inside=path.parent if is_own else REMOVABLE_VOLUME_ROOT.resolve())
+    remove_tree(path, inside=REMOVABLE_VOLUME_ROOT.resolve())
 
 
 class VolumeStoreHandlers:

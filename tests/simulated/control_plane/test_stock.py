@@ -27,7 +27,7 @@ WORKLOAD = {"replicas": 2, "selector": {"matchLabels": {"a": "b"}}, "template": 
 
 @pytest.fixture
 def cluster(start_cluster: StartCluster) -> InProcessCluster:
-    return start_cluster(nodes=2, controllers=CONFIG.controllers, volume_type=CONFIG.volume_type)
+    return start_cluster(nodes=2, controllers=CONFIG.controllers)
 
 
 def create(cluster: InProcessCluster, resource: str, name: str, spec: dict, namespace: str | None = "default") -> None:

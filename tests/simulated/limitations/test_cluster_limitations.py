@@ -119,7 +119,7 @@ def test_shared_volume_is_a_directory_with_node_affinity(space):
     space.settle()
     name = space.get("persistentvolumeclaims", "shared")["spec"]["volumeName"]
     volume = Space(space.api, "").get("persistentvolumes", name)["spec"]
-    assert "hostPath" in volume and volume["nodeAffinity"]["required"]
+    assert "local" in volume and volume["nodeAffinity"]["required"]
 
 
 def test_stale_token_is_not_counted(start_cluster):

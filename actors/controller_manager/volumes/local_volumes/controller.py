@@ -115,7 +115,7 @@ class LocalVolumeController(Controller):
             is_builtin = storage_class["provisioner"] in (*local.BUILTIN_PROVISIONERS, local.KIND_PROVISIONER)
             if accepts_loss and is_builtin and name == provisioner.volume_name(claim):
                 config, data_dir = self.context.config, Path(self.context.data_dir)
-                volume_type, disks = config.volume_type or "hostPath", bool(config.virtual_disks)
+                volume_type, disks = config.volume_type or "local", bool(config.virtual_disks)
                 return [provisioner.create_volume(claim, storage_class, data_dir, volume_type, virtual_disks=disks)]
         return []
 

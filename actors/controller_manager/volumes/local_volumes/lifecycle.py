@@ -20,6 +20,7 @@ from kubus.actors.controller_manager.volumes.local_volumes.state import (
     VolumePlan,
     VolumeState,
     finalizers,
+    has_real_kubelet,
     node_volume_directory_id,
 )
 from kubus.actors.kubelet.messages import CreateDiskRequest, CreateVolumeRequest, DeleteVolumeRequest, GrowDiskRequest
@@ -86,8 +87,8 @@ def _plan_initial_placement(state: VolumeState) -> VolumePlan:
     stores = local.node_store_ids(node)
     if local.SIMULATED_STORE in stores:
         return VolumePlan([state.assign_to_store(local.SIMULATED_STORE, name)])
-    if not node_volume_directory_id(node) and not local.is_virtual_disk(state.volume):
-        # A kubelet of an earlier release creates the directory itself.
+    if not has_real_kubelet(node) and not local.is_virtual_disk(state.volume):
+        # No kubelet of Kubus runs this Node, so the scheduler must not wait for a directory.
         return VolumePlan(state.annotate({local.UNUSED: "", local.NODES: name, local.MOUNTED: "false"}))
     if not stores or not has_true_condition(node, "Ready"):
         reason = "is not ready" if stores else "cannot write to volumes/ in its data directory; see the kubelet's log"
@@ -137,11 +138,10 @@ def postpone_growth(state: VolumeState) -> list[Action]:
 
 
 def _nodes_of_pods_using_volume(state: VolumeState) -> Iterator[str]:
-    """Yield the nodes on which Pods are about to mount a new volume, or on which an older kubelet may have done so."""
+    """Yield the nodes on which Pods are about to mount a new volume."""
     for pod in state.pods:
         name = pod["spec"].get("nodeName") or ""
-        is_over = is_terminal(pod) or is_terminating(pod)
-        if name in state.nodes and not (is_over and node_volume_directory_id(state.nodes[name])):
+        if name in state.nodes and not (is_terminal(pod) or is_terminating(pod)):
             yield name
 
 

@@ -71,7 +71,7 @@ def plan_migration(state: VolumeState) -> VolumePlan:
     }
     unused = VolumePlan(state.annotate(dict.fromkeys(progress, "") | {local.UNUSED: "true"}))
     if mounted == "false" and not copies and used_on <= state.reports.keys():
-        return unused  # an older kubelet was upgraded before it created the directory
+        return unused  # its first node had no kubelet that creates directories
     if waiting:
         message = (
             f'Volume "{state.name}" is from an earlier release. It is assigned to a machine when these nodes are '

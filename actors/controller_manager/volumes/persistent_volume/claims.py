@@ -23,7 +23,6 @@ from kubus.actors.controller_manager.control_loop.actions import (
 from kubus.actors.controller_manager.volumes.persistent_volume import provisioner
 from kubus.api.meta import Object, is_controlled_by, is_terminating, owner_reference
 from kubus.api.objects.local_volumes import BUILTIN_PROVISIONERS, PROVISIONED_BY, has_disk_image
-from kubus.api.objects.node_selector import matches_selector
 from kubus.api.objects.pods import is_terminal, volume_claim_name
 from kubus.api.objects.volume_matching import (
     BIND_COMPLETED,
@@ -42,7 +41,6 @@ from kubus.api.objects.volume_matching import (
     is_bound_to,
     matching_volumes,
     mismatch_reason,
-    node_affinity_of,
     phase_of,
     requested_bytes,
     selected_node,
@@ -133,7 +131,7 @@ class ClaimContext:
     data_dir: Path
     pending_pods: tuple[str, ...] = ()
     provisioners: tuple[str, ...] = BUILTIN_PROVISIONERS
-    volume_type: str = "hostPath"
+    volume_type: str = "local"
     virtual_disks: bool = False
 
     def volume(self, name: str) -> PersistentVolume | None:
@@ -165,12 +163,7 @@ def choose_volume(claim: PersistentVolumeClaim, context: ClaimContext) -> Persis
     """Return the PersistentVolume that best matches a PVC, or None. Volumes with fewer access modes are preferred."""
     volumes = matching_volumes(claim, context.volumes)
     if waits_for_consumer(context.storage_class):
-        reserved = [volume for volume in volumes if claim_ref_matches(volume, claim)]
-        node, is_static = context.node, (context.storage_class or {}).get("provisioner") == NO_PROVISIONER
-        if reserved or node is None or not is_static:
-            volumes = reserved
-        else:  # the scheduler of release 0.2.0 selects a node and leaves the choice of the volume to the binder
-            volumes = [volume for volume in volumes if matches_selector(node_affinity_of(volume), node)]
+        volumes = [volume for volume in volumes if claim_ref_matches(volume, claim)]  # the scheduler chooses one
     return min(volumes, key=lambda volume: len(set(volume["spec"].get("accessModes") or ())), default=None)
 
 

@@ -168,7 +168,7 @@ class PersistentVolumeBinder(Controller):
             data_dir=Path(self.context.data_dir),
             pending_pods=tuple(sorted(pod["metadata"]["name"] for pod in pods if not pod["spec"].get("nodeName"))),
             provisioners=(*BUILTIN_PROVISIONERS, *aliases),
-            volume_type=self.context.config.volume_type or "hostPath",
+            volume_type=self.context.config.volume_type or "local",
             virtual_disks=bool(self.context.config.virtual_disks),
         )
 

@@ -115,7 +115,7 @@ def new_volume(
     claim: PersistentVolumeClaim,
     storage_class: StorageClass,
     data_dir: Path,
-    volume_type: str = "hostPath",
+    volume_type: str = "local",
     *,
     virtual_disks: bool = False,
 ) -> PersistentVolume:

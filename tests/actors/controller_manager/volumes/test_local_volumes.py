@@ -178,7 +178,7 @@ def test_a_claim_binds_without_a_pod_and_is_placed_with_the_first_one(cluster: C
         cluster.start(node, machine)
     cluster.run()
     assert cluster.claim["status"]["phase"] == "Bound"
-    assert "nodeAffinity" not in cluster.volume["spec"]
+    assert local.fixed_affinity(cluster.volume) is None
     cluster.add_pod("w2", has_started=False)
     cluster.run()
     assert cluster.reachable_from == ["w2", "w3"]
@@ -386,8 +386,8 @@ def test_a_directory_that_the_user_restores_later_is_found(cluster: Cluster) -> 
     assert cluster.reachable_from == ["w1"]
 
 
-def test_a_new_volume_survives_the_upgrade_of_the_kubelet_that_was_to_create_it(cluster: Cluster) -> None:
-    cluster.start_earlier_release("w1", "w2")
+def test_a_pod_on_a_node_without_a_kubelet_does_not_wait_for_a_directory(cluster: Cluster) -> None:
+    cluster.world.put("nodes", {"metadata": {"name": "w1"}})
     cluster.add_pod("w1", has_started=False)
     cluster.run()
     assert local.is_pinned_to_nodes(cluster.volume) and local.last_seen_nodes(cluster.volume) == ["w1"]

@@ -126,15 +126,6 @@ def test_a_volume_with_fewer_access_modes_is_chosen_before_a_smaller_one():
     assert choose_volume(claim(), context(shared, large)) is large
 
 
-def test_the_binder_matches_on_the_node_that_an_earlier_scheduler_selected():
-    terms = [{"matchExpressions": [{"key": "kubernetes.io/hostname", "operator": "In", "values": ["w2"]}]}]
-    local = volume(spec={"nodeAffinity": {"required": {"nodeSelectorTerms": terms}}})
-    nodes = [{"metadata": {"name": name, "labels": {"kubernetes.io/hostname": name}}} for name in ("w1", "w2")]
-    static = storage_class(mode="WaitForFirstConsumer", made_by="kubernetes.io/no-provisioner")
-    found = [choose_volume(claim(), context(local, of=static, node=node)) for node in (None, *nodes)]
-    assert found == [None, None, local]
-
-
 def test_mismatch_reason_is_reported():
     assert mismatch_reason(claim(size="2Gi"), volume()) == "requested PV is too small"
     assert mismatch_reason(claim(storage_class="a"), volume()) == "storageClassName does not match"
@@ -175,8 +166,7 @@ def test_a_claim_of_a_class_gets_a_new_volume():
     waiting["metadata"]["annotations"] = mark.patch["metadata"]["annotations"]
     create, event = reconcile_claim(waiting, context(of=storage_class()))
     made = create.obj
-    assert made["spec"]["hostPath"] == {"path": f"/data/volumes/pvc-{waiting['metadata']['uid']}",
-                                        "type": "Directory"}  # fmt: skip
+    assert made["spec"]["local"] == {"path": f"/data/volumes/pvc-{waiting['metadata']['uid']}"}
     assert made["spec"]["claimRef"]["uid"] == waiting["metadata"]["uid"]
     assert event.reason == "ProvisioningSucceeded"
     block = claim(

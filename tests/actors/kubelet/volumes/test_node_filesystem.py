@@ -114,7 +114,7 @@ def test_a_link_loop_and_a_subpath_outside_the_volume_are_errors(node: NodeFiles
 
 def test_reclaiming_a_volume_deletes_only_files_of_the_node(node: NodeFilesystem, tmp_path: Path):
     def remove(path: str) -> None:
-        asyncio.run(HostPathRemovalHandler(tmp_path / "volumes", node).remove(RemoveVolumeRequest(path), None))
+        asyncio.run(HostPathRemovalHandler(node).remove(RemoveVolumeRequest(path), None))
 
     private = node.resolve("/tmp/outer").path
     for path in ("/tmp/outer/shared", "/tmp/outer/shared/out", "/opt/absolute"):

@@ -17,13 +17,13 @@ def volumes(tmp_path, monkeypatch):
     return tmp_path / "data/volumes"
 
 
-def remove(volumes, path):
-    asyncio.run(store_requests.HostPathRemovalHandler(volumes).remove(RemoveVolumeRequest(str(path)), None))
+def remove(path):
+    asyncio.run(store_requests.HostPathRemovalHandler().remove(RemoveVolumeRequest(str(path)), None))
 
 
 def test_volume_is_removed_with_its_contents(volumes, tmp_path):
-    for path in (volumes / "pvc-1", tmp_path / "tmp/scratch", volumes / "pvc-never-mounted"):
-        remove(volumes, path)
+    for path in (tmp_path / "tmp/scratch", tmp_path / "tmp/never-mounted"):
+        remove(path)
         assert not path.exists()
 
 
@@ -31,7 +31,7 @@ def test_the_volume_store_of_another_cluster_in_tmp_is_not_touched(volumes, tmp_
     for name in (".stores", "pvc-1"):
         (tmp_path / "tmp/original/volumes" / name).mkdir(parents=True)
     with pytest.raises(RemoteError):
-        remove(volumes, tmp_path / "tmp/original/volumes/pvc-1")
+        remove(tmp_path / "tmp/original/volumes/pvc-1")
     assert (tmp_path / "tmp/original/volumes/pvc-1").is_dir()
 
 
@@ -40,24 +40,22 @@ def test_a_data_directory_in_tmp_is_not_a_volume(volumes, tmp_path, path):
     (tmp_path / "tmp/ci/data/pki").mkdir(parents=True)
     (tmp_path / "tmp/ci/data/kubus-data-dir").touch()
     with pytest.raises(RemoteError, match="refusing to remove"):
-        remove(volumes, tmp_path / path)
+        remove(tmp_path / path)
     assert (tmp_path / "tmp/ci/data/pki").is_dir()
 
 
 def test_symlink_is_removed_without_its_target(volumes, tmp_path):
-    (volumes / "pvc-2").symlink_to(tmp_path / "data/pki")
-    remove(volumes, volumes / "pvc-2")
-    assert not (volumes / "pvc-2").is_symlink()
+    (tmp_path / "tmp/link").symlink_to(tmp_path / "data/pki")
+    remove(tmp_path / "tmp/link")
+    assert not (tmp_path / "tmp/link").is_symlink()
     assert (tmp_path / "data/pki").is_dir()
 
 
-@pytest.mark.parametrize(
-    "path", ["data/pki", "data/volumes", "data/volumes/..", "data/volumes/pvc-1/mysql", "tmp/way/pki"]
-)
+@pytest.mark.parametrize("path", ["data/pki", "data/volumes", "data/volumes/..", "data/volumes/pvc-1", "tmp/way/pki"])
 def test_paths_outside_the_allowed_directories_are_rejected(volumes, tmp_path, path):
     (tmp_path / "tmp/way").symlink_to(tmp_path / "data")
     with pytest.raises(RemoteError) as refused:
-        remove(volumes, f"{tmp_path}/{path}")
+        remove(f"{tmp_path}/{path}")
     assert refused.value.kind == BAD_REQUEST
     assert (tmp_path / "data/pki").is_dir()
     assert (volumes / "pvc-1/mysql").is_dir()
