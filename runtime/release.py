@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 VERSION = "2.0.0"
-OLDEST_READER = "0.1.0"  # the oldest release that can open what this release stores
+OLDEST_READER = "1.1.0"  # the oldest release that can open what this release stores
 LAST_UNRECORDED_VERSION = "0.1.0"  # the release that wrote no record
 RECORD_FILE = "release.json"  # in the data directory
 

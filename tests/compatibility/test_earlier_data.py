@@ -30,7 +30,7 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from kubus.actors.state.snapshots.archive import read_archive
+from kubus.actors.state.snapshots.archive import MAGIC
 from kubus.chaos.programs.replay import read_timeline
 from kubus.cluster.backup import verification
 from kubus.cluster.control_plane.roster import decode_roster
@@ -195,7 +195,8 @@ def test_a_pod_finds_its_volume_and_its_secret(real: Cluster, tmp_path: Path, co
     assert (b"k8s:enc:aesgcm" in (real.data_dir / SNAPSHOT).read_bytes()) == (commit != "55727b9")
     if source != "data directory":
         file = shutil.move(real.data_dir / source, tmp_path)
-        assert read_archive(Path(file)).manifest.format == (2 if source == SNAPSHOT else 4 if has_node_files else 3)
+        file_format = int.from_bytes(Path(file).read_bytes()[len(MAGIC) :][:4], "little")
+        assert file_format == (2 if source == SNAPSHOT else 4 if has_node_files else 3)
         assert verification.verify(Path(file)).problems == []
         assert set(undeclared_paths(real.data_dir)) <= {SNAPSHOT, FULL_SNAPSHOT}
         real.purge()

@@ -258,7 +258,7 @@ def _publish_routing_table(
     table = merged.table(pem)
     if table == published:
         return []
-    # The Secret has the TLS type, which requires these two keys, because 0.5.0 watches no other type.
+    # The TLS type requires these two keys. Existing clusters store the Secret with that type, which is immutable.
     data = {"tls.crt": "", "tls.key": "", **contract.encode_routing_table(table)}
     if secret is None:
         return [Create("secrets", _tls_secret(contract.NAME, data), failed=failed)]

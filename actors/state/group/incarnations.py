@@ -2,7 +2,7 @@
 
 Each data directory gets a random incarnation ID (`birth` in the protocol). The file follows the replicated membership,
 and decides only about voters whose ID is not recorded there yet (see `admission`). It also names the peers of a member
-whose log is damaged. Releases up to 1.0.0 rely on it alone, so it must be current after a rollback.
+whose log is damaged.
 """
 
 import asyncio

@@ -5,8 +5,7 @@ key and config files (none if an etcd client saved the file), the serialized dat
 end marker. Zeros pad the file to a multiple of 512 bytes, and the SHA-256 of everything before it ends the file,
 because etcd's clients check for exactly that.
 
-Format 2 has the datastore and no volumes or images, and only format 4 has the files of nodes. A file gets the lowest
-format that fits, so that an earlier release restores it if it can, and never restores only a part of it.
+Formats 2 and 3 are subsets of format 4: they lack the files of nodes, and format 2 also lacks volumes and images.
 """
 
 import copy
@@ -27,9 +26,7 @@ from kubus.actors.state.wal import frames
 from kubus.thread_safety import prepared
 
 MAGIC = b"KUBUSARC"
-DATASTORE_ONLY_FORMAT = 2
-MACHINE_FORMAT = 3
-NODE_FILES_FORMAT = 4
+FORMAT = 4
 END_MARKER = b"end"
 BLOCK_BYTES = 512  # etcd clients expect a file size that is a multiple of this, plus a checksum
 DIGEST_BYTES = hashlib.sha256().digest_size
@@ -70,17 +67,6 @@ class ArchiveManifest(msgspec.Struct, frozen=True, tag="manifest"):
     index: int  # of the log
     saved_at: str  # RFC 3339
     inventory: BackupInventory = BackupInventory()  # absent in files of etcd clients and of earlier releases
-
-    @property
-    def format(self) -> int:
-        inventory = self.inventory
-        if inventory.has_volumes and inventory.node_files:
-            return NODE_FILES_FORMAT
-        return (
-            MACHINE_FORMAT
-            if inventory.has_volumes or inventory.has_images or not inventory.has_state
-            else DATASTORE_ONLY_FORMAT
-        )
 
 
 def manifest_from_first_chunk(first: bytes, cluster: str, member: str, saved_at: str) -> ArchiveManifest:
@@ -158,14 +144,13 @@ class ArchiveEncoder:
     """An incremental encoder of snapshot files. Call `begin`, then `add` for each part, then `end`."""
 
     def __init__(self) -> None:
-        self._head = frames.FileHeader(MAGIC, secrets.randbits(32), 1, DATASTORE_ONLY_FORMAT)
+        self._head = frames.FileHeader(MAGIC, secrets.randbits(32), 1, FORMAT)
         self._sequence = self._head.first_sequence
         self._digest = hashlib.sha256()
         self._size_bytes = 0
 
     def begin(self, manifest: ArchiveManifest) -> bytes:
-        head = frames.FileHeader(MAGIC, self._head.salt, self._head.first_sequence, manifest.format)
-        return self._add_to_digest(head.pack()) + self.add(manifest)
+        return self._add_to_digest(self._head.pack()) + self.add(manifest)
 
     def copy(self) -> ArchiveEncoder:
         """Return a copy of this encoder, so that a writer can later roll back to the current position."""
@@ -330,9 +315,9 @@ def _parse_header(path: Path, data: bytes) -> frames.FileHeader:
     head = frames.FileHeader(MAGIC, salt, first_sequence, version)
     if head.pack() != data:
         raise InvalidArchiveError(f"{path}: the header checksum is wrong")
-    if version > NODE_FILES_FORMAT:
+    if version > FORMAT:
         raise InvalidArchiveError(
-            f"{path}: it has format {version}; this release supports formats up to {NODE_FILES_FORMAT}. Restore it "
+            f"{path}: it has format {version}; this release supports formats up to {FORMAT}. Restore it "
             "with the release of Kubus that saved it, or a newer one"
         )
     return head

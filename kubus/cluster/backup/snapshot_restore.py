@@ -245,7 +245,8 @@ def _check_source_of_api_objects(plan: RestorePlan, options: RestoreOptions) -> 
         raise RestoreError(
             f"{plan.state.path} contains no API objects; use --state-from with a snapshot of a control-plane machine"
         )
-    if manifest.format != archive.DATASTORE_ONLY_FORMAT and plan.here != plan.members and options.state_from is None:
+    has_machine_data = manifest.inventory.has_volumes or manifest.inventory.has_images
+    if has_machine_data and plan.here != plan.members and options.state_from is None:
         # Members that start from different files form different clusters, and never reach quorum.
         raise RestoreError(
             "all state actors must start from the same objects. Choose the snapshot of one control-plane machine, "

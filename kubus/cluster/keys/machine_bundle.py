@@ -49,9 +49,8 @@ class MachineBundle(msgspec.Struct, forbid_unknown_fields=True):
     keys: bus_keys.Bundle
     files: dict[str, str]  # contents of PKI files, by name
     config: ClusterConfig | None = None  # lets `kubus up` run without --config; absent in bundles from release 0.1.0
-    # Certificates and passwords for image registries, by path. Omitted if there are none, for releases up to 0.3.0.
-    registry_files: dict[str, str] | msgspec.UnsetType = msgspec.UNSET
-    join: bool | msgspec.UnsetType = msgspec.UNSET  # implies `kubus up --join`; omitted for releases up to 1.0.0
+    registry_files: dict[str, str] = {}  # certificates and passwords for image registries, by path
+    join: bool = False  # implies `kubus up --join`
 
 
 def create_bundle(
@@ -78,10 +77,9 @@ def create_bundle(
     files = {name: (pki.directory / name).read_text() for name in names}
     if not is_master:
         files[KUBELET_CERT_FILE] = _kubelet_pem(pki, config, nodes)
-    bundle = MachineBundle(
-        BUNDLE_FORMAT_VERSION, config.name, list(nodes), keys, files, config, _registry_files(data_dir)
-    )
-    return _encode_bundle(msgspec.structs.replace(bundle, join=True) if join else bundle)
+    registry_files = registries.read_stored_files(data_dir)
+    bundle = MachineBundle(BUNDLE_FORMAT_VERSION, config.name, list(nodes), keys, files, config, registry_files, join)
+    return _encode_bundle(bundle)
 
 
 def check_bundle_nodes(data_dir: Path, config: ClusterConfig, nodes: Sequence[str], *, replace: bool = False) -> None:
@@ -117,7 +115,8 @@ def create_worker_bundle(data_dir: Path, config: ClusterConfig, node: str) -> tu
     keys = bus_keys.generate_keys_for_new_node(bus_keys.key_directory(data_dir), names)
     kubelet = _kubelet_pem(pki, config, [node])
     files = {CA_CERT_FILE: pki.ca_crt.read_text(), KUBELET_CERT_FILE: kubelet}
-    bundle = MachineBundle(BUNDLE_FORMAT_VERSION, config.name, [node], keys, files, config, _registry_files(data_dir))
+    registry_files = registries.read_stored_files(data_dir)
+    bundle = MachineBundle(BUNDLE_FORMAT_VERSION, config.name, [node], keys, files, config, registry_files)
     return _encode_bundle(bundle), {name: keys.public[name] for name in names}
 
 
@@ -133,10 +132,6 @@ def _require_pki_with_ca_key(data_dir: Path) -> PkiPaths:
     if not path_exists(pki.ca_key):
         raise BundleError(f"{pki.ca_key} does not exist on this machine: create bundles on a control-plane machine")
     return pki
-
-
-def _registry_files(data_dir: Path) -> dict[str, str] | msgspec.UnsetType:
-    return registries.read_stored_files(data_dir) or msgspec.UNSET
 
 
 def _encode_bundle(bundle: MachineBundle) -> bytes:

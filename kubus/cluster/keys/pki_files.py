@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 # The administrator's certificate in kubeconfigs. Its key is RSA, because Java's fabric8 client reads an EC key only
-# in some versions and formats. `admin` keeps its EC key, because 0.5.0 accepts no other after a rollback.
+# in some versions and formats. Scripts name the files of `admin`, whose EC key existing clusters already have.
 ADMIN_RSA = "admin-rsa"
 
 

@@ -40,7 +40,7 @@ from kubus.cluster.provider import (
 )
 from kubus.cluster.provider.docker import ProviderError
 from kubus.cluster.provider.host_ports import FreePorts
-from kubus.cluster.provider.record import FIRST_WITH_MOUNT_SLOTS, UNFINISHED_CHANGE, Machine, Record
+from kubus.cluster.provider.record import UNFINISHED_CHANGE, Machine, Record
 from kubus.cluster.up.records import CONFIG_RECORD, last_config_path, write_config_records
 from kubus.runtime import release
 from kubus.runtime.supervisor.datadir import DataDir, has_provider
@@ -76,7 +76,7 @@ def create(
         with contextlib.closing(DataDir(data_dir)), machine_lock(data_dir, report):
             if not has_provider(data_dir):
                 _check_has_no_cluster(data_dir)
-                release.record_release(data_dir, FIRST_WITH_MOUNT_SLOTS)
+                release.record_release(data_dir)
                 record.save(data_dir, new)
 
 
@@ -188,7 +188,7 @@ class LockedCluster:
         recorded.image, recorded.release = image, release.VERSION
         for machine in recorded.machines:
             machine.is_outdated = True
-        release.record_release(self._data_dir, FIRST_WITH_MOUNT_SLOTS)
+        release.record_release(self._data_dir)
         record.save(self._data_dir, recorded)
 
     def _provide_image(self, named: str | None, replaces_containers: bool) -> str | None:

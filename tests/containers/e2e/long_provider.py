@@ -346,7 +346,7 @@ def test_an_upgrade_keeps_all_files_although_it_is_killed_at_every_step(laptop: 
     assert laptop.type("kubus shell --node w1 cat {/var/local/replaced-container,}/usr/bin/tool") == "installed\n" * 2
     assert laptop.type(f"docker cp {container_of('w1')}:/data - | tar -xO") == "claimed\n"
     laptop.type("kubectl logs db --previous; kubectl delete pod db --timeout=1m")
-    assert "needs Kubus 0.9.0" in laptop.type(f"{with_earlier_release} kubus up --detach || true")
+    assert "needs Kubus 1.1.0" in laptop.type(f"{with_earlier_release} kubus up --detach || true")
 
 
 def test_an_upgrade_whose_copy_fails_keeps_the_container(laptop: Laptop, with_earlier_release: str):

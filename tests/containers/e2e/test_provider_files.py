@@ -190,7 +190,7 @@ def test_an_upgrade_from_links_keeps_all_files_although_it_is_killed_at_every_st
         assert list(backup(laptop, "/moved")) == ["Dockerfile"] and laptop.type(use) == before
         has_canaries(laptop, "w1")
     has_provisioned_data(laptop)
-    assert "needs Kubus 0.9.0" in laptop.type(f"{earlier} kubus up --detach || true")
+    assert "needs Kubus 1.1.0" in laptop.type(f"{earlier} kubus up --detach || true")
 
 
 @pytest.mark.long

@@ -89,7 +89,7 @@ def sealed(content):
 def test_foreign_file_with_a_valid_checksum_is_rejected(tmp_path):
     path = save(tmp_path / "s", a_core())
     content = path.read_bytes()[: -archive.DIGEST_BYTES]
-    newer = frames.FileHeader(archive.MAGIC, 0, 1, archive.NODE_FILES_FORMAT + 1).pack()
+    newer = frames.FileHeader(archive.MAGIC, 0, 1, archive.FORMAT + 1).pack()
     cut = content[: len(content) // 2 // 8 * 8]
     for bad, words in (
         (newer + content[32:], "this release supports formats up to"),

@@ -36,13 +36,6 @@ def test_without_flags_both_commands_list_what_is_left_out(stopped, kubus):
     assert Path("file").stat().st_mode & 0o777 == 0o600
 
 
-def test_only_snapshots_with_new_content_have_the_format_that_earlier_releases_reject(stopped, kubus):
-    stopped(), stopped("w1")
-    for options, expected in (("", 2), ("--volumes", 3), ("--images", 3), ("--data-dir w1", 3)):
-        kubus(f"snapshot save file {options}")
-        assert int.from_bytes(Path("file").read_bytes()[len(archive.MAGIC) :][:4], "little") == expected
-
-
 def test_volumes_are_restored_with_their_bookkeeping_and_are_never_whole_in_memory(stopped, kubus):
     data_dir = stopped()
     content = os.urandom(1 << 20) * 40
