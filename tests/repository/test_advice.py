@@ -20,7 +20,7 @@ FOLLOWED = {
     "containers/faults/test_web_service.py::test_dropped_requests_are_explained_and_the_advice_ends_them": [
         *("chaos/web/advice.py:_add_budget", "chaos/web/advice.py:commands")
     ],
-    "containers/nodes/test_node_lifecycle.py::test_the_upgrade_guide_keeps_the_volumes_in_both_directions": [
+    "containers/nodes/test_node_lifecycle.py::test_an_upgraded_node_keeps_its_volumes_when_it_is_recreated": [
         "cli/debugging/shell.py:_command_inside_node"
     ],
     "processes/python/test_client.py::test_a_cluster_without_its_recorded_config_starts_again_with_its_data": [

@@ -143,7 +143,7 @@ def test_the_pods_of_a_host_path_volume_wait_for_the_node_that_has_its_data():
 
 
 @pytest.mark.parametrize("is_private", [False, True])
-def test_the_upgrade_guide_keeps_the_volumes_in_both_directions(tmp_path: Path, is_private: bool):
+def test_an_upgraded_node_keeps_its_volumes_when_it_is_recreated(tmp_path: Path, is_private: bool):
     need_real()
     (tmp_path / "release").mkdir()
     old_kubus = str(releases.earlier("0.6.0", tmp_path / "release").programs / "kubus")
@@ -172,13 +172,8 @@ def test_the_upgrade_guide_keeps_the_volumes_in_both_directions(tmp_path: Path, 
         assert init_of(cluster, "w1").is_private == is_private
         assert in_node(cluster, "w1", f"ls {host_path}") == "b"
 
-        purge_nodes(*(path.parent.name for path in cluster.data_dir.glob("nodes/*/namespaces")))
-        cluster.run(old_kubus, "up", "--detach", limit_s=WAIT_S)
-        until_output(cluster, "ls /claim; ls /own", "a\nb")
-        cluster.kubectl("delete", "service", "kube-dns", "--namespace", "kube-system")
-        lookup = "nslookup -type=a kubernetes.default.svc.cluster.local"
-        eventually(lambda: in_pod(cluster, "app", lookup), "cluster DNS responds", WAIT_S)
-        assert cluster.kubectl("logs", "app") == "runs on w1\n"
+        cluster.kubus("down")
+        assert "needs Kubus 1.1.0" in cluster.run(old_kubus, "up", "--detach", status=1).stderr
     finally:
         cluster.purge()
         left = traces.of_cluster(cluster.data_dir, cluster.namespace)
