@@ -44,6 +44,10 @@ class Overloaded(BusError):
         return advised if isinstance(advised, int) else 100
 
 
+class LeadershipLostError(BusError):
+    """The sender's term as a leader has ended, so its write was refused. A retry in that term fails too."""
+
+
 class Refused(BusError):
     """The peer does not support this method or version, or the caller's role is not allowed to call it."""
 

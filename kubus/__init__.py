@@ -67,6 +67,7 @@ _PLACES = {
     "KubusError": "kubus.errors",
     "KubusTimeoutError": "kubus.errors",
     "Leader": "kubus.chaos.faults.actor_state",
+    "LeadershipLostError": "kubus.bus.errors",
     "Member": "kubus.chaos.workload.definition",
     "MethodInfo": "kubus.cluster.client.method_calls",
     "NoEffectError": "kubus.chaos.faults.processes",

@@ -9,6 +9,7 @@ from kubus.api.meta import key_of as key_of
 from kubus.api.meta import owner_reference as owner_reference
 from kubus.bus.errors import BusError as BusError
 from kubus.bus.errors import DeadlineExceeded as DeadlineExceeded
+from kubus.bus.errors import LeadershipLostError as LeadershipLostError
 from kubus.bus.errors import Overloaded as Overloaded
 from kubus.bus.errors import RemoteError as RemoteError
 from kubus.bus.errors import Unavailable as Unavailable

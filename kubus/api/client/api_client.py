@@ -7,7 +7,7 @@ retried, because its outcome is unknown if the response is lost. The caller's ne
 The client limits its concurrent requests (see `request_window`). Requests for Leases have a separate limit, so that
 heartbeats never wait for other requests.
 
-The write of a leader carries its term (see `term`). It raises `Overloaded` if that term has ended.
+The write of a leader carries its term (see `term`). It raises `LeadershipLostError` if that term has ended.
 
 Resources are named `plural[.group][/version]`, for example `pods` or `deployments.apps`. The default version is v1.
 A `ResourceName` also gives the objects a static type.
@@ -42,6 +42,7 @@ from kubus.api.messages import (
 from kubus.api.meta import Object
 from kubus.bus import BusError, Client, Directory, Overloaded, RemoteError
 from kubus.bus.address import role_of
+from kubus.bus.errors import LeadershipLostError
 from kubus.runtime import tracing
 from kubus.runtime.histograms import DurationHistograms
 from kubus.runtime.objects import ReadOnlyObject, ResourceName
@@ -528,7 +529,7 @@ async def _wait_for_term(term: Term, flow: tuple[str, str], limit_s: float) -> f
 
 async def _fail_after_term(flow: tuple[str, str]) -> NoReturn:
     await asyncio.sleep(0)  # the term's own work gets its cancellation instead of an error
-    raise Overloaded(f"{' '.join(flow)}: the request was refused, because leadership was lost meanwhile")
+    raise LeadershipLostError(f"{' '.join(flow)}: the request was refused, because leadership was lost meanwhile")
 
 
 def _split_at_lines(data: bytes, size_bytes: int) -> Iterator[bytes]:

@@ -10,6 +10,7 @@ from kubus.api.client.request_window import RequestWindow
 from kubus.api.client.term import Term, TermScope
 from kubus.api.messages import ApiChunk, ApiReply, LeaderTerm
 from kubus.bus import Overloaded
+from kubus.bus.errors import LeadershipLostError
 
 LEASES = "leases.coordination.k8s.io"
 
@@ -109,7 +110,7 @@ def test_write_that_waits_until_leadership_is_lost_is_not_sent():
         term.end()
         bus.pods_may_finish.set()
         await asyncio.gather(*writes[:-1])
-        with pytest.raises(Overloaded, match="leadership was lost"):
+        with pytest.raises(LeadershipLostError, match="leadership was lost"):
             await writes[-1]
         assert len(bus.paths) == count - 1
 

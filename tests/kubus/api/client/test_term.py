@@ -10,7 +10,7 @@ from kubus.api.client.events import EventBroadcaster, EventRecorder
 from kubus.api.client.term import Term, TermScope
 from kubus.api.errors import ApiError
 from kubus.api.messages import TERM_ENDED, ApiBatchReply, ApiBatchRequest, ApiReply, LeaderTerm
-from kubus.bus import Overloaded
+from kubus.bus.errors import LeadershipLostError
 from kubus.runtime.clock import ManualClock
 
 POD = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "p", "namespace": "default", "uid": "u"}, "count": 1}
@@ -75,7 +75,7 @@ def test_a_refusal_ends_only_the_term_of_its_write_and_cancels_its_work():
         old.work, other, later = create_in(old, api), create_in(old, api), create_in(new, api)
         await asyncio.wait((old.work, other, later))
         assert bus.batched_terms == [old.record, old.record, new.record]
-        assert old.work.cancelled() and isinstance(other.exception(), Overloaded) and later.result() == POD
+        assert old.work.cancelled() and isinstance(other.exception(), LeadershipLostError) and later.result() == POD
         assert old.has_ended and new.is_active
 
     run(scenario)
@@ -96,7 +96,8 @@ def test_a_write_waits_for_an_overdue_renewal(is_renewed):
         else:
             term.end()
         await asyncio.wait((write,))
-        assert (bus.terms, type(write.exception())) == (([term.record], type(None)) if is_renewed else ([], Overloaded))
+        expected = ([term.record], type(None)) if is_renewed else ([], LeadershipLostError)
+        assert (bus.terms, type(write.exception())) == expected
 
     run(scenario)
 
