@@ -19,6 +19,7 @@ import yaml
 
 import kubus
 from kubus.cluster.machine import runtime_choice
+from kubus.runtime.user_modules import signature_of
 from tests.processes.python.workloads import workload
 from tests.support import installed
 from tests.support.pages import ROOT, examples
@@ -47,7 +48,7 @@ def cluster(temporary):
 def test_both_forms_have_the_same_methods():
     def signatures(kind):
         functions = inspect.getmembers(kind, inspect.isfunction)
-        return {name: [*inspect.signature(each).parameters] for name, each in functions if not name.startswith("_")}
+        return {name: [*signature_of(each).parameters] for name, each in functions if not name.startswith("_")}
 
     assert signatures(kubus.AsyncCluster).items() <= signatures(kubus.Cluster).items()
 
@@ -116,7 +117,7 @@ def test_objects_are_created_patched_and_watched(cluster):
 
 def test_every_method_that_blocks_has_a_timeout():
     methods = inspect.getmembers(kubus.Cluster, inspect.isfunction)
-    lacking = {name for name, method in methods if "timeout_s" not in inspect.signature(method).parameters}
+    lacking = {name for name, method in methods if "timeout_s" not in signature_of(method).parameters}
     assert {name for name in lacking if name[0] != "_"} == {"close", "connect_async", "environment", "through"}
 
 

@@ -2,9 +2,11 @@
 
 import inspect
 import re
+from annotationlib import Format, get_annotations
 
 import kubus
 from kubus.runtime.release import VERSION
+from kubus.runtime.user_modules import signature_of
 from kubus.testing.cluster import Cluster as Fixture
 from tests.support.pages import ROOT
 
@@ -36,7 +38,7 @@ def test_the_package_has_its_version():
 
 
 def test_returned_types_are_exported():
-    annotations = " ".join(str(each.__annotations__["return"]) for each in public_functions())
+    annotations = " ".join(get_annotations(each, format=Format.STRING)["return"] for each in public_functions())
     returned = set(re.findall(r"\b[A-Z]\w+", annotations))
     assert {"Timeline", "Verdict"} <= returned
     assert returned - {each.__name__ for each in EXPORTED} - set(OTHER_TYPES.split()) == set()
@@ -46,7 +48,7 @@ def test_each_argument_is_explained():
     unexplained = [
         f"{function.__qualname__}: {name}"
         for function in public_functions()
-        for name in inspect.signature(function).parameters.keys() - {"self", "cluster"}
+        for name in signature_of(function).parameters.keys() - {"self", "cluster"}
         if not re.search(rf"`{name}\b|^ +{name}: ", function.__doc__ or "", re.M)
     ]
     assert sorted(unexplained) == []
