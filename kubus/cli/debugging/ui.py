@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import functools
+import tempfile
 import webbrowser
 from pathlib import Path
 
@@ -38,6 +39,15 @@ def command(data_dir: Path, port: int, opens: bool) -> None:
             fail(str(error))
 
 
+def _open_in_browser(address: str) -> None:
+    """Every user can read a browser's arguments, so the browser gets a private file that redirects to the address."""
+    context = click.get_current_context()
+    page = context.with_resource(tempfile.NamedTemporaryFile("w", prefix="kubus-ui-", suffix=".html"))  # noqa: SIM115
+    page.write(f'<!DOCTYPE html><meta http-equiv="refresh" content="0;url={address}">')
+    page.flush()
+    webbrowser.open(Path(page.name).as_uri())
+
+
 async def _serve_dashboard(data_dir: Path, run_dir: Path, port: int, opens: bool) -> None:
     from kubus.api.client import ApiClient
     from kubus.chaos.faults.site import read_cluster_layout
@@ -70,7 +80,7 @@ async def _serve_dashboard(data_dir: Path, run_dir: Path, port: int, opens: bool
     page = DashboardServer(state, actions.perform_action, port)
     echo(page.address)
     if opens:
-        webbrowser.open(page.address)
+        _open_in_browser(page.address)
     try:
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(collector.run())

@@ -203,9 +203,12 @@ def test_the_dashboard_uses_its_port_and_opens_a_browser(cluster, tmp_path):
         try:
             address = ui.stdout.readline()
             eventually(opened.exists, "the browser is started")
-            assert opened.read_text() == address and f"127.0.0.1:{port}/" in address
+            assert f"127.0.0.1:{port}/" in address and address.partition("token=")[2] not in opened.read_text()
+            page = Path.from_uri(opened.read_text().strip())
+            assert f'content="0;url={address.strip()}"' in page.read_text() and page.stat().st_mode & 0o077 == 0
         finally:
-            ui.terminate()
+            ui.send_signal(signal.SIGINT)
+    assert not page.exists()
 
 
 def test_commands_are_a_workload_whose_members_refuse_writes_with_a_status(cluster, command, namespace, monkeypatch):
