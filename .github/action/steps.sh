@@ -15,7 +15,7 @@ set_up() {
   check_inputs
   install_kubus
   install_kind
-  allow_low_ports
+  prepare_hosted_runner
   claim_cluster
   if [ "$INPUT_REGISTRY" = true ]; then start_registry; fi
   if [ "$INPUT_INSTALL_ONLY" != true ]; then create_cluster; fi
@@ -58,9 +58,12 @@ install_kind() {
 }
 
 # A native cluster is rootless. A self-hosted runner outlives the job, so its settings stay as they are.
-allow_low_ports() {
+prepare_hosted_runner() {
   if [ "$provider" = native ] && [ "${RUNNER_ENVIRONMENT:-}" = github-hosted ]; then
     sudo sysctl --write net.ipv4.ip_unprivileged_port_start=0
+    # GitHub does not promise that the job's user has delegated cgroups. If it has, limits are still enforced.
+    export KUBUS_ALLOW_NO_CGROUPS=${KUBUS_ALLOW_NO_CGROUPS:-1}
+    echo "KUBUS_ALLOW_NO_CGROUPS=$KUBUS_ALLOW_NO_CGROUPS" >>"$GITHUB_ENV"
   fi
 }
 

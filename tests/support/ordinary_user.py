@@ -66,7 +66,8 @@ class UserSession:
         directories = installed.search_path(wheel=self._wheel).split(os.pathsep)
         path = os.pathsep.join(each for each in directories if not each.endswith("/sbin"))  # as on Debian
         programs = {"PATH": path, "CNI_PATH": os.environ.get("CNI_PATH", "")}
-        return {"HOME": str(self.home), "USER": "nobody", "NO_COLOR": "1", "LANG": "C.UTF-8", **programs}
+        account = {"HOME": str(self.home), "USER": "nobody", "NO_COLOR": "1", "LANG": "C.UTF-8"}
+        return account | programs | {"KUBUS_ALLOW_NO_CGROUPS": "1"}  # the session has no delegated controllers
 
     def processes(self) -> list[str]:
         """Return the command lines of the processes that the session has started and that still run."""

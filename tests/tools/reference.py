@@ -78,6 +78,7 @@ Some options can also be set with a variable, which the description of the optio
 | `KUBUS_DATA_DIR`, `KUBUS_NAME` | Select the cluster. |
 | `KUBUS_IMAGE_CACHE` | The absolute path of the [image cache](../guides/registries.md#the-image-cache), or `off`. |
 | `KUBUS_DATA_HOME` | Replaces the parent directory of the default and [named clusters](../guides/clusters.md). |
+| `KUBUS_ALLOW_NO_CGROUPS` | With `1`, Pods may run [without limits](../guides/rootless.md#without-cgroups). |
 | `KUBUS_CPU_CORES` | Replaces the detected number of cores, which determines how many processes Kubus starts. |
 | `KUBUS_LOCK_TIMEOUT` | Sets how long an administrative command [waits](../guides/keys.md#concurrent-commands). |
 | `KUBUS_KIND_SETTINGS` | Adds Kubus' own settings to the clusters of [`kubus kind`](../guides/kind.md). |

@@ -16,6 +16,7 @@ from kubus.cluster.machine.install import installation_command, prerequisites_fo
 from kubus.cluster.machine.machine_facts import KERNEL_FEATURES, MachineFacts
 from kubus.cluster.machine.simulate import describe_simulation
 from kubus.cluster.rootless import prerequisites
+from kubus.cluster.rootless.delegation import ALLOW_VARIABLE
 from kubus.containerd import handlers
 from kubus.node.machine import CAP_SYS_RESOURCE, parse_full_version
 
@@ -156,8 +157,9 @@ def _check_cgroup_delegation(facts: MachineFacts) -> Check:
         not facts.delegation_obstacle,
         "the cpu, memory and pids controllers are delegated to this user",
         f"CPU and memory limits are not enforced, because {facts.delegation_obstacle}",
-        "use cgroup v2, and set `Delegate=cpu memory pids` for systemd's user@.service",
-        Verdict.DEGRADED,
+        "use cgroup v2, and set `Delegate=cpu memory pids` for systemd's user@.service"
+        + ("" if facts.allows_no_cgroups else f"; or set {ALLOW_VARIABLE}=1 to run Pods without limits"),
+        Verdict.DEGRADED if facts.allows_no_cgroups else Verdict.MISSING,
     )
 
 

@@ -69,6 +69,7 @@ class MachineFacts:
     kubectl_minor: int | None = None
     rootless: RootlessFacts = RootlessFacts()  # gathered only for an ordinary user
     delegation_obstacle: str = ""  # why an ordinary user cannot enforce resource limits
+    allows_no_cgroups: bool = False
     is_read_only: bool = False  # whether root cannot write sysctls or create cgroups
     can_mount_overlay: bool = True  # in the data directory
 
@@ -118,6 +119,7 @@ def gather_facts(
         programs={need.name: need.present() for need in prerequisites_for(root=is_root)},
         rootless=RootlessFacts() if is_root else prerequisites.gather(),
         delegation_obstacle="" if is_root else delegation.why_limits_unavailable(),
+        allows_no_cgroups=delegation.allows_no_cgroups(),
         is_read_only=is_root and bool(confinement.read_only_kernel_directory()),
         can_mount_overlay=_file_system_type(base) != "overlay",
         versions={name: _version_of(*command) for name, command in _VERSION_COMMANDS.items()},

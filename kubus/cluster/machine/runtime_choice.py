@@ -28,7 +28,18 @@ def prepare_real_nodes(
         return ""
     if sys.platform == "linux" and os.geteuid() != 0:
         return _start_rootless(config, data_dir, install_missing, report)
-    return why_real_nodes_cannot_run(install_missing, report)
+    obstacle = why_real_nodes_cannot_run(install_missing, report)
+    return obstacle if obstacle or os.path.exists(data_dir / CONFIG_RECORD) else _refusal_without_limits()
+
+
+def _refusal_without_limits() -> str:
+    """Root can lack cgroups too, in the user namespace of a container."""
+    from kubus.cluster.rootless import delegation
+    from kubus.node.machine import uses_cgroups
+
+    if os.geteuid() != 0:
+        return delegation.refusal_without_limits(delegation.why_limits_unavailable())
+    return delegation.refusal_without_limits("" if uses_cgroups() else "this user namespace cannot create cgroups")
 
 
 def _start_rootless(config: ClusterConfig, data_dir: Path, install_missing: bool, report: Callable[[str], None]) -> str:
@@ -57,7 +68,7 @@ def _is_simulated_cluster(data_dir: Path) -> bool:
 
 def explain_real_nodes_unavailable() -> str:
     """Return why this user cannot run real nodes on this machine and how to fix it, or an empty string."""
-    return why_real_nodes_cannot_run(False, lambda message: None)
+    return why_real_nodes_cannot_run(False, lambda message: None) or _refusal_without_limits()
 
 
 def why_real_nodes_cannot_run(install_missing: bool, report: Callable[[str], None]) -> str:

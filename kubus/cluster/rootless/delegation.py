@@ -26,6 +26,21 @@ POLL_INTERVAL_S = 0.01
 MAX_MOVE_PASSES = 10  # a process may fork, or enter through `docker exec`, while the others are being moved
 LINGER_DIR = Path("/var/lib/systemd/linger")  # has a file for each user whose systemd instance outlives their sessions
 SYSTEMD_MANAGER = ("org.freedesktop.systemd1", "/org/freedesktop/systemd1", "org.freedesktop.systemd1.Manager")
+ALLOW_VARIABLE = "KUBUS_ALLOW_NO_CGROUPS"
+
+
+def allows_no_cgroups() -> bool:
+    return os.environ.get(ALLOW_VARIABLE) == "1"
+
+
+def refusal_without_limits(reason: str) -> str:
+    """Return why a cluster that cannot enforce resource limits may not start, or "" if it can or the user allows it."""
+    if not reason or allows_no_cgroups():
+        return ""
+    return (
+        f"the CPU and memory limits of Pods cannot be enforced: {reason}. Delegate the cgroup v2 controllers "
+        f"{', '.join(REQUIRED_CONTROLLERS)} to this user, or set {ALLOW_VARIABLE}=1 to run Pods without limits"
+    )
 
 
 def why_limits_unavailable() -> str:

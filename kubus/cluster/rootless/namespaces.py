@@ -213,11 +213,14 @@ def _start_namespaces(data_dir: Path, say: Callable[[str], None]) -> Namespaces:
 def _create_namespaces(data_dir: Path, say: Callable[[str], None]) -> None:
     """Start RootlessKit and prepare its namespaces. They are recorded last, so that incomplete ones are never used."""
     cgroup = None
-    if not delegation.why_limits_unavailable():
+    if not (obstacle := delegation.why_limits_unavailable()):
         try:
             cgroup = delegation.create_and_join_cgroup(instance_id(data_dir))
         except OSError as error:
             say(f"The delegated cgroup cannot be used: {error}.")
+            obstacle = "the cluster's cgroup cannot be created"
+    if (refusal := delegation.refusal_without_limits(obstacle)) and not _has_run_without_limits(data_dir):
+        raise RootlessError(refusal)
     pid = _start_rootlesskit(data_dir, has_cgroup=cgroup is not None)
     started = Namespaces(str(data_dir), process.boot_id(), pid, process.start_time(pid), str(cgroup or ""))
     if cgroup is not None:
@@ -228,6 +231,11 @@ def _create_namespaces(data_dir: Path, say: Callable[[str], None]) -> None:
     _prepare_file_systems(started)
     host_loopback.install_rules()
     atomic_write(data_dir / ROOTLESS_DIR / RECORD_FILE, msgspec.json.encode(started))
+
+
+def _has_run_without_limits(data_dir: Path) -> bool:
+    previous = _read_namespaces_file(data_dir)
+    return path_exists(data_dir / CONFIG_RECORD) and not (previous and previous.cgroup)
 
 
 def rootlesskit_options() -> list[str]:

@@ -33,6 +33,7 @@ def programs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     (tmp_path / "state").touch()
     monkeypatch.setenv("PATH", str(directory), prepend=os.pathsep)
     monkeypatch.delenv("KUBUS_PROVIDER", raising=False)
+    monkeypatch.delenv("KUBUS_ALLOW_NO_CGROUPS", raising=False)
 
 
 def run_job(directory: Path, inputs: dict[str, str], runner: str = "self-hosted") -> tuple[int, str]:
@@ -51,9 +52,11 @@ def test_an_invalid_input_is_rejected_before_any_change(tmp_path: Path, name: st
 
 
 @pytest.mark.parametrize("runner", ["github-hosted", "self-hosted"])
-def test_a_sysctl_is_changed_only_on_a_disposable_runner(tmp_path: Path, runner: str):
+def test_settings_are_relaxed_only_on_a_disposable_runner(tmp_path: Path, runner: str):
     _, calls = run_job(tmp_path, {"version": "v0.20.0", "kubectl_version": "v1.30.0"}, runner)
     assert ("ip_unprivileged_port_start=0" in calls) == (runner == "github-hosted")
+    variables = (tmp_path / "env").read_text() if (tmp_path / "env").exists() else ""
+    assert variables == ("KUBUS_ALLOW_NO_CGROUPS=1\n" if runner == "github-hosted" else "")
 
 
 @pytest.mark.parametrize(("provider", "host"), [("", "localhost"), ("docker", "kind-registry")])

@@ -53,6 +53,9 @@ def check_special_pods(session: UserSession) -> None:
 def test_an_ordinary_user_runs_the_tour_and_the_purge_leaves_nothing():
     up, *checks, purge = github_commands()
     with user_session(wheel=True) as session:
+        for start in (up, "kubus run -- true", "python -c 'import kubus; kubus.temporary_cluster().__enter__()'"):
+            assert "set KUBUS_ALLOW_NO_CGROUPS=1" in session.type(f"! env -u KUBUS_ALLOW_NO_CGROUPS {start} 2>&1")
+        assert session.processes() == []
         assert "Running without root" in session.type(up)
         for line in checks:
             session.type(line)
@@ -67,7 +70,7 @@ def test_an_ordinary_user_runs_the_tour_and_the_purge_leaves_nothing():
         session.type("kubus down")
         assert session.type("ss --listening --tcp --no-header") == "", "a stopped cluster releases the host's ports"
         assert any("httpd" in each for each in session.processes()), "containers keep running"
-        session.type("kubus up --detach")
+        session.type("env -u KUBUS_ALLOW_NO_CGROUPS kubus up --detach")
         eventually(
             lambda: session.type("kubectl -n web exec deploy/web -- wget -qO- http://web.web/"), "a Pod responds"
         )

@@ -60,7 +60,8 @@ def test_healthy_machine_passes_all_checks():
     [
         (ORDINARY_USER, {}),
         (ORDINARY_USER | {"programs": HEALTHY.programs}, dict.fromkeys(ROOTLESS_PROGRAMS, Verdict.MISSING)),
-        (ORDINARY_USER | {"delegation_obstacle": "this machine does not use cgroup v2"}, {"cgroups": Verdict.DEGRADED}),
+        (ORDINARY_USER | {"delegation_obstacle": "this machine does not use cgroup v2"}, {"cgroups": Verdict.MISSING}),
+        (ORDINARY_USER | {"delegation_obstacle": "none", "allows_no_cgroups": True}, {"cgroups": Verdict.DEGRADED}),
         (
             ORDINARY_USER | {"rootless": dataclasses.replace(USER_FACTS, restricted_program="/bin/rootlesskit")},
             {"AppArmor": Verdict.MISSING},
