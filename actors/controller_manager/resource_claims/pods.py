@@ -136,7 +136,7 @@ def _reserve_claims(pod: Pod, names: Iterable[str], claims: Mapping[str, Resourc
         "uid": pod["metadata"]["uid"],
     }
     actions: list[Action] = []
-    for claim in (claims[name] for name in names if name in claims):
+    for claim in (claims[name] for name in dict.fromkeys(names) if name in claims):
         status = claim.get("status") or {}
         reserved = status.get("reservedFor") or []
         if not status.get("allocation") or is_terminating(claim) or len(reserved) >= MAX_RESERVATIONS:

@@ -41,7 +41,7 @@ class ResourceClaimCache:
         self._claims: dict[str, ResourceClaim] = {}
         self._pending: dict[str, AllocationResult] = {}  # claim -> the allocation that is being written
         self._waiting: dict[str, set[str]] = {}  # claim -> Pods waiting for it to change
-        self._awaited: dict[str, Sequence[str]] = {}  # waiting Pod -> its claims
+        self._awaited: dict[str, set[str]] = {}  # waiting Pod -> its claims
 
     def get_claim(self, key: str) -> ResourceClaim | None:
         return self._claims.get(key)
@@ -72,7 +72,7 @@ class ResourceClaimCache:
     def register_waiter(self, pod: str, claims: Sequence[str]) -> None:
         """Record that an unschedulable Pod must be requeued when any of the given ResourceClaims changes."""
         self.unregister_waiter(pod)
-        self._awaited[pod] = claims
+        self._awaited[pod] = set(claims)  # a Pod may name one claim twice
         for claim in claims:
             self._waiting.setdefault(claim, set()).add(pod)
 

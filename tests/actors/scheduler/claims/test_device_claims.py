@@ -110,6 +110,15 @@ def test_pods_get_distinct_devices_and_excess_pods_wait() -> None:
     assert list(world.decide().values()) == [first.node]
 
 
+def test_a_pod_may_name_one_claim_twice() -> None:
+    world = World(a_slice(device("a"), pool="n1"))
+    world.pod("p", "c", "c")
+    assert world.decide() == {"p": "resourceclaim"}
+    world.claim(claim(request(), name="c"))
+    assert world.decide() == {"p": "n1"}
+    assert [each.key for each in world.last["p"].devices] == ["default/c"]
+
+
 def test_devices_are_freed_if_allocation_was_not_written() -> None:
     world = World(a_slice(device("a")))
     for name in ("c", "d"):
