@@ -26,18 +26,19 @@ class InvalidImageNameError(ImagePullError):
 
 
 # Message fragments and their error types. The first match wins, so specific fragments come first.
+# "failed to authorize" is none, because containerd also says that if the token service is down.
 _PULL_ERROR_PATTERNS: tuple[tuple[str, type[ImagePullError]], ...] = (
     ("failed to parse image reference", InvalidImageNameError),
     ("invalid reference format", InvalidImageNameError),
     ("failed to parse reference", InvalidImageNameError),
     ("insufficient_scope", PullUnauthorizedError),
     ("authorization failed", PullUnauthorizedError),
-    ("failed to authorize", PullUnauthorizedError),
     ("unauthorized", PullUnauthorizedError),
     ("Unauthorized", PullUnauthorizedError),
     ("no basic auth credentials", PullUnauthorizedError),
     ("pull access denied", PullUnauthorizedError),
     ("forbidden", PullUnauthorizedError),
+    ("403 Forbidden", PullUnauthorizedError),
     ("no such host", RegistryUnreachableError),
     ("server misbehaving", RegistryUnreachableError),
     ("Temporary failure in name resolution", RegistryUnreachableError),
