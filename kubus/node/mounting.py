@@ -5,6 +5,7 @@ without following symlinks, so that a container cannot swap in a symlink to reac
 CVE-2021-25741).
 """
 
+import contextlib
 import errno
 import functools
 import os
@@ -243,8 +244,9 @@ def _open_path_component(parent: int, part: str, create_missing: bool, mode_mask
 
 
 def _create_mount_target(target: Path, is_directory: bool) -> None:
+    """Replace the empty mount point of an earlier run, whose subPath may have had another type."""
     target.parent.mkdir(parents=True, exist_ok=True)
-    if is_directory:
-        target.mkdir(exist_ok=True)
-    else:
-        target.touch(exist_ok=True)
+    with contextlib.suppress(FileNotFoundError):
+        if stat.S_ISDIR(target.lstat().st_mode) != is_directory:
+            (target.unlink if is_directory else target.rmdir)()
+    (target.mkdir if is_directory else target.touch)(exist_ok=True)

@@ -197,6 +197,12 @@ def test_sub_path_cannot_escape_the_volume(tmp_path: Path) -> None:
             mounting._open_path_in_volume(volume, bad)
 
 
+def test_a_sub_path_may_change_its_type_between_runs(tmp_path: Path) -> None:
+    for is_directory in (False, True, True, False, False):
+        mounting._create_mount_target(tmp_path / "0", is_directory)
+        assert ((tmp_path / "0").is_dir(), (tmp_path / "0").is_file()) == (is_directory, not is_directory)
+
+
 def test_a_sub_path_in_a_missing_host_directory_is_named(tmp_path: Path) -> None:
     web = container(volumeMounts=[{"name": "v", "mountPath": "/v", "subPath": "in"}])
     made = pod(web, volumes=[{"name": "v", "hostPath": {"path": f"{tmp_path}/absent"}}])
