@@ -9,8 +9,8 @@ from pathlib import Path
 from typing import Any
 
 from kubus.api.client import ApiClient
-from kubus.api.errors import ApiError
-from kubus.api.objects.pods import container_statuses
+from kubus.api.errors import ApiError, none_if_not_found
+from kubus.api.objects.pods import MIRROR_ANNOTATION, container_statuses
 from kubus.bus import BusError, Client, Directory, ipc_endpoint
 from kubus.bus.address import role_of
 from kubus.cluster.client.method_calls import NON_ACTOR_ROLE
@@ -104,7 +104,13 @@ class DetailReader:
     async def _events(self, resource: str, name: str, namespace: str) -> list[Object]:
         escaped = name.replace("\\", "\\\\").replace(",", "\\,").replace("=", "\\=")
         found = await self._api.list("events", namespace or None, field_selector=f"involvedObject.name={escaped}")
-        rows = [_event_row(each) for each in found["items"] if _is_kind_of(each["involvedObject"], resource)]
+        events = [each for each in found["items"] if _is_kind_of(each["involvedObject"], resource)]
+        if current := await none_if_not_found(self._api.get(resource, name, namespace or None)):
+            metadata = current["metadata"]
+            # The kubelet identifies its Node by the name, and a static Pod by the hash of its manifest.
+            own = {None, "", metadata["uid"], name, (metadata.get("annotations") or {}).get(MIRROR_ANNOTATION)}
+            events = [each for each in events if each["involvedObject"].get("uid") in own]
+        rows = map(_event_row, events)
         return sorted(rows, key=lambda row: (row["at"], row["warning"]))[::-1][:MAX_EVENTS]
 
 

@@ -45,14 +45,16 @@ def test_terminal_codes_are_removed_from_a_containers_output(monkeypatch, output
     api = mock.AsyncMock()
     head = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "a", "namespace": "default", "uid": "1"}}
     api.get.return_value = pod = head | {"spec": spec, "status": {"phase": "Failed", "containerStatuses": [container]}}
-    api.list.return_value = head | {"items": [{"involvedObject": head, "lastTimestamp": "1", "message": output}]}
+    own = {"involvedObject": head | {"uid": "1"}, "lastTimestamp": "1", "message": output}
+    of_predecessor = {"involvedObject": head | {"uid": "0"}, "lastTimestamp": "2", "message": "another Pod's"}
+    api.list.return_value = head | {"items": [own, of_predecessor]}
     reader = mock.Mock(diagnose=lambda *target: details.Diagnostician(api).explain(pod))
     monkeypatch.setattr(details, "ObjectReader", lambda *connection: reader)
     api.call.side_effect = lambda method, path, *query, **options: output if path.endswith("/log") else {}
     monkeypatch.setattr(details, "object_history", mock.AsyncMock(return_value=details.History()))
     sections = asyncio.run(details.DetailReader(api, mock.Mock(), mock.Mock(), Path()).describe("pods", "default/a"))
     assert sections["log"]["items"][0]["text"] == text
-    assert sections["events"]["items"][0]["message"] == text
+    assert [event["message"] for event in sections["events"]["items"]] == [text]
     assert sections["findings"]["items"][0]["summary"].partition("status 1:")[2].split() == text.split()
 
 
