@@ -58,14 +58,26 @@ def endpoint_conditions(pod: Pod, service: Service) -> EndpointConditions:
     return {"ready": ready, "serving": serving, "terminating": terminating}
 
 
-def routing_hints(endpoint: Endpoint, distribution: str | None) -> EndpointHints:
-    """Return the endpoint's routing hints for the Service's `trafficDistribution` (KEP-4444)."""
+def routing_hints(endpoint: Endpoint, service: Service) -> EndpointHints:
+    """Return the endpoint's routing hints for the Service's `trafficDistribution` (KEP-4444).
+
+    The topology mode `Auto` overrides that field. It gives no hints, as in Kubernetes if the zones cannot be balanced.
+    """
     hints: EndpointHints = {}
+    distribution = service["spec"].get("trafficDistribution")
+    if not distribution or _has_automatic_topology(service):
+        return hints
     if distribution in PREFER_SAME_ZONE and (zone := endpoint.get("zone")):
         hints["forZones"] = [{"name": zone}]
     if distribution == PREFER_SAME_NODE and (node := endpoint.get("nodeName")):
         hints["forNodes"] = [{"name": node}]
     return hints
+
+
+def _has_automatic_topology(service: Service) -> bool:
+    annotations = service["metadata"].get("annotations") or {}
+    mode = annotations.get("service.kubernetes.io/topology-mode")
+    return annotations.get("service.kubernetes.io/topology-aware-hints", mode) in ("Auto", "auto")
 
 
 def can_be_endpoint(pod: Pod) -> bool:

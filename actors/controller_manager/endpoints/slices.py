@@ -92,7 +92,7 @@ def build_endpoint(pod: Pod, service: Service, address: str, node_of: NodeLookup
         zone = (node["metadata"].get("labels") or {}).get(ZONE_LABEL) if node is not None else None
         if zone:
             entry["zone"] = zone
-    if entry["conditions"]["ready"] and (hints := routing_hints(entry, service["spec"].get("trafficDistribution"))):
+    if entry["conditions"]["ready"] and (hints := routing_hints(entry, service)):
         entry["hints"] = hints
     host_name = host_name_of(pod, service)
     if host_name:

@@ -222,6 +222,13 @@ def test_ready_endpoints_get_routing_hints(distribution, hints):
     assert [entry.get("hints") for entry in entries_of(stored(plain, held))] == [None, None]
 
 
+def test_automatic_topology_mode_overrides_the_traffic_distribution():
+    automatic = service(spec={"trafficDistribution": "PreferSameNode"})
+    automatic["metadata"]["annotations"] = {"service.kubernetes.io/topology-mode": "Auto"}
+    held = stored(decide(automatic, [pod("ready")], nodes={"w1": node("w1")}))
+    assert [entry.get("hints") for entry in entries_of(held)] == [None]
+
+
 def test_ports_with_the_same_addresses_share_a_subset():
     ports = [{"name": name, "port": 80, "targetPort": target} for name, target in (("a", 80), ("b", "named"))]
     named = {"containers": [{"name": "web", "ports": [{"name": "named", "containerPort": 81}]}]}

@@ -22,6 +22,7 @@ from kubus.actors.controller_manager.control_loop.actions import (
 )
 from kubus.actors.controller_manager.workloads.deployment import progress, revisions, rolling_update, scaling
 from kubus.actors.controller_manager.workloads.deployment.revisions import DEPLOYMENTS, REPLICA_SETS, REVISION
+from kubus.actors.controller_manager.workloads.deployment.rollback import requested_rollback
 from kubus.actors.controller_manager.workloads.deployment.rollout import Rollout
 from kubus.actors.controller_manager.workloads.deployment.status import calculate_status, copy_replica_failure
 from kubus.actors.controller_manager.workloads.deployment.strategy import is_rolling, min_available
@@ -53,6 +54,8 @@ def reconcile(deployment: Deployment, observed: ObservedState, now: float) -> li
     status = calculate_status(rollout, now)
     if is_terminating(deployment):
         return _status_update_actions(deployment, status)
+    if rollback := requested_rollback(deployment, observed.replica_sets):
+        return [rollback]
     progress.update_paused_condition(deployment, status, now)
     if new is not None:
         _sync_new_replica_set(rollout, status, now)

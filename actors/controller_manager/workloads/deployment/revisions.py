@@ -31,13 +31,14 @@ REVISION = "deployment.kubernetes.io/revision"
 REVISION_HISTORY = "deployment.kubernetes.io/revision-history"
 DESIRED_REPLICAS = "deployment.kubernetes.io/desired-replicas"
 MAX_REPLICAS = "deployment.kubernetes.io/max-replicas"
+ROLLBACK_TO = "deprecated.deployment.rollback.to"
 
 _INTEGER_PATTERN = re.compile(r"[0-9]{1,19}")  # annotations are user input, so accept no more digits than an int64 has
 
 # Length limit of the revision history annotation, as in Kubernetes. The oldest entries are dropped.
 REVISION_HISTORY_LIMIT_CHARS = 2000
 
-_ANNOTATIONS_NOT_COPIED = frozenset(
+ANNOTATIONS_NOT_COPIED = frozenset(
     {
         "kubectl.kubernetes.io/last-applied-configuration",
         REVISION,
@@ -45,7 +46,7 @@ _ANNOTATIONS_NOT_COPIED = frozenset(
         DESIRED_REPLICAS,
         MAX_REPLICAS,
         "deprecated.daemonset.template.generation",
-        "deprecated.deployment.rollback.to",
+        ROLLBACK_TO,
     }
 )
 
@@ -129,9 +130,9 @@ def next_revision(old: Iterable[ReplicaSet]) -> int:
     return max((revision_of(replica_set) for replica_set in old), default=0) + 1
 
 
-def number_annotation(replica_set: ReplicaSet, name: str) -> int | None:
+def number_annotation(obj: Deployment | ReplicaSet, name: str) -> int | None:
     """Return an annotation as an integer, or None if it is missing or invalid."""
-    text = annotations_of(replica_set).get(name, "")
+    text = annotations_of(obj).get(name, "")
     return int(text) if _INTEGER_PATTERN.fullmatch(text) else None
 
 
@@ -144,7 +145,7 @@ def replica_count_annotations(deployment: Deployment) -> dict[str, str]:
 def annotations_to_sync(deployment: Deployment, replica_set: ReplicaSet, revision: int) -> dict[str, str]:
     """Return the annotations to update on the new ReplicaSet: those copied from the Deployment, and the revision."""
     current = annotations_of(replica_set)
-    wanted = {name: value for name, value in annotations_of(deployment).items() if name not in _ANNOTATIONS_NOT_COPIED}
+    wanted = {name: value for name, value in annotations_of(deployment).items() if name not in ANNOTATIONS_NOT_COPIED}
     known = revision_of(replica_set)
     if known < revision:
         wanted[REVISION] = str(revision)
@@ -181,7 +182,7 @@ def new_replica_set(deployment: Deployment, revision: int, replicas: int) -> Rep
     selector: LabelSelector = deep_copy(spec["selector"])
     selector["matchLabels"] = {**(selector.get("matchLabels") or {}), HASH_LABEL: hash_}
     annotations = {
-        name: value for name, value in annotations_of(deployment).items() if name not in _ANNOTATIONS_NOT_COPIED
+        name: value for name, value in annotations_of(deployment).items() if name not in ANNOTATIONS_NOT_COPIED
     }
     replica_set_spec: ReplicaSetSpec = {"replicas": replicas, "selector": selector, "template": template}
     if spec.get("minReadySeconds"):

@@ -1,3 +1,5 @@
+import pytest
+
 from kubus.actors.controller_manager.control_loop.actions import Create, Delete, Failure, Patch, RequeueAfter, Update
 from kubus.actors.controller_manager.workloads.deployment import progress, revisions
 from kubus.actors.controller_manager.workloads.deployment.reconcile import ObservedState, reconcile
@@ -394,3 +396,20 @@ def test_the_condition_that_changed_last_comes_last():
         found["status"] = status_of(decide(found, rs_of(found, "web-new", 3, status=counts)))
         orders.append([each["type"] for each in found["status"]["conditions"]])
     assert orders == [["Progressing", "Available"], ["Available", "Progressing"], ["Progressing", "Available"]]
+
+
+@pytest.mark.parametrize(
+    ("revision", "image", "reason"),
+    [
+        ("0", "web:b", "DeploymentRollback"),
+        ("1", "web:a", "DeploymentRollback"),
+        ("3", "web:1", "DeploymentRollbackTemplateUnchanged"),
+        ("9", "web:1", "DeploymentRollbackRevisionNotFound"),
+    ],
+)
+def test_annotation_rolls_a_deployment_back(revision, image, reason):
+    found = deployment(annotations={"deprecated.deployment.rollback.to": revision})
+    history = [rs_of(found, tag, 0, image=f"web:{tag}", revision=number) for number, tag in enumerate("ab1", 1)]
+    (update,) = decide(found, *history)
+    assert update.obj["spec"]["template"] == template(image=image)
+    assert (update.obj["metadata"]["annotations"], update.done.reason) == ({}, reason)
