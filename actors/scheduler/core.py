@@ -257,6 +257,9 @@ class SchedulerCore:
 
     def _schedule_pod(self, key: str, pod: Pod, now_s: float, explains: bool) -> Decision:
         """Choose a node for a Pod. The CPU time limit is disabled before the scheduler's state is changed."""
+        if pod["spec"].get("schedulingGroup"):
+            why = "Kubus cannot schedule the Pods of a PodGroup; remove spec.schedulingGroup"
+            return self._mark_unschedulable(key, pod, "GangScheduling", why, now_s)
         placement = self.volumes.evaluate_claims(pod)
         if placement.pending_reason:
             return self._mark_unschedulable(key, pod, claim_conflicts.NAME, placement.pending_reason, now_s)

@@ -55,6 +55,7 @@ class _Spec(TypedDict, total=False):
     nodeName: Any
     schedulerName: Any
     schedulingGates: Any
+    schedulingGroup: Any
     priority: Any
     preemptionPolicy: Any
     nodeSelector: Any

@@ -80,8 +80,10 @@ def test_invalid_change_is_rejected(space: Space, resource: str, spec: dict, err
         space.patch(resource, "stored", {"spec": spec})
 
 
-def test_member_of_an_incomplete_gang_is_scheduled(space: Space):
+def test_member_of_a_group_is_unschedulable(space: Space):
     group = {"podGroupName": "stored"}
     space.create("pods", {"metadata": {"name": "member"}, "spec": POD | {"schedulingGroup": group}})
     space.settle()
-    assert space.get("pods", "member")["spec"].items() >= {"nodeName": "w1", "schedulingGroup": group}.items()
+    member = space.get("pods", "member")
+    assert "nodeName" not in member["spec"]
+    assert "cannot schedule the Pods of a PodGroup" in member["status"]["conditions"][0]["message"]

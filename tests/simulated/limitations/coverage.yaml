@@ -34,7 +34,7 @@ tested:
   - simulated/limitations/test_api_limitations.py::test_cluster_ip_is_validated_strictly_without_the_gate
   Controllers and APIs:
   - simulated/limitations/test_api_limitations.py::test_composite_pod_groups_cannot_be_enabled
-  - simulated/control_plane/test_pod_groups.py::test_member_of_an_incomplete_gang_is_scheduled
+  - simulated/control_plane/test_pod_groups.py::test_member_of_a_group_is_unschedulable
   - simulated/limitations/test_cluster_limitations.py::test_nodes_have_no_ttl_annotation
   Protocols:
   - simulated/limitations/test_cluster_limitations.py::test_http2_is_not_spoken
