@@ -25,12 +25,8 @@ from kubus.actors.apiserver.admission.policies.status_controller import PolicySt
 from kubus.actors.apiserver.authentication.bus_identity import BusIdentities
 from kubus.actors.apiserver.authentication.config_files import InvalidConfigurationError
 from kubus.actors.apiserver.authentication.joined_nodes import JoinedNodes
-from kubus.actors.apiserver.authentication.jwt_issuers import Issuer, load_authentication
-from kubus.actors.apiserver.authentication.oidc import OidcAuthenticator, create_https_fetcher
 from kubus.actors.apiserver.authentication.tokens import ServiceAccountTokens, StaticTokenAuthenticator
-from kubus.actors.apiserver.authorization.authorization_config import load_authorizers
 from kubus.actors.apiserver.authorization.authorizer import Authorizer
-from kubus.actors.apiserver.authorization.webhook_authorizer import WebhookAuthorizer, create_review_sender
 from kubus.actors.apiserver.customresources.served import ServedResources
 from kubus.actors.apiserver.customresources.setup import ApiExtensions
 from kubus.actors.apiserver.customresources.store import VersionedStore
@@ -58,6 +54,7 @@ from kubus.actors.apiserver.monitoring.components import BusComponentHealthCheck
 from kubus.actors.apiserver.monitoring.health import StartupProgress
 from kubus.actors.apiserver.monitoring.metrics import RequestMetrics, ServerGaugeCollector
 from kubus.actors.apiserver.monitoring.scrape import MetricsScraper
+from kubus.actors.apiserver.request.access_configuration import AccessConfiguration
 from kubus.actors.apiserver.request.access_wait import wait_for_access
 from kubus.actors.apiserver.request.bus_requests import BusRequestHandler
 from kubus.actors.apiserver.request.handler import RequestHandler
@@ -167,7 +164,8 @@ class ApiServerActor(Actor):
         self._reflector = Reflector(state, self.cache, self.log)
         self._state_health = DatastoreHealthCheck(state)
         lifetimes = ObjectLeases(state, ClusterClock(), {EVENTS_STORAGE_PREFIX: config.apiserver.event_ttl_s})
-        access, directory = load_authentication(config.apiserver, data_dir), self.setup.directory
+        self._access = access = AccessConfiguration(config.apiserver, data_dir, self.clock, self.log)
+        directory = self.setup.directory
         self._server = Server(
             config=config,
             registry=ServedResources(self._builtin_resources(config), self.cache),
@@ -176,12 +174,12 @@ class ApiServerActor(Actor):
             cache=self.cache,
             barrier=ConsistentReadBarrier(state, self.cache),
             store=VersionedStore(state, self.cache, lifetimes),
-            authorizer=Authorizer(self.cache, self._load_authorizers(config.apiserver)),
+            authorizer=Authorizer(self.cache, access.authorizers),
             tokens=self._load_token_keys(config, pki),
             data_dir=data_dir,
             cache_dir=data_dir / "cache",
             static_tokens=StaticTokenAuthenticator(pki / "tokens.csv"),
-            issuers=tuple(map(self._create_oidc_authenticator, access.issuers)),
+            issuers=access.issuers,
             anonymous_paths=cluster_info.anonymous_paths(config, access.anonymous_paths),
             admission=load_admission_settings(config.apiserver, data_dir),
             kubelets=BusKubeletClient(self.client, directory, config, AddedNodes(self.setup.data_dir), nodes),
@@ -236,6 +234,8 @@ class ApiServerActor(Actor):
             self.spawn(self._backend.background_task, "compaction")
         for issuer in self._server.issuers:
             self.spawn(issuer.run(), "OIDC key fetch")
+        for reload in self._access.follow(self._server):
+            self.spawn(reload, "access configuration reload")
 
     async def _ensure_initial_objects(self, pki: Path) -> None:
         await ensure_system_objects(self._server, self._handler, self._advertised)
@@ -466,20 +466,6 @@ class ApiServerActor(Actor):
         ]
         for collector in collectors:
             self.metrics.register(collector)
-
-    def _load_authorizers(self, config: ApiServerConfig) -> list[str | WebhookAuthorizer]:
-        """Return the configured authorizers in order. Raises InvalidConfigurationError."""
-        return [
-            step
-            if isinstance(step, str)
-            else WebhookAuthorizer(step, create_review_sender(step.endpoint), self.clock, self.log)
-            for step in load_authorizers(config, Path(self.setup.data_dir))
-        ]
-
-    def _create_oidc_authenticator(self, issuer: Issuer) -> OidcAuthenticator:
-        return OidcAuthenticator(
-            issuer, create_https_fetcher(issuer.authority_file, issuer.authority), self.clock, self.log
-        )
 
     async def _write_as_apiserver(self, method: str, path: str, body: dict[str, Any]) -> int:
         """Write an object as the API server itself and return the HTTP status. Failures are logged, not retried."""

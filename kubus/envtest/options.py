@@ -67,8 +67,6 @@ def find_warnings(values: Values) -> list[str]:
         warnings.append(f"--feature-gates: {gate}=true has no effect, because Kubus lacks the feature")
     if len(set(values.items("service-account-issuer"))) > 1:
         warnings.append("--service-account-issuer: Kubus accepts only the tokens of the first issuer")
-    if not values.is_true("anonymous-auth", default=True):
-        warnings.append("--anonymous-auth=false: the health and version endpoints still accept anonymous requests")
     if values.text("requestheader-client-ca-file"):
         warnings.append("--requestheader-client-ca-file: only aggregated API servers accept users from request headers")
     return warnings

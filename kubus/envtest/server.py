@@ -108,8 +108,8 @@ class EnvtestApiServer(ApiServerActor):
         )
         server.tokens.issuer, server.tokens.audiences = options.issuer, tuple(options.audiences)
         server.tokens.default_audiences = options.audiences
-        if options.allows_anonymous and not self._configures_anonymous_access():
-            server.anonymous_paths = None
+        if not self._configures_anonymous_access():
+            server.anonymous_paths = None if options.allows_anonymous else frozenset()
         self._extensions.auth_config_map = self._client_ca_config_map()  # so that it returns after a deletion
         for obj in (self._extensions.auth_config_map, *self._endpoint_objects()):
             path = _COLLECTION_PATHS[obj["kind"]]

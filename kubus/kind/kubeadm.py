@@ -4,6 +4,7 @@ As in kind, each node gets the cluster's patches and then its own. The first con
 and its other documents apply to the whole cluster. Every other node reads only its JoinConfiguration.
 """
 
+import os
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Any
@@ -15,6 +16,7 @@ from kubus.api.scheduler_profiles import InvalidProfilesError, without_tuning
 from kubus.kind import schema, settings, unapplied
 from kubus.kind.draft import Draft, Settings, assign, host_file, merged, mount_source
 from kubus.kind.settings import APISERVER_FLAG, CLUSTER, KUBELET, KUBELET_FLAG, PROXY, SCHEDULER_FLAG
+from kubus.path_checks import is_regular_file
 from kubus.runtime.user_files.documents import SETTINGS, format_key_path, parse_document, parse_documents, read_settings
 from kubus.runtime.user_files.files import shorten
 
@@ -26,6 +28,7 @@ API_VERSIONS = {
 }
 FLAG_SECTIONS = ("extraArgs", "kubeletExtraArgs")
 AUDIT_LOG = f"{APISERVER_FLAG}audit-log-path"
+ADMISSION_CONFIG = f"{APISERVER_FLAG}admission-control-config-file"
 VERSION = f"{CLUSTER}.kubernetesVersion"
 VOLUMES = f"{CLUSTER}.apiServer.extraVolumes"
 SCHEDULER_CONFIG, SCHEDULER_VOLUMES = f"{SCHEDULER_FLAG}config", f"{CLUSTER}.scheduler.extraVolumes"
@@ -61,7 +64,9 @@ def translate_patches(draft: Draft, cluster: schema.KindConfig, nodes: Sequence[
                 _translate_scheduler_config(draft, host_file(mount_source(path, scheduler_volumes) or path, mounts))
         for name, value in values.items():
             with draft.translating(name):
-                if name in settings.FILES or name == AUDIT_LOG:
+                if name == ADMISSION_CONFIG:
+                    _translate_admission_config(draft, settings.text(value), volumes, mounts)
+                elif name in settings.FILES or name == AUDIT_LOG:
                     path = settings.text(value)
                     _translate_file(draft, name, mount_source(path, volumes) or path, mounts)
                 elif name in RESOLVER_FILES:
@@ -199,6 +204,28 @@ def _translate_file(draft: Draft, name: str, node_path: str, mounts: Mounts) -> 
     assign(draft.config, "apiserver.audit.log_file", path := mount_source(node_path, mounts))
     if not path:
         draft.warn(name, "is not in extraMounts, so the log is logs/audit.log in the cluster's data directory")
+
+
+def _translate_admission_config(draft: Draft, path: str, volumes: Mounts, mounts: Mounts) -> None:
+    """Name the file in the config, or copy its content there if it has absolute paths, which are those of the node."""
+
+    def on_machine(path_in_container: str) -> str:
+        return host_file(mount_source(path_in_container, volumes) or path_in_container, mounts)
+
+    file = Path(on_machine(path))
+    try:
+        document = read_settings(file).value if is_regular_file(file) else None  # the API server reports a missing one
+    except OSError as error:
+        raise ValueError(f"{file}: {error.strerror}") from error
+    plugins = document.get("plugins") if isinstance(document, dict) else None
+    sections = [each for each in plugins if isinstance(each, dict)] if isinstance(plugins, list) else []
+    in_files = [each for each in sections if isinstance(each.get("path"), str) and each["path"]]
+    if not any(os.path.isabs(each["path"]) for each in in_files):
+        assign(draft.config, settings.FILES[ADMISSION_CONFIG], str(file))
+        return
+    for each in in_files:
+        each["path"] = on_machine(os.path.normpath(Path(path).parent / each["path"]))
+    assign(draft.config, "apiserver.admission.config", document)
 
 
 def _mounts_of(node: Settings) -> Mounts:

@@ -6,7 +6,7 @@ from pathlib import Path
 
 from kubus.runtime.problems import set_problem
 
-POLL_INTERVAL_S = 10.0  # changes are years apart, so an idle cluster should rarely wake for them
+POLL_INTERVAL_S = 10.0  # changes are rare, so an idle cluster should rarely wake for them
 
 
 class FollowedFile:

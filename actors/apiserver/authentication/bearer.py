@@ -58,7 +58,7 @@ class BearerTokenAuthenticator:
         self._accounts = accounts
         self._bootstrap = bootstrap
         self._static = static or StaticTokenAuthenticator(None)
-        self._issuers = tuple(issuers)
+        self.issuers = tuple(issuers)
         self._legacy = legacy
 
     def authenticate(self, token: str) -> Identity | None:
@@ -73,14 +73,14 @@ class BearerTokenAuthenticator:
 
     async def authenticate_with_key_refresh(self, token: str) -> Identity | None:
         """Refresh the OIDC issuer's keys if the token uses an unknown key, and then return its identity or None."""
-        for issuer in self._issuers:
+        for issuer in self.issuers:
             if issuer.has_unknown_signing_key(token):
                 await issuer.refresh_signing_keys()
                 return issuer.authenticate(token)
         return None
 
     def _authenticate_oidc(self, token: str) -> Identity | None:
-        for issuer in self._issuers:
+        for issuer in self.issuers:
             found = issuer.authenticate(token)
             if found is not None:
                 return found

@@ -20,7 +20,7 @@ from kubus.actors.apiserver.authentication.config_files import (
     load_configuration,
 )
 from kubus.actors.apiserver.authentication.identities import authenticated_identity
-from kubus.actors.apiserver.request.call import Identity
+from kubus.actors.apiserver.request.call import PUBLIC_PATHS, Identity
 from kubus.api.config import ApiServerConfig, OidcConfig
 
 API_VERSIONS = ("apiserver.config.k8s.io/v1", "apiserver.config.k8s.io/v1beta1", "apiserver.config.k8s.io/v1alpha1")
@@ -163,12 +163,11 @@ def _username_prefix(config: OidcConfig) -> str:
 class AuthenticationSettings:
     """A compiled AuthenticationConfiguration.
 
-    `anonymous_paths` lists the paths that accept anonymous requests in addition to the health and version endpoints.
-    None means all paths, subject to authorization.
+    `anonymous_paths` lists the paths that accept anonymous requests. None means all, subject to authorization.
     """
 
     issuers: tuple[Issuer, ...] = ()
-    anonymous_paths: frozenset[str] | None = frozenset()
+    anonymous_paths: frozenset[str] | None = PUBLIC_PATHS
 
 
 def load_authentication(config: ApiServerConfig, data_dir: Path) -> AuthenticationSettings:
@@ -196,7 +195,7 @@ def compile_authentication(source: Any, name: str) -> AuthenticationSettings:
 
 def _parse_anonymous_paths(source: Any, name: str) -> frozenset[str] | None:
     if source is None:
-        return frozenset()
+        return PUBLIC_PATHS
     found = expect_fields(source, f"{name}: anonymous", ("enabled", "conditions"))
     conditions = found.get("conditions") or []
     if not expect_bool(found.get("enabled"), f"{name}: anonymous.enabled"):

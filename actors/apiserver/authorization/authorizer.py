@@ -26,6 +26,9 @@ class Authorizer:
     def __init__(self, cache: WatchCache, steps: Sequence[str | WebhookAuthorizer] = DEFAULT_AUTHORIZERS) -> None:
         self.rbac = RbacAuthorizer(cache)
         self.node = NodeAuthorizer(cache)
+        self.set_steps(steps)
+
+    def set_steps(self, steps: Sequence[str | WebhookAuthorizer]) -> None:
         self.steps = tuple(steps)
         self.has_webhooks = any(isinstance(step, WebhookAuthorizer) for step in self.steps)
         self._uses_rbac_cache = RBAC in self.steps and not self.has_webhooks

@@ -1,4 +1,4 @@
-"""Call conversion webhooks (ConversionReview v1 over HTTPS) and validate their responses.
+"""Call conversion webhooks (ConversionReview over HTTPS) and validate their responses.
 
 A response must contain the same objects in the same order, in the requested version. Of the metadata, a webhook may
 change only labels and annotations. An invalid response or an unreachable webhook fails the API request with status 500
@@ -12,7 +12,11 @@ from typing import TYPE_CHECKING, Any
 
 import orjson
 
-from kubus.actors.apiserver.admission.webhooks.configuration import ServiceReference, service_reference
+from kubus.actors.apiserver.admission.webhooks.configuration import (
+    ServiceReference,
+    preferred_review_version,
+    service_reference,
+)
 from kubus.actors.apiserver.admission.webhooks.dispatch import create_webhook_client
 from kubus.actors.apiserver.admission.webhooks.errors import WebhookCallError
 from kubus.actors.apiserver.admission.webhooks.review import dict_or_empty
@@ -53,7 +57,8 @@ class ConversionWebhooks:
         conversion = definition["spec"].get("conversion") or {}
         if conversion.get("strategy") != "Webhook":
             return None
-        return WebhookConverter(self, definition["metadata"]["name"], conversion["webhook"]["clientConfig"])
+        version = preferred_review_version(conversion["webhook"].get("conversionReviewVersions"))
+        return WebhookConverter(self, definition["metadata"]["name"], conversion["webhook"]["clientConfig"], version)
 
     async def call(self, endpoint: _WebhookEndpoint, body: bytes) -> bytes:
         if self._client is None:
@@ -68,7 +73,8 @@ class ConversionWebhooks:
 class WebhookConverter:
     """A callable that converts the objects of one CRD through its webhook."""
 
-    def __init__(self, webhooks: ConversionWebhooks, name: str, client: Object) -> None:
+    def __init__(self, webhooks: ConversionWebhooks, name: str, client: Object, review_version: str = "v1") -> None:
+        self._review_version = review_version
         self._webhooks = webhooks
         self._name = name
         service = service_reference(client)
@@ -82,7 +88,11 @@ class WebhookConverter:
             return list(objects)
         uid = new_uid()
         request = {"uid": uid, "desiredAPIVersion": api_version, "objects": others}
-        review = {"kind": "ConversionReview", "apiVersion": "apiextensions.k8s.io/v1", "request": request}
+        review = {
+            "kind": "ConversionReview",
+            "apiVersion": f"apiextensions.k8s.io/{self._review_version}",
+            "request": request,
+        }
         try:
             response = await self._webhooks.call(self._endpoint, orjson.dumps(review))
         except WebhookCallError as error:
@@ -96,7 +106,7 @@ class WebhookConverter:
             response = dict_or_empty(dict_or_empty(orjson.loads(body)).get("response"))
         except orjson.JSONDecodeError as error:
             raise self._conversion_error(objects[0], f"invalid response: {error}") from error
-        if response.get("uid") != uid:
+        if self._review_version == "v1" and response.get("uid") != uid:  # v1beta1 does not require it
             raise self._conversion_error(objects[0], f'expected response.uid="{uid}", got "{response.get("uid", "")}"')
         result = dict_or_empty(response.get("result"))
         if result.get("status") != "Success":

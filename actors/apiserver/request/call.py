@@ -26,6 +26,8 @@ AUTHENTICATED = "system:authenticated"
 UNAUTHENTICATED = "system:unauthenticated"
 SYSTEM_MASTERS_GROUP = "system:masters"
 ANONYMOUS_USER = "system:anonymous"
+# These paths need no permission. Unless configured otherwise, they are the only ones that accept anonymous requests.
+PUBLIC_PATHS = frozenset({"/healthz", "/livez", "/readyz", "/version", "/version/"})
 
 
 @dataclass(frozen=True, slots=True)

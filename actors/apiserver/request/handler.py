@@ -23,6 +23,7 @@ from kubus.actors.apiserver.request.call import (
     ANONYMOUS,
     JSON,
     MAX_BODY_BYTES,
+    PUBLIC_PATHS,
     ApiCall,
     ApiResponse,
     ResponseEncoding,
@@ -182,7 +183,7 @@ class RequestHandler:
         identity = call.identity
         if call.accept != JSON or call.user_agent or "pretty" in call.query:
             self._choose_encoding(call, info)
-        if identity is ANONYMOUS and info.path not in nonresource.PUBLIC_PATHS:
+        if identity is ANONYMOUS:
             self._check_anonymous_allowed(info.path)
         if len(call.body) > MAX_BODY_BYTES:
             raise errors.too_large(f"limit is {MAX_BODY_BYTES} bytes")
@@ -237,7 +238,7 @@ class RequestHandler:
             info = parse_request_info(call.method, call.raw_path, call.query)
         except ValueError:
             return False
-        if call.identity is ANONYMOUS and info.path not in nonresource.PUBLIC_PATHS:
+        if call.identity is ANONYMOUS:
             self._check_anonymous_allowed(info.path)
         await self.server.authorizer.check_request(call, info)
         return True
@@ -291,7 +292,7 @@ class RequestHandler:
             task = self.deadlines.track(info, call.task)
             try:
                 if not pacer.try_start():
-                    if info.path not in nonresource.PUBLIC_PATHS:  # a denied request must not take a place in the queue
+                    if info.path not in PUBLIC_PATHS:  # a denied request must not take a place in the queue
                         await authorizer.check_request(call, info)
                     await pacer.wait((info.resource, user))
                 return await work(pacer, (info.resource, user))
@@ -387,7 +388,7 @@ class RequestHandler:
 
     async def _handle_nonresource(self, call: ApiCall, info: RequestInfo) -> ApiResponse | StreamResponse:
         server = self.server
-        if info.path not in nonresource.PUBLIC_PATHS:
+        if info.path not in PUBLIC_PATHS:
             await server.authorizer.check_request(call, info)
         extension_server = nonresource.extension_server_for(server, info.path)
         if extension_server is not None:

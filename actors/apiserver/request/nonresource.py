@@ -28,7 +28,6 @@ from kubus.runtime.time_slice import run_in_slices
 if TYPE_CHECKING:
     from kubus.actors.apiserver.aggregator.remote import ExtensionServer
 
-PUBLIC_PATHS = health.HEALTH_PATHS | {"/version", "/version/"}  # always open to anonymous clients
 READINESS_PATHS = ("/readyz", "/healthz", "/metrics/slis")  # prefixes of those that report on the datastore
 METRICS_CONTENT_TYPE = "text/plain; version=0.0.4; charset=utf-8"
 OPENAPI_V2_TYPE = "application/json"

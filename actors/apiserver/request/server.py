@@ -15,6 +15,7 @@ from kubus.actors.apiserver.authentication.oidc import OidcAuthenticator
 from kubus.actors.apiserver.authentication.tokens import ServiceAccountTokens, StaticTokenAuthenticator
 from kubus.actors.apiserver.flowcontrol.limits import RequestMemoryBudgets
 from kubus.actors.apiserver.monitoring.denials import DenialLog
+from kubus.actors.apiserver.request.call import PUBLIC_PATHS
 from kubus.actors.apiserver.request.dependencies import Dependencies
 from kubus.actors.apiserver.resources.discovery.discovery import Discovery
 from kubus.actors.apiserver.resources.discovery.openapi import OpenApiDocuments
@@ -72,8 +73,8 @@ class Server(Dependencies):
     cache_dir: Path | None = None  # keeps the OpenAPI documents across restarts
     static_tokens: StaticTokenAuthenticator | None = None
     issuers: tuple[OidcAuthenticator, ...] = ()
-    # additional paths that accept anonymous requests; None for all
-    anonymous_paths: frozenset[str] | None = frozenset()
+    # the paths that accept anonymous requests; None for all
+    anonymous_paths: frozenset[str] | None = PUBLIC_PATHS
     bearer: BearerTokenAuthenticator = field(init=False)
     quotas: QuotaAccessor = field(default_factory=QuotaAccessor)
     memory: RequestMemoryBudgets = field(default_factory=RequestMemoryBudgets)

@@ -23,8 +23,7 @@ _VOLUME_PLUGINS = (
 )  # fmt: skip
 _NO_VOLUME_PLUGIN = "Pods with this volume do not start; use a CSI driver"
 _NO_SELINUX = "SELinux labels are not applied"
-_NO_GANGS = "each Pod is scheduled on its own"
-_ONLY_V1 = "the webhook receives v1 reviews; add v1 to this list"
+_NO_GANGS = "the default scheduler leaves the Pods of a PodGroup pending"
 _AUTOSCALER_ANNOTATIONS = (
     "behavior", "conditions", "current-metrics", "metrics", "scale-down-tolerance", "scale-up-tolerance",
 )  # fmt: skip
@@ -45,10 +44,6 @@ class UnsupportedField:
     effect: str
     applies: Callable[[Any, Object], bool] = lambda value, obj: True
     key: str = ""
-
-
-def _lacks_review_version_v1(versions: list[str], obj: Object) -> bool:
-    return "v1" not in versions
 
 
 def _is_auto(mode: str, service: Object) -> bool:
@@ -81,30 +76,10 @@ UNSUPPORTED_FIELDS = (
         lambda value, volume: value == "Recycle",
     ),
     UnsupportedField("csidrivers.storage.k8s.io", "spec.seLinuxMount", _NO_SELINUX),
-    *(
-        UnsupportedField(
-            f"{kind}.admissionregistration.k8s.io",
-            "webhooks.admissionReviewVersions",
-            _ONLY_V1,
-            _lacks_review_version_v1,
-        )
-        for kind in ("mutatingwebhookconfigurations", "validatingwebhookconfigurations")
-    ),
-    UnsupportedField(
-        "customresourcedefinitions.apiextensions.k8s.io",
-        "spec.conversion.webhook.conversionReviewVersions",
-        _ONLY_V1,
-        _lacks_review_version_v1,
-    ),
     _annotation("services", "service.kubernetes.io/topology-mode", _NO_ZONE_HEURISTIC, _is_auto),
     _annotation("services", "service.kubernetes.io/topology-aware-hints", _NO_ZONE_HEURISTIC, _is_auto),
     _annotation(POD, "kubernetes.io/ingress-bandwidth", _NO_BANDWIDTH_LIMIT),
     _annotation(POD, "kubernetes.io/egress-bandwidth", _NO_BANDWIDTH_LIMIT),
-    _annotation(
-        "deployments.apps",
-        "deprecated.deployment.rollback.to",
-        "the Deployment is not rolled back; use kubectl rollout undo",
-    ),
     # Kubernetes only validates or removes the following annotations.
     _annotation(POD, "scheduler.alpha.kubernetes.io/tolerations", "it is only stored; use tolerations"),
     _annotation("nodes", "scheduler.alpha.kubernetes.io/taints", "it is only stored; use spec.taints"),

@@ -246,7 +246,7 @@ _KUBECONFIG_KEYS = tuple(
     )
 )
 _WEBHOOK = FileKey("authorizers.*.webhook.connectionInfo.kubeConfigFile", role="apiserver", names=_KUBECONFIG_KEYS)
-_ADMISSION_PLUGIN = FileKey("plugins.*.path", role="apiserver")
+_ADMISSION_PLUGIN = FileKey("plugins.*.path", role="apiserver", is_relative_to_document=True)
 KMS_SOCKET = FileKey("resources.*.providers.*.kms.endpoint", Use.SOCKET, "apiserver")
 ENCRYPTION_KEYS = FileKey("apiserver.encryption_provider_config", role="apiserver", names=(KMS_SOCKET,))
 AUDIT_LOG = FileKey("apiserver.audit.log_file", Use.OUTPUT, "apiserver")

@@ -408,3 +408,13 @@ def test_optional_admission_plugins_are_enabled():
     plugins = ["ExtendedResourceToleration", "PodNodeSelector", "PodTolerationRestriction"]
     translated = translate(apiserver_flags(f"{{enable-admission-plugins: 'NodeRestriction,{','.join(plugins)}'}}"))
     assert translated.loaded.value.apiserver.enable_admission_plugins == plugins
+
+
+def test_files_of_admission_plugins_are_found_through_the_mounts(tmp_path):
+    plugins = [{"name": "PodNodeSelector", "path": "/etc/policies/a.yaml"}, {"name": "PodSecurity", "path": "b.yaml"}]
+    header = {"apiVersion": "apiserver.config.k8s.io/v1", "kind": "AdmissionConfiguration"}
+    (tmp_path / "admission.yaml").write_text(json.dumps(header | {"plugins": plugins}))
+    nodes = f"nodes: [{{extraMounts: [{{hostPath: {tmp_path}, containerPath: /etc/policies}}]}}]\n"
+    flags = apiserver_flags("{admission-control-config-file: /etc/policies/admission.yaml}")
+    admission = translate(nodes + flags).loaded.value.apiserver.admission
+    assert [each["path"] for each in admission.config["plugins"]] == [f"{tmp_path}/a.yaml", f"{tmp_path}/b.yaml"]

@@ -124,7 +124,7 @@ def test_the_first_issuer_signs_tokens():
         ("--runtime-config=api/alpha,api/beta=true", 2),
         ("--runtime-config=api/beta=false,api/ga", 0),
         ("--service-account-issuer=https://second.example", 1),
-        ("--anonymous-auth=false", 1),
+        ("--anonymous-auth=false", 0),
     ],
 )
 def test_a_flag_with_a_limited_effect_gets_a_warning(word: str, count: int):

@@ -105,7 +105,8 @@ def check_inline_settings(config: ApiServerConfig) -> None:
 
 
 def _load_sections(config: ApiServerConfig, data_dir: Path | None) -> dict[str, Any]:
-    parse = partial(parse_admission_config, data_dir=data_dir)
+    file = config.admission.config_file if config.admission else ""
+    parse = partial(parse_admission_config, directory=(data_dir / file).parent if data_dir and file else data_dir)
     sections = load_configuration(config.admission, data_dir or Path(), "admission", parse) if config.admission else {}
     if "EventRateLimit" in config.enable_admission_plugins and sections.get("event_limits", ()) == ():
         raise InvalidConfigurationError(
@@ -114,10 +115,10 @@ def _load_sections(config: ApiServerConfig, data_dir: Path | None) -> dict[str, 
     return sections
 
 
-def parse_admission_config(source: Any, name: str, data_dir: Path | None) -> dict[str, Any]:
+def parse_admission_config(source: Any, name: str, directory: Path | None) -> dict[str, Any]:
     """Return the fields of AdmissionSettings that an AdmissionConfiguration sets.
 
-    Without `data_dir`, the field of a section with a `path` is None.
+    A section's `path` is relative to `directory`. Without a directory, the field of such a section is None.
     Raises InvalidConfigurationError, with `name` as the source in its message.
     """
     found = check_kind(source, name, "AdmissionConfiguration", API_VERSIONS, ("plugins",))
@@ -132,7 +133,7 @@ def parse_admission_config(source: Any, name: str, data_dir: Path | None) -> dic
         setting, parse = SECTIONS[plugin]
         if path := fields.get("path"):
             file = AccessConfig(config_file=str(path))
-            sections[setting] = load_configuration(file, data_dir, "admission", parse) if data_dir else None
+            sections[setting] = load_configuration(file, directory, "admission", parse) if directory else None
         else:
             sections[setting] = parse(fields.get("configuration"), at)
     return sections

@@ -50,6 +50,7 @@ class Webhook:
     service: ServiceReference | None
     ca_bundle: bytes
     index: int
+    review_version: str = "v1"
 
 
 def compile_webhooks(configuration: Object) -> tuple[Webhook, ...]:
@@ -82,7 +83,13 @@ def _iter_webhooks(configuration: Object) -> Iterable[Webhook]:
             service=service,
             ca_bundle=base64.b64decode(client.get("caBundle") or ""),
             index=i,
+            review_version=preferred_review_version(webhook.get("admissionReviewVersions")),
         )
+
+
+def preferred_review_version(versions: Iterable[str] | None) -> str:
+    """Return the first of a webhook's review versions that the API server can send."""
+    return next((version for version in versions or () if version in ("v1", "v1beta1")), "v1")
 
 
 def compile_conditions(conditions: Iterable[Mapping[str, Any]] | None) -> tuple[tuple[str, str], ...]:

@@ -105,13 +105,13 @@ class WebhookDispatcher:
         if self._client is None:
             self._client = create_webhook_client(deps)
         try:
-            body = await self._client.call(hook, encode_review(request), hook.timeout_s)
+            body = await self._client.call(hook, encode_review(request, hook.review_version), hook.timeout_s)
         except WebhookClientError as error:
             raise NoValidResponseError(f"could not get REST client: {error}") from error
         except WebhookCallError as error:
             raise NoValidResponseError(f"failed to call webhook: {error}") from error
         try:
-            return parse_response(body, request["uid"], mutating=mutating)
+            return parse_response(body, request["uid"], mutating=mutating, version=hook.review_version)
         except InvalidReviewError as error:
             raise NoValidResponseError(f"received invalid webhook response: {error}") from error
         except UndecodablePatchError as error:

@@ -1,4 +1,4 @@
-"""Builds AdmissionReview requests and parses the responses (admission.k8s.io/v1)."""
+"""Builds AdmissionReview requests and parses the responses (admission.k8s.io/v1 and v1beta1)."""
 
 import base64
 import binascii
@@ -72,11 +72,11 @@ def build_request(
     }
 
 
-def encode_review(request: Object) -> bytes:
-    return orjson.dumps({"kind": KIND, "apiVersion": API_VERSION, "request": request})
+def encode_review(request: Object, version: str) -> bytes:
+    return orjson.dumps({"kind": KIND, "apiVersion": f"admission.k8s.io/{version}", "request": request})
 
 
-def parse_response(body: bytes, uid: str, *, mutating: bool) -> WebhookResponse:
+def parse_response(body: bytes, uid: str, *, mutating: bool, version: str = "v1") -> WebhookResponse:
     """Parse a webhook's response. Raises InvalidReviewError if it is invalid, or UndecodablePatchError."""
     try:
         reply = orjson.loads(body)
@@ -84,13 +84,16 @@ def parse_response(body: bytes, uid: str, *, mutating: bool) -> WebhookResponse:
         raise InvalidReviewError(f"couldn't get version/kind; json parse error: {error}") from error
     if not isinstance(reply, dict):
         raise InvalidReviewError("couldn't get version/kind; json parse error: not an object")
-    if reply.get("apiVersion") != API_VERSION or reply.get("kind") != KIND:
+    if version == "v1" and (reply.get("apiVersion") != API_VERSION or reply.get("kind") != KIND):
         found = f"{reply.get('apiVersion', '')}, Kind={reply.get('kind', '')}"
         raise InvalidReviewError(f"expected webhook response of {API_VERSION}, Kind={KIND}, got {found}")
     response = reply.get("response")
     if not isinstance(response, dict):
         raise InvalidReviewError("webhook response was absent")
-    if response.get("uid") != uid:
+    if version == "v1beta1":  # which requires neither the UID nor the patch type, and ignores a validator's patch
+        encoded = response.get("patch") if mutating else None
+        response |= {"patch": encoded, "patchType": "JSONPatch" if encoded else None}
+    elif response.get("uid") != uid:
         raise InvalidReviewError(f'expected response.uid="{uid}", got "{response.get("uid", "")}"')
     allowed, patch = response.get("allowed") is True, _decode_patch(response, mutating=mutating)
     return WebhookResponse(

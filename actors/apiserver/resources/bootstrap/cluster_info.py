@@ -2,6 +2,7 @@
 
 import base64
 
+from kubus.actors.apiserver.request.call import PUBLIC_PATHS
 from kubus.actors.apiserver.resources.bootstrap.policy import API_VERSION, RBAC_GROUP
 from kubus.actors.apiserver.resources.bootstrap.rules import policy_rule
 from kubus.api.addresses import Address
@@ -25,7 +26,7 @@ kind: Config
 def anonymous_paths(config: ClusterConfig, configured: frozenset[str] | None) -> frozenset[str] | None:
     """Return the paths that accept anonymous requests. An AuthenticationConfiguration takes precedence."""
     if config.cluster_info and config.apiserver.authentication is None:
-        return frozenset({f"/api/v1/namespaces/kube-public/configmaps/{NAME}"})
+        return PUBLIC_PATHS | {f"/api/v1/namespaces/kube-public/configmaps/{NAME}"}
     return configured
 
 

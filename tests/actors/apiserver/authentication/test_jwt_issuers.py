@@ -142,10 +142,14 @@ def test_authentication_configuration_is_loaded_inline_or_from_a_file(tmp_path):
 @with_api()
 async def test_anonymous_requests_are_limited_to_configured_paths(api):
     assert (await api.get("/apis", identity=ANONYMOUS))[0] == 401
+    for anonymous, code in ((None, 200), ({"enabled": False}, 401)):
+        api.server.anonymous_paths = compile_authentication(configuration(anonymous=anonymous), "x").anonymous_paths
+        assert [(await api.get(path, identity=ANONYMOUS))[0] for path in ("/version", "/version/")] == [code, code]
+    assert (await api.raw("GET", "/livez", identity=ANONYMOUS)).status == 401
     api.server.anonymous_paths = frozenset({"/apis"})
     assert (await api.get("/apis", identity=ANONYMOUS))[0] == 403, "nobody has granted them anything"
     assert (await api.get("/api", identity=ANONYMOUS))[0] == 401
-    assert (await api.get("/version", identity=ANONYMOUS))[0] == 200, "this path is always open"
+    assert (await api.get("/version", identity=ANONYMOUS))[0] == 401
     api.server.anonymous_paths = None
     status, answer = await api.get("/api/v1/namespaces/default/pods", identity=ANONYMOUS)
     assert (status, 'User "system:anonymous" cannot list' in answer["message"]) == (403, True)

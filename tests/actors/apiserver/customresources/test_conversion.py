@@ -33,13 +33,14 @@ class FakeClient:
         self.calls = 0
         self.change: Callable[[dict[str, Any]], None] = lambda response: None
         self.down = False
+        self.review_version = ""
 
     async def call(self, endpoint: Any, body: bytes, timeout_s: float) -> bytes:
         self.calls += 1
         await asyncio.sleep(0)
         if self.down:
             raise WebhookCallError('Post "https://hook.example.com/": dial tcp: connect: connection refused')
-        request = orjson.loads(body)["request"]
+        request, self.review_version = orjson.loads(body)["request"], orjson.loads(body)["apiVersion"]
         made = [converted(obj, request["desiredAPIVersion"]) for obj in request["objects"]]
         response = {"uid": request["uid"], "result": {"status": "Success"}, "convertedObjects": made}
         self.change(response)
@@ -89,6 +90,18 @@ async def test_objects_are_read_and_written_in_either_version(api: Api):
     assert (await api.must("GET", f"{FIRST}/one"))["spec"] == {"hostPort": "localhost:90"}
     listed = await api.must("GET", SECOND)
     assert [one["spec"]["host"] for one in listed["items"]] == ["localhost"]
+
+
+@with_api()
+async def test_webhook_that_knows_only_v1beta1_gets_that_version(api: Api):
+    client = api.extensions._webhooks._client = FakeClient()
+    client.change = lambda response: response.pop("uid")
+    old = with_webhook()
+    old["spec"]["conversion"]["webhook"]["conversionReviewVersions"] = ["v1beta1"]
+    await established(api, old)
+    await api.must("POST", FIRST, first("one"))
+    assert (await api.must("GET", f"{SECOND}/one"))["spec"]["port"] == "8080"
+    assert client.review_version == "apiextensions.k8s.io/v1beta1"
 
 
 @with_api()

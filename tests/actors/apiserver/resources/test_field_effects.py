@@ -205,11 +205,6 @@ BANDWIDTH = "kubernetes.io/egress-bandwidth"
             f"spec: {{template: {{metadata: {{annotations: {{{BANDWIDTH}: 1M}}}}}}}}",
             [f"spec.template.metadata.annotations[{BANDWIDTH}]"],
         ),
-        (
-            "validatingwebhookconfigurations.admissionregistration.k8s.io",
-            "webhooks: [{admissionReviewVersions: [v1beta1, v1]}, {admissionReviewVersions: [v1beta1]}]",
-            ["webhooks[1].admissionReviewVersions"],
-        ),
     ],
 )
 def test_only_used_fields_draw_a_warning(resource: str, text: str, paths: list[str]):

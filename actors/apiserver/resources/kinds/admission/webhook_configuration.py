@@ -12,7 +12,7 @@ from kubus.api.meta import Object
 
 DEFAULT_TIMEOUT_S, MIN_TIMEOUT_S, MAX_TIMEOUT_S = 10, 1, 30
 HTTPS_PORT = 443
-REVIEW_VERSIONS = ("v1", "v1beta1")  # accepted in admissionReviewVersions; only v1 is ever sent
+REVIEW_VERSIONS = ("v1", "v1beta1")  # accepted in admissionReviewVersions
 SIDE_EFFECTS = ("None", "NoneOnDryRun")
 MIN_NAME_SEGMENTS = 3
 

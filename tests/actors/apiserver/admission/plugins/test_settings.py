@@ -78,6 +78,10 @@ def test_the_configuration_of_a_plugin_may_be_a_file(tmp_path):
     source = configuration() | {"plugins": [{"name": "PodSecurity", "path": "pods.yaml"}]}
     found = load_admission_settings(ApiServerConfig(admission=AccessConfig(config=source)), tmp_path)
     assert str(found.pod_security.defaults) == "enforce=baseline:latest"
+    (tmp_path / "admission.yaml").write_bytes(msgspec.yaml.encode(source))
+    in_file = ApiServerConfig(admission=AccessConfig(config_file=str(tmp_path / "admission.yaml")))
+    found = load_admission_settings(in_file, tmp_path / "data")
+    assert str(found.pod_security.defaults) == "enforce=baseline:latest"
 
 
 @with_api()

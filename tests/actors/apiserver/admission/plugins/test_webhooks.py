@@ -452,3 +452,22 @@ async def test_invalid_webhook_configuration_is_rejected(api):
         "webhooks[0].timeoutSeconds",
         "webhooks[0].admissionReviewVersions",
     }
+
+
+@with_api()
+async def test_webhook_gets_the_first_known_version_of_its_list(api):
+    hooks, versions = install(api), []
+
+    async def respond_without_kind_uid_or_patch_type(hook, body, timeout_s):
+        versions.append(orjson.loads(body)["apiVersion"])
+        operations = base64.b64encode(orjson.dumps([add("/data", {"a": "patched"})])).decode()
+        return orjson.dumps({"response": {"allowed": hook.name == "mutating.b.c", "patch": operations}})
+
+    hooks.call = respond_without_kind_uid_or_patch_type
+    settings = {"admissionReviewVersions": ["v9", "v1beta1", "v1"], "failurePolicy": "Ignore"}
+    await configure(api, "Mutating", "a", webhook("mutating.b.c", **settings))
+    assert (await api.must("POST", CMS, config_map("a")))["data"] == {"a": "patched"}
+    await configure(api, "Validating", "a", webhook("validating.b.c", **settings))
+    code, status = await api.call("POST", CMS, config_map("b"))
+    assert (code, "denied the request" in status["message"]) == (400, True)
+    assert set(versions) == {"admission.k8s.io/v1beta1"}
