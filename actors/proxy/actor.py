@@ -41,7 +41,7 @@ from kubus.actors.proxy.policies.informers import NetworkPolicies
 from kubus.actors.proxy.policies.sync import PolicySync
 from kubus.actors.proxy.shared_ports import SharedPorts
 from kubus.actors.proxy.sync_rate import SyncRateLimiter
-from kubus.actors.proxy.tables import build_tables, render_transaction
+from kubus.actors.proxy.tables import build_tables, render_transaction, served_hosts
 from kubus.api import addresses, cluster_dns, features
 from kubus.api.addresses import address_for_pods, dns_addresses, has_dns, nodes_gateway, nodes_of_role
 from kubus.api.client import ApiClient
@@ -103,7 +103,7 @@ class ProxyActor(Actor):
             else:
                 self._node_cidr = config.network.node_cidr
                 self.bridge = self.bridge if self._has_kubelet else nodes_bridge(instance_id(setup.data_dir))
-        self.tables = build_tables(config.network, self._node_cidr)
+        self.tables = build_tables(config.network, self._node_cidr, served_hosts(config, own))
         self._families = [table.family for table in self.tables]
         self._announced = AnnouncedAddresses(instance_id(setup.data_dir), self._node_cidr, self.log, self._families)
         self._locality = ProxyLocality(setup.node, config.network.pod_cidrs[0])

@@ -4,11 +4,15 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 
 from kubus.actors.proxy.endpoints import ProxyLocality
+from kubus.actors.proxy.nftables.base import ServedHosts
 from kubus.actors.proxy.nftables.family import IpFamily, family_of
 from kubus.actors.proxy.nftables.model import Ruleset, RulesetDiff
 from kubus.actors.proxy.nftables.transaction import render_full_sync, render_incremental_sync
 from kubus.actors.proxy.policies.pod import BuiltinDns
-from kubus.api.config import NetworkConfig
+from kubus.api.addresses import derive_ipv6_cidr
+from kubus.api.config import ClusterConfig, NodeConfig
+from kubus.api.machine.exposure import has_public_pool, ignores_other_hosts
+from kubus.api.network_config import NetworkConfig
 
 
 @dataclass(frozen=True, slots=True)
@@ -18,6 +22,7 @@ class NftablesTable:
     pod_cidr: str
     service_cidr: str
     node_cidr: str = ""  # the network of this machine's other nodes
+    served: ServedHosts = ServedHosts.ALL
     ruleset: Ruleset = field(default_factory=Ruleset)  # the items of Services and of the node
 
     @property
@@ -33,9 +38,16 @@ class NftablesTable:
         return locality if locality.pod_cidr == self.pod_cidr else replace(locality, pod_cidr=self.pod_cidr)
 
 
-def build_tables(network: NetworkConfig, node_cidr: str) -> list[NftablesTable]:
-    first, *second = zip(network.pod_cidrs, network.service_cidrs, strict=True)
-    return [NftablesTable(*first, node_cidr), *(NftablesTable(*each) for each in second)]
+def served_hosts(config: ClusterConfig, node: NodeConfig) -> ServedHosts:
+    if not ignores_other_hosts(config, node):
+        return ServedHosts.ALL
+    return ServedHosts.OWN_MACHINE_AND_POOL if has_public_pool(config) else ServedHosts.OWN_MACHINE
+
+
+def build_tables(network: NetworkConfig, node_cidr: str, served: ServedHosts = ServedHosts.ALL) -> list[NftablesTable]:
+    node_cidrs = (node_cidr, node_cidr and derive_ipv6_cidr(node_cidr))  # without dual-stack, the second is unused
+    families = zip(network.pod_cidrs, network.service_cidrs, node_cidrs, strict=False)
+    return [NftablesTable(*cidrs, served) for cidrs in families]
 
 
 def render_transaction(
@@ -44,5 +56,7 @@ def render_transaction(
     """Return the nft script that applies the pending rule changes, or that recreates all tables if `whole` is set."""
     found = zip(tables, differences, strict=True)
     if whole:
-        return "".join(render_full_sync(name, t.pod_cidr, t.service_cidr, new.added, t.node_cidr) for t, new in found)
+        return "".join(
+            render_full_sync(name, t.pod_cidr, t.service_cidr, new.added, t.node_cidr, t.served) for t, new in found
+        )
     return "".join(render_incremental_sync(name, difference, table.family) for table, difference in found if difference)

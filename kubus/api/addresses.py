@@ -280,6 +280,12 @@ def derive_ipv6_address(address: str) -> str:
     return str(OWN_IPV6 + int(ipaddress.IPv4Address(address)))
 
 
+def derive_ipv6_cidr(cidr: str) -> str:
+    """Return the IPv6 address and prefix length that correspond to IPv4 ones in the network of the nodes."""
+    own = ipaddress.IPv4Interface(cidr)
+    return f"{derive_ipv6_address(str(own.ip))}/{96 + own.network.prefixlen}"
+
+
 def _tcp_endpoints(address: str, port: int) -> dict[str, str]:
     return {"work": f"tcp://{Address(address, port)}"}
 

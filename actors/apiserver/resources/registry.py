@@ -76,7 +76,7 @@ from kubus.actors.apiserver.resources.selectable import (
     field_readers,
 )
 from kubus.api import features
-from kubus.api.config import NetworkConfig
+from kubus.api.network_config import NetworkConfig
 
 CONNECT_VERBS = ("create", "get")
 PROXY_VERBS = ("create", "delete", "get", "patch", "update")

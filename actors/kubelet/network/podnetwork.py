@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from kubus.actors.kubelet.runtime.runtime import PortMapping
+from kubus.api.machine.exposure import own_machine_matches
 
 CNI_VERSION = "0.4.0"  # the newest version that Ubuntu 22.04's plugins (0.9.1) support
 HOST_PORT_MARK = 0x6B7573  # "kus"; marks host port connections that must be masqueraded
@@ -34,6 +35,7 @@ class PodNetwork:
     mtu: int = 0  # 0: the kernel's default
     masquerade: bool = True
     dns_ips: Sequence[str] = ()  # local addresses of the node that get no host ports
+    ignores_other_hosts: bool = False  # whether host ports are only for this machine
 
     @property
     def has_ipv6(self) -> bool:
@@ -82,7 +84,7 @@ def render_nftables_tables(instance: str, network: PodNetwork, host_ports: Seque
             continue
         table = f"{family} {table_name(instance)}"
         chains = _drop_pod_traffic_to_loopback_chain(network.bridge) if version == 4 else ""
-        chains += _host_port_chains(family, subnets, _filter_by_ip_version(network.dns_ips, version), version)
+        chains += _host_port_chains(family, subnets, network, version)
         chains += _postrouting_chain(family, subnets, network, version)
         text.append(f"table {table}\ndelete table {table}\ntable {table} {{\n{chains}}}\n")
     return "".join(text) + add_host_ports_commands(instance, host_ports)
@@ -104,7 +106,7 @@ def _drop_pod_traffic_to_loopback_chain(bridge: str) -> str:
     return _render_chain("guard", "type filter hook prerouting priority raw; policy accept;", drop)
 
 
-def _host_port_chains(family: str, subnets: Sequence[str], dns_ips: Sequence[str], version: int) -> str:
+def _host_port_chains(family: str, subnets: Sequence[str], network: PodNetwork, version: int) -> str:
     """Return the nftables maps and chains that forward host ports to Pods.
 
     The kernel cannot route ::1, so that address is excluded. Clients are then refused immediately and fall back to
@@ -114,16 +116,18 @@ def _host_port_chains(family: str, subnets: Sequence[str], dns_ips: Sequence[str
     address, marked = f"ipv{version}_addr", f"ct mark set {HOST_PORT_MARK:#x}"
     port, address_port = "meta l4proto . th dport", f"{family} daddr . meta l4proto . th dport"
     here = f"fib daddr type local {'' if version == 4 else 'ip6 daddr != ::1 '}jump host_ports"
+    senders = own_machine_matches(family, subnets) if network.ignores_other_hosts else [""]
+    arriving = [f"{sender} {here}".lstrip() for sender in senders]
     return (
         f"  map ports {{ type inet_proto . inet_service : {address} . inet_service; }}\n"
         f"  map address_ports {{ type {address} . inet_proto . inet_service : {address} . inet_service; }}\n"
         f"  set ports{KEYS} {{ type inet_proto . inet_service; }}\n"
         f"  set address_ports{KEYS} {{ type {address} . inet_proto . inet_service; }}\n"
-        + _render_chain("prerouting", "type nat hook prerouting priority dstnat; policy accept;", here)
+        + _render_chain("prerouting", "type nat hook prerouting priority dstnat; policy accept;", *arriving)
         + _render_chain("output", "type nat hook output priority -100; policy accept;", here)
         + _render_chain(
             "host_ports",
-            *(f"{family} daddr {dns_ip} return" for dns_ip in dns_ips),
+            *(f"{family} daddr {dns_ip} return" for dns_ip in _filter_by_ip_version(network.dns_ips, version)),
             f"{near} {port} @ports{KEYS} {marked}",
             f"{near} {address_port} @address_ports{KEYS} {marked}",
             f"dnat {family} to {address_port} map @address_ports",

@@ -26,6 +26,7 @@ from kubus.actors.kubelet.runtime.slices import SystemdCgroups
 from kubus.actors.kubelet.stats.histograms import RuntimeOperationMetrics
 from kubus.api.addresses import dns_addresses
 from kubus.api.config import cluster_config_from_settings, node_config_from_settings
+from kubus.api.machine.exposure import ignores_other_hosts
 from kubus.api.machine.network import bridge_name, node_suffix
 from kubus.api.machine.port_claims import PortClaims
 from kubus.node.machine import may_lower_oom_score, uses_cgroups
@@ -51,6 +52,7 @@ class LinuxDriver(abc.ABC):
         self._uses_cgroups = uses_cgroups()
         self._exit_report_timeout_s = EXIT_REPORT_TIMEOUT_S
         self._network = cluster.network
+        self._ignores_other_hosts = ignores_other_hosts(cluster, config)
         self._dns_ips = tuple(dns_addresses(cluster))
         self._bridge = bridge_name(setup.data_dir, cluster, setup.node)
         self._tables = paths.instance + ("-" + node_suffix(setup.data_dir, cluster, setup.node)).rstrip("-")
@@ -176,6 +178,7 @@ class LinuxDriver(abc.ABC):
             mtu=network.uplink_mtu(),
             masquerade=self._network.masquerade,
             dns_ips=self._dns_ips,
+            ignores_other_hosts=self._ignores_other_hosts,
         )
 
     async def _open_host_ports(self, sandbox_id: str, mappings: Sequence[PortMapping]) -> None:

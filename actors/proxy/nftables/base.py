@@ -1,6 +1,7 @@
 """The static part of the nftables table: base chains, maps and sets.
 
     prerouting, output (nat)    DNAT directly to one of a few endpoints, or through the Service's chain
+    prerouting (nat)            keep other hosts out, unless the cluster serves them
     postrouting (nat)           masquerade marked packets and hairpin traffic
     prerouting, output          before DNAT: check load balancer source ranges
     prerouting, output          after DNAT: reject Services without endpoints and unknown ports of cluster IPs, and drop
@@ -36,8 +37,11 @@ then takes constant time, whereas adding a chain makes nft and the kernel scan a
 while a Service's endpoint count changes, so they are looked up twice.
 """
 
+from enum import Enum, auto
+
 from kubus.actors.proxy.nftables.family import IPV4, IpFamily, family_of
 from kubus.api.addresses import DNS_LISTEN_PORT, proxy_address
+from kubus.api.machine.exposure import own_machine_matches
 from kubus.api.machine.nftables import can_rewrite_packets
 from kubus.api.pod_reports import Obstacle
 
@@ -56,6 +60,7 @@ LOAD_BALANCER_IPS = "load-balancer-ips"
 HAIRPIN_SET = "hairpin"
 INGRESS_ISOLATED_MAP = "ingress-isolated"
 EGRESS_ISOLATED_MAP = "egress-isolated"
+OTHER_HOSTS_CHAIN = "other-hosts"
 REJECT_CHAIN = "reject-it"
 MARK_FOR_MASQUERADE = "mark-for-masquerade"
 ACCEPT_ESTABLISHED_RULE = "ct state established,related accept"  # only the first packet of a connection is checked
@@ -66,6 +71,14 @@ MAX_BLOCKED_FLOWS = 4096  # for each obstacle; further flows are blocked without
 
 _CLEAR_MASQUERADE_MARK = f"meta mark set meta mark and {0xFFFFFFFF ^ MASQUERADE_MARK:#x}"
 _NODEPORT_KEY_TYPE = "inet_proto . inet_service"
+
+
+class ServedHosts(Enum):
+    """The clients whose packets the rules for Services apply to."""
+
+    ALL = auto()
+    OWN_MACHINE = auto()
+    OWN_MACHINE_AND_POOL = auto()  # other hosts reach only the addresses from the pool
 
 
 def endpoint_map_name(number: int, count: int) -> str:
@@ -110,7 +123,9 @@ def map_and_set_declarations(family: IpFamily) -> dict[str, str]:
     }
 
 
-def static_chains(pod_cidr: str, service_cidr: str, node_cidr: str = "") -> dict[str, tuple[str, tuple[str, ...]]]:
+def static_chains(
+    pod_cidr: str, service_cidr: str, node_cidr: str = "", served: ServedHosts = ServedHosts.ALL
+) -> dict[str, tuple[str, tuple[str, ...]]]:
     """Return the static chains as name -> (hook or "", rules). Each chain jumps only to earlier ones.
 
     `node_cidr` is the network of this machine's other nodes, whose processes reach API servers the way Pods do.
@@ -121,6 +136,7 @@ def static_chains(pod_cidr: str, service_cidr: str, node_cidr: str = "") -> dict
         _endpoint_selection_chains(family)
         | _recording_chains(family)
         | _lookup_chains(family, pod_cidr, service_cidr)
+        | {OTHER_HOSTS_CHAIN: ("", _other_hosts_rules(family, pod_cidr, service_cidr, node_cidr, served))}
         | _base_chains(family, allowed_sources, service_cidr)
         | (_dns_port_chains(family, service_cidr) if can_rewrite_packets() else {})
     )
@@ -182,6 +198,19 @@ def _lookup_chains(family: IpFamily, pod_cidr: str, service_cidr: str) -> dict[s
     }
 
 
+def _other_hosts_rules(
+    family: IpFamily, pod_cidr: str, service_cidr: str, node_cidr: str, served: ServedHosts
+) -> tuple[str, ...]:
+    """`accept` skips DNAT, so that another host finds the machine's ports as they are without the cluster."""
+    if served is ServedHosts.ALL:
+        return ()
+    ip, allowed = family.name, own_machine_matches(family.name, [pod_cidr])
+    if served is ServedHosts.OWN_MACHINE_AND_POOL:
+        allowed.append(f"{ip} daddr @{LOAD_BALANCER_IPS}")
+    networks = filter(None, (pod_cidr, service_cidr, node_cidr))
+    return (*(f"{match} return" for match in allowed), *(f"{ip} daddr {cidr} drop" for cidr in networks), "accept")
+
+
 def _dns_port_chains(family: IpFamily, service_cidr: str) -> dict[str, tuple[str, tuple[str, ...]]]:
     """Return the chains that redirect port 53 of the DNS server's address to the port on which the server listens."""
 
@@ -206,7 +235,7 @@ def _base_chains(family: IpFamily, allowed_sources: str, service_cidr: str) -> d
     return {
         "names-prerouting": ("type filter hook prerouting priority raw", (dns_query_rule,)),
         "names-output": ("type filter hook output priority raw", (dns_query_rule, dns_response_rule)),
-        "nat-prerouting": ("type nat hook prerouting priority dstnat", ("jump services",)),
+        "nat-prerouting": ("type nat hook prerouting priority dstnat", (f"jump {OTHER_HOSTS_CHAIN}", "jump services")),
         "nat-output": ("type nat hook output priority -100", (*from_localhost, "jump services")),
         "nat-postrouting": (
             "type nat hook postrouting priority srcnat",

@@ -8,7 +8,7 @@ import itertools
 from collections import defaultdict
 from collections.abc import Iterable
 
-from kubus.actors.proxy.nftables.base import map_and_set_declarations, static_chains
+from kubus.actors.proxy.nftables.base import ServedHosts, map_and_set_declarations, static_chains
 from kubus.actors.proxy.nftables.family import IPV4, IpFamily, family_of
 from kubus.actors.proxy.nftables.model import (
     AddressSet,
@@ -26,7 +26,12 @@ MAX_ELEMENTS_PER_COMMAND = 500  # keeps the lines that nft quotes in errors read
 
 
 def render_full_sync(
-    table: str, pod_cidr: str, service_cidr: str, wanted: dict[RulesetItem, ItemValue], node_cidr: str = ""
+    table: str,
+    pod_cidr: str,
+    service_cidr: str,
+    wanted: dict[RulesetItem, ItemValue],
+    node_cidr: str = "",
+    served: ServedHosts = ServedHosts.ALL,
 ) -> str:
     """Return the transaction that recreates the whole table. The IP family follows from the CIDRs."""
     family = family_of(pod_cidr)
@@ -35,7 +40,7 @@ def render_full_sync(
     for name, declaration in map_and_set_declarations(family).items():
         kind, _, body = declaration.partition(" ")
         lines.append(f"add {kind} {full_name} {name} {body}")
-    for name, (hook, rules) in static_chains(pod_cidr, service_cidr, node_cidr).items():
+    for name, (hook, rules) in static_chains(pod_cidr, service_cidr, node_cidr, served).items():
         lines.append(f"add chain {full_name} {name}" + (f" {{ {hook} ; }}" if hook else ""))
         lines += _add_rule_commands(full_name, name, rules)
     return "\n".join(lines) + "\n" + render_incremental_sync(table, RulesetDiff(added=wanted), family)

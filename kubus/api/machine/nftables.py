@@ -22,6 +22,7 @@ REQUEST = 1  # NLM_F_REQUEST
 ERROR = 2  # NLMSG_ERROR
 TABLE, NAME, POLICY, USE = 1, 3, 5, 6  # attributes of a chain
 DROP = 0  # NF_DROP, a chain policy
+INET = 1  # NFPROTO_INET, the family of a table for both IPv4 and IPv6
 REPLY_TIMEOUT_S = 2.0  # socket timeout; the kernel normally replies synchronously
 HEAD, FAMILY_HEAD, ATTRIBUTE = struct.Struct("=IHHII"), struct.Struct("=BBH"), struct.Struct("=HH")
 

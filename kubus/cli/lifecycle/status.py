@@ -65,7 +65,8 @@ def command(data_dir: Path, output: str, is_local: bool, watch: bool, interval: 
     (PSS), and user. On a control-plane machine, the command covers all machines, and checks that the datastore has
     quorum and that no member lags. If the cluster has several control-plane nodes, the command says how many of them
     can fail now without stopping the cluster. This number takes into account which API servers each machine can reach.
-    The command then lists the Service and Ingress ports at 127.0.0.1, and warns if a firewall blocks Pods.
+    The command then says what other hosts can reach, lists the Service and Ingress ports at 127.0.0.1, and warns if a
+    firewall blocks Pods.
 
     The health of an actor is that of the supervisor's last checks, so an actor that hangs is shown as `serving` for a
     few more seconds.
@@ -252,7 +253,7 @@ def _format_status(document: dict[str, Any], columns: tuple[str, ...] = TABLE_CO
     actors = _actors_of(document)
     lines = _format_actors(actors, columns)
     lines += [_format_supervisor(each, actors) for each in document["supervisors"] if each["health"] == "serving"]
-    lines += filter(None, [document.get("simulation")])
+    lines += filter(None, [document.get("simulation"), document.get("exposure")])
     return "\n".join([*lines, *_format_notes(document, actors)])
 
 

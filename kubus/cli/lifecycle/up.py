@@ -23,7 +23,7 @@ from kubus.cli.shared_options import (
 from kubus.cluster import exits
 from kubus.cluster.machine import node_choice
 from kubus.runtime.supervisor.datadir import has_provider
-from kubus.runtime.system.user_namespace import is_rootless
+from kubus.runtime.system.user_namespace import is_root, is_rootless
 
 if TYPE_CHECKING:
     from kubus.api.config import ClusterConfig
@@ -319,6 +319,8 @@ def _require_nodes(
         _refuse_simulation_of_real_cluster(data_dir)
     if must_be_real and not has_real_nodes(config):
         fail(f"--real-nodes: {node_choice.NO_CONTAINER_RUNTIME}")
+    if config.network.serve_other_hosts and has_real_nodes(config) and not is_root():
+        fail("network.serve_other_hosts needs root; without root, use a node's port_mappings", exits.BAD_CONFIG)
     if not (obstacle := prepare_real_nodes(config, data_dir, install_missing=install_missing, report=report.note)):
         return
     if _has_run_containers(data_dir):
@@ -375,14 +377,16 @@ def _add_named_context_after_startup(data_dir: Path, report: ConsoleReport) -> N
 def with_machine_defaults(
     loaded: LoadedConfig[ClusterConfig], data_dir: Path, port: int | None, nodes: int | None, report: ConsoleReport
 ) -> ClusterConfig:
-    """Choose the ports, CIDRs and process count that a config omits. Raises ConfigError."""
+    """Choose the ports, CIDRs, exposure and process count that a config omits. Raises ConfigError."""
     from kubus.cluster.up.apiserver_processes import with_default_processes
+    from kubus.cluster.up.exposure import with_exposure
     from kubus.cluster.up.free_settings import PortAndCidrReservations, with_free_ports_and_cidrs
     from kubus.cluster.up.plan import client_port_section, with_overrides
     from kubus.cluster.up.pool_nodes import node_names
+    from kubus.cluster.up.records import recorded_config_if_readable
     from kubus.runtime.system.capacity import usable_cores
 
-    config = with_overrides(loaded.value, port=port)
+    config = with_exposure(with_overrides(loaded.value, port=port), recorded_config_if_readable(data_dir))
     if ("apiserver", "processes") not in loaded.lines:
         config = with_default_processes(config, nodes or len(node_names(config)), usable_cores())
     set_keys = [*loaded.lines, *([(client_port_section(loaded.value), "port")] if port is not None else [])]

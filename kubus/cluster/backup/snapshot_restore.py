@@ -43,6 +43,7 @@ from kubus.cluster.backup.snapshot_writer import PKI_DIR
 from kubus.cluster.compose import needs_containerd
 from kubus.cluster.placement import local_nodes
 from kubus.cluster.up.changes import ConfigChangeError, check_networks
+from kubus.cluster.up.exposure import with_exposure
 from kubus.cluster.up.free_settings import with_saved_ports_and_cidrs
 from kubus.cluster.up.kubernetes_version import is_older, version_of, with_version
 from kubus.cluster.up.pool_nodes import with_saved_pool_nodes
@@ -259,7 +260,8 @@ def _merge_saved_config(config: ClusterConfig, set_keys: tuple[KeyPath, ...], fo
     try:
         saved = read_saved_config(found)
     except RestoreError:  # saved by an etcd client or another release, so there is nothing to compare
-        return with_version(config)  # the newest version serves the objects of every version
+        return with_version(with_exposure(config, None))  # the newest version serves the objects of every version
+    config = with_exposure(config, saved)
     config = with_version(with_saved_ports_and_cidrs(config, set_keys, saved), existing=version_of(saved))
     if is_older(version_of(config), version_of(saved)):
         raise RestoreError(

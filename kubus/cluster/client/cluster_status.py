@@ -22,6 +22,7 @@ from kubus.cluster.control_plane.tolerance import Tolerance, evaluate_tolerance
 from kubus.cluster.machine.findings import check_machine
 from kubus.cluster.machine.simulate import describe_simulation
 from kubus.cluster.placement import has_roster
+from kubus.cluster.up.exposure import describe_exposure
 from kubus.cluster.up.records import recorded_config_if_readable
 from kubus.runtime.supervisor.messages import StatusRequest
 
@@ -44,6 +45,7 @@ async def fetch_cluster_status(connection: AsyncConnection) -> StatusDocument:
     document |= msgspec.to_builtins({"datastore": datastore, "control_plane": tolerance})
     config = recorded_config_if_readable(connection.data_dir)
     document["simulation"] = describe_simulation(config) if config else ""
+    document["exposure"] = describe_exposure(config, connection.data_dir) if config else ""
     if not connection._machines.selected:
         document["warnings"] += filter(None, [connection._machines.warning])
     return document

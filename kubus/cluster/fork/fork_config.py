@@ -13,6 +13,7 @@ from kubus.api.machine.state_inventory import Use
 from kubus.cluster.compose import uses_docker
 from kubus.cluster.fork import addresses
 from kubus.cluster.fork.addresses import AddressMap
+from kubus.cluster.fork.barrier import describe_original
 from kubus.cluster.machine.collisions import networks_in_use
 from kubus.cluster.machine.simulate import has_real_nodes
 from kubus.cluster.placement import is_multi_machine
@@ -70,6 +71,10 @@ def config_for_copy(
     """
     copy = with_addresses(config, moved)
     copy = _without_unforked_settings(copy)
+    if has_real_nodes(config):
+        copy = replace(copy, network=replace(copy.network, serve_other_hosts=False))
+    if moved.networks:  # otherwise the copy has no real nodes, or its own network namespace
+        copy = replace(copy, original=describe_original(config))
     return free_settings.with_free_ports_and_cidrs(
         copy, CIDR_KEYS, target, reservations, lambda message: None, beside=config
     )
@@ -109,6 +114,8 @@ def config_warnings(config: ClusterConfig, data_dir: Path) -> list[str]:
         warnings.append("the copy takes no scheduled snapshots")
     if any(node.port_mappings for node in config.nodes.values()):
         warnings.append("the copy's nodes have no port mappings")
+    if config.network.serve_other_hosts:
+        warnings.append("the copy does not serve other hosts")
     if config.manifests:
         warnings.append("the copy does not apply the config's manifests when it starts")
     return warnings

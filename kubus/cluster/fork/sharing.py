@@ -116,7 +116,7 @@ def find_stale_addresses(original: Values, copy: Values, moved: AddressMap) -> l
             for address in sorted(each.decode() for each in changed.intersection(_IPV4_PATTERN.findall(value))):
                 obj = msgspec.json.decode(value)
                 warnings.append(
-                    f"{obj['kind']} {key_of(obj)} contains {address}, which leads to a Service of the original; "
+                    f"{obj['kind']} {key_of(obj)} contains {address}, an unreachable Service of the original; "
                     f"in the copy, that Service has the address {moved.translate(address)}"
                 )
     return warnings

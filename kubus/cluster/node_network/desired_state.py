@@ -10,7 +10,7 @@ from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 from pathlib import Path
 
-from kubus.api.addresses import derive_ipv6_address, nodes_gateway
+from kubus.api.addresses import derive_ipv6_cidr, nodes_gateway
 from kubus.api.config import ClusterConfig
 from kubus.api.machine.network import instance_id, namespace_name, nodes_bridge, veth_name
 
@@ -47,7 +47,7 @@ class NodeNetworks:
 
     @property
     def gateway_ipv6(self) -> str:
-        return ipv6_address_for(self.gateway) if self.inside_ipv6 else ""
+        return derive_ipv6_cidr(self.gateway) if self.inside_ipv6 else ""
 
 
 def node_networks(config: ClusterConfig, data_dir: Path, names: Collection[str] = ()) -> NodeNetworks | None:
@@ -65,20 +65,14 @@ def node_networks(config: ClusterConfig, data_dir: Path, names: Collection[str] 
             namespace_path(data_dir, name),
             veth_name(instance, int(ipaddress.IPv4Address(node.address)) - int(network.network_address)),
             places[name],
-            ipv6_address_for(places[name]) if pods_ipv6 else "",
+            derive_ipv6_cidr(places[name]) if pods_ipv6 else "",
         )
         for name, node in own.items()
     ]
     inside = (config.network.pod_cidrs[0], str(network))
     place = f"{gateway}/{network.prefixlen}"
-    inside_ipv6 = (*pods_ipv6, ipv6_address_for(str(network))) if pods_ipv6 else ()
+    inside_ipv6 = (*pods_ipv6, derive_ipv6_cidr(str(network))) if pods_ipv6 else ()
     return NodeNetworks(instance, data_dir, nodes_bridge(instance), place, inside, tuple(nodes), inside_ipv6)
-
-
-def ipv6_address_for(address: str) -> str:
-    """Return the IPv6 address and prefix length that correspond to an IPv4 address in the node network."""
-    own = ipaddress.IPv4Interface(address)
-    return f"{derive_ipv6_address(str(own.ip))}/{96 + own.network.prefixlen}"
 
 
 def namespace_path(data_dir: Path, node: str) -> Path:

@@ -46,6 +46,8 @@ def unsupported_settings(config: ClusterConfig, data_dir: Path) -> list[str]:
     ]
     if is_multi_machine(config):
         found.append("nodes.*.address: Kubus assigns the addresses of the containers")
+    if config.network.serve_other_hosts:
+        found.append("network.serve_other_hosts: Docker publishes only single ports; use a node's port_mappings")
     if config.pools:
         found.append("pools: a container cannot create containers; use `kubus node add`")
     if config.state.etcd or config.state.backend == "etcd":

@@ -154,6 +154,7 @@ def _serve_locked_data_dir(data_dir: DataDir, up_options: UpOptions, report: Pro
     with contextlib.ExitStack() as stack:
         try:
             up_options, composition, run_dir = _prepare_startup(data_dir.path, up_options, report)
+            _separate_from_original(data_dir.path, up_options)
             repair_ports = stack.enter_context(_forward_ports_to_nodes(data_dir.path, up_options, report))
         except StartupError:
             link.kill_before_attach()
@@ -164,6 +165,18 @@ def _serve_locked_data_dir(data_dir: DataDir, up_options: UpOptions, report: Pro
 
         gc.collect(0)  # ends the delay of `python_gc.tune_for_command`, during which garbage adds to the memory use
         return asyncio.run(run_supervisor(up_options, composition, data_dir, run_dir, link, report, repair_ports))
+
+
+def _separate_from_original(data_dir: Path, up_options: UpOptions) -> None:
+    """Keep the Pods of a fork from its original before any of them starts. Raises StartupError."""
+    if up_options.config.original:
+        from kubus.cluster.fork import barrier
+        from kubus.cluster.node_network.kernel import NodeNetworkError
+
+        try:
+            barrier.write_rules(up_options.config, data_dir)
+        except NodeNetworkError as error:
+            raise StartupError(f"cannot separate the copy from its original: {error}") from error
 
 
 @contextlib.contextmanager

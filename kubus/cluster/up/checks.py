@@ -19,7 +19,7 @@ from kubus.api.addresses import (
 from kubus.api.config import ClusterConfig, ControllerConfig, NodeConfig
 from kubus.cluster.placement import is_multi_machine
 from kubus.cluster.up.dns_placement import check_dns
-from kubus.cluster.up.network_checks import check_ipv6_networks, check_load_balancer
+from kubus.cluster.up.network_checks import check_ipv6_networks, check_load_balancer, check_original
 from kubus.cluster.up.node_checks import OWN_NETWORK_REQUIREMENT, check_node, is_ip_address, may_have_own_network
 from kubus.cluster.up.pool_checks import check_pools
 from kubus.cluster.up.pool_nodes import node_names, pod_subnet_count, too_few_subnets_message, without_pool_nodes
@@ -53,6 +53,7 @@ def check(loaded: LoadedConfig[ClusterConfig]) -> None:
     _check_proxy(loaded)
     check_dns(loaded)
     check_load_balancer(loaded)
+    check_original(loaded)
     _check_durations(loaded)
     _check_user_ids(loaded)
     _check_snapshots(loaded)

@@ -62,7 +62,10 @@ def _nodes_of_new_cluster(state: object) -> dict[str, Any]:
 
 def dropped_keys(existing: ClusterConfig, config: ClusterConfig, set_keys: Collection[KeyPath]) -> list[str]:
     """Return the settings of a cluster that change because a config omits them."""
-    keys = (".".join(map(str, place)) for place in _reset_places(existing, config) if place not in set_keys)
+    places = list(_reset_places(existing, config))
+    if existing.network.serve_other_hosts and config.network.serve_other_hosts is False:  # this default is recorded
+        places.append(("network", "serve_other_hosts"))
+    keys = (".".join(map(str, place)) for place in places if place not in set_keys)
     return [key for key in keys if not any(fnmatchcase(key, pattern) for pattern in UNREPORTED_KEYS)]
 
 

@@ -1,16 +1,19 @@
-"""Semantic validation of the config's `load_balancer` section and of the IPv6 CIDRs of a dual-stack cluster.
+"""Semantic validation of the config's sections `load_balancer` and `original`, and of dual-stack CIDRs.
 
 Pods and Services must either both have an IPv6 CIDR, or neither.
 """
 
 import ipaddress
+import re
 from collections import Counter
 
 from kubus.api import names
 from kubus.api.config import ClusterConfig
 from kubus.api.load_balancer import MAX_ADDRESSES, address_range, ip_family
+from kubus.api.network_config import OriginalConfig
 from kubus.runtime.config import LoadedConfig
 
+MAX_PORT = 65535
 EXPECTED_ADDRESSES_MESSAGE = "expected IP addresses, such as 10.0.0.200-10.0.0.220 or 10.0.1.0/28"
 
 
@@ -49,6 +52,20 @@ def _describe_overlap(config: ClusterConfig, family: str, found: range) -> str:
         name for address, name in nodes if ip_family(address) == family and int(ipaddress.ip_address(address)) in found
     )
     return f"the address of node {name}" if (name := next(taken, "")) else ""
+
+
+def check_original(loaded: LoadedConfig[ClusterConfig]) -> None:
+    """Raise ConfigError for the first invalid setting under `original`."""
+    original = loaded.value.original or OriginalConfig()
+    for index, text in enumerate(original.addresses):
+        try:
+            address_range(text)
+        except ValueError as error:
+            raise loaded.error(["original", "addresses", index], f"{EXPECTED_ADDRESSES_MESSAGE}: {error}") from error
+    for index, text in enumerate(original.ports):
+        found = re.fullmatch(r"([0-9]{1,5})(?:-([0-9]{1,5}))?", text)
+        if not found or not 0 < int(found[1]) <= int(found[2] or found[1]) <= MAX_PORT:
+            raise loaded.error(["original", "ports", index], f"expected ports, such as 30000-32767, got {text!r}")
 
 
 MAX_SUBNET_BITS = 16  # between the pod network and a node's subnet, as in Kubernetes

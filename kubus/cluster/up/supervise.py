@@ -147,6 +147,10 @@ async def run_supervisor(
         "resolver relay": _relay_to_host_resolver(nodes, supervisor),
         "other machines": serve_other_machines(supervisor, local_nodes(config, up_options.here)),
     }
+    if config.original:
+        from kubus.cluster.fork import barrier
+
+        maintenance["barrier to the original"] = barrier.maintain_rules(config, data_dir)
     if roster is not None:
         maintenance["roster"] = roster.run()
     if is_rootless():

@@ -12,8 +12,8 @@ from typing import TYPE_CHECKING, cast
 from kubus.actors.dns import slow_path, wire
 from kubus.actors.dns.records import NAME_NOT_FOUND, A, ClusterRecords, LookupResult, cluster_ips
 from kubus.actors.dns.transforms import trim_endpoint_slice, trim_service
-from kubus.api.config import NetworkConfig
 from kubus.api.meta import Object, key_of
+from kubus.api.network_config import NetworkConfig
 from kubus.api.objects.services import SERVICE_NAME_LABEL, is_endpoint_ready
 from kubus.explore.connections import HOSTS, Attempt, Target
 from kubus.explore.scenario import redirect

@@ -41,7 +41,8 @@ from kubus.actors.apiserver.storage.cache.watch_cache import WatchCache
 from kubus.actors.apiserver.storage.consistent_read import ConsistentReadBarrier
 from kubus.actors.apiserver.storage.object_leases import ObjectLeases
 from kubus.actors.kubelet.messages import LogsRequest
-from kubus.api.config import ClusterConfig, NetworkConfig, NodeConfig
+from kubus.api.config import ClusterConfig, NodeConfig
+from kubus.api.network_config import NetworkConfig
 from kubus.runtime.clock import Clock, ManualClock
 from tests.actors.apiserver import first_objects, states
 from tests.actors.apiserver.states import FaultyState

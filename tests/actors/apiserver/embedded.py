@@ -26,9 +26,10 @@ from kubus.actors.apiserver.storage.stored import encode_stored
 from kubus.actors.state.messages import Put, Txn
 from kubus.api import features
 from kubus.api.client import ApiClient
-from kubus.api.config import ClusterConfig, NetworkConfig
+from kubus.api.config import ClusterConfig
 from kubus.api.messages import ApiChunk, ApiReply, ApiRequest, ApiStreamRequest
 from kubus.api.meta import Object, deep_copy, key_of
+from kubus.api.network_config import NetworkConfig
 from kubus.bus import BusError, Context, StreamLost
 from kubus.runtime.clock import Clock
 from kubus.simulation.changes import Change, ChangeFeed

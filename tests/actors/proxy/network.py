@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 from kubus.actors.proxy.endpoints import ProxyLocality
-from kubus.actors.proxy.nftables.base import blocked_flows_name
+from kubus.actors.proxy.nftables.base import ServedHosts, blocked_flows_name
 from kubus.actors.proxy.nftables.elements import can_write_over_netlink, write_elements
 from kubus.actors.proxy.nftables.family import IPV4
 from kubus.actors.proxy.nftables.model import Ruleset, RulesetDiff
@@ -181,10 +181,10 @@ class Net:
         self.nft("".join(f"flush set ip {TABLE} {blocked_flows_name(each)}\n" for each in Obstacle))
         return self.inside("node", "nft", "list", "ruleset")
 
-    def write_all(self) -> None:
+    def write_all(self, served: ServedHosts = ServedHosts.ALL) -> None:
         self.ruleset.forget_written()
         difference = self.ruleset.difference()
-        self.nft(render_full_sync(TABLE, POD_CIDR, SERVICE_CIDR, difference.added))
+        self.nft(render_full_sync(TABLE, POD_CIDR, SERVICE_CIDR, difference.added, served=served))
         self.ruleset.mark_written(difference)
 
     def put(self, obj: Object | None, *slices: Object, name: str = "web") -> str:

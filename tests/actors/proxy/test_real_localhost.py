@@ -13,8 +13,9 @@ import structlog
 
 from kubus.actors.proxy import localhost
 from kubus.actors.proxy.firewall import Firewall, blocking_chains, missing_iptables_rules
-from kubus.api.config import ClusterConfig, NetworkConfig, NodeConfig, ProxyConfig
+from kubus.api.config import ClusterConfig, NodeConfig, ProxyConfig
 from kubus.api.load_balancer import CONDITION, PORT_IN_USE
+from kubus.api.network_config import NetworkConfig
 from kubus.runtime.system.command import run
 from tests.actors.control_plane import until
 from tests.actors.kubelet.containerd.node import own_network

@@ -18,11 +18,12 @@ import pytest
 
 from kubus.actors.proxy.endpoints import ProxyLocality, udp_frontends
 from kubus.actors.proxy.kernel import configure_tcp_tracking
+from kubus.actors.proxy.nftables.base import ServedHosts
 from kubus.actors.proxy.nftables.model import Ruleset
 from kubus.actors.proxy.nftables.render import render_service
 from kubus.actors.proxy.nftables.transaction import render_full_sync
 from kubus.actors.proxy.node import render_node_sets
-from kubus.api.load_balancer import ANNOUNCED_BY, SOURCE_RANGES_ANNOTATION
+from kubus.api.load_balancer import ANNOUNCED_BY, CONDITION, SOURCE_RANGES_ANNOTATION
 from kubus.api.machine.conntrack import delete_stale_flows
 from tests.actors.proxy.network import CLUSTER_IP, NODE_IP, OUTSIDE_IP, POD_CIDR, SERVICE_CIDR, TABLE, A, B, Net
 from tests.actors.proxy.objects import NODE, Object, endpoint, endpoint_slice, service
@@ -92,6 +93,23 @@ def test_a_cluster_ip_is_spread_over_its_endpoints_from_everywhere(net, where):
     net.put(service(), both())
     answers = who(net.fetch(where, CLUSTER_IP, times=40))
     assert set(answers) == {"a", "b"}
+
+
+@pytest.mark.parametrize("served", [ServedHosts.OWN_MACHINE, ServedHosts.OWN_MACHINE_AND_POOL])
+def test_other_hosts_reach_at_most_the_pool_of_a_closed_cluster(net, served):
+    external, pooled = "198.51.100.8", "198.51.100.7"
+    ports = (("", 80, 30080, "TCP"),)
+    balancer = service(type="LoadBalancer", ports=ports, ingress=(pooled,), externalIPs=[NODE_IP, external])
+    balancer["status"]["conditions"] = [{"type": CONDITION, "message": NODE_IP}]
+    net.write_all(served)
+    net.put(balancer, endpoint_slice(endpoint(B)))
+    for address in ((CLUSTER_IP, 80), (NODE_IP, 80), (NODE_IP, 30080), (B, 8080)):
+        assert who(net.fetch("node", *address) + net.fetch("a", *address)) == {"b": 2}
+    assert net.is_dropped("outside", CLUSTER_IP) and net.is_dropped("outside", B, 8080)
+    for address in ((NODE_IP, 80), (NODE_IP, 30080)):
+        assert net.fetch("outside", *address) == ["ConnectionRefusedError"]
+    assert "b" not in who(net.fetch("outside", external))
+    assert ("b" in who(net.fetch("outside", pooled))) == (served is ServedHosts.OWN_MACHINE_AND_POOL)
 
 
 def test_only_non_pod_clients_are_masqueraded(net):

@@ -8,7 +8,7 @@ from kubus.actors.proxy.nftables import base
 from kubus.actors.proxy.nftables.model import AffinitySet, Element, RulesetDiff
 from kubus.actors.proxy.nftables.render import ProxyLocality, render_service
 from kubus.actors.proxy.tables import build_tables, render_transaction
-from kubus.api.config import NetworkConfig
+from kubus.api.network_config import NetworkConfig
 from kubus.api.objects import ingress
 from tests.actors.proxy.objects import NODE, Object, endpoint, endpoint_slice, service
 from tests.actors.proxy.reader import Reader

@@ -221,6 +221,12 @@ def deploy_and_fork(shell: Terminal, *, has_routes: bool) -> tuple[Side, Side]:
     copy.write("copy")
     original.assert_serves("before", "original", has_routes=has_routes)
     copy.assert_serves("before", "copy", has_routes=has_routes)
+    if has_routes:
+        pod_ip, node = original.kubectl("get pod app -o 'jsonpath={.status.podIP} {.status.hostIP}'").split()
+        cluster_ip = original.kubectl("get service app -o 'jsonpath={.spec.clusterIP}'")
+        for host in (f"{pod_ip}:8000", f"{cluster_ip}:81", f"{node}:30081", f"{node}:81"):
+            fetch = f"exec app -- sh -c 'wget -T 3 -qO- http://{host}/ 2>&1; true'"
+            assert "before" in original.kubectl(fetch) and "refused" in copy.kubectl(fetch), host
     return original, copy
 
 

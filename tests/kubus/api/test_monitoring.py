@@ -9,11 +9,12 @@ from typing import Any
 import msgspec
 import structlog
 
-from kubus.api.config import ClusterConfig, NetworkConfig, NodeConfig
+from kubus.api.config import ClusterConfig, NodeConfig
 from kubus.api.monitoring.secure_server import SecureMetricsServer
 from kubus.api.monitoring.server import NODE_LIST_INTERVAL_S, ClusterClients
 from kubus.api.monitoring.targets import COMPONENT_BY_ROLE, metrics_address, parse_node_targets
 from kubus.api.monitoring.zpages import ZPages
+from kubus.api.network_config import NetworkConfig
 from kubus.cluster.keys.pki import ensure_pki
 from kubus.runtime.clock import ManualClock
 from kubus.runtime.http_server import Response, start_http_server

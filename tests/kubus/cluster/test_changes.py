@@ -3,8 +3,9 @@
 import msgspec
 import pytest
 
-from kubus.api.config import ClusterConfig, NetworkConfig, NodeConfig, StateConfig
+from kubus.api.config import ClusterConfig, NodeConfig, StateConfig
 from kubus.api.machine.network import bridge_name
+from kubus.api.network_config import NetworkConfig
 from kubus.cluster.up.changes import (
     ConfigChangeError,
     ExistingData,

@@ -7,8 +7,9 @@ import sys
 
 import pytest
 
-from kubus.api.config import ClusterConfig, NetworkConfig, NodeConfig
+from kubus.api.config import ClusterConfig, NodeConfig
 from kubus.api.machine import ipv6
+from kubus.api.network_config import NetworkConfig
 from kubus.cluster.machine import collisions
 from kubus.cluster.machine.collisions import ipv4_overlaps, ipv6_overlaps
 from kubus.cluster.up.bringup import StartupError, check_networks

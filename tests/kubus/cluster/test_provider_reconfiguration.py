@@ -8,7 +8,8 @@ import pytest
 from msgspec.structs import replace
 
 from kubus.api import features
-from kubus.api.config import ClusterConfig, MountConfig, NetworkConfig, PortMappingConfig
+from kubus.api.config import ClusterConfig, MountConfig, PortMappingConfig
+from kubus.api.network_config import NetworkConfig
 from kubus.cluster.provider import container_layer, layout, reconfiguration, resources
 from kubus.cluster.provider.docker import ProviderError
 from kubus.cluster.provider.record import Record

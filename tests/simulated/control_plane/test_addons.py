@@ -16,7 +16,8 @@ from kubus.actors.apiserver.resources.apply.request import APPLY_MEDIA_TYPE
 from kubus.actors.apiserver.resources.bootstrap.system_objects import ensure_system_objects, send_loopback_request
 from kubus.actors.kubelet.actor_pods import objects as actor_pods
 from kubus.api.cluster_dns import is_builtin_dns
-from kubus.api.config import ClusterConfig, NetworkConfig, NodeConfig
+from kubus.api.config import ClusterConfig, NodeConfig
+from kubus.api.network_config import NetworkConfig
 from kubus.api.objects.rollout import is_rolled_out
 from kubus.cluster.machine.simulate import with_simulated_nodes
 from kubus.runtime.problems import current_problems

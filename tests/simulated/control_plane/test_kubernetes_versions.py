@@ -8,8 +8,8 @@ import yaml
 from kubus.actors.apiserver.resources.losses import find_losses
 from kubus.actors.apiserver.resources.registry import build_registry
 from kubus.api import features
-from kubus.api.config import NetworkConfig
 from kubus.api.features.tables import optional_apis
+from kubus.api.network_config import NetworkConfig
 from kubus.simulation.cluster import InProcessCluster
 from tests.actors.apiserver.admission.plugins.policy_objects import binding, policy
 from tests.judges.conformance.access import Refused

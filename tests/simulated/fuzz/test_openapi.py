@@ -20,7 +20,7 @@ from schemathesis.checks import not_a_server_error
 from schemathesis.specs.openapi.checks import response_schema_conformance
 
 from kubus.actors.apiserver.resources.registry import build_registry
-from kubus.api.config import NetworkConfig
+from kubus.api.network_config import NetworkConfig
 from tests.conftest import brought_up
 from tests.simulated.fuzz.target import ANSWER_S, REASONS, check, examples
 from tests.support.cluster import SIMULATED_CONFIG, Cluster

@@ -15,7 +15,7 @@ import orjson
 from kubus.actors.apiserver.resources import schema
 from kubus.actors.apiserver.resources.registry import build_registry
 from kubus.actors.apiserver.resources.resource import GET_LIST_VERBS
-from kubus.api.config import NetworkConfig
+from kubus.api.network_config import NetworkConfig
 from tests.actors.apiserver.resources.documents import DOCUMENTS
 
 SIZE_BYTES = 1_000_000

@@ -15,7 +15,7 @@ from kubus.actors.apiserver.request import resource_version
 from kubus.actors.apiserver.request.call import AUTHENTICATED, Identity
 from kubus.actors.apiserver.resources.registry import build_registry
 from kubus.api import features
-from kubus.api.config import NetworkConfig
+from kubus.api.network_config import NetworkConfig
 from tests.actors.apiserver.admission.plugins import hooks
 from tests.actors.apiserver.admission.plugins.policy_objects import CONFIG_MAPS, REGISTRATION, binding, install, policy
 from tests.actors.apiserver.api_harness import config_map, pod

@@ -11,8 +11,8 @@ from kubus.actors.apiserver.resources.columns.table import to_table
 from kubus.actors.apiserver.resources.prepare import prepare_for_update
 from kubus.actors.apiserver.resources.registry import build_registry
 from kubus.actors.apiserver.resources.validation.validation import validate_status
-from kubus.api.config import NetworkConfig
 from kubus.api.errors import ApiError
+from kubus.api.network_config import NetworkConfig
 from tests.actors.apiserver.customresources.definitions import definition, version
 from tests.actors.apiserver.resources.objects import NOW, causes, created, loaded, refusal, refused, resource, updated
 from tests.simulated.upstream_changes.probes import changes_in, holds_in

@@ -12,7 +12,7 @@ import pytest
 from kubus.actors.apiserver.resources.discovery.openapi import DocumentFormat, OpenApiDocuments
 from kubus.actors.apiserver.resources.discovery.openapi_schemas import INT_OR_STRING, KEYWORDS_FILE
 from kubus.actors.apiserver.resources.registry import REGISTRY, build_registry
-from kubus.api.config import NetworkConfig
+from kubus.api.network_config import NetworkConfig
 from kubus.runtime.user_files.documents import MANIFESTS, parse_document
 from tests.actors.apiserver.generators import run_generator_to_end
 

@@ -7,7 +7,7 @@ from kubus.actors.apiserver.resources.registry import build_registry
 from kubus.actors.apiserver.serializer.protobuf import wire
 from kubus.actors.apiserver.serializer.protobuf.catalog import find_message
 from kubus.actors.apiserver.serializer.protobuf.openapi_v2 import encode, encode_document_header
-from kubus.api.config import NetworkConfig
+from kubus.api.network_config import NetworkConfig
 from kubus.api.protobuf.wire import delimited
 from tests.actors.apiserver.generators import run_generator_to_end
 

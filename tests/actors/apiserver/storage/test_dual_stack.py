@@ -5,7 +5,8 @@ from ipaddress import ip_address, ip_network
 import pytest
 
 from kubus.actors.apiserver.resources.bootstrap.service_network import build_service_cidr, with_secondary_service_cidr
-from kubus.api.config import ClusterConfig, NetworkConfig, NodeConfig
+from kubus.api.config import ClusterConfig, NodeConfig
+from kubus.api.network_config import NetworkConfig
 from tests.actors.apiserver.api_harness import with_api
 
 SERVICES = "/api/v1/namespaces/default/services"

@@ -4,7 +4,8 @@ import msgspec
 
 from kubus.actors.apiserver.resources.bootstrap.system_objects import ensure_system_objects
 from kubus.api.cluster_dns import is_builtin_dns
-from kubus.api.config import ClusterConfig, DnsConfig, NetworkConfig, NodeConfig
+from kubus.api.config import ClusterConfig, DnsConfig, NodeConfig
+from kubus.api.network_config import NetworkConfig
 from tests.actors.apiserver.api_harness import Api, with_api
 
 SERVED = ClusterConfig({"m1": NodeConfig(["state", "apiserver"]), "w1": NodeConfig(["kubelet", "proxy", "dns"])})

@@ -1,0 +1,38 @@
+"""Which other hosts a cluster serves, and the nftables rules that tell them from the cluster's own machine.
+
+Services and host ports are DNAT rules, whose packets bypass the input chain of the machine's firewall. A cluster
+therefore applies these rules to the packets of other hosts only if its config asks for that.
+"""
+
+from collections.abc import Iterable
+
+from kubus.api.config import ClusterConfig, NodeConfig
+from kubus.api.machine.network import BRIDGE_PREFIX, NODES_PREFIX
+
+
+def serves_all_hosts(config: ClusterConfig) -> bool:
+    """Return whether other hosts reach every port. The config of a cluster that predates the key leaves it unset."""
+    has_addresses = any(node.address and not node.own_network for node in config.nodes.values())
+    return config.network.serve_other_hosts is not False or has_addresses
+
+
+def ignores_other_hosts(config: ClusterConfig, node: NodeConfig) -> bool:
+    """Return whether a node's rules must check the sender. A node with its own network is behind the host's rules."""
+    return not (serves_all_hosts(config) or node.own_network)
+
+
+def has_public_pool(config: ClusterConfig) -> bool:
+    """Return whether the user has configured load balancer addresses. Those of a fork are chosen by Kubus."""
+    return bool(config.load_balancer.enabled and config.load_balancer.addresses and not config.original)
+
+
+def own_machine_matches(family: str, pod_cidrs: Iterable[str]) -> list[str]:
+    """Return the matches, for the prerouting hook, of packets from this machine's Pods and nodes.
+
+    The interfaces of another CNI plugin have unknown names, so its Pods are recognized by their reverse path. The
+    machine's own programs need no match, because their packets are translated in the output hook.
+    """
+    return [
+        *(f'iifname "{prefix}*"' for prefix in (BRIDGE_PREFIX, NODES_PREFIX)),
+        *(f"{family} saddr {cidr} fib saddr . iif oif exists" for cidr in pod_cidrs),
+    ]

@@ -1,0 +1,61 @@
+"""Chooses whether a cluster serves other hosts, and describes the result for `kubus status`."""
+
+from pathlib import Path
+
+from msgspec import UNSET
+from msgspec.structs import replace
+
+from kubus.api.addresses import is_loopback
+from kubus.api.config import ClusterConfig
+from kubus.api.machine.exposure import has_public_pool, serves_all_hosts
+from kubus.cluster.machine.simulate import has_real_nodes
+from kubus.cluster.placement import is_multi_machine
+from kubus.path_checks import path_exists
+from kubus.runtime.supervisor.datadir import ROOTLESS_DIR, has_provider
+
+
+def with_exposure(config: ClusterConfig, existing: ClusterConfig | None) -> ClusterConfig:
+    """Return the config to record for a new cluster, or for the one that was last recorded as `existing`.
+
+    A cluster whose record lacks `serve_other_hosts` may have clients on other hosts, so it continues to serve them.
+    """
+    if existing is not None and config.original is UNSET:
+        config = replace(config, original=existing.original)
+    if config.network.serve_other_hosts is not UNSET or is_multi_machine(config) or not has_real_nodes(config):
+        return config
+    if existing is not None and existing.network.serve_other_hosts is UNSET and has_real_nodes(existing):
+        return config
+    return replace(config, network=replace(config.network, serve_other_hosts=False))
+
+
+def describe_exposure(config: ClusterConfig, data_dir: Path) -> str:
+    """Return what other hosts can reach. A rootless cluster, or one in containers, is confined to its mapped ports."""
+    if not has_real_nodes(config):
+        return ""
+    if is_confined := has_provider(data_dir):
+        from kubus.cluster.provider import record
+
+        mappings = {machine.name: machine.ports for machine in record.load(data_dir).machines}
+    else:
+        is_confined = path_exists(data_dir / ROOTLESS_DIR)
+        mappings = {name: node.port_mappings or [] for name, node in config.nodes.items()}
+    if serves_all_hosts(config) and not is_confined:
+        if is_multi_machine(config):
+            cause = "the nodes have addresses"
+        elif config.network.serve_other_hosts:
+            cause = "network.serve_other_hosts is true"
+        else:
+            cause = "the cluster was created without network.serve_other_hosts"
+        return f"Other hosts can reach Services and host ports, because {cause}."
+    pools = config.load_balancer.addresses if has_public_pool(config) and not is_confined else []
+    reachable = [f"the address pool {pool}" for pool in pools]
+    reachable += [
+        f"the mapped port {port.node_port}/{port.protocol} of {name}"
+        for name, ports in mappings.items()
+        for port in ports
+        if not is_loopback(port.address)
+    ]
+    if reachable:
+        return f"Other hosts can reach only {', '.join(reachable)}."
+    key = "port_mappings" if is_confined else "network.serve_other_hosts"
+    return f"Only this machine can reach Services and Pods. To serve other hosts, set {key}."
