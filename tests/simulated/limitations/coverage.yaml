@@ -75,7 +75,7 @@ tested:
   Monitoring:
   - simulated/limitations/test_cluster_limitations.py::test_components_are_not_pods
   - simulated/limitations/test_cluster_limitations.py::test_etcd_metrics_are_absent
-  Configuration files:
+  Egress selector:
   - simulated/limitations/test_component_limitations.py::test_egress_selector_is_rejected
   Conversion webhooks:
   - actors/apiserver/customresources/test_conversion.py::test_a_refused_object_blocks_only_lists_until_it_is_deleted
@@ -124,6 +124,8 @@ tested:
   Default topology spread:
   - simulated/limitations/test_component_limitations.py::test_scheduler_does_not_read_services
   - actors/scheduler/test_pods_near_pods.py::test_default_spread_is_a_preference_and_leaves_bare_pods_alone
+  Credential providers:
+  - simulated/limitations/test_component_limitations.py::test_setting_is_rejected
   Node pools:
   - actors/controller_manager/nodes/test_node_pools.py::test_no_replacement_without_ready_majority
   Image builds:

@@ -34,6 +34,7 @@ CONTROL_PLANE = "nodes:\n  m1: {roles: [state, apiserver]}\n"
         ("  w1: {roles: [kubelet], kubelet: {cpuManagerPolicy: static}}", "cpuManagerPolicy"),
         ("  w1: {roles: [kubelet], kubelet: {streamingConnectionIdleTimeout: 1m}}", "streamingConnectionIdleTimeout"),
         ("  w1: {roles: [kubelet], kubelet: {staticPodURL: 'http://pods.test/'}}", "staticPodURL"),
+        ("  w1: {roles: [kubelet], kubelet: {imageCredentialProviderConfig: a}}", "imageCredentialProviderConfig"),
         ("apiserver: {enable_admission_plugins: [AlwaysDeny]}", "AlwaysDeny"),
         ("apiserver: {enable_admission_plugins: [ImagePolicyWebhook]}", "ImagePolicyWebhook"),
         ("network: {pod_cidr: 'fd00:1::/56', service_cidr: 'fd00:2::/112'}", "IPv4"),
