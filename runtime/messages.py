@@ -129,7 +129,7 @@ class SetLinkFaultsRequest(Request, frozen=True, array_like=True, gc=False):
 
 class LinkFaults(Record, frozen=True, array_like=True, gc=False):
     connections: dict[str, int]  # how many each fault affects, by the ID of its hold
-    faults: dict[str, LinkFault] = {}  # as the actor has understood them; an earlier release reports none
+    faults: dict[str, LinkFault] = {}  # as the actor has understood them
 
 
 class LinkFaultsRequest(Request, frozen=True, array_like=True, gc=False):

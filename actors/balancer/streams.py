@@ -8,11 +8,10 @@ import asyncio
 from typing import Any
 
 from kubus.api.messages import StreamPortsRequest
-from kubus.bus import BusError, Client, Refused
+from kubus.bus import BusError, Client
 
 OPEN_TIMEOUT_S = 5.0
 RETRY_DELAY_S = 0.1
-REFUSED_RETRY_DELAY_S = 5.0  # an API server refuses until it is upgraded
 
 
 class StreamPortsWatch:
@@ -24,14 +23,11 @@ class StreamPortsWatch:
 
     async def run(self) -> None:
         while True:
-            delay_s = RETRY_DELAY_S
             try:
                 await self._watch()
             except BusError as error:
                 self._log.debug("cannot watch the streams of an API server", server=self._endpoint, error=str(error))
-                if isinstance(error, Refused):
-                    self.ports, delay_s = set(), REFUSED_RETRY_DELAY_S
-            await asyncio.sleep(delay_s)
+            await asyncio.sleep(RETRY_DELAY_S)
 
     async def _watch(self) -> None:
         ports: set[int] = set()

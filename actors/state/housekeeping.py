@@ -162,7 +162,7 @@ class Housekeeping:
                 ages = await peers.client.request(
                     peers.endpoint_of(name), HistoryAgesRequest(), timeout_s=AGES_TIMEOUT_S
                 )
-            except BusError as error:  # it is down, or runs an earlier release
+            except BusError as error:  # it is down
                 self._log.debug("a member did not report the ages of its revisions", member=name, reason=error.message)
             else:
                 self._compactor.adopt(self._clock.monotonic(), ages)

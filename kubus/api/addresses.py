@@ -217,8 +217,8 @@ def bus_endpoints(config: ClusterConfig) -> dict[str, dict[str, str]]:
 def supervisor_address(name: str, node: NodeConfig) -> tuple[Address, str] | None:
     """Return where other machines reach a node's supervisor, and the actor with whose key it identifies itself.
 
-    It takes the node's last free port and borrows a key, so that a cluster of an earlier release needs neither new
-    firewall rules nor new bundles. The result is None if the node has no address, or its actors use all ports.
+    It takes the node's last free port and borrows a key, so that it needs no firewall rule and no key of its own.
+    The result is None if the node has no address, or its actors use all ports.
     """
     used = {2 * ROLES.index(role) for role in node.roles if role in ROLES} | set(range(1, 2 * len(node.actors), 2))
     free = set(range(PORTS_PER_NODE)) - used

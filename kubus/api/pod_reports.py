@@ -8,7 +8,7 @@ from enum import StrEnum
 
 from kubus.bus.record import Record
 
-REPORT_PATH = "podreport"  # ?uid=UID; 404 if the kubelet does not know the Pod, or is of an earlier release
+REPORT_PATH = "podreport"  # ?uid=UID; 404 if the kubelet does not know the Pod
 SETUP_PATH = "containersetup"  # ?uid=UID&container=NAME[&hidden=true]; 404 unless this kubelet process created it
 TRAFFIC_PATH = "podtraffic"  # ?ip=ADDRESS, once for each address of the Pod
 DENIALS_PATH = "/debug/pods/denials"  # of the API server: a `Denial` by Pod UID, from the process that responds

@@ -32,7 +32,7 @@ async def from_timeout(error: BusError, verb: str, client: Client, server: str) 
         return None
     try:
         reply = await client.request(server, QuorumRequest(), timeout_s=QUERY_TIMEOUT_S)
-    except BusError:  # the API server is itself at fault, or of an earlier release
+    except BusError:  # the API server is itself at fault
         return None
     outcome = "" if verb in ("GET", "HEAD") else UNKNOWN_OUTCOME_NOTE
     return NoQuorumTimeout(reply.problem + outcome) if reply.problem else None

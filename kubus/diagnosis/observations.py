@@ -1,6 +1,6 @@
 """Asks a Pod's kubelet what it has observed, and puts that into words.
 
-A kubelet that is simulated, silent, of an earlier release or forbidden to the caller reports nothing. The rules then
+A kubelet that is simulated, silent or forbidden to the caller reports nothing. The rules then
 have only the Pod's status and Events, and claim less.
 """
 

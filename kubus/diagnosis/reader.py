@@ -277,7 +277,7 @@ class Diagnostician:
         try:
             async with asyncio.timeout(REPORT_TIMEOUT_S):
                 return [await self._api.call("GET", path)]
-        except ApiError as error:  # an earlier release lacks the path
+        except ApiError as error:
             return [] if error.code in (*REFUSAL_CODES, HTTPStatus.NOT_FOUND) else [{"is_late": True}]
         except BusError, TimeoutError:
             return [{"is_late": True}]

@@ -92,7 +92,7 @@ def _answer_questions(data_dir: Path) -> None:
                 names = [name for name in cluster.status(timeout_s=TIMEOUT_S) if role_of(name) == "apiserver"]
                 states = {name: cluster.call(name, "control.inspect", timeout_s=TIMEOUT_S)["state"] for name in names}
             return {name: state["outside_requests"] for name, state in states.items()}
-        except BusError, KeyError:  # the latter if an API server is starting, or of an earlier release
+        except BusError, KeyError:  # the latter if an API server is starting
             return None
 
     answers = {"requests": count_requests, "conflicts": list_port_conflicts, "clusters": _list_created_clusters}

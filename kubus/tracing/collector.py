@@ -5,7 +5,7 @@ import math
 from collections.abc import Sequence
 from typing import Any
 
-from kubus.bus import BusError, Client, Directory, Refused, Request, Unavailable
+from kubus.bus import BusError, Client, Directory, Request, Unavailable
 from kubus.bus.address import role_of
 from kubus.runtime.messages import Spans, SpansRequest, TracingRequest
 from kubus.tracing.forest import Forest
@@ -16,7 +16,7 @@ REQUEST_TIMEOUT_S = 5.0
 WRITE_RECORDERS = ("state", "apiserver")  # the roles that record every write together with its cause
 UNTRACED_ROLES = ("balancer", "dns")  # they write nothing
 OFF_MESSAGE = "tracing is off, so nothing was recorded. Run `kubus trace --on`, and then make the change"
-_IS_OFF, _IS_EARLIER_RELEASE = "has tracing turned off", "runs a release without tracing"
+_IS_OFF = "has tracing turned off"
 
 
 class Collector:
@@ -62,8 +62,7 @@ class Collector:
         has_all_writes = any(role_of(name) == "state" and not reason for name, reason in reasons.items())
         gaps = []
         for name, reason in reasons.items():
-            records_nothing = reason in (_IS_OFF, _IS_EARLIER_RELEASE)
-            if reason and records_nothing and not (role_of(name) == "state" and has_all_writes):
+            if reason == _IS_OFF and not (role_of(name) == "state" and has_all_writes):
                 gaps.append(f"{name} {reason}, so its steps are missing.")
             elif reason and not has_all_writes:
                 gaps.append(f"{name} {reason}, so steps may be missing.")
@@ -94,7 +93,7 @@ class Collector:
 
     async def _request(self, name: str, request: Request) -> Any:
         """Return an actor's reply, or note the error and return None."""
-        # The network reaches a work socket even if the machine's supervisor is of a release without a relay.
+        # The network reaches a work socket even if the machine's supervisor is out of reach.
         endpoint = self.directory.endpoint(name, "work" if "work" in self.directory.remote.get(name, ()) else "control")
         self._errors.pop(name, None)
         try:
@@ -102,8 +101,7 @@ class Collector:
                 return await self._client.request(endpoint, request, timeout_s=REQUEST_TIMEOUT_S)
             self._errors[name] = "is unreachable"
         except BusError as error:
-            is_unknown = isinstance(error, Refused) and "has no method" in error.message
-            self._errors[name] = _IS_EARLIER_RELEASE if is_unknown else f"did not respond ({error.message})"
+            self._errors[name] = f"did not respond ({error.message})"
         return None
 
     def _require_response(self) -> None:

@@ -88,7 +88,7 @@ class ChildStatus(Record, frozen=True, array_like=True, gc=False):
     reason: str = ""  # why it is not serving
     user: int | None = None  # user ID of the process
     last_failure: str = ""  # why its previous process crashed or was killed as hung
-    is_paused: bool | None = None  # by a signal; None if the supervisor's release does not report it
+    is_paused: bool = False  # by a signal
     cpu_s: float | None = None  # the CPU time that all threads of its process have used
 
 

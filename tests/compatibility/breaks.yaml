@@ -21,3 +21,4 @@
 "kubus:Watch the positional parameters no longer begin with api, resource, namespace, label_selector, field_selector, timeout_s, limit_s": *one_limit
 "kubus:Timeline.held is gone": &one_verdict A timeline has one verdict, `result`, with the outcomes of every other test.
 "kubus:Timeline.verdict is gone": *one_verdict
+"method supervisor.status response.actors is_paused defaults to False": Every supervisor reports it, so it is never None.

@@ -1,4 +1,4 @@
-"""A cluster of each earlier release is upgraded machine by machine, and no request fails: `tox -e long`."""
+"""A cluster of the latest release is upgraded machine by machine, and no request fails: `tox -e long`."""
 
 import json
 import re
@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from kubus.runtime.release import VERSION, is_older
+from kubus.runtime.release import VERSION
 from tests import releases
 from tests.compatibility.upgrade import upgrade
 from tests.containers.e2e.machines_guide import BEGIN, CONFIG, GROW, JOIN
@@ -18,8 +18,6 @@ from tests.support.real_tier import need_real
 
 pytestmark = [pytest.mark.long, pytest.mark.real, pytest.mark.timeout(900)]
 
-FIRST_WITH_ROSTER = "1.1.0"
-FIRST_THAT_RELAYS = "0.8.0"  # from this release on, a supervisor passes on the commands of other machines
 CONTROL_PLANE, WORKERS = ("m1", "m2", "m3"), ("w1", "w2")
 
 # The server counts its starts in a file on its volume. The client requests that file through a Service without pause.
@@ -67,11 +65,11 @@ def aborts_and_stalls(hosts: Hosts) -> str:
     return "\n".join(line for line in lines if re.search(r'"connections": [1-9]|the event loop stalled', line))
 
 
-def upgrade_under_load(hosts: Hosts, names: tuple[str, ...], door: Door, version: str) -> None:
+def upgrade_under_load(hosts: Hosts, names: tuple[str, ...], door: Door) -> None:
     clients = Clients(door)
     with clients.working() as history:
         for name in names:
-            assert f"last ran with Kubus {version} and now runs with Kubus {VERSION}" in upgrade(hosts[name])
+            assert f"last ran with Kubus {releases.LATEST} and now runs with Kubus {VERSION}" in upgrade(hosts[name])
     assert history.acknowledged
     assert history.failures == [], aborts_and_stalls(hosts)
     assert history.wrong(clients.stored()) == []
@@ -81,14 +79,13 @@ def api_endpoints(host: Host) -> list[str]:
     return host.run("kubectl get endpointslice kubernetes -o jsonpath='{.endpoints[*].addresses[0]}'").split()
 
 
-@pytest.mark.parametrize("version", releases.COMMITS)
-def test_no_request_fails_and_no_container_restarts(tmp_path: Path, version: str):
+def test_no_request_fails_and_no_container_restarts(tmp_path: Path):
     need_real()
-    previous = releases.earlier(version, tmp_path)
+    previous = releases.earlier(releases.LATEST, tmp_path)
     with booted((*CONTROL_PLANE, *WORKERS), previous) as hosts:
         m1, m2 = hosts["m1"], hosts["m2"]
         (m1.directory / "cluster.yaml").write_text(CONFIG)
-        assert m1.run("kubus version").startswith(f"kubus {version}\n")
+        assert m1.run("kubus version").startswith(f"kubus {releases.LATEST}\n")
         for example in (BEGIN, GROW, JOIN):
             hosts.type(example)
         m1.run("kubus kubeconfig -o admin.conf && kubectl create secret generic password --from-literal=key=value")
@@ -96,15 +93,11 @@ def test_no_request_fails_and_no_container_restarts(tmp_path: Path, version: str
         eventually(lambda: "start" in m1.run("kubectl logs client"), "the client reaches the server", 120)
 
         kubeconfig = m1.directory / "admin.conf"
-        upgrade_under_load(hosts, (*CONTROL_PLANE, "w1"), Door(kubeconfig, hosts["w2"].namespace), version)
+        upgrade_under_load(hosts, (*CONTROL_PLANE, "w1"), Door(kubeconfig, hosts["w2"].namespace))
         status = m1.run("kubus status")
         assert "kubelet@w1" in status
-        if is_older(version, FIRST_THAT_RELAYS):
-            assert "supervisor@w2: unsupported: it runs an earlier release" in status
-            assert "run the command on that machine" in m1.run("kubus kill kubelet@w2", status=1)
-        else:
-            assert "kubelet@w2" in status and "serving" in m1.run("kubus call kubelet@w2 control.health")
-        upgrade_under_load(hosts, ("w2",), Door(kubeconfig, hosts["w1"].namespace), version)
+        assert "kubelet@w2" in status and "serving" in m1.run("kubus call kubelet@w2 control.health")
+        upgrade_under_load(hosts, ("w2",), Door(kubeconfig, hosts["w1"].namespace))
 
         pods = json.loads(m1.run("kubectl get pods -o json"))["items"]
         assert [pod["status"]["containerStatuses"][0]["restartCount"] for pod in pods] == [0, 0]
@@ -135,10 +128,9 @@ def restart(host: Host, installation: releases.Installation, watched_from: Host)
     eventually(lambda: watched_from.run("kubus status"), f"{host.name} has caught up", 60)
 
 
-@pytest.mark.parametrize("version", ["1.0.0", releases.LATEST])
-def test_a_worker_learns_the_masters_that_came_after_it_and_keeps_them_in_a_rollback(tmp_path: Path, version: str):
+def test_a_worker_learns_the_masters_that_came_after_it_and_keeps_them_in_a_rollback(tmp_path: Path):
     need_real()
-    previous = releases.earlier(version, tmp_path)
+    previous = releases.earlier(releases.LATEST, tmp_path)
     with booted((*CONTROL_PLANE, "m4", "w1"), previous) as hosts:
         cluster = ChangingCluster(hosts)
         (hosts["m1"].directory / "cluster.yaml").write_text(f"{CONFIG}\n{SHORT_LEASE}\n")
@@ -149,9 +141,6 @@ def test_a_worker_learns_the_masters_that_came_after_it_and_keeps_them_in_a_roll
 
         for name in CONTROL_PLANE:
             restart(hosts[name], releases.current(), watched_from=hosts["m1"])
-        add = f"kubus node add m4 --control-plane --address {hosts['m4'].address}"
-        if is_older(version, FIRST_WITH_ROSTER):
-            assert "an earlier release still runs on w1" in hosts["m1"].run(add, status=1)
         restart(hosts["w1"], releases.current(), watched_from=hosts["m1"])
         cluster.survive_loss_of("m1")
         hosts["m4"].installation = releases.current()

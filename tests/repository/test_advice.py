@@ -134,7 +134,7 @@ FOLLOWED = {
         "cli/provider/routes.py:remove_node"
     ],
     "containers/e2e/long_provider.py::test_an_upgrade_keeps_all_files_although_it_is_killed_at_every_step": [
-        "cluster/provider/lifecycle.py:add_worker",
+        "cluster/provider/record.py:_upgrade",
         "cluster/provider/record.py:describe_release_mismatch",
     ],
     "containers/e2e/long_provider.py::test_an_exported_image_starts_a_cluster_without_a_build": [

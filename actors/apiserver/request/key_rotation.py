@@ -257,7 +257,7 @@ class PeerKeyFetcher:
             if not await self._client.reaches(endpoint, CONNECT_TIMEOUT_S):
                 return
             reply: KeyringReply = await self._client.request(endpoint, KeyringRequest(), timeout_s=RESPONSE_TIMEOUT_S)
-        except BusError as error:  # the peer is starting, or runs release 0.1.0, which serves only the CLI
+        except BusError as error:  # the peer is starting
             self._log.debug("failed to fetch keys from a peer API server", peer=name, error=error.message)
             return
         self._reached_peers.add(name)

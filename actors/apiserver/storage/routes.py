@@ -66,7 +66,7 @@ class MemberRoutes:
         timeout_s = USED_ROUTE_TIMEOUT_S if first_hop in (member, self.relays.get(member)) else RELAY_TIMEOUT_S
         try:
             await self._send(first_hop, member, StatusRequest(), "", timeout_s)
-        except BusError:  # a member of an earlier release refuses to relay
+        except BusError:
             return False
         return True
 

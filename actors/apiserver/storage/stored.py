@@ -5,8 +5,7 @@ before the write, so it is stored empty and inserted when the object enters the 
 `"resourceVersion":""` is always the object's own, so one replacement is enough.
 
 A value that ends with a space can be served as it is. Any other, such as one from an earlier release, is encoded again
-when it is read, because of its raw fields (see `serializer.raw_json`). Earlier releases read the space as JSON
-whitespace.
+when it is read, because of its raw fields (see `serializer.raw_json`).
 """
 
 from typing import Any

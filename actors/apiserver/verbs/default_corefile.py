@@ -1,7 +1,6 @@
 """Lets a client create the ConfigMap kube-system/coredns over the default one, which then counts as absent.
 
-Up to release 0.7.0, only clusters of `kubus kind` had this ConfigMap, so scripts for the others create it. Later
-scripts read and edit it. Once its data has changed, it is an ordinary object.
+Some scripts create this ConfigMap, and others read and edit it. Once its data has changed, it is an ordinary object.
 """
 
 import copy

@@ -158,7 +158,7 @@ class ObjectUpdate:
         self._charges: list[QuotaCharge] = []
         self._has_conversion_webhook = resource.custom is not None and resource.custom.has_conversion_webhook
         self._body_bytes = len(call.body)
-        # A patch that changes the UID is invalid. Actors, also those of earlier releases, expect a conflict instead.
+        # A patch that changes the UID is invalid. Actors expect a conflict instead.
         self._uid_is_precondition = call.method != "PATCH" or call.over_bus
 
     @property

@@ -2,7 +2,7 @@
 
 The leader records each member's incarnation ID in the replicated membership. A record ends only with the member's
 removal, so a new disk can take over a name only by a removal and an addition. Until a voter's ID is recorded, as at the
-bootstrap and under a leader of an earlier release, each member relies on the ID that it saw first (`incarnations`).
+bootstrap and with the data of an earlier release, each member relies on the ID that it saw first (`incarnations`).
 
 A member's log may predate a replacement, so it also accepts a peer that has committed more, if that peer leads or its
 log records its disk. That lets in no wrong disk:
@@ -54,19 +54,19 @@ class PeerAdmission:
                     self._disputed.add(name)
                 raise objection
         self._disputed.discard(name)
-        if birth and (is_ahead or self._is_member(name)):
+        if is_ahead or self._is_member(name):
             self._seen.note(name, birth)
         if not self._seen.is_saved(name):
             await self.save()
 
     def _objection(self, name: str, birth: str) -> RemoteError | None:
-        """Return the reason to refuse a peer, according to this member's log. Old releases send an empty ID."""
+        """Return the reason to refuse a peer, according to this member's log."""
         node = self._node
         if not self._is_member(name):
             # Without a leader, this member may need a peer that its log does not list yet.
             return errors.member_not_found(name) if node.leader and node.recovery is None else None
         expected = node.members.disks.get(name) or (self._seen.get(name) if name in node.members.voters else "")
-        return errors.member_lost_data_error(name) if birth and expected and birth != expected else None
+        return errors.member_lost_data_error(name) if expected and birth != expected else None
 
     def _is_member(self, name: str) -> bool:
         """A removal counts once it is committed. A joining member has no list, and takes every peer for a member."""

@@ -7,7 +7,7 @@ class Entry(Record, frozen=True, array_like=True, gc=False):
     """A log entry. `data` is an encoded command, or empty for a term's first entry and for membership changes.
 
     `votes`, if set, is a new membership (name to whether it votes), which takes effect when the entry is appended.
-    `disks` adds incarnation IDs to it. Releases up to 1.0.0 drop that field from the entries that they store and send.
+    `disks` adds incarnation IDs to it. Entries that releases up to 1.0.0 have stored lack that field.
     """
 
     index: int

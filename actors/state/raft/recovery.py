@@ -10,7 +10,7 @@ other members hold an upper bound of all that it promised, so it recovers in two
 2. It follows the leader. It does not campaign, and it votes only for a log that is at least as up to date as every
    reported one. The phase ends when its own log on disk is.
 
-The query is a pre-vote request for term 0, which no campaign sends and which earlier releases reject harmlessly.
+The query is a pre-vote request for term 0, which no campaign sends.
 """
 
 from collections.abc import Collection

@@ -44,7 +44,7 @@ class LogBatch(Record, frozen=True, array_like=True, gc=False):
 
     entries: list[Entry]
     hard: HardState | None = None
-    discards_earlier: bool = False  # only in a segment's first batch; releases up to 0.8.0 ignore it
+    discards_earlier: bool = False  # only in a segment's first batch
 
 
 _encoder = msgspec.msgpack.Encoder()

@@ -210,7 +210,7 @@ class AccessTrackingClient(ApiClient):
     async def wait_for_access(self, request: WaitForAccessRequest) -> bool | None:
         """Wait until a request is possible, and return whether that took a change in the cluster.
 
-        Return None if the API server cannot report it, because it is unavailable or runs an earlier release.
+        Return None if the API server cannot report it, because it is unavailable.
         """
         try:
             async with self._servers.stream(request, WATCH_OPEN_TIMEOUT_S) as replies:

@@ -511,10 +511,7 @@ async def _wait_for_slot(window: RequestWindow, flow: tuple[str, str], limit_s: 
 
 
 async def _wait_for_term(term: Term, flow: tuple[str, str], limit_s: float) -> float:
-    """Wait for an overdue renewal, and return the seconds that this took. Raises Overloaded if it does not come.
-
-    Only this wait protects a write from an API server of an earlier release, which ignores the term.
-    """
+    """Wait for an overdue renewal, and return the seconds that this took. Raises Overloaded if it does not come."""
     loop = asyncio.get_running_loop()
     began = loop.time()
     try:

@@ -29,7 +29,6 @@ from kubus.bus import (
     DeadlineExceeded,
     Directory,
     Overloaded,
-    Refused,
     Request,
     StreamLost,
     Unavailable,
@@ -241,8 +240,8 @@ class Servers:
         await asyncio.sleep(delay_s)
         try:
             await self._client.request(endpoint, ContactRequest(confirm=True), timeout_s=timeout_s)
-        except BusError as error:
-            return isinstance(error, Refused)  # an earlier release lacks the method, and is presumed to work
+        except BusError:
+            return False
         return True
 
     def _switch(self, endpoint: str, working: str) -> None:

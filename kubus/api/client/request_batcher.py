@@ -12,7 +12,7 @@ BATCHED_FLOWS = {  # role -> (HTTP method, resource)
     "kubelet": {("PATCH", "pods/status"), ("DELETE", "pods")},
     "controller-manager": {("POST", "pods"), ("DELETE", "pods")},
 }
-PAUSE_AFTER_REFUSAL_S = 60.0  # an API server refuses batches until it is upgraded or reconfigured
+PAUSE_AFTER_REFUSAL_S = 60.0  # an API server refuses batches until it is reconfigured
 
 _Item = tuple[ApiRequest, float, "asyncio.Future[ApiReply | None]"]  # with the request's deadline
 _BatchKey = tuple[str, str, str]  # (HTTP method, namespace, ServiceAccount)
@@ -22,14 +22,14 @@ class RequestBatcher:
     def __init__(self, servers: Servers) -> None:
         self._servers = servers
         self._unsent: dict[_BatchKey, list[_Item]] = {}
-        self._paused_until_s: dict[str, float] = {}  # by HTTP method, because 1.0.0 refuses only batches of deletes
+        self._paused_until_s = float("-inf")
 
     def add(self, request: ApiRequest, deadline_s: float) -> asyncio.Future[ApiReply | None]:
         """Return a future for the response or BusError. None means that the request had no effect: send it alone."""
         loop = asyncio.get_running_loop()
         response: asyncio.Future[ApiReply | None] = loop.create_future()
         is_of_collection = request.verb == "DELETE" and request.path.endswith("/pods")
-        if is_of_collection or loop.time() < self._paused_until_s.get(request.verb, float("-inf")):
+        if is_of_collection or loop.time() < self._paused_until_s:
             response.set_result(None)
             return response
         key = request.verb, request.path.partition("/namespaces/")[2].partition("/")[0], request.service_account
@@ -56,7 +56,7 @@ class RequestBatcher:
             if len(items) > 1:
                 reply = await self._servers.request(batch, min(deadlines_s) - loop.time(), repeat=False)
         except Refused:
-            self._paused_until_s[key[0]] = loop.time() + PAUSE_AFTER_REFUSAL_S
+            self._paused_until_s = loop.time() + PAUSE_AFTER_REFUSAL_S
         except BusError as error:
             for response in responses:
                 if not response.cancelled():

@@ -16,7 +16,7 @@ from kubus.api.client import path_of
 from kubus.api.client.client_servers import first_success
 from kubus.api.messages import ApiRequest
 from kubus.api.meta import has_true_condition
-from kubus.bus import BusError, DeadlineExceeded, Refused, Unavailable
+from kubus.bus import BusError, DeadlineExceeded, Unavailable
 from kubus.bus.address import node_of, role_of
 from kubus.chaos.faults.processes import HELD_STATES, ActorProcesses
 from kubus.cluster.client.active_faults import active_faults
@@ -139,7 +139,7 @@ async def keep_faults(survey: Sequence[MachineStatus]) -> None:
     """Exempt from `undo_all_faults` the faults that actors now apply without a lease, such as paused controllers."""
 
     async def keep_in(machine: Machine, name: str) -> None:
-        with suppress(Refused, Unavailable):  # it runs an earlier release, or has exited
+        with suppress(Unavailable):  # it has exited
             await machine.client.request(
                 machine.endpoint_of(name, "control"), KeepFaultsRequest(), timeout_s=UNDO_TIMEOUT_S
             )
@@ -166,8 +166,7 @@ async def undo_all_faults(survey: Sequence[MachineStatus], struck: Collection[st
 
     async def undo_in(machine: Machine, name: str) -> None:
         endpoint = machine.endpoint_of(name, "control")
-        # An earlier release leaves its faults to their leases, and those of a process that has exited are gone.
-        with suppress(Refused, Unavailable):
+        with suppress(Unavailable):  # the faults of a process that has exited are gone
             if (await machine.client.request(endpoint, UndoFaultsRequest(), timeout_s=UNDO_TIMEOUT_S)).had_faults:
                 struck.add(name)
 

@@ -171,8 +171,6 @@ class FaultInjector:
                     applied = await self._processes.request(name, LinkFaultsRequest(), REQUEST_TIMEOUT_S)
                     if hold.id not in applied.connections:
                         return f"{name} does not apply the fault"
-                    if loss_percent and applied.faults.get(hold.id) != fault:
-                        raise NoEffectError(f"the machine of {name} needs an upgrade for this fault")
                     connections[name] = applied.connections[hold.id]
             return ""
 

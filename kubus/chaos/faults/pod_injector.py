@@ -381,5 +381,5 @@ def is_temporary(error: BusError) -> bool:
 
 
 def _describe(pod: Object, error: BusError) -> str:
-    advice = "; faults of Pods need a current kubelet and a control-plane machine" if isinstance(error, Refused) else ""
+    advice = "; faults of Pods need a control-plane machine" if isinstance(error, Refused) else ""
     return f"Pod {key_of(pod)} on {pod['spec']['nodeName']}: {error.message}{advice}"

@@ -13,7 +13,7 @@ from typing import Any, Literal
 
 from msgspec.structs import replace
 
-from kubus.bus import BusError, DeadlineExceeded, Refused, RemoteError, Unavailable
+from kubus.bus import BusError, DeadlineExceeded, RemoteError, Unavailable
 from kubus.bus.address import role_of
 from kubus.bus.record import Request
 from kubus.cluster.client.active_faults import active_faults
@@ -44,10 +44,6 @@ Renewal = Callable[[], Awaitable[None]]
 
 class NoEffectError(KubusError):
     """An injected fault did not take effect. The message gives the reason."""
-
-
-class HoldsUnsupportedError(NoEffectError):
-    """A supervisor of release 0.8 or earlier cannot hold a fault."""
 
 
 class ActorProcesses:
@@ -110,9 +106,8 @@ class ActorProcesses:
         return active_faults(hold for status in statuses for hold in status.supervisor.holds)
 
     def was_killed_on_request(self, actor: ChildStatus, pid: int) -> bool:
-        """Return whether an actor's previous process did not crash. A supervisor before 0.8 does not report that."""
-        is_reported = actor.is_paused is not None and not actor.last_failure
-        return is_reported or (actor.name, pid) in self._killed or actor.name in self._targets
+        """Return whether an actor's previous process did not crash."""
+        return not actor.last_failure or (actor.name, pid) in self._killed or actor.name in self._targets
 
     async def kill_and_wait(self, actor: str) -> int:
         """Kill an actor and return its PID once it has exited. Raises NoEffectError or BusError."""
@@ -144,20 +139,13 @@ class ActorProcesses:
 
         async def find_running() -> str:
             actors = [each for each in await self.fetch_statuses() if each.name in names and each.health != "stopped"]
-            # An earlier release reports None. Its word for the signal must do, and no process can ignore this one.
-            return "; ".join(f"{each.name} still runs" for each in actors if must_exit or each.is_paused is False)
+            return "; ".join(f"{each.name} still runs" for each in actors if must_exit or not each.is_paused)
 
         await wait_for_proof(find_restarting)
         hold = HoldRequest(new_holder_id(), tuple(names), mode, LEASE_S, "held by an injected fault")
         must_exit = mode == "kill"
-        async with contextlib.AsyncExitStack() as stack:
-            try:
-                await stack.enter_async_context(self.leased(hold, names))
-                self.kills.update(name for name, pid in pids.items() if pid and must_exit)
-            except HoldsUnsupportedError:
-                for name in names:
-                    await stack.enter_async_context(self._paused_by_signal(name, kill_first=must_exit))
-                must_exit = False
+        async with self.leased(hold, names):
+            self.kills.update(name for name, pid in pids.items() if pid and must_exit)
             await wait_for_proof(find_running)
             yield pids
 
@@ -179,30 +167,13 @@ class ActorProcesses:
         The provided function raises NoEffectError once someone else has undone the fault, which must then stay undone.
         """
         hold = HoldRequest(new_holder_id(), lease_s=LEASE_S, fault=fault)
-        renewals: list[Renewal] = []
 
         async def confirm() -> None:
             for renew in renewals:
                 await renew()
 
-        async with contextlib.AsyncExitStack() as stack:
-            with contextlib.suppress(HoldsUnsupportedError):  # such a machine has no list
-                renewals += await stack.enter_async_context(self.leased(hold, fault.actors))
+        async with self.leased(hold, fault.actors) as renewals:
             yield confirm
-
-    @asynccontextmanager
-    async def _paused_by_signal(self, actor: str, *, kill_first: bool) -> AsyncIterator[None]:
-        """Stand in for a hold during an upgrade. The supervisor restarts the actor when it has missed its checks."""
-        try:
-            if kill_first:
-                await self.kill_and_wait(actor)
-            pid = await self._send_signal(actor, signal.SIGSTOP)
-            yield
-            if await self._find_process(actor, pid) is None:
-                raise NoEffectError(f"{actor} was restarted during the fault; its machine runs an earlier release")
-        finally:
-            with contextlib.suppress(RemoteError):  # it has no process any more
-                await self._machine_of(actor).kill(actor, signal.SIGCONT, SIGNAL_EFFECT_TIMEOUT_S)
 
     def _machine_of(self, actor: str) -> Machine:
         """The first supervisor reports an actor that is unknown."""
@@ -234,16 +205,12 @@ async def _leased_on(machine: Machine, hold: HoldRequest) -> AsyncIterator[Renew
             raise NoEffectError(f"the fault ended early: {error.message}") from None
 
     try:
-        try:
-            await machine.request(hold, SIGNAL_EFFECT_TIMEOUT_S)
-        except Refused as error:
-            raise HoldsUnsupportedError(f"{machine.name} needs an upgrade for this fault: {error.message}") from None
+        await machine.request(hold, SIGNAL_EFFECT_TIMEOUT_S)
         async with renewing(renew):
             yield renew
         await renew()  # proves that the hold has lasted
     finally:
-        with contextlib.suppress(Refused):  # so was the hold
-            await machine.request(ReleaseRequest(hold.id), SIGNAL_EFFECT_TIMEOUT_S)
+        await machine.request(ReleaseRequest(hold.id), SIGNAL_EFFECT_TIMEOUT_S)
 
 
 def new_holder_id() -> str:

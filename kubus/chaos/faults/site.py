@@ -84,8 +84,7 @@ async def discover_cluster_layout(client: Client, data_dir: Path, run_dir: Path)
     return replace(
         layout,
         addresses=(),  # the host has no route to them
-        # The containers of an earlier release lack the program that kills their Pods.
-        nodes={} if any(machine.run_dir for machine in machines) else nodes,
+        nodes=nodes,
         python=python,
         lock_dir=data_dir / "actors",  # each client has its own run directory
     )

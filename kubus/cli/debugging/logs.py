@@ -77,7 +77,7 @@ async def _locate_logs(machines: Machines, actor: str) -> list[tuple[Machine, st
 def _print_from_machines(
     cluster: SyncConnection, located: Sequence[tuple[Machine, str]], tail: int | None, *, follow: bool
 ) -> None:
-    from kubus.bus.errors import Refused, StreamLost, Unavailable
+    from kubus.bus.errors import StreamLost, Unavailable
     from kubus.cli.running_cluster import with_machines
     from kubus.runtime.supervisor.messages import LogRequest
 
@@ -90,10 +90,10 @@ def _print_from_machines(
         senders = " or ".join(dict.fromkeys(source.name for source, _ in located))
         actors = " or ".join(actor for _, actor in located)
         fail(f"lost the connection to {senders}, which sends the log of {actors}; see `kubus status`")
-    except Refused, Unavailable:
+    except Unavailable:
         if not has_provider(cluster.data_dir) or len(located) > 1:
             raise
-        # The supervisor is of an earlier release, or it is down, and then the logs are needed most.
+        # The supervisor is down, and then the logs are needed most.
         from kubus.cli.provider.invocation import Invocation
         from kubus.cli.provider.lifecycle import exit_on_provider_error
 

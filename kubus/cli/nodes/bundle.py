@@ -213,7 +213,7 @@ def _announce_keys(
     """Send new or revoked keys to the other machines of a running cluster, and print the unreachable machines.
 
     `record` enters the change of control-plane nodes in the roster. The keys are also sent directly, because that needs
-    no quorum, and reaches the machines of an earlier release.
+    no quorum.
     """
     from kubus.api.addresses import bus_endpoints
     from kubus.cluster.keys import key_distribution

@@ -2,7 +2,6 @@
 
 import asyncio
 import contextlib
-import itertools
 import os
 import time
 from collections.abc import Awaitable, Callable, Collection, Mapping
@@ -12,7 +11,7 @@ from kubus.actors.state.messages import MemberListRequest
 from kubus.api.client import ApiClient
 from kubus.api.config import ClusterConfig
 from kubus.api.errors import ApiError
-from kubus.bus import BadKeys, BusError, Client, Directory, Refused
+from kubus.bus import BadKeys, BusError, Client, Directory
 from kubus.bus.address import node_of, role_of
 from kubus.cli.admin_lock import admin_lock
 from kubus.cli.running_cluster import connect_to_machines, run_with_api_client, with_machines
@@ -22,7 +21,7 @@ from kubus.cluster.client.machine import Machine
 from kubus.cluster.client.machines import Machines
 from kubus.cluster.control_plane import growth, members, roster, roster_store
 from kubus.cluster.control_plane.roster import Roster
-from kubus.cluster.control_plane.roster_messages import AnnounceRosterRequest, ReachableServersRequest
+from kubus.cluster.control_plane.roster_messages import AnnounceRosterRequest
 from kubus.cluster.keys import machine_bundle
 from kubus.cluster.nodes import machines, node_drain, removal
 from kubus.cluster.provider import FORWARDED_VARIABLE
@@ -45,7 +44,6 @@ def add(data_dir: Path, name: str, address: str, like: str | None) -> bytes:
     with exit_on_error(machines.JoinError, machine_bundle.BundleError, BadKeys, OSError):
         config = growth.with_new_master(running_config(data_dir), recorded_local_nodes(data_dir), name, address, like)
         _check_name_is_free(data_dir, name)
-        _check_all_are_upgraded(data_dir)
         former = roster_store.public_keys(data_dir, name).values()
         with explain_full_disk(data_dir):
             bundle = machine_bundle.create_bundle(data_dir, config, [name], replace=True, join=True)
@@ -68,26 +66,6 @@ def _check_name_is_free(data_dir: Path, name: str) -> None:
     with exit_on_error(members.NoLeaderError, BusError, ApiError):
         if _run(data_dir, is_in_use):
             fail(f"node {name} already exists; remove it first with `kubus node remove {name}`")
-
-
-def _check_all_are_upgraded(data_dir: Path) -> None:
-    """A machine of an earlier release would not learn of the node, and be lost with the nodes that it knows."""
-
-    async def is_earlier(machine: Machine) -> bool:
-        try:
-            await machine.request(ReachableServersRequest())
-        except BusError as error:
-            return isinstance(error, Refused)
-        return False
-
-    async def find_earlier(found: Machines) -> list[str]:
-        running = [each.machine for each in await found.survey() if each.status]
-        answers = await asyncio.gather(*map(is_earlier, running))
-        return [node for machine in itertools.compress(running, answers) for node in machine.nodes]
-
-    with connect_to_machines(data_dir) as cluster:
-        if earlier := with_machines(cluster, find_earlier):
-            fail(f"an earlier release still runs on {', '.join(earlier)}; finish the upgrade first")
 
 
 def check_quorum_without(data_dir: Path, nodes: Collection[str]) -> None:
@@ -193,10 +171,7 @@ def _publish(data_dir: Path, change: Callable[[Roster], Roster]) -> dict[str, st
 
     async def publish(client: Client, directory: Directory) -> dict[str, str]:
         endpoints = roster_store.member_endpoints(directory)
-        try:
-            stored = await roster_store.change_roster(client, endpoints, change, within_s=LEADER_TIMEOUT_S)
-        except Refused as error:
-            raise Refused("the datastore's leader runs an earlier release; finish the upgrade first") from error
+        stored = await roster_store.change_roster(client, endpoints, change, within_s=LEADER_TIMEOUT_S)
         echo("Waiting for all machines to learn of the change.", err=True)
         supervisor = Machine.local(client, directory.run_dir)
         return dict((await supervisor.request(AnnounceRosterRequest(stored), ANNOUNCE_TIMEOUT_S)).reasons)

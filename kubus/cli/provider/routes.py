@@ -19,7 +19,6 @@ from kubus.cli.shared_options import echo
 from kubus.cluster import exits
 from kubus.cluster.provider import FORWARDED_VARIABLE, daemon, host_checks, lifecycle, record, sockets
 from kubus.cluster.provider.docker import ProviderError
-from kubus.runtime.release import is_older
 
 Route = Callable[[Invocation], int]
 
@@ -36,15 +35,7 @@ def run_in_containers(context: click.Context, data_dir: Path) -> None:
     refuse_if_unavailable(context)
     if name in BUS_CLIENTS:
         with exit_on_provider_error():
-            recorded = record.load(data_dir)
-            if (
-                name == "trace"
-                and is_older(recorded.release, sockets.FIRST_WITH_RELAY)
-                and context.params["otlp"] is None
-            ):
-                # Without a relay, each actor would need a `docker exec` of its own.
-                raise SystemExit(on_control_plane(Invocation(context, data_dir.absolute())))
-            if warning := recorded.describe_release_mismatch():
+            if warning := record.load(data_dir).describe_release_mismatch():
                 print_note(warning)
     if name in ON_HOST:
         return

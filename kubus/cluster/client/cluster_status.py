@@ -10,7 +10,7 @@ from msgspec.structs import asdict
 from kubus.api.addresses import MASTER_ROLES
 from kubus.api.supervisor_messages import CheckRequest, Findings
 from kubus.bus.address import node_of, role_of
-from kubus.bus.errors import BusError, Refused
+from kubus.bus.errors import BusError
 from kubus.cluster.client.active_faults import active_faults
 from kubus.cluster.client.connection import AsyncConnection
 from kubus.cluster.client.machine import ABSENT, SERVING, UNREACHABLE, UNSUPPORTED, MachineStatus
@@ -80,7 +80,6 @@ def merge_statuses(survey: list[MachineStatus], findings: list[Findings]) -> Sta
 
 
 def is_healthy(document: StatusDocument) -> bool:
-    """A machine of an earlier release counts as healthy, because a rolling upgrade waits for this result."""
     return (
         not any(each["health"] == UNREACHABLE or each.get("problems") for each in document["supervisors"])
         and all(actor["health"] == SERVING for actor in document["actors"])
@@ -96,8 +95,6 @@ async def _fetch_findings(data_dir: Path, found: MachineStatus) -> Findings:
         return await check_machine(found.machine.client, data_dir, found.status)
     try:
         findings: Findings = await found.machine.request(CheckRequest(), CHECK_TIMEOUT_S)
-    except Refused:
-        return Findings(warnings=["an earlier release reports only the health of its processes"])
     except BusError as error:
         return Findings(runtime_problems=[f"the machine could not be checked: {error.message}"])
     return findings
@@ -129,7 +126,7 @@ async def fetch_control_plane_health(
 
 
 async def _fetch_reachable_servers(found: MachineStatus) -> list[str] | None:
-    """Return None for a machine that cannot tell, as with an earlier release."""
+    """Return None for a machine that cannot tell."""
     try:
         return list((await found.machine.request(ReachableServersRequest())).names) if found.status else None
     except BusError:

@@ -5,7 +5,6 @@ import contextlib
 import signal
 import sys
 from collections.abc import AsyncGenerator, AsyncIterator, Coroutine, Sequence
-from dataclasses import replace
 from pathlib import Path
 from typing import Any, Self
 
@@ -37,7 +36,7 @@ LINUX_SIGNALS = dict(BUS=7, USR1=10, USR2=12, CHLD=17, CONT=18, STOP=19, TSTP=20
 QUICK_STATUS = StatusRequest(memory=False, leaders=False)
 SERVING, UNREACHABLE = "serving", "unreachable"
 ABSENT = "absent"  # it does not respond, but it has no Node either: it may not have joined yet, or have been removed
-UNSUPPORTED = "unsupported"  # its actors run, but its supervisor does not serve other machines
+UNSUPPORTED = "unsupported"  # its actors run, but its supervisor is out of reach
 
 
 class Machine(msgspec.Struct, frozen=True):
@@ -48,15 +47,18 @@ class Machine(msgspec.Struct, frozen=True):
     endpoint: str  # of its supervisor
     nodes: tuple[str, ...] = ()
     actors: tuple[str, ...] = ()  # according to the config; only the supervisor knows all its children
-    run_dir: Path | None = None  # has all its sockets; without one, the supervisor relays them
-    is_local: bool = False
+    run_dir: Path | None = None  # of the local machine; the supervisors of the others relay their sockets
     address: str = ""  # if it is reached through the network
     obstacle: str = ""  # why it is known to be out of reach
 
     @classmethod
     def local(cls, client: Client, run_dir: Path) -> Self:
         endpoint = ipc_endpoint(run_dir, SUPERVISOR_NAME, "control")
-        return cls(client, SUPERVISOR_NAME, endpoint, run_dir=run_dir, is_local=True)
+        return cls(client, SUPERVISOR_NAME, endpoint, run_dir=run_dir)
+
+    @property
+    def is_local(self) -> bool:
+        return self.run_dir is not None
 
     def endpoint_of(self, actor: str, socket: str = "control") -> str:
         """Return an endpoint for requests to one of its actors. It may not support streams."""
@@ -95,13 +97,12 @@ class Machine(msgspec.Struct, frozen=True):
                     yield Hint(*msgspec.structs.astuple(relayed))
             return
         children = (await self.processes()).actors if has_actor_publishers(topic) else []
-        names = [SUPERVISOR_NAME if self.is_local else self.name]
-        names += [child.name for child in children if child.role != NON_ACTOR_ROLE]
+        names = [SUPERVISOR_NAME, *(child.name for child in children if child.role != NON_ACTOR_ROLE)]
         with contextlib.closing(Subscriber([self.endpoint_of(name, "events") for name in names], [topic])) as direct:
-            await direct.joined(SUBSCRIBE_TIMEOUT_S if self.is_local else SUPERVISOR_TIMEOUT_S)
+            await direct.joined(SUBSCRIBE_TIMEOUT_S)
             yield Hint(topic, "", 0, 0, None, gap=False)
             async for hint in direct:
-                yield replace(hint, sender=self.name) if hint.sender == SUPERVISOR_NAME else hint
+                yield hint
 
 
 class MachineStatus(msgspec.Struct, frozen=True):

@@ -172,7 +172,7 @@ class Machines:
             machines |= {child.name: each.machine for child in children if child.role != NON_ACTOR_ROLE}
         remote = (self._others.work_endpoints if self._others else {}) | directory.remote
         for actor, machine in machines.items():
-            if machine.run_dir is None:
+            if not machine.is_local:
                 remote[actor] = remote.get(actor, {}) | {"control": machine.endpoint_of(actor)}
         extended = Directory(directory.run_dir, dict.fromkeys([*directory.names, *machines]), remote)
 

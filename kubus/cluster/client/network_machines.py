@@ -75,7 +75,7 @@ class NetworkMachines:
             reason = trouble.removeprefix(f"{machine.endpoint}: ").replace("no server is listening", "no response")
             return MachineStatus(machine, None, UNREACHABLE, f"{address}: {reason}")
         if actor_state == "open":
-            cause = "it runs an earlier release" if state == "closed" else f"a firewall blocks {address}"
+            cause = f"a firewall blocks {address}"
             return MachineStatus(machine, None, UNSUPPORTED, f"{cause}; run the command on that machine")
         has_node = await self._list("nodes", None, f"metadata.name={node}") != []
         reason = "Kubus is not running at" if state == "closed" else "no response from"

@@ -3,7 +3,7 @@
 The datastore holds it, and each machine keeps a copy. A config or a bundle is only a machine's first contact: the
 roster adds the nodes that the config lacks, and takes out the removed ones. It never changes a machine's own nodes.
 
-A node that is absent from the roster stays as the config has it. It may be yet to join, or run an earlier release.
+A node that is absent from the roster stays as the config has it. It may be yet to join.
 
 This module does no I/O.
 """

@@ -85,7 +85,7 @@ class RosterFollower:
     async def introduce(self, progress: Callable[[str], None], note: Callable[[str], None]) -> None:
         """Make the other machines use the nodes of this one, which have just joined."""
         if not await self.refresh():
-            note("The other machines have not learned of this one yet. They will when all members run this release.")
+            note("The other machines have not learned of this one yet. They will when the datastore has a quorum.")
             return
         progress("Waiting for the other machines to learn of this one.")
         for line in describe_missed(await self.offer()):
@@ -107,7 +107,7 @@ class RosterFollower:
                             client, endpoints, self._with_own_nodes, within_s=LEADER_TIMEOUT_S
                         )
                     )
-                except BusError, NoLeaderError:  # there is no quorum yet, or the leader runs an earlier release
+                except BusError, NoLeaderError:  # there is no quorum yet
                     return False
         return True
 

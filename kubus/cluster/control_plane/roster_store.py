@@ -123,7 +123,7 @@ async def fetch_newest(client: Client, endpoints: Collection[str]) -> StoredRost
     async def fetch(endpoint: str) -> StoredRoster | None:
         try:
             stored: StoredRoster = await client.request(endpoint, RosterRequest(), timeout_s=READ_TIMEOUT_S)
-        except BusError:  # it is down, or runs an earlier release
+        except BusError:  # it is down
             return None
         return stored
 

@@ -169,8 +169,7 @@ class _ApiServers:
         return await self._client.request(endpoint, request, timeout_s=REQUEST_TIMEOUT_S)
 
     def _exclude(self, name: str, error: BusError) -> None:
-        is_unsupported = isinstance(error, Refused) and "has no method" in error.message
-        reason = "it is starting, or its release has no history" if is_unsupported else error.message
+        reason = "it is starting" if isinstance(error, Refused) else error.message
         self.warnings[name] = f"the writes through {name} are missing: {reason}"
         self._available = [other for other in self._available if other != name]
 

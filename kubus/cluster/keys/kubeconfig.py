@@ -82,7 +82,7 @@ def build_kubeconfig(
     """
     login = login or f"{cluster}-{user}"
     urls = {cluster: server, **{f"{cluster}-{node}": url for node, url in (others or {}).items()}}
-    # A cluster that an earlier release is still running has no RSA key yet.
+    # A data directory of release 0.5.0 or earlier gets the RSA key at its next start.
     pair = ADMIN_RSA if user == "admin" and path_exists(pki.crt(ADMIN_RSA)) else user
     authority = _read_base64(pki.ca_crt)
     document = {

@@ -15,7 +15,6 @@ from typing import Any
 
 from kubus.actors.state.messages import DefragmentRequest
 from kubus.api.messages import (
-    REPORTED_KEYS,
     CompactHistoryRequest,
     KeyringReply,
     KeyringRequest,
@@ -127,28 +126,21 @@ class KeyChangeClient:
     def _merge_encryption_configs(self, replies: Mapping[str, KeyringReply]) -> str:
         """Merge the encryption configs of all API servers. An API server on this machine takes precedence."""
         names = sorted(replies, key=lambda name: name not in self._local)
-        return reduce(
-            merge_encryption, (self._key_files_in_reply(replies[name])[ENCRYPTION_FILE].decode() for name in names)
-        )
+        return reduce(merge_encryption, (replies[name].files[ENCRYPTION_FILE].decode() for name in names))
 
     async def _write_key_files(
         self, replies: Mapping[str, KeyringReply], change: Callable[[Mapping[str, bytes]], dict[str, bytes]]
     ) -> None:
         files: dict[str, bytes] = {}
         for name, reply in replies.items():
-            current = self._key_files_in_reply(reply)
-            files = change(current)
-            expected = {file: digest_of(content) for file, content in current.items() if file in files}
+            files = change(reply.files)
+            expected = {file: digest_of(content) for file, content in reply.files.items() if file in files}
             await self._request_keyring(name, KeyringRequest(files, self._holder, expected))
         if not self._local:  # otherwise an API server has written them, and a later command may have done so too
             for file, content in files.items():
                 write_if_changed(self._pki / file, content, file_mode(file))
         if self._has_remote_processes:
             await asyncio.sleep(KEY_RELOAD_TIMEOUT_S)
-
-    def _key_files_in_reply(self, reply: KeyringReply) -> Mapping[str, bytes]:
-        """Return the key files in an API server's reply. Release 0.1.0 omits them, so local copies are used then."""
-        return reply.files or {name: self._read_key_file(name) for name in REPORTED_KEYS}
 
     def _read_key_file(self, name: str) -> bytes:
         path = self._pki / name

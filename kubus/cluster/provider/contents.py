@@ -5,8 +5,9 @@ from concurrent.futures import ThreadPoolExecutor
 
 from kubus.cluster.provider import container_layer
 from kubus.cluster.provider.docker import ProviderError
-from kubus.cluster.provider.record import Record
+from kubus.cluster.provider.record import FIRST_WITH_PRIVATE_NODES, Record
 from kubus.cluster.provider.resources import Creator
+from kubus.runtime.release import is_older
 from kubus.runtime.system.deletion import DockerKind
 
 LISTING = ("-m", "kubus.cluster.provider.volume_listing")
@@ -50,7 +51,7 @@ def outside_snapshots(creator: Creator, record: Record) -> dict[str, str]:
 
 
 def _in_volume(creator: Creator, record: Record, volume: str) -> list[str]:
-    listing = LISTING if record.has_private_nodes else ("-c", FORMER_LISTING)
+    listing = ("-c", FORMER_LISTING) if is_older(record.release, FIRST_WITH_PRIVATE_NODES) else LISTING
     output = creator.run_in_volume(volume, "python", "-P", *listing).decode(errors="replace")
     return [line.strip() for line in output.splitlines() if line]
 

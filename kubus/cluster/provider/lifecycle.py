@@ -133,6 +133,7 @@ class LockedCluster:
         self._begin_upgrade(image, replaces_containers=settings is not None)
         if settings is not None:
             self._begin_change(settings)
+        recorded.check_image_is_supported()
         try:
             self._start_machines(progress, is_port_fixed=is_port_fixed)
         except ProviderError as error:
@@ -343,6 +344,7 @@ class LockedCluster:
 
         self.check_has_one_config()
         recorded = self.record
+        recorded.check_image_is_supported()
         first = resources.require_running(resources.running_containers(recorded), recorded.machines[0])
         machine = next((each for each in recorded.machines if name in each.nodes), None)
         if machine is not None and machine.has_joined:
@@ -351,8 +353,6 @@ class LockedCluster:
             raise ProviderError(f"Docker no longer has the image {recorded.image}. {LOST_IMAGE_ADVICE}")
         if machine is None:
             kept_number = recorded.kept_number(name, self._docker.existing("volume"))
-            if kept_number and not recorded.has_private_nodes:
-                raise ProviderError(f"{name} would not find its kept data; first upgrade the cluster with `kubus up`")
             number = kept_number or recorded.last_number + 1
             address = layout.address_of(recorded.subnet, number)
             words = ["node", "add", name, f"--address={address}", *([f"--like={like}"] if like else [])]
@@ -360,7 +360,7 @@ class LockedCluster:
             config = parse_bundle(bundle).config
             assert config is not None
             machine = Machine(name, number, {name: config.nodes[name]}, bundle=bundle.decode())
-            machine.has_files_in_volume, machine.has_rejoined = recorded.has_private_nodes, bool(kept_number)
+            machine.has_files_in_volume, machine.has_rejoined = True, bool(kept_number)
             if kept_number:  # without its config, the machine joins with the bundle instead of its revoked keys
                 self._docker.run_in_volume(recorded.volume(machine), "rm", "--force", CONFIG_RECORD)
                 self._report(f"{name} gets the data in the Docker volume {recorded.volume(machine)}.")
@@ -375,12 +375,9 @@ class LockedCluster:
 
         workers = [each.name for each in self.record.machines if each.has_joined and each.has_role("kubelet")]
         running = resources.running_containers(self.record)
-        if self.record.has_private_nodes:
-            copy_images({name: running[name] for name in workers if name in running}, new.name, container)
-            for name in sorted(set(workers) - running.keys()):
-                self._report(f"Warning: {name} is not running, so {new.name} lacks any image that only it has.")
-        else:
-            self._report(f"Warning: Kubus {self.record.release} copies no images to {new.name}; import them again.")
+        copy_images({name: running[name] for name in workers if name in running}, new.name, container)
+        for name in sorted(set(workers) - running.keys()):
+            self._report(f"Warning: {name} is not running, so {new.name} lacks any image that only it has.")
         self.mark_joined([*self._start_supervisors([new], [container], progress)])
 
     def mark_joined(self, machines: Sequence[Machine]) -> None:
@@ -422,7 +419,7 @@ class LockedCluster:
         recorded.machines = layout.plan_machines(config, recorded.subnet, api, chooser.choose)
         recorded.last_number = recorded.machines[-1].number
         for machine in recorded.machines:
-            machine.has_files_in_volume = recorded.has_private_nodes
+            machine.has_files_in_volume = True
         self.save()
 
     def prepare_containers(self, *, is_new: bool = False) -> dict[str, resources.Container]:
@@ -520,8 +517,6 @@ class LockedCluster:
                 verification.save(self.record.daemon_id, new)
 
     def _host_network(self) -> host_network.HostNetwork:
-        if not self.record.has_private_nodes:  # the entry point of release 0.7.0 would take the CAs for the bundle
-            return host_network.HostNetwork({})
         network = host_network.of_shell()
         for warning in network.warnings:
             self._report(f"Warning: {warning}.")

@@ -10,14 +10,13 @@ import msgspec
 from kubus.api.addresses import MASTER_ROLES, Address
 from kubus.api.config import ClusterConfig, NodeConfig, PortMappingConfig
 from kubus.cluster.provider.docker import ProviderError
-from kubus.runtime.release import VERSION, is_older
+from kubus.runtime.release import OLDEST_READER, VERSION, is_older
 from kubus.runtime.supervisor.datadir import PROVIDER_RECORD
 from kubus.runtime.system.files import atomic_write
 from kubus.thread_safety import prepared
 
 IMAGE_REPOSITORY = "kubus.local/node"  # no registry has this name, so Docker never pulls a stranger's image instead
 FIRST_WITH_PRIVATE_NODES = "0.8.0"
-FIRST_WITH_MOUNT_SLOTS = "0.9.0"  # an earlier release would create containers without them
 UNFINISHED_CHANGE = "a change of the config has not finished; complete it with `kubus up`"
 
 
@@ -89,15 +88,6 @@ class Record(msgspec.Struct, forbid_unknown_fields=True):
         return f"kubus-{self.cluster_id[:8]}"
 
     @property
-    def has_private_nodes(self) -> bool:
-        """Whether a new container of the image keeps its node's files in the volume."""
-        return not is_older(self.release, FIRST_WITH_PRIVATE_NODES)
-
-    @property
-    def has_mount_slots(self) -> bool:
-        return not is_older(self.release, FIRST_WITH_MOUNT_SLOTS)
-
-    @property
     def has_standard_image(self) -> bool:
         """An image of the user can have packages that Kubus would not build into its replacement."""
         return self.image.startswith(f"{IMAGE_REPOSITORY}:{self.release}-")
@@ -119,8 +109,16 @@ class Record(msgspec.Struct, forbid_unknown_fields=True):
         warning = f"Warning: this is Kubus {VERSION}, but the containers keep running Kubus {self.release}."
         if not is_older(self.release):
             return warning
-        command = "`kubus up`" if self.has_standard_image else "`kubus up --node-image IMAGE`"
-        return f"{warning} To upgrade them, run {command}."
+        return f"{warning} To upgrade them, run {self._upgrade}."
+
+    def check_image_is_supported(self) -> None:
+        """Raise ProviderError if the image is too old to start containers from."""
+        if is_older(self.release, OLDEST_READER):
+            raise ProviderError(f"the containers run Kubus {self.release}; first upgrade them with {self._upgrade}")
+
+    @property
+    def _upgrade(self) -> str:
+        return "`kubus up`" if self.has_standard_image else "`kubus up --node-image IMAGE`"
 
     def kept_number(self, name: str, volumes: Iterable[str]) -> int | None:
         """Return the number of the last removed machine with this name, if its volume still exists."""

@@ -114,7 +114,7 @@ class Creator:
                 "delete the cluster with `kubus down --purge`"
             )
         command = ("run", "--detach") if starts else ("create",)
-        slots = self._slot_options(machine) if has_slots and record.has_mount_slots else []
+        slots = self._slot_options(machine) if has_slots else []
         return self.run(*command, *container_options(record, machine), *slots, record.image).decode().strip()
 
     def _slot_options(self, machine: Machine) -> list[str]:
@@ -124,7 +124,7 @@ class Creator:
     def slot_refusal(self, machine: Machine) -> str:
         """Return the daemon's error if it runs a container without the `mount_slots` but none with them, or else ""."""
         record, volume = self._record, self._record.volume(machine)
-        if not record.has_mount_slots or (machine.has_joined and volume not in self.existing("volume")):
+        if machine.has_joined and volume not in self.existing("volume"):
             return ""
 
         def error_with(options: list[str]) -> str:
@@ -140,7 +140,7 @@ class Creator:
     def repair_mounts(self, machine: Machine) -> bool:
         """Mend the `mount_slots` that can keep a container from starting. Return False if it has none."""
         volume = self._record.volume(machine)
-        if has_slots := self._record.has_mount_slots and volume in self.existing("volume"):
+        if has_slots := volume in self.existing("volume"):
             self.run_in_volume(volume, "python", "-P", "-m", mount_slots.__name__)
         return has_slots
 

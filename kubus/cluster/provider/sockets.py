@@ -16,20 +16,18 @@ from pathlib import Path
 from typing import NamedTuple
 
 from kubus.api.addresses import supervisor_name
-from kubus.bus.address import SOCKET_NAMES, ipc_endpoint, node_of, socket_file_name
+from kubus.bus.address import ipc_endpoint, node_of, socket_file_name
 from kubus.bus.client import Client
 from kubus.cluster.client.machine import SUPERVISOR_TIMEOUT_S, UNREACHABLE, Machine, MachineStatus
 from kubus.cluster.client.method_calls import NotRunning
 from kubus.cluster.client.time_limits import step_timeout_s
 from kubus.cluster.placement import actor_names
 from kubus.cluster.provider import docker, layout, record, resources
-from kubus.runtime.release import is_older
 from kubus.runtime.supervisor.messages import SUPERVISOR_NAME
 
 RUN_DIR = "/run/kubus-node/run"  # in a container, a link to its run directory
 STOPPED = "the container of {} is not running; run `kubus up` to start it"
 SILENT = "no response from the container of {}; run `kubus up` to start what has stopped"
-FIRST_WITH_RELAY = "0.8.0"  # the containers of an earlier release need a connection to each socket
 RETRY_DELAY_S = 0.5  # after a failed relay; ZeroMQ reconnects at once, so a stopped container would cost a whole core
 
 
@@ -108,18 +106,14 @@ class _ForwardedRunDir:
     def actors_of(self, machine: record.Machine) -> list[str]:
         return actor_names(layout.config_for_clients(self.record), list(machine.nodes))
 
-    def has_relay(self, machine: record.Machine) -> bool:
-        return not machine.is_outdated and not is_older(self.record.release, FIRST_WITH_RELAY)
-
     def _listen(self, machine: record.Machine, container: str) -> Iterator[Forward]:
         names = {name: name for name in self.actors_of(machine)} | {supervisor_name(machine.nodes): SUPERVISOR_NAME}
         for here, there in names.items():
-            needed = "control" if there == SUPERVISOR_NAME else "work"
-            for kind in [needed] if self.has_relay(machine) else SOCKET_NAMES:
-                listener = socket.socket(socket.AF_UNIX)
-                listener.bind(str(self._path / socket_file_name(here, kind)))
-                listener.listen()
-                yield Forward(listener, container, f"UNIX-CONNECT:{RUN_DIR}/{socket_file_name(there, kind)}")
+            kind = "control" if there == SUPERVISOR_NAME else "work"
+            listener = socket.socket(socket.AF_UNIX)
+            listener.bind(str(self._path / socket_file_name(here, kind)))
+            listener.listen()
+            yield Forward(listener, container, f"UNIX-CONNECT:{RUN_DIR}/{socket_file_name(there, kind)}")
 
 
 _run_dirs: dict[Path, _ForwardedRunDir] = {}  # clients pass a run directory on by its path
@@ -153,7 +147,6 @@ class ContainerMachines:
                 ipc_endpoint(self._run_dir, name, "control"),
                 tuple(each.nodes),
                 tuple(self._sockets.actors_of(each)),
-                None if self._sockets.has_relay(each) else self._run_dir,
                 obstacle="" if each.name in self._sockets.forwarded else STOPPED.format(each.name),
             )
             for each in self._sockets.record.machines

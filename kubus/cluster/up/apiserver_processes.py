@@ -1,7 +1,6 @@
 """Chooses the number of API server processes for a config that does not set `apiserver.processes`.
 
-The result becomes part of the recorded config, so that all commands and actors agree on the processes, and so that
-earlier releases can read it.
+The result becomes part of the recorded config, so that all commands and actors agree on the processes.
 """
 
 import msgspec

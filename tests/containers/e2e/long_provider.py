@@ -322,7 +322,6 @@ def test_a_removed_node_keeps_its_data_for_a_new_node_with_its_name(laptop: Lapt
 
 def test_an_upgrade_keeps_all_files_although_it_is_killed_at_every_step(laptop: Laptop, with_earlier_release: str):
     laptop.type(f"{with_earlier_release} earlier/create-in-docker; kubus node add w2")
-    assert "state@m1" in laptop.type("kubus status; kubus restart proxy@w2; kubus logs kubelet@w2; kubus trace --off")
     write_canaries(laptop, "w2")
     laptop.type(f"docker exec {container_of('w1')} sh -ec {shlex.quote(UNUSUAL_FILES)}")
     describe = f"kubus shell --node w1 sh -ec {shlex.quote(DESCRIBE_UNUSUAL_FILES)} 2>/dev/null"
@@ -333,7 +332,7 @@ def test_an_upgrade_keeps_all_files_although_it_is_killed_at_every_step(laptop: 
     assert "To upgrade them, run `kubus up`" in laptop.type("kubus node remove w2")
     assert "first upgrade" in laptop.type("kubus node add w2", status=1)
     image = f"$(docker inspect --format {{{{.Config.Image}}}} {container_of('w1')})"
-    assert "keep running Kubus 0.7.0" in laptop.type(f"kubus up --detach --node-image {image}")
+    assert "first upgrade" in laptop.type(f"kubus up --detach --node-image {image}", status=1)
     laptop.type(f"{with_earlier_release} kubus node list")
 
     attempts = up_with_a_kill_at_every_step(laptop)

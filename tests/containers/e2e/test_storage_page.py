@@ -1,7 +1,7 @@
-"""Runs docs/guides/storage.md on three machines, which start on the previous release and are upgraded one by one.
+"""Runs docs/guides/storage.md on three machines, which start on release 0.1.0 and are then upgraded.
 
 The tests share one cluster and run in order. The workers' data directories have a different path than the control
-plane's, so the previous release creates their volumes outside them.
+plane's, so that release creates their volumes outside them.
 """
 
 import json
@@ -78,8 +78,7 @@ class Admin:
         eventually(lambda: self.in_pod(pod, script) == expected, f"{script} in {pod} prints {expected!r}", LIMIT_S)
 
 
-def upgrade(host: Host) -> None:
-    host.run("kubus down")
+def start_upgraded(host: Host) -> None:
     host.installation = releases.current()
     host.run("kubus up --detach")
 
@@ -108,7 +107,7 @@ def admin(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Admin]:
         yield Admin(hosts)
 
 
-def test_volumes_of_the_previous_release_are_migrated_during_a_rolling_upgrade(admin: Admin) -> None:
+def test_volumes_of_the_first_release_are_migrated_by_an_upgrade(admin: Admin) -> None:
     hosts = admin.hosts
     admin.run("kubectl apply -f -", stdin="---".join(CLAIM % name for name in ("busy", "drained", "split", "idle")))
     admin.start_pods(busy="w1", drained="w2", split="w1")
@@ -118,18 +117,14 @@ def test_volumes_of_the_previous_release_are_migrated_during_a_rolling_upgrade(a
     admin.run("kubectl delete pod split")
     admin.start_pods(split="w2")
     admin.in_pod("split", "echo second >/data/file")
+    admin.run("kubectl delete pod drained")
 
-    upgrade(hosts["m1"])
+    hosts.on_each(("w1", "w2", "m1"), lambda host: host.run("kubus down"))
+    start_upgraded(hosts["m1"])
     admin.await_event("drained", "VolumeMigrating", "w1, w2")
-    admin.run("kubectl delete pod drained && kubectl cordon w2")
-    admin.run("kubectl apply -f -", stdin=POD % {"claim": "drained", "selector": "{}"})
-    admin.await_event("drained", "FailedScheduling", "unschedulable")
-    admin.run("kubectl uncordon w2 && kubectl apply -f -", stdin=CLAIM % "meanwhile")
-    admin.start_pods(meanwhile="w1")
-    admin.in_pod("meanwhile", "echo meanwhile >/data/file")
-    hosts.on_each(("w1", "w2"), upgrade)
+    hosts.on_each(("w1", "w2"), start_upgraded)
 
-    for claim in ("busy", "drained", "meanwhile"):
+    for claim in ("busy", "drained"):
         admin.await_event(claim, "VolumeMigrated", "is stored on")
     assert admin.in_pod("busy", "echo more >>/data/pgdata/file; stat -c %a /data/pgdata") == "2700"
     assert admin.get("pod busy")["status"]["containerStatuses"][0]["restartCount"] == 0
@@ -141,10 +136,10 @@ def test_volumes_of_the_previous_release_are_migrated_during_a_rolling_upgrade(a
     (choose,) = examples("CHANGELOG.md", "Volumes of release 0.1.0")
     admin.run(choose.replace("CLAIM", "split").replace("NODE:PATH", first))
     admin.await_event("split", "VolumeMigrated", f"node w1. Delete the unused copies by hand: w2:{second}")
-    admin.run("kubectl delete pod split meanwhile")
-    admin.start_pods(split="", meanwhile="", idle="")
-    read = {claim: admin.in_pod(claim, "cat /data/file") for claim in ("drained", "split", "meanwhile")}
-    assert read == {"drained": "drained", "split": "first", "meanwhile": "meanwhile"}
+    admin.run("kubectl delete pod split")
+    admin.start_pods(split="", drained="", idle="")
+    read = {claim: admin.in_pod(claim, "cat /data/file") for claim in ("drained", "split")}
+    assert read == {"drained": "drained", "split": "first"}
 
     admin.run("kubectl delete pods,pvc --all && kubectl wait --for=delete pv --all")
     assert (stored(hosts["w1"]), stored(hosts["w2"])) == ([], [split])

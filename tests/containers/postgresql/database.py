@@ -39,8 +39,6 @@ nodes:
   m3: {{roles: {ROLES}, address: 10.77.0.3}}
 """
 MANIFEST = (HERE / "patroni.yaml").read_text()
-# Release 0.1.0 applies fsGroup at every update of a Pod, which stops PostgreSQL, unless the Pod has this policy.
-MANIFEST_FOR_PREVIOUS = MANIFEST.replace("fsGroup: 999", "fsGroup: 999, fsGroupChangePolicy: OnRootMismatch")
 
 ISOLATION = """
 apiVersion: chaos-mesh.org/v1alpha1
@@ -76,7 +74,7 @@ class Database:
         m1.run(f"kubus image build context {IMAGE} --output image.tar && kubus image import image.tar")
         for name in NAMES[1:]:
             self._join(self.hosts[name])
-        m1.run("kubectl apply -f -", stdin=MANIFEST if m1.installation.is_current else MANIFEST_FOR_PREVIOUS)
+        m1.run("kubectl apply -f -", stdin=MANIFEST)
         self._wait_for_replication()
         assert sorted(self._nodes().values()) == list(NAMES)
         self._query(self.primary(), "CREATE TABLE rows (number bigint PRIMARY KEY)")

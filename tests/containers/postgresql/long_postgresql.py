@@ -9,9 +9,9 @@ from tests.support.real_tier import need_real
 pytestmark = [pytest.mark.long, pytest.mark.real, pytest.mark.timeout(3600)]
 
 
-def test_every_acknowledged_row_survives_from_the_first_release_on(tmp_path):
+def test_every_acknowledged_row_survives_from_the_latest_release_on(tmp_path):
     need_real()
-    with deployed(releases.earlier("0.1.0", tmp_path)) as database:
+    with deployed(releases.earlier(releases.LATEST, tmp_path)) as database:
         database.upgrade()
         database.drain()
         database.chaos(seed=7, duration_s=60)

@@ -118,3 +118,10 @@ def test_a_refused_config_leaves_the_record_unchanged(edit, message):
     with pytest.raises(ProviderError, match=message):
         change(record, edit(record.requested))
     assert record == before
+
+
+def test_containers_of_an_unsupported_release_must_be_upgraded_first():
+    record = running(builtin("single"))
+    replace(record, release="1.1.0").check_image_is_supported()
+    with pytest.raises(ProviderError, match="run Kubus 1.0.0; first upgrade them with `kubus up --node-image IMAGE`"):
+        replace(record, release="1.0.0").check_image_is_supported()

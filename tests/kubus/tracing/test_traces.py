@@ -236,8 +236,6 @@ def test_messages_when_nothing_was_recorded(start_cluster):
     roll_out(cluster, "alpha")
     cluster.settle()
     assert trace_of(cluster, "deploy/alpha").gaps == ("kubelet@w1 has tracing turned off, so its steps are missing.",)
-    del cluster.actors["kubelet@w1"]._Actor__control._methods[SpansRequest.method]
-    assert "kubelet@w1 runs a release without tracing" in trace_of(cluster, "deploy/alpha").gaps[0]
     switch(cluster, False)
     cluster.kill("scheduler@m1")
     cluster.settle()

@@ -44,8 +44,6 @@ Bug = Callable[["ChaosHost", str, str], None]  # receives an event (killed, cras
 class ChaosHost:
     """Presents the simulated machines as one host, with a supervisor socket."""
 
-    has_holds = True  # unlike the supervisor of 0.8
-
     def __init__(self, cluster: InProcessCluster, bug: Bug) -> None:
         self.stuck: set[str] = set()  # actors that pass health checks but do no work, until a graceful restart
         self.events: list[tuple[str, str]] = []  # of each actor since its last graceful restart
@@ -60,10 +58,9 @@ class ChaosHost:
         server.register(messages.StatusRequest, self._handle_status)
         server.register(messages.KillRequest, self._handle_kill)
         server.register(messages.RestartRequest, self._handle_restart)
-        if self.has_holds:
-            server.register(messages.HoldRequest, self._handle_hold)
-            server.register(messages.RenewRequest, lambda request, _: self._post(HoldRenewed(request.id)))
-            server.register(messages.ReleaseRequest, self._handle_release)
+        server.register(messages.HoldRequest, self._handle_hold)
+        server.register(messages.RenewRequest, lambda request, _: self._post(HoldRenewed(request.id)))
+        server.register(messages.ReleaseRequest, self._handle_release)
         server.start()
         layout = LocalClusterLayout(
             cluster.data_dir,

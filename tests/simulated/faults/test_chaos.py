@@ -25,7 +25,6 @@ from tests.simulated.faults.chaos_runs import (
     KUBELET,
     SCHEDULER,
     STATE,
-    ChaosHost,
     disturb,
     injector_of,
 )
@@ -81,13 +80,6 @@ def test_a_node_is_tested_in_a_cluster_without_workers(roles):
     run = disturb(ChaosOptions(1, 3.0, ("kill",), actors=("m2",)), config=replace(default_config(1, 1), nodes=nodes))
     assert run and "no rollout was tested, because the cluster has no workers" in str(run.result)
     assert run.found and {step.fault.actor for step in run.steps} == {"apiserver@m2"}
-
-
-def test_a_supervisor_of_an_earlier_release_gets_signals_and_no_partition_is_pretended(monkeypatch):
-    monkeypatch.setattr(ChaosHost, "has_holds", False)
-    assert disturb(ChaosOptions(1, 8.0, ("pause", "keep-down")))
-    result = disturb(ChaosOptions(1, 1.0, ("isolate",))).result
-    assert result.outcome == "inconclusive"
 
 
 def hangs_after(*signs, who=None):

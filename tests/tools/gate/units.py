@@ -8,7 +8,6 @@ from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
-from tests import releases
 from tests.tools.gate.unit import TEST_LIMIT_MINUTES, Seeds, Unit, unnamed_files
 
 FINDINGS = Path("tests/tools/gate/findings.json")  # the seeds with which the search has seen a unit fail
@@ -78,7 +77,7 @@ REQUIRED = [
     on_current("provider", 16, f"{PROVIDER} {E2E}/test_provider_files.py", workers=3, splits_files=True),
     # Earlier releases
     on_current("compatibility", 7, "compatibility", workers=4, splits_files=True),
-    Unit("upgrade", 3, each(UPGRADE + "::*[{}]", f"0.1.0 {releases.LATEST}"), workers=2, splits_files=True),
+    Unit("upgrade", 3, UPGRADE, workers=2, splits_files=True),
     # The verdicts of the testing features, with planted bugs
     Unit(
         "buggy-store",
@@ -171,7 +170,6 @@ ROTATING = [
         workers=2,
         splits_files=True,
     ),
-    Unit("upgrade-more", 16, UPGRADE),
     # The verdicts of the testing features
     Unit("buggy-store-more", 30, STORE, seeds=[seed(0)], workers=2, splits_files=True),
     Unit("web-servers", 38, f"{FAULTS}/long_web_servers.py"),

@@ -19,7 +19,7 @@ from kubus.actors.apiserver.storage.cache.watch_cache import WatchCache
 from kubus.api.addresses import Address, address_for_pods, apiserver_address, nodes_of_role
 from kubus.api.config import ClusterConfig
 from kubus.api.messages import ContactRequest
-from kubus.bus import BusError, Client, Directory, Overloaded, Refused
+from kubus.bus import BusError, Client, Directory, Overloaded
 from kubus.bus.address import node_of
 
 RECONCILE_INTERVAL_S = 5.0  # check interval; a dead API server is removed within this time plus the timeout
@@ -127,7 +127,7 @@ class Peers:
         try:
             reply = await self._client.request(endpoint, ContactRequest(), timeout_s=RESPONSE_TIMEOUT_S)
         except BusError as error:
-            return isinstance(error, Overloaded | Refused)  # an earlier release lacks the method
+            return isinstance(error, Overloaded)
         return bool(reply.silence_s < MAX_SILENCE_S)
 
 

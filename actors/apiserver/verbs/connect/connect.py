@@ -52,7 +52,7 @@ from kubus.actors.kubelet.messages import AttachRequest, CheckStreamRequest, Exe
 from kubus.api import errors, features
 from kubus.api.spdy.connection import Role
 from kubus.api.spdy.session import Session
-from kubus.bus import BusError, Duplex, Refused
+from kubus.bus import BusError, Duplex
 
 WEBSOCKET, SPDY = "websocket", "spdy/3.1"
 
@@ -226,8 +226,6 @@ async def _check_command(server: Server, pod: TargetPod, request: CommandRequest
     check = CheckStreamRequest(pod.namespace, pod.name, request.container, command, pod.uid)
     try:
         await server.kubelets.request(pod.node, check)
-    except Refused:  # kubelets before 0.8.0 lack the method, so their errors follow the upgrade
-        return
     except BusError as error:
         raise outcome.kubelet_error(error, pod.node, pod.name) from error
 

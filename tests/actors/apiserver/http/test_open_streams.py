@@ -24,7 +24,7 @@ def test_a_balancer_follows_its_own_streams_once_the_server_can_report_them():
         server.start()
         watching = asyncio.create_task(watch.run())
         with streams.track(HOST, 1), streams.track("10.0.0.5", 2):
-            await until(lambda: log.calls, "a server of an earlier release refuses")
+            await until(lambda: log.calls, "a server that is starting refuses")
             server.register(StreamPortsRequest, streams.handle_request)
             await until(lambda: watch.ports == {1}, interval_s=0.1)
             with streams.track(f"::ffff:{HOST}", 3):

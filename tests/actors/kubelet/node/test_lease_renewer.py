@@ -31,5 +31,5 @@ def test_leases_are_renewed_in_batches_and_alone_if_that_fails(monkeypatch):
         assert ordinary_requests_of_one_renewal() == 0
         cluster.run(cluster.api.delete(LEASES, min(renew_times()), NAMESPACE))
         assert ordinary_requests_of_one_renewal() == 2  # the update that fails, and a create
-        del server._methods[RenewLeasesRequest.method]  # as in an earlier release
+        del server._methods[RenewLeasesRequest.method]  # as in an API server that is starting
         assert ordinary_requests_of_one_renewal() >= NODES

@@ -10,7 +10,6 @@ from kubus.actors.state.raft.records import Entry, HardState
 from kubus.actors.state.wal import damage_marker, frames, log
 from kubus.actors.state.wal.damage import DamagedLogError, NoSpaceError, UnusableDataError, member_repair_message
 from kubus.actors.state.wal.log import LogBatch, TruncatedWrite, WriteAheadLog
-from kubus.bus.record import Record
 from kubus.simulation.world.disk import SimulatedDisk
 from tests.actors.state.follower_storage import SEGMENT_BYTES, entries, segment_names
 from tests.actors.state.recording_disk import RecordingDisk
@@ -147,18 +146,6 @@ def test_rotation_returns_the_index_that_releases_all_older_segments():
     _, wal = log_of([1, 2, 3], [2])
     assert wal.rotate_segment() == 3
     assert len(wal.release_segments(3)) == 2
-
-
-def test_earlier_releases_can_decode_the_first_batch_after_a_snapshot():
-    class EarlierBatch(Record, frozen=True, array_like=True):
-        entries: list[Entry]
-        hard: HardState | None = None
-
-    disk, wal = log_of([1])
-    wal.restart_after(3)
-    (data,) = disk.files.values()
-    (payload,) = frames.scan_frames(data, frames.parse_header(data, log.MAGIC)).frames
-    assert msgspec.msgpack.decode(payload, type=EarlierBatch) == EarlierBatch([], HARD)
 
 
 @pytest.mark.parametrize("hard", [None, HARD])

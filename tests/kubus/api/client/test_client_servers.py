@@ -6,7 +6,7 @@ import pytest
 
 from kubus.api.client import client_servers
 from kubus.api.client.client_servers import Servers, endpoints_for
-from kubus.api.messages import ApiChunk, ApiReply, ApiRequest, ApiStreamRequest
+from kubus.api.messages import ApiChunk, ApiReply, ApiRequest, ApiStreamRequest, ContactReply, ContactRequest
 from kubus.bus import Client, Directory, Overloaded, Server, StreamLost, Unavailable
 from kubus.simulation.world.network import SimulatedNetwork
 from tests.simulated.faults import virtual_time
@@ -21,6 +21,7 @@ class Imagined:
         self.server = Server(f"apiserver@{name}", self.endpoint, transport=network.transport(name))
         self.server.register(ApiRequest, self.request)
         self.server.register(ApiStreamRequest, self.stream)
+        self.server.register(ContactRequest, lambda request, context: ContactReply(0.0))
         self.server.start()
 
     async def request(self, request, context):

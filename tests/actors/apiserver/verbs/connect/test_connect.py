@@ -25,7 +25,7 @@ from kubus.actors.kubelet.messages import (
 )
 from kubus.api.spdy.connection import Role
 from kubus.api.spdy.session import Session, SessionEnded
-from kubus.bus import Refused, RemoteError, StreamLost
+from kubus.bus import RemoteError, StreamLost
 from tests.actors.apiserver.api_harness import LIMIT_S, Api, pod, serving, with_account
 from tests.actors.apiserver.verbs.connect.imagined import WEBSOCKET, Client, Kubelets, WebSocketClient
 from tests.support.polling import until
@@ -391,13 +391,13 @@ def test_too_few_spdy_streams_start_nothing_and_get_a_failure(monkeypatch):
     with_pod(scenario)
 
 
-def test_a_stopped_container_is_reported_before_an_spdy_upgrade_unless_the_kubelet_is_older():
+def test_a_stopped_container_is_reported_before_an_spdy_upgrade_or_after_it_if_it_stops_meanwhile():
     async def scenario(api, kubelets):
         client, error = Client(api), RemoteError("it is not running", kind=NOT_RUNNING)
         kubelets.answer, kubelets.prepare = error, lambda request, stream: stream.feed(error)
         client.send_request("POST", EXEC, {"Connection": "Upgrade", "Upgrade": "SPDY/3.1"})
         assert (await client.status())["message"] == error.message
-        kubelets.answer = Refused("no such method")
+        kubelets.answer = None  # the check passes
         session, running = await spdy(api, EXEC, V4)
         streams = [await session.open({"streamtype": kind}) for kind in ("error", "stdin", "stdout", "stderr")]
         assert json.loads(await all_of(streams[0]))["message"] == error.message
