@@ -28,6 +28,7 @@ user_modules               importing the classes that a config names
 names                      validated names of nodes, clusters, actors, volumes and snapshots
 release                    the version number, and which releases can open a data directory
 tls                        server TLS settings and certificate reloading
+socket_copy                copying data between two TCP connections
 http_server, http_client   a small HTTP server; the response reader of every HTTP client
 https_server               accepting HTTPS connections within limits
 histograms, exposition     lightweight histograms for Prometheus; rendering metrics in steps

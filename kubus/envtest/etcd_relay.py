@@ -3,12 +3,10 @@
 gRPC cannot share a port with the HTTP endpoint. Its server starts at the first connection, because few suites need it.
 """
 
-import contextlib
 import socket
 import threading
 
 HTTP2_PREFACE = b"PRI * HTTP/2.0\r\n"
-CHUNK_BYTES = 64 << 10
 START_TIMEOUT_S = 60.0  # a client whose connection is closed connects again
 
 
@@ -23,24 +21,14 @@ class EtcdRelay:
         self._is_serving.set()
 
     def relay(self, client: socket.socket, received: bytes) -> None:
-        """Copy data in both directions until one side closes its connection."""
+        """Copy data in both directions until the connection ends."""
+        import asyncio  # few suites need it, and each of their control planes would start later
+
+        from kubus.runtime.socket_copy import join_sockets
+
         self.has_client.set()
         if not self._is_serving.wait(START_TIMEOUT_S):
             return
         with socket.create_connection(("127.0.0.1", self._port)) as server:
-            for connection in (client, server):
-                connection.settimeout(None)
-                connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             server.sendall(received)
-            responses = threading.Thread(target=_copy, args=(server, client), daemon=True)
-            responses.start()
-            _copy(client, server)
-            responses.join()
-
-
-def _copy(source: socket.socket, target: socket.socket) -> None:
-    with contextlib.suppress(ConnectionError):
-        while data := source.recv(CHUNK_BYTES):
-            target.sendall(data)
-    with contextlib.suppress(OSError):  # the target may have disconnected first
-        target.shutdown(socket.SHUT_RDWR)
+            asyncio.run(join_sockets(client, server))

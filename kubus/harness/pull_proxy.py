@@ -19,11 +19,11 @@ from urllib.parse import SplitResult, unquote, urlsplit
 
 from msgspec.structs import replace
 
-from kubus.actors.kubelet.images.registry_relay import LOOPBACK, forward_bytes
-from kubus.actors.kubelet.streaming.namespace import SocketConnection
+from kubus.actors.kubelet.images.registry_relay import LOOPBACK
 from kubus.actors.proxy.ingress.host_ports import has_listener
 from kubus.api import registries
 from kubus.api.config import ClusterConfig, RegistryProxyConfig
+from kubus.runtime.socket_copy import Streams, join_streams
 from kubus.runtime.system import tcp
 from kubus.runtime.system.network_namespace import create_socket_in_namespace
 
@@ -97,21 +97,21 @@ class PullProxy:
         task.add_done_callback(self._connections.discard)
 
     async def _serve(self, port: int, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        with contextlib.closing(SocketConnection(reader, writer)) as client:
+        with contextlib.closing(writer):
             try:
                 async with asyncio.timeout(CONNECT_TIMEOUT_S):
                     if port == PROXY_PORT:
                         server = await self._connect_for(await reader.readuntil(b"\r\n\r\n"), writer)
                     else:
-                        server = SocketConnection(*await asyncio.open_connection(LOOPBACK, port))
+                        server = await asyncio.open_connection(LOOPBACK, port)
             except (OSError, ValueError, EOFError, asyncio.LimitOverrunError) as error:
                 reason = f"the test process cannot connect: {str(error) or 'timed out'}"
                 writer.write(f"HTTP/1.1 502 {reason}\r\nConnection: close\r\n\r\n".encode())
                 return
-            with contextlib.closing(server):
-                await asyncio.gather(forward_bytes(client, server), forward_bytes(server, client))
+            with contextlib.closing(server[1]):
+                await join_streams((reader, writer), server)
 
-    async def _connect_for(self, request: bytes, client: asyncio.StreamWriter) -> SocketConnection:
+    async def _connect_for(self, request: bytes, client: asyncio.StreamWriter) -> Streams:
         """Connect to the next hop of a proxy request, and pass the request on. Raises OSError or ValueError."""
         request_line, *headers = request.decode("latin-1").rstrip("\r\n").split("\r\n")
         method, url, _ = request_line.split(" ")
@@ -131,4 +131,4 @@ class PullProxy:
             client.write(b"HTTP/1.1 200 OK\r\n\r\n")
         else:
             writer.write("\r\n".join([request_line, *headers, "", ""]).encode("latin-1"))
-        return SocketConnection(reader, writer)
+        return reader, writer

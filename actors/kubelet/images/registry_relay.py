@@ -7,10 +7,11 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from kubus.actors.kubelet.streaming.namespace import SocketConnection, connect
+from kubus.actors.kubelet.streaming.namespace import connect
 from kubus.actors.kubelet.streaming.process import UnreachableError
 from kubus.node.standard_paths import MACHINE_NETWORK_NAMESPACE
 from kubus.runtime.problems import add_permanent_problem
+from kubus.runtime.socket_copy import join_streams
 from kubus.runtime.supervisor.datadir import lock_holder_pid
 
 if TYPE_CHECKING:
@@ -47,7 +48,7 @@ class RegistryRelay:
         return Path(f"/proc/{lock_holder_pid(self._data_dir)}/ns/net")
 
     async def _relay(self, target: int, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        with contextlib.closing(SocketConnection(reader, writer)) as client:
+        with contextlib.closing(writer):
             if self._slots.locked():
                 return
             async with self._slots:
@@ -57,14 +58,4 @@ class RegistryRelay:
                     self._log.info("no registry or proxy listens on the machine's localhost", problem=str(error))
                     return
                 with contextlib.closing(server):
-                    await asyncio.gather(forward_bytes(client, server), forward_bytes(server, client))
-
-
-async def forward_bytes(source: SocketConnection, destination: SocketConnection) -> None:
-    try:
-        while data := await source.read():
-            await destination.write(data)
-        destination.close_write()
-    except OSError:  # containerd reports the broken download
-        source.close()
-        destination.close()
+                    await join_streams((reader, writer), server.streams)

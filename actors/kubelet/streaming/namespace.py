@@ -55,6 +55,7 @@ class SocketConnection:
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter):
         self._reader = reader
         self._writer = writer
+        self.streams = reader, writer
 
     async def read(self) -> bytes:
         """Return the next chunk, or b"" at EOF."""

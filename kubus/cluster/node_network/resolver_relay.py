@@ -16,6 +16,7 @@ from kubus.api.addresses import NAME_SERVER_PORT
 from kubus.api.machine.resolver import loopback_name_servers
 from kubus.cluster.node_network.desired_state import NodeNetworks
 from kubus.runtime.linux.sockets import open_nonblocking
+from kubus.runtime.socket_copy import join_sockets
 from kubus.runtime.system import network_namespace
 
 SYNC_INTERVAL_S = 1.0  # until a new node or a changed resolv.conf gets its relay
@@ -94,16 +95,10 @@ async def _serve_udp(listener: socket.socket, server: str) -> None:
 async def _serve_tcp(listener: socket.socket, server: str) -> None:
     loop, slots = asyncio.get_running_loop(), asyncio.Semaphore(MAX_PENDING_QUERIES)
 
-    async def copy(source: socket.socket, target: socket.socket) -> None:
-        with contextlib.suppress(OSError):  # an idle or broken connection is closed
-            while data := await _with_timeout(loop.sock_recv(source, MAX_MESSAGE_BYTES)):
-                await _with_timeout(loop.sock_sendall(target, data))
-            target.shutdown(socket.SHUT_WR)
-
     async def relay(client: socket.socket) -> None:
         with contextlib.suppress(OSError), client, _create_socket(server, socket.SOCK_STREAM) as upstream:
             await _with_timeout(loop.sock_connect(upstream, (server, NAME_SERVER_PORT)))
-            await asyncio.gather(copy(client, upstream), copy(upstream, client))
+            await join_sockets(client, upstream, idle_timeout_s=QUERY_TIMEOUT_S)
 
     async with asyncio.TaskGroup() as group:
         while await slots.acquire():

@@ -4,6 +4,7 @@ Most operators have a fixed webhook port and certificate directory, so parallel 
 is no security boundary: the operator keeps the user's access to the machine's files.
 """
 
+import asyncio
 import contextlib
 import ipaddress
 import json
@@ -19,6 +20,7 @@ from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
+from kubus.runtime.socket_copy import join_sockets
 from kubus.runtime.system.files import atomic_write
 
 LOOPBACK = "127.0.0.1"
@@ -173,9 +175,7 @@ class _Relay:
     def _join(self, client: socket.socket) -> None:
         # If the server is down, the client sees a closed connection.
         with client, contextlib.suppress(ConnectionError), self._connect(*client.getsockname()) as server:
-            responses = _start_thread(partial(_copy, server, client))
-            _copy(client, server)
-            responses.join()
+            asyncio.run(join_sockets(client, server))
 
 
 class _PacketServer:
@@ -199,15 +199,6 @@ class _PacketServer:
                 return
             if response := self._answer(query):
                 self._listener.sendto(response, client)
-
-
-def _copy(source: socket.socket, destination: socket.socket) -> None:
-    with contextlib.suppress(OSError):  # a killed operator resets its connections
-        destination.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        while chunk := source.recv(CHUNK_BYTES):
-            destination.sendall(chunk)
-    with contextlib.suppress(OSError):
-        destination.shutdown(socket.SHUT_RDWR)
 
 
 def _start_thread(work: Callable[[], None]) -> threading.Thread:
