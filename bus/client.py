@@ -11,6 +11,7 @@ from collections.abc import AsyncIterator, Callable, Sequence
 from contextvars import ContextVar
 from typing import Any
 
+from kubus.backoff import backoff_delay_s
 from kubus.bus import frames, relay
 from kubus.bus.connection import Connection, ReplyCallback
 from kubus.bus.errors import BusError, DeadlineExceeded, Overloaded, ProtocolViolation, Refused, Unavailable
@@ -86,7 +87,7 @@ class Client:
             except Unavailable, DeadlineExceeded, Overloaded:
                 if last or (sent and not retry) or deadline - loop.time() <= RETRY_DELAY_S:
                     raise
-                await asyncio.sleep(min(RETRY_DELAY_S * 2**attempt, deadline - loop.time()))
+                await asyncio.sleep(backoff_delay_s(attempt + 1, RETRY_DELAY_S, deadline - loop.time()))
             else:
                 self._remember_working_endpoint(endpoints, endpoint)
                 return decode(response, request.reply)

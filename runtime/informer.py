@@ -13,6 +13,7 @@ import builtins
 from collections.abc import AsyncIterator, Callable, Collection, Iterable, Mapping
 from typing import Any
 
+from kubus.backoff import ExponentialBackoff
 from kubus.bus import BusError
 from kubus.runtime import cluster_time, environment, tracing
 from kubus.runtime.clock import Clock
@@ -176,7 +177,7 @@ class Informer[ObjectT: ReadOnlyObject = Object]:
 
     async def run(self) -> None:
         """Keep the cache current until cancelled."""
-        pause_s = INITIAL_BACKOFF_S
+        backoff = ExponentialBackoff(INITIAL_BACKOFF_S, MAX_BACKOFF_S)
         loop = asyncio.get_running_loop()
         retries = RetryLog(self._log, "list or watch failed; retrying")
         failure: Exception | None = None
@@ -193,24 +194,23 @@ class Informer[ObjectT: ReadOnlyObject = Object]:
             except (ListWatchError, BusError) as error:
                 failure = error
             if loop.time() - begin > HEALTHY_AFTER_S:
-                pause_s = INITIAL_BACKOFF_S  # the watch was healthy, so reset the backoff
+                backoff.reset()
                 if self._version:  # otherwise the time went into a list that failed
                     retries.record_success()
             if failure is not None:
                 retries.record_failure(failure, informer=self.name)
             elif follows_failed_watch and not self._version:
                 continue  # the server is back, as after a restore, and the last backoff has spread out its clients
-            pause_s = await self._wait_before_retry(failure, pause_s)
+            await self._wait_before_retry(failure, backoff.step())
 
-    async def _wait_before_retry(self, failure: Exception | None, pause_s: float) -> float:
-        """Back off, and return the next backoff. `failure` is None if the watch has ended or expired."""
+    async def _wait_before_retry(self, failure: Exception | None, pause_s: float) -> None:
+        """`failure` is None if the watch has ended or expired."""
         delay_s = pause_s * environment.random().uniform(0.8, 1.2)
         if isinstance(failure, ListWatchError):  # a rejection can last, so an advance of time does not wait for its end
             await cluster_time.sleep(delay_s, cluster_time.Pace.POLL)
         else:
             with cluster_time.busy(f"the informer of {self.name} is reconnecting"):
                 await asyncio.sleep(delay_s)
-        return min(pause_s * 2, MAX_BACKOFF_S)
 
     async def _relist(self) -> None:
         pages = _list_pages(self._source, self._objects.get)

@@ -13,6 +13,7 @@ from collections import deque
 from collections.abc import Hashable
 from typing import Any, NamedTuple
 
+from kubus.backoff import backoff_delay_s
 from kubus.errors import KubusError
 from kubus.runtime import cluster_time, tracing
 from kubus.runtime.clock import Clock
@@ -39,9 +40,8 @@ class RetryLimiter:
 
     def delay_s(self, key: Hashable) -> float:
         """Record a failure of this key and return the delay before its retry."""
-        failures = self._failures.get(key, 0)
-        self._failures[key] = failures + 1
-        return min(self._base_s * 2 ** min(failures, 60), self._limit_s)
+        failures = self._failures[key] = self._failures.get(key, 0) + 1
+        return backoff_delay_s(failures, self._base_s, self._limit_s)
 
     def failures(self, key: Hashable) -> int:
         return self._failures.get(key, 0)

@@ -56,6 +56,7 @@ from kubus.api.monitoring.targets import pod_facing_host
 from kubus.api.objects import ingress
 from kubus.api.objects.services import service_key_of_slice
 from kubus.api.pod_reports import Traffic
+from kubus.backoff import ExponentialBackoff
 from kubus.bus import Context, Refused
 from kubus.bus.address import node_of
 from kubus.bus.periodic import next_period
@@ -331,7 +332,7 @@ class ProxyActor(Actor):
         await self._nodes.synced()
         await self._wait_for_policies()
         self._dirty.add(NODE_RULES_KEY)
-        retry_s, pace = INITIAL_RETRY_DELAY_S, SyncRateLimiter()
+        backoff, pace = ExponentialBackoff(INITIAL_RETRY_DELAY_S, MAX_RETRY_DELAY_S), SyncRateLimiter()
         while True:
             self._wake.clear()
             async with pace.paced(self.clock):
@@ -339,11 +340,10 @@ class ProxyActor(Actor):
                 is_up_to_date = await self._sync()
                 self._is_syncing = False
             if is_up_to_date:
-                retry_s = INITIAL_RETRY_DELAY_S
+                backoff.reset()
                 await self._wake.wait()
             else:
-                await asyncio.sleep(retry_s)
-                retry_s = min(2 * retry_s, MAX_RETRY_DELAY_S)
+                await asyncio.sleep(backoff.step())
 
     async def _wait_for_policies(self) -> None:
         """Wait for NetworkPolicies to sync. Rules written without them would briefly allow traffic that was blocked."""

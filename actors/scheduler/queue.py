@@ -14,6 +14,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import Enum
 
+from kubus.backoff import backoff_delay_s
+
 INITIAL_BACKOFF_S = 1.0
 MAX_BACKOFF_S = 10.0
 EARLY_RETRY_INTERVAL_S = 0.1  # between retries that cut a backoff short; bounds their cost under constant change
@@ -225,4 +227,4 @@ class SchedulingQueue:
 
 def backoff_s(attempts: int) -> float:
     """Return the backoff in seconds for a Pod after the given number of scheduling attempts."""
-    return min(MAX_BACKOFF_S, INITIAL_BACKOFF_S * 2.0 ** min(max(attempts - 1, 0), 10))
+    return backoff_delay_s(max(attempts, 1), INITIAL_BACKOFF_S, MAX_BACKOFF_S)

@@ -9,6 +9,7 @@ from typing import cast
 
 from kubus.api.client import ApiClient
 from kubus.api.errors import ApiError
+from kubus.backoff import ExponentialBackoff
 from kubus.cluster.client.time_limits import time_left_s
 from kubus.runtime.objects import ReadOnlyObject
 
@@ -35,7 +36,7 @@ async def change_object[ObjectT: ReadOnlyObject](
 ) -> ObjectT:
     """Read an object, let `change` modify it or return another one, and write that back. Raises ApiError."""
     now_s = asyncio.get_running_loop().time
-    deadline_s, backoff_s = now_s() + time_left_s(RETRY_LIMIT_S), BACKOFF_RANGE_S[0]
+    deadline_s, backoff = now_s() + time_left_s(RETRY_LIMIT_S), ExponentialBackoff(*BACKOFF_RANGE_S)
     while True:
         current = await api.call("GET", path)
         precondition = {"resourceVersion": current["metadata"]["resourceVersion"]}
@@ -53,10 +54,9 @@ async def change_object[ObjectT: ReadOnlyObject](
             body = {**changed, "metadata": changed["metadata"] | precondition}
             return await replace_object(api, path, cast(ObjectT, body), original)
         except ApiError as error:
-            if error.reason != "Conflict" or now_s() + backoff_s >= deadline_s:
+            if error.reason != "Conflict" or now_s() + backoff.delay_s >= deadline_s:
                 raise
-        await asyncio.sleep(random.uniform(0, backoff_s))
-        backoff_s = min(2 * backoff_s, BACKOFF_RANGE_S[1])
+        await asyncio.sleep(random.uniform(0, backoff.step()))
 
 
 def _is_lost_change(result: object, obj: object) -> bool:

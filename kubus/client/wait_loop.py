@@ -15,6 +15,7 @@ from kubus.api.client import ApiClient
 from kubus.api.client.paths import InvalidPathError
 from kubus.api.errors import ApiError
 from kubus.api.meta import controller_of
+from kubus.backoff import ExponentialBackoff
 from kubus.bus.errors import BusError
 from kubus.client import failure_report, tasks, waiting
 from kubus.client.objects import DEFAULT_WAIT_TIMEOUT_S, WaitError
@@ -124,7 +125,7 @@ class Waiter:
     ) -> Object | None:
         """Repeat a check until it passes, and return the object that it has read. No `subject` means all workloads."""
         loop = asyncio.get_running_loop()
-        deadline, pause_s = self._began_s + limit_s, POLL_INTERVAL_RANGE_S[0]
+        deadline, backoff = self._began_s + limit_s, ExponentialBackoff(*POLL_INTERVAL_RANGE_S)
         while True:
             try:
                 with requests_within(min(max(deadline - loop.time(), MIN_CHECK_S), MAX_CHECK_S)):
@@ -141,8 +142,7 @@ class Waiter:
                 return seen.found
             if seen.is_final or loop.time() >= deadline:
                 break
-            await asyncio.sleep(pause_s)
-            pause_s = min(2 * pause_s, POLL_INTERVAL_RANGE_S[1])
+            await asyncio.sleep(backoff.step())
         report = await self._describe_timeout(seen, all_pods=not (subject or seen.found))
         ending = "stopped" if seen.is_final else f"timed out after {limit_s:g} s"
         message = f"{ending} waiting for {goal}: {report.text}"

@@ -33,6 +33,7 @@ from kubus.actors.state.messages import DeleteRange, KeyValue, Operation, Put, R
 from kubus.api.addons import addon_of
 from kubus.api.meta import parse_time
 from kubus.api.monitoring.targets import ACTOR_ANNOTATION, is_actor_pod
+from kubus.backoff import ExponentialBackoff
 from kubus.bus.address import Directory
 from kubus.bus.client import Client
 from kubus.bus.errors import BusError
@@ -294,6 +295,7 @@ class CleanState:
         deadline = time.monotonic() + RESET_TIMEOUT_S
         was_settled, pods = False, set[str]()
         revision, now, diff, pause_s = 0, self._clean, BaselineDiff(), 0.0  # most resets need no pause
+        backoff = ExponentialBackoff(*POLL_INTERVAL_RANGE_S)
         while True:
             if (latest := (await self._state.revision()).revision) != revision:
                 revision, now = latest, await self.read_objects()
@@ -316,7 +318,7 @@ class CleanState:
                 raise ResetTimeoutError(f"cluster reset timed out after {RESET_TIMEOUT_S:.0f} s: {obstacle}")
             if not was_settled:
                 await asyncio.sleep(pause_s)
-                pause_s = min(2 * pause_s or POLL_INTERVAL_RANGE_S[0], POLL_INTERVAL_RANGE_S[1])
+                pause_s = backoff.step()
 
     async def read_objects(self) -> Objects:
         reply = await self._state.range(Range(*OBJECT_KEY_RANGE))

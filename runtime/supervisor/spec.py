@@ -5,6 +5,7 @@ from typing import Any
 
 import msgspec
 
+from kubus.backoff import backoff_delay_s
 from kubus.runtime.forkserver.messages import PrivilegeDropSpec, SandboxSpec
 
 
@@ -62,9 +63,7 @@ class RestartPolicy(msgspec.Struct, frozen=True):
 
     def backoff_s(self, crashes_in_window: int) -> float:
         """Return the delay before a restart, given the number of crashes within the policy's time window."""
-        if crashes_in_window <= 1:
-            return 0.0
-        return float(min(self.max_backoff_s, self.first_backoff_s * 2.0 ** (crashes_in_window - 2)))
+        return backoff_delay_s(crashes_in_window - 1, self.first_backoff_s, self.max_backoff_s)  # none after the first
 
 
 PROBE_TIMEOUT_S = 2.0  # for one health check

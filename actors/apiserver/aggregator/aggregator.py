@@ -24,7 +24,7 @@ class ApiServiceInfo:
         self.remote = remote
         self.resources: list[Row] | None = None  # from its APIResourceList
         self.check_at = 0.0  # monotonic time of the next availability check
-        self.retry_delay_s = 0.0  # grows while the checks fail
+        self.failed_checks = 0  # since the last one that passed
 
     @property
     def name(self) -> str:

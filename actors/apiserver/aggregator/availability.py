@@ -37,6 +37,7 @@ from kubus.actors.apiserver.storage.store import Write
 from kubus.api.errors import ApiError
 from kubus.api.meta import Object, now_rfc3339, set_condition
 from kubus.api.objects.resource_lists import Row, decode_resource_list
+from kubus.backoff import backoff_delay_s
 from kubus.bus import BusError
 from kubus.bus.periodic import next_period
 
@@ -169,10 +170,11 @@ class AvailabilityController:
                 self.outages[known.name, reason] += 1
             self._aggregator.cache_discovery(known, None)
             # A server behind an ExternalName Service starts without any change of an object.
-            known.retry_delay_s = min(2 * known.retry_delay_s or FIRST_RETRY_S, CHECK_INTERVAL_S)
-            known.check_at = self._server.clock.monotonic() + known.retry_delay_s
+            known.failed_checks += 1
+            delay_s = backoff_delay_s(known.failed_checks, FIRST_RETRY_S, CHECK_INTERVAL_S)
+            known.check_at = self._server.clock.monotonic() + delay_s
         else:
-            known.retry_delay_s = 0.0
+            known.failed_checks = 0
         now = now_rfc3339(self._server.clock)
 
         async def update_condition(current: Object, entry: Entry) -> Write:

@@ -33,6 +33,7 @@ from kubus.actors.apiserver.storage.cache.stored_cache import ServedVersionCache
 from kubus.actors.apiserver.storage.stored import encode_unversioned
 from kubus.api.errors import ApiError
 from kubus.api.meta import Object, deep_copy
+from kubus.backoff import ExponentialBackoff
 from kubus.bus import BusError
 from kubus.runtime.background import spawn
 from kubus.runtime.time_slice import TimeSlice
@@ -297,7 +298,7 @@ class ConvertedObjectCache(ServedVersionCache):
         self._waiting: list[CacheEvent] = []
         self._busy: asyncio.Future[None] | None = None
         self._retry: asyncio.TimerHandle | None = None
-        self._retry_s = RETRY_FIRST_S
+        self._backoff = ExponentialBackoff(RETRY_FIRST_S, RETRY_MAX_S)
         self._is_closed = False
         self._load_from_storage_version_cache(views)
 
@@ -408,7 +409,7 @@ class ConvertedObjectCache(ServedVersionCache):
                 self._apply_event(event, None if event.kind == DELETED else next(views))
             del waiting[: len(some)]
             self.publish()
-        self._retry_s = RETRY_FIRST_S
+        self._backoff.reset()
 
     async def _skip_refused_history(self, failed: list[Entry]) -> None:
         """Rebuild the cache if only outdated revisions block the queue. Raises ApiError if a current one fails too.
@@ -428,8 +429,7 @@ class ConvertedObjectCache(ServedVersionCache):
         if done.cancelled() or done.exception() is None:
             return
         if self.watcher_count and not self._is_closed:
-            self.schedule_queue_processing(self._retry_s)
-            self._retry_s = min(2 * self._retry_s, RETRY_MAX_S)
+            self.schedule_queue_processing(self._backoff.step())
 
     def schedule_queue_processing(self, delay_s: float) -> None:
         loop = asyncio.get_running_loop()

@@ -48,6 +48,7 @@ from kubus.actors.state.messages import (
     WatchRequest,
 )
 from kubus.api.quorum import describe_lost_quorum, fetch_member_statuses
+from kubus.backoff import ExponentialBackoff
 from kubus.bus import BusError, Client, DeadlineExceeded, Overloaded, RemoteError, Request, Unavailable
 from kubus.bus.streams.stream_in import Records
 from kubus.runtime import environment
@@ -252,7 +253,7 @@ class BusStateClient:
         loop = asyncio.get_running_loop()
         end_s = loop.time() + timeout_s
         message_id = message_id or self._new_message_id()
-        attempt_s, pause_s = ATTEMPT_TIMEOUT_S, INITIAL_BACKOFF_S
+        attempt_s, backoff = ATTEMPT_TIMEOUT_S, ExponentialBackoff(INITIAL_BACKOFF_S, MAX_BACKOFF_S)
         while True:
             target = self._target
             left_s = end_s - loop.time()
@@ -263,22 +264,21 @@ class BusStateClient:
                     self._switch_member(target)
                     attempt_s = attempt_s * 2 if isinstance(error, DeadlineExceeded) else attempt_s
                     request = repeat or request
-                if end_s - loop.time() <= pause_s:
+                if end_s - loop.time() <= backoff.delay_s:
                     raise await self._explain_last_error(error, request, request is repeat) from error
             except RemoteError as error:
                 if error.kind == UNKNOWN_OUTCOME:
                     raise DeadlineExceeded(f"{request.method}: {error.message}") from error
                 if error.kind != NOT_LEADER:
                     raise
-                if end_s - loop.time() <= pause_s:
+                if end_s - loop.time() <= backoff.delay_s:
                     raise await self._explain_last_error(error, request, request is repeat) from error
                 self._follow_leader_hint(target, error)
             else:
                 if not isinstance(reply, LeaseReply):
                     self._record_revision(reply.revision)
                 return reply
-            await asyncio.sleep(pause_s)
-            pause_s = min(pause_s * 2, MAX_BACKOFF_S)
+            await asyncio.sleep(backoff.step())
 
     async def _explain_last_error(self, error: BusError, request: Request, may_have_happened: bool) -> BusError:
         """A refusal of the last attempt does not show that an earlier attempt had no effect."""

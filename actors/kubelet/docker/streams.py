@@ -24,6 +24,7 @@ from kubus.actors.kubelet.runtime.runtime import (
     RuntimeUnreachableError,
 )
 from kubus.actors.kubelet.streaming.process import OutputChunk, Process, Stdio
+from kubus.backoff import ExponentialBackoff
 from kubus.runtime.background import spawn
 from kubus.runtime.stream_writes import send
 
@@ -187,7 +188,7 @@ class ExecProcess(AttachSession):
 
     async def _poll_until_field_is_set(self, field: str) -> dict[str, Any]:
         """Poll Docker until the exec process has exited or its state has a value for `field`. Return that state."""
-        delay_s = EXEC_POLL_DELAY_RANGE_S[0]
+        backoff = ExponentialBackoff(*EXEC_POLL_DELAY_RANGE_S)
         while True:
             state: dict[str, Any] = await self._engine.request(
                 "GET", f"{self._path}/json", timeout_s=LONG_OPERATION_TIMEOUT_S
@@ -195,8 +196,7 @@ class ExecProcess(AttachSession):
             self._has_exited = state["ExitCode"] is not None and not state["Running"]
             if self._has_exited or state[field]:
                 return state
-            await asyncio.sleep(delay_s)
-            delay_s = min(delay_s * 1.5, EXEC_POLL_DELAY_RANGE_S[1])
+            await asyncio.sleep(backoff.step())
 
     async def _kill(self) -> None:
         with contextlib.suppress(ContainerRuntimeError, ProcessLookupError):  # the process or its container is gone

@@ -9,6 +9,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from typing import TYPE_CHECKING
 
 from kubus.api.objects.nodes import pod_cidrs
+from kubus.backoff import ExponentialBackoff
 from kubus.bus.periodic import next_period
 from kubus.node.errors import ContainerRuntimeError, RuntimeUnreachableError
 
@@ -51,7 +52,7 @@ class NodeNetwork:
 
     async def run(self) -> None:
         """Set up the network whenever the podCIDRs change or the runtime reconnects, until cancelled."""
-        pause_s = RETRY_DELAY_RANGE_S[0]
+        backoff = ExponentialBackoff(*RETRY_DELAY_RANGE_S)
         while True:
             await self._due.wait()
             self._due.clear()
@@ -69,11 +70,11 @@ class NodeNetwork:
                     self._log.debug("pod network setup is waiting for the runtime", node=self._name, error=str(error))
                 else:
                     self._set_network_error(str(error))
-                await asyncio.sleep(pause_s)
-                pause_s = min(pause_s * 2, RETRY_DELAY_RANGE_S[1])
+                await asyncio.sleep(backoff.step())
                 self._due.set()
             else:
-                self._configured_cidrs, pause_s = cidrs, RETRY_DELAY_RANGE_S[0]
+                self._configured_cidrs = cidrs
+                backoff.reset()
                 self._set_network_error(fault)
 
     async def run_repair_loop(self, repair: Callable[[Sequence[str]], Awaitable[bool]]) -> None:

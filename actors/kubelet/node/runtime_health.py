@@ -12,6 +12,7 @@ from kubus.actors.kubelet.runtime.runtime import (
     RuntimeFeatures,
     RuntimeVersion,
 )
+from kubus.backoff import ExponentialBackoff
 from kubus.runtime.clock import Clock
 
 if TYPE_CHECKING:
@@ -30,15 +31,14 @@ class RuntimeHealth:
 
     async def load_version(self) -> None:
         """Fetch the container runtime's name, version and features, with retries."""
-        pause_s = RETRY_DELAY_RANGE_S[0]
+        backoff = ExponentialBackoff(*RETRY_DELAY_RANGE_S)
         while not self.version.name:
             try:
                 self.features = (await self._driver.status()).features
                 self.version = await self._driver.version()
             except ContainerRuntimeError as error:
                 self._pleg.fault = str(error)
-                await asyncio.sleep(pause_s)
-                pause_s = min(pause_s * 2, RETRY_DELAY_RANGE_S[1])
+                await asyncio.sleep(backoff.step())
 
     def start_grace_period(self, on_expiry: Callable[[], None]) -> None:
         """Start the period in which an unreachable runtime is not yet reported. Call `on_expiry` when it ends."""

@@ -29,6 +29,7 @@ from kubus.actors.kubelet.runtime.runtime import (
     RuntimeUnreachableError,
     SandboxStatus,
 )
+from kubus.backoff import ExponentialBackoff
 from kubus.runtime.background import spawn
 from kubus.runtime.histograms import Histogram
 
@@ -194,18 +195,17 @@ class Pleg:
 
     async def run(self) -> None:
         """Watch the runtime until cancelled. If it is unreachable, report that and reconnect with backoff."""
-        pause_s = RECONNECT_DELAY_RANGE_S[0]
+        backoff = ExponentialBackoff(*RECONNECT_DELAY_RANGE_S)
         while True:
             try:
                 async with aclosing(await self._driver.events()) as events:
                     await self.relist()
                     self._set_reachable(True, "")
-                    pause_s = RECONNECT_DELAY_RANGE_S[0]
+                    backoff.reset()
                     await (self._watch_and_relist if self._can_miss_events else self._consume_events)(events)
             except ContainerRuntimeError as error:
                 self._set_reachable(False, str(error))
-            await asyncio.sleep(pause_s)
-            pause_s = min(pause_s * 2, RECONNECT_DELAY_RANGE_S[1])
+            await asyncio.sleep(backoff.step())
 
     async def _watch_and_relist(self, events: AsyncIterator[RuntimeEvent]) -> None:
         """Process events and relist periodically until either task fails. Both tasks are stopped on exit."""
@@ -221,11 +221,10 @@ class Pleg:
         raise RuntimeUnreachableError("the container runtime's event stream closed")
 
     async def _relist_loop(self) -> None:
-        pause_s = INITIAL_RELIST_DELAY_S
+        backoff = ExponentialBackoff(INITIAL_RELIST_DELAY_S, RELIST_PERIOD_S)
         while True:
-            await asyncio.sleep(pause_s)
+            await asyncio.sleep(backoff.step())
             await self.relist()
-            pause_s = min(pause_s * 2, RELIST_PERIOD_S)
 
     async def _consume_events(self, events: AsyncIterator[RuntimeEvent]) -> None:
         async for event in events:
@@ -251,7 +250,7 @@ class Pleg:
 
     async def _poll_until_status_matches(self, event: RuntimeEvent) -> None:
         """Poll the runtime until the status of the event's sandbox or container reflects the event."""
-        pause_s, waited_s = STATUS_POLL_DELAY_RANGE_S[0], 0.0
+        backoff, waited_s = ExponentialBackoff(*STATUS_POLL_DELAY_RANGE_S), 0.0
         while True:
             try:
                 matches = await self._status_matches_event(event)
@@ -260,9 +259,8 @@ class Pleg:
                 return  # the relist after the reconnect finds it
             if matches or waited_s > STATUS_POLL_TIMEOUT_S:
                 return
-            await asyncio.sleep(pause_s)
-            waited_s += pause_s
-            pause_s = min(pause_s * 2, STATUS_POLL_DELAY_RANGE_S[1])
+            waited_s += backoff.delay_s
+            await asyncio.sleep(backoff.step())
 
     async def _status_matches_event(self, event: RuntimeEvent) -> bool:
         if event.id in self._sandboxes:

@@ -13,6 +13,7 @@ import msgspec
 from kubus.actors.state import messages as m
 from kubus.actors.state.group.membership import MembershipService
 from kubus.actors.state.service import DatastoreService
+from kubus.backoff import ExponentialBackoff
 from kubus.bus import Client, Context, DeadlineExceeded, RemoteError, Unavailable
 from kubus.bus.frames import new_message_id
 from kubus.bus.record import Record, Request
@@ -67,7 +68,7 @@ class RequestForwarder:
         end_s = self._clock.monotonic() + timeout_s
         message_id = new_message_id()
         since = self._service.store.revision
-        target, pause_s = self.member, INITIAL_RETRY_DELAY_S
+        target, backoff = self.member, ExponentialBackoff(INITIAL_RETRY_DELAY_S, MAX_RETRY_DELAY_S)
         while True:
             left_s = end_s - self._clock.monotonic()
             repeat = _build_retry_request(request, since)
@@ -76,7 +77,7 @@ class RequestForwarder:
                     target, request, message_id, min(left_s, ATTEMPT_TIMEOUT_S if repeat else left_s)
                 )
             except RemoteError as error:
-                if error.kind != m.NOT_LEADER or left_s <= pause_s:
+                if error.kind != m.NOT_LEADER or left_s <= backoff.delay_s:
                     raise
                 leader = (error.detail or {}).get("leader", "")
                 if leader and leader != target:
@@ -84,11 +85,10 @@ class RequestForwarder:
                     continue
                 target = self.member
             except Unavailable, DeadlineExceeded:
-                if repeat is None or left_s <= pause_s:
+                if repeat is None or left_s <= backoff.delay_s:
                     raise
                 request, target = repeat, self.member
-            await asyncio.sleep(pause_s)
-            pause_s = min(2 * pause_s, MAX_RETRY_DELAY_S)
+            await asyncio.sleep(backoff.step())
 
     async def request_from_member(self, name: str, request: Request, timeout_s: float) -> Any:
         """Send a request to one member, without forwarding or retries."""

@@ -20,6 +20,7 @@ from kubus.actors.state.group.peer_messages import ClusterIdCheckRequest
 from kubus.actors.state.group.peers import PeerTransport
 from kubus.actors.state.messages import LOST_DATA, MEMBER_NOT_FOUND, WRONG_CLUSTER, MemberListRequest, MembersReply
 from kubus.actors.state.wal.data_dir import Storage
+from kubus.backoff import ExponentialBackoff
 from kubus.bus.errors import BusError, RemoteError, Unavailable
 from kubus.bus.record import Empty, Request
 from kubus.bus.server import Context, Server
@@ -137,7 +138,7 @@ class BootstrapHandshake:
             raise failures.exceptions[0] from None  # the first error is enough
 
     async def _confirm_cluster_id(self, other: str) -> None:
-        pause_s = INITIAL_RETRY_DELAY_S
+        backoff = ExponentialBackoff(INITIAL_RETRY_DELAY_S, MAX_RETRY_DELAY_S)
         while True:
             try:
                 if await self._request_confirmation(other):
@@ -149,8 +150,7 @@ class BootstrapHandshake:
                     raise
             except BusError as error:
                 self._log.info("waiting for another initial member to start", founder=other, error=error.message)
-            await asyncio.sleep(pause_s)
-            pause_s = min(2 * pause_s, MAX_RETRY_DELAY_S)
+            await asyncio.sleep(backoff.step())
 
 
 def _cluster_id_mismatch_message(name: str, other: str) -> str:

@@ -23,6 +23,7 @@ from http import HTTPStatus
 from typing import Any
 
 from kubus.api.messages import ApiReply, ApiRequest, ApiStreamRequest, ContactRequest
+from kubus.backoff import ExponentialBackoff
 from kubus.bus import (
     BusError,
     Client,
@@ -146,7 +147,7 @@ class Servers:
     async def request(self, request: Request, timeout_s: float, *, repeat: bool) -> Any:
         """Send a request with failover and return the reply. Set `repeat` if it is idempotent. Raises BusError."""
         loop = asyncio.get_running_loop()
-        deadline, pause_s = loop.time() + timeout_s, PAUSE_S
+        deadline, backoff = loop.time() + timeout_s, ExponentialBackoff(PAUSE_S, MAX_PAUSE_S)
         self._refresh()
         if len(self._endpoints) > 1:
             if not repeat and (self.is_cautious or self._is_new):
@@ -166,10 +167,9 @@ class Servers:
                 self._fail_over(endpoint)
                 may_hedge = False  # an expensive read would keep each server from confirming, and never finish
                 may_repeat = may_repeat or (isinstance(error, Overloaded) and len(self._endpoints) > 1)
-                if not may_repeat or deadline - loop.time() <= pause_s:
+                if not may_repeat or deadline - loop.time() <= backoff.delay_s:
                     raise
-            await asyncio.sleep(pause_s)
-            pause_s = min(2 * pause_s, MAX_PAUSE_S)
+            await asyncio.sleep(backoff.step())
 
     @stream_scope
     async def stream(self, request: Request, timeout_s: float) -> AsyncIterator[Records]:

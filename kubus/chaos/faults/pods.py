@@ -9,6 +9,7 @@ from kubus.api.errors import ApiError
 from kubus.api.meta import Object, key_of
 from kubus.api.objects.pods import is_ready
 from kubus.api.selectors import parse_label_selector
+from kubus.backoff import backoff_delay_s
 from kubus.bus import BusError
 from kubus.chaos.faults import ONLY_DELETED, RECOVERY_TIMEOUT_S, InvalidFaultsError, PodKillFault, PodSelection
 from kubus.chaos.faults.processes import NoEffectError
@@ -140,7 +141,7 @@ async def working_pods(diagnostician: Diagnostician, pods: Sequence[Object]) -> 
 def longest_back_off_s(pods: Iterable[Object]) -> float:
     """Return an upper bound for how long the kubelet can delay the next restart of a container of these Pods."""
     restarts = max(map(count_restarts, pods), default=0)
-    return min(MAX_BACK_OFF_S, FIRST_BACK_OFF_S * 2.0 ** min(restarts, 10)) if restarts else 0.0
+    return backoff_delay_s(restarts + 1, FIRST_BACK_OFF_S, MAX_BACK_OFF_S) if restarts else 0.0
 
 
 def count_restarts(pod: Object) -> int:

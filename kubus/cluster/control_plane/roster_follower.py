@@ -19,6 +19,7 @@ from kubus.actors.state.messages import StoredRoster
 from kubus.api.addresses import bus_endpoints
 from kubus.api.config import ClusterConfig, NodeConfig
 from kubus.api.supervisor_messages import FAILED
+from kubus.backoff import ExponentialBackoff
 from kubus.bus import BusError, Client, Context, RemoteError, ZmqTransport
 from kubus.bus.address import with_server_name
 from kubus.cluster.client.identity import create_bus_client
@@ -150,13 +151,14 @@ class RosterFollower:
         return {name: nodes[name] for name in self._valid_nodes(roster or self._roster) if rules.is_master(nodes[name])}
 
     async def _poll(self) -> None:
-        delay_s = FIRST_RETRY_S
+        backoff = ExponentialBackoff(FIRST_RETRY_S, POLL_INTERVAL_S)
         is_settled = False
         for number in itertools.count():
             is_settled = await self.refresh(ask=number if is_settled else None)
             set_problem("cannot follow the control-plane nodes", self._failure, *self._describe_conflicts())
-            await asyncio.sleep(POLL_INTERVAL_S if is_settled else delay_s)
-            delay_s = FIRST_RETRY_S if is_settled else min(2 * delay_s, POLL_INTERVAL_S)
+            if is_settled:
+                backoff.reset()
+            await asyncio.sleep(POLL_INTERVAL_S if is_settled else backoff.step())
 
     async def _keep_offering(self) -> None:
         loop = asyncio.get_running_loop()

@@ -15,6 +15,7 @@ from pathlib import Path
 
 from kubus.api.certificate_fields import read_fields
 from kubus.api.machine.own_address import own_address, wait_for_address_change
+from kubus.backoff import ExponentialBackoff
 from kubus.cluster.keys.pki_files import ADMIN_RSA
 from kubus.path_checks import path_exists
 from kubus.runtime.clock import Clock, wall_clock_jumps
@@ -58,10 +59,10 @@ async def renew_periodically(
     The first checks come early, because the clock is often set during the start, and a worker can renew only while the
     cluster runs.
     """
-    done_at, delay_s = clock.wall() - RENEWAL_INTERVAL_S + POLL_INTERVAL_S, FIRST_POLL_S
+    done_at = clock.wall() - RENEWAL_INTERVAL_S + POLL_INTERVAL_S
+    backoff = ExponentialBackoff(FIRST_POLL_S, POLL_INTERVAL_S)
     while True:
-        await asyncio.sleep(delay_s)
-        delay_s = min(2 * delay_s, POLL_INTERVAL_S)
+        await asyncio.sleep(backoff.step())
         if not 0 <= clock.wall() - done_at < RENEWAL_INTERVAL_S or is_urgent():
             await work()
             done_at = clock.wall()

@@ -12,6 +12,7 @@ from kubus.api.client import ApiClient
 from kubus.api.errors import ApiError
 from kubus.api.meta import key_of
 from kubus.api.objects.drain import data_loss_warnings, eviction_of, to_evict
+from kubus.backoff import ExponentialBackoff
 
 FIRST_POLL_INTERVAL_S = 0.1  # many Pods stop at once; the interval doubles after each check
 POLL_INTERVAL_S = 1.0  # maximum interval for checking the remaining Pods
@@ -41,7 +42,7 @@ async def drain(api: ApiClient, node: str, *, force: bool, within_s: float, repo
     pods = await _list_pods_to_evict(api, node)  # after the cordon, so that a Pod that was just scheduled is included
     deadline, reported = time.monotonic() + within_s, set()
     refused: dict[str, str] = {}
-    interval_s = FIRST_POLL_INTERVAL_S
+    backoff = ExponentialBackoff(FIRST_POLL_INTERVAL_S, POLL_INTERVAL_S)
     while pods:
         for pod in pods:
             if "deletionTimestamp" in pod["metadata"]:
@@ -56,8 +57,7 @@ async def drain(api: ApiClient, node: str, *, force: bool, within_s: float, repo
         if time.monotonic() > deadline:
             left = "; ".join(f"{key_of(pod)}: {refused.get(key_of(pod), 'has not ended yet')}" for pod in pods)
             raise DrainError(f"Pods are still on the node after {within_s:g} s: {left}")
-        await asyncio.sleep(interval_s)
-        interval_s = min(2 * interval_s, POLL_INTERVAL_S)
+        await asyncio.sleep(backoff.step())
         pods = await _list_pods_to_evict(api, node)
 
 

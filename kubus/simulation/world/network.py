@@ -13,6 +13,7 @@ import random
 from collections import Counter, deque
 from collections.abc import Callable, Iterable
 
+from kubus.backoff import backoff_delay_s
 from kubus.bus.transport import RECONNECT_MAX_MS, RECONNECT_MS, CannotSend, EndpointTaken, OnChange, OnFrames, Port
 from kubus.bus.zeromq.socket import Frames
 
@@ -186,11 +187,11 @@ class _SimulatedClientPort:
             self._timer = asyncio.get_running_loop().call_later(RECONNECT_MS / 1000, self._dial)
             self._on_down()
 
-    def _dial(self, waited_ms: int = RECONNECT_MS) -> None:
+    def _dial(self, attempt: int = 1) -> None:
         listener = self._network._listeners.get(self.endpoint)
         if listener is None or not self._network.can_connect(self._host, listener.host):
-            delay_ms = min(2 * waited_ms, RECONNECT_MAX_MS)
-            self._timer = asyncio.get_running_loop().call_later(delay_ms / 1000, self._dial, delay_ms)
+            delay_s = backoff_delay_s(attempt + 1, RECONNECT_MS / 1000, RECONNECT_MAX_MS / 1000)
+            self._timer = asyncio.get_running_loop().call_later(delay_s, self._dial, attempt + 1)
             return
         self._link = _SimulatedConnection(self._network, self, self._host, listener)
         self._on_up()

@@ -48,9 +48,9 @@ class Widgets(kubus.Actor):
         self.pauses: list[float] = []
         back_off = Informer._wait_before_retry
 
-        async def record_pause(informer: Informer, failure: Exception | None, pause_s: float) -> float:
+        async def record_pause(informer: Informer, failure: Exception | None, pause_s: float) -> None:
             self.pauses.append(pause_s)
-            return await back_off(informer, failure, pause_s)
+            await back_off(informer, failure, pause_s)
 
         Informer._wait_before_retry = record_pause
         self.widgets = self.informer("widgets.example.com")

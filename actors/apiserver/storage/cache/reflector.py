@@ -18,6 +18,7 @@ from kubus.actors.apiserver.storage.encryption.client import RELOAD_REQUIRED
 from kubus.actors.apiserver.storage.encryption.selection import ALLOCATION_KEY_PREFIX
 from kubus.actors.state.messages import COMPACTED, FUTURE_REVISION, REQUEST_TOO_LARGE, KeyValue, Range, WatchRequest
 from kubus.api.errors import ApiError
+from kubus.backoff import ExponentialBackoff
 from kubus.bus import BusError, RemoteError
 
 FIRST_PAGE_KEYS = 500  # keys in the first page of a snapshot
@@ -77,24 +78,23 @@ class Reflector:
 
     async def run(self) -> None:
         """Watch the datastore until cancelled, reconnecting after every error."""
-        delay_s = INITIAL_BACKOFF_S
+        backoff = ExponentialBackoff(INITIAL_BACKOFF_S, MAX_BACKOFF_S)
         while True:
             try:
                 if not self._cache.loaded:
                     await self.load()
                 await self._watch_datastore()
-                delay_s = INITIAL_BACKOFF_S
+                backoff.reset()
             except BusError as error:
                 if isinstance(error, RemoteError) and error.kind in (COMPACTED, FUTURE_REVISION, RELOAD_REQUIRED):
                     self._log.warning("datastore watch cannot resume; reloading the cache", error=error.message)
                     self._cache.loaded = False
                     continue
                 if self.connected:
-                    delay_s = INITIAL_BACKOFF_S
-                self._log.warning("datastore watch failed", error=str(error), retry_s=delay_s)
+                    backoff.reset()
+                self._log.warning("datastore watch failed", error=str(error), retry_s=backoff.delay_s)
             self.connected = False
-            await asyncio.sleep(delay_s)
-            delay_s = min(2 * delay_s, MAX_BACKOFF_S)
+            await asyncio.sleep(backoff.step())
 
     async def _watch_datastore(self) -> None:
         request = WatchRequest(

@@ -35,6 +35,7 @@ from kubus.actors.state.messages import (
     WatchRequest,
 )
 from kubus.api.etcd.proto import rpc_pb2
+from kubus.backoff import ExponentialBackoff
 from kubus.bus import RemoteError, Unavailable
 
 ATTEMPT_TIMEOUT_S = 2.0  # read timeout per member
@@ -135,12 +136,12 @@ class EtcdStateClient:
     ) -> Any:
         loop = asyncio.get_running_loop()
         end_s = loop.time() + timeout_s
-        pause_s = INITIAL_BACKOFF_S
+        backoff = ExponentialBackoff(INITIAL_BACKOFF_S, MAX_BACKOFF_S)
         while True:
             try:
                 peer: MemberConnection = await self._peers.get_connected_member()
             except Unavailable:
-                if loop.time() + pause_s >= end_s:
+                if loop.time() + backoff.delay_s >= end_s:
                     raise
             else:
                 left_s = max(INITIAL_BACKOFF_S, end_s - loop.time())
@@ -150,10 +151,9 @@ class EtcdStateClient:
                     if (refusal := permanent_error(error)) is not None:
                         raise refusal from error
                     self._peers.mark_failed(peer)
-                    if not may_repeat(error) or loop.time() + pause_s >= end_s:
+                    if not may_repeat(error) or loop.time() + backoff.delay_s >= end_s:
                         raise to_error(error) from error
                 else:
                     self._revision = max(self._revision, response.header.revision)
                     return response
-            await asyncio.sleep(pause_s)
-            pause_s = min(2 * pause_s, MAX_BACKOFF_S)
+            await asyncio.sleep(backoff.step())

@@ -25,6 +25,7 @@ from kubus.actors.controller_manager.workloads.daemonset.reconcile import (
 from kubus.actors.controller_manager.workloads.history import CONTROLLER_REVISIONS, next_revision, revision_name
 from kubus.api.addons import addon_of
 from kubus.api.meta import key_of
+from kubus.backoff import backoff_delay_s
 from kubus.runtime.objects import ResourceName
 from kubus.runtime.offload import is_large_data
 
@@ -53,7 +54,7 @@ class DaemonSetController(Controller):
         self._owner_resolver: OwnerResolver[DaemonSet, Pod | ControllerRevision] = OwnerResolver(
             self.sets, "apps", "DaemonSet", selector_matches
         )
-        self._failures_on: dict[str, dict[str, tuple[float, float]]] = {}  # key -> node -> (retry time, next backoff)
+        self._failures_on: dict[str, dict[str, tuple[float, int]]] = {}  # key -> node -> (retry time, failures)
 
     async def compute_actions(self, key: str, failure: Failure | None) -> list[Action]:
         found = self.sets.get(key)
@@ -80,12 +81,11 @@ class DaemonSetController(Controller):
         def remaining_backoff_s(node: str) -> float:
             now = self.clock.monotonic()
             known = self._failures_on.setdefault(key, {})
-            due, pause_s = known.get(node, (now, INITIAL_BACKOFF_S))
+            due, failures = known.get(node, (now, 0))
             if due > now:
                 return due - now
-            if now - due > 2 * MAX_BACKOFF_S:
-                pause_s = INITIAL_BACKOFF_S
-            known[node] = now + pause_s, min(pause_s * 2, MAX_BACKOFF_S)
+            failures = 1 if now - due > 2 * MAX_BACKOFF_S else failures + 1
+            known[node] = now + backoff_delay_s(failures, INITIAL_BACKOFF_S, MAX_BACKOFF_S), failures
             return 0.0
 
         return remaining_backoff_s

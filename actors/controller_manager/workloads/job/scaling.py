@@ -30,6 +30,7 @@ from kubus.actors.controller_manager.workloads.job.job_pod import (
 from kubus.actors.controller_manager.workloads.job.pod_counts import FinishedPodCounts
 from kubus.api.meta import is_terminating, rfc3339
 from kubus.api.objects.pods import is_active, is_ready, is_terminal, phase
+from kubus.backoff import backoff_delay_s
 
 if TYPE_CHECKING:
     from kubus.api_types.batch_v1 import Job
@@ -191,8 +192,7 @@ def remaining_failure_backoff_s(failures: int, last_at: float, now: float) -> fl
     """Return the remaining backoff after `failures` consecutive failures, the last of which was at `last_at`."""
     if not failures:
         return 0.0
-    whole_s = min(INITIAL_BACKOFF_S * 2 ** (min(failures, MAX_BACKOFF_FAILURES) - 1), MAX_BACKOFF_S)
-    return max(0.0, last_at + whole_s - now)
+    return max(0.0, last_at + backoff_delay_s(failures, INITIAL_BACKOFF_S, MAX_BACKOFF_S) - now)
 
 
 def _has_succeeded_or_failed(job: Job, pod: Pod) -> bool:

@@ -22,6 +22,7 @@ from kubus.actors.kubelet.runtime.runtime import (
     RuntimeState,
     RuntimeUnreachableError,
 )
+from kubus.backoff import ExponentialBackoff
 from kubus.containerd.call import READ_TIMEOUT_S, Call
 from kubus.containerd.proto import containers_pb2, leases_pb2, tasks_pb2
 from kubus.runtime.background import spawn
@@ -100,10 +101,9 @@ class LeftoverReconciler:
         return {key: self._removals[key] for key in groups}
 
     async def _repeat_until_clean(self) -> None:
-        delay_s = REPEAT_DELAY_RANGE_S[0]
+        backoff = ExponentialBackoff(*REPEAT_DELAY_RANGE_S)
         while self._unconfirmed:
-            await asyncio.sleep(delay_s)
-            delay_s = min(delay_s * 2, REPEAT_DELAY_RANGE_S[1])
+            await asyncio.sleep(backoff.step())
             unconfirmed, self._unconfirmed = self._unconfirmed, set()
             try:
                 await self._reconcile(self._remains.owners(unconfirmed))

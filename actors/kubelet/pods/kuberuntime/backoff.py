@@ -8,6 +8,8 @@ The state is kept in memory, so a kubelet restart resets it.
 import math
 from dataclasses import dataclass
 
+from kubus.backoff import backoff_delay_s
+
 INITIAL_BACKOFF_S = 10.0  # this value and the next two are documented Kubernetes behaviour
 MAX_BACKOFF_S = 300.0
 BACKOFF_RESET_AFTER_S = 2 * MAX_BACKOFF_S
@@ -20,7 +22,7 @@ def restart_backoff(maximum_s: float) -> Backoff:
 
 @dataclass(slots=True)
 class _BackoffEntry:
-    delay_s: float
+    retries: int
     updated_s: float
     noticed_s: float = math.inf  # when a failure with a time in the future was first seen
 
@@ -42,13 +44,12 @@ class Backoff:
             failed_s = entry.noticed_s = min(entry.noticed_s, now_s)
         failed_s = min(failed_s, now_s)
         entry = self._active_entry(key, failed_s)
-        return failed_s if entry is None else failed_s + entry.delay_s
+        return failed_s + backoff_delay_s(entry.retries if entry else 0, self._initial_s, self._maximum_s)
 
     def record_retry(self, key: str, failed_s: float, now_s: float) -> None:
         """Record that an operation that failed at `failed_s` is being retried, which doubles its next delay."""
         entry = self._active_entry(key, failed_s)
-        delay_s = self._initial_s if entry is None else min(entry.delay_s * 2, self._maximum_s)
-        self._entries[key] = _BackoffEntry(delay_s, now_s)
+        self._entries[key] = _BackoffEntry(1 if entry is None else entry.retries + 1, now_s)
 
     def forget(self, key: str) -> None:
         self._entries.pop(key, None)

@@ -21,6 +21,7 @@ from kubus.api.errors import ApiError
 from kubus.api.meta import is_terminating
 from kubus.api.objects.pods import is_terminal
 from kubus.api.pod_reports import StepName
+from kubus.backoff import ExponentialBackoff
 from kubus.runtime import cluster_time
 from kubus.runtime.failpoint import trigger_if_armed
 
@@ -105,12 +106,13 @@ class PodTermination:
         self._grace = GracePeriod(self._grace_period_s(), deps.clock)
         if self._state.was_interrupted:
             await deps.pleg.relist()  # finds anything that a cancelled start created
-        pause_s, runtime = 0.0, deps.pleg.pod(self._state.uid)
+        pause_s, backoff = 0.0, ExponentialBackoff(*STATUS_POLL_DELAY_RANGE_S)
+        runtime = deps.pleg.pod(self._state.uid)
         sandbox = runtime.sandbox  # even a dead one must be stopped once
         while sandbox is not None or runtime.running_containers():
             await (cluster_time.sleep(pause_s) if pause_s else asyncio.sleep(0))
             await deps.terminator.stop_pod(self._state.pod, runtime, self._grace)
-            pause_s = min(max(pause_s * 2, STATUS_POLL_DELAY_RANGE_S[0]), STATUS_POLL_DELAY_RANGE_S[1])
+            pause_s = backoff.step()
             runtime = deps.pleg.pod(self._state.uid)
             sandbox = runtime.ready_sandbox
 
