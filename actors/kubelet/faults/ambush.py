@@ -14,8 +14,8 @@ from contextlib import ExitStack, asynccontextmanager, suppress
 from pathlib import Path
 
 from kubus.actors.kubelet.faults import containers
-from kubus.actors.kubelet.faults.messages import KILLED_AS, HoldFaultRequest, KillAtFileChange
-from kubus.actors.kubelet.faults.target import Observer, Target
+from kubus.actors.kubelet.faults.messages import HoldFaultRequest, KillAtFileChange, PodFacts
+from kubus.actors.kubelet.faults.target import Observation, Observer, Target
 from kubus.actors.kubelet.messages import UNSUPPORTED
 from kubus.actors.kubelet.pods import pod as pods
 from kubus.actors.kubelet.volumes.claims import claim_volumes
@@ -47,7 +47,7 @@ def volumes_of(target: Target) -> dict[str, Path]:
 
 @asynccontextmanager
 async def lie_in_wait(target: Target, effect: KillAtFileChange) -> AsyncIterator[Observer]:
-    async def strike() -> str:
+    async def strike() -> Observation:
         while True:
             for change in await watcher.read_changes():
                 is_due = change not in effect.spared and (target.is_terminating() or not effect.while_stopping)
@@ -55,10 +55,10 @@ async def lie_in_wait(target: Target, effect: KillAtFileChange) -> AsyncIterator
                 if is_due and (running := target.runtime.running_containers()):
                     stack.enter_context(target.node.starter.hold_back(pods.uid(target.pod)))
                     await containers.kill_all(target, [status.container for status in running])
-                    return f"{KILLED_AS} {change}"
+                    return Observation(f"killed as it {change}", PodFacts(killed_at=change))
 
-    async def observe(request: HoldFaultRequest) -> str:
-        return striking.result() if striking.done() else "its files are watched"
+    async def observe(request: HoldFaultRequest) -> Observation:
+        return striking.result() if striking.done() else Observation("its files are watched")
 
     with ExitStack() as stack:
         watcher = _Watcher()

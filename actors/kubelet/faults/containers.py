@@ -13,7 +13,7 @@ from pathlib import Path
 from kubus.actors.kubelet.faults import stress_worker
 from kubus.actors.kubelet.faults.guard import SharedContexts, reverting, running_worker
 from kubus.actors.kubelet.faults.messages import HoldFaultRequest, KillContainers, PauseContainers, Stress
-from kubus.actors.kubelet.faults.target import Observer, Target
+from kubus.actors.kubelet.faults.target import Observation, Observer, Target
 from kubus.actors.kubelet.messages import FAILED, UNSUPPORTED
 from kubus.actors.kubelet.pods import pod as pods
 from kubus.actors.kubelet.pods.kuberuntime.observed import is_running
@@ -31,7 +31,7 @@ START_TIME_FIELD = 19  # in /proc/PID/stat, after the program's name
 EXIT_POLLS, EXIT_POLL_S = 30, 0.1  # an effect ends with its container, and the runtime reports that a little later
 DELETION_WAIT_S = 3.0  # for the watch of Pods to deliver a deletion
 
-InstanceObserver = Callable[[], Awaitable[str]]  # as an Observer, for one instance of a container
+InstanceObserver = Callable[[], Awaitable[str]]  # returns the evidence for one instance of a container, or ""
 
 _pauses: SharedContexts[InstanceObserver] = SharedContexts()  # by container ID
 
@@ -41,19 +41,19 @@ async def kill(target: Target, effect: KillContainers) -> AsyncIterator[Observer
     containers = target.running_containers(effect.containers)
     await kill_all(target, containers)
 
-    async def observe(request: HoldFaultRequest) -> str:
+    async def observe(request: HoldFaultRequest) -> Observation:
         statuses = [await target.node.pleg.refresh_container(container.id) for container in containers]
-        return "" if any(map(is_running, statuses)) else f"{_names(containers)} exited"
+        return Observation("" if any(map(is_running, statuses)) else f"{_names(containers)} exited")
 
     yield observe
 
 
 @asynccontextmanager
 async def stop(target: Target) -> AsyncIterator[Observer]:
-    async def observe(request: HoldFaultRequest) -> str:
+    async def observe(request: HoldFaultRequest) -> Observation:
         # A container that was already starting when the fault began is killed by a later renewal.
         await kill_all(target, [status.container for status in target.runtime.running_containers()])
-        return "" if target.runtime.running_containers() else "no container is running"
+        return Observation("" if target.runtime.running_containers() else "no container is running")
 
     with target.node.starter.hold_back(pods.uid(target.pod)):
         yield observe
@@ -104,14 +104,14 @@ async def _in_each_instance(
         effects = {container.name: await stack.enter_async_context(AsyncExitStack()) for container in first}
         instances = {item.name: (item, await effects[item.name].enter_async_context(affect(item))) for item in first}
 
-        async def observe(request: HoldFaultRequest) -> str:
+        async def observe(request: HoldFaultRequest) -> Observation:
             evidence = [await observe_instance() for _, observe_instance in instances.values()]
             for container in [status.container for status in target.runtime.running_containers()]:
                 if (name := container.name) in instances and instances[name][0].id != container.id:
                     await effects[name].aclose()
                     with suppress(FileNotFoundError):  # it has exited again, and its cgroup is gone
                         instances[name] = container, await effects[name].enter_async_context(affect(container))
-            return "; ".join(evidence) if all(evidence) else ""
+            return Observation("; ".join(evidence) if all(evidence) else "")
 
         yield observe
 

@@ -12,8 +12,14 @@ from typing import BinaryIO, NamedTuple
 
 from kubus.actors.kubelet.faults import containers, stall_worker
 from kubus.actors.kubelet.faults.guard import SharedContexts, reverting
-from kubus.actors.kubelet.faults.messages import FAULT_LEASE_S, DiskEffect, HoldFaultRequest, SlowDisk, StallDisk
-from kubus.actors.kubelet.faults.target import Observer, Target, require_program
+from kubus.actors.kubelet.faults.messages import (
+    FAULT_LEASE_S,
+    DiskEffect,
+    HoldFaultRequest,
+    SlowDisk,
+    StallDisk,
+)
+from kubus.actors.kubelet.faults.target import Observation, Observer, Target, require_program
 from kubus.actors.kubelet.messages import BAD_REQUEST, FAILED, NOT_RUNNING, UNSUPPORTED
 from kubus.actors.kubelet.pods import pod as pods
 from kubus.actors.kubelet.volumes.claims import claim_volumes
@@ -100,10 +106,10 @@ async def disturb(target: Target, effect: DiskEffect) -> AsyncIterator[Observer]
         for disk in select_disks(target, effect.volumes):
             renewals[disk.volume] = await stack.enter_async_context(_overlap(target, disk, effect))
 
-        async def observe(request: HoldFaultRequest) -> str:
+        async def observe(request: HoldFaultRequest) -> Observation:
             evidence = {volume: await renew() for volume, renew in renewals.items()}
             texts = [f"{text} on volume {volume}" for volume, text in evidence.items()]
-            return "; ".join(texts) if all(evidence.values()) else ""
+            return Observation("; ".join(texts) if all(evidence.values()) else "")
 
         yield observe
 

@@ -22,7 +22,13 @@ import dns.rrset
 
 from kubus.actors.kubelet.faults.guard import SharedContexts, reverting
 from kubus.actors.kubelet.faults.messages import FailDns, HoldFaultRequest
-from kubus.actors.kubelet.faults.target import Observer, PodNetworkNamespace, Target, require_program
+from kubus.actors.kubelet.faults.target import (
+    Observation,
+    Observer,
+    PodNetworkNamespace,
+    Target,
+    require_program,
+)
 from kubus.actors.kubelet.messages import UNSUPPORTED
 from kubus.api.machine.resolver import Dns
 from kubus.bus import RemoteError
@@ -186,13 +192,13 @@ async def fail(target: Target, effect: FailDns) -> AsyncIterator[Observer]:
     fault = _Fault(effect, config.searches)
     async with _relays.using(namespace.sandbox_id, _redirect(target, namespace, config)) as relays:
 
-        async def observe(request: HoldFaultRequest) -> str:
+        async def observe(request: HoldFaultRequest) -> Observation:
             target.require_same_sandbox(namespace)
             if relays and len(fault.failed_servers) == len(relays):
-                return f"a query got {'SERVFAIL' if effect.answer == 'error' else 'a random address'}"
+                return Observation(f"a query got {'SERVFAIL' if effect.answer == 'error' else 'a random address'}")
             for relay in relays:
                 relay.send_test_query(fault.test_name)
-            return ""
+            return Observation()
 
         with ExitStack() as registrations:
             for relay in relays:

@@ -16,7 +16,6 @@ from kubus.actors.kubelet.faults import ambush, containers, disks, packets, powe
 from kubus.actors.kubelet.faults.guard import RevertError
 from kubus.actors.kubelet.faults.messages import (
     FAULT_LEASE_S,
-    SANDBOX_STOPPED,
     Effect,
     FailDns,
     FaultStatus,
@@ -32,7 +31,7 @@ from kubus.actors.kubelet.faults.messages import (
     StopContainers,
     Stress,
 )
-from kubus.actors.kubelet.faults.target import Observer, Target
+from kubus.actors.kubelet.faults.target import Observation, Observer, Target, sandbox_stopped_error
 from kubus.actors.kubelet.messages import FAILED, NOT_FOUND, NOT_RUNNING
 from kubus.actors.kubelet.node.node_kubelet import NodeKubelet
 from kubus.actors.kubelet.node.paths import KubeletPaths
@@ -56,6 +55,11 @@ class _Lease:
     renewed: asyncio.Event = field(default_factory=asyncio.Event)
     observed: asyncio.Event = field(default_factory=asyncio.Event)
     reverted: asyncio.Event = field(default_factory=asyncio.Event)
+
+    def record(self, injection: str, observation: Observation) -> None:
+        """An effect that was observed once stays proved."""
+        latest = observation if observation.evidence else self.status
+        self.status = FaultStatus(injection, latest.evidence, latest.facts)
 
     def end(self) -> None:
         self.is_over = True
@@ -152,13 +156,11 @@ class FaultLeases:
         async with _apply(target, lease.request) as observe:
             target.node.log.info("injecting a fault", pod=pods.key(target.pod), effect=repr(effect))
             while not lease.is_over:
-                evidence = await observe(lease.request)
-                lease.status = FaultStatus(target.record.name, evidence or lease.status.evidence)
+                lease.record(target.record.name, await observe(lease.request))
                 lease.observed.set()
                 await lease.wait_for_renewal()
-            if lease.status.evidence:
-                evidence = await observe(lease.request)  # it may have ended since the last renewal
-                lease.status = FaultStatus(target.record.name, evidence or lease.status.evidence)
+            if lease.status.evidence:  # it may have ended since the last renewal
+                lease.record(target.record.name, await observe(lease.request))
 
 
 async def _explain(error: Exception, target: Target, sandbox: SandboxStatus | None) -> RemoteError:
@@ -169,7 +171,7 @@ async def _explain(error: Exception, target: Target, sandbox: SandboxStatus | No
     except ContainerRuntimeError:
         return RemoteError(str(error), kind=NOT_RUNNING)
     if status is None or not status.sandbox.ready:
-        return RemoteError(SANDBOX_STOPPED, kind=NOT_RUNNING)
+        return sandbox_stopped_error()
     if isinstance(error, ContainerRuntimeError):
         return RemoteError(str(error), kind=NOT_RUNNING)
     return RemoteError(

@@ -4,6 +4,7 @@ The effects are encoded as maps, because the timelines of chaos tests store them
 containers of a Pod that run for its whole life.
 """
 
+from collections.abc import Iterable, Iterator
 from typing import Annotated, ClassVar, Literal
 
 from msgspec import Meta
@@ -13,13 +14,7 @@ from kubus.bus.record import Record, Request
 FAULT_LEASE_S = 10.0  # a fault that is not renewed for this long is reverted; long enough for several renewals
 MAX_STRESS_WORKERS = 64  # threads for each container; more of them would add no load on most machines
 MAX_DISK_IOPS, MAX_DISK_BYTES_S = 10_000, 2**30  # a higher limit cannot be told from the speed of a loop device
-SPARED_VOLUME = "could not lose power, because it is no virtual disk"  # in evidence, after "volume NAME"
-WRITE_BACK = "the kernel writes unsynced data back after"  # in evidence, before "N s"
-SPARED_RENAMES = "hides a missing fsync before a rename, because it has ext4's auto_da_alloc"  # after "volume NAME"
-TORN = "the last write was torn in"  # in evidence, before the name of a file
-KILLED_AS = "killed as it"  # in evidence, before a change of a file
-PORTS_IN_USE = "the ports had traffic"  # in evidence, once a fault has met other packets than the kubelet's own
-SANDBOX_STOPPED = "the Pod's sandbox has stopped"  # a NOT_RUNNING after which a fault continues in the next sandbox
+SANDBOX_STOPPED = "sandbox_stopped"  # the detail of a NOT_RUNNING after which a fault continues in the next sandbox
 MAX_DELAY_MS = 3_600_000
 EVERY_ADDRESS = ("0.0.0.0/0", "::/0")
 
@@ -47,7 +42,7 @@ class StopContainers(_Effect, frozen=True, tag="stop-containers"):
 class KillAtFileChange(_Effect, frozen=True, tag="kill-at-file-change"):
     """Do as `StopContainers` when the Pod next creates, renames or deletes a file on a persistent volume."""
 
-    spared: tuple[str, ...] = ()  # kinds of change, as the evidence names them
+    spared: tuple[str, ...] = ()  # kinds of change, as `PodFacts.killed_at` names them
     while_stopping: bool = False  # also spare all changes before the Pod's deletion
 
 
@@ -157,9 +152,31 @@ ContainerEffect = KillContainers | StopContainers | KillAtFileChange | PauseCont
 Effect = ContainerEffect | PacketEffect | FailDns | PowerLoss | DiskEffect
 
 
+class PodFacts(Record, frozen=True, array_like=True, gc=False):
+    """What a kubelet has observed in one Pod, as far as a decision depends on it."""
+
+    met_traffic: bool = False  # the fault's ports had other packets than the kubelet's own
+    killed_at: str = ""  # the kind of change of a file at which the Pod was killed
+    spared_volumes: tuple[str, ...] = ()  # the claims that could not lose power
+    volumes_hiding_renames: tuple[str, ...] = ()  # their file systems make a rename durable without a sync
+    write_back_s: float | None = None  # older writes survive a power loss without a sync
+
+
+def describe_power_loss_limits(
+    spared_volumes: Iterable[str], volumes_hiding_renames: Iterable[str], write_back_s: float | None
+) -> Iterator[str]:
+    for name in spared_volumes:
+        yield f"volume {name} could not lose power, because it is no virtual disk"
+    for name in volumes_hiding_renames:
+        yield f"volume {name} hides a missing fsync before a rename, because it has ext4's auto_da_alloc"
+    if write_back_s is not None:
+        yield f"the kernel writes unsynced data back after {write_back_s:g} s"
+
+
 class FaultStatus(Record, frozen=True, array_like=True, gc=False):
     injection: str = ""  # empty until the fault is applied; changes if it has ended and was applied again
-    evidence: str = ""  # empty until the kubelet has observed the effect
+    evidence: str = ""  # empty until the kubelet has observed the effect; only for people
+    facts: PodFacts = PodFacts()
 
 
 class HoldFaultRequest(Request, frozen=True, array_like=True, gc=False):

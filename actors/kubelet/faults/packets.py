@@ -16,11 +16,11 @@ from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from kubus.actors.kubelet.faults.guard import reverting
 from kubus.actors.kubelet.faults.messages import (
     EVERY_ADDRESS,
-    PORTS_IN_USE,
     DropPackets,
     EmulateNetwork,
     HoldFaultRequest,
     PacketEffect,
+    PodFacts,
 )
 from kubus.actors.kubelet.faults.queue_worker import LOST
 from kubus.actors.kubelet.faults.queues import (
@@ -34,7 +34,13 @@ from kubus.actors.kubelet.faults.queues import (
     queue_arguments,
     void_frame,
 )
-from kubus.actors.kubelet.faults.target import Observer, PodNetworkNamespace, Target, require_program
+from kubus.actors.kubelet.faults.target import (
+    Observation,
+    Observer,
+    PodNetworkNamespace,
+    Target,
+    require_program,
+)
 from kubus.actors.kubelet.messages import BAD_REQUEST, UNSUPPORTED
 from kubus.actors.kubelet.network.cni import POD_INTERFACE
 from kubus.bus import RemoteError
@@ -134,7 +140,7 @@ async def disturb(target: Target, effect: PacketEffect, first: HoldFaultRequest)
             count = counts.total() - counts[TRAFFIC_CHAIN]
             return await queue.read_evidence() if queue else (f"{count} packets were dropped" if count else "")
 
-        async def observe(request: HoldFaultRequest) -> str:
+        async def observe(request: HoldFaultRequest) -> Observation:
             nonlocal rules, evidence, has_traffic
             target.require_same_sandbox(namespace)
             if queue:
@@ -147,7 +153,9 @@ async def disturb(target: Target, effect: PacketEffect, first: HoldFaultRequest)
             if not evidence:
                 _send_test_packets(namespace, request)
                 evidence = await read_evidence()
-            return f"{evidence}, and {PORTS_IN_USE}" if evidence and has_traffic else evidence
+            if evidence and has_traffic:
+                return Observation(f"{evidence}, and the ports had traffic", PodFacts(met_traffic=True))
+            return Observation(evidence)
 
         revert = namespace.command("nft", f"table netdev {table}; delete table netdev {table}")
         async with reverting(target.record, [revert]):

@@ -25,8 +25,8 @@ from pathlib import Path
 from kubus.actors.kubelet.faults import containers, torn_write
 from kubus.actors.kubelet.faults.disks import PodDisk, disks_of, select_disks
 from kubus.actors.kubelet.faults.guard import SharedContexts, reverting
-from kubus.actors.kubelet.faults.messages import SPARED_RENAMES, SPARED_VOLUME, WRITE_BACK, HoldFaultRequest, PowerLoss
-from kubus.actors.kubelet.faults.target import Observer, Target, require_program
+from kubus.actors.kubelet.faults.messages import HoldFaultRequest, PodFacts, PowerLoss, describe_power_loss_limits
+from kubus.actors.kubelet.faults.target import Observation, Observer, Target, require_program
 from kubus.actors.kubelet.messages import FAILED, NOT_RUNNING
 from kubus.actors.kubelet.node.paths import KubeletPaths
 from kubus.actors.kubelet.pods import pod as pods
@@ -68,7 +68,9 @@ async def _outage(target: Target, effect: PowerLoss) -> AsyncIterator[Observer]:
         raise RemoteError("the Pod has no sandbox yet", kind=NOT_RUNNING)
     if target.node.starter.is_starting(uid):
         raise RemoteError("a container is being started", kind=NOT_RUNNING)
-    volumes = list(_describe_volumes(target, disks))
+    facts = _find_limits(target, disks)
+    volumes = [f"volume {disk.volume} lost its unsynced writes" for disk in disks]
+    volumes += describe_power_loss_limits(facts.spared_volumes, facts.volumes_hiding_renames, facts.write_back_s)
     async with AsyncExitStack() as outage:
         unpowered_pods.add(uid)
         outage.callback(unpowered_pods.remove, uid)
@@ -86,25 +88,27 @@ async def _outage(target: Target, effect: PowerLoss) -> AsyncIterator[Observer]:
             outage.push_async_callback(_reboot, target, sandbox.sandbox.id)
             target.node.files.refresh_volumes(uid)
 
-        async def observe(request: HoldFaultRequest) -> str:
-            stopped = await keep_stopped(request)
-            return stopped and ", ".join([*volumes, stopped])
+        async def observe(request: HoldFaultRequest) -> Observation:
+            stopped = (await keep_stopped(request)).evidence
+            return Observation(", ".join([*volumes, stopped]) if stopped else "", facts)
 
         yield observe
 
 
-def _describe_volumes(target: Target, disks: Sequence[PodDisk]) -> Iterator[str]:
-    """Also name the claims that were spared, because the application's data may be in one of them."""
-    for name in claim_volumes(pods.without_unused_volumes(target.pod)):
-        is_disk = any(disk.volume == name for disk in disks)
-        yield f"volume {name} {'lost its unsynced writes' if is_disk else SPARED_VOLUME}"
+def _find_limits(target: Target, disks: Sequence[PodDisk]) -> PodFacts:
+    """Name the claims that are spared, because the application's data may be in one of them."""
+    claims = claim_volumes(pods.without_unused_volumes(target.pod))
+    hiding_renames = []
     for disk in disks:
         if file_system := disk.open():
             with file_system:
                 if UNSYNCED_RENAMES not in file_system.options():
-                    yield f"volume {disk.volume} {SPARED_RENAMES}"
-    if disks:
-        yield f"{WRITE_BACK} {int(DIRTY_EXPIRY.read_text()) / 100:g} s"
+                    hiding_renames.append(disk.volume)
+    return PodFacts(
+        spared_volumes=tuple(name for name in claims if all(disk.volume != name for disk in disks)),
+        volumes_hiding_renames=tuple(hiding_renames),
+        write_back_s=int(DIRTY_EXPIRY.read_text()) / 100 if disks else None,
+    )
 
 
 @asynccontextmanager

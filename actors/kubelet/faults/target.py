@@ -5,9 +5,9 @@ import socket
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
-from kubus.actors.kubelet.faults.messages import SANDBOX_STOPPED, HoldFaultRequest
+from kubus.actors.kubelet.faults.messages import SANDBOX_STOPPED, HoldFaultRequest, PodFacts
 from kubus.actors.kubelet.messages import BAD_REQUEST, NOT_RUNNING, UNSUPPORTED
 from kubus.actors.kubelet.pods import pod as pods
 from kubus.actors.kubelet.pods.kuberuntime.observed import PodRuntime, is_running
@@ -22,9 +22,18 @@ from kubus.runtime.system.network_namespace import create_socket_in_namespace
 if TYPE_CHECKING:
     from kubus.api_types.core_v1 import Pod
 
-# Called with each renewal of a fault. Returns the evidence that it has taken effect, or "" if there is none yet.
-# Called again at its end, and raises if the effect has not lasted.
-Observer = Callable[[HoldFaultRequest], Awaitable[str]]
+
+class Observation(NamedTuple):
+    evidence: str = ""  # that a fault has taken effect; empty if there is none yet
+    facts: PodFacts = PodFacts()
+
+
+# Called with each renewal of a fault. Called again at its end, and raises if the effect has not lasted.
+Observer = Callable[[HoldFaultRequest], Awaitable[Observation]]
+
+
+def sandbox_stopped_error() -> RemoteError:
+    return RemoteError("the Pod's sandbox has stopped", SANDBOX_STOPPED, kind=NOT_RUNNING)
 
 
 @dataclass(frozen=True, slots=True)
@@ -93,7 +102,7 @@ class Target:
     def require_same_sandbox(self, namespace: PodNetworkNamespace) -> None:
         status = self.runtime.ready_sandbox
         if status is None or status.sandbox.id != namespace.sandbox_id:
-            raise RemoteError(SANDBOX_STOPPED, kind=NOT_RUNNING)
+            raise sandbox_stopped_error()
 
 
 def require_program(name: str) -> str:

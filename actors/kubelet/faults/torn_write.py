@@ -15,7 +15,6 @@ from contextlib import AbstractContextManager, suppress
 from pathlib import Path
 from typing import NamedTuple
 
-from kubus.actors.kubelet.faults.messages import TORN
 from kubus.runtime import environment
 
 BACKLOG_S = 0.3  # the frozen Pod stays connected for this long, so that it has requests to work on afterwards
@@ -103,4 +102,4 @@ def cut_appended_bytes(roots: Sequence[Path], before: Files, digests: dict[Path,
         os.fsync(descriptor)
     finally:
         os.close(descriptor)
-    return f"{TORN} {path.name!r} after {kept} of {appended} bytes"
+    return f"the last write was torn in {path.name!r} after {kept} of {appended} bytes"

@@ -8,6 +8,9 @@ from msgspec.structs import replace
 
 from kubus.bus.address import role_of
 from kubus.chaos.faults import RECOVERY_TIMEOUT_S, ApplicationFault, ScheduledFault, fault_targets
+from kubus.chaos.faults.facts import (
+    StrikeFacts,
+)
 from kubus.chaos.history.behavior import Behavior
 from kubus.chaos.history.checks import Judgement
 from kubus.chaos.history.operations import Operation
@@ -16,7 +19,6 @@ from kubus.verdict import Verdict
 
 # The event types in a fault's lifecycle.
 FAULT_INJECTED, FAULT_VERIFIED, UNPROVED, FAULT_REVERTED = "struck", "proved", "unproved", "undone"
-NO_FURTHER_FAULT = "no further fault is injected"  # begins the text of an unproved step that never began
 SHRINK_ATTEMPT_EVENT = "trying"  # a smaller set of faults is tried while shrinking
 CLEANUP_FAILED_EVENT = "left"  # cleanup failed
 ACTOR_EVENT = "actor"  # a lifecycle event from the supervisor
@@ -46,6 +48,8 @@ class Event(msgspec.Struct, frozen=True, omit_defaults=True):
     text: str
     step: int = -1
     pods: tuple[str, ...] = ()  # the names of the Pods in which a fault was proved, or that have restarted
+    facts: StrikeFacts | None = None  # of a proof, if it has any
+    stops_faults: bool = False  # whether an unproved step was omitted, with all later ones
 
 
 class Outage(msgspec.Struct):
@@ -180,6 +184,9 @@ class Observations(msgspec.Struct):
             if (first := proofs.setdefault(event.step, event)) is not event:
                 proofs[event.step] = replace(first, text=f"{first.text}; {event.text}", pods=first.pods + event.pods)
         return proofs
+
+    def strike_facts(self) -> list[StrikeFacts]:
+        return [event.facts for event in self.events if event.facts]
 
     def lasting_cluster_faults(self) -> dict[int, float]:
         """Return the planned steps that have struck Kubus itself for a period, with the times of their proofs."""

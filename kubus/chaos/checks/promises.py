@@ -1,6 +1,6 @@
 """Says which promises of a store a test has found kept or broken, and how a store declares that it promises less."""
 
-from kubus.actors.kubelet.faults.messages import SPARED_RENAMES, SPARED_VOLUME, PowerLoss
+from kubus.actors.kubelet.faults.messages import PowerLoss
 from kubus.chaos.checks.observations import FAULT_INJECTED, Observations
 from kubus.chaos.faults import WAIVERS, Promise, waived_promises
 from kubus.chaos.history.checks import FRESHNESS_CHECKS
@@ -31,7 +31,7 @@ def describe_missing_power_loss(timeline: Observations) -> str:
     """Return what the first line of a verdict must admit about a power loss that the test was meant to include."""
     if timeline.no_power_loss:
         return "power loss could not be tested"
-    is_partial = any(text in event.text for event in timeline.events for text in (SPARED_VOLUME, SPARED_RENAMES))
+    is_partial = any(facts.spared_volumes or facts.volumes_hiding_renames for facts in timeline.strike_facts())
     return "power loss could be tested only in part" if is_partial else ""
 
 

@@ -10,7 +10,7 @@ import re
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
 
-from kubus.actors.kubelet.faults.messages import KILLED_AS, SPARED_RENAMES, SPARED_VOLUME, WRITE_BACK
+from kubus.actors.kubelet.faults.messages import describe_power_loss_limits
 from kubus.chaos.checks.observations import (
     FAULT_REVERTED,
     STOPPED_EXIT_CODES,
@@ -28,16 +28,18 @@ from kubus.chaos.checks.promises import (
 )
 from kubus.chaos.checks.starvation import application_delays, missed_deadlines
 from kubus.chaos.checks.workload import account_for_probe, account_for_workload
-from kubus.chaos.faults import NOT_WATCHED, ONLY_DELETED, OUTLASTED_GRACE, ApplicationFault, FailpointFault
+from kubus.chaos.faults import ONLY_DELETED, ApplicationFault, FailpointFault
+from kubus.chaos.faults.facts import (
+    StrikeFacts,
+    describe_slow_stop,
+    describe_watch_problem,
+)
 from kubus.chaos.history.operations import History, Status
 from kubus.chaos.web.account import account_for_traffic
 from kubus.verdict import Evidence, Verdict, counted, decide
 
 MAX_LISTED_OBJECTS = 5  # maximum number of objects to list by name
 MAX_TALLIED_FAULTS = 12  # distinct ones; a default test of a store has ten
-SKIPPED = "skipped: "
-# What a result depends on, in the evidence of a fault
-POWER_LOSS_CONDITION = re.compile(rf"volume \S+ (?:{SPARED_VOLUME}|{SPARED_RENAMES})|{WRITE_BACK} \S+ s")
 
 Accountant = Callable[[Observations], Account]
 
@@ -51,6 +53,7 @@ def evaluate_timeline(timeline: Observations) -> Verdict:
     if work := list(accounts[accountant].work):
         work += [text for each in SUPPORTING_ACCOUNTS if each is not accountant for text in accounts[each].work]
     outcome = "failed" if failures else "inconclusive" if doubts else "passed"
+    has_only_skipped = not failures and set(doubts) <= set(_describe_skipped(timeline))
     if failures:
         failures[:0] = name_broken_promise(timeline)
     if (missing := describe_missing_power_loss(timeline)) and (texts := failures or doubts or work):
@@ -63,7 +66,6 @@ def evaluate_timeline(timeline: Observations) -> Verdict:
         failures[-1] += f"\n  Smallest counterexample ({shown.check}):{str(shown).removeprefix(shown.summary)}"
     notes, faults = list(dict.fromkeys(notes)), _faults_during_work(timeline)
     untested = [text for account in accounts.values() for text in account.untested] if outcome == "passed" else []
-    has_only_skipped = not failures and all(text.startswith(SKIPPED) for text in doubts)
     sections = {
         "Promises": list_promises(timeline, "passed" if has_only_skipped else outcome),
         "If the store does not make this promise": advise_waiver(timeline) if failures else (),
@@ -123,7 +125,7 @@ def _last_output(timeline: Observations) -> str:
 def account_for_steps(timeline: Observations) -> Account:
     """Everything that was asked for must have taken effect, have lasted for its whole time, and have been undone."""
     ending = (f"the test ended before its final checks: {timeline.interrupted}",) if timeline.interrupted else ()
-    doubts = [*ending, *(SKIPPED + text for text in timeline.skipped)]
+    doubts = [*ending, *_describe_skipped(timeline)]
     proved = timeline.proofs()
     problems = {event.step: event.text for event in timeline.events if event.what == UNPROVED}
     omitted = 0
@@ -138,18 +140,29 @@ def account_for_steps(timeline: Observations) -> Account:
             doubts.append(f"{step}: the fault did not take effect" + (f": {problems[number]}" if has_cause else ""))
     if omitted:
         doubts.append(f"{omitted} of {counted(len(timeline.steps), 'fault')} did not begin")
-    conditions = {text for event in timeline.events for text in POWER_LOSS_CONDITION.findall(event.text)}
-    if any(ONLY_DELETED in event.text for event in timeline.events):
-        conditions.add(f"a Pod was {ONLY_DELETED}")
-    if aimed := sum(KILLED_AS in event.text for event in timeline.events):
-        conditions.add(f"a Pod was also crashed at {counted(aimed, 'kind')} of change of its files")
+    strikes = timeline.strike_facts()
     untested = [*timeline.untested, *list_untested_promises(timeline)]
-    if slow := next((event.text for event in timeline.events if OUTLASTED_GRACE in event.text), ""):
-        untested.append(f"a complete shutdown, because {slow.partition(f'; {NOT_WATCHED}')[0]}")
-    if missed := next((event.text for event in timeline.events if NOT_WATCHED in event.text), ""):
-        untested.append(f"crashes at changes of files, because {missed[missed.index(NOT_WATCHED) :]}")
+    if slow := next((facts for facts in strikes if facts.slow_pod), None):
+        untested.append(f"a complete shutdown, because {describe_slow_stop(slow)}")
+    if missed := next((facts for facts in strikes if facts.watch_problem), None):
+        untested.append(f"crashes at changes of files, because {describe_watch_problem(missed)}")
+    conditions = set(_describe_conditions(strikes))
     doubts += [f"{name}: the fault never began, because it needs a `with` block" for name in timeline.unbegun]
     return Account(doubts=tuple(doubts), notes=(*sorted(conditions), *timeline.notes), untested=tuple(untested))
+
+
+def _describe_skipped(timeline: Observations) -> list[str]:
+    return [f"skipped: {text}" for text in timeline.skipped]
+
+
+def _describe_conditions(strikes: list[StrikeFacts]) -> Iterator[str]:
+    """Yield what the result depends on, with repetitions."""
+    for facts in strikes:
+        yield from describe_power_loss_limits(facts.spared_volumes, facts.volumes_hiding_renames, facts.write_back_s)
+        if facts.was_only_deleted:
+            yield f"a Pod was {ONLY_DELETED}"
+    if aimed := sum(bool(facts.killed_at) for facts in strikes):
+        yield f"a Pod was also crashed at {counted(aimed, 'kind')} of change of its files"
 
 
 def account_for_pods(timeline: Observations) -> Account:

@@ -6,6 +6,7 @@ pod_selection  decides which Pods and which of their packets a fault affects
 pods           deletes the user's Pods, and explains why Pods do not work
 restarts       restarts Pods one at a time
 ambush         kills a Pod when it changes its files
+facts          what a verdict needs to know about a strike
 processes      kills and pauses actors through their supervisors
 actor_state    finds leaders, and waits until actors work again
 hosts          resolves the Services and other hosts of a fault of packets
@@ -52,8 +53,6 @@ from kubus.thread_safety import prepared
 ONLY_DELETED = "deleted without a crash, because its kubelet takes no faults"  # in the evidence of a kill
 WRITERS_STOPPED = "; the writers had stopped"  # ends the evidence of a quiet step
 TWICE = " twice in a row"  # ends the description of a step that strikes each Pod twice
-OUTLASTED_GRACE = "had not stopped after a grace period of"  # in the evidence of a graceful restart
-NOT_WATCHED = "the kubelet could not watch the Pod's files"  # in the evidence of a restart that aimed at them
 RECOVERY_TIMEOUT_S = 90.0  # unless the user sets one; a Node may first become NotReady and recover
 MAX_FAULT_DURATION_S = 1e9  # as good as forever, but still valid for timers
 

@@ -7,7 +7,6 @@ from contextlib import asynccontextmanager, suppress
 
 from kubus.actors.kubelet.faults.messages import (
     FAULT_LEASE_S,
-    KILLED_AS,
     FaultStatus,
     HoldFaultRequest,
     KillAtFileChange,
@@ -68,6 +67,6 @@ class Ambush:
 
     async def _send(self, request: HoldFaultRequest | ReleaseFaultRequest) -> None:
         status: FaultStatus = await self._injector.request(self._pod, request, RENEWAL_TIMEOUT_S)
-        if status.evidence.startswith(KILLED_AS):
-            self.change = status.evidence.removeprefix(f"{KILLED_AS} ")
+        if status.facts.killed_at:
+            self.change = status.facts.killed_at
             self._is_over.set()

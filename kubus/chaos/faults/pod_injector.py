@@ -15,7 +15,6 @@ from msgspec.structs import replace
 
 from kubus.actors.kubelet.faults.messages import (
     FAULT_LEASE_S,
-    PORTS_IN_USE,
     SANDBOX_STOPPED,
     EmulateNetwork,
     FaultStatus,
@@ -47,6 +46,11 @@ from kubus.chaos.faults import (
     PodFault,
     PodSelection,
     pods_on_nodes,
+)
+from kubus.chaos.faults.facts import (
+    NO_FACTS,
+    StrikeFacts,
+    gather_facts,
 )
 from kubus.chaos.faults.hosts import resolve_hosts
 from kubus.chaos.faults.pod_selection import (
@@ -253,7 +257,8 @@ class _HeldFault:
             await self._delete(pods, 0)
         self._assignments = list(map(Assignment, pods))
         spared = {key_of(pod): ONLY_DELETED for pod in pods if pod not in stoppable}  # first, so that they are listed
-        return self._summarize(spared | dict.fromkeys(map(key_of, stoppable), "killed with SIGKILL, and deleted"))
+        killed = dict.fromkeys(map(key_of, stoppable), "killed with SIGKILL, and deleted")
+        return self._summarize(spared | killed, StrikeFacts(was_only_deleted=bool(spared)))
 
     async def keep_renewing(self) -> None:
         while not isinstance(self._fault.effect, KillContainers | DeletePods):
@@ -274,13 +279,14 @@ class _HeldFault:
                 if assignment.destinations or not assignment.sources:
                     return None
         evidence = {key_of(each.pod): status.evidence for each, status in statuses if status.evidence}
-        return self._summarize(evidence) if evidence else None
+        return self._summarize(evidence, gather_facts([status.facts for _, status in statuses])) if evidence else None
 
-    def _summarize(self, evidence: Mapping[str, str]) -> FaultProof:
+    def _summarize(self, evidence: Mapping[str, str], facts: StrikeFacts = NO_FACTS) -> FaultProof:
         listed = [f"{pod}: {text}" for pod, text in evidence.items()]
         more = [f"and {len(listed) - MAX_LISTED_PODS} more"] if len(listed) > MAX_LISTED_PODS else []
         proof = FaultProof([key_of(each.pod) for each in self._assignments], "; ".join(listed[:MAX_LISTED_PODS] + more))
         proof.struck = list(map(key_of, self._sides[0].pods)) if self._sides else proof.pods
+        proof.facts = facts
         return proof
 
     async def _delete(self, pods: Sequence[Object], grace_period_s: int) -> None:
@@ -329,7 +335,7 @@ class _HeldFault:
                 self._report(self._waiting_for)
             elif isinstance(error, RemoteError):
                 self._stopped.add(uid)
-                if error.message == SANDBOX_STOPPED:  # the next sandbox joins the fault, as a replacement does
+                if error.detail == SANDBOX_STOPPED:  # the next sandbox joins the fault, as a replacement does
                     self._statuses.pop(uid, None)
             return
         self._stopped.discard(uid)
@@ -339,7 +345,7 @@ class _HeldFault:
         if self._statuses.get(uid_of(pod), status).injection not in ("", status.injection):
             self._report(f"the fault was interrupted in Pod {key_of(pod)}, for example by a restart of its kubelet")
         self._statuses[uid_of(pod)] = status
-        self.has_met_traffic |= PORTS_IN_USE in status.evidence
+        self.has_met_traffic |= status.facts.met_traffic
 
     def _report(self, problem: str) -> None:
         if problem not in self.problems:

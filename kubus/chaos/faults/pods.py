@@ -12,6 +12,10 @@ from kubus.api.selectors import parse_label_selector
 from kubus.backoff import backoff_delay_s
 from kubus.bus import BusError
 from kubus.chaos.faults import ONLY_DELETED, RECOVERY_TIMEOUT_S, InvalidFaultsError, PodKillFault, PodSelection
+from kubus.chaos.faults.facts import (
+    NO_FACTS,
+    StrikeFacts,
+)
 from kubus.chaos.faults.processes import NoEffectError
 from kubus.diagnosis.model import subject_of
 from kubus.diagnosis.reader import Diagnostician, list_workloads
@@ -30,7 +34,9 @@ class _Proof(NamedTuple):
 class FaultProof(_Proof):
     """The Pods in which a fault has taken effect, as NAMESPACE/NAME, and what their kubelets have observed."""
 
-    struck: Sequence[str] = ()  # the chosen Pods without their peers; not a field, because callers unpack the pair
+    # These are no fields, because callers unpack the pair.
+    struck: Sequence[str] = ()  # the chosen Pods without their peers
+    facts: StrikeFacts = NO_FACTS
 
 
 class PodKiller:
@@ -53,7 +59,7 @@ class PodKiller:
         self,
         fault: PodKillFault,
         crash: Callable[[Sequence[Object]], Awaitable[FaultProof]],
-        report_evidence: Callable[[str], None],
+        report_evidence: Callable[..., None],
     ) -> str:
         """Crash a Pod. Return why it was not replaced, or "". Raises NoEffectError."""
         try:
@@ -62,7 +68,8 @@ class PodKiller:
                 proof = await crash([victim])
         except TimeoutError:
             raise NoEffectError(f"no ready Pod could be killed within {KILL_TIMEOUT_S:g} s") from None
-        report_evidence(f"Pod {key_of(victim)} was {ONLY_DELETED if ONLY_DELETED in proof.evidence else 'killed'}")
+        ending = ONLY_DELETED if proof.facts.was_only_deleted else "killed"
+        report_evidence(f"Pod {key_of(victim)} was {ending}", facts=proof.facts)
         try:
             async with asyncio.timeout(self._limit_s):
                 await self._wait_for_replacement(fault, before)

@@ -46,6 +46,13 @@ class NoEffectError(KubusError):
     """An injected fault did not take effect. The message gives the reason."""
 
 
+class FaultsStoppedError(NoEffectError):
+    """A fault was not injected, and no later one will be."""
+
+    def __init__(self, reason: str) -> None:
+        super().__init__(f"no further fault is injected, because {reason}")
+
+
 class ActorProcesses:
     def __init__(self, machines: Sequence[Machine]) -> None:
         self.machines = machines

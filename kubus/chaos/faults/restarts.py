@@ -4,14 +4,24 @@ import asyncio
 from collections.abc import Sequence
 from contextlib import suppress
 from datetime import UTC, datetime
+from typing import NamedTuple
 
-from kubus.actors.kubelet.faults.messages import KILLED_AS, KillAtFileChange
+from msgspec.structs import replace
+
+from kubus.actors.kubelet.faults.messages import KillAtFileChange
 from kubus.api.errors import ApiError, none_if_not_found
 from kubus.api.meta import Object, controller_of, key_of
 from kubus.api.objects.rollout import replicas_of
 from kubus.bus import BusError
-from kubus.chaos.faults import NOT_WATCHED, OUTLASTED_GRACE, CrashPods, DeletePods, PodSelection
+from kubus.chaos.faults import CrashPods, DeletePods, PodSelection
 from kubus.chaos.faults.ambush import Ambush
+from kubus.chaos.faults.facts import (
+    NO_FACTS,
+    StrikeFacts,
+    describe_aimed_crash,
+    describe_slow_stop,
+    describe_watch_problem,
+)
 from kubus.chaos.faults.pod_injector import PodInjector
 from kubus.chaos.faults.pod_selection import has_claim, list_pods, matching_pods, uid_of
 from kubus.chaos.faults.pods import KILL_TIMEOUT_S, POLL_INTERVAL_S, delete_pod, has_owner
@@ -21,6 +31,11 @@ from kubus.images.workloads import RESTARTED_AT
 # Once a Pod has used its whole grace period, the others probably ignore SIGTERM too, and waiting would show nothing.
 SHORT_GRACE_PERIOD_S = 1
 AMBUSH_WAIT_S = 20.0  # a thousand writes at the default rate; what a store does more rarely meets no crash
+
+
+class Restart(NamedTuple):
+    evidence: str
+    facts: StrikeFacts = NO_FACTS
 
 
 class PodRestarter:
@@ -45,33 +60,34 @@ class PodRestarter:
             raise NoEffectError(f"nothing has replaced Pod {key_of(pod)}")
         return max(new, key=lambda each: (key_of(each) == key_of(pod), controller_of(each) == controller_of(pod)))
 
-    async def ambush(self, pod: Object, spared: Sequence[str]) -> tuple[str, str]:
-        """Restart a Pod, and crash it instead at a change of its files. Return the evidence, and that change or "".
+    async def ambush(self, pod: Object, spared: Sequence[str]) -> Restart:
+        """Restart a Pod, and crash it instead at a change of its files.
 
         A crash waits for such a change. A graceful restart meets only those of the shutdown.
         """
         if not has_claim(pod):
-            return await self.restart(pod), ""
+            return await self.restart(pod)
         is_graceful = not isinstance(self._effect, CrashPods)
         ambush = Ambush(self._injector, pod, KillAtFileChange(tuple(spared), while_stopping=is_graceful))
         async with ambush.lying_in_wait():
             if not is_graceful:
                 await ambush.wait(AMBUSH_WAIT_S)
-            evidence = await self.restart(pod)
+            restart = await self.restart(pod)
         if ambush.change:
-            evidence = f"{key_of(pod)}: {KILLED_AS} {ambush.change}"
-            if is_graceful:
-                evidence += " in its shutdown"
-        elif ambush.problem:
-            evidence += f"; {NOT_WATCHED}: {ambush.problem}"
-        return evidence, ambush.change
+            facts = StrikeFacts(killed_at=ambush.change, was_stopping=is_graceful)
+            return Restart(f"{key_of(pod)}: {describe_aimed_crash(facts)}", facts)
+        if ambush.problem:
+            facts = replace(restart.facts, watch_problem=ambush.problem)
+            return Restart(f"{restart.evidence}; {describe_watch_problem(facts)}", facts)
+        return restart
 
-    async def restart(self, pod: Object, down_s: float = 0.0) -> str:
-        """End a Pod, and return the evidence when it is gone. A crashed one is replaced only after `down_s`."""
+    async def restart(self, pod: Object, down_s: float = 0.0) -> Restart:
+        """End a Pod, and return when it is gone. A crashed one is replaced only after `down_s`."""
         if await self._is_gone(pod):
-            return f"{key_of(pod)}: already replaced"
+            return Restart(f"{key_of(pod)}: already replaced")
         if isinstance(self._effect, CrashPods):
-            return (await self._injector.crash([pod], down_s)).evidence
+            proof = await self._injector.crash([pod], down_s)
+            return Restart(proof.evidence, proof.facts)
         began_s, grace_s = event_loop_time(), pod["spec"]["terminationGracePeriodSeconds"]
         try:
             async with asyncio.timeout(grace_s + KILL_TIMEOUT_S):
@@ -82,9 +98,10 @@ class PodRestarter:
         except TimeoutError:
             raise NoEffectError(f"Pod {key_of(pod)} still exists long after its grace period") from None
         if (took_s := event_loop_time() - began_s) < grace_s:
-            return f"{key_of(pod)}: stopped within {took_s:.1f} s"
+            return Restart(f"{key_of(pod)}: stopped within {took_s:.1f} s")
         self._max_grace_s = SHORT_GRACE_PERIOD_S
-        return f"{key_of(pod)} {OUTLASTED_GRACE} {grace_s} s"
+        facts = StrikeFacts(slow_pod=key_of(pod), grace_s=grace_s)
+        return Restart(describe_slow_stop(facts), facts)
 
     async def _recreate(self, pod: Object) -> bool:
         """Roll out the Pod's Deployment if it must never have two Pods, and return whether that is so.

@@ -12,7 +12,6 @@ from msgspec.structs import replace
 
 from kubus.api.errors import ApiError
 from kubus.bus import BusError
-from kubus.chaos.checks.observations import NO_FURTHER_FAULT, UNPROVED
 from kubus.chaos.faults import (
     WRITERS_STOPPED,
     CrashPods,
@@ -25,17 +24,21 @@ from kubus.chaos.faults import (
     ScheduledFault,
     fault_targets,
 )
+from kubus.chaos.faults.facts import (
+    NO_FACTS,
+    StrikeFacts,
+)
 from kubus.chaos.faults.injector import FaultInjector
 from kubus.chaos.faults.pod_injector import PodInjector
 from kubus.chaos.faults.pods import PodKiller
-from kubus.chaos.faults.processes import NoEffectError
+from kubus.chaos.faults.processes import FaultsStoppedError, NoEffectError
 from kubus.chaos.faults.restarts import AMBUSH_WAIT_S, PodRestarter
 from kubus.chaos.history.behavior import FINAL_WINDOW_S
 from kubus.chaos.history.operations import History, Status
 from kubus.chaos.planning.plan import MIN_WORK_TIME_S
 from kubus.chaos.programs.actions import Action, performing
 from kubus.chaos.recording.session import Recording
-from kubus.chaos.recording.timeline import Prove, describe_end, struck_pods
+from kubus.chaos.recording.timeline import Prove, struck_pods
 from kubus.chaos.web.disruptions import Disruptor
 from kubus.chaos.workload.members import LeaderFinder, PodMembers
 from kubus.cluster.redirection.redirection import Launch, unchanged_launch
@@ -104,7 +107,7 @@ class ScheduleRunner:
     def _stop(self, reason: str) -> NoEffectError:
         self._stop_reason = self._stop_reason or reason
         self._stopped.set()
-        return NoEffectError(f"{NO_FURTHER_FAULT}, because {self._stop_reason}")
+        return FaultsStoppedError(self._stop_reason)
 
     async def _run_when_due(self, group: Sequence[int], locks: Sequence[asyncio.Lock]) -> None:
         """Run a step at its time, once no other affects its targets. Those that overlap it keep their distance."""
@@ -146,12 +149,12 @@ class ScheduleRunner:
             await self._check_steps_before(number)
             step = await self._take_aim(recorder.timeline.steps[number])
         except FAULT_ERRORS as error:
-            recorder.record_event(UNPROVED, describe_end(error), number)
+            recorder.record_unproved(number, error)
             return
         with suppress(*FAULT_ERRORS), recorder.step(number) as record_proof:  # which also records the error
 
-            def prove(evidence: str, pods: tuple[str, ...] = ()) -> None:
-                record_proof(evidence, pods=pods)
+            def prove(evidence: str, pods: tuple[str, ...] = (), facts: StrikeFacts = NO_FACTS) -> None:
+                record_proof(evidence, pods=pods, facts=facts)
                 has_begun.set()
 
             if isinstance(step.fault, CustomFault):  # a function is proved only when it has ended
@@ -217,14 +220,15 @@ class ScheduleRunner:
                         await pause.enter_async_context(self.recording.quiet())
                     async with self.pod_injector.holding(fault) as proof:
                         await pause.aclose()
-                        prove(proof.evidence + (WRITERS_STOPPED if step.is_quiet else ""), pods=struck_pods(proof))
+                        evidence = proof.evidence + (WRITERS_STOPPED if step.is_quiet else "")
+                        prove(evidence, pods=struck_pods(proof), facts=proof.facts)
                         await _sleep_unless(self._cut_short, fault.for_s)
             case CustomFault():
                 async with performing(self.actions[fault.name], self.launch) as is_lasting:
                     prove(f"it has begun, and lasts {fault.for_s:g} s" if is_lasting else "it has completed")
                     await asyncio.sleep(fault.for_s * is_lasting)
             case PodKillFault() if timeline.unreplaced:
-                raise NoEffectError(f"{NO_FURTHER_FAULT}, because a killed Pod was not replaced")
+                raise FaultsStoppedError("a killed Pod was not replaced")
             case PodKillFault():
                 killer = PodKiller(self.pod_injector.api, timeline.recovery_timeout_s)
                 timeline.unreplaced = await killer.kill(fault, self.pod_injector.crash, prove)
@@ -248,12 +252,12 @@ class ScheduleRunner:
                 if is_last_pod and step is self.recording.timeline.steps[-1] and strikes == 1 and not is_aiming:
                     await self.recording.rest()
                 if is_aiming:
-                    evidence, change = await restarter.ambush(pod, changes)
+                    evidence, facts = await restarter.ambush(pod, changes)
                 else:
                     falls_behind = is_last_pod and len(pods) > 1 and strikes > 1
-                    evidence, change = await restarter.restart(pod, FALLING_BEHIND_S * falls_behind), ""
-                prove(evidence, pods=(pod["metadata"]["name"],))
-                changes.append(change)
+                    evidence, facts = await restarter.restart(pod, FALLING_BEHIND_S if falls_behind else 0)
+                prove(evidence, pods=(pod["metadata"]["name"],), facts=facts)
+                changes.append(change := facts.killed_at)
                 is_aiming, strikes = bool(change) and len(changes) < MAX_AIMED_CRASHES, strikes - (not change)
                 if strikes:
                     await self._wait_for_application(step, must_catch_up=False)  # the same member is struck again

@@ -15,7 +15,7 @@ from kubus.chaos.observing.settings import RecordingSettings
 from kubus.chaos.programs.run import connect_runner
 from kubus.chaos.recording import blocks
 from kubus.chaos.recording.session import Recording
-from kubus.chaos.recording.timeline import Prove, Timeline, describe_end, struck_pods
+from kubus.chaos.recording.timeline import Prove, Timeline, describe_end, facts_of, struck_pods
 from kubus.cluster.client.fork_safety import fork_lock
 
 
@@ -100,7 +100,8 @@ class _OpenStep:
 
     async def prove(self, proof: Any) -> None:
         await self.resume_writers()
-        self.record_proof(proof.evidence + (WRITERS_STOPPED if self._step.is_quiet else ""), pods=struck_pods(proof))
+        evidence = proof.evidence + (WRITERS_STOPPED if self._step.is_quiet else "")
+        self.record_proof(evidence, pods=struck_pods(proof), facts=facts_of(proof))
 
     def leave(self) -> None:
         """Note for a replay how long the user's code has held the fault."""

@@ -8,13 +8,11 @@ from typing import Literal
 
 import msgspec
 
-from kubus.actors.kubelet.faults.messages import KILLED_AS
 from kubus.bus import BusError
 from kubus.chaos.checks.observations import (
     FAULT_INJECTED,
     FAULT_REVERTED,
     FAULT_VERIFIED,
-    NO_FURTHER_FAULT,
     OMITTED_EVENT,
     OPERATIONS_EVENT,
     PROBE_EVENT,
@@ -27,7 +25,12 @@ from kubus.chaos.checks.observations import (
     Observations,
 )
 from kubus.chaos.faults import TWICE, CustomFault
-from kubus.chaos.faults.processes import NoEffectError
+from kubus.chaos.faults.facts import (
+    NO_FACTS,
+    StrikeFacts,
+    describe_aimed_crash,
+)
+from kubus.chaos.faults.processes import FaultsStoppedError, NoEffectError
 from kubus.chaos.history.export import to_edn, to_json_lines
 from kubus.chaos.history.operations import History
 from kubus.chaos.recording import blocks
@@ -46,7 +49,7 @@ PROGRESS_FORMATS = {
     OPERATIONS_EVENT: "{at_s:4.0f} s  operations: {text}",
 }
 
-Prove = Callable[..., None]  # takes the evidence of a step, and optionally the names of its `pods`
+Prove = Callable[..., None]  # takes the evidence of a step, and optionally the names of its `pods` and its `facts`
 
 
 @notices_checks
@@ -112,8 +115,16 @@ class TimelineRecorder:
     def report_progress(self, text: str, what: str = WAITING_EVENT) -> None:
         self._on_event(Event(self.elapsed_s(), what, printable(text)))
 
-    def record_event(self, what: str, text: str, step: int = -1, pods: tuple[str, ...] = ()) -> None:
-        event = Event(self.elapsed_s(), what, text, step, pods)
+    def record_event(
+        self, what: str, text: str, step: int = -1, pods: tuple[str, ...] = (), facts: StrikeFacts = NO_FACTS
+    ) -> None:
+        self._record(Event(self.elapsed_s(), what, text, step, pods, None if facts == NO_FACTS else facts))
+
+    def record_unproved(self, step: int, error: BaseException) -> None:
+        stops_faults = isinstance(_first_error(error), FaultsStoppedError)
+        self._record(Event(self.elapsed_s(), UNPROVED, describe_end(error), step, stops_faults=stops_faults))
+
+    def _record(self, event: Event) -> None:
         self.timeline.events.append(event)
         self._on_event(event)
 
@@ -127,16 +138,19 @@ class TimelineRecorder:
         try:
             yield partial(record, FAULT_VERIFIED)
         except BaseException as error:
-            record(UNPROVED, describe_end(error))
+            self.record_unproved(number, error)
             raise
         finally:
             record(FAULT_REVERTED, description)
 
 
+def _first_error(error: BaseException) -> BaseException:
+    return _first_error(error.exceptions[0]) if isinstance(error, BaseExceptionGroup) else error
+
+
 def describe_end(error: BaseException) -> str:
     """Return in one line why a step or a test has ended early."""
-    if isinstance(error, BaseExceptionGroup):
-        return describe_end(error.exceptions[0])
+    error = _first_error(error)
     if isinstance(error, blocks.INTERRUPTIONS):
         return "it was interrupted"
     kind = "" if isinstance(error, NoEffectError | BusError) else type(error).__name__
@@ -146,6 +160,10 @@ def describe_end(error: BaseException) -> str:
 def struck_pods(proof: object) -> tuple[str, ...]:
     """Return the names of the Pods in a fault's proof. That of a fault of actors has none."""
     return tuple(key.rpartition("/")[2] for key in getattr(proof, "struck", ()))
+
+
+def facts_of(proof: object) -> StrikeFacts:
+    return getattr(proof, "facts", NO_FACTS)
 
 
 class ProgressPrinter:
@@ -160,10 +178,11 @@ class ProgressPrinter:
         if event.what == FAULT_INJECTED:
             self._faults[event.step] = event.text.removesuffix(TWICE)  # each strike gets a line
         elif event.what == FAULT_VERIFIED and event.pods:
-            fault = "".join(event.text.partition(KILLED_AS)[1:]) or self._faults[event.step]
+            fault = (
+                describe_aimed_crash(event.facts) if event.facts and event.facts.killed_at else self._faults[event.step]
+            )
             self._print_line(f"{event.at_s:4.0f} s  {', '.join(event.pods)}: {fault}")
         elif event.what in PROGRESS_FORMATS and (event.what, event.text) != (UNPROVED, self._last_obstacle):
             self._last_obstacle = event.text if event.what == UNPROVED else ""
-            is_omitted = event.what == UNPROVED and event.text.startswith(NO_FURTHER_FAULT)
-            template = "After {at_s:.0f} s, {text}" if is_omitted else PROGRESS_FORMATS[event.what]
+            template = "After {at_s:.0f} s, {text}" if event.stops_faults else PROGRESS_FORMATS[event.what]
             self._print_line(template.format(at_s=event.at_s, text=event.text))

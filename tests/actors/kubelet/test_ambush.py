@@ -8,7 +8,7 @@ from types import SimpleNamespace
 import pytest
 
 from kubus.actors.kubelet.faults import ambush
-from kubus.actors.kubelet.faults.messages import KillAtFileChange
+from kubus.actors.kubelet.faults.messages import KillAtFileChange, PodFacts
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="needs inotify")
 
@@ -24,12 +24,14 @@ def run(tmp_path, monkeypatch):
         async def scenario():
             async with ambush.lie_in_wait(target, effect) as observe:
                 for change in changes:
-                    assert await observe(None) == "its files are watched"
+                    assert await observe(None) == ("its files are watched", PodFacts())
                     change(pod)
                     for _ in range(10):  # the event is queued already, and only has to pass through the loop
                         await asyncio.sleep(0)
                 await asyncio.wait_for(killed.wait(), 10)
-                return await observe(None)
+                evidence, facts = await observe(None)
+                assert evidence == f"killed as it {facts.killed_at}"
+                return evidence
 
         killed, pod = asyncio.Event(), SimpleNamespace(is_terminating=False)
         target = SimpleNamespace(

@@ -111,7 +111,7 @@ def test_a_failed_kill_ends_a_fault_only_if_the_container_keeps_running(monkeypa
 
     async def main() -> str:
         async with containers.stop(target) as observe:
-            return await observe(None)
+            return (await observe(None)).evidence
 
     monkeypatch.setattr(containers, "EXIT_POLL_S", 0)
     web = container("web")

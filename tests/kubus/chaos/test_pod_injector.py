@@ -37,9 +37,9 @@ def crash(nodes: list[str], error: BusError) -> FaultProof:
 @pytest.mark.parametrize(("node", "error"), [("upstream", Unavailable("no socket")), ("w2", Refused("no method"))])
 def test_such_a_pod_is_deleted_and_the_verdict_says_so(node, error):
     assert crash([node], error) == ([f"a/{node}"], f"a/{node}: {ONLY_DELETED}")
-    evidence = crash(["w1", node], error).evidence
-    assert evidence == f"a/{node}: {ONLY_DELETED}; a/w1: killed with SIGKILL, and deleted"
-    account = account_for_steps(timeline(events=[Event(1.0, FAULT_VERIFIED, evidence, 0)]))
+    proof = crash(["w1", node], error)
+    assert proof.evidence == f"a/{node}: {ONLY_DELETED}; a/w1: killed with SIGKILL, and deleted"
+    account = account_for_steps(timeline(events=[Event(1.0, FAULT_VERIFIED, proof.evidence, 0, facts=proof.facts)]))
     assert account.notes == (f"a Pod was {ONLY_DELETED}",)
 
 

@@ -6,10 +6,13 @@ import msgspec
 import pytest
 
 from kubus import Workload
-from kubus.actors.kubelet.faults.messages import SPARED_VOLUME, PauseContainers
+from kubus.actors.kubelet.faults.messages import PauseContainers
 from kubus.chaos.checks.observations import FAULT_INJECTED, FAULT_VERIFIED, Event, WorkloadRecord
 from kubus.chaos.checks.verdict import evaluate_timeline
 from kubus.chaos.faults import CrashPods, InvalidFaultsError, PodFault, PodSelection, Promise, ScheduledFault
+from kubus.chaos.faults.facts import (
+    StrikeFacts,
+)
 from kubus.chaos.faults.pod_selection import Members
 from kubus.chaos.history.checks import Anomaly, Judgement
 from kubus.chaos.planning.plan import Aim, FaultTargets, generate_schedule
@@ -138,13 +141,13 @@ def test_a_replay_keeps_the_waivers():
     assert replay.options["workload"].waive == ["fresh-reads", "power-loss"]
 
 
-def verdict_lines(begun: int, checked: int, *anomalies: Anomaly, evidence="", **fields) -> list[str]:
+def verdict_lines(begun: int, checked: int, *anomalies: Anomaly, facts=None, **fields) -> list[str]:
     """The steps are 3 power losses or 1 crash of all, 4 faults of one member, 2 crashes of all and 3 power losses."""
     promises = set(Promise) - ({Promise.POWER_LOSS} if fields.get("no_power_loss") else set())
     check = Judgement(anomalies, work=("acknowledged 1 write",), stale=(read([], 1, 2),) * (STALE in anomalies))
     run = timeline(
         steps=add_stronger_faults(0, DEFAULT, PODS, 2, promises),
-        events=[Event(n, what, evidence, n) for n in range(begun) for what in (FAULT_INJECTED, FAULT_VERIFIED)],
+        events=[Event(n, what, "", n, facts=facts) for n in range(begun) for what in (FAULT_INJECTED, FAULT_VERIFIED)],
         probe="",
         checked_steps=checked,
         history=[write(1, 0, 0.1)],
@@ -207,4 +210,5 @@ def test_the_first_line_says_that_power_loss_could_not_be_tested(anomalies, skip
 
 
 def test_the_first_line_says_that_a_volume_has_kept_its_power():
-    assert "power loss could be tested only in part" in verdict_lines(12, 9, evidence=f"volume a {SPARED_VOLUME}")[0]
+    for facts in (StrikeFacts(spared_volumes=("a",)), StrikeFacts(volumes_hiding_renames=("a",))):
+        assert "power loss could be tested only in part" in verdict_lines(12, 9, facts=facts)[0]

@@ -190,7 +190,7 @@ def kill(api: ScriptedApi, fault: PodKillFault = POD_KILL) -> tuple[list[str], s
         return FaultProof([], "killed")
 
     evidence = []
-    return evidence, virtual_time.run(PodKiller(api).kill(fault, crash, evidence.append))
+    return evidence, virtual_time.run(PodKiller(api).kill(fault, crash, lambda text, facts: evidence.append(text)))
 
 
 @pytest.mark.parametrize(

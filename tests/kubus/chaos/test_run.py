@@ -12,6 +12,7 @@ from kubus.bus import Unavailable
 from kubus.chaos.checks.observations import UNPROVED, Event
 from kubus.chaos.checks.verdict import evaluate_timeline
 from kubus.chaos.faults import KillFault, PauseFault, PodFault, PodKillFault, PodSelection, ScheduledFault
+from kubus.chaos.faults.facts import NO_FACTS
 from kubus.chaos.faults.processes import NoEffectError
 from kubus.chaos.faults.site import LocalClusterLayout
 from kubus.chaos.planning.plan import MIN_WORK_TIME_S
@@ -43,7 +44,7 @@ def injected(*steps: ScheduledFault, error=None, has_recovered=True, duration_s=
 
     @contextlib.asynccontextmanager
     async def holding(fault):
-        yield mock.Mock(evidence="they have exited", struck=["default/db-0"])
+        yield mock.Mock(evidence="they have exited", struck=["default/db-0"], facts=NO_FACTS)
         if error:
             raise error
 

@@ -4,12 +4,11 @@ import msgspec
 import pytest
 from msgspec.structs import replace
 
-from kubus.actors.kubelet.faults.messages import SPARED_VOLUME, WRITE_BACK, KillContainers
+from kubus.actors.kubelet.faults.messages import KillContainers, PodFacts
 from kubus.chaos.checks.observations import (
     FAULT_INJECTED,
     FAULT_REVERTED,
     FAULT_VERIFIED,
-    NO_FURTHER_FAULT,
     RECENT_WORK_S,
     UNPROVED,
     ContainerCrash,
@@ -26,6 +25,10 @@ from kubus.chaos.faults import (
     PodKillFault,
     PodSelection,
     ScheduledFault,
+)
+from kubus.chaos.faults.facts import (
+    StrikeFacts,
+    gather_facts,
 )
 from kubus.chaos.history.checks import Anomaly, Judgement
 from kubus.chaos.recording.timeline import ProgressPrinter, Timeline
@@ -310,18 +313,30 @@ def test_a_timeline_is_read_as_it_was_written():
 
 def test_a_verdict_names_the_volumes_that_a_power_loss_has_spared():
     run = timeline()
-    texts = (f"db-0: volume {name} {SPARED_VOLUME}, stopped" for name in ("wal", "data", "wal"))
-    run.events = [replace(event, text=text) for event, text in zip(run.events, texts, strict=True)]
+    pods = [PodFacts(spared_volumes=(name,)) for name in ("wal", "data", "wal")]
+    run.events = [replace(event, facts=gather_facts(pods[number:])) for number, event in enumerate(run.events)]
     reason = "could not lose power, because it is no virtual disk"
     assert str(evaluate_timeline(run)).endswith(f"Notes:\n    volume data {reason}\n    volume wal {reason}")
+
+
+def test_a_verdict_rests_on_the_facts_of_a_strike_and_not_on_its_words():
+    run = struck(POD_KILL)
+    run.events[1] = replace(run.events[1], text="db-0: killed as it created 'could not lose power'")
+    assert evaluate_timeline(run).evidence.scope == ""
+    run.events[1] = replace(run.events[1], facts=StrikeFacts(killed_at="created 'a'", slow_pod="a/db-0", grace_s=30))
+    assert evaluate_timeline(msgspec.json.decode(run.json(), type=Timeline)).evidence.scope == (
+        "a Pod was also crashed at 1 kind of change of its files; "
+        "not tested: a complete shutdown, because a/db-0 had not stopped after a grace period of 30 s"
+    )
 
 
 def test_a_pass_shows_its_conditions_and_the_exits_that_no_signal_explains():
     run = struck(
         POD_KILL, notes=["a note"], crashes=[ContainerCrash("db-0", "db", 1, code, "", "") for code in (137, 1)]
     )
-    run.events[1] = replace(run.events[1], text=f"db-0: {WRITE_BACK} 30 s, stopped")
-    assert evaluate_timeline(run).evidence.scope == f"db-0 exited with an error 1 time; {WRITE_BACK} 30 s; a note"
+    run.events[1] = replace(run.events[1], facts=gather_facts([PodFacts(write_back_s=30), PodFacts()]))
+    write_back = "the kernel writes unsynced data back after 30 s"
+    assert evaluate_timeline(run).evidence.scope == f"db-0 exited with an error 1 time; {write_back}; a note"
     run.result = evaluate_timeline(run)
     assert "30 s</li><li>a note" in run.html()
 
@@ -341,7 +356,9 @@ def test_notes_do_not_continue_the_last_line_of_a_log():
 def test_progress_does_not_blame_a_fault_that_was_omitted_for_a_stuck_application():
     show = ProgressPrinter((lines := []).append)
     show(Event(3, UNPROVED, "no packet was dropped"))
-    show(Event(9, UNPROVED, f"{NO_FURTHER_FAULT}, because the application has not recovered"))
+    show(
+        Event(9, UNPROVED, "no further fault is injected, because the application has not recovered", stops_faults=True)
+    )
     assert lines == [
         "After 3 s, a fault did not work as planned: no packet was dropped",
         "After 9 s, no further fault is injected, because the application has not recovered",

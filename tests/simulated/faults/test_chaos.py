@@ -5,6 +5,7 @@ KUBUS_SIM_SEEDS=FROM:TO selects other seeds. KUBUS_PLANTED=20 makes the long tes
 
 import hashlib
 import os
+from unittest import mock
 
 import pytest
 from msgspec.structs import replace
@@ -148,7 +149,7 @@ def test_a_replacement_that_is_ready_only_for_an_instant_does_not_count():
             cluster.api.patch("replicasets.apps", "rollout", {"spec": {"template": {"metadata": crashes}}}, "default")
         )
         problem = cluster.run(
-            PodKiller(cluster.api).kill(PodKillFault("default", "app=rollout"), injector_of(cluster).crash, print)
+            PodKiller(cluster.api).kill(PodKillFault("default", "app=rollout"), injector_of(cluster).crash, mock.Mock())
         )
     assert "had no ready replacement" in problem
 
