@@ -40,7 +40,7 @@ def test_a_group_and_its_pods_are_stored_with_a_warning(version, kept):
         member = await api.raw(
             "POST", "/api/v1/namespaces/default/pods", pod("a", schedulingGroup={"podGroupName": "g"})
         )
-        assert all("each Pod is scheduled on its own" in str(each.warnings) for each in (group, member))
+        assert all("leaves the Pods of a PodGroup pending" in str(each.warnings) for each in (group, member))
         return (await api.must("GET", f"{ROOT}/podgroups/g"))["spec"]
 
     assert run(scenario, version) == GANG | {"disruptionMode": {"single": {}}} | kept
