@@ -13,7 +13,7 @@ from pathlib import Path
 
 import kubus
 
-COMPILER = "1.62."  # grpcio-tools version; its output needs protobuf 4.25.1, the lower bound in setup.cfg
+COMPILER = "1.86."  # grpcio-tools version; its output needs protobuf 7.35.1, the lower bound in setup.cfg
 ROOT = Path(kubus.__file__).parents[1]  # modules import as kubus.*, whatever the working directory
 
 
