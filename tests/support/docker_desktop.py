@@ -43,7 +43,7 @@ from tests.support.pages import ROOT
 from tests.support.polling import eventually
 from tests.support.real_tier import need_program
 
-BASE_IMAGE = "tests.local/debian:trixie"
+BASE_IMAGE = "tests.local/python:3.14-trixie"
 USER = pwd.getpwnam("nobody")
 LIMIT_S = 900.0  # for one command, which may build the node image
 FORWARD_INTERVAL_S = 0.2
@@ -51,14 +51,17 @@ BUILT_RELEASES = ("0.7.0", "0.8.0", "0.9.0")  # the tests of upgrades build thei
 IMITATED_MACOS = Path(__file__).parent / "imitated_macos"
 
 # Runs in the new system. It downloads what the Dockerfile installs, and makes those files the only sources of apt and
-# pip. A throwaway overlay has the programs that this needs, so the base image stays minimal.
+# pip. A throwaway overlay has the programs that this needs, so the base image stays minimal. The images of earlier
+# releases use Debian's own Python.
 DOWNLOAD_SCRIPT = """
 apt-get update -qq
-apt-get install -qq --download-only --no-install-recommends $PACKAGES
+apt-get install -qq --download-only --no-install-recommends $PACKAGES python3-venv
 cp /var/cache/apt/archives/*.deb /mirror/
 apt-get install -qq --no-install-recommends python3-pip apt-utils >/dev/null
-pip download --quiet --cert /mirror/ca.crt --dest /mirror --requirement /mirror/requirements.txt
-xargs -r -d '\\n' -n 1 pip download --quiet --cert /mirror/ca.crt --dest /mirror </mirror/earlier.txt
+download="download --quiet --cert /mirror/ca.crt --dest /mirror"
+pip --python /usr/local/bin/python3.14 $download --requirement /mirror/requirements.txt
+pip $download --requirement /mirror/requirements.txt
+xargs -r -d '\\n' -n 1 pip $download </mirror/earlier.txt
 cd /mirror && apt-ftparchive packages . >Packages
 """
 OVERLAY_SCRIPT = """
@@ -83,8 +86,17 @@ def requirements_of_earlier_images() -> list[str]:
     return sorted(line for line in lines if not is_met(Requirement(line)))
 
 
+def copy_python(root: Path) -> None:
+    """Put Python where the image python:3.14 has it, and also without bytecode."""
+    prefix = subprocess.check_output([ROOT / ".ci/python-prefix"], text=True).strip()
+    ignored = shutil.ignore_patterns("__pycache__")
+    shutil.copytree(f"{prefix}/lib", root / "usr/local/lib", symlinks=True, ignore=ignored, dirs_exist_ok=True)
+    shutil.copy(f"{prefix}/bin/python3.14", root / "usr/local/bin")
+    (root / "etc/ld.so.conf.d/libc.conf").unlink()  # or Debian's programs would load this Python's libraries
+
+
 def write_base_image(archive: Path) -> None:
-    """Write Debian 13 with a local package mirror and pip index, as a company without internet access would."""
+    """Write Debian 13 with Python and with a local mirror for apt and pip, as a company without internet would."""
     need_program("debootstrap")
     with tempfile.TemporaryDirectory(dir=archive.parent) as work:
         root = Path(work, "root")
@@ -93,6 +105,7 @@ def write_base_image(archive: Path) -> None:
         subprocess.run(debootstrap, check=True, stdout=subprocess.DEVNULL)
         for package in root.glob("var/cache/apt/archives/*.deb"):
             package.unlink()
+        copy_python(root)
         (root / "mirror").mkdir()
         (root / "mirror/requirements.txt").write_text("\n".join(node_image.requirements()))
         (root / "mirror/earlier.txt").write_text("\n".join(requirements_of_earlier_images()))

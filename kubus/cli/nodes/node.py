@@ -224,7 +224,7 @@ def image(output: Path | None) -> None:
     """Build the node image of --provider docker.
 
     The command prints the image's name. If the image has already been built for this installation of Kubus, it is
-    reused. $KUBUS_NODE_BASE_IMAGE replaces the base image debian:trixie-slim.
+    reused. $KUBUS_NODE_BASE_IMAGE replaces the base image python:3.14-slim-trixie.
     """
     from kubus.cli.provider.lifecycle import exit_on_provider_error, print_note
     from kubus.cluster.provider import node_image

@@ -1,7 +1,16 @@
 # The image of the nodes of `kubus up --provider docker`. node_image.py writes the build context.
-# Another base image must be Debian 13 or newer. It can bring its own package mirror, pip index and CAs.
-ARG BASE_IMAGE=debian:trixie-slim
+# Another base image must be Debian 13 or newer with python3.14. It can bring its own package mirror, pip index and CAs.
+ARG BASE_IMAGE=python:3.14-slim-trixie
 FROM $BASE_IMAGE
+
+# Each node has its own /usr/local, which would hide Python. The base image has no bytecode, and actors cannot write it.
+ENV PATH=/opt/kubus/bin:$PATH:/opt/kubus/python/bin LANG=C.UTF-8
+RUN if [ -e /usr/local/bin/python3.14 ]; then \
+        mkdir -p /opt/kubus/python && cd /usr/local && mv bin lib /opt/kubus/python && mkdir bin lib && ldconfig \
+        && python3.14 -m compileall -q -j 0 -x /site-packages/ /opt/kubus/python/lib/python3.14; \
+    elif ! command -v python3.14; then \
+        echo "The base image has no python3.14. Build yours from python:3.14-slim-trixie." >&2 && exit 1; \
+    fi
 
 ARG PACKAGES
 RUN apt-get update \
@@ -14,9 +23,8 @@ COPY requirements.txt build-ca.crt /opt/
 RUN if [ -s /opt/build-ca.crt ]; then \
         cat /etc/ssl/certs/ca-certificates.crt >>/opt/build-ca.crt && export PIP_CERT="${PIP_CERT:-/opt/build-ca.crt}"; \
     fi \
-    && python3 -m venv /opt/kubus && /opt/kubus/bin/pip install --no-cache-dir --requirement /opt/requirements.txt \
+    && python3.14 -m venv /opt/kubus && /opt/kubus/bin/pip install --no-cache-dir --requirement /opt/requirements.txt \
     && rm /opt/build-ca.crt && ln --force /opt/kubus/bin/kubectl /usr/bin/kubectl
-ENV PATH=/opt/kubus/bin:$PATH LANG=C.UTF-8
 # The container's /tmp is the node's, so Kubus keeps its own temporary files elsewhere. containerd ignores this variable.
 ENV TEMP=/var/tmp
 

@@ -27,7 +27,6 @@ IMAGE_VARIABLE = "KUBUS_NODE_IMAGE"
 BASE_IMAGE_VARIABLE = "KUBUS_NODE_BASE_IMAGE"
 PACKAGES = (
     *packages_of(PREREQUISITES),
-    "python3-venv",
     "ca-certificates",
     "curl",
     "e2fsprogs",

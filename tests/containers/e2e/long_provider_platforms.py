@@ -200,7 +200,7 @@ def test_the_installation_page_works_for_an_ordinary_user_and_offline(laptop: La
 
     collect, install = examples("installation.md", "Offline")
     laptop.type(f"cd repository; . ~/.venvs/kubus/bin/activate; {collect}")
-    laptop.type(f"cd repository; unset PIP_FIND_LINKS; python3 -m venv ~/offline; . ~/offline/bin/activate; {install}")
+    laptop.type(f"cd repository; unset PIP_FIND_LINKS; python -m venv ~/offline; . ~/offline/bin/activate; {install}")
     assert " Ready" in laptop.type("offline/bin/kubus kubeconfig -o kubeconfig; offline/bin/kubectl get nodes")
 
 
