@@ -28,9 +28,12 @@ def expose_paths(places: Iterable[str], user: int, *, keeps_disks: bool = False)
     Unrelated disks are unmounted in that namespace, unless `keeps_disks` is set. Raises OSError.
     """
     needed = [Path(place) for place in places]
-    found = find_inaccessible_parents(needed, user)
-    if not found:
-        return
+    # One private directory can be inside another. A mount cannot replace the root directory.
+    while (found := find_inaccessible_parents(needed, user)) and Path("/") not in found:
+        _hide_private_directories(found, needed, keeps_disks)
+
+
+def _hide_private_directories(found: dict[Path, list[Path]], needed: list[Path], keeps_disks: bool) -> None:
     libc.unshare_mounts()
     mounts = [] if keeps_disks else own_mounts()
     deletion.detach_in_own_namespace(unneeded_mount_points(mounts, needed))  # this namespace would keep the disks busy

@@ -19,7 +19,7 @@ from kubus.runtime.actor import Setup
 from kubus.runtime.forkserver.drop_privileges import drop_privileges
 from kubus.runtime.forkserver.link import IMPORT_ROOT
 from kubus.runtime.forkserver.messages import PrivilegeDropSpec, SandboxSpec, StartActor
-from kubus.runtime.forkserver.path_access import expose_paths, find_inaccessible_parents
+from kubus.runtime.forkserver.path_access import expose_paths
 from kubus.runtime.process.exits import exit_reason_path
 from kubus.runtime.sandbox import code, gateway
 from kubus.runtime.supervisor.rundir import grant_group_access
@@ -72,8 +72,7 @@ def switch_to_user(user: int, places: list[Path], *, low_ports: bool = False) ->
     This works even if they are inside a private directory, such as /root. Raises OSError.
     """
     needed = [*places, *(Path(each) for each in (sys.prefix, sys.base_prefix, IMPORT_ROOT, *sys.path) if each)]
-    while find_inaccessible_parents(needed, user):  # one private directory can be inside another
-        expose_paths(map(str, needed), user, keeps_disks=True)
+    expose_paths(map(str, needed), user, keeps_disks=True)
     drop_privileges(PrivilegeDropSpec(user, low_ports=low_ports))
 
 

@@ -68,5 +68,5 @@ def _check_control_plane_user(data_dir: Path) -> list[Check]:
         return [Check(name, Verdict.DEGRADED, "runs as root because the config sets control_plane_user", cure)]
     if fault := control_plane_user.find_access_problem(privilege_drop, config, data_dir):
         cure = f"give user {privilege_drop.user} access to that path, then restart the cluster"
-        return [Check(name, Verdict.DEGRADED, f"runs as root, because it cannot run as {fault}", cure)]
+        return [Check(name, Verdict.DEGRADED, f"cannot run as {fault}", cure)]
     return [Check(name, Verdict.OK, f"runs as user {privilege_drop.user}, without privileges")]

@@ -48,7 +48,6 @@ from kubus.cluster.fork import marker
 from kubus.cluster.keys.child_process import ChildProcess, ForkedTaskError
 from kubus.cluster.keys.generation import bootstrap_node, is_bootstrap_machine, prepare_keys
 from kubus.cluster.locking.machine_lock import LockError, machine_lock
-from kubus.cluster.machine import libraries
 from kubus.cluster.machine.simulate import runs_containers
 from kubus.cluster.named_clusters import create_clusters_directory
 from kubus.cluster.node_network.desired_state import node_networks
@@ -237,6 +236,7 @@ def _prepare_control_plane_user(
         fault := control_plane_user.grant_and_verify_access(privilege_drop, config, data_dir, run_dir, up_options.here)
     ):
         return privilege_drop
+    control_plane_user.require_readable_python(privilege_drop.user, "control_plane_user")
     if config.control_plane_user is not None:
         raise StartupError(f"control_plane_user: the control plane cannot run as {fault}", exits.BAD_CONFIG)
     report(f"the control plane runs as root because it cannot run as {fault}")
@@ -309,8 +309,6 @@ def _prepare_data_dir(data_dir: Path, up_options: UpOptions, report: Callable[[s
         importlib.import_module("kubus.actors.kubelet.containerd.child")  # or both processes would, one after the other
     making = ChildProcess([explain_full_disk(data_dir, DISK_FULL_REMEDY)(make) for make in makers])
     _record_kubus_version(data_dir, report)
-    if warning := libraries.warning_for(config):
-        report(warning)
     write_config_records(data_dir, config, here)
     # The event loop's imports take as long as the child process, so do them while it runs.
     importlib.import_module("kubus.cluster.up.supervise")

@@ -3,7 +3,7 @@
 Before each start, the user becomes the owner of the keys and of its actors' directories, even if they came from an
 earlier release, a snapshot or a copy. The user may enter the data directory but not list it. A child process then
 switches to the user and checks that all required files are readable. If they are not, the control plane runs as root
-with a warning, unless the config sets `control_plane_user`.
+with a warning, unless the config sets `control_plane_user`, or the unreadable files are those of Python or Kubus.
 """
 
 import asyncio
@@ -25,9 +25,12 @@ from kubus.cluster.compose import UNPRIVILEGED_ROLES
 from kubus.cluster.keys.child_process import ChildProcess, ForkedTaskError
 from kubus.cluster.placement import actor_names
 from kubus.path_checks import is_directory, is_symlink, path_exists
+from kubus.runtime.config import ConfigError
 from kubus.runtime.forkserver.drop_privileges import drop_privileges
 from kubus.runtime.forkserver.link import IMPORT_ROOT
 from kubus.runtime.forkserver.messages import PrivilegeDropSpec
+from kubus.runtime.forkserver.path_access import expose_paths
+from kubus.runtime.linux.processes import set_all_ids
 from kubus.runtime.supervisor.datadir import LOCK_FILE
 from kubus.runtime.system.user_namespace import is_root
 
@@ -75,6 +78,34 @@ def grant_and_verify_access(
 def find_access_problem(privilege_drop: PrivilegeDropSpec, config: ClusterConfig, data_dir: Path) -> str:
     """Return why the control plane cannot run as its unprivileged user, or an empty string. Changes nothing."""
     return _run_checks_in_child(privilege_drop, [partial(_check_as_user, privilege_drop, config, data_dir)])
+
+
+def require_readable_python(user: int, config_key: str) -> None:
+    """Raise ConfigError if a user cannot read Python or Kubus, which must never make an actor run as root."""
+    try:
+        ChildProcess([partial(_check_python_as_user, user)]).wait()
+    except ForkedTaskError as error:
+        raise ConfigError(
+            f"actors run as user {user}, who cannot read Python ({sys.base_prefix}) or Kubus ({IMPORT_ROOT}): {error}. "
+            f"Install both where all users can read them, such as below /opt, or set `{config_key}: 0` to run as root."
+        ) from error
+
+
+def python_files() -> list[Path]:
+    """Return a file of the standard library, one of the dependencies, and one of Kubus."""
+    return [Path(file) for file in (os.__file__, msgspec.__file__, __file__)]
+
+
+def _check_python_as_user(user: int) -> None:
+    try:
+        os.seteuid(user)
+    except OSError:
+        return  # this machine has no other users, wherever Python is installed
+    os.seteuid(0)
+    expose_paths([sys.prefix, sys.base_prefix, IMPORT_ROOT, *(str(file.parent) for file in python_files())], user)
+    os.setgroups([])
+    set_all_ids(user, user)
+    _check_access(python_files(), None)
 
 
 def _run_checks_in_child(privilege_drop: PrivilegeDropSpec, work: list[Callable[[], None]]) -> str:
@@ -171,8 +202,7 @@ def _check_as_user(privilege_drop: PrivilegeDropSpec, config: ClusterConfig, dat
 
     Raises UserAccessError or OSError.
     """
-    modules = [Path(module.__file__) for module in (os, msgspec, sys.modules[__name__]) if module.__file__]
-    needed = [*modules, *sorted(files_referenced_by_config(config, data_dir))]
+    needed = [*python_files(), *sorted(files_referenced_by_config(config, data_dir))]
     drop_privileges(privilege_drop)
     _check_access(needed, _audit_log_directory(config, data_dir))
 

@@ -61,6 +61,7 @@ def _user_ids_by_role(config: ClusterConfig, data_dir: Path, report: Callable[[s
     try:
         ChildProcess([partial(_check_sandbox_works_for_user, users[roles[0]], data_dir)]).wait()
     except ForkedTaskError as error:
+        control_plane_user.require_readable_python(users[roles[0]], CONFIG_KEY)
         problem = f"cannot run as user {users[roles[0]]}: {error}"
         if first is not msgspec.UNSET:
             raise ConfigError(f"{CONFIG_KEY}: custom actors {problem}. Set it to 0 to run them as root.") from error
@@ -88,6 +89,6 @@ def _check_sandbox_works_for_user(user: int, data_dir: Path) -> None:
     from kubus.runtime.sandbox.child_setup import switch_to_user
 
     switch_to_user(user, [data_dir / "logs"])
-    for file in (os.__file__, msgspec.__file__, __file__):
+    for file in control_plane_user.python_files():
         if not os.access(file, os.R_OK):
             raise PermissionError(f"{file} is not readable")

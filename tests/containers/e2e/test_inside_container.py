@@ -127,7 +127,12 @@ def test_an_unprivileged_container_gets_simulated_nodes_only_on_request(docker: 
     container = Container(docker, *options)
     output = container.type("! kubus up --detach 2>&1")
     assert reason in output and "--privileged" in output and "--simulated-nodes" in output
+    if not options:  # only a mount namespace could lead the control plane's user through a private directory
+        container.type("chmod 700 /")
+        assert "cannot read Python" in container.type("! kubus up --detach --simulated-nodes 2>&1")
+        container.type("chmod 755 / /root")  # pyenv installs below /root
     container.type("kubus up --detach --simulated-nodes")
+    assert "60643" in container.type("kubus status")
     container.type("kubus down --purge")
 
 

@@ -3,14 +3,17 @@
 import asyncio
 import os
 import sys
+from unittest import mock
 
 import msgspec
 import pytest
 
 from kubus.api.config import AccessConfig, ApiServerConfig, AuditConfig, ClusterConfig, NodeConfig
 from kubus.cluster.compose import compose
-from kubus.cluster.up import control_plane_user
+from kubus.cluster.up import bringup, control_plane_user, custom_users
+from kubus.runtime.config import ConfigError
 from kubus.runtime.forkserver.messages import PrivilegeDropSpec
+from kubus.runtime.linux import libc
 from tests.simulated.faults.virtual_time import run
 
 pytestmark = [
@@ -90,6 +93,44 @@ def test_files_that_the_config_names_must_be_readable(data_dir, tmp_path):
     assert f"{key} is not readable" in control_plane_user.find_access_problem(privilege_drop, cluster, data_dir)
     key.chmod(0o644)
     assert control_plane_user.find_access_problem(privilege_drop, cluster, data_dir) == ""
+
+
+def start_with_library(data_dir, library, monkeypatch, *, has_namespaces=True):
+    """Return what the start decides for the control plane and for a custom actor, each as a function."""
+    monkeypatch.setattr(msgspec, "__file__", str(library))
+    monkeypatch.setattr(sys, "prefix", str(library.parents[1]))
+    monkeypatch.syspath_prepend(library.parent)
+    if not has_namespaces:
+        monkeypatch.setattr(libc, "unshare_mounts", mock.Mock(side_effect=PermissionError("no CAP_SYS_ADMIN")))
+    cluster = ClusterConfig({"m1": NodeConfig(["state", "apiserver"], actors={"greeter": "greeter:Greeter"})})
+    places = data_dir, data_dir / "run", pytest.fail
+    return {
+        "control_plane_user": lambda: bringup._prepare_control_plane_user(mock.Mock(config=cluster, here=()), *places),
+        "custom_actor_user": lambda: custom_users.prepare_custom_users(cluster, *places),
+    }
+
+
+@pytest.fixture
+def library(tmp_path):
+    """A file in a private environment, inside pytest's private directory."""
+    (tmp_path / "environment").mkdir(mode=0o700)
+    (tmp_path / "environment/packages").mkdir(mode=0o755)
+    (tmp_path / "environment/packages/library.py").touch(mode=0o644)
+    return tmp_path / "environment/packages/library.py"
+
+
+def test_actors_are_confined_if_python_is_in_private_directories(data_dir, library, monkeypatch):
+    decide = start_with_library(data_dir, library, monkeypatch)
+    assert decide["control_plane_user"]().user == USER
+    assert decide["custom_actor_user"]() == {"greeter": custom_users.DEFAULT_FIRST_USER_ID}
+
+
+@pytest.mark.parametrize(("mode", "has_namespaces"), [(0o600, True), (0o644, False)])
+@pytest.mark.parametrize("key", ["control_plane_user", "custom_actor_user"])
+def test_an_unreadable_python_is_an_error(data_dir, library, monkeypatch, key, mode, has_namespaces):
+    library.chmod(mode)
+    with pytest.raises(ConfigError, match=f"cannot read Python.*below /opt, or set `{key}: 0`"):
+        start_with_library(data_dir, library, monkeypatch, has_namespaces=has_namespaces)[key]()
 
 
 def test_external_audit_log_needs_a_writable_directory(data_dir):
