@@ -38,9 +38,23 @@ check_inputs() {
   if [ -n "$INPUT_KUBECTL_VERSION" ]; then echo "kubectl_version has no effect: the job uses the runner's kubectl."; fi
 }
 
+# GitHub's runners have Python 3.14 in their tool cache, but not on the PATH.
+find_python() {
+  local python
+  for python in "${RUNNER_TOOL_CACHE:-}"/Python/3.14.*/*64/bin/python3.14 python3.14 python3; do
+    if "$python" -c 'import ensurepip, sys; sys.exit(sys.version_info < (3, 14))' 2>/dev/null; then
+      echo "$python"
+      return
+    fi
+  done
+  return 1
+}
+
 install_kubus() {
+  local python
   if [ -x "$kubus" ]; then return; fi  # a job with several clusters uses the action several times
-  python3 -m venv "$RUNNER_TEMP/kubus"
+  python=$(find_python) || fail "Kubus needs Python 3.14 or newer; run actions/setup-python before this action"
+  "$python" -m venv "$RUNNER_TEMP/kubus"
   "$RUNNER_TEMP/kubus/bin/pip" install --quiet --constraint "$source_dir/constraints.txt" "$source_dir"
 }
 

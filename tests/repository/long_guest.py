@@ -22,7 +22,7 @@ def test_the_build_directory_of_an_earlier_release_stays_out_of_the_wheel():
         assert "actors/__init__.py" not in wheel.namelist()
 
 
-@pytest.mark.parametrize("version", ["3.11", "3.12", "3.13", "3.14", "3.15"])
+@pytest.mark.parametrize("version", ["3.14", "3.15"])
 @pytest.mark.parametrize("system", ["manylinux_2_28", "apple-darwin"])
 @pytest.mark.parametrize("machine", ["x86_64", "aarch64"])
 def test_the_tested_versions_need_no_compiler(monkeypatch, machine, system, version):

@@ -161,7 +161,7 @@ def test_machine_script_finds_the_readme_commands_or_fails(tmp_path: Path):
     expected = "\n".join(blocks).replace("\\\n", "")
     assert subprocess.check_output([ROOT / ".ci/machine", "print"], text=True).strip() == expected
     shutil.copytree(ROOT / ".ci", tmp_path / ".ci")
-    for phrase in ("## Start", "    python3 -m venv ~", "## Test"):
+    for phrase in ("## Start", " -m venv ~", "## Test"):
         (tmp_path / "README.md").write_text((ROOT / "README.md").read_text().replace(phrase, "reworded"))
         result = subprocess.run([tmp_path / ".ci/machine", "print"], capture_output=True, text=True)
         assert result.returncode != 0 and "README.md has no" in result.stderr

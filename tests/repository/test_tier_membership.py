@@ -50,8 +50,8 @@ def test_every_tox_environment_is_in_ci_or_the_gate():
     scripts = "\n".join(map(script_of, [*DECLARED, FUZZ]))
     in_gate = {"gate", "long", *re.findall(r"tox run -e (\S+)", scripts)}
     unlabelled = {name for name, environment in tox_environments().items() if "labels" not in environment}
-    assert unlabelled - in_gate == {"docs", "full", "fast", "type", "bench", "pin", "py3{11,12,13,14,15}"}
-    assert {"lowest", "py312", "py313", "py314", "newest"} <= in_gate
+    assert unlabelled - in_gate == {"docs", "full", "fast", "type", "bench", "pin", "py3{14,15}"}
+    assert {"lowest", "newest"} <= in_gate
     commands = re.findall(r'"\$tox" (run.*) --skip-pkg-install', (ROOT / ".ci/run").read_text(), re.M)
     assert commands == ["run -e docs", "run-parallel --parallel all --parallel-live", "run -e full"]
     assert 'wait "$docs" || status=$?' in (ROOT / ".ci/run").read_text()

@@ -1,3 +1,3 @@
 module kubus/kubustest
 
-go 1.21
+go 1.27

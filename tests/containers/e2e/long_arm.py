@@ -1,4 +1,4 @@
-"""Kubus on ARM: its dependencies have wheels, and it runs in an emulated aarch64 machine with Debian's own kernel.
+"""Kubus on ARM, in an emulated aarch64 machine with Debian's own kernel.
 
 No ARM program runs outside that machine, so its packages are only unpacked. The machine has no network device.
 KUBUS_MACHINES=DIRECTORY caches the unpacked packages for later runs.
@@ -23,8 +23,8 @@ from tests.support.real_tier import need_program
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(3600)]
 
-SUITE, PYTHON = "bookworm", "3.11"
-PACKAGES = (*packages_of(PREREQUISITES), "linux-image-cloud-arm64", "python3", "kmod", "procps", "tini")
+SUITE, PYTHON = "bookworm", "3.14"
+PACKAGES = (*packages_of(PREREQUISITES), "linux-image-cloud-arm64", "kmod", "procps", "tini")
 DISK_MODULES = ("virtio_pci", "virtio_blk", "crc32c_generic", "ext4")
 MACHINE_LIMIT_S = 3000  # of the host's time
 FILES = {
@@ -33,7 +33,7 @@ FILES = {
     "etc/hosts": "127.0.0.1 localhost guest\n",
     "etc/resolv.conf": "nameserver 192.0.2.1\n",
     "etc/machine-id": "0123456789abcdef0123456789abcdef\n",
-    "opt/kubus/pyvenv.cfg": "home = /usr/bin\n",
+    "opt/kubus/pyvenv.cfg": "home = /opt/python/bin\n",
     "opt/kubus/bin/kubus": "#!/opt/kubus/bin/python\nfrom kubus.cli.main import main\nmain()\n",
 }
 INITRAMFS_SCRIPT = """#!/busybox sh
@@ -46,22 +46,17 @@ exec /busybox switch_root /root /usr/bin/tini -- /root/arm_init
 """
 
 
-def install_wheels(target: Path, platform: str, python: str, *options: str) -> None:
-    """Install Kubus with its extras for another platform, or fail if a dependency would have to be compiled."""
+def install_wheels(target: Path) -> None:
+    """Install Kubus with its extras for ARM, or fail if a dependency would have to be compiled."""
     command = [sys.executable, "-m", "uv", "pip", "install", "--python", sys.executable, "--only-binary=:all:"]
-    selection = [f"--python-platform={platform}", f"--python-version={python}", f"--prefix={target}", *options]
-    installed.run(*command, *selection, f"{installed.built_wheel()}[kubectl,otel,secretbox]")
+    selection = ["--python-platform=aarch64-manylinux_2_28", f"--python-version={PYTHON}", f"--prefix={target}"]
+    installed.run(*command, *selection, "--link-mode=copy", f"{installed.built_wheel()}[kubectl,otel,secretbox]")
 
 
-@pytest.mark.parametrize("python", ["3.11", "3.12", "3.13", "3.14"])
-@pytest.mark.parametrize("platform", ["aarch64-apple-darwin", "aarch64-manylinux_2_28"])
-def test_every_dependency_has_a_wheel(platform, python, tmp_path):
-    install_wheels(tmp_path, platform, python, "--dry-run")
-
-
-def test_a_platform_without_wheels_is_noticed(tmp_path):
-    with pytest.raises(AssertionError, match="no (usable )?wheels"):
-        install_wheels(tmp_path, "riscv64-unknown-linux", PYTHON, "--dry-run")
+def install_python(root: Path) -> None:
+    places = [f"--prefix={root}/opt/python", "--relocate-prefix=/opt/python"]
+    options = ["--yes", "--quiet", "--channel=conda-forge", "--platform=linux-aarch64", *places]
+    installed.run("micromamba", "create", *options, f"python={PYTHON}")
 
 
 def unpack_debian(root: Path) -> None:
@@ -87,13 +82,14 @@ def create_system(root: Path) -> None:
         subprocess.run(["cp", "--archive", cached, root], check=True)
     else:
         unpack_debian(root)
-    install_wheels(root / "opt/kubus", "aarch64-manylinux_2_28", PYTHON, "--link-mode=copy")
-    (root / "opt/kubus/bin/python").symlink_to("/usr/bin/python3")
+    install_python(root)
+    install_wheels(root / "opt/kubus")
+    (root / "opt/kubus/bin/python").symlink_to("/opt/python/bin/python3")
     for name, text in FILES.items():
         (root / name).write_text(text)
     for name in ("examples/web.yaml", "tests/containers/machines/arm_init"):
         shutil.copy(ROOT / name, root / "root")
-    for directory in ("opt/kubus/lib", f"usr/lib/python{PYTHON}"):  # bytecode is the same on all architectures
+    for directory in ("opt/kubus/lib", f"opt/python/lib/python{PYTHON}"):  # bytecode suits all architectures
         compileall.compile_dir(root / directory, quiet=2, stripdir=str(root), prependdir="/")
 
 

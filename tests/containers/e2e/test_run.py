@@ -5,6 +5,7 @@ import json
 import os
 import re
 import shlex
+import shutil
 import signal
 import socketserver
 import sys
@@ -20,6 +21,7 @@ from kubus.cluster.redirection.redirection import NO_CLUSTER, UNREACHABLE_KUBECO
 from kubus.harness.artifacts import save_artifacts
 from tests.containers.e2e import user_project
 from tests.containers.e2e.user_project import IN_POD, PYTEST, RUN, Project
+from tests.support import installed
 from tests.support.pages import examples
 from tests.support.polling import eventually
 from tests.support.real_tier import need_real
@@ -28,6 +30,11 @@ pytestmark = [pytest.mark.processes, pytest.mark.timeout(300)]
 
 LIMIT_S = 120.0
 SUITES = Path(__file__).with_name("suites")
+OLD_SUITE = """
+import lightkube, sysconfig
+from lightkube.resources.core_v1 import Namespace
+print(sysconfig.get_python_version(), lightkube.Client().get(Namespace, "default").status.phase)
+"""
 
 project = user_project.project  # a fixture
 
@@ -306,6 +313,24 @@ def test_no_client_reaches_the_user_s_own_cluster(project: Project, other_cluste
     assert (project.directory / "requests").read_text() == ""
     assert path.read_text() == kubeconfig and not (project.directory / ".kube/cache").exists()
     project.run(f"{prefix} python -m pytest -k test_control")
+
+
+@pytest.mark.real
+@pytest.mark.timeout(installed.BUILD_LIMIT_S)
+def test_a_suite_on_an_older_python_is_redirected(project: Project, other_cluster: int):
+    """In a Pod, lightkube prefers the service account, so a part of Kubus runs in the suite's interpreter."""
+    need_real()
+    python = shutil.which("python3.11", path=os.defpath) or shutil.which("python3.11")
+    if python is None:
+        (pytest.fail if os.environ.get("CI") else pytest.skip)("python3.11 is not installed")
+    installed.run(python, "-m", "venv", "--without-pip", project.directory / "old")
+    installed.run(*installed.PIP, "--python", project.directory / "old", "install", "--no-compile", "lightkube")
+    project.write("in-pod", IN_POD)
+    project.write("suite.py", OLD_SUITE)
+    project.environment |= {"KUBERNETES_SERVICE_HOST": "127.0.0.1", "KUBERNETES_SERVICE_PORT": str(other_cluster)}
+    stdout, stderr = project.run(f"unshare --mount in-pod {RUN} -- old/bin/python suite.py")
+    assert stdout == "3.11 Active\n" and "sitecustomize" not in stderr
+    assert (project.directory / "requests").read_text() == ""
 
 
 @pytest.mark.parametrize("has_kubectl", [False, True])

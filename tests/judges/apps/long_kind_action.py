@@ -3,6 +3,7 @@
 import os
 import shutil
 import subprocess
+import sys
 from pathlib import Path
 
 import pytest
@@ -31,6 +32,16 @@ def test_the_action_installs_kubus_from_its_own_checkout(tmp_path: Path):
     for file in filter(Path.is_file, ROOT.glob("[!.]*")):
         shutil.copy(file, checkout)
     environment = {**os.environ, **action_variables({"install_only": "true"}, tmp_path), "KUBUS_DATA_HOME": tmp_path}
-    subprocess.run(["bash", checkout / ".github/action/steps.sh", "set_up"], cwd=tmp_path, env=environment, check=True)
+    set_up = ["bash", checkout / ".github/action/steps.sh", "set_up"]
+    (tmp_path / "bin").mkdir()
+    for name in ("python3", "python3.14"):
+        (tmp_path / "bin" / name).symlink_to("/bin/false")
+    environment |= {"PATH": f"{tmp_path}/bin:{os.environ['PATH']}", "RUNNER_TOOL_CACHE": tmp_path / "tools"}
+    refused = subprocess.run(set_up, cwd=tmp_path, env=environment, capture_output=True, text=True)
+    assert refused.returncode == 1 and "::error::Kubus needs Python 3.14" in refused.stdout
+
+    (cached := tmp_path / "tools/Python/3.14.0/x64/bin").mkdir(parents=True)
+    (cached / "python3.14").symlink_to(Path(sys.executable).resolve())
+    subprocess.run(set_up, cwd=tmp_path, env=environment, check=True)
     command = [Path(path_file.read_text().strip(), "kind"), "get", "clusters"]
     assert subprocess.run(command, env=environment, capture_output=True).stderr == b"No kind clusters found.\n"

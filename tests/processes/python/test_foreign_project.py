@@ -2,7 +2,7 @@
 
 Each block of python.md and pytest.md that starts with a file name becomes that file. The tour's examples form a second
 project, which an ordinary user runs.
-KUBUS_PYTHONS="python3.12 python3.14" repeats the tests with these interpreters.
+KUBUS_PYTHONS="python3.14 python3.15" repeats the tests with these interpreters.
 """
 
 import functools

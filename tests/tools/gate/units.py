@@ -108,8 +108,7 @@ REQUIRED = [
         seeds=[Seeds("KUBUS_SCENARIO_SEEDS", 8820000, 100), Seeds("KUBUS_NODE_SEEDS", 145686920, 30)],
         workers=2,
     ),
-    # Both ends of the supported Pythons and libraries
-    Unit("python-oldest", 5, commands=with_readme("lowest")),
+    # The newest Python and libraries
     Unit("python-newest", 6, commands=with_readme("newest")),
 ]
 
@@ -183,7 +182,7 @@ ROTATING = [
     Unit("go-operator", 7, "processes/envtest/long_go.py"),
     Unit("generated-files", 7, commands=["python -m tests.tools.apigen --check"]),
     # Platforms
-    Unit("python-between", 24, commands=[f"python -m tox run -e py3{minor}" for minor in (12, 13, 14)]),
+    Unit("lower-bounds", 5, commands=with_readme("lowest")),
     Unit(
         "system-programs",
         23,
