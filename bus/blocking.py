@@ -4,12 +4,10 @@ A thread can run only one event loop. If the caller already has one running, the
 blocks the caller's loop until it returns.
 """
 
-import _signal  # `signal` tries to convert each handler to an enum, at the cost of an exception and a `repr`
 import asyncio
 import contextvars
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Coroutine, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
 from typing import Any, Self
 
 from kubus.bus.client import Client, Endpoints
@@ -124,7 +122,7 @@ class BlockingClient:
 
         def run_as_known_task() -> Result:
             tasks.append(self._runner.get_loop().create_task(work, context=self._context))
-            return _run_interruptibly(tasks[0])
+            return self._runner.run(tasks[0])  # the first Ctrl-C cancels the task, and a second does not wait for it
 
         try:
             return self._run_outside_loop(run_as_known_task)
@@ -168,36 +166,6 @@ class BlockingClient:
         finally:
             if not self._closed:
                 self._run_coroutine(items.aclose())
-
-
-def _run_interruptibly[Result](task: asyncio.Task[Result]) -> Result:
-    """Run a task. The first Ctrl-C cancels it and raises KeyboardInterrupt once it has ended; a second does not wait.
-
-    `asyncio.Runner.run` behaves alike, but the `repr` of its handler includes the task's result. The `signal` module
-    of Python 3.11 formats that twice for each call, which for a large result takes longer than the request.
-    """
-    loop, is_interrupted = task.get_loop(), False
-
-    def interrupt(_number: int, _frame: object) -> None:
-        nonlocal is_interrupted
-        if is_interrupted or task.done():
-            raise KeyboardInterrupt
-        is_interrupted = True
-        task.cancel()
-        loop.call_soon_threadsafe(lambda: None)  # wakes the selector
-
-    if _signal.getsignal(_signal.SIGINT) is _signal.default_int_handler:
-        with suppress(ValueError):  # only the main thread receives signals
-            _signal.signal(_signal.SIGINT, interrupt)
-    try:
-        return loop.run_until_complete(task)
-    except asyncio.CancelledError:
-        if is_interrupted:
-            raise KeyboardInterrupt from None
-        raise
-    finally:
-        if _signal.getsignal(_signal.SIGINT) is interrupt:
-            _signal.signal(_signal.SIGINT, _signal.default_int_handler)
 
 
 def has_running_loop() -> bool:

@@ -40,7 +40,7 @@ async def run_to_completion[T](work: Awaitable[T]) -> T:
 async def result_of[T](task: asyncio.Future[T]) -> T:
     """Await a task that outlives a cancelled caller. Whoever owns the task must then handle its exception.
 
-    From Python 3.14, `asyncio.shield` would report that exception as unhandled, even if the owner handles it.
+    `asyncio.shield` would report that exception as unhandled, even if the owner handles it.
     """
     if not task.done():
         await asyncio.wait((task,))

@@ -1,7 +1,6 @@
 """Cluster fixtures, and hooks that order the tests and report failures."""
 
 import contextlib
-import functools
 import gc
 import importlib
 import io
@@ -11,7 +10,6 @@ import signal
 from collections.abc import Iterator
 from pathlib import Path
 
-import click.testing
 import pytest
 import structlog
 from hypothesis import HealthCheck, settings
@@ -46,11 +44,6 @@ os.environ["KUBUS_IMAGE_CACHE"] = "off"
 # for example, joins a thread that only the parent has, and so blocks the child forever.
 os.register_at_fork(after_in_child=gc.freeze)
 os.register_at_fork(after_in_child=lambda: environment.random().seed())  # or all children would draw the same UIDs
-
-# For `tox -e lowest`: before click 8.2, a result has either the separate streams or both together, and tests read all.
-if hasattr(click.testing.CliRunner(), "mix_stderr"):
-    click.testing.CliRunner.__init__ = functools.partialmethod(click.testing.CliRunner.__init__, mix_stderr=False)
-    click.testing.Result.output = property(lambda result: result.stdout + result.stderr)
 
 # Hypothesis tries the same examples in each run and has no deadline, so only a code change can make a test fail.
 # By default, it would also try the constants of all modules that earlier tests happened to import.

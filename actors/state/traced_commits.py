@@ -14,7 +14,7 @@ def record_commit(applied: AppliedCommand, encoded: bytes, leader: str) -> None:
     tracer = tracing.of_process()
     try:
         *earlier, commit = msgspec.msgpack.decode(encoded, type=prepared(list[SpanRecord]))
-    except ValueError, msgspec.DecodeError:
+    except ValueError:
         return
     if commit.start_s >= tracer.since_s:  # otherwise a restarted member is replaying its log, and the time is wrong
         details = {"term": str(applied.term), "index": str(applied.index)}

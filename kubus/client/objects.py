@@ -3,7 +3,7 @@
 import warnings
 from collections import deque
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from functools import partial
+from functools import cached_property, partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Literal, cast, overload
 
@@ -15,7 +15,6 @@ from kubus.client import deferred
 from kubus.client.api import QueueingApiClient, warn_caller
 from kubus.client.resource_names import names_object, request_resource
 from kubus.cluster.client.connection import AsyncConnection, operation
-from kubus.cluster.client.fork_safety import LazyAttribute
 from kubus.cluster.client.targets import OMITTED, Omitted, Target, check_namespace, parse_target, resource_of, target_of
 from kubus.cluster.client.time_limits import requests_within
 from kubus.errors import KubusTimeoutError
@@ -377,11 +376,11 @@ class ObjectMethods(AsyncConnection):
         found = await waiter.wait(untyped, name, condition, namespace=namespace, deleted=deleted, limit_s=limit_s)
         return cast(ObjectT | None, found)
 
-    @LazyAttribute
+    @cached_property
     def _api(self) -> ApiClient:
         return self._create_api_client()
 
-    @LazyAttribute
+    @cached_property
     def _user_api(self) -> ApiClient:
         """The client for the requests that the user has asked for. Those for a report or a poll issue no warnings."""
         api = self._create_api_client()

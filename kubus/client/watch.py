@@ -4,6 +4,7 @@ import asyncio
 import re
 from collections.abc import AsyncGenerator, Awaitable, Generator
 from contextlib import aclosing
+from functools import cached_property
 from typing import Any, Literal, NamedTuple, Self
 from urllib.parse import urlencode
 
@@ -14,7 +15,6 @@ from kubus.api.client.paths import path_segment
 from kubus.api.errors import OVERLOAD_CODES, ApiError
 from kubus.bus.errors import DeadlineExceeded, Overloaded, StreamLost, Unavailable
 from kubus.client.resource_names import names_object, request_resource
-from kubus.cluster.client.fork_safety import LazyAttribute
 from kubus.cluster.client.time_limits import TimeLimitError, with_deadline
 from kubus.runtime.objects import Object, ReadOnlyObject
 
@@ -59,7 +59,7 @@ class Watch[ObjectT: ReadOnlyObject = Object](AsyncGenerator[WatchEvent[ObjectT]
         self._timeout_message = f"the watch of {resource} has reached its limit of {timeout_s} s"
         self._deadline_s: float | None = None
 
-    @LazyAttribute
+    @cached_property
     def listing(self) -> asyncio.Task[_Listing]:
         """The initial list, from whose revision the changes are reported. The first access starts the watch."""
         if self._timeout_s is not None:
@@ -99,7 +99,7 @@ class Watch[ObjectT: ReadOnlyObject = Object](AsyncGenerator[WatchEvent[ObjectT]
         except TimeoutError:
             raise TimeLimitError(self._timeout_message) from None
 
-    @LazyAttribute
+    @cached_property
     def _events(self) -> AsyncGenerator[WatchEvent[ObjectT]]:
         events = _follow(self._api, self.listing, self._labels)  # sets the deadline, unless the watch has started
         return with_deadline(events, self._deadline_s, self._timeout_message)

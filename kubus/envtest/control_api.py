@@ -75,7 +75,7 @@ class ControlApi:
         try:
             request = msgspec.json.decode(call.body, type=prepared(request_type))
             return ApiResponse(200, msgspec.json.encode(await run(request)))
-        except (msgspec.DecodeError, UnknownResourceError, ValueError) as error:
+        except (UnknownResourceError, ValueError) as error:
             raise errors.bad_request(str(error)) from error
         except RemoteError as error:
             raise (errors.bad_request if error.kind == BAD_ADVANCE else errors.timeout)(error.message) from error

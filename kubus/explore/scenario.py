@@ -241,7 +241,7 @@ def build_scenario(directory: Path, **sections: Sequence[Function | Mapping[str,
                     parsed[section].append(_parse_server(entry, directory))
                 else:
                     parsed[section].append(_parse_entry(entry, directory))
-            except (OSError, ValueError, msgspec.DecodeError) as error:
+            except (OSError, ValueError) as error:
                 raise _InvalidEntryError(section, index, str(error)) from error
     return Scenario(**parsed, is_resumable=False, change=None)
 

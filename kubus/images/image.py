@@ -83,7 +83,7 @@ def read_image_archive(path: Path) -> Image:
             config = msgspec.convert(image.config, prepared(_ImageConfig))
             for name, diff_id in zip(saved["Layers"] or (), config.rootfs.diff_ids or (), strict=True):
                 image.layers.append(Layer(_layer_blob_descriptor(archive, name), diff_id, path, name))
-    except (tarfile.TarError, KeyError, ValueError, msgspec.DecodeError) as error:
+    except (tarfile.TarError, KeyError, ValueError) as error:
         raise BuildError(f"the base image is invalid: {error}") from error
     for layer in image.layers:
         image.files.apply_layer(layer)

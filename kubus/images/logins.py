@@ -100,7 +100,7 @@ def _ask_helper(helper: str, server: str) -> list[ImageAuth]:
             login = ImageAuth(identity_token=reply.secret) if is_token else ImageAuth(reply.username, reply.secret)
             return [login] if reply.secret else []
         problem = (result.stdout + result.stderr).decode(errors="replace").strip() or f"exit status {result.returncode}"
-    except (OSError, ValueError, subprocess.TimeoutExpired, msgspec.DecodeError) as error:
+    except (OSError, ValueError, subprocess.TimeoutExpired) as error:
         problem = str(error)
     if NOT_FOUND not in problem:
         log_warning(f"{program} gave no credentials for {server}: {problem}")

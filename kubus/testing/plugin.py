@@ -3,7 +3,7 @@
 Each pytest process has one cluster. With `--kubus`, it starts before the conftest files are imported. Otherwise, it
 starts with the first test that uses a fixture. The rest of Kubus is not imported until then.
 
-Every pytest in the environment loads the plugin, so it uses only what pytest 6.2 and pluggy 0.13 have.
+Every pytest in the environment loads the plugin, so it uses only what pytest 7.4 and pluggy 1.0 have.
 """
 
 from collections.abc import Iterator

@@ -171,8 +171,6 @@ def _reap_next_child(children: Mapping[int, StartActor | StartCommand]) -> tuple
 
     An actor's process group is killed before the actor is reaped, because its ID could be reused afterwards.
     """
-    if not hasattr(os, "waitid"):  # macOS before Python 3.13
-        return os.waitpid(-1, os.WNOHANG)
     if not (pid := _find_exited_child(children)):
         return 0, 0
     if isinstance(children.get(pid), StartActor):
@@ -185,7 +183,6 @@ def _find_exited_child(pids: Iterable[int]) -> int:
 
     On macOS, waitid also reports a stopped child, and does so each time. Each child is then asked separately.
     """
-    assert hasattr(os, "waitid")
     options, exits = os.WEXITED | os.WNOHANG | os.WNOWAIT, (os.CLD_EXITED, os.CLD_KILLED, os.CLD_DUMPED)
     if (first := os.waitid(os.P_ALL, 0, options)) is None:
         return 0

@@ -1,4 +1,4 @@
-"""Linux system calls that the standard library of Python 3.11 does not wrap. Each raises OSError if it fails."""
+"""Linux system calls through the C library. Each raises an OSError that names the action, also on other systems."""
 
 import ctypes
 import functools

@@ -7,7 +7,7 @@ without such a holder is part of no deadlock, because any code may still release
 import asyncio
 import gc
 import itertools
-from types import CodeType, MethodType
+from types import CodeType
 from typing import Any
 
 from kubus.runtime.process.stack_dump import awaiting_coroutines
@@ -36,8 +36,7 @@ def _lock_in_call(task: asyncio.Task[Any], *methods: CodeType) -> object | None:
 
 def _holds(task: asyncio.Task[Any], lock: object) -> bool:
     values = gc.get_referents(*awaiting_coroutines(task))
-    methods = [(each.__func__, each.__self__) for each in values if type(each) is MethodType]
-    methods += itertools.pairwise(values)  # Python 3.14 and later keep the function and its object side by side
+    methods = itertools.pairwise(values)  # the stack has the function and its object side by side
     blocks = sum(function is _EXIT and owner is lock for function, owner in methods)
     is_entering = _lock_in_call(task, _ENTER) is lock  # that block is on the stack before it has the lock
     return blocks > is_entering

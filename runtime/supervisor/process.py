@@ -140,7 +140,7 @@ def _start_time_psutil(pid: int) -> int:
 def _unadjusted_create_time_s(process: Any) -> float:
     """Return the start time that the kernel has stored, which never changes.
 
-    Since psutil 7.1, `create_time` adds the steps of the clock since the import of psutil. The stored time is only
+    `create_time` adds the steps of the clock since the import of psutil. The stored time is only
     available as a part of the private identity by which psutil itself recognizes a reused PID.
     """
     match getattr(process, "_ident", None):

@@ -71,8 +71,12 @@ def remove_tree(path: Path, *, inside: Path) -> None:
         raise NotOwnedError(path, f"{mounts[0]} is still mounted")
     try:
         shutil.rmtree(target)
-    except RecursionError, FileNotFoundError:
-        # Before Python 3.13, rmtree fails on a very deep tree, and on an entry that another process has just deleted.
+    except FileNotFoundError:
+        return  # another process has just deleted the whole tree
+    except OSError as error:
+        if error.errno != errno.EMFILE:
+            raise
+        # rmtree keeps a descriptor for each level, and a Pod can nest directories without limit.
         import subprocess
 
         result = subprocess.run(["rm", "-rf", "--", target], capture_output=True, text=True, errors="replace")

@@ -34,7 +34,7 @@ FOLLOWED = {
     "processes/e2e/test_actor_commands.py::test_a_stopped_scheduler_binds_nothing_until_it_is_started": [
         "cli/lifecycle/actor.py:change"
     ],
-    "containers/e2e/test_foreign_environment.py::test_the_advice_for_kubectl_libraries_and_a_replaced_package": [
+    "containers/e2e/test_foreign_environment.py::test_the_advice_for_kubectl_and_a_replaced_package": [
         "cli/program/kubectl.py:command",
         "cli/shared_options.py:_warn_if_package_was_replaced",
         "cluster/up/report.py:ready",

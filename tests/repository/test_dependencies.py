@@ -1,4 +1,4 @@
-"""The ranges of the dependencies are wide, contain the tested versions, and name what the source imports."""
+"""The ranges of the dependencies contain the tested versions, and name what the source imports."""
 
 import itertools
 import re
@@ -9,21 +9,10 @@ from pathlib import Path
 from packaging.requirements import Requirement
 from packaging.utils import canonicalize_name
 
-from kubus.cluster.machine.libraries import FIXES
 from tests.tools.constraints import EXTRAS, FILE, NODE_FILE, ROOT, declared
 
-# Imported without a requirement: from Python 3.14's library, by the pytest plugin, from extras, and only by mypy.
-NOT_REQUIRED = {
-    "kubus",
-    "compression",
-    "pytest",
-    "nacl",
-    "opentelemetry",
-    "requests",
-    "grpc_tools",
-    "typing_extensions",
-}
-NOT_REQUIRED.add("backports")  # imported only instead of `compression`
+# Imported without a requirement: by the pytest plugin, and from extras.
+NOT_REQUIRED = {"kubus", "pytest", "nacl", "opentelemetry", "requests", "grpc_tools"}
 
 
 def applies(requirement: Requirement, **environment: str) -> bool:
@@ -51,9 +40,8 @@ def test_installed_versions_are_within_the_ranges():
     assert found and [pair for pair in found if not pair[0].specifier.contains(pair[1], prereleases=True)] == []
 
 
-def test_pinned_versions_are_within_the_ranges_and_have_no_known_vulnerability():
-    pinned, fixes = pins(FILE), [Requirement(f"{name}>={fix.version}") for name, fix in FIXES.items()]
-    wanted = filter(applies, [*declared(EXTRAS), *fixes])
+def test_pinned_versions_are_within_the_ranges():
+    pinned, wanted = pins(FILE), filter(applies, declared(EXTRAS))
     assert [one for one in wanted if not one.specifier.contains(pinned[canonicalize_name(one.name)])] == []
 
 

@@ -1,6 +1,7 @@
 """Tests of the guarded deletion, the ownership of data directories, and validated names."""
 
 import os
+import resource
 from pathlib import Path
 
 import pytest
@@ -59,7 +60,12 @@ def test_a_tree_of_any_depth_is_removed(tmp_path, monkeypatch):
         os.mkdir("deep")
         os.chdir("deep")
     os.chdir(tmp_path)
-    deletion.remove_tree(tmp_path / "deep", inside=tmp_path)
+    limits = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (1024, limits[1]))  # fewer descriptors than levels
+    try:
+        deletion.remove_tree(tmp_path / "deep", inside=tmp_path)
+    finally:
+        resource.setrlimit(resource.RLIMIT_NOFILE, limits)
     assert os.listdir(tmp_path) == []
 
 

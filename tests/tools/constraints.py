@@ -16,15 +16,7 @@ ROOT = Path(__file__).parents[2]
 FILE = ROOT / "constraints.txt"
 NODE_FILE = ROOT / "kubus/cluster/provider/requirements.txt"
 EXTRAS = ("docs", "kubectl", "lint", "otel", "secretbox", "test")
-OLDEST_PYTHON = "3.11"
-INTEL_MAC = 'sys_platform == "darwin" and platform_machine == "x86_64"'
-# The README's commands must need no compiler. Complementary markers make uv choose a version for each side.
-FOR_WHEELS = (
-    f"cryptography <49; {INTEL_MAC}",  # later releases have no wheels for it
-    'cryptography >=49; sys_platform != "darwin" or platform_machine != "x86_64"',
-    'numpy <2.5; python_version < "3.12"',
-    'numpy >=2.5; python_version >= "3.12"',  # no release has wheels for both Python 3.11 and 3.15
-)
+OLDEST_PYTHON = "3.14"
 
 
 def declared(extras: Iterable[str] = ()) -> list[Requirement]:
@@ -35,8 +27,8 @@ def declared(extras: Iterable[str] = ()) -> list[Requirement]:
 
 
 def pin(*options: str) -> None:
-    _compile([*declared(EXTRAS), "tox", *FOR_WHEELS], FILE, *options)
-    _compile([*declared(["kubectl"]), *FOR_WHEELS], NODE_FILE, f"--constraints={FILE}")
+    _compile([*declared(EXTRAS), "tox"], FILE, *options)
+    _compile(declared(["kubectl"]), NODE_FILE, f"--constraints={FILE}")
 
 
 def _compile(requirements: Iterable[Requirement | str], output: Path, *options: str) -> None:

@@ -10,8 +10,6 @@ from collections import Counter
 from collections.abc import Awaitable, Callable
 from typing import Any
 
-import msgspec
-
 from kubus.actors.apiserver.admission.webhooks.addresses import (
     ENDPOINT_SLICES_PREFIX,
     NoEndpointError,
@@ -216,7 +214,7 @@ class AvailabilityController:
         try:
             async with asyncio.timeout(CHECK_TIMEOUT_S):
                 return decode_resource_list(await read_body(response))
-        except (ApiError, TimeoutError, ValueError, msgspec.DecodeError) as error:
+        except (ApiError, TimeoutError, ValueError) as error:
             self._server.log.warning("invalid discovery response", of=known.name, why=str(error) or "timed out")
             return None
 

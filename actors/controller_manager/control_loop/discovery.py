@@ -10,8 +10,6 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import Any
 
-import msgspec
-
 from kubus.api.client import ApiClient
 from kubus.api.errors import ApiError
 from kubus.api.meta import Object
@@ -98,7 +96,7 @@ async def _fetch_group_version(api: ApiClient, group_version: str) -> list[Resou
         return parse_resource_list(group_version, await api.call("GET", path))
     except ApiError as error:
         return error.message
-    except (BusError, ValueError, msgspec.DecodeError) as error:
+    except (BusError, ValueError) as error:
         return str(error)
 
 

@@ -167,5 +167,5 @@ def decode_routing_table(secret: Secret | Object | None) -> RoutingTable | None:
         compressed = base64.b64decode(((secret or {}).get("data") or {}).get(ROUTING_TABLE_KEY) or "")
         text = zlib.decompressobj().decompress(compressed, MAX_ROUTING_TABLE_BYTES)
         return msgspec.json.decode(text, type=prepared(RoutingTable))
-    except ValueError, zlib.error, msgspec.DecodeError:
+    except ValueError, zlib.error:
         return None

@@ -43,8 +43,7 @@ def command(config: Path | None, data_dir: Path, output: str) -> None:
 
     Lists each missing or degraded prerequisite, with the cause and a fix. If the data directory holds a cluster, the
     command also checks that cluster's keys and certificates. If the cluster uses a Docker daemon, the daemon is checked
-    too. While that cluster runs, the firewall is also checked. Python libraries with published vulnerabilities are
-    listed as degraded.
+    too. While that cluster runs, the firewall is also checked.
 
     If the cluster is running, each of its local nodes starts a Pod sandbox with a network, as a test. Otherwise, a
     temporary cluster starts the sandbox. This test is skipped if a sandbox has started before with the same kernel and
@@ -104,9 +103,8 @@ def _prefers_containers() -> bool:
 
 
 def _report(checks: list[Check], output: str) -> None:
-    from kubus.cluster.machine import doctor, libraries
+    from kubus.cluster.machine import doctor
 
-    checks = [*checks, doctor.check_libraries(libraries.find_vulnerable())]
     if output == "json":
         echo_data(json.dumps(with_selected_cluster([check.to_json() for check in checks]), indent=2))
     else:

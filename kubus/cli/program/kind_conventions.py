@@ -69,8 +69,6 @@ class KindCommand(click.Command):
             else:
                 words += [flag, value] if has_value and re.fullmatch("-[nv]", flag) else [word]
         with _exit_as_kind():
-            if not words and self.no_args_is_help and not ctx.resilient_parsing:  # click 8.1 would exit with 0
-                raise click.UsageError(ctx.get_help(), ctx)
             return super().parse_args(ctx, words)
 
     def invoke(self, ctx: click.Context) -> Any:

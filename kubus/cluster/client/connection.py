@@ -15,7 +15,7 @@ import signal as signals
 import socket
 from collections.abc import AsyncGenerator, Awaitable, Callable, Coroutine, Iterator, Mapping
 from contextlib import ExitStack, aclosing, closing, contextmanager
-from functools import wraps
+from functools import cached_property, wraps
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Concatenate, Self, cast
 
@@ -28,7 +28,7 @@ from kubus.bus.keys import Keyring
 from kubus.bus.pubsub import Hint
 from kubus.bus.transport import ZmqTransport
 from kubus.bus.zeromq.socket import context
-from kubus.cluster.client.fork_safety import LazyAttribute, fork_lock
+from kubus.cluster.client.fork_safety import fork_lock
 from kubus.cluster.client.machine import QUICK_STATUS, Tap
 from kubus.cluster.client.machines import Machines
 from kubus.cluster.client.method_calls import (
@@ -301,17 +301,17 @@ class AsyncConnection:
     async def __aexit__(self, kind: object, error: object, trace: object) -> None:
         await self.close()
 
-    @LazyAttribute
+    @cached_property
     def _actor_client(self) -> Client:
         """The client for all actors. Unlike that for the supervisor, it has the keys for other machines."""
         sender, keyring = _load_identity(self.data_dir)
         return self._opened.enter_context(closing(Client(sender, ZmqTransport(keyring))))
 
-    @LazyAttribute
+    @cached_property
     def _names(self) -> Directory:
         return self._machines.extend(load_actor_directory(self.data_dir, self._run_dir))
 
-    @LazyAttribute
+    @cached_property
     def _caller(self) -> MethodCaller:
         return MethodCaller(self._actor_client, self._names)
 

@@ -7,6 +7,7 @@ nor a datastore without quorum keeps a client from the other machines of the con
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Callable, Sequence
+from functools import cached_property
 from pathlib import Path
 from typing import Protocol
 
@@ -15,7 +16,7 @@ from msgspec.structs import replace
 from kubus.bus.address import Directory, node_of, role_of
 from kubus.bus.client import Client
 from kubus.bus.errors import BusError, Unavailable
-from kubus.cluster.client.fork_safety import LazyAttribute, fork_lock
+from kubus.cluster.client.fork_safety import fork_lock
 from kubus.cluster.client.machine import QUICK_STATUS, UNREACHABLE, Machine, MachineStatus
 from kubus.cluster.client.method_calls import NON_ACTOR_ROLE, NotRunning, UnknownActorError, find_actor
 from kubus.runtime.supervisor.datadir import has_provider
@@ -208,7 +209,7 @@ class Machines:
         own = [child for child in status.actors if foreign.isdisjoint([child.node, node_of(child.name)])]
         return Status(status.supervisor, own)
 
-    @LazyAttribute
+    @cached_property
     def _others(self) -> OtherMachines | None:
         if self._local is None:
             with fork_lock:

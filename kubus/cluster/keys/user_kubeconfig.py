@@ -9,8 +9,6 @@ import time
 from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 
-import msgspec
-
 from kubus.api.machine.data_dir_location import is_original, is_vacated, previous_path
 from kubus.cluster.keys import kubeconfig, kubeconfig_merge
 from kubus.cluster.keys.kubeconfig_merge import MergeError
@@ -88,7 +86,7 @@ def refresh_named_cluster_context(data_dir: Path, report: Reporter) -> None:
     try:
         for output in filter(is_regular_file, map(Path, _merged_kubeconfig_paths(data_dir))):
             _update_file(output, lambda text: kubeconfig_merge.refresh(text, render_admin_kubeconfig(data_dir)), report)
-    except (KubeconfigUpdateError, OSError, ValueError, msgspec.DecodeError) as error:
+    except (KubeconfigUpdateError, OSError, ValueError) as error:
         report(f"Warning: your kubeconfig still has the old certificates: {error}")
 
 
@@ -99,7 +97,7 @@ def remove_named_cluster_context(data_dir: Path, report: Reporter, files: Sequen
             return  # a copy has the name and the CA of its original, which still needs the context
         outputs = [Path(name) for name in files or _merged_kubeconfig_paths(data_dir) if os.path.isfile(name)]
         own = render_admin_kubeconfig(data_dir) if outputs else ""
-    except (KubeconfigUpdateError, OSError, ValueError, msgspec.DecodeError) as error:
+    except (KubeconfigUpdateError, OSError, ValueError) as error:
         report(f"Warning: the cluster's context was not removed from your kubeconfig: {error}")
         return
     for output in outputs:

@@ -6,7 +6,6 @@ findings                  the problems that `kubus status` shows
 runtime_health            checks that shims and Docker daemons respond
 collisions                finds routes that overlap the cluster's CIDRs
 install, kubectl          install missing programs
-libraries                 finds dependencies with published vulnerabilities
 node_choice               chooses between the providers and simulated nodes
 runtime_choice            checks that containers can run
 simulate                  converts a config's nodes to simulated ones

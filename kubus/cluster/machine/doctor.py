@@ -11,7 +11,7 @@ from enum import Enum
 from kubus.api.config import MAX_DEFAULT_DISK_THRESHOLD_BYTES, ClusterConfig
 from kubus.api.features import DEFAULT_VERSION
 from kubus.api.machine.resolver import is_unreachable
-from kubus.cluster.machine import confinement, kubectl, libraries
+from kubus.cluster.machine import confinement, kubectl
 from kubus.cluster.machine.install import installation_command, prerequisites_for
 from kubus.cluster.machine.machine_facts import KERNEL_FEATURES, MachineFacts
 from kubus.cluster.machine.simulate import describe_simulation
@@ -97,12 +97,6 @@ def check_simulation(config: ClusterConfig) -> list[Check]:
     """Name the simulated nodes of an existing cluster."""
     notice = describe_simulation(config).removesuffix(".")
     return [Check("cluster", Verdict.OK, notice[0].lower() + notice[1:])] if notice else []
-
-
-def check_libraries(vulnerable: dict[str, str]) -> Check:
-    fine = "none has a vulnerability that this release knows of"
-    problem, remedy = libraries.describe(vulnerable), libraries.remedy(vulnerable)
-    return _make_check_result("libraries", not vulnerable, fine, problem, remedy, Verdict.DEGRADED)
 
 
 def _make_check_result(

@@ -115,7 +115,7 @@ def _find_builtin_config(path: Path | None) -> Path | None:
     name = DEFAULT_CONFIG if path is None else f"{path}.yaml"
     if path is not None and (is_config_file(path) or len(path.parts) != 1):
         return None
-    found = Path(kubus.configs.__file__).parent / name  # the importer of pytest 6 hides it from importlib.resources
+    found = Path(kubus.configs.__file__).parent / name
     return found if is_regular_file(found) else None
 
 

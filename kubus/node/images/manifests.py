@@ -100,7 +100,7 @@ def decode_document[T](content: bytes, schema: type[T], owner: str, name: str) -
     """Decode the document `name` of an archive or image. Raises ArchiveError."""
     try:
         return msgspec.json.decode(content, type=prepared(schema))
-    except (ValueError, msgspec.DecodeError, RecursionError) as error:
+    except (ValueError, RecursionError) as error:
         raise ArchiveError(f"{owner} has an invalid {name}: {error}") from error
 
 

@@ -1,7 +1,7 @@
 """Reads a tar archive from start to end, and reports every kind of damage as an ArchiveError.
 
 `tarfile` alone is not enough for archives from other sources. It treats a truncated or corrupt header as the end of the
-archive, allocates as much memory as a header claims, and reads zstd only from Python 3.14 on.
+archive, and allocates as much memory as a header claims.
 """
 
 import bz2

@@ -97,7 +97,7 @@ class Timeline:
 
 @contextlib.contextmanager
 def _suspended_caller() -> Iterator[None]:
-    """Set aside the caller's event loop and task. Since Python 3.14, all loops of a thread share one current task."""
+    """Set aside the caller's event loop and task. All loops of a thread share one current task."""
     loop, hooks = asyncio._get_running_loop(), sys.get_asyncgen_hooks()
     task = asyncio.current_task() if loop is not None else None
     if task is not None:

@@ -1,8 +1,7 @@
-"""Commands in an environment whose programs are not on the PATH, and which has a vulnerable library."""
+"""Commands in an environment whose programs are not on the PATH."""
 
 import pytest
 
-from tests.support import installed
 from tests.support.advice import commands_in
 from tests.support.cluster import Cluster
 from tests.support.real_tier import need_real
@@ -17,18 +16,15 @@ nodes:
 """
 
 
-def test_the_advice_for_kubectl_libraries_and_a_replaced_package(tmp_path):
+def test_the_advice_for_kubectl_and_a_replaced_package(tmp_path):
     need_real()
     cluster = Cluster(real=True)  # for its network namespace
     run = Terminal(cluster, tmp_path).type
     (tmp_path / "config.yaml").write_text(CONFIG)
-    (library := installed.temporary_directory() / "msgpack-1.1.2.dist-info").mkdir()
-    (library / "METADATA").write_text("Name: msgpack\nVersion: 1.1.2\n")
-    run(f"mkdir bin; ln -s $(command -v kubus) bin; export PYTHONPATH={library.parent} KUBECONFIG=/dev/null")
+    run("mkdir bin; ln -s $(command -v kubus) bin; export KUBECONFIG=/dev/null")
     try:
         assert "does not exist" in run("! PATH=$PWD/bin kubus kubectl get namespaces 2>&1")
         output = run("PATH=$PWD/bin kubus up --detach --config config.yaml")
-        assert "msgpack 1.1.2" in output and "msgpack 1.1.2" in run("kubus doctor || true")
         kubectl = f"PATH=$PWD/bin {commands_in(output)[-1]}"
         run("ln -s /bin/false bin/kubectl")  # the extra's takes precedence
         assert run(f"{kubectl} -n default get service kubernetes -o name --selector ''") == "service/kubernetes\n"

@@ -48,7 +48,7 @@ with subprocess.Popen(["cat"], stdin=subprocess.PIPE) as child:
     started, created_s = process.start_time(child.pid), psutil.Process(child.pid).create_time()
     psutil._psplatform.boot_time = lambda booted_s=psutil.boot_time(): booted_s + 3600
     is_affected = psutil.Process(child.pid).create_time() != created_s
-    assert is_affected or psutil.version_info < (7, 1), "the imitated step has no effect"
+    assert is_affected, "the imitated step has no effect"
     assert process.kill(child.pid, started, signal.SIGTERM) and child.wait() == -signal.SIGTERM
 """
 
@@ -73,8 +73,7 @@ def test_a_process_keeps_its_identity_when_the_clock_steps(tmp_path):
 
 
 @pytest.mark.timeout(300)
-def test_a_paused_actor_keeps_its_process_and_hides_no_exit_of_another(monkeypatch):
-    monkeypatch.setenv("IMITATED_MACOS_HAS_WAITID", "1")
+def test_a_paused_actor_keeps_its_process_and_hides_no_exit_of_another():
     with kubus.temporary_cluster(nodes="simulated") as cluster:
         before = cluster.status()
         with cluster.pause("scheduler@m1"):

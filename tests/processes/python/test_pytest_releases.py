@@ -11,13 +11,7 @@ from tests.support import installed
 
 pytestmark = [pytest.mark.processes, pytest.mark.timeout(installed.BUILD_LIMIT_S)]
 
-RELEASES = [
-    "pytest==6.2.5 pluggy==0.13.1",  # the first that runs on Python 3.11
-    pytest.param("pytest==7.0.1 pluggy==1.0.0", marks=pytest.mark.long),
-    pytest.param("pytest==7.4.4 pluggy==1.0.0", marks=pytest.mark.long),
-    pytest.param("pytest==8.0.0 pluggy==1.3.0", marks=pytest.mark.long),
-    "pytest",
-]
+RELEASES = ["pytest==7.4.4 pluggy==1.0.0", "pytest"]  # earlier series cannot rewrite assertions on Python 3.14
 SUITE = """
 def test_plain():
     pass
@@ -33,7 +27,7 @@ def python(request: pytest.FixtureRequest) -> Path:
     home = installed.temporary_directory()
     installed.run(sys.executable, "-m", "venv", "--without-pip", home)
     install = (*installed.PIP, "--python", home / "bin/python", "install", "--quiet")
-    # From Python 3.14, compiling an old pluggy prints a SyntaxWarning, which must not happen in the test's run.
+    # Compiling an old pluggy prints a SyntaxWarning, which must not happen in the test's run.
     installed.run("env", "-u", "PIP_CONSTRAINT", *install, "--compile", *request.param.split())
     installed.run(*install, "--no-compile", "--no-deps", installed.built_wheel())
     return home / "bin/python"
@@ -41,9 +35,7 @@ def python(request: pytest.FixtureRequest) -> Path:
 
 def run_pytest(python: Path, project: Path, *options: str, status: int, **variables: str) -> str:
     (project / "test_it.py").write_text(SUITE)
-    # Old releases rewrite assertions with classes that Python 3.12 has deprecated.
-    plain = ["--assert=plain"] * (sys.version_info >= (3, 12))
-    command = [python, "-m", "pytest", *plain, *options]
+    command = [python, "-m", "pytest", *options]
     done = subprocess.run(command, cwd=project, env=os.environ | variables, capture_output=True, text=True)
     assert done.returncode == status, done.stdout + done.stderr
     return done.stdout + done.stderr

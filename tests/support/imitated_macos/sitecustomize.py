@@ -5,7 +5,7 @@ The standard library and the dependencies were built for Linux, so they still se
 macOS' limits apply too: a shell's 256 open files, a hard limit that is not granted, and socket paths of 103 bytes.
 A child that Kubus has forked aborts if it opens a socket or finishes its work without exec.
 
-Python 3.13 has `os.waitid` on macOS, where it also reports stopped children. $IMITATED_MACOS_HAS_WAITID selects that.
+As on macOS, `os.waitid` also reports stopped children.
 """
 
 import errno
@@ -19,7 +19,7 @@ import time
 
 LINUX_ONLY_NAMES = {
     os: "O_PATH O_TMPFILE O_NOATIME copy_file_range eventfd fdatasync getresuid getxattr listxattr memfd_create "
-    "pidfd_open pipe2 posix_fadvise posix_fallocate sched_getaffinity setresgid setresuid setxattr splice waitid",
+    "pidfd_open pipe2 posix_fadvise posix_fallocate sched_getaffinity setresgid setresuid setxattr splice",
     resource: "RUSAGE_THREAD prlimit",
     select: "EPOLLRDHUP POLLRDHUP epoll",
     signal: "pidfd_send_signal sigtimedwait sigwaitinfo",
@@ -114,9 +114,7 @@ del sys.platform
 sys.__getattr__ = get_platform
 for linux_module, linux_names in LINUX_ONLY_NAMES.items():
     hide(linux_module, linux_names.split())
-if hasattr(os, "process_cpu_count"):  # as on macOS; the Linux version calls sched_getaffinity
-    os.process_cpu_count = os.cpu_count
-if os.environ.get("IMITATED_MACOS_HAS_WAITID"):
-    os.waitid = waitid
+os.process_cpu_count = os.cpu_count  # as on macOS; the Linux version calls sched_getaffinity
+os.waitid = waitid
 sys.addaudithook(refuse_linux_interfaces)
 sys.addaudithook(enforce_limits)

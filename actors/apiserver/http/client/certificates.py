@@ -70,11 +70,8 @@ def _build_verified_chain(
 ) -> None:  # fmt: skip
     anchors = [*roots, *_certs_signed_by_x509_v1_roots([leaf, *others], roots)]
     policy = verification.PolicyBuilder().store(verification.Store(anchors)).time(now)
-    # Before cryptography 45, a chain must satisfy the Web PKI, or have no constraints so that `private_chains` decides.
-    if hasattr(policy, "extension_policies"):
-        policy = _with_extension_rules_of_go(policy)
     try:
-        policy.build_server_verifier(subject).verify(leaf, list(others))
+        _with_extension_rules_of_go(policy).build_server_verifier(subject).verify(leaf, list(others))
     except verification.VerificationError:
         if not (has_private_chain(leaf, others, anchors, now) and _is_valid_for(leaf, subject)):
             raise

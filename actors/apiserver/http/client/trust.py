@@ -61,7 +61,7 @@ class TlsContext:
     def verify_server(self, connection: ssl.SSLObject, host: str) -> None:
         """Raise CertificateVerificationError unless the server's certificate is valid for `host`."""
         if not self._trust.is_insecure:
-            verify_chain(_peer_cert_chain(connection), self._roots, host, datetime.datetime.now(datetime.UTC))
+            verify_chain(connection.get_unverified_chain(), self._roots, host, datetime.datetime.now(datetime.UTC))
 
 
 @functools.lru_cache(CACHE_SIZE)
@@ -90,12 +90,3 @@ def _load_client_cert(context: ssl.SSLContext, trust: TlsSettings) -> None:
         file.write(trust.certificate + b"\n" + trust.key)
         file.flush()
         context.load_cert_chain(file.name)
-
-
-def _peer_cert_chain(connection: ssl.SSLObject) -> list[bytes]:
-    """Return the server's certificate chain in DER, leaf first."""
-    if hasattr(connection, "get_unverified_chain"):
-        return connection.get_unverified_chain()
-    from _ssl import ENCODING_DER  # the chain has no public API before Python 3.13
-
-    return [one.public_bytes(ENCODING_DER) for one in connection._sslobj.get_unverified_chain() or ()]  # type: ignore[attr-defined]

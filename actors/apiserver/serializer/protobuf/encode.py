@@ -62,7 +62,7 @@ def encode_item(api_version: str, kind: str, body: bytes) -> bytes:
         raise ProtobufEncodeError(f"{api_version} {kind} cannot be encoded as Protobuf")
     try:
         raw = encoder(body)
-    except (ValueError, OverflowError, RecursionError, msgspec.DecodeError) as error:
+    except (ValueError, OverflowError, RecursionError) as error:
         raise ProtobufEncodeError(f"{api_version} {kind}: {error}") from error
     return b"\x12%b%b" % (varint(len(raw)), raw)
 
