@@ -73,7 +73,10 @@ class RosterFollower:
 
     async def run(self) -> None:
         """Follow the roster until canceled."""
-        await asyncio.gather(self._poll(), *([self._keep_offering()] if self._own_masters() else []))
+        async with asyncio.TaskGroup() as tasks:
+            tasks.create_task(self._poll())
+            if self._own_masters():
+                tasks.create_task(self._keep_offering())
 
     async def refresh(self, *, ask: int | None = None) -> bool:
         """Ask all members, or the one at position `ask`, and enter this machine's nodes. Return whether that worked."""

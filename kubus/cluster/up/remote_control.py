@@ -43,7 +43,9 @@ def serve_checks(supervisor: Supervisor) -> None:
 async def serve_other_machines(supervisor: Supervisor, nodes: Mapping[str, NodeConfig]) -> None:
     """Listen at a port of each node until canceled. The config does not say which nodes share a supervisor."""
     addresses = filter(None, map(supervisor_address, nodes, nodes.values(), strict=False))
-    await asyncio.gather(*(_listen(supervisor, f"tcp://{address}", actor) for address, actor in addresses))
+    async with asyncio.TaskGroup() as listeners:
+        for address, actor in addresses:
+            listeners.create_task(_listen(supervisor, f"tcp://{address}", actor))
 
 
 async def _listen(supervisor: Supervisor, endpoint: str, actor: str) -> None:

@@ -33,6 +33,7 @@ from kubus.cluster.time_advance.service import serve_time_advances
 from kubus.cluster.up import after_reset, other_machines
 from kubus.cluster.up.control_plane_user import maintain_key_ownership
 from kubus.cluster.up.file_repair import FileRepair
+from kubus.cluster.up.maintenance import Work, keep_running
 from kubus.cluster.up.notify import SystemdNotifyReport
 from kubus.cluster.up.options import UpOptions
 from kubus.cluster.up.pool_nodes import is_pool_node, node_names, without_pool_nodes
@@ -137,37 +138,38 @@ async def run_supervisor(
     watching = asyncio.create_task(_wait_until_ready(checks, observer), name="readiness")
     renew = partial(renew_in_subprocess, data_dir, partial(supervisor.log_event, "certificates"))
     follows_address = _has_node_with_detected_ip(config)
-    maintenance = {
-        "renewing": renew_periodically(renew, SystemClock(), partial(has_invalid_certificate, data_dir)),
-        "machine changes": renew_after_machine_changes(renew, SystemClock(), follows_address=follows_address),
-        "networks of nodes": repair_node_networks_periodically(nodes.networks, supervisor.log_event, repair_ports),
-        "namespaces of nodes": nodes.maintain_namespaces(files.recreate_records),
-        "files": files.run(watching),
-        "unfinished fork": _stop_if_fork_is_abandoned(supervisor),
-        "resolver relay": _relay_to_host_resolver(nodes, supervisor),
-        "other machines": serve_other_machines(supervisor, local_nodes(config, up_options.here)),
+    log, clock = supervisor.log_event, SystemClock()
+    maintenance: dict[str, Work] = {
+        "certificates": partial(renew_periodically, renew, clock, partial(has_invalid_certificate, data_dir)),
+        "machine changes": partial(renew_after_machine_changes, renew, clock, follows_address=follows_address),
+        "node networks": partial(repair_node_networks_periodically, nodes.networks, log, repair_ports),
+        "node namespaces": partial(nodes.maintain_namespaces, files.recreate_records),
+        "files": partial(files.run, watching),
+        "an unfinished fork": partial(_stop_if_fork_is_abandoned, supervisor),
+        "the resolver relay": partial(_relay_to_host_resolver, nodes, supervisor),
+        "other machines": partial(serve_other_machines, supervisor, local_nodes(config, up_options.here)),
+        "keys after a reset": partial(after_reset.distribute_replaced_keys, up_options, cluster, client, log),
     }
     if config.original:
         from kubus.cluster.fork import barrier
 
         maintenance["barrier to the original"] = barrier.maintain_rules(config, data_dir)
     if roster is not None:
-        maintenance["roster"] = roster.run()
+        maintenance["the roster"] = roster.run
     if is_rootless():
-        maintenance["rootless"] = _maintain_rootless_network(supervisor, observer, report)
-        maintenance["rootless health"] = _check_rootless_health(supervisor)
-    fencing = after_reset.distribute_replaced_keys(up_options, cluster, client, supervisor.log_event)
-    maintenance["keys after a reset"] = fencing
+        maintenance["the rootless network"] = partial(_maintain_rootless_network, supervisor, observer, report)
+        maintenance["rootless health"] = partial(_check_rootless_health, supervisor)
     if composition.privilege_drop is not None:
-        maintenance["keys' owner"] = maintain_key_ownership(composition.privilege_drop, config, data_dir)
+        maintenance["the keys' owner"] = partial(maintain_key_ownership, composition.privilege_drop, config, data_dir)
     # Units of all releases are of Type=notify, which selects this report.
     if config.takes_snapshots(is_service=isinstance(report, SystemdNotifyReport)):
-        maintenance["snapshots"] = _take_snapshots(config, watching, supervisor, report)
+        maintenance["snapshots"] = partial(_take_snapshots, config, watching, supervisor, report)
     if config.manifests and is_bootstrap_machine(config, up_options.here):
         observer.has_pending_manifests = True
         api = ReadinessWaiter(client, supervisor.directory.work_of_role("apiserver"), math.inf)
-        maintenance["manifests"] = _apply_late_manifests(config.manifests, watching, api, observer, supervisor, report)
-    tasks = [watching, *(asyncio.create_task(work, name=name) for name, work in maintenance.items())]
+        late = partial(_apply_late_manifests, config.manifests, watching, api, observer, supervisor, report)
+        maintenance["manifests"] = late
+    tasks = [watching, *(asyncio.create_task(keep_running(name, work, log)) for name, work in maintenance.items())]
     watching.add_done_callback(lambda _: libc.release_free_memory())  # starting needs more memory than supervising
     watching.add_done_callback(lambda task: _on_readiness_done(task, supervisor, report, observer))
     try:
