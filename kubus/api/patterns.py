@@ -29,13 +29,17 @@ class BadPattern(ValueError):
     """The regular expression is invalid or too large."""
 
 
+class PatternTooLargeError(BadPattern):
+    """The compiled regular expression would need too much memory."""
+
+
 def compile_pattern(pattern: str) -> Any:
     """Return a compiled pattern with `search` and `finditer`. Raises BadPattern."""
     compiled = _compile_small(pattern)
     if compiled is None and ("\\p" in pattern or "\\P" in pattern):
         compiled = _compile_large(pattern)
     if compiled is None:
-        raise BadPattern("error parsing regexp: expression too large")
+        raise PatternTooLargeError("error parsing regexp: expression too large")
     return compiled
 
 

@@ -2,8 +2,6 @@
 
 from kubus.cel.values import type_of
 
-INSTANTIATION_FAILURE = "program instantiation failed"  # starts the errors that Go finds when it folds constants
-
 
 class CelError(ValueError):
     """The base class of errors in an expression or its input."""
@@ -13,8 +11,19 @@ class CompileError(CelError):
     """The expression has a syntax error or a type error."""
 
 
+class InstantiationError(CompileError):
+    """An error that Go finds only when it folds constants. Kubernetes reports it in another form."""
+
+    def __init__(self, problem: object) -> None:
+        super().__init__(f"program instantiation failed: {problem}")
+
+
 class EvaluationError(CelError):
     """Evaluation failed for this input, for example because of a missing key or a division by zero."""
+
+
+class NoSuchOverloadError(EvaluationError):
+    """The arguments of a call have unsupported types."""
 
 
 class EvaluationAbortedError(CelError):
@@ -39,5 +48,5 @@ class CpuTimeExceededError(OutOfBudget):
 def no_such_overload(function: str, *arguments: object) -> EvaluationError:
     """Return the error for a call with unsupported argument types. For operators, the message has no details."""
     if not function[0].isalpha():
-        return EvaluationError("no such overload")
-    return EvaluationError(f"no such overload: {function}({', '.join(type_of(one).name for one in arguments)})")
+        return NoSuchOverloadError("no such overload")
+    return NoSuchOverloadError(f"no such overload: {function}({', '.join(type_of(one).name for one in arguments)})")

@@ -13,7 +13,7 @@ from kubus.api.patterns import BadPattern, compile_pattern
 from kubus.cel import tree
 from kubus.cel.compiler.lexer import tokenize
 from kubus.cel.compiler.syntax import SourceError, to_compile_error
-from kubus.cel.errors import INSTANTIATION_FAILURE, EvaluationError
+from kubus.cel.errors import CompileError, EvaluationError, InstantiationError
 from kubus.cel.evaluation.conversions import CONVERSIONS
 from kubus.cel.library import formatting, times
 from kubus.cel.values import MISSING, Uint
@@ -40,8 +40,8 @@ def find_error(
     serialized: bytes,
     allowed: Collection[str] = (),
     has_objects: bool = False,
-) -> str:
-    """Return why Kubernetes rejects an expression that passed type checking, or "" if it does not.
+) -> CompileError | None:
+    """Return why Kubernetes rejects an expression that passed type checking, or None if it does not.
 
     `allowed` has the namespaces of extra libraries, such as "cel" for `cel.bind`, and keys of `_LATER_LIBRARIES` that
     every version has here. With `has_objects`, map literals may stand for objects.
@@ -49,13 +49,15 @@ def find_error(
     parsed = tree.parse(serialized)
     calls, literals = _nodes_by_kind(parsed)
     if unavailable := next(_unavailable_function_errors(source, calls, allowed), ""):
-        return unavailable
+        return CompileError(unavailable)
     errors = [*_invalid_literal_errors(parsed, calls), *_conversion_and_format_errors(parsed, calls)]
     errors += () if has_objects else _mixed_type_literal_errors(parsed, calls, literals)
     compile_errors = [error for error in errors if isinstance(error, SourceError)]
     if compile_errors and not has_objects:  # rewriting the objects has shifted the offsets
-        return str(to_compile_error(source, compile_errors))
-    return str(errors[0]) if errors else ""
+        return to_compile_error(source, compile_errors)
+    if not errors:
+        return None
+    return errors[0] if isinstance(errors[0], InstantiationError) else CompileError(str(errors[0]))
 
 
 def _nodes_by_kind(parsed: tree.Tree) -> tuple[list[Any], list[Any]]:
@@ -91,7 +93,7 @@ def _undeclared_call_error(source: str, namespace: str, name: str) -> str:
     return str(to_compile_error(source, errors))
 
 
-def _conversion_and_format_errors(parsed: tree.Tree, calls: list[Any]) -> Iterator[SourceError | str]:
+def _conversion_and_format_errors(parsed: tree.Tree, calls: list[Any]) -> Iterator[SourceError | InstantiationError]:
     """Yield an error for each invalid type conversion of a constant and each invalid format string."""
     for node in calls:
         call = node.call_expr
@@ -109,7 +111,7 @@ def _conversion_and_format_errors(parsed: tree.Tree, calls: list[Any]) -> Iterat
             if call.function == "format":
                 yield SourceError(parsed.offsets[node.id], str(error))
             else:
-                yield f"{INSTANTIATION_FAILURE}: {error}"
+                yield InstantiationError(error)
 
 
 def _unprintable_value_errors(parsed: tree.Tree, node: Any) -> Iterator[SourceError]:
@@ -197,7 +199,7 @@ def find_invalid_literal(serialized: bytes) -> str:
     return str(next(_invalid_literal_errors(parsed, _nodes_by_kind(parsed)[0]), ""))
 
 
-def _invalid_literal_errors(parsed: tree.Tree, calls: list[Any]) -> Iterator[SourceError | str]:
+def _invalid_literal_errors(parsed: tree.Tree, calls: list[Any]) -> Iterator[SourceError | InstantiationError]:
     for node in (call.call_expr for call in calls):
         if node.function not in _LITERAL_PARSERS or not node.args:
             continue
@@ -208,7 +210,7 @@ def _invalid_literal_errors(parsed: tree.Tree, calls: list[Any]) -> Iterator[Sou
                 continue
         except (BadPattern, EvaluationError) as error:
             if node.function in ("find", "findAll"):
-                yield f"{INSTANTIATION_FAILURE}: {error}"
+                yield InstantiationError(error)
                 continue
         yield SourceError(parsed.offsets[argument.id], f"invalid {node.function} argument")
 

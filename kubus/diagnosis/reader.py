@@ -46,7 +46,6 @@ REPORT_TIMEOUT_S = 2.0  # a diagnosis must not hang with the component that it i
 REFUSAL_CODES = (401, 403, 405)  # of an external kubelet that responds, but does not offer its list
 LOG_LINES = 1100  # reaches the error above the longest stack trace that a JVM prints, which has 1,024 frames
 MAX_LOG_BYTES = 4 * 1024 * 1024
-UNREADABLE_LOG = "(cannot read the log: "
 # Helm keeps each revision of a release in a large Secret. It is compressed, so no text quotes it.
 WITHOUT_HELM_RELEASES = "type!=helm.sh/release.v1"
 MAX_CAUSE_LINES = 8  # of a message that quotes a program's output
@@ -112,9 +111,10 @@ class Diagnostician:
             return tuple(Cause(each.subject, " ".join(clean(each.text)[:MAX_CAUSE_LINES])) for each in causes)
 
         if log:
-            lines = log_errors.fold_json(clean("\n".join(log.lines) or await self._read_output(log)))
+            output, is_read = (given, True) if (given := "\n".join(log.lines)) else await self._read_output(log)
+            lines = log_errors.fold_json(clean(output))
             error = log_errors.excerpt(lines)
-            has_error = log_errors.ends_with_error(lines) and not error.startswith(UNREADABLE_LOG)
+            has_error = is_read and log_errors.ends_with_error(lines)
             diagnosis = await self._add_settings(diagnosis, log, error if has_error or not diagnosis.is_working else "")
             is_relevant = not diagnosis.is_working or diagnosis.notes or has_error
             log = replace(log, lines=log_errors.shown_lines(lines), error=error) if is_relevant else None
@@ -124,10 +124,9 @@ class Diagnostician:
         """End a chain at a program that gives another reason for its exit. It may not need the Service."""
         for at, cause in enumerate(diagnosis.causes[:-1]):
             if cause.run and cause.run.log and cause.run.ended_s < math.inf:
-                lines = [
-                    line[:MAX_LINE_LENGTH] for line in plain_text(await self._read_output(cause.run.log)).splitlines()
-                ]
-                if log_errors.ends_with_local_error(lines) and not lines[0].startswith(UNREADABLE_LOG):
+                output, is_read = await self._read_output(cause.run.log)
+                lines = [line[:MAX_LINE_LENGTH] for line in plain_text(output).splitlines()]
+                if is_read and log_errors.ends_with_local_error(lines):
                     return Diagnosis(diagnosis.health, diagnosis.causes[: at + 1], cause.run.log, diagnosis.causes[-1:])
         return diagnosis
 
@@ -294,12 +293,13 @@ class Diagnostician:
         except BusError, TimeoutError:
             return _silence_of(node, path)
 
-    async def _read_output(self, log: ContainerLog) -> str:
+    async def _read_output(self, log: ContainerLog) -> tuple[str, bool]:
+        """Return a log and True, or a note to show in its place and False."""
         try:
             async with asyncio.timeout(REPORT_TIMEOUT_S):
-                return await read_log(self._api, log, LOG_LINES, MAX_LOG_BYTES)
+                return await read_log(self._api, log, LOG_LINES, MAX_LOG_BYTES), True
         except (ApiError, BusError, TimeoutError) as error:
-            return f"{UNREADABLE_LOG}{str(error) or 'the kubelet does not respond'})"
+            return f"(cannot read the log: {str(error) or 'the kubelet does not respond'})", False
 
 
 def or_else[Item, Result](

@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 from kubus.explore.faults import REQUEST_FAULT_TYPES, Fault
 from kubus.explore.scenario import ExplorationError
-from kubus.explore.states import MISSING, REPLACED, SKIPPED, SURPLUS, UNSET, Difference
+from kubus.explore.states import MISSING, REPLACED, SKIPPED, SURPLUS, Difference
 from kubus.verdict import counted
 
 PREFIX = "cause:"
@@ -72,10 +72,10 @@ def holds_data(difference: Difference) -> bool:
 
 
 def harm_of(difference: Difference) -> Harm:
-    counts = re.fullmatch(r"(\d+) objects?, expected (\d+)", difference.message)
-    if difference.message == SURPLUS or (counts and int(counts[1]) > int(counts[2])):
+    counts = difference.counts
+    if difference.message == SURPLUS or (counts and counts[0] > counts[1]):
         return Harm.LEAK
-    is_overwritten = difference.path.startswith("data.") and not difference.message.endswith(UNSET)
+    is_overwritten = difference.path.startswith("data.") and difference.is_set[1]
     if counts or is_overwritten or difference.message in (MISSING, REPLACED):
         return Harm.DATA_LOSS if holds_data(difference) else Harm.LOSS
     return Harm.OTHER

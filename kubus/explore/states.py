@@ -6,6 +6,7 @@ names and fields differ between fault-free runs.
 """
 
 import base64
+import dataclasses
 import functools
 import hashlib
 import itertools
@@ -66,6 +67,9 @@ class Difference:
     name: str
     path: str
     message: str
+    # What the message says, for decisions. Each pair has the actual and the expected state.
+    counts: tuple[int, int] | None = dataclasses.field(default=None, compare=False)  # of the objects
+    is_set: tuple[bool, bool] = dataclasses.field(default=(True, True), compare=False)  # of the field
 
     @property
     def place(self) -> tuple[str, str, str]:
@@ -301,7 +305,7 @@ class Expectations:
             group, groups = state.get(identity, []), [each.get(identity, []) for each in expected]
             counts = sorted(map(len, groups))
             if not counts[0] <= len(group) <= counts[-1]:
-                found.append(Difference(*identity, "", describe_count(len(group), counts[0])))
+                found.append(count_difference(identity, len(group), counts[0]))
             elif group not in groups:
                 found += self._compare_fields(step, identity, group, [fields for each in groups for fields in each])
         found += self._broken_copies(step, state)
@@ -342,7 +346,8 @@ class Expectations:
         for fields in group:
             closest = min(allowed, key=lambda other: len(differing(fields, other)))
             for path in differing(fields, closest):
-                yield Difference(*identity, path, _describe_values(fields.get(path), closest.get(path)))
+                message = _describe_values(fields.get(path), closest.get(path))
+                yield Difference(*identity, path, message, is_set=(path in fields, path in closest))
 
     def _broken_copies(self, step: int, state: State) -> Iterator[Difference]:
         """Yield the random values that equal another field in all fault-free runs, but not in this state."""
@@ -413,7 +418,11 @@ def changed_fields(before: State, after: State) -> set[tuple[Identity, str]]:
     return found
 
 
-def describe_count(count: int, expected: int) -> str:
+def count_difference(identity: Identity, count: int, expected: int) -> Difference:
+    return Difference(*identity, "", _describe_count(count, expected), counts=(count, expected))
+
+
+def _describe_count(count: int, expected: int) -> str:
     if (count, expected) == (0, 1):
         return MISSING
     return SURPLUS if (count, expected) == (1, 0) else f"{count} object{'s' if count != 1 else ''}, expected {expected}"

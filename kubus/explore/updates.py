@@ -13,7 +13,7 @@ from kubus.api.meta import Object
 from kubus.explore.connections import unreached_targets
 from kubus.explore.excuses import HISTORY, TIMER, Excuse, excuse
 from kubus.explore.faults import CREATION_STEP, Fault, StepTrace, transient_objects, written_objects
-from kubus.explore.states import MISSING, UNSET, Difference, Expectations, Snapshot, conditions_of, learn_names
+from kubus.explore.states import MISSING, Difference, Expectations, Snapshot, conditions_of, learn_names
 
 _HISTORY_PATH = re.compile(
     r"(?i)(status|.*\b(annotations|labels))\..*(generation|revision|resourceVersion|history|previous|last)"
@@ -145,6 +145,6 @@ def _has_owner(obj: Object) -> bool:
 def records_history(difference: Difference) -> bool:
     if not difference.path:
         return difference.resource in _RETAINED_RESOURCES and difference.message != MISSING
-    is_one_sided = difference.message.startswith(f"is {UNSET},") or difference.message.endswith(UNSET)
+    is_one_sided = not all(difference.is_set)
     is_trace = difference.path.startswith("status.") or "<time>" in difference.message
     return (is_one_sided and is_trace) or bool(_HISTORY_PATH.match(difference.path))

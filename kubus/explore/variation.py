@@ -16,7 +16,7 @@ from kubus.explore.faults import written_objects
 from kubus.explore.findings import Findings
 from kubus.explore.reference import RunResult
 from kubus.explore.report import FaultVerdict, Outcome
-from kubus.explore.states import Difference, Identity, describe_count
+from kubus.explore.states import Difference, Identity, count_difference
 
 SOMETIMES = "exists only in some runs"
 
@@ -31,7 +31,7 @@ class Variation(NamedTuple):
     @property
     def difference(self) -> Difference:
         most, fewest = max(self.counts), min(self.counts)
-        return Difference(*self.identity, "", SOMETIMES if most == 1 else describe_count(most, fewest))
+        return Difference(*self.identity, "", SOMETIMES) if most == 1 else count_difference(self.identity, most, fewest)
 
     @property
     def excuse(self) -> excuses.Excuse:

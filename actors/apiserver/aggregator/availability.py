@@ -13,6 +13,7 @@ from typing import Any
 from kubus.actors.apiserver.admission.webhooks.addresses import (
     ENDPOINT_SLICES_PREFIX,
     NoEndpointError,
+    ServiceNotFoundError,
     choose_endpoint_address,
 )
 from kubus.actors.apiserver.aggregator.aggregator import Aggregator, ApiServiceInfo
@@ -189,7 +190,7 @@ class AvailabilityController:
             choose_endpoint_address(server.cache, remote.reference, server.random)
         except NoEndpointError as error:
             name, namespace = remote.reference.name, remote.reference.namespace
-            if str(error).endswith("not found"):
+            if isinstance(error, ServiceNotFoundError):
                 return "False", "ServiceNotFound", f'service/{name} in "{namespace}" is not present'
             return (
                 "False",

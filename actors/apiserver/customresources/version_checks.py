@@ -7,6 +7,7 @@ import orjson
 from kubus.actors.apiserver.customresources import columns
 from kubus.actors.apiserver.customresources.jsonpath import JsonPathError, compile_path, parse_simple_path
 from kubus.actors.apiserver.customresources.schema import formats, keywords, structural
+from kubus.actors.apiserver.customresources.schema.checks import IntOrStringCause
 from kubus.actors.apiserver.customresources.schema.embedded import validate_embedded
 from kubus.actors.apiserver.customresources.schema.structural_schema import StructuralSchema
 from kubus.actors.apiserver.resources.validation import field
@@ -62,7 +63,7 @@ def _validate_default_value(schema: StructuralSchema, path: str, causes: list[Ca
     causes += [
         replace(cause, field=where if cause.field in ("", "<nil>") else f"{where}.{cause.field.removeprefix('.')}")
         for cause in relative
-        if " must be of type integer,string: " not in cause.message  # Kubernetes checks this only in objects
+        if not isinstance(cause, IntOrStringCause)  # Kubernetes checks this only in objects
     ]
 
 

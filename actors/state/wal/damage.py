@@ -15,17 +15,20 @@ RESTORE_ADVICE = "Nothing was changed. Restore the data directory from a backup"
 class UnusableDataError(Exception):
     """The data directory cannot be used in its current state."""
 
+    is_damage = True  # otherwise, no data is lost
+
     def __init__(self, file: str, what: str, advice: str, offset: int | None = None):
         where = f" at byte {offset}" if offset is not None else ""
         super().__init__(f"{file}: {what}{where}. {advice}")
         self.finding = f"{file}: {what}{where}"
-        self.is_damage = advice.startswith(RESTORE_ADVICE)  # otherwise, no data is lost
         self.file = file
         self.offset = offset
 
 
 class NewerFormatError(UnusableDataError):
     """A newer release wrote the files."""
+
+    is_damage = False
 
     def __init__(self, file: str, what: str):
         super().__init__(file, what, "Use the Kubus release that wrote this file, or a newer one")
@@ -34,9 +37,13 @@ class NewerFormatError(UnusableDataError):
 class RepairableError(UnusableDataError):
     """An error that can be fixed by changing one file and restarting the member."""
 
+    is_damage = False
+
 
 class DamagedLogError(RepairableError):
     """The write-ahead log is corrupt before its last record. Truncating it at that point makes it usable again."""
+
+    is_damage = True
 
     def __init__(self, file: str, what: str, end: int, later: list[str]):
         also = f" and move {', '.join(later)} away" if later else ""

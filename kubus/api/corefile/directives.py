@@ -8,6 +8,7 @@ import contextlib
 import ipaddress
 import re
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from typing import Any
 
 from kubus.api.addresses import NAME_SERVER_PORT, Address, name_server
@@ -29,7 +30,7 @@ from kubus.api.corefile.rules import (
     is_valid_name,
 )
 from kubus.api.corefile.syntax import CorefileError, Directive
-from kubus.api.patterns import compile_pattern
+from kubus.api.patterns import PatternTooLargeError, compile_pattern
 
 MAX_CHARS = 256 * 1024  # of the Corefile and the hosts files that it names together; about 6,000 hosts
 MAX_RULES = 500  # rewrites, their answer rules and forwards; a query that tries all of them takes up to 3 ms
@@ -280,12 +281,8 @@ class _Reader:
     def _compile(self, text: str) -> Any:
         """Compile a pattern. One that is too large uses up the limit, because finding that out is expensive."""
         if self._instructions_left > 0:
-            try:
+            with suppress(PatternTooLargeError):
                 pattern = compile_pattern(text)
-            except ValueError as error:
-                if "too large" not in str(error):
-                    raise
-            else:
                 self._instructions_left -= pattern.programsize
                 if self._instructions_left >= 0:
                     return pattern

@@ -2,6 +2,7 @@
 
 from typing import Any
 
+from kubus.cel.errors import NoSuchOverloadError
 from kubus.cel.library import quantities, semantic_versions
 from kubus.cel.library.declarations import BOOL, INT, QUANTITY, SEMVER, declare, method
 
@@ -11,7 +12,7 @@ _COMPARATORS_BY_TYPE = {"Quantity": quantities.compare, "Semver": semantic_versi
 def _compare(one: Any, other: Any) -> int:
     kind = type(one).DESCRIPTOR.name
     if kind not in _COMPARATORS_BY_TYPE or type(other) is not type(one):
-        raise TypeError("no such overload")
+        raise NoSuchOverloadError("no such overload")
     return _COMPARATORS_BY_TYPE[kind](one, other)
 
 

@@ -22,7 +22,6 @@ RETRY_INTERVAL_S = 0.25
 CONFIRMED_WRITES = 4  # enough to show which parts of a reply vary; no counter looks like an HTTP success this often
 PATIENCE_S = 5.0  # an answer that stays the same for this long is no longer put down to a start or to replication
 VALUE_GAP = 1_000_000  # between the values of two runs, because the last writes of a run can appear late
-LACKS_VALUE = "which lacks the integer that was written"
 # A member with such an error does not refuse reads, but is down.
 NO_ANSWER = re.compile(rf"connection ?refused|(to|n't|not) connect|timed out|no result within|{NOT_RUNNING}", re.I)
 
@@ -120,6 +119,7 @@ class SelfTest:
 
     async def _write_until_confirmed(self) -> None:
         """Write to every member, until reads have shown what the replies to successful writes look like."""
+        lacks: dict[str, str] = {}  # the errors of the reads that have succeeded, but lack the value
         async for _ in self._rounds("the first write", CONFIRMED_WRITES):
             for name in self._application.expected_members():
                 await self._try_write(name)
@@ -127,14 +127,15 @@ class SelfTest:
                     if self._workload.read is not None:
                         values = await self._read(name)
                         if next(reversed(self._replies)) not in values:
-                            raise CallError(_describe_lack(values))
+                            lacks[name] = _describe_lack(values)
+                            raise CallError(lacks[name])
                 except CallError as error:
                     self._errors.setdefault(name, str(error))
             if len(self._replies_of(seen=True)) >= CONFIRMED_WRITES:
                 return
         function = "read" if self._writer and self._workload.read else "write"
         problem = f"the first {function} did not succeed ({list_errors(self._errors)})"
-        if any(error.endswith(LACKS_VALUE) for error in self._errors.values()):
+        if any(self._errors.get(name) == lack for name, lack in lacks.items()):
             problem += f", or {locate(self._workload.write)} writes nothing"
         raise self._blame(function, problem)
 
@@ -240,4 +241,4 @@ class SelfTest:
 
 
 def _describe_lack(values: list[Value]) -> str:
-    return f"read returned {values!r:.100}, {LACKS_VALUE}"
+    return f"read returned {values!r:.100}, which lacks the integer that was written"

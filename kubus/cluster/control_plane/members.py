@@ -23,11 +23,17 @@ ATTEMPT_TIMEOUT_S = 2.0  # timeout for one member's reply
 RETRY_DELAY_S = 0.1  # pause between rounds while there is no leader
 CONNECT_TIMEOUT_S = 0.5
 CATCH_UP_TIMEOUT_S = 600.0  # time allowed for a new member to catch up
-OPEN_OUTCOME = ". The change may still take effect"
 
 
 class NoLeaderError(Exception):
     """No datastore leader was found. The message lists each member's response."""
+
+
+class OpenOutcomeError(NoLeaderError):
+    """No leader has confirmed a change that an earlier one may have accepted."""
+
+    def __init__(self, responses: str) -> None:
+        super().__init__(f"{responses}. The change may still take effect")
 
 
 async def call_leader(
@@ -53,8 +59,8 @@ async def call_leader(
         name = waiting.pop(0) if waiting else ""
         if not name:
             if loop.time() > deadline:
-                caveat = OPEN_OUTCOME if may_have_taken_effect and is_done else ""
-                raise NoLeaderError("; ".join(f"{each}: {what}" for each, what in responses.items()) + caveat)
+                kind = OpenOutcomeError if may_have_taken_effect and is_done else NoLeaderError
+                raise kind("; ".join(f"{each}: {what}" for each, what in responses.items()))
             await asyncio.sleep(RETRY_DELAY_S)
             waiting = list(members)
             continue
@@ -103,7 +109,7 @@ async def _list_after_change(
             client, members, MemberListRequest(), within_s=within_s, response_timeout_s=response_timeout_s
         )
     except NoLeaderError as error:
-        raise NoLeaderError(f"{error}{OPEN_OUTCOME}") from error
+        raise OpenOutcomeError(str(error)) from error
 
 
 async def remove_member(client: Client, members: Mapping[str, str], name: str, *, within_s: float) -> MembersReply:

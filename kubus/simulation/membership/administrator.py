@@ -79,7 +79,7 @@ class Administrator:
                 await self._send(client, action, member)
             outcome, answer = "done", "done"
         except members.NoLeaderError as error:
-            is_open = action == "add" or members.OPEN_OUTCOME in str(error)
+            is_open = action == "add" or isinstance(error, members.OpenOutcomeError)
             outcome, answer = "unknown" if is_open else "refused", str(error)
         except BusError as error:
             outcome, answer = "refused" if isinstance(error, RemoteError) else "unknown", error.message

@@ -46,7 +46,7 @@ def test_the_deepest_expression_passes_every_stage(template, deepest):
     for _ in range(deepest):
         expression = template.replace("@", expression)
     program = ENV.compile(expression)
-    assert literal_checks.find_error(expression, program.serialized()) == ""
+    assert literal_checks.find_error(expression, program.serialized()) is None
     assert cost.estimate(program.serialized(), {}) >= 0
     assert program.evaluate({"o": [7]})
     with pytest.raises(CompileError, match="max recursion depth exceeded"):

@@ -102,7 +102,7 @@ def conceal_that_a_change_may_take_effect(monkeypatch):
         try:
             return await call_leader(*arguments, **keywords)
         except members.NoLeaderError as error:
-            raise members.NoLeaderError(str(error).removesuffix(members.OPEN_OUTCOME)) from error
+            raise members.NoLeaderError(str(error)) from error
 
 
 def hand_over_to_a_voter_that_has_just_failed(monkeypatch):

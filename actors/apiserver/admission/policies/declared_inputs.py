@@ -12,7 +12,6 @@ from kubus.cel import declared, literal_checks, typecheck
 from kubus.cel.compiler.static_types import Type
 from kubus.cel.declared import ANY_STRING, ANYTHING, Declared, list_of, map_of
 from kubus.cel.environment import Environment
-from kubus.cel.errors import CompileError
 
 _BOOL, _INT, _TIMESTAMP = Declared(declared.BOOL), Declared(declared.INT), Declared(declared.TIMESTAMP)
 
@@ -60,7 +59,7 @@ def check_expression(
     program = _type_check_environment(more_names, variables).compile(rewritten)
     has_objects, allowed = rewritten != expression, ("jsonpatch",) if mutates else ()
     if wrong := literal_checks.find_error(expression, program.serialized(), allowed, has_objects):
-        raise CompileError(wrong)
+        raise wrong
     result = program.static_type()
     return Type.DYN if has_objects and result.parameters else result  # its maps may stand for objects
 

@@ -23,11 +23,15 @@ class NoEndpointError(Exception):
     """The Service does not exist, does not have the port, or has no ready endpoints."""
 
 
+class ServiceNotFoundError(NoEndpointError):
+    """The Service does not exist."""
+
+
 def choose_endpoint_address(cache: WatchCache, reference: ServiceReference, choose: Random) -> tuple[str, int]:
     """Return the (host, port) of a random ready endpoint of a Service. Raises NoEndpointError if there is none."""
     entry = cache.get(SERVICES_PREFIX, f"{reference.namespace}/{reference.name}")
     if entry is None:
-        raise NoEndpointError(f'service "{reference.name}" not found')
+        raise ServiceNotFoundError(f'service "{reference.name}" not found')
     spec = entry.content().get("spec") or {}
     if spec.get("type") == "ExternalName":
         return spec["externalName"], reference.port

@@ -31,13 +31,18 @@ def type_name(value: Any) -> str:
     return _TYPE_NAMES.get(type(value), "null")
 
 
+class IntOrStringCause(Cause):
+    """A value of `x-kubernetes-int-or-string` has another type."""
+
+
 def wrong_type_cause(value: Any, wanted: str, path: str, format_name: str = "") -> Cause:
     """Return a type error. For a schema with a known format, Kubernetes names formats instead of types."""
     found = type_name(value)
     if type(value) in _VALUE_FORMATS and format_name and formats.is_recognized(format_name, wanted):
         wanted, found = format_name, _VALUE_FORMATS[type(value)]
     message = f'Invalid value: "{found}": {path} in body must be of type {wanted}: "{found}"'
-    return Cause("FieldValueTypeInvalid", message, path or "<nil>")
+    kind = IntOrStringCause if wanted == "integer,string" else Cause
+    return kind("FieldValueTypeInvalid", message, path or "<nil>")
 
 
 def shown_value(value: Any) -> Any:

@@ -99,7 +99,9 @@ def _check_type(schema: Schema, path: str, causes: list[Cause]) -> None:
 
 def has_unsupported_keywords(causes: list[Cause]) -> bool:
     """Return whether the errors of `validate_keywords` make Kubernetes skip the rules for structural schemas."""
-    return any(cause.message.endswith((" is not supported", "not an array", "true or undefined")) for cause in causes)
+    unsupported = {("FieldValueForbidden", name) for name in (*_UNSUPPORTED_KEYWORDS, "items")}
+    unsupported.add(("FieldValueInvalid", PRESERVE_UNKNOWN_FIELDS))
+    return any((cause.reason, cause.field.rpartition(".")[2]) in unsupported for cause in causes)
 
 
 def _check_unsupported_keywords(schema: Schema, path: str, causes: list[Cause]) -> None:

@@ -31,7 +31,7 @@ from kubus.cel.cost import cost
 from kubus.cel.cost.ranges import MAX
 from kubus.cel.declared import MAX_REQUEST_BYTES, Declared
 from kubus.cel.environment import Environment
-from kubus.cel.errors import INSTANTIATION_FAILURE, CompileError
+from kubus.cel.errors import CompileError, InstantiationError
 
 RULE_COST_LIMIT = 10_000_000  # upstream limit on the estimated cost of one rule over all values that it may run on
 SCHEMA_COST_LIMIT = 100_000_000  # limit on the total estimated cost of a schema's rules
@@ -309,7 +309,7 @@ def _compile_expression(env: Environment, name: str, text: str) -> tuple[bytes, 
     if program.result_type() != wanted:
         return b"", f"{subject} must evaluate to a {wanted.lower()}"
     if wrong := literal_checks.find_error(text, serialized):
-        return b"", wrong if wrong.startswith(INSTANTIATION_FAILURE) else f"{failure}: {wrong}"
+        return b"", str(wrong) if isinstance(wrong, InstantiationError) else f"{failure}: {wrong}"
     return serialized, ""
 
 

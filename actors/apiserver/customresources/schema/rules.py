@@ -29,7 +29,7 @@ from kubus.api.meta import Object
 from kubus.cel import environment, tree
 from kubus.cel.cost.limits import OUT_OF_BUDGET, RUNTIME_COST_BUDGET, Budget
 from kubus.cel.environment import Program
-from kubus.cel.errors import CelError, CostExceeded, OutOfBudget
+from kubus.cel.errors import CelError, CostExceeded, NoSuchOverloadError, OutOfBudget
 from kubus.cel.values import NONE, Optional
 
 MAX_MESSAGE_BYTES = 5 * 1024  # upstream limit on the result of a messageExpression
@@ -259,7 +259,7 @@ class RuleEvaluation:
 
 
 def _evaluation_error_message(error: CelError, rule: Rule) -> str:
-    if str(error).startswith("no such overload"):
+    if isinstance(error, NoSuchOverloadError):
         wrong = "call arguments did not match a supported operator, function or macro signature for rule"
         return f"'{error}': {wrong}: {rule.label}"
     return f"{error} evaluating rule: {rule.label}"

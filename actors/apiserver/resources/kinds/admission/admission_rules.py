@@ -109,14 +109,14 @@ def validate_expression(
     """
     from kubus.actors.apiserver.admission.policies.declared_inputs import check_expression
     from kubus.cel.compiler.static_types import Type, to_declared
-    from kubus.cel.errors import INSTANTIATION_FAILURE, CompileError  # imported lazily because it loads CEL
+    from kubus.cel.errors import CompileError, InstantiationError  # imported lazily because it loads CEL
 
     result = Type.DYN
     try:
         result = check_expression(expression, extra_variable_names, variables or {}, mutates)
+    except InstantiationError as error:
+        return [field.internal(at, str(error))]
     except CompileError as error:
-        if str(error).startswith(INSTANTIATION_FAILURE):
-            return [field.internal(at, str(error))]
         return [field.invalid(at, expression, f"compilation failed: {error}")]
     finally:
         if declares and variables is not None:

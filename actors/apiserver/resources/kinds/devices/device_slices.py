@@ -68,7 +68,7 @@ def validate_slice(spec: Object) -> list[Cause]:
     if len(terms) > 1:
         detail = "must have exactly one node selector term"
         causes.append(field.invalid("spec.nodeSelector.nodeSelectorTerms", terms, detail))
-    if spec.get("sharedCounters") and devices:
+    if spec.get("sharedCounters") and devices and features.enabled("SeparateCounterSlices"):
         causes.append(field.invalid("spec", "", "only one of `sharedCounters` or `devices` is allowed"))
     most = MAX_ADVANCED_DEVICES if any(map(_has_taints_counters_or_list_attributes, devices)) else MAX_DEVICES
     check = partial(_validate_device, has_node_selection=bool(spec.get("perDeviceNodeSelection")))

@@ -55,7 +55,7 @@ def validate_containers(spec: Object, mounted: dict[str, Object], path: str) -> 
             if kind == "containers" or (kind == "initContainers" and is_sidecar(container)):
                 causes += probes.validate_probes_and_hooks(container, at, spec)  # forbidden in other containers
             causes += resource_lists.validate_requirements(container.get("resources"), f"{at}.resources", claims)
-            causes += _validate_restart_policy(container, at)
+            causes += _validate_restart_policy(container, at, is_init=kind == "initContainers")
             name = container.get("name", "")
             if name in seen:
                 causes.append(field.duplicate(f"{at}.name", name))
@@ -300,11 +300,11 @@ def _validate_ephemeral_container(container: Object, at: str, spec: Object) -> l
     return causes
 
 
-def _validate_restart_policy(container: Object, path: str) -> list[Cause]:
+def _validate_restart_policy(container: Object, path: str, *, is_init: bool) -> list[Cause]:
     found: list[Cause] = []
     policy, rules, at = container.get("restartPolicy"), container.get("restartPolicyRules") or (), "restartPolicyRules"
     if policy is not None and not features.enabled("ContainerRestartRules"):
-        if ".initContainers[" in path:
+        if is_init:
             return field.one_of(f"{path}.restartPolicy", policy, ("Always",))
         return [field.forbidden(f"{path}.restartPolicy", "may not be set for non-init containers")]
     if policy is not None:

@@ -195,16 +195,25 @@ def validate_status(job: Object, old: Object) -> list[Cause]:
     names = {*status.fields, *before.fields}
     changed = {name for name in names if status.fields.get(name) != before.fields.get(name)}
     changed |= {kind for kind in _CONDITION_TYPES if status.has_conditions(kind) != before.has_conditions(kind)}
-    causes = [
-        _invalid_status_cause(status, rule.at, rule.detail)
-        for rule in _STATUS_RULES
-        if not changed.isdisjoint(rule.triggers) and rule.is_violated(status)
-    ]
-    causes = _validate_indexes(status, changed) + causes + _validate_finished_job_timestamps(status, changed)
-    causes += _validate_status_does_not_regress(status, before)
-    if features.enabled("JobManagedBy"):  # which introduced all rules but those for success policies
-        return causes
-    return [cause for cause in causes if status.spec.get("successPolicy") and SUCCESS_CRITERIA_MET in cause.message]
+    broken = [rule for rule in _STATUS_RULES if not changed.isdisjoint(rule.triggers) and rule.is_violated(status)]
+    if not features.enabled("JobManagedBy"):  # which introduced all rules but those for success policies
+        if not status.spec.get("successPolicy"):
+            return []
+        broken = [rule for rule in broken if SUCCESS_CRITERIA_MET in rule.triggers]
+        return _rule_causes(status, broken) + _validate_success_is_kept(status, before)
+    causes = _validate_indexes(status, changed) + _rule_causes(status, broken)
+    causes += _validate_finished_job_timestamps(status, changed)
+    return causes + _validate_status_does_not_regress(status, before)
+
+
+def _rule_causes(status: _JobStatus, broken: list[_StatusRule]) -> list[Cause]:
+    return [_invalid_status_cause(status, rule.at, rule.detail) for rule in broken]
+
+
+def _validate_success_is_kept(status: _JobStatus, before: _JobStatus) -> list[Cause]:
+    if before.has_conditions(SUCCESS_CRITERIA_MET) and not status.has_conditions(SUCCESS_CRITERIA_MET):
+        return [_invalid_status_cause(status, "conditions", "cannot disable the SuccessCriteriaMet=True condition")]
+    return []
 
 
 def _invalid_status_cause(status: _JobStatus, name: str, detail: str) -> Cause:
@@ -277,10 +286,7 @@ def _validate_status_does_not_regress(status: _JobStatus, before: _JobStatus) ->
         for kind in (FAILED, COMPLETE, FAILURE_TARGET)
         if before.has_conditions(kind) and not status.has_conditions(kind)
     ]
-    if before.has_conditions(SUCCESS_CRITERIA_MET) and not status.has_conditions(SUCCESS_CRITERIA_MET):
-        causes.append(
-            _invalid_status_cause(status, "conditions", "cannot disable the SuccessCriteriaMet=True condition")
-        )
+    causes += _validate_success_is_kept(status, before)
     spec = status.spec
     is_elastic = spec.get("completionMode") == "Indexed" and spec.get("completions") == spec.get("parallelism")
     for name in ("failed",) if is_elastic else ("failed", "succeeded"):
