@@ -67,4 +67,4 @@ jobs:
           kubectl create deployment web --image=web --replicas=3
           kubectl rollout status deployment/web --timeout=120s
           kubus status
-          kubus down --purge
+          kubus down --purge --yes

@@ -65,7 +65,7 @@ class LaunchedCluster:
     def purge(self) -> None:
         """Stop the cluster and remove everything that it created, whatever its state."""
         # Ctrl-C in the terminal must not leave the cluster half removed.
-        self.run(*self.command("down", "--purge"), limit_s=PURGE_TIMEOUT_S, new_session=True)
+        self.run(*self.command("down", "--purge", "--yes"), limit_s=PURGE_TIMEOUT_S, new_session=True)
 
     def forget(self) -> None:
         """Remove the data directory, the config file and the network namespace."""

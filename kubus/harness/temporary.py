@@ -138,7 +138,7 @@ class TemporaryCluster(Cluster):
 
 
 def _guard(launched: LaunchedCluster) -> Guardian:
-    commands = [launched.inside(launched.command("down", "--purge")), ["rm", "-f", str(launched.config)]]
+    commands = [launched.inside(launched.command("down", "--purge", "--yes")), ["rm", "-f", str(launched.config)]]
     if launched.namespace:
         commands.append(["ip", "netns", "del", launched.namespace])
     return Guardian(*commands, environment=launched.environment())

@@ -116,13 +116,14 @@ FOLLOWED = {
         "chaos/observing/probe.py:create_probe",
         "cluster/provider/layout.py:unsupported_settings",
         "cluster/provider/lifecycle.py:_check_can_start",
+        "cluster/provider/lifecycle.py:_check_not_being_purged",
         "cluster/provider/resources.py:require_running",
         "cluster/provider/sockets.py:STOPPED",
         "cluster/provider/sockets.py:SILENT",
     ],
     "containers/e2e/long_provider.py::test_a_snapshot_restores_the_volumes_and_images_of_all_containers": [
         "cli/provider/snapshot.py:restore",
-        "cluster/provider/restoration.py:check_is_unused",
+        "cluster/provider/restoration.py:_check_is_stopped",
     ],
     "containers/e2e/test_provider_files.py::test_a_path_without_a_mount_fails_a_copy_and_is_reached_as_advised": [
         "cluster/provider/shared_files.py:start"
@@ -150,8 +151,8 @@ FOLLOWED = {
         "cluster/keys/key_checks.py:_check_encryption_at_rest",
     ],
     f"{ONE_MACHINE}::test_the_nodes_are_listed_after_a_wrong_name": ["cli/nodes/node.py:remove"],
-    f"{ONE_MACHINE}::test_a_cluster_is_purged_before_a_restore": [
-        "cluster/backup/snapshot_restore.py:_check_data_dir_unused",
+    f"{ONE_MACHINE}::test_a_cluster_is_stopped_before_a_restore": [
+        "cluster/backup/snapshot_restore.py:plan_restore",
         "cli/lifecycle/snapshot.py:_print_restore_summary",
         "cli/keys/certs.py:_read_expiries",
         "cli/keys/kubeconfig.py:command",

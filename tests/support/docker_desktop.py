@@ -47,7 +47,7 @@ BASE_IMAGE = "tests.local/python:3.14-trixie"
 USER = pwd.getpwnam("nobody")
 LIMIT_S = 900.0  # for one command, which may build the node image
 FORWARD_INTERVAL_S = 0.2
-BUILT_RELEASES = ("0.7.0", "0.8.0", "0.9.0")  # the tests of upgrades build their node images
+BUILT_RELEASES = ("0.7.0", "0.8.0", "0.9.0", "1.1.0")  # the tests of upgrades build their node images
 IMITATED_MACOS = Path(__file__).parent / "imitated_macos"
 
 # Runs in the new system. It downloads what the Dockerfile installs, and makes those files the only sources of apt and

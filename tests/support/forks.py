@@ -70,5 +70,5 @@ def forked_cluster(*, real: bool, config: str | None = None) -> Iterator[ForkedC
         stack.callback(shutil.rmtree, cluster.home)
         stack.callback(cluster.forget)
         stack.callback(cluster.purge)
-        stack.callback(cluster.kubus, "down", "--purge", "--name", "experiment")
+        stack.callback(cluster.kubus, "down", "--purge", "--yes", "--name", "experiment")
         yield cluster

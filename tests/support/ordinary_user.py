@@ -129,7 +129,7 @@ def user_session(*, wheel: bool = False, delegates_cgroup: bool = False) -> Iter
             error.add_note(session.logs())
             raise
         finally:
-            session.type("kubus down --purge")
+            session.type("kubus down --purge --yes")
         assert session.processes() == []
         assert not session.data_dir.exists()
 

@@ -81,7 +81,7 @@ DATA_DIRECTORY = (
     REQUESTED_CONFIG,
     StatePath("docker.json", "the identity of the cluster's containers", forked=Forked.OMITTED),
     StatePath("volumes", "data of PersistentVolumes", saved=Saved.WITH_VOLUMES),
-    StatePath("replaced", "data that a reset or a join replaced"),
+    StatePath("replaced", "data that a reset, a join or a restore replaced"),
     StatePath("actors", "API objects and files of actors", is_parent=True),
     StatePath("actors/state@*", "API objects", saved=Saved.AS_DATASTORE),
     *(StatePath(f"actors/{role}@*", "files of a component", is_parent=True) for role in _STATELESS_ROLES),

@@ -1,10 +1,12 @@
 """`kubus down`: stop the cluster gracefully, and with --purge remove everything that it created."""
 
 import contextlib
+import functools
 import os
 import signal
 import sys
 import time
+from collections.abc import Callable
 from pathlib import Path
 
 import click
@@ -42,8 +44,8 @@ POLL_INTERVAL_S = 0.02
 MAX_LISTED_FILES = 20  # so that the volumes stay on the screen with the prompt
 
 
-def confirm_deletion(data_dir: Path, *, yes: bool) -> None:
-    """List the user's data that a purge deletes. On a terminal, exit unless the user confirms or `yes` is set."""
+def confirm_deletion(data_dir: Path, has_volume_data: Callable[[], bool], *, yes: bool) -> None:
+    """List the user's data that a purge deletes. Exit unless `yes` is set or `_confirm` allows the purge."""
     if not is_data_dir(data_dir):
         return
     try:
@@ -54,7 +56,7 @@ def confirm_deletion(data_dir: Path, *, yes: bool) -> None:
     except OSError as error:
         fail(f"cannot list the data in {error.filename or data_dir}: {error.strerror}")
     if (has_volumes or has_files) and not yes:
-        _prompt_on_terminal("`kubus snapshot save FILE --volumes` saves the volumes." if has_volumes else "")
+        _confirm("`kubus snapshot save FILE --volumes` saves the volumes." if has_volumes else "", has_volume_data)
 
 
 def _print_files_of_node(data_dir: Path, node: str) -> bool:
@@ -89,8 +91,12 @@ def _print_images(data_dir: Path, node: str = "*") -> None:
         echo_data(f"This deletes the images{where}. These had been built or imported: {', '.join(names)}", err=True)
 
 
-def _prompt_on_terminal(advice: str) -> None:
+def _confirm(advice: str, has_volume_data: Callable[[], bool]) -> None:
+    """Ask on the terminal, and exit unless the user agrees. Without a terminal, exit if volumes hold data."""
     if not (sys.stdin and sys.stdin.isatty() and sys.stderr.isatty()):
+        with exit_on_error(OSError):
+            if has_volume_data():
+                fail("volumes hold data, so nothing was stopped or deleted; to delete it without a prompt, add --yes")
         return
     if advice:
         echo(advice, err=True)
@@ -142,7 +148,7 @@ def _print_users_files(data_dir: Path) -> bool:
     help="Seconds to wait for the cluster to stop.",
 )
 @click.option("--dry-run", is_flag=True, help="With --purge, print what would be removed, and change nothing.")
-@click.option("--yes", "-y", is_flag=True, help="Do not prompt before deleting volume data or your own files.")
+@click.option("--yes", "-y", is_flag=True, help="Delete volume data and your own files without a prompt.")
 def command(
     data_dir: Path,
     stop_pods: bool,
@@ -157,7 +163,8 @@ def command(
 
     By default, containers keep running and the next `kubus up` resumes the cluster. With --purge, the containers and
     the volumes are deleted. The command first lists these volumes, and in a terminal it prompts for confirmation before
-    it stops the cluster. An interrupted purge can be run again.
+    it stops the cluster. Without a terminal, deleting data in volumes requires --yes. An interrupted purge can be
+    run again.
 
     With --stop-pods, each Pod gets its preStop hooks and its grace period, but no more time than --timeout allows. The
     next `kubus up` starts the Pods as after a reboot. If the cluster is already stopped, no hooks run, and containers
@@ -286,12 +293,14 @@ def purge_cluster(data_dir: Path, timeout_s: float, *, yes: bool) -> None:
     if has_provider(data_dir):
         from kubus.cli.provider import lifecycle
 
-        lifecycle.purge(data_dir, lambda: confirm_deletion(data_dir, yes=yes))
+        lifecycle.purge(data_dir, functools.partial(confirm_deletion, data_dir, yes=yes))
         return
+    from kubus.cluster.purge.data_files import has_volume_data
+
     is_ordinary_user = not is_root()  # joining a user namespace changes the user ID to 0
     kept_cache = describe_kept_cache(data_dir)
     join_cluster_namespaces(data_dir, files_only=True)
-    confirm_deletion(data_dir, yes=yes)
+    confirm_deletion(data_dir, lambda: not is_being_purged(data_dir) and has_volume_data(data_dir), yes=yes)
     _remove_systemd_service(data_dir)
     if pid := lock_holder_pid(data_dir):
         _stop_supervisor(data_dir, pid, timeout_s)
@@ -338,13 +347,13 @@ def _retained_snapshots_notice(data_dir: Path) -> str:
 def _purge_node(data_dir: Path, node: NodeName, *, keeps_files: bool, yes: bool) -> None:
     from kubus.cluster.backup.inventory import volume_names
     from kubus.cluster.purge import purge
-    from kubus.cluster.purge.data_files import describe_kept_node_data
+    from kubus.cluster.purge.data_files import describe_kept_node_data, has_volume_data
 
     with exit_on_error(purge.PurgeError, OSError):
         purge.check_node_is_stopped(data_dir, node)
         _print_images(data_dir, node)
         if not keeps_files and _print_files_of_node(data_dir, node) and not yes:
-            _prompt_on_terminal("--keep-files keeps them.")
+            _confirm("--keep-files keeps them.", lambda: has_volume_data(data_dir, node))
         with admin_lock(data_dir, Scope.MACHINE):
             failures = purge.purge_node(data_dir, node, keeps_files=keeps_files)
         if failures:

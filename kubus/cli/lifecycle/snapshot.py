@@ -2,6 +2,7 @@
 
 import os
 import signal
+import sys
 import time
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -19,7 +20,7 @@ from kubus.cli.shared_options import (
     join_cluster_namespaces,
     prepare_real_nodes,
 )
-from kubus.cli.snapshot_contents import print_contents
+from kubus.cli.snapshot_contents import KeptVolumes, print_contents, print_restored
 from kubus.cluster import exits
 from kubus.cluster.named_clusters import describe_unknown_name
 from kubus.path_checks import path_exists
@@ -31,6 +32,7 @@ if TYPE_CHECKING:
 
 SNAPSHOT_FILE = PathType(exists=True, dir_okay=False)
 SCHEDULED_SAVE_ATTEMPTS = 3  # while volumes are being deleted; each attempt pauses the Pods again
+STOP_GRACE_S = 10  # as with `docker stop`; `kubus down --stop-pods` gives each Pod its own grace period
 
 
 @click.group("snapshot")
@@ -269,10 +271,13 @@ def restore(
     no_images: bool,
     volumes_only: bool,
 ) -> None:
-    """Create a new data directory from FILE.
+    """Restore FILE to a stopped cluster, or to a new data directory.
 
     `kubus up` then starts the cluster as it was saved. With --config, the restored cluster can have different datastore
     members than the saved one. Each member starts with the saved API objects.
+
+    In an existing cluster, the command stops the containers, and moves the datastore and whatever else the snapshot
+    replaces to DATA/replaced/. Other volumes, images and files stay. An interrupted restore can be run again.
 
     If the cluster spans several machines, restore each machine from its own snapshot. Pass the same snapshot to
     --state-from on every control-plane machine.
@@ -299,18 +304,40 @@ def restore(
         wanted, set_keys = (loaded.value, tuple(loaded.lines)) if loaded is not None else (None, ())
         options = snapshot_restore.RestoreOptions(wanted, only, state_from, not no_images, volumes_only, set_keys)
         plan = snapshot_restore.plan_restore(file, data_dir, options)
+        _stop_containers(data_dir)
         if os.geteuid() != 0:  # containers' files have owners that exist only in a rootless cluster's user namespace
             _start_user_namespace(plan.config, data_dir)
         join_cluster_namespaces(data_dir)
         with admin_lock(data_dir, Scope.MACHINE), explain_full_disk(data_dir, DISK_FULL_REMEDY):
-            snapshot_restore.execute_restore(plan)
+            replaced = snapshot_restore.execute_restore(plan)
     except ConfigError as error:
         fail(str(error), exits.BAD_CONFIG)
     except (snapshot_restore.RestoreError, ImageStoreError, DataDirError, OSError) as error:
         fail(str(error))
-    _print_restore_summary(plan)
+    _print_restore_summary(plan, replaced)
     if not volumes_only:
         _warn_about_missing_keys_and_files(plan)
+
+
+def _stop_containers(data_dir: Path) -> None:
+    """Stop what outlives the cluster, or exit. A restored Pod would share its volume with a newer one that still runs.
+
+    That takes a process of its own, because it ends the namespaces of a rootless cluster.
+    """
+    import subprocess
+
+    from kubus.api.machine.state_inventory import nodes_with_runtime_state
+    from kubus.runtime.system.command import python_subprocess_env
+
+    if not nodes_with_runtime_state(data_dir):
+        return
+    words = ("down", "--stop-pods", f"--timeout={STOP_GRACE_S}", f"--data-dir={data_dir}")
+    command = [sys.executable, "-P", "-m", "kubus.cli.main", *words]
+    done = subprocess.run(command, capture_output=True, text=True, env=python_subprocess_env(), check=False)
+    if done.returncode:
+        fail(
+            f"nothing was restored, because the containers did not stop: {done.stderr.strip().removeprefix('kubus: ')}"
+        )
 
 
 def _saved_config(file: Path) -> ClusterConfig:
@@ -344,11 +371,9 @@ def _start_user_namespace(config: ClusterConfig, data_dir: Path) -> None:
         fail(with_remedies(obstacle, "--config simulated"))
 
 
-def _print_restore_summary(plan: RestorePlan) -> None:
-    from msgspec.structs import replace
-
-    from kubus.api.objects.local_volumes import ACCEPT_DATA_LOSS
-    from kubus.cluster.backup import inventory
+def _print_restore_summary(plan: RestorePlan, replaced: Path | None) -> None:
+    from kubus.cluster.backup import inventory, unclaimed_volumes
+    from kubus.cluster.up.records import last_config_path
     from kubus.runtime.cluster_time import OFFSET_FILE
 
     data_dir = plan.data_dir
@@ -361,24 +386,15 @@ def _print_restore_summary(plan: RestorePlan) -> None:
         echo(f"  the other state actors must be restored from the same objects: --state-from {plan.state.path}")
     if not plan.volumes_only and path_exists(data_dir / OFFSET_FILE):
         echo("  the cluster's time is as far ahead as when it was saved")
-    if not plan.has_keys:
+    if not plan.has_keys and not path_exists(data_dir / "pki"):
         echo("  etcd snapshots contain no keys, so old kubeconfigs and tokens are invalid,")
         echo(f"  and Secrets can't be read unless the old pki/encryption.yaml is put into {data_dir / 'pki'} now")
+    claimed = unclaimed_volumes.claimed_names(plan.state)
+    kept = KeptVolumes(inventory.volume_sizes(data_dir), inventory.claims_by_volume(data_dir), claimed)
     contents, known = plan.archive.manifest.inventory, plan.persistent_volumes()
-    kept = {} if contents.has_volumes else inventory.volume_sizes(data_dir)
-    if kept:
-        lines = inventory.format_size_lines(kept, inventory.claims_by_volume(data_dir))
-        echo("\n".join([f"Kept the volumes that were already in {data_dir / 'volumes'}:", *lines]))
-        known = {name: volume for name, volume in known.items() if name not in kept}
-        contents = replace(
-            contents, volumes={name: size for name, size in contents.volumes.items() if name not in kept}
-        )
-    print_contents(contents, known, "Restored", "Not restored", plan.has_images)
-    if not contents.has_volumes and (
-        contents.volumes or any(volume.is_provisioned_by_kubus or volume.nodes for volume in known.values())
-    ):
-        echo("A Pod does not start while the data of its volume is missing. To continue with an empty volume:")
-        echo(f"  kubectl annotate pvc NAME {ACCEPT_DATA_LOSS}=true")
+    print_restored(contents, known, kept, has_images=plan.has_images, is_in_place=replaced is not None)
+    if replaced is not None:
+        echo(f"The replaced data is in {replaced}. It can contain Secrets, so delete it when you no longer need it.")
     is_member = any(f"state@{node}" in plan.members for node in plan.nodes)
-    joining = f" --bundle FILE{' --join' if is_member else ''}" if plan.volumes_only else ""
+    joining = f" --bundle FILE{' --join' if is_member else ''}" if not last_config_path(data_dir) else ""
     echo(f"Start it with `kubus up{joining}`.")

@@ -99,16 +99,20 @@ def print_purge_plan(data_dir: Path) -> None:
     echo("Nothing was changed.")
 
 
-def purge(data_dir: Path, confirm: Callable[[], None]) -> None:
-    """Remove the Docker objects, and then the directory that identifies them. `confirm` exits to cancel."""
+def purge(data_dir: Path, confirm: Callable[[Callable[[], bool]], None]) -> None:
+    """Remove the Docker objects, and then the directory that identifies them.
+
+    `confirm` exits to cancel. Its argument tells whether volumes hold data.
+    """
     from kubus.cluster.keys.user_kubeconfig import remove_named_cluster_context
     from kubus.cluster.purge.data_files import remove_data_dir
 
     with exit_on_provider_error(), lifecycle.locked(data_dir, print_note) as cluster:
-        for name, data in cluster.objects().items():
+        objects = cluster.objects()
+        for name, data in objects.items():
             if not name.startswith("network "):
                 print_data_of(f"This deletes the Docker {name}", data)
-        confirm()
+        confirm(lambda: not cluster.record.is_being_purged and _has_volume_data(cluster, objects))
         if named_clusters.cluster_name(data_dir) and not cluster.record.is_being_purged:
             remove_named_cluster_context(data_dir, print_note)
         kept_cache = image_cache.describe_kept_volume(each.id for each in resources.containers(cluster.record).values())
@@ -121,6 +125,15 @@ def purge(data_dir: Path, confirm: Callable[[], None]) -> None:
     echo(f"Removed {data_dir} and all resources that the cluster created.")
     if kept_cache:
         print_note(kept_cache)
+
+
+def _has_volume_data(cluster: lifecycle.LockedCluster, objects: dict[str, list[str]]) -> bool:
+    """The listing in `objects` also names images and other files. What cannot be examined may be data."""
+    kinds = {name.partition(" ")[0] for name, data in objects.items() if data}
+    try:
+        return "container" in kinds or ("volume" in kinds and any(each.has_data for each in cluster.volumes()))
+    except ProviderError:
+        return True
 
 
 def print_data_of(subject: str, data: list[str]) -> None:

@@ -9,11 +9,17 @@ from kubus.actors.state.snapshots.archive import Archive
 from kubus.cli.provider.invocation import Invocation
 from kubus.cli.provider.lifecycle import exit_on_provider_error, print_note
 from kubus.cli.shared_options import check_output_path, echo, exit_on_error, fail
-from kubus.cli.snapshot_contents import print_contents
+from kubus.cli.snapshot_contents import KeptVolumes, print_contents, print_restored
 from kubus.cluster import exits
-from kubus.cluster.backup import inventory
-from kubus.cluster.backup.snapshot_restore import RestoreError, persistent_volumes_in, read_snapshot
+from kubus.cluster.backup import inventory, unclaimed_volumes
+from kubus.cluster.backup.snapshot_restore import (
+    RestoreError,
+    check_is_same_cluster,
+    persistent_volumes_in,
+    read_snapshot,
+)
 from kubus.cluster.provider import lifecycle, restoration, snapshots
+from kubus.cluster.provider.contents import Volumes
 from kubus.images.stale_builds import scratch_directory
 
 MACHINE_OPTIONS = ("config", "only", "state_from", "volumes_only")  # the restore chooses them for each container
@@ -43,7 +49,8 @@ def save(call: Invocation) -> int:
         snapshots.pack(output, cluster.record, files, left_out)
         size = inventory.format_size(sum(file.stat().st_size for file in files.values()))
         echo(f"Saved {output}: revision {archives[0].manifest.revision}, {', '.join(files)}, {size}.")
-        _print_contents(archives, left_out, "Included", "Not included", has_images=True)
+        contents = snapshots.merge_inventories([each.manifest.inventory for each in archives], left_out)
+        print_contents(contents, persistent_volumes_in(archives[0]), "Included", "Not included", contents.has_images)
     if output.resolve().is_relative_to(call.data_dir.resolve()):
         print_note(f"Warning: {output} is inside the data directory, so a purge deletes it.")
     return exits.OK
@@ -52,15 +59,15 @@ def save(call: Invocation) -> int:
 def restore(file: Path, data_dir: Path, *, has_images: bool) -> None:
     """Restore the snapshot of a cluster in containers, or exit."""
     with exit_on_provider_error(), exit_on_error(RestoreError, OSError):
-        restoration.check_is_unused(data_dir)
         _refuse_machine_options(click.get_current_context())
         with snapshots.unpacked(file) as snapshot:
             archives = list(map(read_snapshot, snapshot.files.values()))  # finds damage before anything is created
-            restoration.restore(snapshot, data_dir, print_note, has_images=has_images)
+            check_is_same_cluster(archives[0], data_dir)
+            volumes = restoration.restore(snapshot, data_dir, print_note, has_images=has_images)
             manifest = archives[0].manifest
             echo(f"Restored {manifest.cluster} as of {manifest.saved_at}, revision {manifest.revision}, to {data_dir}:")
             echo(f"  containers: {', '.join(snapshot.files)}")
-            _print_contents(archives, snapshot.left_out, "Restored", "Not restored", has_images=has_images)
+            _print_restored(archives, snapshot.left_out, volumes, has_images=has_images)
     echo("Start it with `kubus up`.")
 
 
@@ -69,8 +76,16 @@ def _refuse_machine_options(context: click.Context) -> None:
         fail(f"--{name.replace('_', '-')} is not available for a cluster whose nodes are containers", exits.USAGE)
 
 
-def _print_contents(
-    archives: list[Archive], left_out: dict[str, str], done: str, omitted: str, *, has_images: bool
+def _print_restored(
+    archives: list[Archive], left_out: dict[str, str], volumes: list[Volumes], *, has_images: bool
 ) -> None:
     contents = snapshots.merge_inventories([each.manifest.inventory for each in archives], left_out)
-    print_contents(contents, persistent_volumes_in(archives[0]), done, omitted, has_images and contents.has_images)
+    kept = KeptVolumes(
+        {name: size for each in volumes for name, size in each.sizes.items()},
+        {name: claim for each in volumes for name, claim in each.claims.items()},
+        unclaimed_volumes.claimed_names(archives[0]),
+    )
+    known = persistent_volumes_in(archives[0])
+    print_restored(contents, known, kept, has_images=has_images and contents.has_images, is_in_place=bool(volumes))
+    if volumes:
+        echo("The replaced data is in the directory replaced/ of each machine's Docker volume.")

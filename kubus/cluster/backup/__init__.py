@@ -2,8 +2,9 @@
 
 snapshot_writer      writes a snapshot file
 saved_files          selects the files that a snapshot stores, and those that it names as left out
-snapshot_restore     creates a data directory from a snapshot file
-restore_transaction  records what a restore creates, and removes it after a failure
+snapshot_restore     restores a snapshot file to a new data directory or a stopped cluster
+restore_transaction  records what a restore creates and sets aside, and undoes it after a failure
+unclaimed_volumes    finds and protects the volumes whose claims a snapshot lacks
 untracked_volumes    makes Pods wait for the static volumes that an earlier release's snapshot lacks
 verification         checks that a snapshot is complete and readable
 schedule             files, retention and hook of scheduled snapshots

@@ -139,10 +139,10 @@ def has_user_data(path: Path, entry: StatePath) -> bool:
         return is_symlink(path) or bool(user_paths(path))
     if entry.is_recreatable or (entry is REGISTRY_HOSTS and is_generated_directory(path)):
         return False
-    return entry is NODE_LOGS or _has_data(path)  # an empty directory can be a volume
+    return entry is NODE_LOGS or has_data(path)  # an empty directory can be a volume
 
 
-def _has_data(path: Path) -> bool:
+def has_data(path: Path) -> bool:
     """Return whether a tree contains more than directories and sockets. A mount is not entered, because it may hang."""
     pending, shares = [Path(os.path.realpath(path.parent), path.name)], set(share_mount_points())
     while pending:

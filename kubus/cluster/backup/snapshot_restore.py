@@ -1,7 +1,7 @@
-"""Creates a data directory from a snapshot.
+"""Restores a snapshot to a new data directory, or in place of a stopped cluster.
 
-Nothing is written before the checksum of the whole file has been verified, and nothing that exists is replaced. No file
-is written outside the data directory, even if the config names it.
+Nothing is written before the checksum of the whole file has been verified. What the snapshot replaces is set aside, and
+everything else stays. No file is written outside the data directory, even if the config names it.
 """
 
 import contextlib
@@ -30,35 +30,58 @@ from kubus.actors.state.snapshots.archive import (
 )
 from kubus.api import shared_keys
 from kubus.api.addresses import nodes_of_role
-from kubus.api.certificate_fields import is_same_ca
+from kubus.api.certificate_fields import is_same_ca, read_fields
 from kubus.api.config import ClusterConfig
 from kubus.api.machine import added_nodes, config_files, state_inventory
-from kubus.api.machine.state_inventory import SNAPSHOT_SERIES, Saved, Use
-from kubus.api.machine.volume_store import VOLUMES
-from kubus.cluster.backup import file_trees, image_stores, inventory, node_files, untracked_volumes
+from kubus.api.machine.state_inventory import (
+    ENCRYPTION_IN_USE,
+    NODE_ROOT,
+    OBJECT_HISTORY,
+    ROSTER_COPY,
+    SNAPSHOT_SERIES,
+    Saved,
+    Use,
+)
+from kubus.api.machine.volume_store import CLAIMS, DISKS, STORES, VOLUMES
+from kubus.cluster.backup import file_trees, image_stores, inventory, node_files, unclaimed_volumes, untracked_volumes
 from kubus.cluster.backup.inventory import PersistentVolume
-from kubus.cluster.backup.restore_transaction import STAGED_NAMES, RestoreTransaction
+from kubus.cluster.backup.restore_transaction import RestoreTransaction
 from kubus.cluster.backup.saved_files import IMAGE_RECORDS_DIR, may_store_config_file
 from kubus.cluster.backup.snapshot_writer import PKI_DIR
 from kubus.cluster.compose import needs_containerd
+from kubus.cluster.control_plane import reset_record
+from kubus.cluster.node_namespaces.user_files import layout_record
 from kubus.cluster.placement import local_nodes
 from kubus.cluster.up.changes import ConfigChangeError, check_networks
 from kubus.cluster.up.exposure import with_exposure
 from kubus.cluster.up.free_settings import with_saved_ports_and_cidrs
 from kubus.cluster.up.kubernetes_version import is_older, version_of, with_version
 from kubus.cluster.up.pool_nodes import with_saved_pool_nodes
-from kubus.cluster.up.records import CONFIG_RECORD, LOCAL_NODES_RECORD, RESTORE_IN_PROGRESS_DIR
+from kubus.cluster.up.records import (
+    CONFIG_RECORD,
+    LOCAL_NODES_RECORD,
+    REQUESTED_CONFIG_RECORD,
+    RESTORE_IN_PROGRESS_DIR,
+    recorded_local_nodes,
+)
 from kubus.containerd.paths import containerd_paths
 from kubus.path_checks import is_directory, is_regular_file, path_exists
 from kubus.runtime import cluster_time, names
-from kubus.runtime.config import KeyPath
-from kubus.runtime.supervisor.datadir import DataDir, has_no_files
-from kubus.runtime.system.files import atomic_write, make_directory, sync_directory, sync_trees
+from kubus.runtime.config import ConfigError, KeyPath
+from kubus.runtime.supervisor.datadir import DataDir, has_no_files, lock_holder_pid
+from kubus.runtime.system.files import make_directory, sync_directory, sync_trees
 from kubus.thread_safety import prepared
 
 CA_CERT_PATH = f"{PKI_DIR}/ca.crt"
 ENCRYPTION_CONFIG_PATH = f"{PKI_DIR}/{shared_keys.ENCRYPTION_FILE}"
 TOKEN_KEYS = (f"{PKI_DIR}/{shared_keys.TOKEN_KEY_FILE}", f"{PKI_DIR}/{shared_keys.TOKEN_PUBLIC_FILE}")
+# These describe the datastore and the config that a restore replaces, so they go even if the snapshot has no such file.
+REPLACED_PATTERNS = (
+    *("actors/state@*", "actors/apiserver@*/kubernetes-version", OBJECT_HISTORY.pattern, ROSTER_COPY.pattern),
+    *(CONFIG_RECORD, REQUESTED_CONFIG_RECORD, LOCAL_NODES_RECORD, added_nodes.RECORD),
+    *(reset_record.FILE_NAME, SNAPSHOT_SERIES.pattern),
+)
+REPLACED_WITH_KEYS = (PKI_DIR, ENCRYPTION_IN_USE.pattern, cluster_time.OFFSET_FILE)  # a snapshot of etcd has no keys
 
 
 class RestoreError(Exception):
@@ -88,7 +111,11 @@ class RestorePlan:
     image_nodes: list[str]  # that get the images
     has_images: bool  # whether any are restored
     data_dir: Path
-    volumes_only: bool
+    options: RestoreOptions
+
+    @property
+    def volumes_only(self) -> bool:
+        return self.options.volumes_only
 
     @property
     def has_keys(self) -> bool:
@@ -120,7 +147,8 @@ def persistent_volumes_in(snapshot: Archive) -> dict[str, PersistentVolume]:
 
 def plan_restore(file: Path, data_dir: Path, options: RestoreOptions) -> RestorePlan:
     """Validate a snapshot and return the restore plan, without changing anything. Raises RestoreError and OSError."""
-    _check_data_dir_unused(data_dir)
+    if pid := lock_holder_pid(data_dir):
+        raise RestoreError(f"the cluster in {data_dir} is running (pid {pid}); stop it first with `kubus down`")
     found = read_snapshot(file)
     contents = found.manifest.inventory
     state = found if options.state_from is None else _read_api_objects_archive(options.state_from, found)
@@ -141,24 +169,57 @@ def plan_restore(file: Path, data_dir: Path, options: RestoreOptions) -> Restore
     needs_import = wants_images and len(contents.images) > len(waiting)
     image_nodes = [name for name, node in local.items() if needs_containerd(node) and needs_import]
     has_images = bool(image_nodes) if needs_import else wants_images
-    plan = RestorePlan(
-        found, state, config, nodes, members, here, image_nodes, has_images, data_dir, options.volumes_only
-    )
+    plan = RestorePlan(found, state, config, nodes, members, here, image_nodes, has_images, data_dir, options)
     _check_snapshot_fits_machine(plan)
+    if not path_exists(data_dir / RESTORE_IN_PROGRESS_DIR):  # otherwise the cluster's own files may be set aside
+        _check_can_replace_cluster(plan)
     if not options.volumes_only:
-        _check_source_of_api_objects(plan, options)
+        _check_source_of_api_objects(plan)
     if here and here == members:
         restoration.skip_used_revisions(state, time.time())
     if here:
         untracked_volumes.mark_as_written(state)
+        unclaimed_volumes.retain(state)
     return plan
 
 
-def _check_data_dir_unused(data_dir: Path) -> None:
-    used = [name for name in STAGED_NAMES if path_exists(data_dir / name) and not has_no_files(data_dir / name)]
-    if used and not path_exists(data_dir / RESTORE_IN_PROGRESS_DIR):
+def check_is_same_cluster(snapshot: Archive, data_dir: Path) -> None:
+    """Raise RestoreError if a data directory has another cluster's CA. A lost or damaged one proves nothing."""
+    saved = snapshot.file_content(CA_CERT_PATH)
+    try:
+        read_fields(own := (data_dir / CA_CERT_PATH).read_bytes())
+    except FileNotFoundError, ValueError:
+        return
+    if saved and not is_same_ca(saved, own):
         raise RestoreError(
-            f"{data_dir} already contains a cluster; delete it with `kubus down --purge`, or use another --data-dir"
+            f"{data_dir} contains another cluster than the snapshot: their CAs differ. To create a second cluster, "
+            "choose another --name or --data-dir"
+        )
+
+
+def _check_can_replace_cluster(plan: RestorePlan) -> None:
+    """Raise RestoreError unless the snapshot fits the cluster in the data directory, if there is one."""
+    check_is_same_cluster(plan.archive, plan.data_dir)
+    try:
+        own = recorded_local_nodes(plan.data_dir)
+    except ConfigError:  # a restore is the remedy for damaged records
+        own = ()
+    if own and plan.nodes and not plan.options.only and set(own).isdisjoint(plan.nodes):
+        raise RestoreError(
+            f"{plan.archive.path} was saved on the machine of {', '.join(plan.nodes)}, but this machine runs "
+            f"{', '.join(own)}. Restore this machine's own snapshot, with `--state-from {plan.archive.path}` on a "
+            "control-plane machine"
+        )
+    if own and plan.here:
+        _check_members_share_objects(plan)
+
+
+def _check_members_share_objects(plan: RestorePlan) -> None:
+    """Members that start from different files form different clusters, and never reach quorum."""
+    if plan.here != plan.members and plan.options.state_from is None:
+        raise RestoreError(
+            "all state actors must start from the same objects. Choose the snapshot of one control-plane machine, "
+            f"for example {plan.archive.path}, and pass it with --state-from on every control-plane machine"
         )
 
 
@@ -205,7 +266,7 @@ def _read_api_objects_archive(file: Path, machine: Archive) -> Archive:
 
 
 def _check_snapshot_fits_machine(plan: RestorePlan) -> None:
-    contents, file, data_dir = plan.archive.manifest.inventory, plan.archive.path, plan.data_dir
+    contents, file = plan.archive.manifest.inventory, plan.archive.path
     if plan.volumes_only and not contents.has_volumes:
         raise RestoreError(f"{file} contains no volumes: it was saved without --volumes")
     elsewhere = [name for name in contents.nodes if name in plan.config.nodes and name not in plan.nodes]
@@ -215,12 +276,6 @@ def _check_snapshot_fits_machine(plan: RestorePlan) -> None:
             f"not of {', '.join(plan.nodes)}. Restore this machine's own snapshot, with `--state-from {file}` on a "
             "control-plane machine"
         )
-    if (
-        contents.has_volumes
-        and inventory.list_volumes_directory(data_dir)
-        and not RestoreTransaction(data_dir).owns_volumes
-    ):
-        raise RestoreError(f"{data_dir / VOLUMES} is not empty; move its content away, or use another --data-dir")
     if plan.image_nodes and not image_stores.is_containerd_installed():
         raise RestoreError(
             f"{file} contains images, and importing them needs containerd. Install it (`kubus doctor` "
@@ -228,8 +283,8 @@ def _check_snapshot_fits_machine(plan: RestorePlan) -> None:
         )
 
 
-def _check_source_of_api_objects(plan: RestorePlan, options: RestoreOptions) -> None:
-    manifest, file = plan.archive.manifest, plan.archive.path
+def _check_source_of_api_objects(plan: RestorePlan) -> None:
+    manifest = plan.archive.manifest
     if not plan.members and manifest.inventory.has_state:
         raise RestoreError(
             "the config has no state actors to restore into; this cluster uses an external etcd, so restore etcd "
@@ -246,13 +301,8 @@ def _check_source_of_api_objects(plan: RestorePlan, options: RestoreOptions) -> 
         raise RestoreError(
             f"{plan.state.path} contains no API objects; use --state-from with a snapshot of a control-plane machine"
         )
-    has_machine_data = manifest.inventory.has_volumes or manifest.inventory.has_images
-    if has_machine_data and plan.here != plan.members and options.state_from is None:
-        # Members that start from different files form different clusters, and never reach quorum.
-        raise RestoreError(
-            "all state actors must start from the same objects. Choose the snapshot of one control-plane machine, "
-            f"for example {file}, and pass it with --state-from on every control-plane machine"
-        )
+    if manifest.inventory.has_volumes or manifest.inventory.has_images:
+        _check_members_share_objects(plan)
 
 
 def _merge_saved_config(config: ClusterConfig, set_keys: tuple[KeyPath, ...], found: Archive) -> ClusterConfig:
@@ -291,13 +341,16 @@ def read_saved_config(found: Archive) -> ClusterConfig:
     return config
 
 
-def execute_restore(plan: RestorePlan) -> None:
-    """Create the data directory from a restore plan. Raises RestoreError, ImageStoreError, DataDirError or OSError."""
+def execute_restore(plan: RestorePlan) -> Path | None:
+    """Restore a snapshot, and return the directory with what it has replaced. No container may be running.
+
+    Raises RestoreError, ImageStoreError, DataDirError or OSError.
+    """
     data_dir, transaction = plan.data_dir, RestoreTransaction(plan.data_dir)
     is_new = not path_exists(data_dir)
     with contextlib.closing(DataDir(data_dir)):
-        _check_data_dir_unused(data_dir)  # again, now that no other command can create one
-        _check_snapshot_fits_machine(plan)
+        transaction.roll_back()  # a restore that was killed
+        _check_can_replace_cluster(plan)
         try:
             transaction.begin()
             if not plan.volumes_only:
@@ -316,15 +369,21 @@ def execute_restore(plan: RestorePlan) -> None:
             if isinstance(error, InvalidArchiveError):
                 raise RestoreError(f"cannot restore {plan.archive.path}: {error}") from error
             raise
+    return transaction.replaced if path_exists(transaction.replaced) else None
 
 
 def _write_state_and_files(plan: RestorePlan, transaction: RestoreTransaction) -> None:
+    for pattern in (*REPLACED_PATTERNS, *(REPLACED_WITH_KEYS if plan.has_keys else ())):
+        for path in sorted(plan.data_dir.glob(pattern)):
+            if not has_no_files(path):
+                transaction.set_aside(path.relative_to(plan.data_dir))
     files = {file.path: file for file in _relocated_files(plan)}
     if plan.here:
         files |= {file.path: file for file in _files_for_restored_objects(plan)}
         begun = restoration.group_for_restored_cluster(plan.state, plan.members)
         for name in plan.here:
-            restoration.restore_member(transaction.claim(f"actors/{name}"), plan.state, begun)
+            restoration.restore_member(transaction.staging / name, plan.state, begun)
+            transaction.install(transaction.staging / name, f"actors/{name}")
     records: dict[str, object] = {
         CONFIG_RECORD: plan.config,
         **({LOCAL_NODES_RECORD: plan.nodes} if plan.nodes else {}),
@@ -334,9 +393,11 @@ def _write_state_and_files(plan: RestorePlan, transaction: RestoreTransaction) -
         records[added_nodes.RECORD] = {name: node for name, node in plan.config.nodes.items() if name in added}
     for name, record in records.items():
         files[name] = StoredFile(name, 0o644, msgspec.json.format(msgspec.json.encode(record), indent=2))
+    files[SNAPSHOT_SERIES.pattern] = StoredFile(SNAPSHOT_SERIES.pattern, 0o644, secrets.token_hex(8).encode())
     for file in files.values():
-        _write_file(transaction.claim(file.path), file)
-    atomic_write(transaction.claim(SNAPSHOT_SERIES.pattern), secrets.token_hex(8))
+        if not _is_in_place(plan.data_dir / file.path, file):
+            transaction.set_aside(file.path)
+            _write_file(transaction.claim(file.path), file)
 
 
 def _relocated_files(plan: RestorePlan) -> Iterator[StoredFile]:
@@ -376,13 +437,21 @@ def _files_for_restored_objects(plan: RestorePlan) -> Iterator[StoredFile]:
 
 
 def _write_volumes(plan: RestorePlan, transaction: RestoreTransaction) -> None:
-    directories = {transaction.claim_volumes()}
+    make_directory(volumes := transaction.claim(VOLUMES))
+    directories = {volumes}
     for top, parts in file_trees.split_trees(_file_parts(plan.archive)):
-        directory = plan.data_dir / top.directory
-        if top.directory != VOLUMES:
-            if os.path.lexists(path := transaction.claim(node_files.tree_of(top))):
-                raise RestoreError(f"{path} exists; move it away, or use another --data-dir")
-            make_directory(directory)
+        name = os.fsdecode(top.name)
+        tree = f"{VOLUMES}/{name}" if top.directory == VOLUMES else node_files.tree_of(top)
+        if top.directory == VOLUMES and name in (STORES, CLAIMS, DISKS):  # they also describe the volumes that stay
+            file_trees.write_tree(transaction.staging, parts)
+            transaction.install(transaction.staging / name, tree)
+            continue
+        if "/" in name or "\0" in name or name in ("", ".", ".."):
+            raise InvalidArchiveError(f"it contains the unexpected path {tree!r}")
+        transaction.set_aside(tree)
+        if state_inventory.classify(tree) is NODE_ROOT:
+            transaction.set_aside(layout_record(Path(tree)))
+        make_directory(directory := transaction.claim(tree).parent)
         file_trees.write_tree(directory, parts)
         directories.add(directory)
     for directory in directories:  # each can be on another disk
@@ -423,17 +492,17 @@ def _write_images(plan: RestorePlan, transaction: RestoreTransaction) -> None:
         path.unlink()
 
 
+def _is_in_place(path: Path, file: StoredFile) -> bool:
+    if stat.S_ISDIR(file.mode):
+        return is_directory(path)
+    return is_regular_file(path) and path.read_bytes() == file.content
+
+
 def _write_file(path: Path, file: StoredFile) -> None:
     for directory in reversed(path.parents):
         if not is_directory(directory):
             make_directory(directory)
             directory.chmod(0o755)  # whatever the umask, because the control plane's user must reach its files
-    if path_exists(path):
-        if is_directory(path) != stat.S_ISDIR(file.mode) or (
-            is_regular_file(path) and path.read_bytes() != file.content
-        ):
-            raise RestoreError(f"{path} exists, and differs from the one in the snapshot; move it away")
-        return
     if stat.S_ISDIR(file.mode):
         make_directory(path)
         path.chmod(file.mode & 0o777 | stat.S_IRWXU)

@@ -1,5 +1,6 @@
 """`DATA/reset.json`, which records the progress of `kubus member reset` until all machines have the new keys."""
 
+import datetime
 from pathlib import Path
 
 import msgspec
@@ -8,7 +9,7 @@ from kubus.runtime.system.files import atomic_write
 from kubus.thread_safety import prepared
 
 FILE_NAME = "reset.json"
-# In the data directory: what a reset or a rejoin has replaced, one subdirectory each time.
+# In the data directory: what a reset, a rejoin or a restore has replaced, one subdirectory each time.
 REPLACED_DATA_DIR = "replaced"
 
 
@@ -19,6 +20,11 @@ class ResetRecord(msgspec.Struct, frozen=True):
     copy: str  # the directory with the previous data, relative to the data directory
     is_finished: bool = False
     notified: list[str] = []  # nodes on other machines that have stored the new keys
+
+
+def new_copy_name() -> str:
+    """Return the name of a new subdirectory of REPLACED_DATA_DIR."""
+    return datetime.datetime.now(datetime.UTC).strftime("%Y%m%dT%H%M%S.%fZ")
 
 
 def read(data_dir: Path) -> ResetRecord | None:

@@ -1,12 +1,11 @@
 """Backs up datastore files and message bus keys to `DATA/replaced/` before a member is reset or joins again."""
 
-import datetime
 import shutil
 from collections.abc import Iterable
 from pathlib import Path
 
 from kubus.actors.state.group import group
-from kubus.cluster.control_plane.reset_record import REPLACED_DATA_DIR
+from kubus.cluster.control_plane.reset_record import REPLACED_DATA_DIR, new_copy_name
 from kubus.cluster.keys import bus_keys
 from kubus.path_checks import is_directory
 from kubus.runtime.names import parse_actor_name
@@ -32,7 +31,7 @@ def create_backup_copy(data_dir: Path, members: Iterable[str]) -> Path:
     except OSError:
         deletion.remove_tree(partial, inside=copies)  # on a full disk, it would keep the cluster from starting
         raise
-    copy = partial.rename(copies / datetime.datetime.now(datetime.UTC).strftime("%Y%m%dT%H%M%S.%fZ"))
+    copy = partial.rename(copies / new_copy_name())
     sync_directory(copies)
     return copy
 

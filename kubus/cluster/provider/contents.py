@@ -3,12 +3,15 @@
 from collections.abc import Mapping
 from concurrent.futures import ThreadPoolExecutor
 
+import msgspec
+
 from kubus.cluster.provider import container_layer
 from kubus.cluster.provider.docker import ProviderError
 from kubus.cluster.provider.record import FIRST_WITH_PRIVATE_NODES, Record
 from kubus.cluster.provider.resources import Creator
 from kubus.runtime.release import is_older
 from kubus.runtime.system.deletion import DockerKind
+from kubus.thread_safety import prepared
 
 LISTING = ("-m", "kubus.cluster.provider.volume_listing")
 # The image of release 0.7.0 lacks that module. Its volumes have the files of a node only after the node's removal.
@@ -19,6 +22,23 @@ files = [f"{root.parent.name}:/  (all hostPath and local volumes)" for root in P
 print(*format_size_lines(volume_sizes(Path.cwd()), claims_by_volume(Path.cwd())), *files, sep="\\n")
 """
 MAX_LISTINGS = 4  # at one time; each starts a container
+
+
+class Volumes(msgspec.Struct, frozen=True):
+    """The PersistentVolumes in one Docker volume, which `volume_listing --json` prints."""
+
+    sizes: dict[str, int]
+    claims: dict[str, str]
+    has_data: bool  # in these or in any other volumes of Pods
+
+
+def volumes_in(creator: Creator, volume: str) -> Volumes:
+    """Raises ProviderError, also if the image is of an earlier release."""
+    output = creator.run_in_volume(volume, "python", "-P", *LISTING, "--json")
+    try:
+        return msgspec.json.decode(output, type=prepared(Volumes))
+    except msgspec.DecodeError as error:
+        raise ProviderError(f"cannot list the volumes in the Docker volume {volume}: {error}") from error
 
 
 def of_objects(creator: Creator, record: Record, objects: Mapping[DockerKind, list[str]]) -> dict[str, list[str]]:

@@ -219,10 +219,36 @@ class LockedCluster:
         return replaces_containers or not is_complete
 
     def _check_can_start(self) -> None:
+        self._check_not_being_purged()
+        if self.record.is_being_restored:
+            raise ProviderError("`kubus snapshot restore` into this cluster was interrupted: run it again")
+
+    def _check_not_being_purged(self) -> None:
         if self.record.is_being_purged:
             raise ProviderError("a purge of this cluster has not finished; complete it with `kubus down --purge`")
-        if self.record.is_being_restored:
-            raise ProviderError("a restore of this cluster has not finished; repeat it, or run `kubus down --purge`")
+
+    def begin_restore(self) -> None:
+        """Mark the cluster, and remove its containers. The next ones get an image of this release."""
+        self._check_not_being_purged()
+        self._begin_upgrade(None, replaces_containers=True)
+        if self.record.release != release.VERSION:
+            raise ProviderError(self.record.describe_release_mismatch().removeprefix("Warning: "))
+        release.record_release(self._data_dir, release.VERSION)  # an earlier release would repeat it without volumes
+        self.record.is_being_restored = True
+        self.remove_containers()
+
+    def remove_containers(self) -> None:
+        for machine in self.record.machines:
+            machine.is_outdated = True
+        record.save(self._data_dir, self.record)
+        self._remove_outdated_containers()
+
+    def provide_network(self) -> None:
+        if not self._docker.existing("network"):  # `docker system prune` removes that of a stopped cluster
+            self._docker.create_network(self.record.subnet)
+
+    def remove_network(self) -> None:
+        self._docker.remove("network")
 
     def _remove_outdated_containers(self) -> None:
         if outdated := [machine for machine in self.record.machines if machine.is_outdated]:
@@ -298,8 +324,8 @@ class LockedCluster:
                 _meanwhile(docker.mtu_options),
             ):
                 self.plan(is_port_fixed=is_port_fixed)
-        elif not self._docker.existing("network"):  # `docker system prune` removes that of a stopped cluster
-            self._docker.create_network(recorded.subnet)
+        else:
+            self.provide_network()
         for problem in host_checks.of_subnet(recorded.subnet):
             self._report(f"Warning: {problem}.")
         with ThreadPoolExecutor(len(recorded.machines) + 1) as threads:
@@ -333,8 +359,11 @@ class LockedCluster:
     def data_outside_snapshots(self) -> dict[str, str]:
         return contents.outside_snapshots(self._docker, self.record)
 
-    def remove_objects(self, *, is_purge: bool = True) -> None:
-        self.record.is_being_purged = is_purge
+    def volumes(self) -> list[contents.Volumes]:
+        return [contents.volumes_in(self._docker, name) for name in self._docker.existing("volume")]
+
+    def remove_objects(self) -> None:
+        self.record.is_being_purged = True
         record.save(self._data_dir, self.record)
         for kind in DOCKER_KINDS:
             self._docker.remove(kind)

@@ -1,6 +1,6 @@
-"""Creates a cluster in containers from a snapshot. Each container restores its own, as any machine does.
+"""Restores a snapshot to a new or a stopped cluster in containers. Each container restores its own, as a machine does.
 
-The record is marked until all have finished. A repeated restore begins by removing what the last one has created.
+The containers are replaced, and no Docker volume is removed. The record is marked until all machines have finished.
 """
 
 import os
@@ -9,51 +9,81 @@ from pathlib import Path
 
 import msgspec
 
+from kubus.api.config import ClusterConfig
 from kubus.api.machine import config_files
-from kubus.cluster.provider import layout, lifecycle, record, resources
+from kubus.cluster.provider import contents, layout, lifecycle, resources
 from kubus.cluster.provider.docker import ProviderError
 from kubus.cluster.provider.lifecycle import LockedCluster, Reporter
 from kubus.cluster.provider.record import Machine, Record
 from kubus.cluster.provider.session import Session, forwarding_signals
 from kubus.cluster.provider.snapshots import Unpacked
-from kubus.cluster.up.records import last_config_path
-from kubus.runtime.supervisor.datadir import has_provider
+from kubus.path_checks import path_exists
+from kubus.runtime import release
 
 
-def check_is_unused(data_dir: Path) -> None:
-    """Raise ProviderError if the data directory has a cluster, other than that of an unfinished restore."""
-    if not record.load(data_dir).is_being_restored if has_provider(data_dir) else last_config_path(data_dir):
-        raise ProviderError(
-            f"{data_dir} already contains a cluster; delete it with `kubus down --purge`, or use another --data-dir"
-        )
+def restore(snapshot: Unpacked, data_dir: Path, report: Reporter, *, has_images: bool) -> list[contents.Volumes]:
+    """Leave a stopped cluster in `data_dir`, and return the volumes of each machine if it existed before.
 
-
-def restore(snapshot: Unpacked, data_dir: Path, report: Reporter, *, has_images: bool) -> None:
-    """Leave a stopped cluster in `data_dir`. Raises ProviderError, LockError, DataDirError and OSError."""
+    Raises ProviderError, LockError, DataDirError and OSError.
+    """
     saved = snapshot.record
     config = saved.requested
     if saved.data_dir != str(data_dir):
         config = config_files.relocate(config, Path(saved.data_dir), data_dir)
-    check_is_unused(data_dir)
     lifecycle.create(data_dir, config, None, report, is_being_restored=True)
     with lifecycle.locked(data_dir, report) as cluster:
-        check_is_unused(data_dir)  # again, now that no other command can finish a restore
-        cluster.remove_objects(is_purge=False)
-        cluster.record.requested, cluster.record.history = config, saved.history  # the last attempt may have others
-        _plan_like(cluster, saved)
+        recorded, has_run = cluster.record, path_exists(data_dir / "pki")
+        _check_is_stopped(recorded)
+        cluster.begin_restore()
+        if not _keep_network(cluster, saved, config):
+            cluster.remove_network()
+            recorded.requested = config
+            _plan_like(cluster, saved)
+        recorded.history, recorded.last_number = saved.history, max(recorded.last_number, saved.last_number)
+        cluster.save()
         existing = cluster.prepare_containers()
-        for machine in cluster.record.machines:
+        for machine in recorded.machines:
             with Session(cluster.start_container(machine, existing)) as session:
-                _restore_machine(session, cluster.record, machine, snapshot, has_images=has_images)
+                _restore_machine(session, recorded, machine, snapshot, has_images=has_images)
+        volumes = cluster.volumes() if has_run else []
         cluster.stop(resources.STOP_TIMEOUT_S)
-        cluster.record.is_being_restored = False
-        cluster.mark_joined(cluster.record.machines)
+        if release.is_older(saved.release) and not release.is_older(saved.release, release.OLDEST_READER):
+            cluster.remove_containers()  # so that the snapshot's release can start the cluster, as this one can
+            recorded.image, recorded.release = saved.image, saved.release
+        recorded.is_being_restored = False
+        cluster.mark_joined(recorded.machines)
+        release.record_release(data_dir)
+    return volumes
+
+
+def _check_is_stopped(recorded: Record) -> None:
+    if not recorded.is_being_restored and resources.running_containers(recorded):
+        raise ProviderError("the cluster is running; stop it first with `kubus down`")
+
+
+def _keep_network(cluster: LockedCluster, saved: Record, config: ClusterConfig) -> bool:
+    """Give the cluster the saved machines with their present ports. Return False if the snapshot needs others."""
+    recorded = cluster.record
+    ports = {machine.name: machine.ports for machine in recorded.machines}
+    has_ports = all(machine.name in ports for machine in saved.machines if machine.ports)
+    if not has_ports or (recorded.requested, recorded.subnet) != (config, saved.subnet):
+        return False
+    recorded.machines = [
+        msgspec.structs.replace(_before_restore(machine), ports=ports.get(machine.name, []))
+        for machine in saved.machines
+    ]
+    cluster.provide_network()
+    return True
+
+
+def _before_restore(machine: Machine) -> Machine:
+    return msgspec.structs.replace(machine, has_joined=False, has_files_in_volume=True, is_outdated=False)
 
 
 def _plan_like(cluster: LockedCluster, saved: Record) -> None:
     """Give the cluster the saved machines, with free ports of the host, and their old addresses if possible."""
+    recorded, last_number = cluster.record, cluster.record.last_number
     cluster.plan(preferred_subnet=saved.subnet)
-    recorded = cluster.record
     planned = {(machine.name, machine.number): machine for machine in recorded.machines}
     has_joins = any(machine.has_rejoined or machine.name not in saved.initial_nodes for machine in saved.machines)
     has_changed = has_joins or planned.keys() != {(machine.name, machine.number) for machine in saved.machines}
@@ -65,11 +95,10 @@ def _plan_like(cluster: LockedCluster, saved: Record) -> None:
     recorded.machines = [
         planned[machine.name, machine.number]
         if (machine.name, machine.number) in planned and not machine.has_rejoined
-        else msgspec.structs.replace(machine, has_joined=False, has_files_in_volume=True, is_outdated=False)
+        else _before_restore(machine)
         for machine in saved.machines
     ]
-    recorded.last_number = saved.last_number
-    cluster.save()
+    recorded.last_number = last_number
 
 
 def _restore_machine(

@@ -1,12 +1,20 @@
 """Prints a line for each of the user's volumes, files and images in a Docker volume, for `contents`."""
 
+import json
 import sys
 from pathlib import Path
 
 from kubus.cluster.backup import inventory
 from kubus.cluster.node_namespaces.user_files import user_paths
 from kubus.cluster.provider.layer_copy import is_placeholder
-from kubus.cluster.purge.data_files import describe_data, loaded_images, node_data, undeclared_paths, unsaved_paths
+from kubus.cluster.purge.data_files import (
+    describe_data,
+    has_volume_data,
+    loaded_images,
+    node_data,
+    undeclared_paths,
+    unsaved_paths,
+)
 
 
 def list_user_data(data_dir: Path) -> list[str]:
@@ -30,5 +38,12 @@ def _lines_of_lent_paths(data_dir: Path) -> dict[str, str]:
     }
 
 
+def describe_volumes(data_dir: Path) -> str:
+    """Return the JSON of `contents.Volumes`. Raises OSError."""
+    sizes, claims = inventory.volume_sizes(data_dir), inventory.claims_by_volume(data_dir)
+    return json.dumps({"sizes": sizes, "claims": claims, "has_data": has_volume_data(data_dir)})
+
+
 if __name__ == "__main__":
-    sys.stdout.buffer.write("\n".join(list_user_data(Path.cwd())).encode(errors="backslashreplace"))
+    text = describe_volumes(Path.cwd()) if "--json" in sys.argv else "\n".join(list_user_data(Path.cwd()))
+    sys.stdout.buffer.write(text.encode(errors="backslashreplace"))

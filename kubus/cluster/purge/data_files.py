@@ -13,8 +13,9 @@ from kubus.api.machine.volume_store import VOLUMES, list_volumes
 from kubus.api.meta import Object
 from kubus.api.objects.local_volumes import is_local
 from kubus.cluster.backup import node_files
-from kubus.cluster.backup.inventory import format_size_lines
-from kubus.cluster.backup.saved_files import has_user_data
+from kubus.cluster.backup.inventory import format_size_lines, volume_names
+from kubus.cluster.backup.saved_files import has_data, has_user_data
+from kubus.cluster.control_plane.reset_record import REPLACED_DATA_DIR
 from kubus.cluster.machine.disks import (
     entries_left_to_purge,
     is_deleted_except_container_mounts,
@@ -127,6 +128,20 @@ def node_data(data_dir: Path, node: str) -> dict[str, state_inventory.StatePath]
         for path, entry in state_inventory.scan(data_dir, f"nodes/{node}")
         if entry.saved is not state_inventory.Saved.WITH_IMAGES and has_user_data(data_dir / path, entry)
     }
+
+
+def has_volume_data(data_dir: Path, node: str | None = None) -> bool:
+    """Return whether the purge of a cluster or of one node deletes what Pods wrote to volumes. Raises OSError."""
+    nodes = [node] if node else [path.name for path in data_dir.glob("nodes/*/")]
+    of_nodes = (item for name in nodes for item in node_data(data_dir, name).items())
+    paths = [path for path, entry in of_nodes if entry is not state_inventory.REGISTRY_HOSTS]
+    if node is None:
+        volumes = [data_dir / VOLUMES / name for name in volume_names(data_dir)]
+        volumes += [
+            path for name in (VOLUMES, "nodes/*/rootfs") for path in data_dir.glob(f"{REPLACED_DATA_DIR}/*/{name}")
+        ]
+        paths += [str(path.relative_to(data_dir)) for path in volumes if has_data(path)]
+    return not all(is_behind_link(data_dir, path) for path in paths)
 
 
 def is_deleted_with_node(data_dir: Path, node: str, volume: Object) -> bool:

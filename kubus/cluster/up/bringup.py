@@ -209,8 +209,7 @@ def _prepare_startup(
     if reason := marker.why_cannot_start(data_dir):
         raise StartupError(reason)
     if path_exists(data_dir / RESTORE_IN_PROGRESS_DIR):
-        fault = f"`kubus snapshot restore` into {data_dir} was interrupted"
-        raise StartupError(f"{fault}: run it again, or delete the partial data with `kubus down --purge`")
+        raise StartupError(f"`kubus snapshot restore` into {data_dir} was interrupted: run it again")
     try:
         with machine_lock(data_dir, report.note):
             with explain_full_disk(data_dir, DISK_FULL_REMEDY):

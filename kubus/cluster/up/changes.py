@@ -25,7 +25,6 @@ from kubus.path_checks import path_exists
 from kubus.runtime.system.files import make_directory, write_if_changed
 
 NEW_CLUSTER_ADVICE = "to start a new cluster instead, run `kubus down --purge` and `kubus up --config NEW`"
-KEEP_VOLUMES_ADVICE = "A purge deletes volumes/ and nodes/*/{rootfs,logs}: move them away, and back after the restore"
 NO_MIGRATION_MESSAGE = (
     "Kubus cannot move objects between etcd and state actors. Keep state.backend as it was, or create a new cluster "
     "in another --data-dir and apply the objects there"
@@ -129,7 +128,7 @@ def _check_state_actors_kept(config: ClusterConfig, existing: ExistingData) -> N
     raise ConfigChangeError(
         f"the cluster's objects are stored by {who}, which is not in this config. The cluster would start empty and "
         "stop all running Pods. Restore the node's name and role, or move the cluster with a snapshot: `kubus "
-        "snapshot save FILE --volumes --images`, `kubus down --purge`, `kubus snapshot restore FILE --config NEW`. "
+        "snapshot save FILE`, `kubus snapshot restore FILE --config NEW`. "
         f"To replace one of several control-plane nodes, use `kubus member remove {who}` and `kubus up --join`"
     )
 
@@ -148,8 +147,8 @@ def _check_datastore_files_not_lost(
     if had_them and members and set(members) <= local_nodes(config, here).keys():
         raise ConfigChangeError(
             f"the data of state@{members[0]} is gone, but nodes still have Pods, which an empty cluster would stop. "
-            "If the data is on a separate disk, mount it; otherwise run `kubus down --purge`, and `kubus snapshot "
-            f"restore` if you have a snapshot. {KEEP_VOLUMES_ADVICE}"
+            "If the data is on a separate disk, mount it; otherwise run `kubus snapshot restore FILE`, which keeps "
+            "the volumes. Without a snapshot, create a new cluster in another --data-dir"
         )
 
 

@@ -41,7 +41,7 @@ def check_two_clusters_in_turn(run: Shell, up: str, host: str, downloads: Callab
     run(up)
     run_on_nodes(run, host, ["w1", "w2"])
     assert downloads() == BLOBS, run("kubus logs | grep 'image cache' || true")
-    output = run("KUBUS_IMAGE_CACHE=$PWD/another kubus down --purge 2>&1")  # the notice is about the cluster's cache
+    output = run("KUBUS_IMAGE_CACHE=$PWD/another kubus down --purge --yes 2>&1")  # it names the cluster's cache
     (notice,) = (line for line in output.splitlines() if "image cache" in line)
 
     run(up)

@@ -63,8 +63,8 @@ class Scenario(NamedTuple):
     needs_native: str = ""  # the command that the Docker provider refuses
 
 
-UP, DOWN, PURGE = "kubus up --detach", "kubus down", Step("kubus down --purge", EVERYTHING)
-PURGE_NODE = "kubus down --purge --only $NODE"
+UP, DOWN, PURGE = "kubus up --detach", "kubus down", Step("kubus down --purge --yes", EVERYTHING)
+PURGE_NODE = "kubus down --purge --yes --only $NODE"
 RESTORE = "kubus snapshot restore saved"
 KIND = "kubus kind delete"
 
@@ -101,6 +101,7 @@ SCENARIOS = {
         f"{DOWN}; kubus snapshot save saved --volumes --images", IN_NO_SNAPSHOT, "kubus snapshot trigger"
     ),
     "bare-snapshot": save_and_restore("kubus snapshot save saved", IN_NO_SNAPSHOT | ONLY_WITH_FLAGS),
+    "restore-in-place": Scenario(("kubus snapshot save saved", DOWN, RESTORE, UP)),
     "scheduled-snapshot": save_and_restore(
         "kubus snapshot trigger; mv $(kubus snapshot list | cut -d' ' -f1) saved",
         IN_NO_SNAPSHOT | ONLY_WITH_FLAGS,

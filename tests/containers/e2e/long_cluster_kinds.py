@@ -96,7 +96,7 @@ def terminal(login: Terminal) -> Iterator[Terminal]:
     yield login
     login.type("unset KUBECONFIG; rm -f kubeconfig; cd")
     for cluster in json.loads(login.type("kubus list -o json")):
-        login.type(f"kubus down --purge --name {cluster['name']}", LIMIT_S)
+        login.type(f"kubus down --purge --yes --name {cluster['name']}", LIMIT_S)
 
 
 def check_kind(terminal: Terminal, kind: str) -> None:
@@ -254,7 +254,7 @@ def test_refusals_name_alternatives_that_work(terminal: Terminal, kind: str):
         else:
             terminal.type(line, LIMIT_S)
         if line.startswith("kubus snapshot restore"):
-            terminal.type("kubus up --name extra --detach && kubus down --name extra --purge", LIMIT_S)
+            terminal.type("kubus up --name extra --detach && kubus down --name extra --purge --yes", LIMIT_S)
 
 
 def test_keys_can_be_changed(terminal: Terminal, kind: str):

@@ -61,7 +61,9 @@ class Site:
         self.run("rm -f config; kubus kubeconfig -o config")
 
     def purge(self) -> None:
-        self.run("for name in main copy kind-kind; do kubus down --purge --name $name; done; rm -rf machine saved")
+        self.run(
+            "for name in main copy kind-kind; do kubus down --purge --yes --name $name; done; rm -rf machine saved"
+        )
 
     def create(self, cluster: str) -> None:
         self.purge()

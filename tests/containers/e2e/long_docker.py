@@ -229,7 +229,7 @@ def test_a_purge_needs_the_daemon_and_a_node_keeps_its_daemon(cluster: DockerClu
     assert "only one Docker node" in cluster.kubus("node", "add", "w2", status=1).stderr
     cluster.docker.stop()
     try:
-        assert "Start Docker and run the command again" in cluster.kubus("down", "--purge", status=1).stderr
+        assert "Start Docker and run the command again" in cluster.kubus("down", "--purge", "--yes", status=1).stderr
     finally:
         cluster.docker.start()
     other_socket = f"runtime: docker\n    docker_socket: {cluster.docker.directory}/other.sock"

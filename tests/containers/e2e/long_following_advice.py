@@ -155,10 +155,12 @@ def test_the_nodes_are_listed_after_a_wrong_name(one: Cluster):
     assert "NAME" in run(one, *commands_in(error_of(one, "node", "remove", "missing")))
 
 
-def test_a_cluster_is_purged_before_a_restore(one: Cluster, tmp_path: Path):
+def test_a_cluster_is_stopped_before_a_restore(one: Cluster, tmp_path: Path):
     file = str(tmp_path / "snapshot")
     one.kubus("snapshot", "save", file)
     run(one, *commands_in(error_of(one, "snapshot", "restore", file)))
+    one.kubus("snapshot", "restore", file)
+    one.kubus("down", "--purge")
     for words in (("kubeconfig",), ("certs", "check-expiration")):
         assert commands_in(error_of(one, *words)) == [f"kubus up --data-dir {one.data_dir}"]
     output = one.kubus("snapshot", "restore", file).stdout
@@ -207,8 +209,8 @@ def test_a_snapshot_replaces_a_state_directory_that_is_gone(one: Cluster, tmp_pa
     one.kubus("down")
     shutil.rmtree(state_directory(one, "m1"))
     (one.data_dir / "nodes" / "w1" / "pods" / "uid").mkdir(parents=True)
-    purge, restore, *_ = commands_in(error_of(one, "up", "--detach"))
-    run(one, purge, f"{restore} {file}", "kubus up")
+    (restore,) = commands_in(error_of(one, "up", "--detach"))
+    run(one, restore, "kubus up", FILE=file)
     check_healthy(one)
 
 

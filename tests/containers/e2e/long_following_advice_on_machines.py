@@ -99,7 +99,7 @@ def test_a_late_initial_member_joins_instead(hosts: Hosts):
     """Its config names no initial members, so it expects all three to create a new group."""
     m1, m3 = hosts["m1"], hosts["m3"]
     m1.run("kubus member remove m3 && kubus bundle create m3 -o m3.bundle && tail -n +3 cluster.yaml >grown.yaml")
-    m3.run("kubus down --purge")
+    m3.run("kubus down --purge --yes")
     message = m3.run("kubus up --config grown.yaml --only m3 --bundle m3.bundle --detach", status=6)
     down, up, *_ = commands_in(message.rpartition("To add it")[2])
     m3.run(f"{down} && {up} --detach")

@@ -42,7 +42,7 @@ def test_nodes_in_docker_containers(program: str, tmp_path: Path):
         before = laptop.docker_objects()
         up = "kubus up --detach --nodes 2 --config cluster.yaml"
         notice = check_two_clusters_in_turn(laptop.type, up, host, downloads)
-        laptop.type(f"kubus down --purge; {notice.split('`')[1]}")
+        laptop.type(f"kubus down --purge --yes; {notice.split('`')[1]}")
         assert laptop.docker_objects() == before
 
 

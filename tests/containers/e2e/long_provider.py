@@ -180,7 +180,7 @@ def test_a_default_cluster_serves_the_host_and_survives_restarts(laptop: Laptop)
     assert laptop.type(f"{up}; kubus node list").count("the containers keep running Kubus 99.0.0") == 2
 
     laptop.type("cp -a .local/share/kubus copy")
-    assert "is a copy" in laptop.type("kubus down --purge --data-dir copy", status=1)
+    assert "is a copy" in laptop.type("kubus down --purge --yes --data-dir copy", status=1)
     laptop.type(f"rm -r copy; {down}")
     container, volume = (
         f"$(docker {kind} | grep w1 | grep -v 00000000)" for kind in ("ps -a --format {{.Names}}", "volume ls -q")
@@ -248,7 +248,8 @@ def test_a_snapshot_restores_the_volumes_and_images_of_all_containers(laptop: La
         laptop.type(f"kubectl exec {node} -- sh -c 'echo {node} >/data/owner'")
 
     (example,) = examples("docker-provider.md", "Snapshots")
-    save, purge, restore, _ = example.splitlines()
+    save, down, restore, _ = example.splitlines()
+    purge = "kubus down --purge --yes"
     laptop.type("kubus up --provider docker --detach; kubus kubeconfig -o kubeconfig")
     write_data("w1")
     subnet = json.loads((laptop.home / ".local/share/kubus/docker.json").read_text())["subnet"]
@@ -258,7 +259,11 @@ def test_a_snapshot_restores_the_volumes_and_images_of_all_containers(laptop: La
     included = laptop.type(save)
     assert "default/w1" in included and "default/w2" in included and "the data of these" not in included
     assert "default/w2" in laptop.type("kubus snapshot verify cluster.snapshot")
-    assert "`kubus down --purge" in laptop.type(restore, status=1)
+    assert "`kubus down" in laptop.type(restore, status=1)
+    assert "default/w2" in laptop.type(f"{down}; kubus snapshot restore bare.snapshot").partition("snapshot lacks")[2]
+    keeps_data("w1")
+    laptop.type(f"{down}; {restore}")
+    keeps_data("w1", "w2")
 
     laptop.type(f"{purge}; head -c 100000 cluster.snapshot >cut.snapshot")
     assert "not a valid snapshot" in laptop.type("kubus snapshot restore cut.snapshot", status=1)
@@ -266,7 +271,7 @@ def test_a_snapshot_restores_the_volumes_and_images_of_all_containers(laptop: La
     keeps_data("w1")  # at new addresses
     laptop.type(purge)
     assert f"has the subnet {subnet}" in laptop.type(restore, status=1)
-    assert "`kubus down --purge" in laptop.type("kubus up --detach", status=1)
+    assert "was interrupted" in laptop.type("kubus up --detach", status=1)
     laptop.type(f"docker network rm taken; {restore}")
     keeps_data("w1", "w2")
 
@@ -315,7 +320,7 @@ def test_a_removed_node_keeps_its_data_for_a_new_node_with_its_name(laptop: Lapt
     has_canaries(laptop, "w2")
     laptop.type("kubectl exec w2 -- nc -w 20 kubernetes 443 -e true; kubectl delete pod w2 --now")
     laptop.type("kubus snapshot save rest.snapshot --volumes; kubus node remove w2")
-    assert_names_canaries(laptop.type("kubus down --purge"), "w2")
+    assert_names_canaries(laptop.type("kubus down --purge --yes"), "w2")
     laptop.type("kubus snapshot restore rest.snapshot; kubus up --detach; kubus kubeconfig -o kubeconfig")
     has_canaries(laptop, "w2")
 
@@ -436,7 +441,7 @@ def test_up_and_purge_can_be_killed_at_any_point_and_repeated(laptop: Laptop):
     seed = int(os.environ.get("KUBUS_TEST_SEED", "1"))
     print("KUBUS_TEST_SEED", seed)
     choices, before = random.Random(seed), laptop.docker_objects()
-    up, purge = "kubus up --provider docker --name killed --nodes 2 --detach", "kubus down --purge --name killed"
+    up, purge = "kubus up --provider docker --name killed --nodes 2 --detach", "kubus down --purge --yes --name killed"
 
     def timed(line: str) -> float:
         begun = time.monotonic()
@@ -495,7 +500,9 @@ def test_kind_gets_its_containers_and_leaves_the_real_kind_alone(laptop: Laptop)
 
 def test_only_the_first_cluster_in_a_daemon_tests_its_container_runtime(laptop: Laptop):
     def starts_test_sandbox() -> bool:
-        log = laptop.type("kubus up --provider docker --detach --quiet; kubus logs kubelet@w1; kubus down --purge")
+        log = laptop.type(
+            "kubus up --provider docker --detach --quiet; kubus logs kubelet@w1; kubus down --purge --yes"
+        )
         return "a test sandbox has started" in log
 
     laptop.type("rm -rf .cache/kubus")
@@ -520,7 +527,7 @@ def test_refusals_name_a_command_that_works(laptop: Laptop):
     laptop.write("bad.yaml", "kind: [")
     laptop.write("broken.yaml", CONFIG.replace('actors: {greeter: "greeter:Greeter"}', "") + "manifests: [bad.yaml]")
     assert "m1 did not start" in laptop.type("kubus up --provider docker --config broken.yaml", status=5)
-    laptop.type("kubus down --purge")
+    laptop.type("kubus down --purge --yes")
     kubus("kubus kind create cluster; kubus node add w2")
     assert "`kubus shell" in kubus("kubus chaos --probe https://10.96.0.1/healthz --gap 30", status=2)
     probe = "kubus shell curl -fsk https://10.96.0.1/healthz"
@@ -533,9 +540,9 @@ def test_refusals_name_a_command_that_works(laptop: Laptop):
     kubus("kubus up --detach; kubus kill kubelet@w2")
 
     kubus(f"docker create --name holder --volume $(docker volume ls --quiet | grep w2-3):/data {BASE_IMAGE} true")
-    assert "in use" in kubus("kubus down --purge", status=1)
+    assert "in use" in kubus("kubus down --purge --yes", status=1)
     assert "`kubus down --purge" in kubus("kubus up", status=1)
-    kubus("docker rm holder; kubus down --purge")
+    kubus("docker rm holder; kubus down --purge --yes")
 
 
 def test_the_control_plane_example_runs_in_containers(laptop: Laptop):

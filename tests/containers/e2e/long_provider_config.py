@@ -94,7 +94,7 @@ def test_a_failed_change_is_undone_and_a_snapshot_restores_a_changed_cluster(lap
     output = laptop.type("kubus up --detach --kubernetes-version 1.32", status=5)
     assert "runs with its previous config" in output and "cannot downgrade" in output
 
-    laptop.type("kubus snapshot save changed.snapshot --volumes --images; kubus down --purge")
+    laptop.type("kubus snapshot save changed.snapshot --volumes --images; kubus down --purge --yes")
     output = laptop.type("kubus snapshot restore changed.snapshot; kubus up --detach; kubus kubeconfig -o kubeconfig")
     assert "last ran with" not in output
     prints(laptop, VERSIONS, "v1.38 v1.38")

@@ -92,7 +92,7 @@ def test_a_built_image_and_a_volume_survive_a_snapshot_and_a_restore(session: Us
     assert session.type(examples("rootless.md", "Networking")[0]) == "ok"
     session.type("kubus doctor && kubus status && kubus certs check-expiration && kubus restart kubelet@w1")
 
-    session.type("kubus snapshot save saved --volumes --images && kubus down --purge")
+    session.type("kubus snapshot save saved --volumes --images && kubus down --purge --yes")
     assert session.processes() == []
     session.type("kubus snapshot restore saved && kubus up --detach")
     eventually(lambda: start_count(session) == 2, "the restored Pod appends to its file", 60)
@@ -120,7 +120,7 @@ def test_three_nodes_enforce_a_network_policy_and_one_can_be_removed(session: Us
 
     session.type("kubus node add w4 && kubus node remove w3 --force")
     assert len(servers(session)) == 2
-    session.type("kubus down && kubus down --purge --only w2")
+    session.type("kubus down && kubus down --purge --yes --only w2")
     assert len(servers(session)) == 1
 
 
@@ -179,7 +179,7 @@ def test_a_purge_stops_every_container_of_a_damaged_cluster(session: UserSession
     else:
         session.type(f"mv {session.data_dir} moved && export KUBUS_DATA_DIR=$PWD/moved")
     assert len(servers(session)) == 1
-    session.type("kubus down --purge")
+    session.type("kubus down --purge --yes")
     assert session.processes() == []
 
 
@@ -217,7 +217,7 @@ def test_a_delegated_cgroup_becomes_the_root_cgroup_of_the_cluster_and_is_purged
     with user_session(delegates_cgroup=True) as session:
         assert session.type(f"python - <<'END'{DELEGATION_SCRIPT}END") == "0::/init\n"
         (cgroup,) = session.type("echo /sys/fs/cgroup/*/kubus-*/pod").split()
-        session.type(f"test -d {cgroup} && kubus down --purge && test ! -e {os.path.dirname(cgroup)}")
+        session.type(f"test -d {cgroup} && kubus down --purge --yes && test ! -e {os.path.dirname(cgroup)}")
 
 
 def test_the_pytest_fixture_runs_real_containers(session: UserSession):

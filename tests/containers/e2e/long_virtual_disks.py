@@ -78,4 +78,4 @@ def test_a_rootless_node_says_why_it_has_no_virtual_disks():
             run("kubectl --kubeconfig config apply -f -", manifest)
             eventually(lambda: "virtual disks need root" in run("kubus trace statefulset/notes"), "it says why", 30)
         finally:
-            run("kubus down --purge")
+            run("kubus down --purge --yes")

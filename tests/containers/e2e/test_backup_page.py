@@ -108,7 +108,7 @@ def test_backup_and_restore_on_one_machine(cluster: Cluster, tmp_path: Path):
     assert "Verified images:\n  docker.io/library/app:1" in terminal.type(verify)
     assert undeclared_paths(cluster.data_dir) == []
 
-    assert "This deletes the data of 2 volumes" in terminal.type(f"{{\n{restore}\n}} 2>&1")
+    assert "Restored volumes:" in terminal.type(restore)
     eventually(lambda: cluster.kubectl("logs", "w1") in recovered("w1"), "the Pod has consistent volumes", 90)
     assert cluster.kubectl("exec", "w1", "--", "stat", "-c", "%u", "/data/rows") == "999\n"
 
@@ -118,7 +118,7 @@ def test_backup_and_restore_on_one_machine(cluster: Cluster, tmp_path: Path):
 @pytest.mark.long
 def test_backup_and_restore_on_several_machines():
     need_real()
-    save, purge, restore, start = examples("backup.md", "Back up and restore several machines")
+    save, stop, restore, start = examples("backup.md", "Back up and restore several machines")
     with booted(("m1", "m2", "m3", "w1"), releases.current()) as hosts:
         m1, writers = hosts["m1"], ("m2", "w1")
 
@@ -144,7 +144,7 @@ def test_backup_and_restore_on_several_machines():
         assert "(claim default/w1-data)" in of_w1
         lost = m1.run("kubectl create configmap lost -o jsonpath={.metadata.resourceVersion}")
         hosts.on_each(("m1", "m2", "w1"), lambda host: host.run(f"kubus snapshot verify {host.name}.snapshot"))
-        for example in (purge, restore, start):
+        for example in (stop, restore, start):
             concurrently(example)
 
         for name in writers:

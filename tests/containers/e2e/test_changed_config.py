@@ -74,9 +74,8 @@ def test_renamed_control_plane_node_keeps_its_objects(simulated: Cluster, tmp_pa
     message = refusal(simulated, SIMULATED_CONFIG.replace("m1:", "m0:"))
     assert "state@m1, which is not in this config. The cluster would start empty" in message
     file = str(tmp_path / "file")
-    assert f"`kubus snapshot save FILE --volumes --images --data-dir {simulated.data_dir}`" in message
-    simulated.kubus("snapshot", "save", file, "--volumes", "--images")
-    simulated.kubus("down", "--purge")
+    assert f"`kubus snapshot save FILE --data-dir {simulated.data_dir}`" in message
+    simulated.kubus("snapshot", "save", file)
     simulated.kubus("snapshot", "restore", file, "--config", str(simulated.config))
     simulated.up()
     assert simulated.actor("state@m0")["health"] == "serving"
@@ -97,7 +96,7 @@ def test_containers_of_a_removed_node_are_stopped(real: Cluster):
     message = refusal(real, REAL_CONFIG.replace("w1:", "w2:"))
     assert "w1 is not in this config, but its containers run here" in message
     assert len(sleepers(real.data_dir)) == 1
-    assert "kubectl delete node w1" in real.kubus("down", "--purge", "--only", "w1").stdout
+    assert "kubectl delete node w1" in real.kubus("down", "--purge", "--yes", "--only", "w1").stdout
     assert sleepers(real.data_dir) == []
     assert not (real.data_dir / "nodes" / "w1").exists()
     real.up()

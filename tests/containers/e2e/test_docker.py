@@ -85,7 +85,7 @@ def test_the_tour_runs_on_docker_and_a_purge_removes_only_what_kubus_created(tmp
         assert dangling in docker.run("images", "--quiet", "--no-trunc", "--filter", "dangling=true")
 
         assert undeclared_paths(cluster.data_dir) == []
-        terminal.type("kubus down --purge")
+        terminal.type("kubus down --purge --yes")
         assert machine_state(cluster) == before
 
 

@@ -289,5 +289,5 @@ def test_a_rootless_cluster_is_forked():
         try:
             original, _ = deploy_and_fork(session.terminal, has_routes=False)
         finally:
-            session.type("kubus down --purge --name experiment")
+            session.type("kubus down --purge --yes --name experiment")
         original.assert_serves("before", "original", has_routes=False)

@@ -146,7 +146,7 @@ def test_a_cluster_that_is_started_through_ip_netns_exec_runs_containers():
         cluster.kubectl("run", "hello", "--image=kubus.local/toolbox:latest", "--", "httpd", "-f")
         cluster.kubectl("wait", "--for=condition=Ready", "pod/hello")
         assert processes_of(cluster.get("pod", "hello")["status"]["containerStatuses"][0]["containerID"].split("//")[1])
-        run([*kubus, "down", "--purge"])
+        run([*kubus, "down", "--purge", "--yes"])
         assert traces.of_cluster(cluster.data_dir, cluster.namespace) == []
     finally:
         cluster.purge()

@@ -40,7 +40,7 @@ def test_copied_directory_is_rejected_and_moved_directory_starts(cluster: Cluste
     subprocess.run(["cp", "-a", "--one-file-system", home, copy], check=False)  # no network namespace can be copied
     refused = cluster.kubus("up", "--detach", "--data-dir", str(copy), status=exits.BAD_CONFIG)
     assert f"{copy} is a copy of {home}, which still exists" in refused.stderr
-    cluster.kubus("down", "--purge", "--data-dir", str(copy))
+    cluster.kubus("down", "--purge", "--yes", "--data-dir", str(copy))
     assert not copy.exists()
     assert sleepers(home) == before
 
@@ -58,7 +58,7 @@ def test_leftovers_of_a_deleted_data_directory_are_purged(cluster: Cluster):
     assert len(sleepers(cluster.data_dir)) == 1
     subprocess.run(["rm", "-rf", "--one-file-system", cluster.data_dir], check=False, capture_output=True)
     assert not (cluster.data_dir / "lock").exists()
-    cluster.kubus("down", "--purge")
+    cluster.kubus("down", "--purge", "--yes")
     assert sleepers(cluster.data_dir) == []
     assert traces.of_cluster(cluster.data_dir, cluster.namespace) == []
-    assert "Nothing to purge" in cluster.kubus("down", "--purge").stdout
+    assert "Nothing to purge" in cluster.kubus("down", "--purge", "--yes").stdout

@@ -28,7 +28,7 @@ def machine() -> Iterator[Machine]:
         yield made
     finally:
         for name in NAMES:
-            made.kubus("down", "--purge", "--name", name)
+            made.kubus("down", "--purge", "--yes", "--name", name)
         made.forget()
 
 
@@ -82,7 +82,7 @@ def test_tour_runs_in_two_clusters_and_each_purge_removes_only_its_own(machine: 
     assert [each["name"] for each in json.loads(terminal.type("kubus list -o json"))] == ["staging"]
     assert terminal.type("kubectl config get-contexts -o name") == "kubus-staging\n"
 
-    terminal.type("kubus down --purge --name staging")
+    terminal.type("kubus down --purge --yes --name staging")
     assert traces.of_cluster(directories[1], machine.namespace) == []
     assert [path.name for path in machine.data_dir.iterdir()] == [".kube"]
     left = yaml.safe_load((machine.data_dir / ".kube" / "config").read_text())

@@ -90,7 +90,7 @@ def test_a_restarted_pytest_keeps_its_cluster_and_its_status(project: Project):
     project.write("test_it.py", "def test_it(): assert False")
     assert "The cluster keeps running" in project.run(f"{PYTEST} -p early --kubus --kubus-keep", 1)[0]
     (data_dir,) = project.clusters()
-    project.run(f"sh -ec 'kubus status --data-dir {data_dir}; kubus down --purge --data-dir {data_dir}'")
+    project.run(f"sh -ec 'kubus status --data-dir {data_dir}; kubus down --purge --yes --data-dir {data_dir}'")
 
 
 def test_inside_a_program_the_suite_gets_another_home(project: Project):

@@ -7,6 +7,7 @@ import pytest
 
 from kubus.cluster.provider import mount_slots
 from tests import releases
+from tests.compatibility.rollback import check_files_survive
 from tests.containers.e2e import provider_fixtures
 from tests.containers.e2e.provider_steps import (
     WAIT_S,
@@ -161,7 +162,7 @@ def test_a_process_loses_no_write_when_a_pod_first_mounts_its_directory(laptop: 
 
     assert "w1:/app" in laptop.type("kubus snapshot save app.snapshot --volumes; kubus down")
     assert backup(laptop, "/app") == files
-    for line in (f"docker rm {NODE}", "kubus down --purge; kubus snapshot restore app.snapshot"):
+    for line in (f"docker rm {NODE}", "kubus down; kubus snapshot restore app.snapshot"):
         laptop.type(f"{line}; kubus up --detach; kubus kubeconfig -o kubeconfig")
         assert backup(laptop, "/app") == files
         prints(laptop, "kubectl exec reader -- cat /seed/open", files["open"])
@@ -191,6 +192,11 @@ def test_an_upgrade_from_links_keeps_all_files_although_it_is_killed_at_every_st
         has_canaries(laptop, "w1")
     has_provisioned_data(laptop)
     assert "needs Kubus 1.1.0" in laptop.type(f"{earlier} kubus up --detach || true")
+
+
+@pytest.mark.long
+def test_the_files_of_a_statefulset_survive_an_upgrade_and_a_rollback(laptop: Laptop):
+    check_files_survive(laptop.type, laptop.home, "--provider docker")
 
 
 @pytest.mark.long

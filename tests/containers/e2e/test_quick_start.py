@@ -26,7 +26,7 @@ def machine() -> Iterator[Machine]:
     try:
         yield machine
     finally:
-        machine.kubus("down", "--purge", "--name", "quickstart")
+        machine.kubus("down", "--purge", "--yes", "--name", "quickstart")
         machine.forget()
 
 

@@ -30,7 +30,7 @@ def machine() -> Iterator[Machine]:
         yield machine
     finally:
         for data_dir in [*machine.data_dir.glob("kubus"), *machine.data_dir.glob("kubus-clusters/*/")]:
-            machine.kubus("down", "--purge", "--data-dir", str(data_dir))
+            machine.kubus("down", "--purge", "--yes", "--data-dir", str(data_dir))
         machine.forget()
 
 

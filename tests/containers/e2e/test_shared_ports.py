@@ -80,7 +80,7 @@ def terminal() -> Iterator[Terminal]:
         try:
             yield terminal
         finally:
-            terminal.type("kubus down --purge --name newer; kubus down --purge --name older", LIMIT_S)
+            terminal.type("kubus down --purge --yes --name newer; kubus down --purge --yes --name older", LIMIT_S)
 
 
 def test_a_port_belongs_to_the_first_cluster_that_asks_until_it_stops(terminal: Terminal):

@@ -172,7 +172,7 @@ def test_without_root():
         session.type("kubus up --detach")
         start_pod(session.type)
         check_both_ways_to_stop(session.type, session.processes)
-        session.type("kubus down --purge")
+        session.type("kubus down --purge --yes")
 
 
 @pytest.mark.long

@@ -64,5 +64,5 @@ def project(tmp_path: Path) -> Iterator[Project]:
     yield (project := Project(tmp_path))
     leftovers = project.leftovers()
     for data_dir in filter(Path.exists, project.clusters()):
-        project.run(f"kubus down --purge --data-dir {data_dir}")
+        project.run(f"kubus down --purge --yes --data-dir {data_dir}")
     assert leftovers == []

@@ -241,7 +241,12 @@ class Machines:
 
     def purge(self) -> None:
         with concurrent.futures.ThreadPoolExecutor(len(self.machines)) as pool:
-            list(pool.map(lambda machine: machine.kubus("down", "--purge", limit_s=UP_LIMIT_S), self.machines.values()))
+            list(
+                pool.map(
+                    lambda machine: machine.kubus("down", "--purge", "--yes", limit_s=UP_LIMIT_S),
+                    self.machines.values(),
+                )
+            )
 
     def forget(self) -> None:
         with concurrent.futures.ThreadPoolExecutor(len(self.machines)) as at_once:

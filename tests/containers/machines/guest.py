@@ -146,5 +146,5 @@ class Cluster:
         return ssh(f"journalctl --lines=40; tail -n 20 {self.data_dir}/logs/*.log || true")
 
     def purge(self) -> None:
-        self.kubus("down --purge")
+        self.kubus("down --purge --yes")
         self.is_purged = True

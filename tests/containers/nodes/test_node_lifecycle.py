@@ -96,7 +96,7 @@ def test_private_nodes_survive_faults_and_are_forked_and_restored(tmp_path: Path
             eventually(lambda: cluster.kubectl(*in_copy, script), "the copy runs", WAIT_S)
             == "copy saved / copy private\n"
         )
-        cluster.kubus("down", "--purge", "--name", "experiment")
+        cluster.kubus("down", "--purge", "--yes", "--name", "experiment")
         assert traces.of_cluster(cluster.copy) == []
         assert in_pod(cluster, "app", "ls /claim; ls /own") == "saved\nprivate"
 

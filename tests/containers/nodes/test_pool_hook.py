@@ -61,7 +61,7 @@ class Cloud:
 
     def delete(self, node: str, _: str) -> str:
         if (machine := self.running.get(node)) is not None:
-            machine.kubus("down", "--purge", limit_s=WAIT_S)
+            machine.kubus("down", "--purge", "--yes", limit_s=WAIT_S)
             del self.running[node]
         return ""
 
@@ -135,7 +135,7 @@ def cloud() -> Iterator[Any]:
         server.server_close()
         for machine in machines.machines.values():
             if machine.data_dir.exists():
-                machine.kubus("down", "--purge", limit_s=WAIT_S)
+                machine.kubus("down", "--purge", "--yes", limit_s=WAIT_S)
         machines.forget()
         shutil.rmtree(folder)
 

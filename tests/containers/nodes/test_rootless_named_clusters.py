@@ -22,9 +22,9 @@ def test_named_clusters_and_local_registry_work_without_root(program: str, tmp_p
             assert [(each["status"], each["runtime"]) for each in clusters] == [("Running", "containerd")] * 2
             session.type("kubectl --context kubus-one run local --restart Never --image localhost:5000/local:1")
             assert session.type("kubectl --context kubus-two get pods -o name") == ""
-            session.type("kubus down --purge --name two")
+            session.type("kubus down --purge --yes --name two")
             eventually(lambda: session.type("kubectl logs local") == "local\n", "the Pod has run the image", 60)
         finally:
-            session.type("kubus down --purge --name one; kubus down --purge --name two")
+            session.type("kubus down --purge --yes --name one; kubus down --purge --yes --name two")
         assert session.type("kubectl config get-contexts -o name") == ""
         assert not session.data_dir.with_name("kubus-clusters").exists()

@@ -144,7 +144,7 @@ class Database:
         before, primary = self._acknowledged(), self.primary_host().name
         for name in sorted(NAMES, key=lambda name: name == primary):
             self.hosts[name].run(f"kubus snapshot save {name}.snapshot --volumes --images")
-        self.hosts.on_each(NAMES, lambda host: host.run("kubus down --purge"))
+        self.hosts.on_each(NAMES, lambda host: host.run("kubus down --purge --yes"))
         self._after_backup |= self._acknowledged() - before
         for host in self.hosts.values():
             assert list(host.disk.glob("kubus*")) == []

@@ -63,7 +63,7 @@ def test_a_dry_run_prints_the_plan_and_changes_nothing(tmp_path):
     assert f"  remove tree {data_dir}/nodes/w1\n" in run("kubus down --purge --dry-run --only w1")
     assert "requires --purge" in run("kubus down --dry-run", status=2)
     assert sorted(data_dir.rglob("*")) == before
-    assert "that Kubus did not create:\n  notes.txt\n" in run("kubus down --purge")
+    assert "that Kubus did not create:\n  notes.txt\n" in run("kubus down --purge --yes")
     assert not data_dir.exists()
 
 
@@ -73,7 +73,7 @@ def test_an_empty_variable_does_not_select_the_default_cluster(tmp_path, monkeyp
     monkeypatch.setenv(variable, "")
     assert f"${variable} is empty" in run("kubus down --purge", status=2)
     assert is_whole(data_dir)
-    run("kubus down --purge --name default")
+    run("kubus down --purge --yes --name default")
     assert not data_dir.exists()
 
 
@@ -81,7 +81,7 @@ def test_a_cluster_inside_the_data_directory_stops_the_purge(tmp_path):
     outer, inner = create_cluster(tmp_path / "kubus"), create_cluster(tmp_path / "kubus/drills/first")
     assert f"move or purge {inner} first" in run("kubus down --purge", status=1)
     assert is_whole(outer) and is_whole(inner)
-    run(f"kubus down --purge --data-dir {inner}")
+    run(f"kubus down --purge --yes --data-dir {inner}")
     assert is_whole(outer) and not inner.exists()
 
 

@@ -86,8 +86,11 @@ def test_restore_brings_back_the_saved_objects(saved):
     assert file.stat().st_mode & 0o077 == 0
     output = cluster.kubus("snapshot", "restore", str(file)).stdout
     assert f"revision {revision}" in output
-    again = cluster.kubus("snapshot", "restore", str(file), status=1).stderr
-    assert "already contains a cluster" in again
+    cluster.up()
+    cluster.kubectl("create", "configmap", "too-late")
+    assert "stop it first" in cluster.kubus("snapshot", "restore", str(file), status=1).stderr
+    cluster.kubus("down")
+    assert "The replaced data is in" in cluster.kubus("snapshot", "restore", str(file)).stdout
     cluster.up()
     assert objects(cluster) == seen
     assert cluster.get("configmap", "counter")["data"] == {"value": "2"}

@@ -47,7 +47,7 @@ def measure(cluster: ForkedCluster) -> tuple[float, ...]:
     copy_cpu_s = sum(map(cpu_time_s, [supervisor, *supervisor.children(recursive=True)]))
     wait_for_pods(cluster, "--context", "kubus-experiment")
     pods_s = time.monotonic() - begun
-    cluster.kubus("down", "--purge", "--name", "experiment")
+    cluster.kubus("down", "--purge", "--yes", "--name", "experiment")
     return ready_s, pods_s, sum(after[:2]) - sum(before[:2]), copy_cpu_s
 
 

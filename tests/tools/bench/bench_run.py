@@ -27,7 +27,7 @@ def seconds(machine: Cluster, *commands: str) -> float:
 def measure(*, real: bool) -> float:
     machine, options = Cluster(real=real), "--config stock --real-nodes" if real else "--config simulated"
     selection = f"--data-dir {PREFERRED_PARENT}/{machine.data_dir.name}-bench"  # on the same disk as that of `run`
-    by_hand = (f"up --detach {options} {selection}", f"down --purge {selection}")
+    by_hand = (f"up --detach {options} {selection}", f"down --purge --yes {selection}")
     try:
         seconds(machine, *by_hand)  # fills the caches
         pairs = [(seconds(machine, f"run {options} -- {REQUEST}"), seconds(machine, *by_hand)) for _ in range(PAIRS)]

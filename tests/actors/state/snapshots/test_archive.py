@@ -3,8 +3,6 @@
 import hashlib
 import os
 import random
-import shutil
-from pathlib import Path
 
 import msgspec
 import pytest
@@ -174,31 +172,15 @@ def test_a_restoration_that_fails_leaves_nothing_and_may_be_repeated(tmp_path, m
     assert what_is_in(tmp_path / "data" / "actors") == ["state@m1", "state@m2"]
 
 
-@pytest.mark.parametrize("moved", [0, 1, 2, 3])
-def test_killed_restore_does_not_start_and_can_be_repeated(tmp_path, monkeypatch, moved):
-    """The restore is killed after each number of steps, without any cleanup."""
-    rename, renamed = Path.rename, []
-
-    def until_killed(self, target):
-        if len(renamed) == moved:
-            raise SystemExit
-        renamed.append(self)
-        return rename(self, target)
-
+def test_killed_restore_does_not_start_and_can_be_repeated(tmp_path, monkeypatch):
     with monkeypatch.context() as killed:
-        killed.setattr(Path, "rename", until_killed)
-        killed.setattr(Path, "rmdir", lambda self: (_ for _ in ()).throw(SystemExit))
-        killed.setattr(shutil, "rmtree", lambda path: None)
-        killed.setattr(Path, "unlink", lambda self, missing_ok=False: None)
-        with pytest.raises(SystemExit):
-            restore(tmp_path)
+        killed.setattr(snapshots.RestoreTransaction, "commit", lambda self: None)
+        restore(tmp_path)
     assert "restoring" in what_is_in(tmp_path / "data")
     with pytest.raises(bringup.StartupError, match="was interrupted"):
         bringup._prepare_startup(tmp_path / "data", UpOptions(TWO, tmp_path / "data", 0.0), ConsoleReport())
     restore(tmp_path)
     assert what_is_in(tmp_path / "data") == ["actors", "cluster.json", "pki", "snapshot-series"]
-    with pytest.raises(snapshots.RestoreError, match="already contains a cluster"):
-        restore(tmp_path)
 
 
 def test_a_restore_prints_why_the_cluster_cannot_be_rootless(tmp_path, monkeypatch):

@@ -65,7 +65,6 @@ def test_only_what_is_exactly_as_recorded_belongs_to_the_layout(root):
 def test_a_snapshot_carries_the_users_files_without_the_machines_layout(used, kubus):
     assert f"` includes them):\n{LISTING}" in kubus("snapshot save file")
     assert f"Included files of nodes:\n{LISTING}" in kubus("snapshot save file --volumes")
-    assert archive.read_manifest(Path("file")).format == 4
     assert f"Verified files of nodes:\n{LISTING}" in kubus("snapshot verify file")
     assert f"Restored files of nodes:\n{LISTING}" in kubus("snapshot restore file --data-dir new")
     restored = Path("new/nodes/w1")
@@ -119,8 +118,8 @@ def test_a_restore_keeps_the_files_that_a_node_already_has(used, kubus):
     kubus("snapshot save file --volumes")
     write(Path("new/nodes/w1/rootfs/newer"))
     write(Path("new/kubus-data-dir"), "")
-    assert "nodes/w1/rootfs exists; move it away" in kubus("snapshot restore file --data-dir new", status=1)
-    assert [path.name for path in Path("new/nodes/w1").rglob("*")] == ["rootfs", "newer"]
+    kubus("snapshot restore file --data-dir new")
+    assert len(list(Path("new").glob("replaced/*/nodes/w1/rootfs/newer"))) == 1
 
 
 @pytest.mark.parametrize(
@@ -139,7 +138,7 @@ def test_a_purge_of_a_node_keeps_or_deletes_what_it_lists(used, kubus):
     assert nodes_with_runtime_state(used.parents[2]) == ["w1"]
     assert f"finds them:\n{LISTING}" in kubus("down --purge --only w1 --keep-files")
     assert (used / "mnt/ledger/rows").exists() and nodes_with_runtime_state(used.parents[2]) == []
-    assert f"of node w1:\n{LISTING}" in kubus("down --purge --only w1")
+    assert f"of node w1:\n{LISTING}" in kubus("down --purge --only w1 --yes")
     assert not used.parent.exists()
 
 

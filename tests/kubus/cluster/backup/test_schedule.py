@@ -93,7 +93,7 @@ def test_retention_removes_only_the_oldest_of_this_cluster_and_a_purge_keeps_all
     Path("data-snapshots/manual.snapshot").touch()
     for day in (5, 6, 7, 1):  # then the clock is set back
         trigger(day)
-    assert f"Kept 3 scheduled snapshots in {data_dir}-snapshots" in kubus("down --purge")
+    assert f"Kept 3 scheduled snapshots in {data_dir}-snapshots" in kubus("down --purge --yes")
     listed = [line.split()[0].rpartition("-")[2] for line in kubus("snapshot list").splitlines()]
     assert listed == [f"1970010{day}T000000Z.snapshot" for day in (1, 2, 8)]
     assert Path("data-snapshots/manual.snapshot").exists()

@@ -4,7 +4,6 @@ import contextlib
 import json
 import os
 import pty
-import shutil
 import subprocess
 import tracemalloc
 from pathlib import Path
@@ -77,7 +76,7 @@ def test_disks_in_the_data_directory_are_filled_by_a_restore_and_emptied_by_a_pu
         for _ in range(2):
             kubus("snapshot restore file --data-dir new")
             assert VOLUME_LINE in kubus("snapshot save again --volumes --data-dir new")
-            assert VOLUME_LINE in kubus("down --purge --data-dir new")
+            assert VOLUME_LINE in kubus("down --purge --yes --data-dir new")
             assert [(disk.is_mount(), os.listdir(disk)) for disk in disks] == [(True, ["lost+found"])] * 2
 
 
@@ -154,18 +153,6 @@ def test_a_volume_that_changes_during_the_copy_is_copied_again(stopped, kubus, m
         assert sorted(os.listdir("new/volumes/pv-m1")) == [*written, "rows"]
 
 
-def test_a_restore_never_removes_volumes_that_it_did_not_create(stopped, kubus):
-    data_dir = stopped()
-    kubus("snapshot save plain"), kubus("snapshot save full --volumes")
-    shutil.rmtree(data_dir / "actors"), shutil.rmtree(data_dir / "pki"), (data_dir / "cluster.json").unlink()
-    (data_dir / "restoring").mkdir()  # left by a killed restore of `plain`
-    assert "volumes is not empty" in kubus("snapshot restore full", status=1)
-    assert f"Kept the volumes that were already in {data_dir / 'volumes'}:\n{VOLUME_LINE}" in kubus(
-        "snapshot restore plain"
-    )
-    assert (data_dir / "volumes/pv-m1/rows").stat().st_size == 2500
-
-
 def test_a_restore_that_was_killed_while_writing_volumes_can_be_repeated(stopped, kubus, monkeypatch):
     stopped()
     kubus("snapshot save file --volumes")
@@ -233,13 +220,25 @@ def test_images_that_wait_for_the_next_node_of_a_pool_are_included(stopped, kubu
     assert not Path("without/nodes").exists()
 
 
-@pytest.mark.parametrize("flags", ["", " --yes"])
-def test_a_purge_in_a_script_lists_the_volumes_and_does_not_prompt(stopped, kubus, tmp_path, flags):
+def test_a_purge_in_a_script_needs_yes_only_for_data_that_it_would_delete(stopped, kubus, tmp_path):
+    data_dir = stopped()
+    assert "add --yes" in kubus("down --purge", status=1)
+    (data_dir / "volumes/pv-m1/rows").rename(tmp_path / "rows")
+    (data_dir / "volumes/pv-linked").symlink_to(tmp_path)
+    (private := data_dir / "nodes/w1/rootfs/data").mkdir(parents=True)
+    (private / "file").touch()
+    for flags in ("", "--only w1"):
+        assert "add --yes" in kubus(f"down --purge {flags}", status=1) and private.exists()
+    kubus("down --purge --only w1 --yes"), kubus("down --purge")
+    assert not data_dir.exists()
+
+
+def test_a_purge_in_a_script_lists_the_volumes(stopped, kubus, tmp_path):
     data_dir = stopped()
     (tmp_path / "disk").mkdir()
     (data_dir / "volumes" / "pv-linked").symlink_to(tmp_path / "disk")
     (data_dir / "nodes/w1/rootfs/data").mkdir(parents=True)
-    output = kubus(f"down --purge{flags}")
+    output = kubus("down --purge --yes")
     assert "This deletes the hostPath and local volumes and other files of node w1:\n  w1:/data  0 B" in output
     assert f"This deletes the data of 1 volume in {data_dir / 'volumes'}:\n{VOLUME_LINE}" in output
     assert f"The data of volume pv-linked stays in {tmp_path / 'disk'}" in output

@@ -211,16 +211,16 @@ def used_target(stopped, kubus, tmp_path) -> Path:
     return tmp_path / "new"
 
 
-@pytest.mark.parametrize("is_link", [False, True])
-def test_a_restore_replaces_no_file_and_removes_only_its_own(used_target, kubus, tmp_path, is_link):
-    mine = tmp_path / "outside" if is_link else used_target / "second"
-    mine.mkdir()
+def test_a_restore_follows_no_link_and_sets_a_differing_file_aside(used_target, kubus, tmp_path):
+    (mine := tmp_path / "outside").mkdir()
     (mine / "app.yaml").write_text("mine")
-    if is_link:
-        (used_target / "second").symlink_to(mine)
+    (link := used_target / "second").symlink_to(mine)
     before = set(used_target.rglob("*"))
-    assert ("is a link" if is_link else "differs") in kubus("snapshot restore file --data-dir new", status=1)
+    assert "is a link" in kubus("snapshot restore file --data-dir new", status=1)
     assert set(used_target.rglob("*")) == before and (mine / "app.yaml").read_text() == "mine"
+    link.unlink(), mine.rename(link)
+    kubus("snapshot restore file --data-dir new")
+    assert sorted(path.read_text() for path in used_target.rglob("second/app.yaml")) == ["mine", "saved"]
 
 
 def test_the_files_of_a_killed_restore_are_written_again(used_target, kubus, monkeypatch):
