@@ -153,7 +153,7 @@ async def run_supervisor(
     if config.original:
         from kubus.cluster.fork import barrier
 
-        maintenance["barrier to the original"] = barrier.maintain_rules(config, data_dir)
+        maintenance["the barrier to the original"] = partial(barrier.maintain_rules, config, data_dir)
     if roster is not None:
         maintenance["the roster"] = roster.run
     if is_rootless():
