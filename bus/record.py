@@ -10,7 +10,6 @@ from typing import Any, ClassVar
 import msgspec
 
 from kubus.bus.errors import ProtocolViolation
-from kubus.thread_safety import prepared
 
 
 class Record(msgspec.Struct, frozen=True, array_like=True, gc=False):
@@ -56,7 +55,7 @@ def decode(body: bytes, kind: type[Any]) -> Any:
     """Decode a body as a record of type `kind`. Raises ProtocolViolation if it does not match the type."""
     decoder = _decoders.get(kind)
     if decoder is None:
-        decoder = _decoders[kind] = msgspec.msgpack.Decoder(prepared(kind))
+        decoder = _decoders[kind] = msgspec.msgpack.Decoder(kind)
     try:
         return decoder.decode(body)
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:

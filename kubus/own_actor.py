@@ -68,7 +68,6 @@ from kubus.runtime.progress import (
 )
 from kubus.runtime.user_modules import UnloadableClassError, import_subclass, signature_of
 from kubus.runtime.workqueue import WorkQueue
-from kubus.thread_safety import prepared
 
 # The function attribute with the roles that may call a method. Empty means users and custom actors.
 ROLES_ATTRIBUTE = "__kubus_roles__"
@@ -446,7 +445,8 @@ class _MethodParameters:
             fields.append(field if each.default is each.empty else (*field, each.default))
         self._names = [each.name for each in parameters]
         try:
-            self._kind = prepared(msgspec.defstruct(name, fields, forbid_unknown_fields=True, kw_only=True))
+            self._kind = msgspec.defstruct(name, fields, forbid_unknown_fields=True, kw_only=True)
+            msgspec.msgpack.Decoder(self._kind)  # reports an unusable type now, and not at the first call
         except NameError as error:
             raise TypeError(f"{name}: arguments are validated, so import their types at run time: {error}") from None
         self.signature = str(signature_of(function)).replace("(self, ", "(").replace("(self)", "()")
@@ -454,7 +454,7 @@ class _MethodParameters:
 
     def validate_arguments(self, arguments: dict[str, Any]) -> dict[str, Any]:
         try:
-            given = msgspec.convert(arguments, prepared(self._kind))
+            given = msgspec.convert(arguments, self._kind)
         except msgspec.ValidationError as error:
             raise RemoteError(f"{self._name}{self.signature}: {error}", kind="invalid") from error
         return {name: getattr(given, name) for name in self._names}

@@ -19,7 +19,6 @@ from kubus.errors import KubusError
 from kubus.runtime.user_files.documents import SETTINGS, Document, Key, KeyPath, format_key_path, parse_document
 from kubus.runtime.user_files.files import MAX_SETTINGS_BYTES, UserFileError, read_bytes, shorten
 from kubus.runtime.user_files.scalars import parse_scalar
-from kubus.thread_safety import prepared
 
 _CLOCK_DURATION = re.compile(r"[0-9]{1,9}(?::[0-5]?[0-9]){1,2}(?:\.[0-9]*)?")  # such as 1:30 or 6:00:00
 
@@ -162,7 +161,7 @@ def _convert_to_type(value: Any, kind: Any, place: KeyPath, document: Document) 
     if isinstance(value, float) and not math.isfinite(value):
         raise _build_config_error(document, place, f"expected {_describe_type(kind)}, got {value}")
     try:
-        return msgspec.convert(value, prepared(kind))
+        return msgspec.convert(value, kind)
     except msgspec.ValidationError:
         _raise_type_error(value, kind, place, document)
 

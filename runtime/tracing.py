@@ -27,7 +27,6 @@ from msgspec.structs import replace
 from kubus.runtime import environment
 from kubus.runtime.messages import SpanRecord, Spans
 from kubus.runtime.objects import ReadOnlyObject
-from kubus.thread_safety import prepared
 
 MAX_SPANS = 30_000  # per actor, about 15 MB; a datastore member needs three for a write. The oldest are dropped.
 MAX_CAUSES = 32  # of one step; the oldest and the newest are kept
@@ -213,7 +212,7 @@ def decode_cause(cause: str, sender: str) -> SpanRecord | None:
     if not cause or len(cause) > MAX_CAUSE_CHARS:
         return None
     try:
-        span = msgspec.json.decode(cause, type=prepared(SpanRecord))
+        span = msgspec.json.decode(cause, type=SpanRecord)
     except msgspec.DecodeError:
         return None
     return replace(span, kind="work", actor=sender, end_s=0.0, parent="", revision=0) if span.id else None

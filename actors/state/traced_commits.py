@@ -6,14 +6,13 @@ from msgspec.structs import replace
 from kubus.actors.state.core import AppliedCommand
 from kubus.runtime import environment, tracing
 from kubus.runtime.messages import SpanRecord
-from kubus.thread_safety import prepared
 
 
 def record_commit(applied: AppliedCommand, encoded: bytes, leader: str) -> None:
     """Record a commit. Spans that cannot be decoded are left out, because the log must be applied in any case."""
     tracer = tracing.of_process()
     try:
-        *earlier, commit = msgspec.msgpack.decode(encoded, type=prepared(list[SpanRecord]))
+        *earlier, commit = msgspec.msgpack.decode(encoded, type=list[SpanRecord])
     except ValueError:
         return
     if commit.start_s >= tracer.since_s:  # otherwise a restarted member is replaying its log, and the time is wrong

@@ -14,7 +14,6 @@ import msgspec
 
 from kubus.api import features
 from kubus.api.network_config import NetworkConfig, OriginalConfig
-from kubus.thread_safety import prepared
 
 OptionalAdmissionPlugin = Literal[
     "AlwaysPullImages", "DenyServiceExternalIPs", "EventRateLimit", "ExtendedResourceToleration",
@@ -557,9 +556,9 @@ class ClusterConfig(msgspec.Struct, forbid_unknown_fields=True, frozen=True):
 
 def cluster_config_from_settings(settings: dict[str, Any]) -> ClusterConfig:
     """Return the cluster config from an actor's settings."""
-    return msgspec.convert(settings["cluster"], prepared(ClusterConfig))
+    return msgspec.convert(settings["cluster"], ClusterConfig)
 
 
 def node_config_from_settings(settings: dict[str, Any]) -> NodeConfig:
     """Return the config of an actor's node from its settings."""
-    return msgspec.convert(settings["node"], prepared(NodeConfig))
+    return msgspec.convert(settings["node"], NodeConfig)

@@ -7,7 +7,6 @@ import msgspec
 from kubus.api import names
 from kubus.api.addresses import is_name_server
 from kubus.api.config import DnsConfig
-from kubus.thread_safety import prepared
 
 STUBS_KEY, UPSTREAM_KEY = "stubDomains", "upstreamNameservers"
 MAX_SERVERS = 15  # of one list, as for a Corefile's `forward`; each query iterates over its list
@@ -55,7 +54,7 @@ def name_server_warnings(data: Mapping[str, str], cluster_domain: str) -> list[s
 
 def _decode[T](data: Mapping[str, str], key: str, shape: type[T]) -> T:
     try:
-        return msgspec.json.decode(data[key], type=prepared(shape)) if key in data else shape()
+        return msgspec.json.decode(data[key], type=shape) if key in data else shape()
     except msgspec.DecodeError:
         raise ValueError(f"{key}: expected {_EXPECTED_BY_KEY[key]}") from None
 

@@ -17,7 +17,6 @@ from kubus.node.errors import ImagePullError
 from kubus.node.images.image_names import full_repository_of
 from kubus.node.records import ImageAuth
 from kubus.runtime.system.files import write_if_changed
-from kubus.thread_safety import prepared
 
 FILE_NAME = "registry-logins.json"
 SERVERS_FILE_NAME = "registry-servers.json"
@@ -51,7 +50,7 @@ def for_image(paths: ContainerdPaths, reference: str, auth: ImageAuth | None = N
 
 def _read[T](path: Path, schema: type[dict[str, T]]) -> dict[str, T]:
     try:
-        return msgspec.json.decode(path.read_bytes(), type=prepared(schema))
+        return msgspec.json.decode(path.read_bytes(), type=schema)
     except FileNotFoundError:
         return {}
     except (OSError, msgspec.DecodeError) as error:

@@ -18,7 +18,6 @@ import msgspec
 from kubus.node.errors import RuntimeRejectedError
 from kubus.runtime.supervisor.process import boot_id
 from kubus.runtime.system.files import atomic_write, make_directory, sync_trees
-from kubus.thread_safety import prepared
 
 LAYER_DIRS_GLOB = "io.containerd.snapshotter.v1.*/snapshots/*"  # image layers and containers' writable layers
 
@@ -84,5 +83,5 @@ class ImageFlushTracker:
     def images_unflushed_before_reboot(self) -> dict[Path, UnflushedImageMarker]:
         """Return the marker files from earlier boots by path. Each identifies an image that may be corrupt."""
         paths = [path for path in self._folder.glob("*") if not path.suffix]
-        markers = {path: msgspec.json.decode(path.read_bytes(), type=prepared(UnflushedImageMarker)) for path in paths}
+        markers = {path: msgspec.json.decode(path.read_bytes(), type=UnflushedImageMarker) for path in paths}
         return {path: marker for path, marker in markers.items() if marker.boot != boot_id()}

@@ -16,7 +16,6 @@ from kubus.diagnosis.reader import describe_unredacted, read_redactor
 from kubus.runtime.messages import InspectRequest
 from kubus.runtime.own_methods import WORK_REPORT_KEY, WorkReport
 from kubus.runtime.supervisor.messages import ChildStatus
-from kubus.thread_safety import prepared
 
 RESOURCE = "actor"
 RECOVERED_UPTIME_S = 10.0  # an actor in a crash loop serves briefly after each restart
@@ -58,5 +57,5 @@ async def _find_failure(machine: Machine, actor: ChildStatus, namespace: str | N
         )
     except BusError:  # the supervisor's health checks report an actor that does not respond
         return ""
-    failures = msgspec.convert(reply.state.get(WORK_REPORT_KEY, {}), prepared(WorkReport)).lasting_failures
+    failures = msgspec.convert(reply.state.get(WORK_REPORT_KEY, {}), WorkReport).lasting_failures
     return failures.get(namespace, "") if namespace else next(iter(failures.values()), "")

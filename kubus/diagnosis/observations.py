@@ -38,7 +38,6 @@ from kubus.api.pod_reports import (
 from kubus.diagnosis.facts import Facts, Query, seconds_of
 from kubus.diagnosis.model import joined, listed
 from kubus.runtime.objects import Object, ReadOnlyObject
-from kubus.thread_safety import prepared
 
 if TYPE_CHECKING:
     from kubus.api_types.core_v1 import Container, Pod
@@ -64,18 +63,18 @@ def report_of(pod: Pod, facts: Facts) -> PodReport:
 
 
 def report_from(node: str, uid: str, facts: Facts) -> PodReport:
-    return msgspec.convert(_ask_kubelet(node, REPORT_PATH, {"uid": [uid]}, facts), prepared(PodReport))
+    return msgspec.convert(_ask_kubelet(node, REPORT_PATH, {"uid": [uid]}, facts), PodReport)
 
 
 def setup_of(pod: Pod, container: str, facts: Facts, *, with_hidden: bool) -> Setup:
     parameters = {"uid": [kubelet_uid(pod)], "container": [container], "hidden": ["true"] if with_hidden else []}
-    return msgspec.convert(_ask_kubelet(_observing_node(pod), SETUP_PATH, parameters, facts), prepared(Setup))
+    return msgspec.convert(_ask_kubelet(_observing_node(pod), SETUP_PATH, parameters, facts), Setup)
 
 
 def denial_of(pod: Pod, facts: Facts) -> Denial | None:
     answers = facts.ask(Query(DENIALS_PATH)) if _observing_node(pod) else []
     denial = answers[0].get(pod["metadata"]["uid"]) if answers else None
-    return msgspec.convert(denial, prepared(Denial)) if denial else None
+    return msgspec.convert(denial, Denial) if denial else None
 
 
 def traffic_of(pod: Pod, facts: Facts) -> Traffic:
@@ -85,7 +84,7 @@ def traffic_of(pod: Pod, facts: Facts) -> Traffic:
 def traffic_on(pods: Sequence[Pod], facts: Facts) -> Traffic:
     """Return the traffic of Pods that have the same `traffic_node`."""
     parameters = {"ip": [ip for pod in pods for ip in pod_ips(pod)]}
-    return msgspec.convert(_ask_kubelet(traffic_node(pods[0]), TRAFFIC_PATH, parameters, facts), prepared(Traffic))
+    return msgspec.convert(_ask_kubelet(traffic_node(pods[0]), TRAFFIC_PATH, parameters, facts), Traffic)
 
 
 def traffic_node(pod: Pod) -> str:

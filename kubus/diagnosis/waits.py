@@ -11,7 +11,6 @@ from kubus.diagnosis.model import Diagnosis, amended, because, listed, missing_e
 from kubus.diagnosis.pods import diagnose_pod
 from kubus.diagnosis.resources import PODS
 from kubus.runtime.objects import ReadOnlyObject
-from kubus.thread_safety import prepared
 
 MAX_BLOCKERS = 8  # in one chain, which can be a cycle
 
@@ -42,7 +41,7 @@ def _ask(facts: Facts) -> Sequence[ReadOnlyObject]:
 
 def _waits_of(found: ReadOnlyObject, facts: Facts) -> list[WaitReport]:
     waits = (wait for answer in _ask(facts) for wait in answer.get("by_uid", {}).get(found["metadata"]["uid"], ()))
-    return [msgspec.convert(wait, prepared(WaitReport)) for wait in waits]
+    return [msgspec.convert(wait, WaitReport) for wait in waits]
 
 
 def _as_object(blocker: Blocker) -> ReadOnlyObject:

@@ -24,7 +24,6 @@ from kubus.cluster.history.text import diff_lines
 from kubus.cluster.time_advance.stepper import SteppedCluster, TimeStepper
 from kubus.envtest.api_faults import Fault
 from kubus.runtime.actor import Actor
-from kubus.thread_safety import prepared
 
 MAX_FAULTS = 1000  # every request is compared with each
 Seconds = Annotated[float, msgspec.Meta(ge=0)]
@@ -73,7 +72,7 @@ class ControlApi:
             raise errors.method_not_allowed()
         request_type, run = self._operations[operation]
         try:
-            request = msgspec.json.decode(call.body, type=prepared(request_type))
+            request = msgspec.json.decode(call.body, type=request_type)
             return ApiResponse(200, msgspec.json.encode(await run(request)))
         except (UnknownResourceError, ValueError) as error:
             raise errors.bad_request(str(error)) from error

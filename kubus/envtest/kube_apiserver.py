@@ -17,7 +17,6 @@ from kubus.envtest.etcd import parse_client_url
 from kubus.envtest.flags import ETCD, KUBE_APISERVER, StartError, Values
 from kubus.path_checks import is_symlink, path_exists
 from kubus.runtime import cluster_time
-from kubus.thread_safety import prepared
 
 ETCD_TIMEOUT_S = 20.0  # as long as envtest waits for a program
 ETCD_RETRY_S = 0.05
@@ -30,7 +29,7 @@ def run(values: Values, parent: int, selected: list[str]) -> int:
         version, version_source = requested_version.select(values, os.environ)
         values = values.with_text("emulated-version", version)
     own = options.build_options(values, selected)
-    config = msgspec.convert(options.build_config(values, selected), prepared(ClusterConfig))
+    config = msgspec.convert(options.build_config(values, selected), ClusterConfig)
     request_headers = credentials.read_request_header_settings(values)
     for warning in options.find_warnings(values):
         print(f"{KUBE_APISERVER} (Kubus): warning: {warning}", file=sys.stderr)

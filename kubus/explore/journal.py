@@ -16,7 +16,6 @@ from kubus.explore.faults import Fault
 from kubus.explore.report import Report
 from kubus.path_checks import is_regular_file
 from kubus.runtime.system.files import atomic_write
-from kubus.thread_safety import prepared
 
 MAX_FILES = 50_000  # take about a second to list; with more, an exploration always starts anew
 MAX_SCRIPT_BYTES = 64 * 1024  # a larger file is no wrapper of another program
@@ -55,7 +54,7 @@ def load_journal(file: Path | None, say: Callable[[str], None]) -> Journal:
     journal = Journal()
     if file and os.path.exists(file):
         try:
-            journal = msgspec.json.decode(file.read_bytes(), type=prepared(Journal))
+            journal = msgspec.json.decode(file.read_bytes(), type=Journal)
             say(f"Continuing an exploration of the same inputs ({journal.report.summary()}). --fresh starts anew.")
         except (OSError, msgspec.DecodeError) as error:
             say(f"Warning: starting anew, because {file} is unreadable: {error}")

@@ -30,7 +30,6 @@ from kubus.harness.cluster import ResettableCluster
 from kubus.harness.guardian import start_guarded
 from kubus.runtime.user_files.documents import MANIFESTS, Document, KeyPath, Rules, parse_document
 from kubus.runtime.user_files.files import UserFileError, base_directory, decode_text, log_warning, read_bytes, shorten
-from kubus.thread_safety import prepared
 
 COMMAND_TIMEOUT_S = 600.0  # allows for an image build in the setup
 CANCELLATION_POLL_S = 0.2
@@ -234,7 +233,7 @@ def build_scenario(directory: Path, **sections: Sequence[Function | Mapping[str,
         for index, entry in enumerate(entries):
             try:
                 if section == "ignore":
-                    parsed[section].append(msgspec.convert(entry, prepared(IgnoreRule)))
+                    parsed[section].append(msgspec.convert(entry, IgnoreRule))
                 elif section == "responses":
                     parsed[section].append(_parse_response(entry))
                 elif section == "servers":
@@ -291,7 +290,7 @@ def _parse_response(entry: object) -> Response:
     kind = kinds[keys.pop()]
     if unknown := [key for key in entry if key not in kind.__struct_fields__]:
         raise ValueError(f"unknown key {shorten(str(unknown[0]))}; expected {', '.join(kind.__struct_fields__)}")
-    response: Response = msgspec.convert(entry, prepared(kind))
+    response: Response = msgspec.convert(entry, kind)
     for key, (lowest, highest) in {"exit_code": (0, 255), "port": (0, 65535), "status": (200, 599)}.items():
         if not lowest <= entry.get(key, lowest) <= highest:
             raise ValueError(f"{key} must be between {lowest} and {highest}")
@@ -304,7 +303,7 @@ def _parse_server(entry: object, directory: Path) -> Server:
     keys = ("run", "port", "pod", "service_port")
     if isinstance(entry, Mapping) and (unknown := [key for key in entry if key not in keys]):
         raise ValueError(f"unknown key {shorten(str(unknown[0]))}; expected {', '.join(keys)}")
-    server = msgspec.convert(entry, prepared(Server))
+    server = msgspec.convert(entry, Server)
     if not (0 < server.port <= 65535 and 0 <= server.service_port <= 65535):
         raise ValueError("a port must be between 1 and 65535")
     return replace(server, directory=directory)
@@ -319,10 +318,10 @@ def _parse_entry(entry: Function | Mapping[str, Any], directory: Path) -> Action
     if kind == "apply" and value != "" and isinstance(value, str | os.PathLike | Mapping | list):
         return apply_action(parse_manifest(value if isinstance(value, Mapping | list) else directory / value))
     if kind == "patch":
-        patch = msgspec.convert(value, prepared(_Patch))
+        patch = msgspec.convert(value, _Patch)
         return Action(f"patch {patch.resource} {patch.name}", partial(_patch, patch))
     if kind == "delete":
-        target = msgspec.convert(value, prepared(_Target))
+        target = msgspec.convert(value, _Target)
         return Action(f"delete {target.resource} {target.name}", partial(_delete, target))
     if kind == "run" and isinstance(value, str):
         return Action(f"run {value.strip()}", _ShellCommand(value, directory))

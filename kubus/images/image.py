@@ -18,7 +18,6 @@ from kubus.images.layers import Layer
 from kubus.node.images.archive import FIXED_TIMESTAMP, LAYER_MEDIA_TYPE, Blob
 from kubus.node.images.tar_reader import compression_of
 from kubus.runtime.system.architecture import go_architecture
-from kubus.thread_safety import prepared
 
 MEDIA_TYPES = {"": LAYER_MEDIA_TYPE, "gzip": f"{LAYER_MEDIA_TYPE}+gzip", "zstd": f"{LAYER_MEDIA_TYPE}+zstd"}
 BUILDER_NAME = "kubus image build"
@@ -80,7 +79,7 @@ def read_image_archive(path: Path) -> Image:
         with tarfile.open(path) as archive:
             saved = json.loads(_open_archive_member(archive, "manifest.json").read())[0]
             image = Image(json.loads(_open_archive_member(archive, saved["Config"]).read()))
-            config = msgspec.convert(image.config, prepared(_ImageConfig))
+            config = msgspec.convert(image.config, _ImageConfig)
             for name, diff_id in zip(saved["Layers"] or (), config.rootfs.diff_ids or (), strict=True):
                 image.layers.append(Layer(_layer_blob_descriptor(archive, name), diff_id, path, name))
     except (tarfile.TarError, KeyError, ValueError) as error:

@@ -20,7 +20,6 @@ from kubus.node.images.pull_secrets import credentials_for_image
 from kubus.node.records import ImageAuth
 from kubus.runtime.user_files.documents import read_settings
 from kubus.runtime.user_files.files import UserFileError, log_warning
-from kubus.thread_safety import prepared
 
 LOGINS_VARIABLE = "KUBUS_BUILD_LOGINS"  # carries them into a node's container
 HELPER_TIMEOUT_S = 120.0  # a helper may ask for a passphrase
@@ -57,7 +56,7 @@ def as_variables(logins: Logins) -> dict[str, str]:
 def passed_logins() -> Logins:
     """Return what the caller has passed with `as_variables`. Raises BuildError."""
     try:
-        return msgspec.json.decode(os.environ.get(LOGINS_VARIABLE) or "{}", type=prepared(dict[str, list[ImageAuth]]))
+        return msgspec.json.decode(os.environ.get(LOGINS_VARIABLE) or "{}", type=dict[str, list[ImageAuth]])
     except msgspec.DecodeError as error:
         raise BuildError(f"${LOGINS_VARIABLE}: {error}") from error
 
@@ -68,7 +67,7 @@ def docker_credentials(reference: str) -> list[ImageAuth]:
     if not os.path.isfile(path):
         return []
     try:
-        config = msgspec.convert(read_settings(path).value or {}, prepared(_DockerConfig))
+        config = msgspec.convert(read_settings(path).value or {}, _DockerConfig)
     except (OSError, UserFileError, msgspec.ValidationError) as error:
         log_warning(f"Pulling without Docker's credentials in {path}: {error}")
         return []
@@ -94,8 +93,8 @@ def _ask_helper(helper: str, server: str) -> list[ImageAuth]:
     try:
         result = subprocess.run([program, "get"], input=server.encode(), capture_output=True, timeout=HELPER_TIMEOUT_S)
         if result.returncode == 0:
-            fields = msgspec.json.decode(result.stdout, type=prepared(dict[str, Any]))
-            reply = msgspec.convert({key.lower(): value for key, value in fields.items()}, prepared(_HelperReply))
+            fields = msgspec.json.decode(result.stdout, type=dict[str, Any])
+            reply = msgspec.convert({key.lower(): value for key, value in fields.items()}, _HelperReply)
             is_token = reply.username == TOKEN_USERNAME
             login = ImageAuth(identity_token=reply.secret) if is_token else ImageAuth(reply.username, reply.secret)
             return [login] if reply.secret else []

@@ -23,7 +23,6 @@ from kubus.runtime.process.exits import EXIT_CRASHED
 from kubus.runtime.process.open_files import CONTAINER_OPEN_FILES, raise_open_files_limit
 from kubus.runtime.system import network_namespace
 from kubus.runtime.system.node_init import OpenNamespaces, drop_missing_directories
-from kubus.thread_safety import prepared
 
 EXIT_NO_EXEC = 127  # the shell's exit code for a command that cannot be executed
 LOG_MODE = 0o600
@@ -90,7 +89,7 @@ def _run_actor(message: StartActor, parent: int, lifeline: int) -> int:
 
     from kubus.runtime.actor import Setup, run
 
-    setup = msgspec.convert(message.setup, prepared(Setup), dec_hook=lambda kind, value: kind(value))  # Path(str)
+    setup = msgspec.convert(message.setup, Setup, dec_hook=lambda kind, value: kind(value))  # Path(str)
     if message.sandbox is not None:
         from kubus.runtime.sandbox.child_setup import enter_sandbox
 

@@ -12,8 +12,6 @@ from typing import Any, NoReturn, get_type_hints
 
 import msgspec
 
-from kubus.thread_safety import prepared
-
 IS_FORK_SAFE = sys.platform != "darwin"
 # The arguments are the title, the descriptor of the call, and the module search path.
 BOOTSTRAP = f"import sys; sys.path[:] = sys.argv[3:]; from {__name__} import resume; resume(int(sys.argv[2]))"
@@ -52,7 +50,7 @@ def resume(call_descriptor: int) -> NoReturn:
         os.set_inheritable(descriptor, False)
     function = getattr(importlib.import_module(module), name)
     arguments: list[Any] = [
-        msgspec.convert(value, prepared(annotation), dec_hook=lambda path_type, text: path_type(text))
+        msgspec.convert(value, annotation, dec_hook=lambda path_type, text: path_type(text))
         for value, annotation in zip(values, get_type_hints(function).values(), strict=False)
     ]
     os._exit(function(*arguments))  # as a forked child does, without waiting for threads

@@ -11,7 +11,6 @@ import msgspec
 
 from kubus.runtime.supervisor import process
 from kubus.runtime.system.full_disk import is_disk_full_error
-from kubus.thread_safety import prepared
 
 RECORDS_FILE = "children.json"
 EXIT_TIMEOUT_S = 10.0  # after SIGKILL; only a process stuck in the kernel takes longer
@@ -74,7 +73,7 @@ class ChildRecorder:
 
     def _load(self) -> list[ChildRecord]:
         try:
-            records = msgspec.json.decode(self._path.read_bytes(), type=prepared(ChildRecordsFile))
+            records = msgspec.json.decode(self._path.read_bytes(), type=ChildRecordsFile)
         except FileNotFoundError, msgspec.DecodeError:
             return []  # the file is replaced atomically, so it is never partial
         return records.children if records.boot == self._boot else []

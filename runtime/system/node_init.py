@@ -14,7 +14,6 @@ import msgspec
 
 from kubus.runtime.linux import libc
 from kubus.runtime.supervisor import process
-from kubus.thread_safety import prepared
 
 
 class InitRecord(msgspec.Struct, frozen=True):
@@ -32,7 +31,7 @@ class InitRecord(msgspec.Struct, frozen=True):
 
 def read_record(path: Path) -> InitRecord | None:
     try:
-        return msgspec.json.decode(path.read_bytes(), type=prepared(InitRecord))
+        return msgspec.json.decode(path.read_bytes(), type=InitRecord)
     except FileNotFoundError, NotADirectoryError, msgspec.DecodeError:  # a power loss can leave an empty file
         return None
 

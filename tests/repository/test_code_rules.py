@@ -384,33 +384,6 @@ def test_paths_in_the_docs_exist():
     assert [f"{doc}: {path}" for doc, path in inside if not (ROOT / path).exists()] == []
 
 
-def decoded_types(call: ast.Call) -> list[ast.expr]:
-    """Return the type argument of a call to msgspec, if it has one."""
-    name = ast.unparse(call.func)
-    if not name.startswith("msgspec."):
-        return []
-    positional = call.args[1:2] if name.endswith(".convert") else call.args[:1] if name.endswith(".Decoder") else []
-    return [*positional, *(keyword.value for keyword in call.keywords if keyword.arg == "type")]
-
-
-def test_functions_prepare_the_struct_types_that_they_decode(trees):
-    """See kubus/thread_safety.py. A decoder that is created during an import is safe, because imports are locked."""
-    plain = {"Annotated", "Any", "dict", "int", "list", "msgspec", "str"}
-    unprepared = [
-        f"{path}:{kind.lineno}"
-        for path, tree in trees.items()
-        if path.name != "thread_safety.py" and any(module == "msgspec" for _, module in imports(tree))
-        for function in nodes(tree)
-        if isinstance(function, ast.FunctionDef | ast.AsyncFunctionDef)
-        for call in ast.walk(function)
-        if isinstance(call, ast.Call)
-        for kind in decoded_types(call)
-        if not ast.unparse(kind).startswith("prepared(")
-        and {name.id for name in ast.walk(kind) if isinstance(name, ast.Name)} - plain
-    ]
-    assert unprepared == []
-
-
 def test_only_one_module_loads_the_c_library(trees):
     """mypy with `--platform darwin` finds Linux-only calls of the standard library, but not those through ctypes."""
     loaders = {str(path) for path, tree in trees.items() for node in nodes(tree) if getattr(node, "attr", "") == "CDLL"}

@@ -2,10 +2,12 @@
 
 import itertools
 import re
+import subprocess
 import sys
 from importlib.metadata import distributions, packages_distributions
 from pathlib import Path
 
+import pytest
 from packaging.requirements import Requirement
 from packaging.utils import canonicalize_name
 
@@ -13,6 +15,29 @@ from tests.tools.constraints import EXTRAS, FILE, NODE_FILE, ROOT, declared
 
 # Imported without a requirement: by the pytest plugin, and from extras.
 NOT_REQUIRED = {"kubus", "pytest", "nacl", "opentelemetry", "requests", "grpc_tools"}
+
+
+# One thread pauses inside msgspec's analysis of a type, which a forked child and another thread then decode.
+FIRST_DECODE = """
+import msgspec, os, threading
+paused = threading.Event()
+def annotation():
+    if threading.current_thread().daemon:
+        paused.set()
+        threading.Event().wait()
+    return int
+class Inner(msgspec.Struct):
+    number: "annotation()"
+class Outer(msgspec.Struct):
+    inner: Inner
+def decode():
+    assert msgspec.json.decode(b'{"inner": {"number": 1}}', type=Outer) == Outer(Inner(1))
+threading.Thread(target=decode, daemon=True).start()
+paused.wait()
+child = os.fork()
+decode()
+os._exit(child and os.wait()[1] != 0)
+"""
 
 
 def applies(requirement: Requirement, **environment: str) -> bool:
@@ -43,6 +68,12 @@ def test_installed_versions_are_within_the_ranges():
 def test_pinned_versions_are_within_the_ranges():
     pinned, wanted = pins(FILE), filter(applies, declared(EXTRAS))
     assert [one for one in wanted if not one.specifier.contains(pinned[canonicalize_name(one.name)])] == []
+
+
+@pytest.mark.processes
+def test_threads_can_decode_a_new_msgspec_type_at_the_same_time():
+    """msgspec 0.22 crashes."""
+    subprocess.run([sys.executable, "-W", "ignore", "-c", FIRST_DECODE], check=True, timeout=60)
 
 
 def test_the_node_image_has_the_pinned_version_of_every_requirement():

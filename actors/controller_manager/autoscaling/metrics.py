@@ -19,7 +19,6 @@ from kubus.api.quantity import BadQuantity
 from kubus.api.quantity import cpu_millis as milli
 from kubus.api.selectors import format_selector
 from kubus.bus import BusError
-from kubus.thread_safety import prepared
 
 if TYPE_CHECKING:
     from kubus.api_types.autoscaling_v2 import MetricIdentifier, MetricSpec, ObjectMetricSource
@@ -190,7 +189,7 @@ class MetricsReader:
             response = await self._api.call(
                 "GET", path, urlencode({name: text for name, text in query.items() if text})
             )
-            return msgspec.convert(response, prepared(shape))
+            return msgspec.convert(response, shape)
         except (ApiError, BusError, msgspec.ValidationError) as error:
             raise MetricsUnavailableError(f"unable to fetch metrics from {api} metrics API: {error}") from error
 

@@ -21,7 +21,6 @@ from kubus.api.objects.pods import init_and_regular_containers, is_sidecar
 from kubus.api.quantity import to_integer
 from kubus.path_checks import is_directory
 from kubus.runtime.system.files import atomic_write, make_directory
-from kubus.thread_safety import prepared
 
 if TYPE_CHECKING:
     from kubus.api_types.core_v1 import Container, Pod, ResourceHealth, ResourceStatus
@@ -42,7 +41,7 @@ class PluginDevices:
         self._lock = asyncio.Lock()  # makes choosing and recording devices atomic
         files = folder.glob("*.json") if is_directory(folder) else ()
         self._allocations = {
-            file.stem: msgspec.json.decode(file.read_bytes(), type=prepared(list[DeviceAllocation])) for file in files
+            file.stem: msgspec.json.decode(file.read_bytes(), type=list[DeviceAllocation]) for file in files
         }
 
     async def prepare(self, pod: Pod) -> None:

@@ -28,7 +28,6 @@ from kubus.path_checks import is_directory
 from kubus.runtime.failpoint import trigger_if_armed
 from kubus.runtime.objects import ResourceName
 from kubus.runtime.system.files import atomic_write, make_directory
-from kubus.thread_safety import prepared
 
 if TYPE_CHECKING:
     from kubus.api_types.core_v1 import Container, Pod
@@ -71,7 +70,7 @@ class PreparedClaims:
     def __init__(self, folder: Path):
         self._folder = folder
         files = sorted(folder.glob("*.json")) if is_directory(folder) else []
-        found = [msgspec.json.decode(file.read_bytes(), type=prepared(PreparedClaim)) for file in files]
+        found = [msgspec.json.decode(file.read_bytes(), type=PreparedClaim) for file in files]
         self._claims = {claim.uid: claim for claim in found}
 
     def get(self, uid: str) -> PreparedClaim | None:

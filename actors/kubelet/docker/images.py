@@ -30,7 +30,6 @@ from kubus.node.images.archive import FIXED_TIMESTAMP, TOOLBOX_IMAGE, ArchiveErr
 from kubus.node.images.image_names import PAUSE_IMAGE, full_name_of, full_repository_of, is_valid_reference
 from kubus.node.images.pull_errors import classify_pull_error
 from kubus.runtime.system.files import atomic_write
-from kubus.thread_safety import prepared
 
 BUILT_IN_ARCHIVE_BUILDERS = {PAUSE_IMAGE: builtin.build_pause_archive, TOOLBOX_IMAGE: builtin.build_toolbox_archive}
 
@@ -235,7 +234,7 @@ class DockerImages:
         records = []
         for path in self._records_dir.glob("*.json"):
             with contextlib.suppress(FileNotFoundError, msgspec.DecodeError):  # without a record, the image is kept
-                records.append(msgspec.json.decode(path.read_bytes(), type=prepared(KubusImageTagRecord)))
+                records.append(msgspec.json.decode(path.read_bytes(), type=KubusImageTagRecord))
         return records
 
 

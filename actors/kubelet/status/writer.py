@@ -24,7 +24,6 @@ from kubus.runtime.background import spawn
 from kubus.runtime.failpoint import trigger_if_armed
 from kubus.runtime.objects import ReadOnlyObject
 from kubus.runtime.workqueue import RetryLimiter
-from kubus.thread_safety import prepared
 
 if TYPE_CHECKING:
     from structlog.typing import FilteringBoundLogger
@@ -50,7 +49,7 @@ class _StoredStatus(TypedDict, total=False):
     status: dict[str, Any]
 
 
-_decode_stored_status = msgspec.json.Decoder(prepared(_StoredStatus)).decode
+_decode_stored_status = msgspec.json.Decoder(_StoredStatus).decode
 
 
 class _PendingStatus:

@@ -12,7 +12,6 @@ import msgspec
 from kubus.actors.state.wal.damage import RESTORE_ADVICE, UnusableDataError
 from kubus.runtime import environment
 from kubus.runtime.system.disk import Disk, replace_file
-from kubus.thread_safety import prepared
 
 FILE_NAME = "group"
 TEMP_FILE_NAME = "group.tmp"
@@ -73,7 +72,7 @@ def read_group_file(disk: Disk) -> Group | None:
     if FILE_NAME not in disk.names():
         return None
     try:
-        return msgspec.json.decode(disk.read(FILE_NAME), type=prepared(Group))
+        return msgspec.json.decode(disk.read(FILE_NAME), type=Group)
     except msgspec.DecodeError as error:
         raise UnusableDataError(
             disk.describe(FILE_NAME), f"the group file cannot be parsed: {error}", RESTORE_ADVICE

@@ -23,7 +23,6 @@ import msgspec
 from kubus.actors.state.snapshots import image
 from kubus.actors.state.snapshots.image import RestoredState
 from kubus.actors.state.wal import frames
-from kubus.thread_safety import prepared
 
 MAGIC = b"KUBUSARC"
 FORMAT = 4
@@ -197,7 +196,7 @@ class PrefixValueCollector:
     def add(self, chunk: bytes) -> None:
         if self._prefix not in chunk:
             return
-        decoded = msgspec.msgpack.decode(chunk, type=prepared(image.Chunk))
+        decoded = msgspec.msgpack.decode(chunk, type=image.Chunk)
         for kv in decoded.kvs if isinstance(decoded, image.OldestKeyVersionsChunk | image.KeyChangesChunk) else ():
             if not kv.version:  # a deletion
                 self.values.pop(kv.key, None)

@@ -14,7 +14,6 @@ from kubus.api.errors import ApiError
 from kubus.api.meta import Object, key_of
 from kubus.runtime.lister_watcher import ListedPage, ListWatchError, Lookup, VersionExpiredError
 from kubus.runtime.objects import ReadOnlyObject
-from kubus.thread_safety import prepared
 
 if TYPE_CHECKING:
     from kubus.api.client.api_client import ApiClient
@@ -76,9 +75,9 @@ class ListWatch[ObjectT: ReadOnlyObject = Object]:
         self._shape = shape
         self._decode_shaped: Callable[[msgspec.Raw], Any] | None = None
         if shape is not None:
-            self._convert_to_shape = partial(msgspec.convert, type=prepared(shape))
-            self._decode_shaped = msgspec.json.Decoder(prepared(shape)).decode
-            self._decode_shaped_event = msgspec.json.Decoder(prepared(_Event[shape])).decode
+            self._convert_to_shape = partial(msgspec.convert, type=shape)
+            self._decode_shaped = msgspec.json.Decoder(shape).decode
+            self._decode_shaped_event = msgspec.json.Decoder(_Event[shape]).decode
         self._size = 0  # approximate number of objects in the collection
         self._sharing: SharingDecoder | None = None
 

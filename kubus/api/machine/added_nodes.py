@@ -12,7 +12,6 @@ from kubus.api.config import ClusterConfig, NodeConfig
 from kubus.runtime.config import ConfigError
 from kubus.runtime.names import InvalidNameError, parse_node_name
 from kubus.runtime.system.files import make_directory, write_if_changed
-from kubus.thread_safety import prepared
 
 RECORD = "nodes/added.json"  # relative to the data directory
 
@@ -41,7 +40,7 @@ class AddedNodes:
 def read(data_dir: Path) -> dict[str, NodeConfig]:
     """Return the added nodes by name. Raises ConfigError if the file is corrupt."""
     try:
-        nodes = msgspec.json.decode((data_dir / RECORD).read_bytes(), type=prepared(dict[str, NodeConfig]))
+        nodes = msgspec.json.decode((data_dir / RECORD).read_bytes(), type=dict[str, NodeConfig])
         return {parse_node_name(name): node for name, node in nodes.items()}
     except FileNotFoundError:
         return {}

@@ -9,7 +9,6 @@ import msgspec
 
 from kubus.api.config import ClusterConfig
 from kubus.api.machine.state_inventory import ACTOR_MODULES, CONFIG_KEYS, FileKey, Use
-from kubus.thread_safety import prepared
 
 
 class NamedFile(NamedTuple):
@@ -51,7 +50,7 @@ def relocate(config: ClusterConfig, source: Path, target: Path) -> ClusterConfig
                 container[name] = str(target / inside) if os.path.isabs(container[name]) else inside
             elif declaration is not ACTOR_MODULES:  # which stays relative while no node has a custom actor
                 container[name] = str(path)
-    return msgspec.convert(document, prepared(ClusterConfig))
+    return msgspec.convert(document, ClusterConfig)
 
 
 def _files_in_document(

@@ -15,7 +15,6 @@ import msgspec
 from kubus.api.certificate_fields import is_same_ca
 from kubus.api.machine.network import instance_id, instance_id_at
 from kubus.path_checks import is_directory, is_regular_file, path_exists
-from kubus.thread_safety import prepared
 
 RECORD = "place.json"
 MACHINE_ID = Path("/etc/machine-id")  # see machine-id(5); may be missing in a container or a rescue system
@@ -40,7 +39,7 @@ def current_location(data_dir: Path, before: DataDirLocation | None = None) -> D
 def recorded_location(data_dir: Path) -> DataDirLocation | None:
     """Return the location at which a data directory was last used, or None if it is new or has no record."""
     try:
-        return msgspec.json.decode((data_dir / RECORD).read_bytes(), type=prepared(DataDirLocation))
+        return msgspec.json.decode((data_dir / RECORD).read_bytes(), type=DataDirLocation)
     except FileNotFoundError, msgspec.DecodeError:
         return _location_from_containerd_config(data_dir)
 

@@ -15,7 +15,6 @@ from kubus.api.config import NodeConfig
 from kubus.api.meta import Object
 from kubus.bus.keys import ACTOR_NAME_PATTERN, is_z85_key
 from kubus.runtime.objects import ReadOnlyObject
-from kubus.thread_safety import prepared
 
 NAMESPACE = "kube-system"
 TYPE = "kubus.io/node"
@@ -58,7 +57,7 @@ def node_from_secret(secret: ReadOnlyObject) -> JoinedNode | None:
         return None
     try:
         content = base64.b64decode((secret.get("data") or {}).get(_SECRET_DATA_KEY) or "", validate=True)
-        known = msgspec.json.decode(content, type=prepared(JoinedNode))
+        known = msgspec.json.decode(content, type=JoinedNode)
     except binascii.Error, msgspec.MsgspecError:
         return None
     keys = {name: key for name, key in known.keys.items() if _is_bus_key_allowed_for_node(node, name, key)}

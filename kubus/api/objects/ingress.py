@@ -14,7 +14,6 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from kubus.runtime.objects import Object
-from kubus.thread_safety import prepared
 
 if TYPE_CHECKING:
     from kubus.api_types.core_v1 import Secret
@@ -166,6 +165,6 @@ def decode_routing_table(secret: Secret | Object | None) -> RoutingTable | None:
     try:
         compressed = base64.b64decode(((secret or {}).get("data") or {}).get(ROUTING_TABLE_KEY) or "")
         text = zlib.decompressobj().decompress(compressed, MAX_ROUTING_TABLE_BYTES)
-        return msgspec.json.decode(text, type=prepared(RoutingTable))
+        return msgspec.json.decode(text, type=RoutingTable)
     except ValueError, zlib.error:
         return None

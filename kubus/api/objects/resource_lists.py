@@ -6,8 +6,6 @@ from typing import Any
 
 import msgspec
 
-from kubus.thread_safety import prepared
-
 
 class Row(msgspec.Struct, rename="camel"):
     """One entry of an APIResourceList: a resource, or a subresource named `RESOURCE/SUBRESOURCE`."""
@@ -29,9 +27,9 @@ class _ResourceList(msgspec.Struct):
 
 def parse_resource_list(document: Any) -> list[Row]:
     """Return the entries of a decoded APIResourceList. Raises msgspec.DecodeError if it is invalid."""
-    return msgspec.convert(document, prepared(_ResourceList)).resources or []
+    return msgspec.convert(document, _ResourceList).resources or []
 
 
 def decode_resource_list(body: bytes) -> list[Row]:
     """Return the entries of a JSON-encoded APIResourceList. Raises msgspec.DecodeError if it is invalid."""
-    return msgspec.json.decode(body, type=prepared(_ResourceList)).resources or []
+    return msgspec.json.decode(body, type=_ResourceList).resources or []

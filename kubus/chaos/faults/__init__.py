@@ -48,7 +48,6 @@ from kubus.bus.address import node_of, role_of
 from kubus.bus.link_faults import MAX_DELAY_S, Direction
 from kubus.chaos import ENDPOINT_LAG_S
 from kubus.runtime.names import parse_namespace
-from kubus.thread_safety import prepared
 
 ONLY_DELETED = "deleted without a crash, because its kubelet takes no faults"  # in the evidence of a kill
 WRITERS_STOPPED = "; the writers had stopped"  # ends the evidence of a quiet step
@@ -408,7 +407,7 @@ class PodFault(msgspec.Struct, frozen=True, omit_defaults=True, tag_field="fault
 def build_pod_fault(fields: Mapping[str, Any]) -> PodFault:
     """Return the fault with these fields, as a timeline has them. Raises ValueError if one is out of range."""
     try:
-        fault: PodFault = msgspec.convert(fields, prepared(PodFault))
+        fault: PodFault = msgspec.convert(fields, PodFault)
     except msgspec.ValidationError as error:
         raise ValueError(f"invalid fault: {error}".removesuffix(" - at `$.effect`")) from None
     return fault

@@ -17,7 +17,6 @@ from kubus.cluster.control_plane.rolling_restart import SERVING
 from kubus.runtime.messages import InspectRequest
 from kubus.runtime.own_methods import WORK_REPORT_KEY, WorkReport
 from kubus.runtime.supervisor.messages import ChildStatus
-from kubus.thread_safety import prepared
 
 SAMPLE_INTERVAL_S = 0.25  # the work of a process since the last sample is not counted if it is killed
 REQUEST_TIMEOUT_S = 1.0  # the actor may be paused
@@ -151,7 +150,7 @@ class CustomActorMonitor(Observer):
         except BusError as error:
             record.down = f"unresponsive: {error.message}"
             return
-        report = msgspec.convert(state.get(WORK_REPORT_KEY, {}), prepared(WorkReport))
+        report = msgspec.convert(state.get(WORK_REPORT_KEY, {}), WorkReport)
         previous, self._reports[record.name] = self._reports.get(record.name), report
         if previous is None or previous.started_s != report.started_s:
             previous = WorkReport()

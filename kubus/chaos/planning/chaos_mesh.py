@@ -19,7 +19,6 @@ from kubus.api.meta import Object
 from kubus.chaos.faults import MAX_FAULT_DURATION_S, PodFault, build_pod_fault
 from kubus.chaos.planning.workflows import Calendar, Experiment, Group, Node, Plan, Repetition, lay_out
 from kubus.cluster.client.manifests import read_objects
-from kubus.thread_safety import prepared
 
 API_VERSION = "chaos-mesh.org/v1alpha1"
 NUMBER = r"[0-9]{1,15}(?:\.[0-9]{1,9})?"
@@ -258,7 +257,7 @@ def _check_kind(kind: object, supported: Sequence[str]) -> None:
 
 def _convert[T](name: str, spec: Any, spec_type: type[T]) -> T:
     try:
-        converted: T = msgspec.convert(_without_nulls(spec), prepared(spec_type))
+        converted: T = msgspec.convert(_without_nulls(spec), spec_type)
     except msgspec.ValidationError as error:
         problem = str(error).replace("Object contains unknown field", "Kubus does not support the field")
         problem = problem.replace("Invalid enum value", "Kubus does not support the value").replace("`$", "`spec")

@@ -19,7 +19,6 @@ from kubus.chaos.workload.datastore import DATASTORE
 from kubus.chaos.workload.definition import Workload
 from kubus.chaos.workload.members import Leader
 from kubus.runtime.user_files.files import UserFileError, read_text
-from kubus.thread_safety import prepared
 from kubus.verdict import Evidence, decide
 
 UNSET_FAULT_OPTIONS = (0, 30.0, None, None, ())  # the defaults of `Cluster.chaos`
@@ -48,8 +47,8 @@ def read_timeline(path: Path) -> Timeline:
     """Raises InvalidFaultsError."""
     try:
         text = read_text(path, MAX_TIMELINE_BYTES, allow_pipe=True)
-        recorded: Timeline = msgspec.json.decode(text, type=prepared(Timeline))
-        if recorded.result is None and (old := msgspec.json.decode(text, type=prepared(_SummarizedTimeline)).verdict):
+        recorded: Timeline = msgspec.json.decode(text, type=Timeline)
+        if recorded.result is None and (old := msgspec.json.decode(text, type=_SummarizedTimeline).verdict):
             reasons = {old.outcome: old.reasons}
             evidence = Evidence("the cluster", reasons.get("held", ()), tuple(map(str, recorded.steps)) or None)
             recorded.result = decide(evidence, failures=reasons.get("broken", ()), doubts=reasons.get("unproved", ()))

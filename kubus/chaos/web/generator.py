@@ -29,7 +29,6 @@ from kubus.chaos.web.connection import CLOSED_WHILE_IDLE, UNANSWERED, Connection
 from kubus.chaos.web.records import CUT, INVALID, REFUSED, RESET, TIMED_OUT, UNREACHABLE, UNSENT, HttpRequest
 from kubus.chaos.web.traffic import IDEMPOTENT_METHODS, Traffic
 from kubus.runtime.linux.processes import set_session_priority
-from kubus.thread_safety import prepared
 
 # Each actor has its own session, and so as large a share of a busy CPU as the generator. That is too little for TLS
 # handshakes, of several milliseconds each. This gives it nine shares, and its fixed rate limits what it uses of them.
@@ -228,7 +227,7 @@ class _Switch(asyncio.Protocol):
 
 
 async def _serve() -> None:
-    job = msgspec.json.decode(sys.stdin.buffer.readline(), type=prepared(Job))
+    job = msgspec.json.decode(sys.stdin.buffer.readline(), type=Job)
 
     def report(batch: Batch) -> None:
         sys.stdout.buffer.write(msgspec.json.encode(batch) + b"\n")

@@ -28,7 +28,6 @@ from kubus.chaos.web.records import UNSENT, HttpRequest, TrafficRecord
 from kubus.chaos.web.traffic import Traffic, redact
 from kubus.chaos.workload.members import check_members
 from kubus.diagnosis.model import subject_of
-from kubus.thread_safety import prepared
 from kubus.verdict import last_lines
 
 POLL_INTERVAL_S = 0.05
@@ -61,7 +60,7 @@ class GeneratorProcess:
             process.stdin.write(msgspec.json.encode(job) + b"\n")
             while True:
                 async with asyncio.timeout(SILENCE_TIMEOUT_S):
-                    batch = msgspec.json.decode(await process.stdout.readuntil(), type=prepared(generator.Batch))
+                    batch = msgspec.json.decode(await process.stdout.readuntil(), type=generator.Batch)
                 self._clock.observe(batch.now_s)
                 self._requests += batch.requests
                 self.complete_s = self._clock.since(0.0, batch.complete_s)

@@ -17,7 +17,6 @@ from kubus.chaos.workload.definition import Member, Workload
 from kubus.chaos.workload.http_status import watch_http_client
 from kubus.chaos.workload.replies import CallError, StatusError
 from kubus.chaos.workload.session import Calibration, Session, Value, describe_error
-from kubus.thread_safety import prepared
 
 RECONNECT_DELAY_S = 0.2  # keeps the clients of a member that is down or read-only from spinning
 ORDER_POLL_S = 0.1
@@ -42,7 +41,7 @@ class Journal:
 
     def __init__(self) -> None:
         self._file = tempfile.TemporaryFile(buffering=0)  # noqa: SIM115 - `close` closes it
-        self._decode = msgspec.json.Decoder(prepared(Operation)).decode
+        self._decode = msgspec.json.Decoder(Operation).decode
         self._offset = self._file.write(bytes([Order.RUN]))
         self.descriptor = self._file.fileno()
         self.pending: Operation | None = None  # as of the last read

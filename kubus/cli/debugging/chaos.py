@@ -28,7 +28,6 @@ from kubus.cli.shared_options import (
 )
 from kubus.cluster import exits
 from kubus.path_checks import is_directory
-from kubus.thread_safety import prepared
 
 if TYPE_CHECKING:
     from kubus.chaos.checks.observations import Event
@@ -425,7 +424,7 @@ def _is_timeline(path: Path) -> bool:
     if b'"seed"' not in _read_start(path):
         return False
     try:
-        msgspec.json.decode(path.read_bytes(), type=prepared(Timeline))
+        msgspec.json.decode(path.read_bytes(), type=Timeline)
     except msgspec.MsgspecError, UnicodeError:
         return False
     return True

@@ -9,7 +9,6 @@ from typing import Any
 import msgspec
 
 from kubus.node.images.manifests import NAME_ANNOTATION, Descriptor, Manifest
-from kubus.thread_safety import prepared
 
 INDEX_FILE = "index.json"
 BLOBS_PREFIX = "blobs/sha256/"
@@ -70,4 +69,4 @@ def _is_complete(image: Descriptor, blobs: Mapping[str, bytes]) -> bool:
 
 
 def _decode(content: bytes) -> Manifest:
-    return msgspec.json.decode(content, type=prepared(Manifest))
+    return msgspec.json.decode(content, type=Manifest)

@@ -19,7 +19,6 @@ from kubus.runtime.supervisor.datadir import MOUNT_POINT_NAMES, NEW_FILESYSTEM_E
 from kubus.runtime.system.deletion import remove_tree
 from kubus.runtime.system.files import atomic_write, make_directory, sync_directory, sync_trees
 from kubus.runtime.system.ownership import LOCK_FILE, MARKER_FILE, enclosing_data_dir
-from kubus.thread_safety import prepared
 
 JOURNAL_FILE = "journal"
 UNFINISHED_DIR = ".kubus-unfinished"  # beside a tree that is copied to or from another disk
@@ -102,7 +101,7 @@ class RestoreTransaction:
             return
         if path_exists(file := self.staging / JOURNAL_FILE):
             try:
-                self._journal = msgspec.msgpack.decode(file.read_bytes(), type=prepared(Journal))
+                self._journal = msgspec.msgpack.decode(file.read_bytes(), type=Journal)
             except msgspec.DecodeError as error:
                 raise OSError(f"{file} is damaged ({error}); delete it, and repeat the restore") from error
         while self._journal.steps:

@@ -8,7 +8,6 @@ import msgspec
 
 from kubus.api.meta import rfc3339
 from kubus.runtime.system.files import atomic_write
-from kubus.thread_safety import prepared
 
 STATUS_FILE = "snapshots.json"  # in the data directory
 
@@ -25,7 +24,7 @@ class ScheduleStatus(msgspec.Struct, frozen=True):
 
 def read_schedule_status(data_dir: Path) -> ScheduleStatus:
     with contextlib.suppress(FileNotFoundError, msgspec.DecodeError):  # the next snapshot writes it again
-        return msgspec.json.decode((data_dir / STATUS_FILE).read_bytes(), type=prepared(ScheduleStatus))
+        return msgspec.json.decode((data_dir / STATUS_FILE).read_bytes(), type=ScheduleStatus)
     return ScheduleStatus()
 
 

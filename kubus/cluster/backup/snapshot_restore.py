@@ -70,7 +70,6 @@ from kubus.runtime import cluster_time, names
 from kubus.runtime.config import ConfigError, KeyPath
 from kubus.runtime.supervisor.datadir import DataDir, has_no_files, lock_holder_pid
 from kubus.runtime.system.files import make_directory, sync_directory, sync_trees
-from kubus.thread_safety import prepared
 
 CA_CERT_PATH = f"{PKI_DIR}/ca.crt"
 ENCRYPTION_CONFIG_PATH = f"{PKI_DIR}/{shared_keys.ENCRYPTION_FILE}"
@@ -329,7 +328,7 @@ def read_saved_config(found: Archive) -> ClusterConfig:
     if not (content := found.file_content(CONFIG_RECORD)):
         raise RestoreError(f"there is no config in {found.path}; specify one with --config")
     try:
-        config = msgspec.json.decode(content, type=prepared(ClusterConfig))
+        config = msgspec.json.decode(content, type=ClusterConfig)
         for name, node in (*config.nodes.items(), *((name, pool.node) for name, pool in config.pools.items())):
             names.parse_node_name(name)
             for role in (*node.roles, *node.actors):

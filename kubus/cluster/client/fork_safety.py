@@ -1,12 +1,10 @@
 """Keeps a forked child from inheriting a lock that another thread of the client holds, and would never release."""
 
-# A fork takes locks in the reverse order of their registration. An import can need those of `logging` and
-# `thread_safety`, so they must be registered first.
+# A fork takes locks in the reverse order of their registration. An import can need that of `logging`, so it must
+# be registered first.
 import logging  # noqa: F401
 import os
 import threading
-
-import kubus.thread_safety  # noqa: F401
 
 # A fork waits for this lock. Hold it around code that takes a process-wide lock, as each first import does.
 fork_lock = threading.RLock()

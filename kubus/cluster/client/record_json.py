@@ -14,7 +14,6 @@ from typing import Any
 import msgspec
 
 from kubus.bus.record import Record
-from kubus.thread_safety import prepared
 
 
 class InvalidArgumentError(ValueError):
@@ -35,7 +34,7 @@ def to_record(value: Any, kind: Any, place: str = "") -> Any:
     if origin in (typing.Union, types.UnionType):
         return _decode_union(value, arguments, place)
     try:
-        return msgspec.convert(value, prepared(kind))
+        return msgspec.convert(value, kind)
     except msgspec.ValidationError as error:
         raise InvalidArgumentError(f"{place or 'argument'}: {error}") from error
 

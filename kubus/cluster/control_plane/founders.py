@@ -16,7 +16,6 @@ from kubus.api.addresses import nodes_of_role
 from kubus.api.config import ClusterConfig
 from kubus.path_checks import is_directory, path_exists
 from kubus.runtime.system import deletion
-from kubus.thread_safety import prepared
 
 
 class BootstrapError(Exception):
@@ -117,8 +116,6 @@ def _initial_members(data_dir: Path, name: str) -> Collection[str]:
 def read_raft_group(data_dir: Path, name: str) -> group.Group | None:
     """Return the content of a datastore member's Raft group file, or None if the file is unreadable."""
     try:
-        return msgspec.json.decode(
-            (data_dir / "actors" / name / group.FILE_NAME).read_bytes(), type=prepared(group.Group)
-        )
+        return msgspec.json.decode((data_dir / "actors" / name / group.FILE_NAME).read_bytes(), type=group.Group)
     except FileNotFoundError, msgspec.DecodeError:
         return None

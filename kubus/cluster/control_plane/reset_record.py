@@ -6,7 +6,6 @@ from pathlib import Path
 import msgspec
 
 from kubus.runtime.system.files import atomic_write
-from kubus.thread_safety import prepared
 
 FILE_NAME = "reset.json"
 # In the data directory: what a reset, a rejoin or a restore has replaced, one subdirectory each time.
@@ -30,7 +29,7 @@ def new_copy_name() -> str:
 def read(data_dir: Path) -> ResetRecord | None:
     """Return the content of `reset.json`, or None if no datastore reset is in progress."""
     try:
-        return msgspec.json.decode((data_dir / FILE_NAME).read_bytes(), type=prepared(ResetRecord))
+        return msgspec.json.decode((data_dir / FILE_NAME).read_bytes(), type=ResetRecord)
     except FileNotFoundError:
         return None
 

@@ -21,7 +21,6 @@ from kubus.bus.keys import ACTOR_NAME_PATTERN, is_z85_key
 from kubus.cluster.up.checks import MAX_STATE_MEMBERS
 from kubus.runtime.names import parse_node_name
 from kubus.runtime.supervisor.messages import MASTERS_ROLE
-from kubus.thread_safety import prepared
 
 SHARED_KEY_NAME = f"{MASTERS_ROLE}@Cluster"  # no node's name has a capital letter
 MAX_VOID_KEYS = 100  # for each node; enough for about ten replacements
@@ -37,10 +36,10 @@ class Master(msgspec.Struct, frozen=True, omit_defaults=True):
     @property
     def node(self) -> NodeConfig:
         try:
-            return msgspec.convert(self.config, prepared(NodeConfig))
+            return msgspec.convert(self.config, NodeConfig)
         except msgspec.ValidationError:
             known = {key: self.config[key] for key in ADDRESS_FIELDS if key in self.config}
-            return msgspec.convert(known, prepared(NodeConfig))
+            return msgspec.convert(known, NodeConfig)
 
 
 class Roster(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -51,7 +50,7 @@ class Roster(msgspec.Struct, frozen=True, omit_defaults=True):
 def decode_roster(data: bytes) -> Roster:
     """Raises ValueError."""
     try:
-        roster = msgspec.json.decode(data or b"{}", type=prepared(Roster))
+        roster = msgspec.json.decode(data or b"{}", type=Roster)
         for name, master in roster.masters.items():
             if not is_master(master.node) or not master.node.address:
                 raise ValueError(f"{parse_node_name(name)} lacks an address or a role of the control plane")

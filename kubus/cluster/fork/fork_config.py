@@ -19,7 +19,6 @@ from kubus.cluster.machine.simulate import has_real_nodes
 from kubus.cluster.placement import is_multi_machine
 from kubus.cluster.up import free_settings
 from kubus.cluster.up.free_settings import PortAndCidrReservations
-from kubus.thread_safety import prepared
 
 CIDR_KEYS = (("network", "pod_cidr"), ("network", "service_cidr"))
 
@@ -82,7 +81,7 @@ def config_for_copy(
 
 def with_addresses(config: ClusterConfig, moved: AddressMap) -> ClusterConfig:
     """Return the config with the copy's networks, node ports and load balancer addresses."""
-    copy = msgspec.convert(moved.translate(msgspec.json.decode(msgspec.json.encode(config))), prepared(ClusterConfig))
+    copy = msgspec.convert(moved.translate(msgspec.json.decode(msgspec.json.encode(config))), ClusterConfig)
     ports = addresses.node_port_range(config)
     network = replace(
         copy.network,

@@ -13,7 +13,6 @@ import msgspec
 
 from kubus.bus import BadKeys, keys
 from kubus.bus.address import node_of
-from kubus.thread_safety import prepared
 
 BUNDLE_FORMAT = 1
 CLI_ROLE = "cli"  # the role of a node's command line
@@ -87,7 +86,7 @@ def import_keys(directory: Path, text: bytes) -> list[str]:
     Raises BadKeys, without storing anything, if the file is invalid.
     """
     try:
-        given = msgspec.json.decode(text, type=prepared(Bundle))
+        given = msgspec.json.decode(text, type=Bundle)
     except msgspec.DecodeError as error:
         raise BadKeys(f"the file is not a valid key bundle: {error}") from error
     if given.format != BUNDLE_FORMAT:

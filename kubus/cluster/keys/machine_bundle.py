@@ -28,7 +28,6 @@ from kubus.path_checks import path_exists
 from kubus.runtime.names import InvalidNameError, parse_node_name
 from kubus.runtime.system.files import atomic_write
 from kubus.runtime.system.output_files import own_file_predicate_by_content
-from kubus.thread_safety import prepared
 
 BUNDLE_FORMAT_VERSION = 1
 CA_CERT_FILE = "ca.crt"  # every machine needs it to verify API servers
@@ -67,7 +66,7 @@ def create_bundle(
     for node in nodes if replace else ():
         bus_keys.revoke_node_keys(directory, node)
     bus_keys.generate_missing_keys(directory, _actor_names(config, nodes))
-    keys = msgspec.json.decode(bus_keys.export_key_bundle(directory, *nodes), type=prepared(bus_keys.Bundle))
+    keys = msgspec.json.decode(bus_keys.export_key_bundle(directory, *nodes), type=bus_keys.Bundle)
     is_master = any(is_control_plane_node(config, node) for node in nodes)
     if not is_master:
         keys.secret = {name: key for name, key in keys.secret.items() if not name.startswith("cli@")}
@@ -141,7 +140,7 @@ def _encode_bundle(bundle: MachineBundle) -> bytes:
 def parse_bundle(text: bytes) -> MachineBundle:
     """Parse the content of a join bundle file. Raises BundleError."""
     try:
-        bundle = msgspec.json.decode(text, type=prepared(MachineBundle))
+        bundle = msgspec.json.decode(text, type=MachineBundle)
         for node in (*bundle.nodes, *(bundle.config.nodes if bundle.config else ())):
             parse_node_name(node)
     except (msgspec.DecodeError, UnicodeError, InvalidNameError) as error:

@@ -46,7 +46,6 @@ from kubus.runtime.supervisor.shell import Supervisor
 from kubus.runtime.system import deletion
 from kubus.runtime.system.files import Fingerprint, file_fingerprint
 from kubus.runtime.system.node_init import find_running, read_record
-from kubus.thread_safety import prepared
 
 
 def is_node_config_allowed(config: ClusterConfig, node: NodeConfig) -> bool:
@@ -111,7 +110,7 @@ class LocalNodeManager:
 
     async def _handle_add_request(self, request: supervisor_messages.AddNodeRequest, context: Context) -> Empty:
         try:
-            node = msgspec.convert(request.config, prepared(NodeConfig))
+            node = msgspec.convert(request.config, NodeConfig)
         except msgspec.ValidationError as error:
             raise _invalid_node_error(str(error)) from error
         return await self._run_shielded_node_change(request.name, partial(self.add, request.name, node))

@@ -11,7 +11,6 @@ from kubus.cluster.provider.record import FIRST_WITH_PRIVATE_NODES, Record
 from kubus.cluster.provider.resources import Creator
 from kubus.runtime.release import is_older
 from kubus.runtime.system.deletion import DockerKind
-from kubus.thread_safety import prepared
 
 LISTING = ("-m", "kubus.cluster.provider.volume_listing")
 # The image of release 0.7.0 lacks that module. Its volumes have the files of a node only after the node's removal.
@@ -36,7 +35,7 @@ def volumes_in(creator: Creator, volume: str) -> Volumes:
     """Raises ProviderError, also if the image is of an earlier release."""
     output = creator.run_in_volume(volume, "python", "-P", *LISTING, "--json")
     try:
-        return msgspec.json.decode(output, type=prepared(Volumes))
+        return msgspec.json.decode(output, type=Volumes)
     except msgspec.DecodeError as error:
         raise ProviderError(f"cannot list the volumes in the Docker volume {volume}: {error}") from error
 

@@ -13,7 +13,6 @@ from kubus.cluster.provider.docker import ProviderError
 from kubus.runtime.release import OLDEST_READER, VERSION, is_older
 from kubus.runtime.supervisor.datadir import PROVIDER_RECORD
 from kubus.runtime.system.files import atomic_write
-from kubus.thread_safety import prepared
 
 IMAGE_REPOSITORY = "kubus.local/node"  # no registry has this name, so Docker never pulls a stranger's image instead
 FIRST_WITH_PRIVATE_NODES = "0.8.0"
@@ -150,6 +149,6 @@ def load(data_dir: Path) -> Record:
 
 def _read(data_dir: Path) -> Record:
     try:
-        return msgspec.json.decode((data_dir / PROVIDER_RECORD).read_bytes(), type=prepared(Record))
+        return msgspec.json.decode((data_dir / PROVIDER_RECORD).read_bytes(), type=Record)
     except (OSError, msgspec.MsgspecError) as error:
         raise ProviderError(f"cannot read {data_dir / PROVIDER_RECORD}: {error}") from error

@@ -19,7 +19,6 @@ from kubus.path_checks import is_regular_file
 from kubus.runtime.names import InvalidNameError, parse_node_name
 from kubus.runtime.system.output_files import open_output_file
 from kubus.runtime.user_files.files import MAX_FILE_BYTES
-from kubus.thread_safety import prepared
 
 RECORD_MEMBER = "kubus-containers.json"  # the first one, so that its name is the beginning of the file
 LEFT_OUT_MEMBER = "left-out.json"  # release 0.7.0 did not write it
@@ -72,7 +71,7 @@ def unpacked(path: Path) -> Iterator[Unpacked]:
 
 def _unpack(path: Path, directory: Path) -> Unpacked:
     with tarfile.open(path, "r:") as archive:
-        record = msgspec.json.decode(_open_member(archive, RECORD_MEMBER).read(MAX_FILE_BYTES), type=prepared(Record))
+        record = msgspec.json.decode(_open_member(archive, RECORD_MEMBER).read(MAX_FILE_BYTES), type=Record)
         ipaddress.IPv4Network(record.subnet)
         if not record.machines:
             raise tarfile.ReadError("it has no machines")

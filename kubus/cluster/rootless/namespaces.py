@@ -35,7 +35,6 @@ from kubus.runtime.system.command import SYSTEM_DIRS, find_program
 from kubus.runtime.system.files import atomic_write
 from kubus.runtime.system.ownership import is_data_dir
 from kubus.runtime.system.user_namespace import IN_MEMORY_DIRECTORIES, ROOTLESS_LINK
-from kubus.thread_safety import prepared
 
 RECORD_FILE = "namespaces.json"
 ROOTLESSKIT_STATE_DIR = "state"  # RootlessKit deletes this directory when it exits
@@ -113,7 +112,7 @@ def find_running(data_dir: Path) -> Namespaces | None:
 
 def _read_namespaces_file(data_dir: Path) -> Namespaces | None:
     try:
-        return msgspec.json.decode((data_dir / ROOTLESS_DIR / RECORD_FILE).read_bytes(), type=prepared(Namespaces))
+        return msgspec.json.decode((data_dir / ROOTLESS_DIR / RECORD_FILE).read_bytes(), type=Namespaces)
     except FileNotFoundError, NotADirectoryError, PermissionError, msgspec.DecodeError:
         return None
 

@@ -12,7 +12,6 @@ from kubus.bus.errors import Unavailable
 from kubus.cluster.placement import actor_names, is_multi_machine, possible_kubelet_processes
 from kubus.path_checks import path_exists
 from kubus.runtime.system.files import file_fingerprint, write_if_changed
-from kubus.thread_safety import prepared
 
 CONFIG_RECORD = "cluster.json"  # the config that the cluster last ran with
 RESTORE_IN_PROGRESS_DIR = "restoring"  # a directory that exists while a snapshot is being restored
@@ -55,7 +54,7 @@ def recorded_local_nodes(data_dir: Path) -> tuple[str, ...]:
 def recorded_config(data_dir: Path) -> ClusterConfig | None:
     """Return the config that the cluster on `data_dir` last ran with, or None if it never ran."""
     try:
-        return msgspec.json.decode((data_dir / CONFIG_RECORD).read_bytes(), type=prepared(ClusterConfig))
+        return msgspec.json.decode((data_dir / CONFIG_RECORD).read_bytes(), type=ClusterConfig)
     except FileNotFoundError:
         return None
 
@@ -89,7 +88,7 @@ def requested_config_if_readable(data_dir: Path) -> ClusterConfig | None:
     """Return the config that was last requested for `data_dir`, or None if there is none or it cannot be read."""
     try:
         path = last_config_path(data_dir)
-        return msgspec.json.decode(path.read_bytes(), type=prepared(ClusterConfig)) if path is not None else None
+        return msgspec.json.decode(path.read_bytes(), type=ClusterConfig) if path is not None else None
     except PermissionError, msgspec.MsgspecError:
         return None
 

@@ -20,7 +20,6 @@ from kubus.containerd.paths import ContainerdPaths
 from kubus.containerd.registries import ANY_REGISTRY_DIRECTORY, HOSTS_FILE, PULL_CAPABILITIES
 from kubus.path_checks import path_exists
 from kubus.runtime.linux.sockets import listener_pid
-from kubus.thread_safety import prepared
 
 
 class _Host(msgspec.Struct, forbid_unknown_fields=True):
@@ -74,7 +73,7 @@ def read_endpoints(root: Path, search_path: Sequence[Path], registry: str) -> li
         if path_exists(_inside(root, directory)):
             settings = tomllib.loads(_inside(root, directory / HOSTS_FILE).read_text())
             try:
-                file = msgspec.convert(settings, prepared(_HostsFile))
+                file = msgspec.convert(settings, _HostsFile)
             except msgspec.ValidationError as error:
                 raise CacheError(f"{directory / HOSTS_FILE} is not supported: {error}") from error
             hosts = [*file.host.items(), (file.server or default_url, file)]

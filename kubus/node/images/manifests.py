@@ -9,7 +9,6 @@ import msgspec
 
 from kubus.node.images.archive import ArchiveError, Blob
 from kubus.runtime.system.architecture import go_architecture
-from kubus.thread_safety import prepared
 
 MAX_DOCUMENT_BYTES = 20 * 1024 * 1024  # for an index, manifest or config, as in containerd's importer
 MAX_NESTING = 8  # of indexes, which real images nest at most twice
@@ -99,7 +98,7 @@ def choose_manifest(entries: Iterable[Descriptor]) -> Descriptor | None:
 def decode_document[T](content: bytes, schema: type[T], owner: str, name: str) -> T:
     """Decode the document `name` of an archive or image. Raises ArchiveError."""
     try:
-        return msgspec.json.decode(content, type=prepared(schema))
+        return msgspec.json.decode(content, type=schema)
     except (ValueError, RecursionError) as error:
         raise ArchiveError(f"{owner} has an invalid {name}: {error}") from error
 

@@ -16,7 +16,6 @@ from kubus.simulation.campaign.user_code import UserChecks
 from kubus.simulation.cluster import InProcessCluster
 from kubus.simulation.faults.subjects import SubjectMonitor
 from kubus.simulation.invariants import Invariants, Violation
-from kubus.thread_safety import prepared
 
 CONVERGENCE_LIMIT_S = 1100.0  # a controller backs off for up to 1,000 s, as in Kubernetes
 CONVERGENCE_MESSAGES_PER_ACTOR = 30_000  # about twice what an idle cluster sends in that time; ends a livelock sooner
@@ -116,5 +115,5 @@ class Convergence:
         except BusError as error:
             return f"not responding ({error.code})", WorkReport()
         running = self._cluster.actors.get(actor)  # the actor's own `inspect` can replace the key `state`
-        report = msgspec.convert(state.get(WORK_REPORT_KEY, {}), prepared(WorkReport))
+        report = msgspec.convert(state.get(WORK_REPORT_KEY, {}), WorkReport)
         return running.state if running else "not running", report

@@ -19,7 +19,6 @@ import msgspec
 
 from kubus.runtime.process.logging import configure_logging
 from kubus.simulation.campaign.records import RunOptions, RunResult, aborted_run
-from kubus.thread_safety import prepared
 
 WORKER_EXITED = "worker-exited"  # in place of an invariant
 HANG_TIMEOUT_S = 120.0  # of real time without progress of virtual time; the worker then prints its stack and exits
@@ -80,7 +79,7 @@ async def _keep_worker_busy(
             while (line := await worker.stdout.readline()).startswith(b'"') and line.endswith(b"\n"):
                 on_progress(seed, msgspec.json.decode(line, type=str))
             if line.endswith(b"\n"):
-                on_result(msgspec.json.decode(line, type=prepared(RunResult)))
+                on_result(msgspec.json.decode(line, type=RunResult))
             else:
                 on_result(
                     aborted_run(seed, WORKER_EXITED, f"the worker process exited with status {await worker.wait()}")
@@ -100,7 +99,7 @@ def _serve_seeds() -> None:
     configure_logging("error")
     gc.freeze()
     gc.set_threshold(MIN_GC_THRESHOLD)
-    options = msgspec.json.decode(sys.stdin.buffer.readline(), type=prepared(RunOptions))
+    options = msgspec.json.decode(sys.stdin.buffer.readline(), type=RunOptions)
     for line in sys.stdin.buffer:
         results.write(msgspec.json.encode(run_and_shrink(options, int(line), _ProgressReporter(results))) + b"\n")
         faulthandler.cancel_dump_traceback_later()

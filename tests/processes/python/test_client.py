@@ -348,19 +348,16 @@ def test_real_nodes_are_never_replaced_in_silence(monkeypatch):
         "Context.__init__",
         "kubus.cluster.history.reader",
         "kubus.actors.state.messages",
-        "prepared",
     ],
 )
 def test_a_fork_during_the_first_call_of_another_thread_does_not_hang(temporary, place):
     script = """import faulthandler, os, sys, threading
-from kubus import connect, thread_safety
+from kubus import connect
 arrived, forking = threading.Event(), threading.Event()
 os.register_at_fork(before=forking.set)
 sys.setswitchinterval(60)  # the paused thread continues only if the fork waits for it
 def pause(frame, event, argument):
     if sys.argv[1] in (frame.f_code.co_qualname, frame.f_globals.get("__name__")):
-        if sys.argv[1] == "prepared" and not thread_safety._lock._is_owned():
-            return pause
         sys.settrace(None)
         arrived.set()
         forking.wait()

@@ -30,7 +30,6 @@ from kubus.actors.apiserver.resources.validation.field import invalid
 from kubus.api import errors, names
 from kubus.api.config import AccessConfig, ApiServerConfig
 from kubus.api.meta import Object
-from kubus.thread_safety import prepared
 
 API_VERSIONS = ("apiserver.config.k8s.io/v1",)
 POD_SECURITY_VERSIONS = ("pod-security.admission.config.k8s.io/v1",)
@@ -157,7 +156,7 @@ def parse_node_selector(text: str) -> dict[str, str]:
 
 def _convert(source: Any, target: Any, at: str) -> Any:
     try:
-        return msgspec.convert(source, prepared(target))
+        return msgspec.convert(source, target)
     except msgspec.ValidationError as error:
         raise InvalidConfigurationError(f"{at}: {error}") from error
 

@@ -18,7 +18,6 @@ from kubus.api.meta import Object
 from kubus.api.objects.effective_resources import is_extended_resource
 from kubus.api.objects.pods import init_and_regular_containers
 from kubus.api.objects.qos import BEST_EFFORT, qos_class
-from kubus.thread_safety import prepared
 
 DEFAULTS_ANNOTATION = "scheduler.alpha.kubernetes.io/defaultTolerations"
 WHITELIST_ANNOTATION = "scheduler.alpha.kubernetes.io/tolerationsWhitelist"
@@ -122,7 +121,7 @@ def _annotated_tolerations(attrs: AdmissionAttributes, annotation: str) -> Seque
             }
             for item in items or ()
         ]
-        return msgspec.to_builtins(msgspec.convert(known, prepared(list[TolerationFields])))
+        return msgspec.to_builtins(msgspec.convert(known, list[TolerationFields]))
     except (orjson.JSONDecodeError, msgspec.ValidationError) as error:
         subject = f'the annotation {annotation} of namespace "{attrs.namespace}"'
         raise errors.ApiError(500, "", f"{subject} is not a JSON list of tolerations: {error}") from error

@@ -53,7 +53,6 @@ from kubus.api import features
 from kubus.runtime.process.logging import get_logger
 from kubus.runtime.system.files import atomic_write
 from kubus.runtime.time_slice import Steps
-from kubus.thread_safety import prepared
 
 CACHE_FORMAT_VERSION = 12  # increment whenever the content of the documents changes, to invalidate caches
 HASH_CHARS = 32
@@ -303,7 +302,7 @@ def _assemble_v3_document(parts: list[DocumentPart]) -> Document:
 def _read_cached_document_parts(path: Path) -> list[DocumentPart] | None:
     """Read the parts of an OpenAPI document from a cache file, or return None if that fails."""
     try:
-        return msgspec.msgpack.decode(path.read_bytes(), type=prepared(list[DocumentPart]))
+        return msgspec.msgpack.decode(path.read_bytes(), type=list[DocumentPart])
     except OSError, msgspec.DecodeError:
         return None
 

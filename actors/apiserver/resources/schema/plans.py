@@ -24,7 +24,6 @@ from kubus.actors.apiserver.resources.schema.shapes import (
     ObjectSchema,
     ScalarSchema,
 )
-from kubus.thread_safety import prepared
 
 POD_SPEC_DEFINITION = "io.k8s.api.core.v1.PodSpec"
 USES_BEFORE_COMPILING = 100  # these traversals cost about as much as the compilation, which small clusters never need
@@ -59,7 +58,7 @@ class Plan:
             self._uses += 1
             if self._uses <= USES_BEFORE_COMPILING:
                 return False
-            self._convert = partial(msgspec.convert, type=prepared(self._compile()), dec_hook=_run_predicate)
+            self._convert = partial(msgspec.convert, type=self._compile(), dec_hook=_run_predicate)
         try:
             self._convert(value)
         except msgspec.ValidationError, UnicodeError:

@@ -25,7 +25,6 @@ from kubus.actors.apiserver.serializer.protobuf.catalog import (
     find_message,
 )
 from kubus.api.protobuf.wire import BYTES, FIXED64, VARINT, delimited, varint
-from kubus.thread_safety import prepared
 
 JsonEncoder = Callable[[bytes], bytes]  # JSON -> Protobuf
 
@@ -51,14 +50,14 @@ _LENGTHS = _Lengths()
 
 def json_encoder(message: Message) -> JsonEncoder:
     """Return a function that encodes the JSON of a message, and raises ValueError if the JSON does not match it."""
-    decode, encode = msgspec.json.Decoder(prepared(_build_struct(message))).decode, _build_function(message)
+    decode, encode = msgspec.json.Decoder(_build_struct(message)).decode, _build_function(message)
     return lambda data: encode(decode(data))
 
 
 @cache
 def json_encoder_for(name: str) -> JsonEncoder:
     """Return the `json_encoder` of the message named `package.Name`."""
-    decode, encode = msgspec.json.Decoder(prepared(_struct_for(name))).decode, _function_for(name)
+    decode, encode = msgspec.json.Decoder(_struct_for(name)).decode, _function_for(name)
     return lambda data: encode(decode(data))
 
 
@@ -195,7 +194,7 @@ class _SharedField:
         if self._codec is None:
             names: dict[str, Any] = {}
             function = _compile("value", _field_statements(self._number, self._field, names), names)
-            self._codec = msgspec.json.Decoder(prepared(_field_type(self._field, is_shared=False))).decode, function
+            self._codec = msgspec.json.Decoder(_field_type(self._field, is_shared=False)).decode, function
         decode, encode = self._codec
         value = decode(data)
         return b"" if value is None else encode(value)

@@ -17,7 +17,6 @@ from kubus.actors.apiserver.serializer.protobuf.catalog import Field, Message, f
 from kubus.actors.apiserver.serializer.protobuf.codegen import JsonEncoder, json_encoder, json_encoder_for
 from kubus.actors.apiserver.serializer.protobuf.wire import MAGIC
 from kubus.api.protobuf.wire import delimited, varint
-from kubus.thread_safety import prepared
 
 ENCODER_CACHE_SIZE = 4096  # cache size; exceeded only if CRDs are constantly created and deleted
 ENVELOPE_END = b"\x1a\x00\x22\x00"  # no content encoding, no content type
@@ -90,7 +89,7 @@ def read_type_meta(body: bytes) -> tuple[str, str]:
     if start := _TYPE_META_PREFIX.match(body):
         return start[2].decode(), start[1].decode()
     try:
-        found = msgspec.json.decode(body, type=prepared(_TypeMeta))
+        found = msgspec.json.decode(body, type=_TypeMeta)
     except msgspec.DecodeError as error:
         raise ProtobufEncodeError(f"the JSON is not an API object: {error}") from error
     return found.api_version, found.kind

@@ -15,7 +15,6 @@ from kubus.actors.apiserver.resources.selectable import POD_FIELDS
 from kubus.actors.apiserver.storage.stored import served_form
 from kubus.api import errors
 from kubus.runtime import packing
-from kubus.thread_safety import prepared
 
 JSON_OBJECT_PREFIX = b'{"kind":"'  # prefix of every stored object
 UNREADABLE_PREFIX = b"unreadable: "  # prefix of a placeholder for an unreadable value, followed by the reason
@@ -140,9 +139,7 @@ def trait_index(fields: Fields, name: str) -> int:
 @cache
 def _pod_traits_decoder() -> msgspec.json.Decoder:
     """Return a decoder that skips all other parts of a Pod, because selectors are evaluated on each change of a Pod."""
-    return msgspec.json.Decoder(
-        prepared(_partial_type([*POD_FIELDS, "metadata.name", "metadata.namespace", "metadata.labels"]))
-    )
+    return msgspec.json.Decoder(_partial_type([*POD_FIELDS, "metadata.name", "metadata.namespace", "metadata.labels"]))
 
 
 def _partial_type(paths: Iterable[str]) -> Any:

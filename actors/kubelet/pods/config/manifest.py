@@ -21,7 +21,6 @@ from kubus.api.objects.pods import all_containers, init_and_regular_containers
 from kubus.api.quantity import parse_quantity
 from kubus.runtime.user_files.documents import SETTINGS, Document, Rules, parse_document, parse_key_path
 from kubus.runtime.user_files.files import UserFileError, Warn, log_warning
-from kubus.thread_safety import prepared
 
 if TYPE_CHECKING:
     from kubus.api_types import core_v1
@@ -337,7 +336,7 @@ def read_manifest(data: bytes, path: str, node: str, warn: Warn = log_warning) -
 
 def _validate_pod(document: Document, node: str) -> None:
     try:
-        shape = msgspec.convert(document.value, prepared(Manifest))
+        shape = msgspec.convert(document.value, Manifest)
     except msgspec.ValidationError as error:
         raise document.error(parse_key_path(str(error).partition("`$")[2]), f"not a valid v1 Pod: {error}") from error
     if (shape.api_version, shape.kind) != ("v1", "Pod"):
