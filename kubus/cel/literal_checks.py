@@ -193,12 +193,6 @@ _LITERAL_PARSERS: dict[str, Callable[[str], Any]] = {
 }
 
 
-def find_invalid_literal(serialized: bytes) -> str:
-    """Return the error for the first invalid duration, timestamp or regex literal, or "" if there is none."""
-    parsed = tree.parse(serialized)
-    return str(next(_invalid_literal_errors(parsed, _nodes_by_kind(parsed)[0]), ""))
-
-
 def _invalid_literal_errors(parsed: tree.Tree, calls: list[Any]) -> Iterator[SourceError | InstantiationError]:
     for node in (call.call_expr for call in calls):
         if node.function not in _LITERAL_PARSERS or not node.args:

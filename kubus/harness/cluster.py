@@ -13,10 +13,8 @@ from kubus.client import failure_report
 from kubus.cluster.client.actor_problems import fetch_problems
 from kubus.harness.baseline_workloads import BaselineWorkloads
 from kubus.harness.clean_state import CleanState
-from kubus.harness.temporary import TemporaryCluster, adapt_config_for_tests, load_cluster_config
+from kubus.harness.temporary import TemporaryCluster
 from kubus.runtime.supervisor.datadir import has_provider
-
-__all__ = ["ResettableCluster", "adapt_config_for_tests", "load_cluster_config"]
 
 DATASTORE_WRITER_IDENTITY = "apiserver@clean-state"  # a bus identity with an API server's write access to the datastore
 INSPECTOR_IDENTITY = "cli@clean-state"  # the supervisor of a container relays only the requests of this role

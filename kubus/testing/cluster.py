@@ -6,13 +6,10 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from kubus.harness import cluster
-from kubus.harness.cluster import adapt_config_for_tests, load_cluster_config
 from kubus.runtime.supervisor.datadir import has_provider
 
 if TYPE_CHECKING:
     from kubus.explore.report import Report
-
-__all__ = ["Cluster", "adapt_config_for_tests", "load_cluster_config"]
 
 
 class Cluster(cluster.ResettableCluster):

@@ -2,7 +2,7 @@
 
 driver       `ContainerdDriver`, the kubelet's runtime interface
 child        how the supervisor runs a node's containerd; `external_daemon` inspects an externally managed one
-config       containerd's configuration; `paths` has its paths
+config       containerd's configuration
 cri/         conversion of CRI requests and responses
 images/      a node's initial images, pulls and image volumes
 oci/         runc and crun

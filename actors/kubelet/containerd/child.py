@@ -16,10 +16,10 @@ from typing import Any
 
 from kubus.actors.kubelet.containerd.config import MachineFeatures, render_config
 from kubus.actors.kubelet.containerd.oci import crun, runsc_script, spec_edits
-from kubus.actors.kubelet.containerd.paths import ContainerdPaths, containerd_paths
 from kubus.api.config import ClusterConfig
 from kubus.containerd import handlers, registry_logins, snapshotter
 from kubus.containerd.installed_runtimes import find_installed_runtimes
+from kubus.containerd.paths import ContainerdPaths, containerd_paths
 from kubus.containerd.registries import NodeRegistries
 from kubus.node.errors import RuntimeUnreachableError
 from kubus.node.images.cache_location import prepare_cache

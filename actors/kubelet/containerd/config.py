@@ -9,9 +9,9 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from kubus.actors.kubelet.containerd.paths import ContainerdPaths
 from kubus.containerd.handlers import OciRuntime, OciRuntimes
 from kubus.containerd.installed_runtimes import RUNC_SHIM_TYPE
+from kubus.containerd.paths import ContainerdPaths
 from kubus.containerd.registries import PARALLEL_DOWNLOADS
 from kubus.containerd.snapshotter import OVERLAYFS
 from kubus.containerd.toml import to_toml, to_toml_table

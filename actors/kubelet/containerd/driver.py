@@ -25,7 +25,6 @@ from kubus.actors.kubelet.containerd.images.image_layers import ImageLayers
 from kubus.actors.kubelet.containerd.images.node_images import NodeImages
 from kubus.actors.kubelet.containerd.oci.crun_script import ReadOnlyCrunMount
 from kubus.actors.kubelet.containerd.oci.sandbox_configs import SandboxConfigs
-from kubus.actors.kubelet.containerd.paths import ContainerdPaths, containerd_paths
 from kubus.actors.kubelet.containerd.recovery.detached_calls import CrashSurvivingConnection
 from kubus.actors.kubelet.containerd.recovery.reconciler import LeftoverReconciler, delete_task
 from kubus.actors.kubelet.containerd.recovery.task_remains import TaskRemains
@@ -63,6 +62,7 @@ from kubus.containerd.container_processes import kill_by_snapshot
 from kubus.containerd.errors import UnimplementedError, conflicting_sandbox_id
 from kubus.containerd.handlers import CRUN, OciRuntimes, choose_userns_handler, load_handlers
 from kubus.containerd.image_store import ImageStore
+from kubus.containerd.paths import ContainerdPaths, containerd_paths
 from kubus.containerd.proto import cri_pb2 as cri
 from kubus.containerd.proto import snapshots_pb2, tasks_pb2
 from kubus.containerd.snapshotter import recorded_snapshotter

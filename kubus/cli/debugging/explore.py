@@ -244,7 +244,7 @@ def _create_exploration(began: float, scenario: Path | None, words: tuple[str, .
     from kubus.explore.samples import DEFAULT_CHANGES
     from kubus.explore.scenario import ExplorationError, Scenario, load_fault_names, load_scenario
     from kubus.explore.testbed import adapt_config, start_cluster
-    from kubus.harness.cluster import load_cluster_config
+    from kubus.harness.temporary import load_cluster_config
 
     if scenario is None and not given["samples"]:
         raise ExplorationError("name a scenario, or a custom resource with --sample")

@@ -5,10 +5,10 @@ import contextlib
 from contextlib import AbstractAsyncContextManager
 from pathlib import Path
 
-from kubus.actors.kubelet.containerd.paths import ContainerdPaths
 from kubus.actors.kubelet.runtime.runtime import ImageAuth
 from kubus.containerd import exporter, image_sharing, importer
 from kubus.containerd.image_store import ImageStore
+from kubus.containerd.paths import ContainerdPaths
 from kubus.containerd.unsynced_images import ImageFlushTracker
 from kubus.node.images.image_names import PAUSE_IMAGE
 from kubus.node.records import Image

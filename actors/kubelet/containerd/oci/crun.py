@@ -21,9 +21,9 @@ from kubus.actors.kubelet.containerd.oci.crun_script import (
     render_wrapper_script,
     write_wrapper_script,
 )
-from kubus.actors.kubelet.containerd.paths import ContainerdPaths
 from kubus.actors.kubelet.runtime import pause_profile
 from kubus.containerd.handlers import CRUN, CrunSelfTestResult
+from kubus.containerd.paths import ContainerdPaths
 from kubus.node import mounting
 from kubus.node.machine import CGROUP_ROOT, V2_SETTINGS, find_busybox, uses_cgroups
 from kubus.path_checks import is_directory, path_exists

@@ -26,7 +26,7 @@ import shlex
 from dataclasses import dataclass
 from pathlib import Path
 
-from kubus.actors.kubelet.containerd.paths import ContainerdPaths
+from kubus.containerd.paths import ContainerdPaths
 from kubus.node import mounting
 from kubus.node.machine import CGROUP_ROOT
 from kubus.runtime.system import deletion
