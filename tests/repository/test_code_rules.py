@@ -234,7 +234,7 @@ def test_nothing_banned_is_used(trees):
 
 SILENT_PATH_METHODS = {"exists", "is_dir", "is_file", "is_symlink", "is_socket", "is_block_device", "is_mount"}
 # These files run without Kubus, or have a method of their own with such a name.
-WITHOUT_PATH_CHECKS = ("kubus/cluster/provider/layer_copy.py", "kubus/cel/", "kubus/former_names/")
+WITHOUT_PATH_CHECKS = ("kubus/cluster/provider/layer_copy.py", "kubus/cel/")
 
 
 def silent_path_checks(tree: ast.AST) -> list[int]:
