@@ -201,11 +201,11 @@ class Informer[ObjectT: ReadOnlyObject = Object]:
                 retries.record_failure(failure, informer=self.name)
             elif follows_failed_watch and not self._version:
                 continue  # the server is back, as after a restore, and the last backoff has spread out its clients
-            await self._wait_before_retry(failure, backoff.step())
+            await self._wait_before_retry(failure, backoff)
 
-    async def _wait_before_retry(self, failure: Exception | None, pause_s: float) -> None:
+    async def _wait_before_retry(self, failure: Exception | None, backoff: ExponentialBackoff) -> None:
         """`failure` is None if the watch has ended or expired."""
-        delay_s = pause_s * environment.random().uniform(0.8, 1.2)
+        delay_s = backoff.step() * environment.random().uniform(0.8, 1.2)
         if isinstance(failure, ListWatchError):  # a rejection can last, so an advance of time does not wait for its end
             await cluster_time.sleep(delay_s, cluster_time.Pace.POLL)
         else:

@@ -20,9 +20,10 @@ from kubus.api.client.election import LeaderElector
 from kubus.api.client.paths import InvalidPathError
 from kubus.api.errors import ApiError, none_if_not_found
 from kubus.api.messages import ApiReply, ApiRequest, WaitForAccessRequest
+from kubus.backoff import ExponentialBackoff
 from kubus.bus import BusError, Client
 from kubus.runtime.clock import Clock
-from kubus.runtime.informer import INITIAL_BACKOFF_S, Informer
+from kubus.runtime.informer import Informer
 from kubus.runtime.lister_watcher import ListerWatcher
 from kubus.runtime.objects import Object, ReadOnlyObject
 
@@ -278,12 +279,12 @@ class AccessAwareInformer[ObjectT: ReadOnlyObject = Object](Informer[ObjectT]):
         super().__init__(source_of(self._watched, namespace), name=resource, log=log, clock=clock)
         self._progress = (0, "")  # the number of lists and the resourceVersion at the last retry
 
-    async def _wait_before_retry(self, failure: Exception | None, pause_s: float) -> float:
+    async def _wait_before_retry(self, failure: Exception | None, backoff: ExponentialBackoff) -> None:
         before, self._progress = self._progress, (self.relists, self._version)
         error = failure.__cause__ if failure is not None else None
         waited = None
         if failure is None and self._version and self._progress != before:
-            pause_s = INITIAL_BACKOFF_S  # the API server ends a healthy watch whenever the CRD changes
+            backoff.reset()  # the API server ends a healthy watch whenever the CRD changes
         elif isinstance(error, ApiError) and error.code == HTTPStatus.NOT_FOUND:
             self._version = ""
             waited = await self._follow_discovery() or await self._wait_until_served()
@@ -291,7 +292,10 @@ class AccessAwareInformer[ObjectT: ReadOnlyObject = Object](Informer[ObjectT]):
             if self.keys():
                 await self._follow_discovery()
             waited = await self._api.wait_for_access(denial.access_request(error.details.get("name", "")))
-        return INITIAL_BACKOFF_S if waited else await super()._wait_before_retry(failure, pause_s)
+        if waited:
+            backoff.reset()
+        else:
+            await super()._wait_before_retry(failure, backoff)
 
     @property
     def _may_change_version(self) -> bool:

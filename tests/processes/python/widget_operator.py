@@ -48,9 +48,9 @@ class Widgets(kubus.Actor):
         self.pauses: list[float] = []
         back_off = Informer._wait_before_retry
 
-        async def record_pause(informer: Informer, failure: Exception | None, pause_s: float) -> None:
-            self.pauses.append(pause_s)
-            await back_off(informer, failure, pause_s)
+        async def record_pause(informer: Informer, failure: Exception | None, backoff) -> None:
+            self.pauses.append(backoff.delay_s)
+            await back_off(informer, failure, backoff)
 
         Informer._wait_before_retry = record_pause
         self.widgets = self.informer("widgets.example.com")
