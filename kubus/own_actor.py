@@ -41,7 +41,7 @@ from kubus.runtime.actor import CannotServe, Setup
 from kubus.runtime.clock import ClusterClock
 from kubus.runtime.informer import Informer
 from kubus.runtime.messages import Health, HealthRequest
-from kubus.runtime.objects import ReadOnlyObject, ResourceName
+from kubus.runtime.objects import Object, ReadOnlyObject, ResourceName
 from kubus.runtime.own_events import EventBacklog, SubscribeRequest, receive_events
 from kubus.runtime.own_methods import (
     OPERATOR_ROLES,
@@ -209,7 +209,7 @@ class Actor(RuntimeActor):
             for task in tasks:
                 task.cancel()
 
-    def informer[ObjectT: ReadOnlyObject](
+    def informer[ObjectT: ReadOnlyObject = Object](
         self,
         resource: ResourceName[ObjectT] | str,
         namespace: str | None = None,

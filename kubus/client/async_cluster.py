@@ -26,7 +26,7 @@ from kubus.cluster.client.time_limits import time_left_s
 from kubus.cluster.up.records import running_config
 from kubus.path_checks import is_regular_file, path_exists
 from kubus.runtime.names import parse_actor_name
-from kubus.runtime.objects import ReadOnlyObject, ResourceName
+from kubus.runtime.objects import Object, ReadOnlyObject, ResourceName
 from kubus.runtime.supervisor.datadir import ROOTLESS_DIR, has_provider
 
 if TYPE_CHECKING:
@@ -97,7 +97,7 @@ class AsyncCluster(ObjectMethods, FaultMethods):
     # -- Pods
 
     @operation
-    async def logs[ObjectT: ReadOnlyObject](
+    async def logs[ObjectT: ReadOnlyObject = Object](
         self,
         pod: ResourceName[ObjectT] | str | ObjectT,
         name: str | Omitted = OMITTED,
@@ -123,7 +123,7 @@ class AsyncCluster(ObjectMethods, FaultMethods):
         return await deferred.pod_access.read_log(self._api, found, container, previous=previous, tail=tail)
 
     @operation
-    async def exec[ObjectT: ReadOnlyObject](
+    async def exec[ObjectT: ReadOnlyObject = Object](
         self,
         pod: ResourceName[ObjectT] | str | ObjectT,
         *command: str,
@@ -160,7 +160,7 @@ class AsyncCluster(ObjectMethods, FaultMethods):
         return stdout
 
     @operation
-    async def port_forward[ObjectT: ReadOnlyObject](
+    async def port_forward[ObjectT: ReadOnlyObject = Object](
         self,
         pod: ResourceName[ObjectT] | str | ObjectT,
         port: int | str,
@@ -298,7 +298,7 @@ class AsyncCluster(ObjectMethods, FaultMethods):
             raise Unavailable(f"tracing is now {'on' if enabled else 'off'}, except in {', '.join(others)}")
 
     @operation
-    async def trace[ObjectT: ReadOnlyObject](
+    async def trace[ObjectT: ReadOnlyObject = Object](
         self,
         target: ResourceName[ObjectT] | str | ObjectT,
         namespace: str = "default",

@@ -17,7 +17,7 @@ from kubus.client.objects import Patch, WaitError
 from kubus.cluster.client import connection
 from kubus.cluster.client.connection import blocking, blocking_iterator, select_data_dir
 from kubus.cluster.client.targets import OMITTED, Omitted
-from kubus.runtime.objects import ReadOnlyObject, ResourceName
+from kubus.runtime.objects import Object, ReadOnlyObject, ResourceName
 
 if TYPE_CHECKING:
     from kubus.verdict import Verdict
@@ -88,7 +88,7 @@ class Cluster(connection.SyncConnection):
     # With `blocking`, mypy would not infer the results of these for a resource that is a plain string.
     # They repeat the docstrings of `AsyncCluster`, because an editor does not see an assignment to `__doc__`.
 
-    def create[ObjectT: ReadOnlyObject](
+    def create[ObjectT: ReadOnlyObject = Object](
         self,
         resource: ResourceName[ObjectT] | str | ObjectT,
         obj: ReadOnlyObject | Omitted = OMITTED,
@@ -106,7 +106,7 @@ class Cluster(connection.SyncConnection):
         """
         return self._run(lambda cluster: cluster.create(resource, obj, namespace, timeout_s=timeout_s))
 
-    def get[ObjectT: ReadOnlyObject](
+    def get[ObjectT: ReadOnlyObject = Object](
         self,
         resource: ResourceName[ObjectT] | str | ObjectT,
         name: str | Omitted = OMITTED,
@@ -124,7 +124,7 @@ class Cluster(connection.SyncConnection):
         """
         return self._run(lambda cluster: cluster.get(resource, name, namespace, timeout_s=timeout_s))
 
-    def update[ObjectT: ReadOnlyObject](
+    def update[ObjectT: ReadOnlyObject = Object](
         self,
         resource: ResourceName[ObjectT] | str | ObjectT,
         name: str | ObjectT | Omitted = OMITTED,
@@ -149,7 +149,7 @@ class Cluster(connection.SyncConnection):
         options = {"change": change, "subresource": subresource, "timeout_s": timeout_s}
         return self._run(lambda cluster: cluster.update(resource, name, namespace, **options))
 
-    def patch[ObjectT: ReadOnlyObject](
+    def patch[ObjectT: ReadOnlyObject = Object](
         self,
         resource: ResourceName[ObjectT] | str | ObjectT,
         name: str | Patch | Omitted = OMITTED,
@@ -177,7 +177,7 @@ class Cluster(connection.SyncConnection):
     @overload
     def wait(self, target: float | None = None, *, timeout_s: float | None = None) -> None: ...
     @overload
-    def wait[ObjectT: ReadOnlyObject](
+    def wait[ObjectT: ReadOnlyObject = Object](
         self,
         target: ResourceName[ObjectT] | str | ObjectT,
         name: str | None = None,
@@ -199,7 +199,7 @@ class Cluster(connection.SyncConnection):
         exists: bool = False,
         timeout_s: float | None = None,
     ) -> list[ObjectT]: ...
-    def wait[ObjectT: ReadOnlyObject](
+    def wait[ObjectT: ReadOnlyObject = Object](
         self,
         target: ResourceName[ObjectT] | str | ObjectT | list[ObjectT] | float | None = None,
         name: str | None = None,

@@ -70,7 +70,7 @@ class ObjectMethods(AsyncConnection):
         return [await deferred.manifests.apply_object(self._user_api, obj) for obj in objects]
 
     @operation
-    async def create[ObjectT: ReadOnlyObject](
+    async def create[ObjectT: ReadOnlyObject = Object](
         self,
         resource: ResourceName[ObjectT] | str | ObjectT,
         obj: ReadOnlyObject | Omitted = OMITTED,
@@ -97,7 +97,7 @@ class ObjectMethods(AsyncConnection):
         return cast(ObjectT, created)
 
     @operation
-    async def get[ObjectT: ReadOnlyObject](
+    async def get[ObjectT: ReadOnlyObject = Object](
         self,
         resource: ResourceName[ObjectT] | str | ObjectT,
         name: str | Omitted = OMITTED,
@@ -117,7 +117,7 @@ class ObjectMethods(AsyncConnection):
         return await self._request(resource, namespace, lambda served, scope: self._user_api.get(served, name, scope))
 
     @operation
-    async def objects[ObjectT: ReadOnlyObject](
+    async def objects[ObjectT: ReadOnlyObject = Object](
         self,
         resource: ResourceName[ObjectT] | str,
         namespace: str | None = None,
@@ -139,7 +139,7 @@ class ObjectMethods(AsyncConnection):
         return [*(await self._request(str(resource), namespace or None, send))["items"]]
 
     @operation
-    async def update[ObjectT: ReadOnlyObject](
+    async def update[ObjectT: ReadOnlyObject = Object](
         self,
         resource: ResourceName[ObjectT] | str | ObjectT,
         name: str | ObjectT | Omitted = OMITTED,
@@ -180,7 +180,7 @@ class ObjectMethods(AsyncConnection):
         return await self._request(target.resource, target.namespace, send)
 
     @operation
-    async def patch[ObjectT: ReadOnlyObject](
+    async def patch[ObjectT: ReadOnlyObject = Object](
         self,
         resource: ResourceName[ObjectT] | str | ObjectT,
         name: str | Patch | Omitted = OMITTED,
@@ -263,7 +263,7 @@ class ObjectMethods(AsyncConnection):
         else:
             raise TypeError("uid and resource_version apply to one object, and not to a manifest")
 
-    def watch[ObjectT: ReadOnlyObject](
+    def watch[ObjectT: ReadOnlyObject = Object](
         self,
         resource: ResourceName[ObjectT] | str | ObjectT,
         namespace: str | None = None,
@@ -301,7 +301,7 @@ class ObjectMethods(AsyncConnection):
     @overload
     async def wait(self, target: float | None = None, *, timeout_s: float | None = None) -> None: ...
     @overload
-    async def wait[ObjectT: ReadOnlyObject](
+    async def wait[ObjectT: ReadOnlyObject = Object](
         self,
         target: ResourceName[ObjectT] | str | ObjectT,
         name: str | None = None,
@@ -324,7 +324,7 @@ class ObjectMethods(AsyncConnection):
         timeout_s: float | None = None,
     ) -> list[ObjectT]: ...
     @must_be_awaited
-    async def wait[ObjectT: ReadOnlyObject](
+    async def wait[ObjectT: ReadOnlyObject = Object](
         self,
         target: ResourceName[ObjectT] | str | ObjectT | list[ObjectT] | float | None = None,
         name: str | None = None,

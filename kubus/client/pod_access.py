@@ -43,7 +43,7 @@ class SimulatedNodeError(RuntimeError, KubusError):
     """The operation needs a running container, but the Pod's node is simulated."""
 
 
-async def find_pod[ObjectT: ReadOnlyObject](
+async def find_pod[ObjectT: ReadOnlyObject = Object](
     api: ApiClient, target: ResourceName[ObjectT] | str | ObjectT, name: str | Omitted, namespace: str
 ) -> tuple[Pod, Object]:
     """Return the Pod for a name, a TYPE/NAME, a type and a name or an object, and the object that `target` names.

@@ -63,17 +63,17 @@ class Facts:
             raise MissingFactsError([query])
         return answer
 
-    def get[ObjectT: ReadOnlyObject](
+    def get[ObjectT: ReadOnlyObject = Object](
         self, resource: ResourceName[ObjectT] | str, name: str, namespace: str = ""
     ) -> ObjectT | None:
         return next(iter(self.ask(Query(str(resource), namespace, name))), None) if name else None
 
-    def select[ObjectT: ReadOnlyObject](
+    def select[ObjectT: ReadOnlyObject = Object](
         self, resource: ResourceName[ObjectT] | str, namespace: str = "", fields: str = ""
     ) -> list[ObjectT]:
         return self.ask(Query(str(resource), namespace, field_selector=fields))
 
-    def beside[ObjectT: ReadOnlyObject](
+    def beside[ObjectT: ReadOnlyObject = Object](
         self, found: ReadOnlyObject, resource: ResourceName[ObjectT] | str
     ) -> list[ObjectT]:
         """Return the objects of a resource in the namespace of an object."""
@@ -90,7 +90,7 @@ class Facts:
         candidates = min((self._by_label[namespace].get(label, []) for label in labels.items()), key=len, default=[])
         return [pod for pod in candidates if labels.items() <= pod["metadata"]["labels"].items()]
 
-    def owned[ObjectT: ReadOnlyObject](
+    def owned[ObjectT: ReadOnlyObject = Object](
         self, owner: ReadOnlyObject, resource: ResourceName[ObjectT] | str
     ) -> list[ObjectT]:
         """Return the objects of a resource that belong to an owner, newest first."""

@@ -45,7 +45,7 @@ class SharedInformers:
         self._indexed: set[tuple[int, str]] = set()
         self._group: asyncio.TaskGroup | None = None
 
-    def informer[ObjectT: ReadOnlyObject](
+    def informer[ObjectT: ReadOnlyObject = Object](
         self, resource: ResourceName[ObjectT] | str, *, field_selector: str = "", metadata_only: bool = False
     ) -> Informer[ObjectT]:
         """Return the shared informer for a resource across all namespaces.

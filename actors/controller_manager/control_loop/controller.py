@@ -176,7 +176,7 @@ class Controller:
         """Return the object that gets the Event for a failed reconcile. By default, search the caches in order."""
         return next(filter(None, (informer.get(key) for informer in self._informers)), None)
 
-    def cache[ObjectT: ReadOnlyObject](
+    def cache[ObjectT: ReadOnlyObject = Object](
         self, resource: ResourceName[ObjectT] | str, *, field_selector: str = "", metadata_only: bool = False
     ) -> Informer[ObjectT]:
         """Return the shared informer for a resource whose changes do not trigger a reconcile."""

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 from kubus.api.client import ApiClient
 from kubus.runtime.clock import Clock
 from kubus.runtime.informer import Informer
-from kubus.runtime.objects import ReadOnlyObject, ResourceName
+from kubus.runtime.objects import Object, ReadOnlyObject, ResourceName
 
 if TYPE_CHECKING:
     from structlog.typing import FilteringBoundLogger
@@ -59,7 +59,7 @@ class ObjectCache:
     def release(self, uid: str) -> None:
         self._release_watches(uid, keep=set())
 
-    def get[ObjectT: ReadOnlyObject](
+    def get[ObjectT: ReadOnlyObject = Object](
         self, kind: ResourceName[ObjectT] | str, namespace: str, name: str
     ) -> ObjectT | None:
         watched = self._watched.get((str(kind), namespace, name))

@@ -119,7 +119,7 @@ class ApiClient:
         client._service_account = name
         return client
 
-    async def get[ObjectT: ReadOnlyObject](
+    async def get[ObjectT: ReadOnlyObject = Object](
         self,
         resource: ResourceName[ObjectT] | str,
         name: str,
@@ -258,7 +258,7 @@ class ApiClient:
         path = object_path(resource, metadata.get("namespace"), metadata["name"], subresource)
         return await self.call("PUT", path, body=obj)
 
-    async def patch[ObjectT: ReadOnlyObject](
+    async def patch[ObjectT: ReadOnlyObject = Object](
         self,
         resource: ResourceName[ObjectT] | str,
         name: str,
@@ -459,7 +459,7 @@ class ApiClient:
                 raise ApiError.from_status(error.detail) from error
             raise
 
-    def source[ObjectT: ReadOnlyObject](
+    def source[ObjectT: ReadOnlyObject = Object](
         self,
         resource: ResourceName[ObjectT] | str,
         namespace: str | None = None,

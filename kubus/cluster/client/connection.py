@@ -41,7 +41,7 @@ from kubus.cluster.client.pool import ConnectionPool
 from kubus.cluster.client.targets import OMITTED, Omitted, parse_target
 from kubus.cluster.client.time_limits import TimeLimitError, requests_within, with_deadline
 from kubus.cluster.named_clusters import DEFAULT_NAME, address_cluster, data_dir_for, describe_not_running
-from kubus.runtime.objects import ReadOnlyObject, ResourceName
+from kubus.runtime.objects import Object, ReadOnlyObject, ResourceName
 from kubus.runtime.supervisor.datadir import has_provider, lock_holder_pid
 from kubus.runtime.supervisor.messages import SUPERVISOR_NAME, ChildStatus, Status, StatusRequest
 from kubus.runtime.supervisor.rundir import find_run_dir
@@ -225,7 +225,7 @@ class AsyncConnection:
         return await self._merged_status(StatusRequest(memory=memory))
 
     @operation
-    async def history[ObjectT: ReadOnlyObject](
+    async def history[ObjectT: ReadOnlyObject = Object](
         self,
         resource: ResourceName[ObjectT] | str | ObjectT,
         name: str | Omitted = OMITTED,

@@ -5,7 +5,7 @@ import re
 from collections.abc import Mapping
 from typing import NamedTuple
 
-from kubus.runtime.objects import ReadOnlyObject, ResourceName
+from kubus.runtime.objects import Object, ReadOnlyObject, ResourceName
 
 
 class Omitted(enum.Enum):
@@ -35,7 +35,7 @@ class Target(NamedTuple):
         return resource
 
 
-def parse_target[ObjectT: ReadOnlyObject](
+def parse_target[ObjectT: ReadOnlyObject = Object](
     target: ResourceName[ObjectT] | str | ReadOnlyObject, name: str | Omitted, namespace: str | None
 ) -> Target:
     """Return the object that the arguments of a method name. Raises TypeError or ValueError."""
