@@ -60,6 +60,7 @@ from kubus.actors.apiserver.request.bus_requests import BusRequestHandler
 from kubus.actors.apiserver.request.handler import RequestHandler
 from kubus.actors.apiserver.request.key_rotation import KeyRotationHandler, PeerKeyFetcher
 from kubus.actors.apiserver.request.kubelets import BusKubeletClient
+from kubus.actors.apiserver.request.selecting_policies import find_selecting_policy
 from kubus.actors.apiserver.request.server import Server
 from kubus.actors.apiserver.resources.bootstrap import cluster_info
 from kubus.actors.apiserver.resources.bootstrap.downgrade import prune_statuses
@@ -109,6 +110,7 @@ from kubus.api.messages import (
     MetricsRequest,
     QuorumRequest,
     RenewLeasesRequest,
+    SelectingPolicyRequest,
     StreamPortsRequest,
     WaitForAccessRequest,
 )
@@ -278,6 +280,7 @@ class ApiServerActor(Actor):
         self.server.register(StreamPortsRequest, self._dispatcher.streams.handle_request)
         FaultInjectionMethods(self._server, self._handler).register(self.server)
         self.server.register(WaitForAccessRequest, partial(wait_for_access, self._server, identities))
+        self.server.register(SelectingPolicyRequest, partial(find_selecting_policy, self.cache))
         self._https.start()
         if self._https_for_pods is not None:
             self._https_for_pods.start()

@@ -37,7 +37,7 @@ from kubus.actors.kubelet.node.node_kubelet import NodeKubelet
 from kubus.actors.kubelet.node.own_objects import OwnObjects
 from kubus.actors.kubelet.node.paths import KubeletPaths
 from kubus.actors.kubelet.node.shared import BY_NODE_INDEX, SharedDependencies, node_name_index_keys
-from kubus.actors.kubelet.pods.isolation import NetworkIsolation, local_proxy_endpoints
+from kubus.actors.kubelet.pods.isolation import create_isolation
 from kubus.actors.kubelet.pods.pod_workers.sync_queue import SyncQueue
 from kubus.actors.kubelet.reports.handlers import ReportHandlers
 from kubus.actors.kubelet.resources import NODES, PODS, SERVICES
@@ -119,7 +119,6 @@ class KubeletActor(Actor):
             self._create_https_server,
             self.log,
         )
-        proxies = local_proxy_endpoints(self._cluster, self.setup.node, directory)
         self._turns = TaskThrottle()
         has_test_sandbox = can_verify(self._config) and self._cluster.network.has_builtin_cni
         status_writes = WriteSlots(MAX_SIMULATED_STATUS_WRITES if self._simulated else MAX_CONCURRENT_STATUS_WRITES)
@@ -139,7 +138,9 @@ class KubeletActor(Actor):
             clock=self.clock,
             log=self.log,
             port=self._port.port if self._port is not None else KUBELET_PORT,
-            isolation=None if self._simulated else NetworkIsolation(self.client, proxies, self.log),
+            isolation=None
+            if self._simulated
+            else create_isolation(self.client, self._cluster, self.setup.node, directory),
             turns=self._turns,
             sandbox_check_record=record_path(self._config, self.setup.data_dir) if has_test_sandbox else None,
             sync_queue=SyncQueue(status_writes, self.spawn) if self._simulated else None,

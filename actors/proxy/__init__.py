@@ -9,7 +9,7 @@ policies/            NetworkPolicies
 healthcheck/         health check endpoints for load balancers
 load_balancer_ips    load balancer IPs on this machine, announced with ARP and NDP
 localhost            Service ports at 127.0.0.1
-shared_ports         the ports that belong to other clusters on this machine
+shared_ports         the ports that belong to programs and other clusters on this machine
 ingress/             HAProxy, which serves Ingresses
 firewall             repair and diagnosis of the machine's own firewall
 metrics              the network programming latency

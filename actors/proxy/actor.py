@@ -38,6 +38,7 @@ from kubus.actors.proxy.node import is_eligible_for_load_balancing, node_port_ne
 from kubus.actors.proxy.other_machines import RemoteRouteManager
 from kubus.actors.proxy.pod_routes import internal_ip, is_address_in_network, vxlan_network_id
 from kubus.actors.proxy.policies.informers import NetworkPolicies
+from kubus.actors.proxy.policies.starting import StartingPods
 from kubus.actors.proxy.policies.sync import PolicySync
 from kubus.actors.proxy.shared_ports import SharedPorts
 from kubus.actors.proxy.sync_rate import SyncRateLimiter
@@ -76,7 +77,6 @@ if TYPE_CHECKING:
 PROXIED_SERVICES_SELECTOR = "!service.kubernetes.io/service-proxy-name,!service.kubernetes.io/headless"
 INITIAL_RETRY_DELAY_S = 1.0  # after a failed transaction; doubles
 MAX_RETRY_DELAY_S = 30.0
-POLICY_SYNC_TIMEOUT_S = 30.0  # an API server of an earlier release does not let the proxy read NetworkPolicies
 RULE_CHECK_PERIOD_S = 2.0  # how often to check whether another program flushed the rules
 ROUTE_CHECK_PERIOD_S = 2.0  # the bridge is created with the node's first Pod and may be recreated later
 RULE_SYNC_PROBLEM = "cannot write the nftables rules"
@@ -158,7 +158,8 @@ class ProxyActor(Actor):
     def _set_up_policies(self, config: ClusterConfig) -> None:
         dns_by_family = {table.family: table.builtin_dns(self._dns) for table in self.tables}
         nodes, changed = addresses.nodes_on_same_machine(config, self.setup.node), asyncio.Event()
-        self._policies = NetworkPolicies(self.api, nodes, dns_by_family, self.log, changed.set)
+        starting = StartingPods(self.dir / "starting-pods.json")
+        self._policies = NetworkPolicies(self.api, nodes, dns_by_family, starting, self.log, changed.set)
         self._policy_sync = PolicySync(self._policies, len(self.tables), changed, self._write_changes, self.clock)
 
     def _create_metrics(self) -> None:
@@ -180,7 +181,7 @@ class ProxyActor(Actor):
         self._shared: SharedPorts | None = None
         if not self.simulated:
             recorder = EventRecorder(EventBroadcaster(self.api, self.clock), "kube-proxy", self.setup.node, self.clock)
-            self._shared = SharedPorts(instance, self.network.node_port_addresses, self._families, recorder)
+            self._shared = SharedPorts(instance, config, self.setup.node, self._families, recorder)
         self._nodes_bridges = [nodes_bridge(instance)] if self._node_cidr else []
         bridges = list(dict.fromkeys([self.bridge, *self._nodes_bridges]))
         self._firewall = Firewall(instance, self.network.pod_cidrs, bridges, self._firewall_input_rules, self.log)
@@ -253,6 +254,7 @@ class ProxyActor(Actor):
             "firewall_problems": self._firewall.problems,
             "access_problems": [
                 *(self._ingress.problems if self._ingress else ()),
+                *(self._shared.problems if self._shared else ()),
                 *filter(None, [self._localhost and self._localhost.problem]),
             ],
         }
@@ -330,7 +332,7 @@ class ProxyActor(Actor):
         await self._services.synced()
         await self._slices.synced()
         await self._nodes.synced()
-        await self._wait_for_policies()
+        await self._policies.wait_until_synced()  # rules without them would allow traffic that was blocked
         self._dirty.add(NODE_RULES_KEY)
         backoff, pace = ExponentialBackoff(INITIAL_RETRY_DELAY_S, MAX_RETRY_DELAY_S), SyncRateLimiter()
         while True:
@@ -345,17 +347,6 @@ class ProxyActor(Actor):
             else:
                 await asyncio.sleep(backoff.step())
 
-    async def _wait_for_policies(self) -> None:
-        """Wait for NetworkPolicies to sync. Rules written without them would briefly allow traffic that was blocked."""
-        try:
-            async with asyncio.timeout(POLICY_SYNC_TIMEOUT_S):
-                await self._policies.wait_until_synced()
-        except TimeoutError:
-            if len(self._policies):  # the policies can be read, and listing the Pods of a large cluster takes longer
-                await self._policies.wait_until_synced()
-            else:
-                self.log.warning("NetworkPolicies have not synced yet; writing Service rules without them")
-
     async def _sync(self) -> bool:
         """Write the pending changes of Service rules. Return whether the kernel's rules are now up to date."""
         with self._sync_s.time():
@@ -363,6 +354,8 @@ class ProxyActor(Actor):
             causes, self._causes = self._causes, tracing.PendingCauses()
             steps = {key: self._tracer.step("write the rules of", key, causes[key], "services") for key in causes}
             self._programming.sync_started()
+            if self._shared is not None:
+                self._shared.begin_sync(cidr for each in self._families for cidr in self._node_port_networks(each))
             for service in dirty:
                 await self._render_rules_for_key(service)
             if self._shared is not None and self._shared.must_take_precedence():
@@ -452,9 +445,8 @@ class ProxyActor(Actor):
 
     async def _render_rules_for_key(self, key: str) -> None:
         if key == NODE_RULES_KEY:
-            own, configured = self._nodes.get(self.setup.node), self.network.node_port_addresses
             for table in self.tables:
-                networks = node_port_networks(configured, own, self._has_kubelet, table.family)
+                networks = self._node_port_networks(table.family)
                 table.ruleset.put(
                     key, render_node_sets(networks, filter(table.family.matches_address, self._pod_facing_addresses()))
                 )
@@ -465,7 +457,7 @@ class ProxyActor(Actor):
         if key == ingress.KEY and not self.simulated:
             slices = self._sync_ingress_proxy(service)
         ports: dict[tuple[str, int], int] = {}
-        foreign = self._shared.update_service(key, service) if self._shared else frozenset()
+        foreign = self._shared.update_service(key, service, slices) if self._shared else frozenset()
         if self._localhost is not None:
             self._localhost.update_service(key, service, foreign)
             ports = self._localhost.ports_of(key)
@@ -479,6 +471,10 @@ class ProxyActor(Actor):
             self._checks.update_service(key, service, slices, self._locality.local_node_names)
             self._announced.update_service(key, service)
 
+    def _node_port_networks(self, family: IpFamily) -> tuple[str, ...]:
+        own = self._nodes.get(self.setup.node)
+        return node_port_networks(self.network.node_port_addresses, own, self._has_kubelet, family)
+
     def _update_service_rules(
         self,
         key: str,
@@ -487,13 +483,12 @@ class ProxyActor(Actor):
         localhost_ports: dict[tuple[str, int], int],
         foreign: Collection[tuple[str, str, int]] = (),
     ) -> EndpointsByFrontend:
-        occupied = self._ingress.occupied if self._ingress else ()
         for table in self.tables:
             locality, ports = (
                 table.locality_with_own_pod_cidr(self._locality),
                 localhost_ports if table.family is IPV4 else {},
             )
-            table.ruleset.put(key, render_service(service, slices, locality, ports, occupied, foreign))
+            table.ruleset.put(key, render_service(service, slices, locality, ports, foreign))
         return udp_frontends(service, slices, self._families, localhost_ports)
 
     def _pod_facing_addresses(self) -> list[str]:

@@ -37,6 +37,7 @@ from kubus.api.addresses import NAME_SERVER_PORT, apiserver_bind, etcd_bind, nod
 from kubus.api.config import ClusterConfig
 from kubus.api.load_balancer import is_waiting_for_port
 from kubus.api.machine import nftables
+from kubus.api.machine.listeners import Listeners
 from kubus.api.machine.network import instance_id, proxy_table
 from kubus.api.machine.port_claims import Claim, PortClaims
 from kubus.api.objects import ingress
@@ -51,7 +52,7 @@ CHECK_PERIOD_S = 2.0  # how often to look for programs that have bound or releas
 MIN_SYNC_INTERVAL_S = 0.05
 FIRST_UNPRIVILEGED_PORT = 1024
 FALLBACK_OFFSETS = range(8000, 8020)  # added to a privileged port that is unavailable, so 80 becomes 8080, 8081, ...
-SOCKET_TYPES = {"tcp": socket.SOCK_STREAM, "udp": socket.SOCK_DGRAM}
+PROTOCOLS = ("tcp", "udp")
 
 Port = tuple[str, int]  # protocol and number
 
@@ -83,7 +84,7 @@ def port_requests(key: str, service: Object | None, *, node_ports: bool) -> list
         LocalhostPortRequest(key, port.protocol, number, port.cluster_ips[0], port.port)
         for port in service_ports(service)
         for number in (port.port if is_load_balancer else 0, port.node_port if node_ports else 0)
-        if number and port.protocol in SOCKET_TYPES
+        if number and port.protocol in PROTOCOLS
     )
     return list(dict.fromkeys(requests))
 
@@ -130,7 +131,8 @@ def _lock_name(port: Port) -> str:
 class LocalPortClaims:
     """Reserves ports at 127.0.0.1 for Services, in the proxy's own network namespace."""
 
-    def __init__(self, instance: str) -> None:
+    def __init__(self, instance: str, listeners: Listeners) -> None:
+        self._listeners = listeners
         self._locks: dict[Port, socket.socket] = {}
         self._shared = PortClaims(instance)
 
@@ -140,10 +142,10 @@ class LocalPortClaims:
     async def claim(self, request: LocalhostPortRequest, number: int) -> bool:
         """Reserve a localhost port, or keep it reserved. Return False if another program or cluster uses it."""
         port = (request.protocol, number)
+        if self._listeners.has(*port, LOCALHOST):
+            await self.release(port)
+            return False
         try:
-            with socket.socket(socket.AF_INET, SOCKET_TYPES[request.protocol]) as probe:
-                probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, request.protocol == "tcp")
-                probe.bind((LOCALHOST, number))
             if port not in self._locks:
                 self._locks[port] = socket.socket(socket.AF_UNIX)
                 self._locks[port].bind(f"\0{_lock_name(port)}")
@@ -219,7 +221,8 @@ class LocalhostPorts:
         self._serves_node_ports = not networks or any(ip_address(LOCALHOST) in network for network in networks)
         self._is_enabled = config.proxy.localhost_ports is not False
         api_socket = Path(os.environ.get("ROOTLESSKIT_STATE_DIR") or os.devnull, "api.sock")
-        self._claims: LocalPortClaims | RootlessPortClaims = LocalPortClaims(self._instance)
+        self._listeners = Listeners()
+        self._claims: LocalPortClaims | RootlessPortClaims = LocalPortClaims(self._instance, self._listeners)
         if is_socket(api_socket):
             self._claims = RootlessPortClaims(api_socket, config.network.service_cidrs[0])
         self._requests: dict[str, list[LocalhostPortRequest]] = {}
@@ -280,6 +283,7 @@ class LocalhostPorts:
                     if not is_clean:
                         await self._claims.release_stale_claims()
                         is_clean = True
+                    self._listeners.refresh()
                     await self._assign_ports()
                     self._save_fallback_ports()
                     await self._write_nftables_table(self._owners.keys())

@@ -17,6 +17,7 @@ class IsolateRequest(Request, frozen=True, array_like=True, gc=False):
     reply: ClassVar[type[Record]] = Empty
 
     pod: dict[str, Any]
+    policy_revision: int = 0  # of a policy that the proxy must have received
 
 
 class BlockedFlowsRequest(Request, frozen=True, array_like=True, gc=False):

@@ -1,80 +1,152 @@
-"""Keeps the proxy from serving a port that belongs to another cluster on its machine, and reports such conflicts."""
+"""Keeps the proxy from serving a port that belongs to a program or another cluster on its machine, and reports that."""
 
 import asyncio
-from collections.abc import Callable, Iterator, Sequence
-from ipaddress import ip_network
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from ipaddress import IPv4Network, IPv6Network, ip_address, ip_network
+from typing import NamedTuple
 
 from kubus.actors.proxy.nftables.family import IpFamily
 from kubus.actors.proxy.service import service_ports
 from kubus.api.client.events import EventRecorder
+from kubus.api.config import ClusterConfig
 from kubus.api.load_balancer import has_pool_addresses
 from kubus.api.machine.conntrack import local_addresses
-from kubus.api.machine.port_claims import CONFLICT_LOG_EVENT, PORT_CONFLICT, Claim, PortClaims
+from kubus.api.machine.listeners import Listeners
+from kubus.api.machine.port_claims import CONFLICT_LOG_EVENT, PORT_CONFLICT, Claim, PortClaims, describe_conflict
 from kubus.bus.periodic import next_period
 from kubus.runtime.objects import Object
 from kubus.runtime.process.logging import get_logger
 
 LOG = get_logger("proxy.ports")
-RETRY_PERIOD_S = 2.0  # how often to look whether the other cluster has released a port
+CHECK_PERIOD_S = 2.0  # how often to look whether a port has changed its owner
+
+
+class _Frontends(NamedTuple):
+    node_ports: set[Claim]
+    at_addresses: set[Claim]  # at external IPs and load balancer IPs
+    pool_addresses: set[str]  # no program has clients there
+    slices: Sequence[Object]
 
 
 class SharedPorts:
     """The node ports, external IPs and load balancer ports that this cluster holds."""
 
     def __init__(
-        self, instance: str, node_port_networks: Sequence[str], families: Sequence[IpFamily], recorder: EventRecorder
+        self, instance: str, config: ClusterConfig, node: str, families: Sequence[IpFamily], recorder: EventRecorder
     ) -> None:
         self._claims, self._families, self._recorder = PortClaims(instance), families, recorder
-        networks = [ip_network(each, strict=False) for each in node_port_networks]
+        networks = [ip_network(each, strict=False) for each in config.network.node_port_addresses]
         has_only_addresses = bool(networks) and all(network.num_addresses == 1 for network in networks)
         self._node_port_addresses = [str(network[0]) for network in networks] if has_only_addresses else [""]
-        self._refused: dict[str, frozenset[Claim]] = {}
+        self._node_port_networks: list[IPv4Network | IPv6Network] = []
+        self._listeners = Listeners(ignored=(*config.network.pod_cidrs, *config.network.service_cidrs))
+        # The supervisor binds these only to reserve them.
+        mappings = (port for each in config.nodes.values() for port in each.port_mappings or ())
+        self._mapped = () if config.nodes[node].own_network else {(p.protocol.lower(), p.host_port) for p in mappings}
+        self._frontends: dict[str, _Frontends] = {}
+        self._refused: dict[str, frozenset[Claim]] = {}  # the ports of other clusters
+        self._occupied: dict[str, frozenset[Claim]] = {}  # the ports of programs
         self._reported: dict[str, set[str]] = {}
         self._wake = asyncio.Event()
 
-    def update_service(self, key: str, service: Object | None) -> frozenset[tuple[str, str, int]]:
+    def begin_sync(self, node_port_networks: Iterable[str]) -> None:
+        """Prepare for calls of `update_service`, which then see the programs that listen now."""
+        self._node_port_networks = [ip_network(each, strict=False) for each in node_port_networks]
+        self._listeners.refresh()
+
+    def update_service(
+        self, key: str, service: Object | None, slices: Sequence[Object]
+    ) -> frozenset[tuple[str, str, int]]:
         """Return the address, protocol and port of what must not be served. A node port has the address ""."""
-        node_ports, others = (set(self._node_ports(service)), set(self._addresses(service))) if service else ((), ())
-        refused = self._claims.hold(key, {*node_ports, *others})
-        self._refused.pop(key, None)
-        if refused:
-            self._refused[key] = refused
+        found = self._frontends_of(service, slices) if service else _Frontends(set(), set(), set(), ())
+        refused, occupied = self._claims.hold(key, found.node_ports | found.at_addresses), self._find_occupied(found)
+        for by_service in (self._frontends, self._refused, self._occupied):
+            by_service.pop(key, None)
+        if found.node_ports or found.at_addresses:
+            self._frontends[key], self._refused[key], self._occupied[key] = found, refused, occupied
             self._wake.set()
-        return frozenset(("" if each in node_ports else each.address, each.protocol, each.port) for each in refused)
+        return frozenset(
+            ("" if each in found.node_ports else each.address, each.protocol, each.port) for each in refused | occupied
+        )
 
     def report(self, key: str, service: Object | None, localhost_conflicts: Sequence[str]) -> None:
         """Record an Event for each conflict of a Service that is new."""
-        before = self._reported.pop(key, set())
-        refused = sorted(self._refused.get(key, ()))
-        messages = [f"{claim} belongs to another cluster on this machine, and leads there" for claim in refused]
+        before, occupied = self._reported.pop(key, set()), self._occupied.get(key, frozenset())
+        taken = sorted(occupied.union(self._refused.get(key, ())))
+        messages = [describe_conflict(claim, is_of_program=claim in occupied) for claim in taken]
         if service is not None and (messages := [*messages, *localhost_conflicts]):
             self._reported[key] = set(messages)
             for message in (each for each in messages if each not in before):
                 self._recorder.event(service, "Warning", PORT_CONFLICT, message)
                 LOG.warning(CONFLICT_LOG_EVENT, object=f"Service {key}", message=message)
 
+    @property
+    def problems(self) -> list[str]:
+        found = sorted((key, claim) for key, claims in self._occupied.items() for claim in claims)
+        return [f"Service {key}: {describe_conflict(claim, is_of_program=True)}" for key, claim in found]
+
     def must_take_precedence(self) -> bool:
         return self._claims.must_take_precedence()
 
-    async def run(self, on_release: Callable[[str], None]) -> None:
-        """Call `on_release` with the key of each Service for which a port has become free, until cancelled."""
+    async def run(self, on_change: Callable[[str], None]) -> None:
+        """Call `on_change` with the key of each Service that gains or loses a port, until cancelled."""
         self._claims.mark_running()
         while await self._wake.wait():
-            await next_period(RETRY_PERIOD_S)
-            for key, claims in self._refused.items():
-                if not all(map(self._claims.is_foreign, claims)):
-                    on_release(key)
-            if not self._refused:
+            await next_period(CHECK_PERIOD_S)
+            self._listeners.refresh()
+            for key, found in self._frontends.items():
+                is_released = not all(map(self._claims.is_foreign, self._refused[key]))
+                if is_released or self._find_occupied(found) != self._occupied[key]:
+                    on_change(key)
+            if not self._frontends:
                 self._wake.clear()
 
-    def _node_ports(self, service: Object) -> Iterator[Claim]:
-        for port in (port for family in self._families for port in service_ports(service, family) if port.node_port):
-            yield from (Claim(port.protocol, port.node_port, address) for address in self._node_port_addresses)
-
-    def _addresses(self, service: Object) -> Iterator[Claim]:
+    def _frontends_of(self, service: Object, slices: Sequence[Object]) -> _Frontends:
         """The address of a node elsewhere is claimed there."""
+        found = _Frontends(set(), set(), set(), slices)
         for port in (port for family in self._families for port in service_ports(service, family)):
+            if port.node_port:
+                found.node_ports.update(Claim(port.protocol, port.node_port, ip) for ip in self._node_port_addresses)
             balanced = set(port.load_balancer_ips)
-            if balanced and not has_pool_addresses(service):
+            if has_pool_addresses(service):
+                found.pool_addresses.update(balanced)
+            elif balanced:
                 balanced &= local_addresses()
-            yield from (Claim(port.protocol, port.port, address) for address in (*port.external_ips, *balanced))
+            found.at_addresses.update(Claim(port.protocol, port.port, ip) for ip in (*port.external_ips, *balanced))
+        return found
+
+    def _find_occupied(self, found: _Frontends) -> frozenset[Claim]:
+        """A program that is an endpoint of the Service, such as a Pod with hostNetwork, is no rival."""
+        bound = [
+            claim
+            for claim in found.node_ports | found.at_addresses
+            if self._listeners.addresses(claim.protocol, claim.port) and claim[:2] not in self._mapped
+        ]
+        if not bound:
+            return frozenset()
+        here = local_addresses() - found.pool_addresses
+        own = set(_local_endpoint_ports(found.slices, here))
+        return frozenset(
+            claim
+            for claim in bound
+            if claim[:2] not in own
+            and any(self._listeners.has(claim.protocol, claim.port, ip) for ip in self._served_at(claim, here))
+        )
+
+    def _served_at(self, claim: Claim, here: Collection[str]) -> Iterator[str]:
+        """The ports on loopback are assigned by `LocalhostPorts`."""
+        for address in here:
+            if claim.address:
+                is_served = address == claim.address
+            else:
+                parsed = ip_address(address)
+                is_served = not parsed.is_loopback and any(parsed in each for each in self._node_port_networks)
+            if is_served:
+                yield address
+
+
+def _local_endpoint_ports(slices: Iterable[Object], here: set[str]) -> Iterator[tuple[str, int]]:
+    for found in slices:
+        if any(here.intersection(endpoint["addresses"]) for endpoint in found.get("endpoints") or ()):
+            for port in found.get("ports") or ():
+                yield (port.get("protocol") or "TCP").lower(), port.get("port") or 0

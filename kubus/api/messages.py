@@ -268,6 +268,22 @@ class CaCertificateRequest(Request, frozen=True, array_like=True, gc=False):
     reply: ClassVar[type[Record]] = CaCertificate
 
 
+class SelectingPolicy(Record, frozen=True, array_like=True, gc=False):
+    revision: int  # 0 if no policy selects the Pod
+
+
+class SelectingPolicyRequest(Request, frozen=True, array_like=True, gc=False):
+    """Return the revision of the newest NetworkPolicy that selects a Pod, as of the Pod's revision or later."""
+
+    method: ClassVar[str] = "apiserver.selecting_policy"
+    roles: ClassVar[frozenset[str]] = frozenset({"kubelet"})
+    reply: ClassVar[type[Record]] = SelectingPolicy
+
+    namespace: str
+    labels: dict[str, str]
+    pod_revision: int
+
+
 class HistoryRecord(Record, frozen=True, array_like=True, gc=False):
     """One write of an object. The history files store the same fields."""
 

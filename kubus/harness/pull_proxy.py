@@ -20,9 +20,9 @@ from urllib.parse import SplitResult, unquote, urlsplit
 from msgspec.structs import replace
 
 from kubus.actors.kubelet.images.registry_relay import LOOPBACK
-from kubus.actors.proxy.ingress.host_ports import has_listener
 from kubus.api import registries
 from kubus.api.config import ClusterConfig, RegistryProxyConfig
+from kubus.api.machine.listeners import Listeners
 from kubus.runtime.socket_copy import Streams, join_streams
 from kubus.runtime.system import tcp
 from kubus.runtime.system.network_namespace import create_socket_in_namespace
@@ -60,7 +60,8 @@ class PullProxy:
 
     def open_ports(self) -> None:
         """Serve the proxy and the local registries that run by now. Other ports stay free for Pods."""
-        ports = [port for port in registries.loopback_ports(self._config) if has_listener(LOOPBACK, port)]
+        listeners = Listeners()
+        ports = [port for port in registries.loopback_ports(self._config) if listeners.has("tcp", port, LOOPBACK)]
         asyncio.run_coroutine_threadsafe(self._listen({PROXY_PORT, *ports} - self._servers.keys()), self._loop).result()
 
     def close(self) -> None:

@@ -1,7 +1,7 @@
 """Host ports, implemented as elements of an nftables map.
 
 nftables itself rejects a port that another Pod uses. After a restart, the open ports are recovered from the sandboxes.
-If a port belongs to another cluster on the machine, the Pod runs without it until that cluster releases it.
+While a port belongs to a program or another cluster on the machine, the Pod runs without it.
 """
 
 import asyncio
@@ -18,7 +18,8 @@ from kubus.actors.kubelet.network.podnetwork import (
 )
 from kubus.actors.kubelet.runtime.runtime import PodSandbox, PortMapping, RuntimeState, SandboxStatus
 from kubus.api.machine.conntrack import Frontend, delete_stale_flows
-from kubus.api.machine.port_claims import CONFLICT_LOG_EVENT, Claim, PortClaims
+from kubus.api.machine.listeners import Listeners
+from kubus.api.machine.port_claims import CONFLICT_LOG_EVENT, Claim, PortClaims, describe_conflict
 from kubus.runtime.process.logging import get_logger
 from kubus.runtime.system.command import CommandError
 
@@ -30,13 +31,19 @@ PortMappingsGetter = Callable[[str], Awaitable[Sequence[PortMapping]]]
 
 class HostPorts:
     def __init__(
-        self, tables: str, status_of: SandboxStatusGetter, mappings_of: PortMappingsGetter, claims: PortClaims
+        self,
+        tables: str,
+        status_of: SandboxStatusGetter,
+        mappings_of: PortMappingsGetter,
+        claims: PortClaims,
+        listeners: Listeners,
     ):
         """Manage a node's host ports. `tables` is the ID in the names of the node's nftables tables."""
         self._tables, self._status_of, self._mappings_of = tables, status_of, mappings_of
         self._open: dict[str, Sequence[HostPort]] = {}  # by sandbox id
-        self._claims = claims
-        self._waiting: dict[str, Sequence[HostPort]] = {}  # the ports of another cluster, by sandbox id
+        self._claims, self._listeners = claims, listeners
+        self._wanted: dict[str, tuple[PodSandbox, Sequence[HostPort]]] = {}  # by sandbox id
+        self._reported: dict[str, set[str]] = {}  # the present conflicts, by sandbox id
         self._conflicts: list[tuple[PodSandbox, str]] = []  # not yet reported
         self._lock = asyncio.Lock()
 
@@ -48,7 +55,7 @@ class HostPorts:
             if mappings:
                 used[sandbox.id] = await self._claim_ports_of_sandbox(sandbox.id, mappings)
         for sandbox_id in self._open.keys() - used.keys():
-            self._claim(sandbox_id, ())
+            self._release(sandbox_id)
         self._open = used
         return [port for ports in used.values() for port in ports]
 
@@ -59,15 +66,22 @@ class HostPorts:
             await self._forward(sandbox_id, ports)
         await delete_stale_udp_flows(ports, are_open=True)
 
-    async def open_released_ports(self) -> None:
-        """Forward the ports that other clusters have released. Raises ContainerRuntimeError."""
-        for sandbox_id in list(self._waiting):
-            async with self._lock:
-                opened = self._open.get(sandbox_id, ())
-                wanted = [*opened, *self._waiting.get(sandbox_id, ())]
-                ports = [port for port in self._claim(sandbox_id, wanted) if port not in opened]
-                await self._forward(sandbox_id, ports)
-            await delete_stale_udp_flows(ports, are_open=True)
+    async def follow_port_owners(self) -> None:
+        """Forward the ports that have become free, and leave others to programs. Raises ContainerRuntimeError."""
+        opened, closed = list[HostPort](), list[HostPort]()
+        async with self._lock:
+            self._listeners.refresh()
+            for sandbox_id in self._wanted.keys() & self._open.keys():
+                before, allowed = self._open[sandbox_id], self._claim(sandbox_id)
+                lost = [port for port in before if port not in allowed]
+                await self._delete_rules(lost)
+                self._open[sandbox_id] = [port for port in before if port in allowed]
+                gained = [port for port in allowed if port not in before]
+                await self._forward(sandbox_id, gained)
+                opened, closed = opened + gained, closed + lost
+        for ports, are_open in ((closed, False), (opened, True)):
+            if ports:
+                await delete_stale_udp_flows(ports, are_open=are_open)
 
     def take_conflicts(self) -> list[tuple[PodSandbox, str]]:
         conflicts, self._conflicts = self._conflicts, []
@@ -78,15 +92,16 @@ class HostPorts:
             await network.run_network_command("nft", "-f", "-", text=add_host_ports_commands(self._tables, ports))
         self._open[sandbox_id] = [*self._open.get(sandbox_id, ()), *ports]
 
+    async def _delete_rules(self, ports: Sequence[HostPort]) -> None:
+        if ports:
+            await network.run_network_command("nft", "-f", "-", text=delete_host_ports_commands(self._tables, ports))
+
     async def close(self, sandbox_id: str) -> None:
         """Close a sandbox's host ports. Idempotent."""
         async with self._lock:
             ports = self._open.pop(sandbox_id, ())
-            self._claim(sandbox_id, ())
-            if ports:
-                await network.run_network_command(
-                    "nft", "-f", "-", text=delete_host_ports_commands(self._tables, ports)
-                )
+            self._release(sandbox_id)
+            await self._delete_rules(ports)
         await delete_stale_udp_flows(ports, are_open=False)
 
     @contextlib.asynccontextmanager
@@ -97,21 +112,34 @@ class HostPorts:
 
     async def _claim_ports_of_sandbox(self, sandbox_id: str, mappings: Sequence[PortMapping]) -> list[HostPort]:
         status = await self._status_of(sandbox_id)
-        ports = self._claim(sandbox_id, host_ports_of(mappings, status.ips))
-        for claim in sorted(set(map(_claim_for, self._waiting.get(sandbox_id, ())))):
-            message = f"host {claim} belongs to another cluster on this machine, and leads there"
-            self._conflicts.append((status.sandbox, message))
-            pod = f"Pod {status.sandbox.pod_namespace}/{status.sandbox.pod_name}"
-            LOG.warning(CONFLICT_LOG_EVENT, object=pod, message=message)
-        return ports
+        self._wanted[sandbox_id] = status.sandbox, [] if status.host_network else host_ports_of(mappings, status.ips)
+        self._listeners.refresh()
+        return self._claim(sandbox_id)
 
-    def _claim(self, sandbox_id: str, ports: Sequence[HostPort]) -> list[HostPort]:
-        """Replace the claims of a sandbox, and return the ports that it may have."""
+    def _claim(self, sandbox_id: str) -> list[HostPort]:
+        """Return the ports that a sandbox may have now, and record its new conflicts."""
+        sandbox, ports = self._wanted[sandbox_id]
+        occupied = {port for port in ports if self._has_listener(port)}
         refused = self._claims.hold(sandbox_id, map(_claim_for, ports))
-        self._waiting.pop(sandbox_id, None)
-        if refused:
-            self._waiting[sandbox_id] = [port for port in ports if _claim_for(port) in refused]
-        return [port for port in ports if _claim_for(port) not in refused]
+        taken = [port for port in ports if port in occupied or _claim_for(port) in refused]
+        messages = {f"host {describe_conflict(_claim_for(port), is_of_program=port in occupied)}" for port in taken}
+        for message in sorted(messages - self._reported.get(sandbox_id, set())):
+            self._conflicts.append((sandbox, message))
+            LOG.warning(CONFLICT_LOG_EVENT, object=f"Pod {sandbox.pod_namespace}/{sandbox.pod_name}", message=message)
+        self._reported[sandbox_id] = messages
+        return [port for port in ports if port not in taken]
+
+    def _has_listener(self, port: HostPort) -> bool:
+        if bound := self._listeners.addresses(port.protocol, port.port):
+            if port.host_ip:
+                return self._listeners.has(port.protocol, port.port, port.host_ip)
+            return any(address.version == ip_address(port.pod_ip).version for address in bound)
+        return False
+
+    def _release(self, sandbox_id: str) -> None:
+        self._claims.hold(sandbox_id, ())
+        self._wanted.pop(sandbox_id, None)
+        self._reported.pop(sandbox_id, None)
 
 
 def _claim_for(port: HostPort) -> Claim:

@@ -27,6 +27,7 @@ from kubus.actors.kubelet.stats.histograms import RuntimeOperationMetrics
 from kubus.api.addresses import dns_addresses
 from kubus.api.config import cluster_config_from_settings, node_config_from_settings
 from kubus.api.machine.exposure import ignores_other_hosts
+from kubus.api.machine.listeners import Listeners
 from kubus.api.machine.network import bridge_name, node_suffix
 from kubus.api.machine.port_claims import PortClaims
 from kubus.node.machine import may_lower_oom_score, uses_cgroups
@@ -57,7 +58,10 @@ class LinuxDriver(abc.ABC):
         self._bridge = bridge_name(setup.data_dir, cluster, setup.node)
         self._tables = paths.instance + ("-" + node_suffix(setup.data_dir, cluster, setup.node)).rstrip("-")
         self._port_claims = PortClaims(paths.instance)
-        self._host_ports = HostPorts(self._tables, self.sandbox_status, self._port_mappings, self._port_claims)
+        listeners = Listeners(ignored=(*cluster.network.pod_cidrs, *cluster.network.service_cidrs))
+        self._host_ports = HostPorts(
+            self._tables, self.sandbox_status, self._port_mappings, self._port_claims, listeners
+        )
         self._network_repair = NetworkRepair(paths.instance, self._tables, paths.cni_conf_in_node, self._host_ports)
 
     @abc.abstractmethod
@@ -153,7 +157,7 @@ class LinuxDriver(abc.ABC):
 
     async def repair_network(self, pod_cidrs: Sequence[str]) -> bool:
         was_damaged = await self._network_repair.repair_if_needed(self._pod_network(pod_cidrs))
-        await self._host_ports.open_released_ports()
+        await self._host_ports.follow_port_owners()
         if self._port_claims.must_take_precedence():
             async with self._host_ports.lock_and_list_open_ports() as open_ports:
                 await self._network_repair.configure(self._pod_network(pod_cidrs), open_ports)

@@ -6,7 +6,6 @@ from collections.abc import Callable
 from typing import Any
 
 from kubus.actors.proxy import kernel
-from kubus.actors.proxy.ingress.host_ports import occupied_node_ports
 from kubus.actors.proxy.ingress.processes import HaproxyProcesses
 from kubus.api.client import ApiClient
 from kubus.api.client.events import EventBroadcaster, EventRecorder
@@ -27,7 +26,7 @@ class IngressProxy:
     def __init__(
         self, api: ApiClient, setup: Setup, address: str, clock: Clock, log: Any, on_change: Callable[[], None]
     ) -> None:
-        """HAProxy listens on `address`. `on_change` is called when the endpoints or `occupied` change."""
+        """HAProxy listens on `address`. `on_change` is called when the endpoints change."""
         self._address, self._instance, self._log, self._on_change = address, instance_id(setup.data_dir), log, on_change
         self._recorder = EventRecorder(EventBroadcaster(api, clock), "kube-proxy", setup.node, clock)
         self._service: Object = {}
@@ -36,12 +35,11 @@ class IngressProxy:
         self._wake = asyncio.Event()
         self._secrets.on_change(lambda key, old, new: self._wake.set())
         self._haproxy = HaproxyProcesses(address, clock)
-        self.occupied: frozenset[tuple[str, int]] = frozenset()  # node addresses and ports that other programs use
         self.problems: list[str] = []
 
     def endpoint_slices(self, service: Object) -> list[Object]:
         """Return the endpoints of the Ingress Service on this node. There are none unless HAProxy runs."""
-        self._service, self.occupied = service, occupied_node_ports(service)
+        self._service = service
         if self._haproxy.table is None:
             return []
         ports = [{"name": name, "port": port} for name, port in self._haproxy.ports.items()]
@@ -77,14 +75,9 @@ class IngressProxy:
             else f"HAProxy cannot use the Ingress path {part!r} as a regular expression: {reason}"
             for part, reason in self._haproxy.rejected.items()
         ]
-        was_occupied, self.occupied = self.occupied, occupied_node_ports(self._service)
-        problems += [
-            f"Ingresses are not served at {ip}:{port}, because another program listens there"
-            for ip, port in sorted(self.occupied)
-        ]
         for problem in set(problems) - set(self.problems):
             self._log.warning("degraded", problem=problem)
             self._recorder.event(self._service, "Warning", "IngressProxyFailed", problem)
         self.problems = problems
-        if was_stopped != (self._haproxy.table is None) or was_occupied != self.occupied:
+        if was_stopped != (self._haproxy.table is None):
             self._on_change()

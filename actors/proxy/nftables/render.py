@@ -68,15 +68,13 @@ def render_service(
     slices: Iterable[Object],
     locality: ProxyLocality,
     localhost_ports: Mapping[tuple[str, int], int] | None = None,
-    occupied: Collection[tuple[str, int]] = (),
     foreign: Collection[tuple[str, str, int]] = (),
 ) -> RulesetFragment:
     """Return the ruleset items of a Service, or none if it was deleted.
 
-    `localhost_ports` maps a protocol and port at 127.0.0.1 to the Service port that it leads to. `occupied` lists the
-    addresses and ports that the built-in Ingress must leave to other programs. While the built-in Ingress has no
-    endpoints, it has no rules for any load balancer IP. `foreign` has the address, protocol and port of what belongs to
-    another cluster, with the address "" for a node port.
+    `localhost_ports` maps a protocol and port at 127.0.0.1 to the Service port that it leads to. While the built-in
+    Ingress has no endpoints, it has no rules for any load balancer IP. `foreign` has the address, protocol and port of
+    what belongs to a program or another cluster, with the address "" for a node port.
     """
     at_localhost: dict[tuple[str, int], list[int]] = {}
     for (protocol, number), service_port in (localhost_ports or {}).items():
@@ -85,9 +83,8 @@ def render_service(
     found = SlicesByPort(slices, locality.family)
     for port in service_ports(service, locality.family) if service else ():
         endpoints = endpoints_of(found, port.port_name, port.protocol, locality)
-        if (port.namespace, port.name) == (ingress.NAMESPACE, ingress.NAME):
-            free = tuple(ip for ip in port.load_balancer_ips if endpoints.cluster and (ip, port.port) not in occupied)
-            port = replace(port, load_balancer_ips=free)
+        if (port.namespace, port.name) == (ingress.NAMESPACE, ingress.NAME) and not endpoints.cluster:
+            port = replace(port, load_balancer_ips=())
         if foreign:
             port = _without_foreign_ports(port, foreign)
         items |= _PortRenderer(port, endpoints, locality).render(at_localhost.get((port.protocol, port.port), ()))

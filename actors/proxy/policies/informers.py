@@ -16,9 +16,10 @@ from kubus.actors.proxy.nftables.model import Ruleset
 from kubus.actors.proxy.policies.index import PolicyIndex
 from kubus.actors.proxy.policies.pod import BuiltinDns, parse_pod
 from kubus.actors.proxy.policies.policy import parse_policy
+from kubus.actors.proxy.policies.starting import StartingPod, StartingPods
 from kubus.api.client import ApiClient
-from kubus.api.meta import Object
-from kubus.api.objects.pods import MIRROR_ANNOTATION, is_terminal
+from kubus.api.meta import Object, key_of
+from kubus.api.objects.pods import MIRROR_ANNOTATION, is_terminal, pod_ips
 from kubus.bus import Context
 from kubus.bus.record import Empty
 from kubus.runtime.informer import Informer, Transform, TransformingListerWatcher
@@ -33,6 +34,7 @@ class NetworkPolicies:
         api: ApiClient,
         nodes: Collection[str],
         families: Mapping[IpFamily, BuiltinDns | None],
+        starting: StartingPods,
         log: Any,
         changed: Callable[[], None],
     ) -> None:
@@ -52,7 +54,8 @@ class NetworkPolicies:
         self._has_policies, self._has_no_policies = asyncio.Event(), asyncio.Event()
         self._has_synced_pods = False
         self._complete = asyncio.Event()
-        self._starting: dict[str, str] = {}  # UIDs of Pods whose IP is known from the kubelet but not yet from the API
+        self._starting = starting
+        self._revision, self._has_newer_policy = 0, asyncio.Event()  # of the newest policy that was received
         self._waiting: list[asyncio.Future[None]] = []  # `wait_for_pod_rules` calls that wait for rendering
         self._rendered: list[asyncio.Future[None]] = []
 
@@ -106,14 +109,18 @@ class NetworkPolicies:
     async def wait_for_pod_rules(self, request: IsolateRequest, context: Context) -> Empty:
         """Wait until the policy rules for a starting Pod are in the kernel."""
         await self._complete.wait()
+        while self._revision < request.policy_revision:
+            self._has_newer_policy.clear()
+            await self._has_newer_policy.wait()
         metadata = request.pod["metadata"]
         key = f"{metadata['namespace']}/{metadata['name']}"
         pods = [parse_pod(request.pod, family) for family in self._families]
         if not self._policies or not any(pods):
             return Empty()
-        self._starting[key] = metadata["uid"]
+        self._starting.by_key[key] = StartingPod(metadata["uid"], pod_ips(request.pod))
         self._update_indexes(PolicyIndex.put_pod, key, pods)
         if self._pending or any(index.is_pod_isolated(key) for index in self._indexes):
+            self._update_file(partial(self._starting.save, key))
             self._waiting.append(future := asyncio.get_running_loop().create_future())
             await future
         return Empty()
@@ -124,7 +131,7 @@ class NetworkPolicies:
             await self._policies.synced()
             while True:
                 if not self._policies:
-                    self._mark_synced()
+                    self._mark_synced(())
                 await self._has_policies.wait()
                 await self._watch_pods_and_namespaces()
 
@@ -140,24 +147,38 @@ class NetworkPolicies:
             await pods.synced()
             await namespaces.synced()
             self._has_synced_pods = True
-            self._mark_synced()
+            self._mark_synced(pods.keys())
             await self._has_no_policies.wait()
             for task in tasks:
                 task.cancel()
         self._has_synced_pods = False
-        for key in {*pods.keys(), *self._starting}:
+        for key in {*pods.keys(), *self._starting.by_key}:
             self._update_indexes(PolicyIndex.put_pod, key, None)
         for key in list(namespaces.keys()):
             self._update_indexes(PolicyIndex.put_namespace, key, None)
-        self._starting.clear()
+        self._forget_starting(self._starting.by_key)
 
-    def _mark_synced(self) -> None:
+    def _forget_starting(self, keys: Iterable[str]) -> None:
+        self._update_file(partial(self._starting.forget, keys))
+
+    def _update_file(self, change: Callable[[], None]) -> None:
+        """The rules do not need the file, so a full disk must not keep Pods from starting."""
+        try:
+            change()
+        except OSError as error:
+            self._log.warning("could not save the addresses of starting Pods", error=str(error))
+
+    def _mark_synced(self, pods: Iterable[str]) -> None:
+        if not self._complete.is_set():
+            self._forget_starting(self._starting.by_key.keys() - pods)  # deleted while no proxy ran
         self._complete.set()
         self._changed()
 
     def _on_policy(self, key: str, old: Object | None, new: Object | None) -> None:
         self._pending_is_large |= any(each is not None and each["is_large"] for each in (old, new))
         self._update_indexes(PolicyIndex.put_policy, key, _values_by_ip_family(new))
+        self._revision = max(self._revision, new["revision"] if new else 0)
+        self._has_newer_policy.set()
         for event, is_so in ((self._has_policies, bool(self._policies)), (self._has_no_policies, not self._policies)):
             if is_so:
                 event.set()
@@ -166,12 +187,13 @@ class NetworkPolicies:
 
     def _on_pod(self, key: str, old: Object | None, new: Object | None) -> None:
         """Handle a Pod watch event. Until a new Pod's status has an IP, use the IP that the kubelet sent directly."""
-        if (uid := self._starting.get(key)) is not None:
-            if new is None and old is not None and uid not in old["uids"]:
+        if (starting := self._starting.by_key.get(key)) is not None:
+            if new is None and old is not None and starting.uid not in old["uids"]:
                 return  # an earlier Pod with the same name
-            if new is not None and uid in new["uids"] and not any(new["values"]) and not new["has_ended"]:
-                return
-            del self._starting[key]
+            if new is None or starting.uid not in new["uids"] or new["has_started"]:
+                self._forget_starting([key])
+            elif not any(new["values"]):
+                return  # read before the kubelet's request
         self._update_indexes(PolicyIndex.put_pod, key, _values_by_ip_family(new))
 
     def _update_indexes(self, put: IndexUpdateMethod, key: str, values: Sequence[Any] | None) -> None:
@@ -190,7 +212,8 @@ class NetworkPolicies:
 
     def _trim_policy(self, policy: Object) -> Object:
         values = [parse_policy(policy, family, dns) for family, dns in self._families.items()]
-        return {"values": values, "is_large": is_large_data(policy)}
+        revision = int(policy["metadata"].get("resourceVersion") or 0)
+        return {"values": values, "is_large": is_large_data(policy), "revision": revision}
 
     def _trim_namespace(self, namespace: Object) -> Object:
         return {"values": [namespace["metadata"].get("labels") or {}] * len(self._families)}
@@ -199,8 +222,12 @@ class NetworkPolicies:
         """Return the Pod fields that policies use, including the config hash that identifies a static Pod."""
         metadata = pod["metadata"]
         uids = (metadata["uid"], (metadata.get("annotations") or {}).get(MIRROR_ANNOTATION))
+        has_started = bool(pod_ips(pod)) or is_terminal(pod)
+        starting = self._starting.by_key.get(key_of(pod))
+        if starting is not None and starting.uid in uids and not has_started:
+            pod = pod | {"status": {"podIPs": [{"ip": ip} for ip in starting.ips]}}
         values = [parse_pod(pod, family) for family in self._families]
-        return {"uids": uids, "has_ended": is_terminal(pod), "values": values}
+        return {"uids": uids, "has_started": has_started, "values": values}
 
     def _create_informer(
         self, resource: str, transform: Transform, fields: str = "", is_expensive: bool = False

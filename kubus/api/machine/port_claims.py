@@ -41,6 +41,10 @@ class Claim(NamedTuple):
         return f"port {self.port}/{self.protocol.upper()}" + (f" of {self.address}" if self.address else "")
 
 
+def describe_conflict(claim: Claim, *, is_of_program: bool) -> str:
+    return f"{claim} belongs to {'a program' if is_of_program else 'another cluster'} on this machine, and leads there"
+
+
 RUNNING = Claim("", 1)  # each running cluster's proxy has this lock
 
 

@@ -6,11 +6,13 @@ import threading
 import pytest
 
 from kubus.actors.proxy import actor as proxy
+from kubus.actors.proxy.messages import IsolateRequest
 from kubus.actors.proxy.nftables import elements
 from kubus.actors.proxy.policies import index
 from kubus.runtime.system.command import CommandError
 from tests.actors.proxy.objects import service
 from tests.actors.proxy.policy_model import pod, policy
+from tests.simulated.faults import virtual_time
 from tests.simulated.large.fed_actors import LIMIT_S, living, until
 
 POLICIES = "networkpolicies.networking.k8s.io"
@@ -104,31 +106,46 @@ def test_udp_flows_are_checked_after_a_failed_transaction_has_revealed_a_flush(n
     asyncio.run(scenario())
 
 
-def test_the_first_sync_waits_for_a_slow_list_of_pods_if_policies_exist(tmp_path, monkeypatch):
-    monkeypatch.setattr(proxy, "POLICY_SYNC_TIMEOUT_S", 0)
+@pytest.mark.parametrize("slow", [POLICIES, "pods"])
+def test_no_rules_are_written_before_the_policies_and_their_pods_are_listed(tmp_path, monkeypatch, slow):
+    async def scenario():
+        async with living(proxy.ProxyActor, "proxy", tmp_path, monkeypatch) as (actor, collections):
+            collections[POLICIES].first, collections["pods"].first = {"shop/p": policy()}, {"shop/web": POD}
+
+            async def list_late():
+                await asyncio.sleep(3600)
+                assert not actor._first_sync_done.is_set()
+                return collections[slow].first, "0"
+
+            collections[slow].list = list_late
+            await actor._first_sync_done.wait()
+            assert asyncio.get_running_loop().time() >= 3600
+
+    virtual_time.run(scenario())
+
+
+def test_a_starting_pod_waits_for_its_policy_and_stays_isolated_after_a_restart(nft, tmp_path, monkeypatch):
+    """The Pod's status does not have its IP yet."""
+    selecting = policy()
+    selecting["metadata"]["resourceVersion"] = "7"
 
     async def scenario():
         async with living(proxy.ProxyActor, "proxy", tmp_path, monkeypatch) as (actor, collections):
-            has_timed_out, wait = asyncio.Event(), actor._policies.wait_until_synced
-
-            async def wait_until_synced():
-                try:
-                    await wait()
-                finally:
-                    has_timed_out.set()
-
-            async def list_pods():
-                await has_timed_out.wait()
-                assert not actor._is_syncing and not actor._first_sync_done.is_set()
-                return {"shop/web": POD}, "0"
-
-            async def list_services():
-                await until(lambda: bool(actor.inspect()["network_policies"]))
-                return {}, "0"
-
-            actor._policies.wait_until_synced = wait_until_synced
-            collections[POLICIES].first = {"shop/p": policy()}
-            collections["pods"].list, collections["services"].list = list_pods, list_services
+            actor.dir.mkdir(parents=True, exist_ok=True)
+            collections["pods"].first = {"shop/web": POD | {"status": {}}}
             await until(lambda: actor.inspect()["synced"])
+            actor.simulated = False
+            asyncio.get_running_loop().call_soon(collections[POLICIES].news.put_nowait, ("shop/p", selecting, "7"))
+            await actor._policies.wait_for_pod_rules(IsolateRequest(POD, 7), None)
+            assert nft.has_written(ISOLATION)
+        nft.scripts.clear()
+        async with living(proxy.ProxyActor, "proxy", tmp_path, monkeypatch) as (actor, collections):
+            collections[POLICIES].first = {"shop/p": selecting}
+            collections["pods"].first = {"shop/web": POD | {"status": {}}}
+            actor.simulated = False
+            await until(lambda: actor.inspect()["synced"])
+            assert nft.has_written(ISOLATION)
+            collections["pods"].news.put_nowait(("shop/web", POD, "8"))
+            await until(lambda: (actor.dir / "starting-pods.json").read_text() == "{}")
 
     asyncio.run(scenario())

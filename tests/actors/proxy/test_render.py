@@ -1,9 +1,7 @@
 """What the rules of one Service do to a packet."""
 
-import socket
 from fractions import Fraction
 
-from kubus.actors.proxy.ingress.host_ports import occupied_node_ports
 from kubus.actors.proxy.nftables import base
 from kubus.actors.proxy.nftables.model import AffinitySet, Element, RulesetDiff
 from kubus.actors.proxy.nftables.render import ProxyLocality, render_service
@@ -257,17 +255,11 @@ def test_node_hints_take_precedence_over_zone_hints():
     assert targets_in_zone_a(beside, far) == ["10.244.1.6"]
 
 
-def test_built_in_ingress_has_no_rules_for_a_port_in_use_or_without_endpoints():
+def test_built_in_ingress_has_no_rules_without_endpoints():
     def has_rules(obj: Object, *slices: Object) -> bool:
-        items = render_service(obj, slices, HERE, occupied=occupied_node_ports(obj))
-        return any("127.0.0.1" in str(item) for item in items)
+        return any("192.0.2.1" in str(item) for item in render_service(obj, slices, HERE))
 
-    endpoints = endpoint_slice(endpoint("10.244.0.6"))
-    with socket.create_server(("127.0.0.1", 0)) as server:
-        ports = (("", server.getsockname()[1], 0, "TCP"),)
-        own = service(type="LoadBalancer", ports=ports, ingress=("127.0.0.1",))
-        built_in = own | {"metadata": {"namespace": ingress.NAMESPACE, "name": ingress.NAME}}
-        assert not has_rules(built_in, endpoints)
-        assert has_rules(own, endpoints) and has_rules(own)
-    assert has_rules(built_in, endpoints)
+    own = service(type="LoadBalancer", ingress=("192.0.2.1",))
+    built_in = own | {"metadata": {"namespace": ingress.NAMESPACE, "name": ingress.NAME}}
+    assert has_rules(own) and has_rules(built_in, endpoint_slice(endpoint("10.244.0.6")))
     assert not has_rules(built_in)

@@ -176,7 +176,7 @@ def test_ingress_runs_only_while_it_is_needed(cluster: Cluster, tmp_path: Path):
     with subprocess.Popen(cluster.inside(command)) as server:
         try:
             eventually(lambda: fetch(cluster, f"http://{NODE_ADDRESS}/") == "local\n", "the host's server responds")
-            assert f"not served at {NODE_ADDRESS}:80" in cluster.kubus("status").stderr
+            assert f"port 80/TCP of {NODE_ADDRESS} belongs to a program" in cluster.kubus("status").stderr
         finally:
             server.kill()
 

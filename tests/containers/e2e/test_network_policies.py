@@ -101,3 +101,19 @@ def test_a_pod_is_isolated_before_its_first_packet(cluster):
         cluster.kubectl("wait", "--for=jsonpath={.status.phase}=Succeeded", f"pod/{name}", "--timeout=60s")
     assert {cluster.kubectl("logs", name).count("reached") for name in names} == {0}
     assert cluster.kubectl("logs", "free").count("reached") == 3
+
+
+def test_only_a_selected_pod_waits_while_the_proxy_is_down(cluster):
+    target = cluster.get("pod", "open")["status"]["podIP"]
+    cluster.kubus("actor", "stop", "proxy@w1")
+    try:
+        cluster.apply(POLICIES.replace("no-way-out", "late").replace("prisoner", "late").split("---")[1])
+        command = f"wget -q -T 1 -O - http://{target}:8080/index.html; true"
+        cluster.apply(f"{pod('late', 'late', command)}---{pod('spare', 'spare', command)}")
+        cluster.kubectl("wait", "--for=jsonpath={.status.phase}=Succeeded", "pod/spare", "--timeout=60s")
+        reason = "jsonpath={.status.containerStatuses[0].state.waiting.reason}=NetworkPolicyNotApplied"
+        cluster.kubectl("wait", f"--for={reason}", "pod/late", "--timeout=60s")
+    finally:
+        cluster.kubus("actor", "start", "proxy@w1")
+    cluster.kubectl("wait", "--for=jsonpath={.status.phase}=Succeeded", "pod/late", "--timeout=60s")
+    assert "reached" in cluster.kubectl("logs", "spare") and "reached" not in cluster.kubectl("logs", "late")

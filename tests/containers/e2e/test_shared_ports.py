@@ -1,5 +1,6 @@
 """Clusters on one machine that ask for the same ports."""
 
+import contextlib
 import re
 import shlex
 import subprocess
@@ -121,3 +122,15 @@ def test_a_port_belongs_to_the_first_cluster_that_asks_until_it_stops(terminal: 
     assert deploy("older") != node
     terminal.type("kubus down --name newer", LIMIT_S)
     eventually(lambda: {answer(*place) for place in places} == {"older"}, "the rules of the stopped one lose", 60)
+
+    terminal.type("kubus down --purge --name newer", LIMIT_S)
+    (terminal.folder / "index.html").write_text("program\n")
+    with contextlib.ExitStack() as programs:
+        for port in (7000, 7001, 30080):
+            programs.enter_context(terminal.following(f"python -m http.server {port}"))
+        eventually(lambda: {answer(*place) for place in places} == {"program"}, "programs keep their ports", 60)
+        kubectl("older", "replace --force -f app.yaml")
+        kubectl("older", "wait --for condition=Ready pod/web --timeout 55s")
+        assert {answer(*place) for place in places} == {"program"}
+        assert "host port 7000/TCP belongs to a program" in kubectl("older", CONFLICTS)
+    eventually(lambda: {answer(*place) for place in places} == {"older"}, "the ports are free again", 60)

@@ -94,6 +94,7 @@ def test_worker_keys_grant_access_only_to_the_api():
     # The CA's certificate is public.
     of_kubelet = {"api.batch", "api.renew_leases", "proxy.isolate", "apiserver.ca_certificate"}
     of_kubelet |= {"proxy.blocked_flows", "dns.lookups"}
+    of_kubelet.add("apiserver.selecting_policy")  # its reply is only a revision
     further_methods = {"kubelet": of_kubelet, "proxy": set[str]()}
     for role, near in further_methods.items():
         assert {name for name, roles in work_methods.items() if role in roles} == near

@@ -141,8 +141,6 @@ tested:
   NetworkPolicies:
   - actors/proxy/test_policies.py::test_pods_without_their_own_ip_are_ignored
   - actors/proxy/test_real_policies.py::test_default_deny_allows_only_node_traffic_and_replies
-  Isolation at Pod startup:
-  - simulated/limitations/test_component_limitations.py::test_pod_starts_if_the_proxy_does_not_isolate_it
   Many Services with session affinity:
   - simulated/limitations/test_component_limitations.py::test_service_needs_its_own_chains
   Cluster DNS:

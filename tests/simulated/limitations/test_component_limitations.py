@@ -1,8 +1,6 @@
 """Limitations of single components. If a test fails because one is gone, update limitations.md and coverage.yaml."""
 
-import asyncio
 import re
-from unittest import mock
 
 import dns.message
 import msgspec
@@ -13,11 +11,9 @@ from kubus.actors.apiserver.storage.encryption import configuration
 from kubus.actors.controller_manager.volumes.persistent_volume.provisioner import unsupported_claim_reason
 from kubus.actors.dns.wire import parse_query
 from kubus.actors.kubelet.plugins.proto import csi_pb2
-from kubus.actors.kubelet.pods.isolation import NetworkIsolation
 from kubus.actors.proxy.nftables.model import Chain
 from kubus.actors.proxy.nftables.render import ProxyLocality, render_service
 from kubus.api.config import ApiServerConfig, ClusterConfig
-from kubus.bus import DeadlineExceeded
 from kubus.cluster.up.checks import check
 from kubus.runtime.config import ConfigError, parse
 from tests.actors.dns.objects import some_answers
@@ -68,15 +64,6 @@ def test_default_provisioner_rejects_the_claim(spec: dict):
 
 def test_kubelet_cannot_request_volume_statistics_from_a_driver():
     assert "NodeGetVolumeStats" not in csi_pb2.DESCRIPTOR.services_by_name["Node"].methods_by_name
-
-
-def test_pod_starts_if_the_proxy_does_not_isolate_it():
-    client, log = mock.Mock(request=mock.AsyncMock(side_effect=DeadlineExceeded("no reply"))), mock.Mock()
-    pod, sandbox = {"metadata": {"namespace": "a", "name": "a"}}, mock.Mock(ips=["10.244.0.5"], host_network=False)
-    record_event = mock.Mock()
-    asyncio.run(NetworkIsolation(client, ["proxy"], log).apply_network_policies(pod, sandbox, record_event))
-    assert record_event.call_args.args[:3] == (pod, "Warning", "NetworkPolicyNotApplied")
-    log.warning.assert_called_once()
 
 
 @pytest.mark.parametrize(

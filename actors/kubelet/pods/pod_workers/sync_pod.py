@@ -46,6 +46,8 @@ if TYPE_CHECKING:
 
 VOLUME_UPDATE_RETRY_DELAY_S = 60.0  # retry delay after a failed volume update, unless a watch event comes first
 STRAY_PROCESSES_REASON = "OldProcessesRunning"
+POLICY_WAIT_REASON = "NetworkPolicyNotApplied"
+POLICY_RETRY_KEY, POLICY_RETRY_DELAY_S = "/policies", 1.0  # a restarted proxy is ready within about this time
 SANDBOX_RETRY_KEY, FILES_RETRY_KEY = "/sandbox", "/files"  # keys that cannot collide with container names
 
 
@@ -102,8 +104,7 @@ class PodSync:
             if not await self._confirm_exits(actions, runtime):
                 return
             await self._remove_containers(actions, runtime)
-            sandbox = await self._ensure_sandbox(actions) if ready else None
-            if sandbox is not None and await self._apply_network_policies(actions, sandbox):
+            if ready and (sandbox := await self._ensure_isolated_sandbox(actions)) is not None:
                 await self._start_containers(actions, runtime, sandbox)
             self._report_crash_loop_back_off(actions)
         finally:
@@ -264,16 +265,30 @@ class PodSync:
     def _has_user_namespace(self) -> bool:
         return self._state.pod["spec"].get("hostUsers") is False
 
-    async def _apply_network_policies(self, actions: PodActions, sandbox: SandboxStatus) -> bool:
-        """Apply NetworkPolicies before containers start. Return False if the Pod starts terminating meanwhile."""
-        if self._deps.isolation is None or not actions.start or self._isolated_sandbox_id == sandbox.sandbox.id:
-            return True
-        if not await self._state.run_unless_terminating(
-            self._deps.isolation.apply_network_policies(self._state.pod, sandbox, self._deps.record_event)
-        ):
-            return False
+    async def _ensure_isolated_sandbox(self, actions: PodActions) -> SandboxStatus | None:
+        """Return the Pod's sandbox if containers may start in it, which needs the rules of its NetworkPolicies."""
+        isolation, present = self._deps.isolation, self._deps.pleg.pod(self._state.uid).ready_sandbox
+        is_isolated = present is not None and present.sandbox.id == self._isolated_sandbox_id
+        retry_s = self.retry_s.pop(POLICY_RETRY_KEY, 0.0)
+        if isolation is None or not actions.start or (is_isolated and not actions.create_sandbox):
+            return await self._ensure_sandbox(actions)
+        if retry_s > self._deps.clock.wall():
+            self.retry_s[POLICY_RETRY_KEY] = retry_s
+            return None
+        with isolation.looking_up_policies(self._state.pod) as lookup:
+            if (sandbox := await self._ensure_sandbox(actions)) is None:
+                return None
+            applying = asyncio.ensure_future(isolation.apply_network_policies(self._state.pod, sandbox, lookup))
+            if not await self._state.run_unless_terminating(applying):
+                return None
+        self.waiting = {name: item for name, item in self.waiting.items() if item.reason != POLICY_WAIT_REASON}
+        if obstacle := applying.result():
+            self._deps.record_event(self._state.pod, "Warning", POLICY_WAIT_REASON, f"Waiting, because {obstacle}")
+            self.waiting |= {start.name: WaitingReason(POLICY_WAIT_REASON, obstacle) for start in actions.start}
+            self.retry_s[POLICY_RETRY_KEY] = self._deps.clock.wall() + POLICY_RETRY_DELAY_S
+            return None
         self._isolated_sandbox_id = sandbox.sandbox.id
-        return True
+        return sandbox
 
     async def _start_containers(self, actions: PodActions, runtime: PodRuntime, sandbox: SandboxStatus) -> None:
         counts_fault = actions.create_sandbox and self._has_user_namespace()
