@@ -10,6 +10,7 @@ import subprocess
 from dataclasses import dataclass
 from pathlib import Path
 
+from kubus.api.machine.network import HOST_LINK
 from kubus.errors import KubusError
 
 LOOPBACK_ADDRESS = "192.0.2.1"  # the machine's address in a plain namespace, at which Pods reach the API server
@@ -57,8 +58,8 @@ def create_namespace_with_veth(name: str) -> Namespace:
         if _try_create_veth_pair(host_veth, name):
             _run_ip("address", "add", f"{here}/31", "dev", host_veth)
             _run_ip("link", "set", host_veth, "up")
-            _run_ip("-n", name, "address", "add", f"{there}/31", "dev", "uplink")
-            _run_ip("-n", name, "link", "set", "uplink", "up")
+            _run_ip("-n", name, "address", "add", f"{there}/31", "dev", HOST_LINK)
+            _run_ip("-n", name, "link", "set", HOST_LINK, "up")
             return Namespace(name, str(there))
     _run_ip("netns", "del", name)
     raise NamespaceError(
@@ -76,7 +77,7 @@ def _try_create_veth_pair(host_veth: str, namespace: str) -> bool:
     if _has_link(host_veth):
         return False
     try:
-        _run_ip("link", "add", host_veth, "type", "veth", "peer", "name", "uplink", "netns", namespace)
+        _run_ip("link", "add", host_veth, "type", "veth", "peer", "name", HOST_LINK, "netns", namespace)
     except NamespaceError:
         if _has_link(host_veth):  # another process was faster
             return False

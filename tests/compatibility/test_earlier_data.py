@@ -210,6 +210,7 @@ def test_a_pod_finds_its_volume_and_its_secret(real: Cluster, tmp_path: Path, co
 
     logs = ("logs", "deployment/db")
     eventually(lambda: real.kubectl(*logs) == "correct horse start start\n", "the Pod appends to its old data", 120)
+    assert "Other hosts can reach Services" in real.kubus("status", status=None).stdout
     (starts,) = real.data_dir.glob("volumes/pvc-*/starts")
     assert starts.read_text() == "start\nstart\n"
     if commit not in WITHOUT_PRIVATE_FILES:

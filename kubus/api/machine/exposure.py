@@ -7,7 +7,7 @@ therefore applies these rules to the packets of other hosts only if its config a
 from collections.abc import Iterable
 
 from kubus.api.config import ClusterConfig, NodeConfig
-from kubus.api.machine.network import BRIDGE_PREFIX, NODES_PREFIX
+from kubus.api.machine.network import BRIDGE_PREFIX, HOST_LINK, NODES_PREFIX
 
 
 def serves_all_hosts(config: ClusterConfig) -> bool:
@@ -27,12 +27,13 @@ def has_public_pool(config: ClusterConfig) -> bool:
 
 
 def own_machine_matches(family: str, pod_cidrs: Iterable[str]) -> list[str]:
-    """Return the matches, for the prerouting hook, of packets from this machine's Pods and nodes.
+    """Return the matches, for the prerouting hook, of packets from this machine's Pods, nodes and tests.
 
     The interfaces of another CNI plugin have unknown names, so its Pods are recognized by their reverse path. The
     machine's own programs need no match, because their packets are translated in the output hook.
     """
     return [
         *(f'iifname "{prefix}*"' for prefix in (BRIDGE_PREFIX, NODES_PREFIX)),
+        f'iifname "{HOST_LINK}" fib saddr . iif oif exists',  # it has a route only to the host itself
         *(f"{family} saddr {cidr} fib saddr . iif oif exists" for cidr in pod_cidrs),
     ]

@@ -18,6 +18,7 @@ ID_LENGTH = 8  # hex digits; interface names are limited to 15 characters
 BRIDGE_PREFIX = "kbr-"
 VXLAN_PREFIX = "kvx-"
 NODES_PREFIX, CABLE_PREFIX = "kbn-", "kbc-"
+HOST_LINK = "kubus-host"  # in the network namespace of a test cluster, the interface that leads to the tests
 FIRST_PROTOCOL, PROTOCOLS = 200, 50  # route protocol numbers, above those of routing daemons (rt_protos)
 NUMBERS = "nodes/numbers.json"  # relative to the data directory
 # Socket options from linux/in.h and in6.h that Python does not define. They allow binding an unassigned address.

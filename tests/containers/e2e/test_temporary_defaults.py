@@ -1,11 +1,13 @@
 """The defaults of a temporary cluster, with real containers."""
 
 import json
+import socket
 
 import pytest
 
 import kubus
 from tests.containers.e2e.logins import login_for
+from tests.support.polling import eventually
 from tests.support.real_tier import need_real
 
 pytestmark = [pytest.mark.real, pytest.mark.timeout(600)]
@@ -30,7 +32,9 @@ def test_pods_leave_the_machines_files_alone_and_stores_can_lose_power(tmp_path)
     (tmp_path / "precious").touch()
     claims = {"tiny": ("1Mi", "ReadWriteOnce"), "huge": ("1Ti", "ReadWriteOncePod"), "shared": ("1Gi", "ReadWriteMany")}
     with kubus.temporary_cluster() as cluster:
-        cluster.apply(pod("cleaner", host_path(tmp_path), "exec sleep infinity"))
+        cluster.apply(pod("cleaner", host_path(tmp_path), "exec httpd -f -h /www"))
+        spec = {"type": "NodePort", "selector": {"app": "cleaner"}, "ports": [{"port": 80, "nodePort": 30080}]}
+        cluster.apply({"apiVersion": "v1", "kind": "Service", "metadata": {"name": "web"}, "spec": spec})
         for name, (size, mode) in claims.items():
             spec = {"accessModes": [mode], "resources": {"requests": {"storage": size}}}
             cluster.apply(
@@ -42,6 +46,9 @@ def test_pods_leave_the_machines_files_alone_and_stores_can_lose_power(tmp_path)
         cluster.wait()
         cluster.exec("cleaner", "sh", "-ec", "rm -f /data/*; touch /data/left-behind")
         assert [path.name for path in tmp_path.iterdir()] == ["precious"]
+        # The test reaches the cluster's network namespace through a link, but is not another host.
+        node_port = (cluster.get("pods", "cleaner", "default")["status"]["hostIP"], 30080)
+        eventually(lambda: socket.create_connection(node_port, 2), "the node port accepts the test").close()
 
         for name in claims:
             assert cluster.exec(name, "sh", "-ec", "ls -A /data; stat -c %g /data") == "2000\n"
