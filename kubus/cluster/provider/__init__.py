@@ -10,6 +10,7 @@ docker       runs the `docker` command
 daemon       decides whether a daemon can run nodes
 host_checks  warns about the host's security modules, firewall and routes
 host_network passes the host's proxies and CAs on
+boundary     keeps other hosts from the containers
 node_image   builds the containers' image from the Dockerfile, whose entry point is kubus-node.sh
 layout       decides which containers a config gets, and what they run with
 bundles      generates the keys with which the containers of a new cluster join it

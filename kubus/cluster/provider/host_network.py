@@ -62,10 +62,10 @@ class HostNetwork:
 
 def of_shell() -> HostNetwork:
     """Raises ProviderError."""
-    return read(os.environ, map(Path, CA_DIRECTORIES), _has_virtual_machine)
+    return read(os.environ, map(Path, CA_DIRECTORIES), has_virtual_machine)
 
 
-def _has_virtual_machine() -> bool:
+def has_virtual_machine() -> bool:
     return sys.platform == "darwin" or docker.info().get("OperatingSystem") == "Docker Desktop"
 
 

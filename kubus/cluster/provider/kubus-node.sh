@@ -44,6 +44,7 @@ up() {
   if [ -e $state/ready ] && is_running; then return; fi
   rm -f $state/ready
   use_host_network
+  keep_out_other_hosts
   if ! has_joined; then
     (umask 077 && cat >$state/bundle)
     set -- --bundle $state/bundle
@@ -70,7 +71,7 @@ store_host_network() {
   cat /etc/ssl/certs/ca-certificates.crt $state/ca.crt >$state/all-ca.crt
   (umask 077 && for name in ${!KUBUS_HOST_@}; do printf '%s=%q\n' "$name" "${!name}"; done >$network/variables.new)
   if is_running && ! cmp --silent $network/variables.new $network/variables; then
-    echo "restarting, because the proxies or CAs of this shell differ from those of the last start"
+    echo "restarting, because the proxies, CAs or published ports differ from those of the last start"
     kubus down >/dev/null
   fi
   cmp --silent $state/all-ca.crt $network/ca.crt || cat $state/all-ca.crt >$network/ca.crt # in place, as the node mounts it
@@ -86,6 +87,26 @@ use_host_network() {
   local direct=${KUBUS_HOST_NO_PROXY-${NO_PROXY-}}
   [ "$direct" = '*' ] || direct=${direct:+$direct,}$KUBUS_HOST_DIRECT
   [ -z "$http$https" ] || export {HTTP_PROXY,http_proxy}="$http" {HTTPS_PROXY,https_proxy}="$https" {NO_PROXY,no_proxy}="$direct"
+}
+
+# See boundary.py.
+keep_out_other_hosts() {
+  [ -n "${KUBUS_HOST_ADMITTED-}" ] || return 0
+  local subnet device neighbors= others=
+  while read -r subnet _ device _; do
+    [[ $device == eth* ]] || continue
+    neighbors+="ip saddr $subnet accept; " others+="iifname $device drop; "
+  done < <(ip -4 route show scope link)
+  nft -f - <<END
+table ip kubus-boundary
+delete table ip kubus-boundary
+table ip kubus-boundary {
+  chain prerouting {
+    type filter hook prerouting priority -150
+    ct state established,related accept; $KUBUS_HOST_ADMITTED; $neighbors $others
+  }
+}
+END
 }
 
 # A node of release 0.7.0 had no namespaces, and keeps that choice while it has a config of containerd. None of its

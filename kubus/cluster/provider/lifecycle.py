@@ -24,6 +24,7 @@ from kubus.cluster.keys import kubeconfig
 from kubus.cluster.keys.pki_files import ADMIN_RSA
 from kubus.cluster.locking.machine_lock import machine_lock
 from kubus.cluster.provider import (
+    boundary,
     container_layer,
     contents,
     daemon,
@@ -525,7 +526,8 @@ class LockedCluster:
         with ThreadPoolExecutor(len(machines)) as threads, contextlib.ExitStack() as clients:
             starts = {}
             for machine, container in zip(machines, containers, strict=True):
-                client = _start_in(container, "kubus-node", "up", variables=variables)
+                admitted = boundary.node_variables(self.record.requested, machine)
+                client = _start_in(container, "kubus-node", "up", variables=variables | admitted)
                 clients.callback(client.kill)  # the start in the container continues
                 starts[threads.submit(_finish, client, network.certificates + machine.bundle.encode())] = machine
             for start in as_completed(starts):

@@ -29,15 +29,16 @@ def with_exposure(config: ClusterConfig, existing: ClusterConfig | None) -> Clus
 
 
 def describe_exposure(config: ClusterConfig, data_dir: Path) -> str:
-    """Return what other hosts can reach. A rootless cluster, or one in containers, is confined to its mapped ports."""
+    """Return what other hosts can reach. A rootless cluster, or one in containers, never serves all ports."""
     if not has_real_nodes(config):
         return ""
-    if is_confined := has_provider(data_dir):
+    is_rootless = path_exists(data_dir / ROOTLESS_DIR)
+    is_confined = is_rootless or has_provider(data_dir)
+    if has_provider(data_dir):
         from kubus.cluster.provider import record
 
         mappings = {machine.name: machine.ports for machine in record.load(data_dir).machines}
     else:
-        is_confined = path_exists(data_dir / ROOTLESS_DIR)
         mappings = {name: node.port_mappings or [] for name, node in config.nodes.items()}
     if serves_all_hosts(config) and not is_confined:
         if is_multi_machine(config):
@@ -47,7 +48,7 @@ def describe_exposure(config: ClusterConfig, data_dir: Path) -> str:
         else:
             cause = "the cluster was created without network.serve_other_hosts"
         return f"Other hosts can reach Services and host ports, because {cause}."
-    pools = config.load_balancer.addresses if has_public_pool(config) and not is_confined else []
+    pools = config.load_balancer.addresses if has_public_pool(config) and not is_rootless else []
     reachable = [f"the address pool {pool}" for pool in pools]
     reachable += [
         f"the mapped port {port.node_port}/{port.protocol} of {name}"
