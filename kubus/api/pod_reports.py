@@ -12,6 +12,7 @@ REPORT_PATH = "podreport"  # ?uid=UID; 404 if the kubelet does not know the Pod
 SETUP_PATH = "containersetup"  # ?uid=UID&container=NAME[&hidden=true]; 404 unless this kubelet process created it
 TRAFFIC_PATH = "podtraffic"  # ?ip=ADDRESS, once for each address of the Pod
 DENIALS_PATH = "/debug/pods/denials"  # of the API server: a `Denial` by Pod UID, from the process that responds
+FORMER_SECRETS_PATH = "/debug/secrets/former"  # of the API server, only for system:masters; ?namespace=NAME, repeatable
 
 
 class Observation(Record, frozen=True, array_like=False):

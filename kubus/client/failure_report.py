@@ -82,7 +82,7 @@ async def read_api_sections(api: ApiClient) -> tuple[Sections, Redactor]:
             redactor.names |= diagnostician.names
             sections["Not ready"] = [line for each in problems for line in each.summary()]
             sections["Warning Events"] = _describe_warnings(await list_objects(api, "events"))
-            sections |= await _read_failed_logs(api, await list_objects(api, "pods"))
+            sections |= await _read_failed_logs(api, redactor, await list_objects(api, "pods"))
     except (ApiError, BusError, TimeoutError) as error:
         sections[INCOMPLETE] = [str(error) or "the API server did not respond"]
     return sections, redactor
@@ -97,7 +97,7 @@ async def describe_timeout(
         objects = awaited_objects(await list_workloads(api)) if all_pods else [found] if found else []
         diagnoses = await diagnostician.explain_problems(objects)
         pods = {key_of(pod): pod for owned in await diagnostician.evaluate(pods_of, objects) for pod in owned}
-        logs = await _read_failed_logs(api, cast("Iterable[Object]", pods.values()))
+        logs = await _read_failed_logs(api, redactor, cast("Iterable[Object]", pods.values()))
     redactor.names |= diagnostician.names
     redactor.keep_names_of([found] if found else [])
     reasons = [] if diagnoses and reason == NOT_WORKING else [reason]
@@ -221,12 +221,13 @@ def _failed_containers(pod: Object) -> Iterator[tuple[str, bool]]:
             yield status["name"], False
 
 
-async def _read_failed_logs(api: ApiClient, pods: Iterable[Object]) -> Sections:
+async def _read_failed_logs(api: ApiClient, redactor: Redactor, pods: Iterable[Object]) -> Sections:
     failed = [(pod, *found) for pod in pods for found in _failed_containers(pod)]
     sections: Sections = {}
     for pod, container, previous in failed[:MAX_LOGS]:
+        substitute = redactor.log_substitute(pod["metadata"]["namespace"], pod["metadata"]["name"])
         try:
-            log = await read_log(api, pod, container, previous=previous, tail=MAX_LOG_LINES)
+            log = substitute or await read_log(api, pod, container, previous=previous, tail=MAX_LOG_LINES)
         except ApiError as error:
             log = f"cannot read the log: {error.message}"
         sections[_log_title(key_of(pod), container, previous=previous)] = log.strip("\n").splitlines()

@@ -21,4 +21,5 @@ reader, listings           fetches facts and logs from the API server, or takes 
 problems, drops            lists everything that does not work, and the Ready Pods whose packets are dropped
 custom_actors              lists the custom actors that keep crashing, or whose reconcile keeps raising
 redaction, secret_values   keep the values of Secrets out of diagnoses and reports
+secret_versions            the values that Secrets no longer have
 """

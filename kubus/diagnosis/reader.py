@@ -14,7 +14,7 @@ from urllib.parse import urlencode
 
 from kubus.api.client import ApiClient, path_of
 from kubus.api.errors import ApiError
-from kubus.api.meta import Object, split_key
+from kubus.api.meta import Object, key_of, split_key
 from kubus.api.objects.pods import container_statuses
 from kubus.api.pod_reports import REPORT_PATH, SETUP_PATH, TRAFFIC_PATH
 from kubus.bus import BusError
@@ -36,6 +36,7 @@ from kubus.diagnosis.ownership import POD_OWNERS, top_owner, type_of
 from kubus.diagnosis.redaction import MAX_LINE_LENGTH, Redactor, names_of, plain_text
 from kubus.diagnosis.resources import PODS
 from kubus.diagnosis.rules import diagnose
+from kubus.diagnosis.secret_versions import find_unknown_secrets, read_former_secrets, termination_messages
 from kubus.diagnosis.settings import related_settings
 from kubus.runtime.clock import SystemClock
 
@@ -111,7 +112,9 @@ class Diagnostician:
             return tuple(Cause(each.subject, " ".join(clean(each.text)[:MAX_CAUSE_LINES])) for each in causes)
 
         if log:
-            output, is_read = (given, True) if (given := "\n".join(log.lines)) else await self._read_output(log)
+            output, is_read = redactor.log_substitute(log.namespace, log.pod), False
+            if not output:
+                output, is_read = (given, True) if (given := "\n".join(log.lines)) else await self._read_output(log)
             lines = log_errors.fold_json(clean(output))
             error = log_errors.excerpt(lines)
             has_error = is_read and log_errors.ends_with_error(lines)
@@ -354,15 +357,22 @@ def _namespaces_in(diagnosis: Diagnosis) -> tuple[str, ...]:
 async def read_redactor(
     api: ApiClient, namespaces: Sequence[str] = (), pods: Iterable[Object] | None = None
 ) -> Redactor:
-    """Return a redactor for the Secrets of some namespaces, by default of all. `pods` saves listing their Pods."""
+    """Return a redactor for the present and former Secrets of some namespaces, by default of all.
+
+    `pods` saves listing their Pods.
+    """
 
     async def list_in_namespaces(resource: str) -> list[Object]:
         return [each for name in namespaces or [""] for each in await list_objects(api, resource, name or None)]
 
     secrets = await list_in_namespaces("secrets")
-    if pods is None:
-        pods = await list_in_namespaces("pods") if secrets else ()
-    return Redactor(secrets, (pod for pod in pods if not namespaces or pod["metadata"]["namespace"] in namespaces))
+    former, complete_since_s = await read_former_secrets(api, namespaces)  # second, so that no version is in neither
+    pods = await list_in_namespaces("pods") if pods is None else pods
+    by_key = {key_of(pod): pod for pod in pods if not namespaces or pod["metadata"]["namespace"] in namespaces}
+    redactor = Redactor([*secrets, *former], by_key.values())
+    for key, name in find_unknown_secrets(by_key.values(), [*secrets, *former], complete_since_s).items():
+        redactor.withhold_output(key, name, termination_messages(by_key[key]))
+    return redactor
 
 
 async def read_log(api: ApiClient, log: ContainerLog, lines: int, max_bytes: int) -> str:

@@ -67,10 +67,23 @@ class Redactor:
         self.names: set[str] = set()
         self._pods = pods
         self._values: set[str] = set()
+        self._unknown_secrets: dict[str, str] = {}  # by the key of a Pod
         for secret in secrets:
             self.names.update(names_of(secret.get("metadata") or {}))
             texts = (text if text.isprintable() else plain_text(text) for text in revealing_texts(secret))
             self._values.update(text for text in texts if len(text) >= MIN_SECRET_LENGTH)
+
+    def withhold_output(self, pod_key: str, secret_name: str, messages: Iterable[str]) -> None:
+        """Hide a Pod's log and its termination `messages`, because they may quote a value that is unknown."""
+        self._unknown_secrets[pod_key] = secret_name
+        lines = (line.strip() for message in messages for line in plain_text(message).splitlines())
+        self._values.update(line for line in lines if len(line) >= MIN_SECRET_LENGTH)
+
+    def log_substitute(self, namespace: str, pod: str) -> str:
+        """Return the text to show instead of a Pod's log, or "" if the log can be redacted."""
+        if name := self._unknown_secrets.get(f"{namespace}/{pod}"):
+            return f"(the log is withheld, because Secret {name} was changed or deleted and cannot be redacted)"
+        return ""
 
     def keep_names_of(self, objects: Iterable[Object]) -> None:
         self.names.update(name for obj in objects for name in _names_in(obj))

@@ -85,6 +85,7 @@ class Artifacts:
 
     async def _save_container_logs(self, api: ApiClient) -> None:
         for pod in await list_objects(api, "pods"):
+            substitute = self._redactor.log_substitute(pod["metadata"]["namespace"], pod["metadata"]["name"])
             for status in container_statuses(pod):
                 stem = f"pods/{pod['metadata']['namespace']}/{pod['metadata']['name']}/{status['name']}"
                 for previous, state in ((False, status.get("state")), (True, status.get("lastState"))):
@@ -92,7 +93,7 @@ class Artifacts:
                         name = f"{stem}.previous.log" if previous else f"{stem}.log"
                         with self.reading(name):
                             log = await read_log(api, pod, status["name"], previous=previous, tail=MAX_LOG_LINES)
-                            self.write(name, log)
+                            self.write(name, substitute or log)
 
 
 async def _listable_resources(api: ApiClient) -> dict[str, str]:

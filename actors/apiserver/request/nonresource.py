@@ -22,7 +22,7 @@ from kubus.actors.apiserver.serializer.protobuf.openapi_v2 import MEDIA_TYPE as 
 from kubus.actors.controller_manager.messages import WAITS_PATH
 from kubus.api import errors
 from kubus.api.monitoring import zpages
-from kubus.api.pod_reports import DENIALS_PATH
+from kubus.api.pod_reports import DENIALS_PATH, FORMER_SECRETS_PATH
 from kubus.runtime.time_slice import run_in_slices
 
 if TYPE_CHECKING:
@@ -63,6 +63,10 @@ async def serve_nonresource_path(server: Server, call: ApiCall, info: RequestInf
         return object_response(_openid_configuration(server))
     if path == DENIALS_PATH:
         return ApiResponse(200, msgspec.json.encode(server.denials.by_uid))
+    if path == FORMER_SECRETS_PATH and call.identity.is_master:  # no role gives access to a deleted Secret
+        await server.barrier.wait_until_fresh()
+        body = server.former_secrets.encode([value for key, value in parse_qsl(call.query) if key == "namespace"])
+        return ApiResponse(200, body, "application/octet-stream")  # the audit log can record a JSON response
     if path == WAITS_PATH:
         return ApiResponse(200, msgspec.json.encode(await server.components.controller_waits()))
     if page := server.zpages.respond(path, call.accept):

@@ -15,6 +15,7 @@ from kubus.actors.apiserver.authentication.oidc import OidcAuthenticator
 from kubus.actors.apiserver.authentication.tokens import ServiceAccountTokens, StaticTokenAuthenticator
 from kubus.actors.apiserver.flowcontrol.limits import RequestMemoryBudgets
 from kubus.actors.apiserver.monitoring.denials import DenialLog
+from kubus.actors.apiserver.monitoring.former_secrets import FormerSecrets
 from kubus.actors.apiserver.request.call import PUBLIC_PATHS
 from kubus.actors.apiserver.request.dependencies import Dependencies
 from kubus.actors.apiserver.resources.discovery.discovery import Discovery
@@ -80,6 +81,7 @@ class Server(Dependencies):
     memory: RequestMemoryBudgets = field(default_factory=RequestMemoryBudgets)
     hooks: DynamicAdmission = field(default_factory=DynamicAdmission)
     denials: DenialLog = field(default_factory=DenialLog)
+    former_secrets: FormerSecrets = field(init=False)
     aggregator: Aggregator | None = None
     openapi: OpenApiDocuments = field(init=False)
     discovery: Discovery = field(init=False)
@@ -89,6 +91,9 @@ class Server(Dependencies):
         bootstrap = BootstrapTokenAuthenticator(self.cache, self.clock)
         legacy = LegacyTokenAuthenticator(self.tokens, self.cache)
         self.openapi = OpenApiDocuments(self.registry, self.cache_dir)
+        secrets = self.registry.lookup("", "v1", "secrets")
+        assert secrets is not None, "every version of Kubernetes serves Secrets"
+        self.former_secrets = FormerSecrets(self.cache, secrets, self.clock)
         self.discovery = Discovery(self.registry)
         self.zpages = ZPages("kube-apiserver", DEBUGGING_PATHS, self.config.apiserver)
         self.bearer = BearerTokenAuthenticator(self.tokens, bootstrap, self.static_tokens, self.issuers, legacy)

@@ -47,7 +47,7 @@ class CrashCollector:
                 redactor = await read_redactor(self._api, [log.namespace])
         except (ApiError, BusError, TimeoutError) as error:
             return f"(cannot read the log: {str(error) or 'the kubelet does not respond'})"
-        return last_lines(redactor.redact(plain_text(text)))
+        return redactor.log_substitute(log.namespace, log.pod) or last_lines(redactor.redact(plain_text(text)))
 
 
 def _exits_of(pod: Object) -> Iterator[tuple[ExitKey, Object, ContainerLog]]:

@@ -47,7 +47,8 @@ def test_terminal_codes_are_removed_from_a_containers_output(monkeypatch, output
     api.get.return_value = pod = head | {"spec": spec, "status": {"phase": "Failed", "containerStatuses": [container]}}
     own = {"involvedObject": head | {"uid": "1"}, "lastTimestamp": "1", "message": output}
     of_predecessor = {"involvedObject": head | {"uid": "0"}, "lastTimestamp": "2", "message": "another Pod's"}
-    api.list.return_value = head | {"items": [own, of_predecessor]}
+    events = [own, of_predecessor]
+    api.list.side_effect = lambda resource, *_, **__: head | {"items": events if resource == "events" else []}
     reader = mock.Mock(diagnose=lambda *target: details.Diagnostician(api).explain(pod))
     monkeypatch.setattr(details, "ObjectReader", lambda *connection: reader)
     api.call.side_effect = lambda method, path, *query, **options: output if path.endswith("/log") else {}

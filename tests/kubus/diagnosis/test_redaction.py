@@ -5,21 +5,26 @@ import base64
 import html
 import json
 from types import SimpleNamespace
+from unittest.mock import AsyncMock
 from urllib.parse import parse_qsl, quote, quote_plus
 
 import pytest
 import yaml
 
+from kubus.actors.apiserver.monitoring import former_secrets
+from kubus.client import failure_report
 from kubus.diagnosis.model import ContainerLog
 from kubus.diagnosis.problems import find_problems
 from kubus.diagnosis.reader import read_log
 from kubus.diagnosis.redaction import Redactor, format_object
+from kubus.harness import artifacts
 from kubus.harness.artifacts import Artifacts
-from tests.kubus.diagnosis.objects import app, create
+from tests.kubus.diagnosis.objects import app, create, job
 from tests.kubus.diagnosis.places import from_dashboard, from_trace, wait
 from tests.support.speed import growth_trials
 
 PASSWORD = "s3/cr&t+wörd"
+LOGIN = {"name": "login", "namespace": "default"}
 START_ERROR = "simulated.kubus.dev/start-error"
 
 
@@ -150,6 +155,68 @@ def test_a_password_that_is_also_a_name_is_redacted_and_control_codes_have_no_ef
     reports = reports_of(cluster, "web")
     assert all("container postgres" in report and "password <redacted> \\x9b2J" in report for report in reports)
     assert ["another-namespace" in report for report in reports] == [True, True, True, False]
+
+
+@pytest.mark.parametrize("change", ["delete", "update", "replace"])
+def test_a_former_value_is_redacted(start_cluster, change):
+    cluster = start_cluster(nodes=1)
+    create(cluster, "secrets", secret("hunter22"))
+    create(cluster, *app(annotations={START_ERROR: "bad hunter22"}))
+    cluster.advance(20)
+    if change == "update":
+        cluster.run(cluster.api.update("secrets", secret("another") | {"metadata": LOGIN}))
+    else:
+        cluster.run(cluster.api.delete("secrets", "login", "default"))
+    if change == "replace":
+        create(cluster, "secrets", secret("another"))
+    for report in reports_of(cluster, "web"):
+        assert "bad <redacted>" in report and "hunter22" not in report
+
+
+@pytest.mark.parametrize(
+    ("steps", "is_withheld"),
+    [
+        ("delete", False),
+        ("restart", False),
+        ("restart delete", False),
+        ("overflow delete", True),
+        ("overflow update", True),
+    ],
+)
+def test_a_log_is_withheld_if_a_former_value_is_unknown(start_cluster, monkeypatch, tmp_path, steps, is_withheld):
+    cluster = start_cluster(nodes=1)
+    create(cluster, "secrets", secret("hunter22"))
+    container = {"envFrom": [{"secretRef": {"name": "login"}}]}
+    create(cluster, *job({"backoffLimit": 0}, container=container, annotations={"simulated.kubus.dev/exit-code": "3"}))
+    cluster.advance(20)
+    for step in steps.split():
+        if step == "restart":
+            cluster.kill("apiserver@m1")
+        elif step == "overflow":
+            monkeypatch.setattr(former_secrets, "MAX_BYTES", 0)
+        elif step == "update":
+            cluster.run(cluster.api.update("secrets", secret("another") | {"metadata": LOGIN}))
+        else:
+            cluster.run(cluster.api.delete("secrets", "login", "default"))
+        cluster.advance(20)
+    call = cluster.api.call
+
+    async def with_log(verb, path, *arguments, **options):
+        if path.endswith("/log"):
+            return options["decode"](b"error: bad hunter22\n")
+        return await call(verb, path, *arguments, **options)
+
+    monkeypatch.setattr(cluster.api, "call", with_log)
+    for module in (artifacts, failure_report):
+        monkeypatch.setattr(module, "read_log", AsyncMock(return_value="error: bad hunter22\n"))
+    cluster.run(Artifacts(tmp_path).save_from_api(cluster.api))
+    for report in (
+        str(cluster.run(find_problems(cluster.api))[0]),
+        failure_report.format_report(*cluster.run(failure_report.read_api_sections(cluster.api))),
+        next(tmp_path.glob("pods/default/*/*.log")).read_text(),
+    ):
+        assert "hunter22" not in report
+        assert ("Secret login was changed or deleted" if is_withheld else "bad <redacted>") in report
 
 
 def test_release_records_of_helm_are_not_loaded(start_cluster, monkeypatch):

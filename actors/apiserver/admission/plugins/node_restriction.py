@@ -9,12 +9,12 @@ from collections.abc import Awaitable, Callable, Iterator, Sequence
 from cryptography.x509.oid import NameOID
 
 from kubus.actors.apiserver.admission.attributes import AdmissionAttributes
-from kubus.actors.apiserver.authorization.pod_graph import referenced_objects
 from kubus.actors.apiserver.authorization.rules import Attributes
 from kubus.actors.apiserver.resources.kinds.access.certificates import parse_csr
 from kubus.api import errors
 from kubus.api.config import ClusterConfig
 from kubus.api.meta import Object
+from kubus.api.objects.pod_references import referenced_objects
 from kubus.api.objects.pods import MIRROR_ANNOTATION, is_mirror, volume_claim_name
 
 AUDIENCE_VERB = "request-serviceaccounts-token-audience"

@@ -12,12 +12,12 @@ from collections.abc import Iterable, Iterator
 from functools import cache
 
 from kubus.actors.apiserver.admission.attributes import AdmissionAttributes
-from kubus.actors.apiserver.authorization.pod_graph import referenced_objects
 from kubus.actors.apiserver.request.offload import offload_if_large
 from kubus.actors.apiserver.resources.prepare import generate_name
 from kubus.actors.apiserver.resources.schema.shapes import register_known_valid_value
 from kubus.api import errors
 from kubus.api.meta import Object
+from kubus.api.objects.pod_references import referenced_objects
 from kubus.api.objects.pods import init_and_regular_containers, is_mirror
 from kubus.runtime.objects import ReadOnlyObject
 

@@ -49,8 +49,8 @@ class WatchCache:
         self._order = itertools.count()
         self._waiting: list[tuple[int, int, asyncio.Future[None]]] = []
         self._own: dict[bytes, Entry] = {}  # entries of own writes whose watch events have not arrived
-        self._on_replace: dict[bytes, Callable[[list[Entry]], None]] = {}
-        self._on_change: dict[bytes, Callable[[CacheEvent], None]] = {}
+        self._on_replace: list[tuple[bytes, Callable[[list[Entry]], None]]] = []
+        self._on_change: dict[bytes, list[Callable[[CacheEvent], None]]] = {}
         self._expecting: dict[bytes, Callable[[list[Entry]], Steps[None]]] = {}
 
     def observe(
@@ -68,8 +68,8 @@ class WatchCache:
         """
         if expect is not None:
             self._expecting[resource.storage_prefix] = expect
-        self._on_replace[resource.storage_prefix] = on_replace
-        self._on_change[resource.storage_prefix] = on_change
+        self._on_replace.append((resource.storage_prefix, on_replace))
+        self._on_change.setdefault(resource.storage_prefix, []).append(on_change)
 
     def add(self, prefix: bytes) -> StorageVersionCache:
         """Return the cache for a custom resource, creating an empty one if needed."""
@@ -164,7 +164,7 @@ class WatchCache:
         self._own.clear()
         self.unreadable = dict(unreadable or {})
         entries = list(entries)
-        for prefix, observer in self._on_replace.items():
+        for prefix, observer in self._on_replace:
             observer([entry for entry in entries if entry.key.startswith(prefix)])
         by_cache: dict[bytes, list[Entry]] = {prefix: [] for prefix in self._caches}
         for entry in entries:
@@ -205,9 +205,9 @@ class WatchCache:
                         continue
                 change = cache.put(entry)
             touched[cache.prefix] = cache
-            observer = self._on_change.get(cache.prefix)
-            if observer is not None and change is not None:
-                observer(change)
+            if change is not None:
+                for observer in self._on_change.get(cache.prefix, ()):
+                    observer(change)
         for cache in touched.values():
             cache.publish()
         self._advance_revision(revision)

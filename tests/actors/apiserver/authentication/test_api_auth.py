@@ -7,12 +7,12 @@ from kubus.actors.apiserver.authentication import x509
 from kubus.actors.apiserver.authentication.bus_identity import BusIdentities
 from kubus.actors.apiserver.authentication.impersonation import impersonate
 from kubus.actors.apiserver.authentication.tokens import StaticTokenAuthenticator
-from kubus.actors.apiserver.authorization.pod_graph import referenced_objects
 from kubus.actors.apiserver.authorization.rules import Attributes, Rule, compile_rules, uncovered_permissions
 from kubus.actors.apiserver.request.call import ANONYMOUS, AUTHENTICATED, Identity
 from kubus.actors.apiserver.resources.kinds.access.reviews import AccessReviewStrategy
 from kubus.api.config import ClusterConfig, NodeConfig
 from kubus.api.errors import ApiError
+from kubus.api.objects.pod_references import referenced_objects
 from tests.actors.apiserver.api_harness import config_map, pod, with_account, with_api
 
 RBAC = "/apis/rbac.authorization.k8s.io/v1"

@@ -24,13 +24,8 @@ from kubus.actors.apiserver.authorization.webhook_authorizer import (
 )
 from kubus.actors.apiserver.request.call import Decision, Identity
 from tests.actors.apiserver.api_harness import with_api
+from tests.actors.apiserver.authorization.configurations import KUBECONFIG, configuration, hook
 
-KUBECONFIG = """
-clusters: [{name: c, cluster: {server: "https://hook.example/authorize", insecure-skip-tls-verify: true}}]
-users: [{name: u, user: {token: secret}}]
-contexts: [{name: x, context: {cluster: c, user: u}}]
-current-context: x
-"""
 PODS = "/api/v1/namespaces/default/pods"
 JANE = authenticated_identity("jane", ["dev"])
 
@@ -39,21 +34,6 @@ JANE = authenticated_identity("jane", ["dev"])
 def beside(tmp_path: Path) -> Path:
     (tmp_path / "hook.yaml").write_text(KUBECONFIG)
     return tmp_path
-
-
-def hook(**more: Any) -> dict[str, Any]:
-    webhook = {
-        "timeout": "3s", "subjectAccessReviewVersion": "v1", "failurePolicy": "NoOpinion",
-        "connectionInfo": {"type": "KubeConfigFile", "kubeConfigFile": "hook.yaml"}, **more,
-    }  # fmt: skip
-    return {"type": "Webhook", "name": "hook", "webhook": webhook}
-
-
-def configuration(*authorizers: dict[str, Any]) -> dict[str, Any]:
-    return {
-        "apiVersion": "apiserver.config.k8s.io/v1", "kind": "AuthorizationConfiguration",
-        "authorizers": list(authorizers),
-    }  # fmt: skip
 
 
 OF_NODES, OF_ROLES = {"type": "Node", "name": "node"}, {"type": "RBAC", "name": "rbac"}

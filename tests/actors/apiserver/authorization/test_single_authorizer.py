@@ -24,8 +24,8 @@ from tests.actors.apiserver.admission.plugins.policy_objects import (
     policy,
 )
 from tests.actors.apiserver.api_harness import config_map, with_api
-from tests.actors.apiserver.authorization.test_authorization import KUBECONFIG, configuration, hook
-from tests.actors.apiserver.monitoring.test_audit import audited
+from tests.actors.apiserver.authorization.configurations import KUBECONFIG, configuration, hook
+from tests.actors.apiserver.monitoring.audit_events import audited
 
 ROLES = "/apis/rbac.authorization.k8s.io/v1"
 NOW = datetime.datetime(2026, 1, 1, tzinfo=datetime.UTC)

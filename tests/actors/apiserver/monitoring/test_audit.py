@@ -9,7 +9,6 @@ import orjson
 import pytest
 import structlog
 
-from kubus.actors.apiserver.monitoring.audit.auditor import Auditor
 from kubus.actors.apiserver.monitoring.audit.file import LineWriter, RotatingFile
 from kubus.actors.apiserver.monitoring.audit.policy import (
     NAME_OF_LEVEL,
@@ -24,6 +23,7 @@ from kubus.api.config import AuditConfig
 from kubus.runtime.clock import ManualClock
 from tests.actors.apiserver.admission.plugins.hooks import add, allow, configure, install, patch, unanswered, webhook
 from tests.actors.apiserver.api_harness import ADMIN, config_map, pod, with_account, with_api
+from tests.actors.apiserver.monitoring.audit_events import audited
 
 MERGE = "application/merge-patch+json"
 REGISTRATION = "/apis/admissionregistration.k8s.io/v1"
@@ -102,25 +102,6 @@ def test_a_policy_may_be_a_file_or_be_in_the_config(tmp_path):
     assert load_policy(AuditConfig(policy=POLICY), tmp_path) is not None
     with pytest.raises(InvalidAuditPolicyError, match="cannot be read"):
         load_policy(AuditConfig(policy_file="none.yaml"), tmp_path)
-
-
-class Lines(list):
-    """A writer that keeps events."""
-
-    def append(self, line: bytes) -> None:
-        assert len(line.splitlines()) == 1
-        super().append(orjson.loads(line))
-
-
-def audited(api, policy: dict, writer: LineWriter | None = None) -> Lines:
-    lines = Lines()
-    api.handler.auditor = Auditor(
-        compile_policy(policy, "test"),
-        writer or lines,
-        api.clock,
-        api.server.authorizer.decision_on,
-    )
-    return lines
 
 
 def everything(level: str, **more) -> dict:
