@@ -111,15 +111,9 @@ def test_no_rules_are_written_before_the_policies_and_their_pods_are_listed(tmp_
     async def scenario():
         async with living(proxy.ProxyActor, "proxy", tmp_path, monkeypatch) as (actor, collections):
             collections[POLICIES].first, collections["pods"].first = {"shop/p": policy()}, {"shop/web": POD}
-
-            async def list_late():
-                await asyncio.sleep(3600)
-                assert not actor._first_sync_done.is_set()
-                return collections[slow].first, "0"
-
-            collections[slow].list = list_late
-            await actor._first_sync_done.wait()
-            assert asyncio.get_running_loop().time() >= 3600
+            collections[slow].list = asyncio.Event().wait
+            await asyncio.sleep(3600)
+            assert not actor._is_syncing and not actor._first_sync_done.is_set()
 
     virtual_time.run(scenario())
 
