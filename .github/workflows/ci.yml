@@ -25,10 +25,11 @@ jobs:
       - uses: actions/setup-python@v7
         with:
           python-version: "3.11" # for a suite that `kubus run` redirects
-      - uses: actions/setup-python@v7
-        with:
-          python-version-file: .python-version
       - uses: mamba-org/setup-micromamba@v3
+      - name: Install a Python that the tests can copy into their images
+        run: |
+          micromamba create --yes --quiet --channel conda-forge --prefix /opt/python "python=$(<.python-version)"
+          echo /opt/python/bin >>"$GITHUB_PATH"
       - run: sudo git config --system --add safe.directory '*' # root does not own the checkout
       - run: sudo env "PATH=$PATH" .ci/run
 

@@ -98,10 +98,12 @@ jobs:
           go-version: "1.27"
       - uses: actions/setup-python@v7
         with:
-          python-version: |
-            3.15
-            3.14
+          python-version: "3.15"
       - uses: mamba-org/setup-micromamba@v3
+      - name: Install a Python that the tests can copy into their images
+        run: |
+          micromamba create --yes --quiet --channel conda-forge --prefix /opt/python "python=$(<.python-version)"
+          echo /opt/python/bin >>"$GITHUB_PATH"
       - run: sudo apt-get update && sudo apt-get install --yes debootstrap
       - run: sudo git config --system --add safe.directory '*' # root does not own the checkout
       - run: sudo env "PATH=$PATH" .ci/run --gate --again "$UNIT"

@@ -44,6 +44,7 @@ from tests.support.polling import eventually
 from tests.support.real_tier import need_program
 
 BASE_IMAGE = "tests.local/python:3.14-trixie"
+BASE_ARCHIVE = "python-3.14-trixie.tar"
 USER = pwd.getpwnam("nobody")
 LIMIT_S = 900.0  # for one command, which may build the node image
 FORWARD_INTERVAL_S = 0.2
@@ -315,9 +316,9 @@ def laptop_with_docker_desktop() -> Iterator[Laptop]:
         if not docker.run("image", "ls", "--quiet", BASE_IMAGE):
             with (cache / "base.lock").open("w") as lock:
                 fcntl.flock(lock, fcntl.LOCK_EX)
-                if not (cache / "base.tar").exists():
-                    write_base_image(cache / "base.tar")
-            docker.run("import", str(cache / "base.tar"), BASE_IMAGE)
+                if not (cache / BASE_ARCHIVE).exists():
+                    write_base_image(cache / BASE_ARCHIVE)
+            docker.run("import", str(cache / BASE_ARCHIVE), BASE_IMAGE)
         forwarder = PortForwarder(docker, laptop)
         forwarder.start()
         stack.callback(forwarder.join)
