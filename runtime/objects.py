@@ -18,6 +18,8 @@ class ResourceName[ObjectT: ReadOnlyObject = Object]:
     wrong object would then match the signature for plain names.
     """
 
+    _objects: list[ObjectT]  # never set; it keeps a type checker from accepting an object of another kind
+
     def __init__(self, name: str) -> None:
         self.name = name
 

@@ -101,8 +101,8 @@ class Watch[ObjectT: ReadOnlyObject = Object](AsyncGenerator[WatchEvent[ObjectT]
 
     @cached_property
     def _events(self) -> AsyncGenerator[WatchEvent[ObjectT]]:
-        events = _follow(self._api, self.listing, self._labels)  # sets the deadline, unless the watch has started
-        return with_deadline(events, self._deadline_s, self._timeout_message)
+        listing = self.listing  # sets the deadline, unless the watch has started
+        return with_deadline(_follow(self._api, listing, self._labels), self._deadline_s, self._timeout_message)
 
 
 def _with_name(field_selector: str, name: str) -> str:

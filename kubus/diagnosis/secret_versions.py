@@ -55,7 +55,8 @@ def _secrets_of_containers(pod: Object) -> list[str]:
 
 
 def _runs(pod: Object) -> list[Object]:
-    states = (status.get(which) or {} for status in container_statuses(pod) for which in ("state", "lastState"))
+    statuses = container_statuses(pod)
+    states = (state or {} for status in statuses for state in (status.get("state"), status.get("lastState")))
     return [dict(run) for state in states if (run := state.get("running") or state.get("terminated"))]
 
 
