@@ -33,6 +33,7 @@ from kubus.actors.proxy.nftables.family import IPV4
 from kubus.actors.proxy.nftables.model import Element, RulesetDiff
 from kubus.actors.proxy.pod_routes import is_address_in_network
 from kubus.actors.proxy.service import service_ports
+from kubus.actors.proxy.shared_ports import mapped_ports
 from kubus.api.addresses import NAME_SERVER_PORT, apiserver_bind, etcd_bind, nodes_of_role, proxy_address
 from kubus.api.config import ClusterConfig
 from kubus.api.load_balancer import is_waiting_for_port
@@ -219,6 +220,7 @@ class LocalhostPorts:
         self._source, self._reserved = proxy_address(config.network.service_cidrs[0]), reserved_ports(config)
         networks = [ip_network(each, strict=False) for each in config.network.node_port_addresses]
         self._serves_node_ports = not networks or any(ip_address(LOCALHOST) in network for network in networks)
+        self._mapped = mapped_ports(config)
         self._is_enabled = config.proxy.localhost_ports is not False
         api_socket = Path(os.environ.get("ROOTLESSKIT_STATE_DIR") or os.devnull, "api.sock")
         self._listeners = Listeners()
@@ -339,7 +341,8 @@ class LocalhostPorts:
         assigned, usual = self._assigned.get(request), request.port
         if isinstance(self._claims, RootlessPortClaims) and assigned != usual:
             usual = next(iter(request.fallback_ports()), usual)
-        if assigned == usual or usual in self._reserved or (request.protocol, usual) in self._owners:
+        port = (request.protocol, usual)
+        if assigned == usual or usual in self._reserved or port in self._owners or port in self._mapped:
             return ""
         claim = Claim(request.protocol, usual, LOCALHOST)
         substitute = f"; port {assigned} leads to this Service" if assigned else ""

@@ -21,6 +21,12 @@ LOG = get_logger("proxy.ports")
 CHECK_PERIOD_S = 2.0  # how often to look whether a port has changed its owner
 
 
+def mapped_ports(config: ClusterConfig) -> set[tuple[str, int]]:
+    """Return the protocol and number of the ports that the cluster itself binds for the nodes' `port_mappings`."""
+    mappings = (port for node in config.nodes.values() for port in node.port_mappings or ())
+    return {(port.protocol.lower(), port.host_port) for port in mappings}
+
+
 class _Frontends(NamedTuple):
     node_ports: set[Claim]
     at_addresses: set[Claim]  # at external IPs and load balancer IPs
@@ -40,9 +46,7 @@ class SharedPorts:
         self._node_port_addresses = [str(network[0]) for network in networks] if has_only_addresses else [""]
         self._node_port_networks: list[IPv4Network | IPv6Network] = []
         self._listeners = Listeners(ignored=(*config.network.pod_cidrs, *config.network.service_cidrs))
-        # The supervisor binds these only to reserve them.
-        mappings = (port for each in config.nodes.values() for port in each.port_mappings or ())
-        self._mapped = () if config.nodes[node].own_network else {(p.protocol.lower(), p.host_port) for p in mappings}
+        self._mapped = () if config.nodes[node].own_network else mapped_ports(config)
         self._frontends: dict[str, _Frontends] = {}
         self._refused: dict[str, frozenset[Claim]] = {}  # the ports of other clusters
         self._occupied: dict[str, frozenset[Claim]] = {}  # the ports of programs

@@ -13,7 +13,7 @@ import structlog
 
 from kubus.actors.proxy import localhost
 from kubus.actors.proxy.firewall import Firewall, blocking_chains, missing_iptables_rules
-from kubus.api.config import ClusterConfig, NodeConfig, ProxyConfig
+from kubus.api.config import ClusterConfig, NodeConfig, PortMappingConfig, ProxyConfig
 from kubus.api.load_balancer import CONDITION, PORT_IN_USE
 from kubus.api.network_config import NetworkConfig
 from kubus.runtime.system.command import run
@@ -23,6 +23,8 @@ from tests.actors.proxy.objects import Object, service
 from tests.support.real_tier import need_real
 
 pytestmark = pytest.mark.real
+
+MAPPING = PortMappingConfig(7001, 7001)
 
 
 @pytest.fixture(autouse=True)
@@ -44,7 +46,7 @@ def nftables_tables() -> str:
 @contextlib.asynccontextmanager
 async def running_cluster(directory: Path, **services: Object) -> AsyncIterator[localhost.LocalhostPorts]:
     directory.mkdir(exist_ok=True)
-    config = ClusterConfig({"m1": NodeConfig(["apiserver"])})
+    config = ClusterConfig({"m1": NodeConfig(["apiserver"]), "w1": NodeConfig(port_mappings=[MAPPING])})
     ports = localhost.LocalhostPorts(config, directory, directory, structlog.get_logger(), lambda key: None)
     for key, each in services.items():
         ports.update_service(key, each)
@@ -76,6 +78,17 @@ def test_second_cluster_gets_a_fallback_port_and_keeps_it_after_a_restart(tmp_pa
 
     asyncio.run(scenario())
     assert nftables_tables() == ""
+
+
+def test_a_port_that_the_cluster_itself_maps_is_no_conflict(tmp_path: Path):
+    async def scenario() -> None:
+        services = {"mapped": load_balancer(MAPPING.host_port), "taken": load_balancer(7002)}
+        async with running_cluster(tmp_path, **services) as ports:
+            await until(lambda: asyncio.sleep(0, ports.conflicts_of("taken")), "the conflict is not reported")
+            assert ports.conflicts_of("mapped") == []
+
+    with socket.create_server(("", MAPPING.host_port)), socket.create_server(("", 7002)):
+        asyncio.run(scenario())
 
 
 def test_a_restarted_proxy_gives_a_port_to_the_service_that_has_it_on_the_nodes(tmp_path: Path):
