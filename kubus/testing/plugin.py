@@ -3,7 +3,8 @@
 Each pytest process has one cluster. With `--kubus`, it starts before the conftest files are imported. Otherwise, it
 starts with the first test that uses a fixture. The rest of Kubus is not imported until then.
 
-Every pytest in the environment loads the plugin, so it uses only what pytest 7.4 and pluggy 1.0 have.
+Every pytest in the environment loads the plugin, so it uses only what pytest 7.4 and pluggy 1.0 have. Such a
+pytest evaluates the annotations of fixtures, so those with a type that is imported later are quoted.
 """
 
 from collections.abc import Iterator
@@ -99,12 +100,12 @@ def _kubus_clusters(request: pytest.FixtureRequest) -> Iterator[ClusterManager]:
 
 
 @pytest.fixture(scope="session")
-def kubus_session_cluster(_kubus_clusters: ClusterManager) -> Cluster:
+def kubus_session_cluster(_kubus_clusters: ClusterManager) -> "Cluster":  # noqa: UP037
     """Provide the cluster to fixtures with a wider scope. What they install survives the reset of `kubus_cluster`."""
     return _kubus_clusters.get_shared_cluster()
 
 
 @pytest.fixture
-def kubus_cluster(_kubus_clusters: ClusterManager) -> Cluster:
+def kubus_cluster(_kubus_clusters: ClusterManager) -> "Cluster":  # noqa: UP037
     """Provide a Kubernetes cluster without any objects from other tests that use this fixture."""
     return _kubus_clusters.get_clean_cluster()
