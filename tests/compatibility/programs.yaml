@@ -108,6 +108,9 @@ not_run:
   '^monitoring.md#API server health checks': It is output. Today's has the same lines, among those of further checks.
   '\n# actors/sites.py': It is an excerpt from examples/sites.py, which runs.
   '^storage.md#Backup and moving': It needs three machines, and has no command of Kubus.
+  '^quick-start.md#Install Kubus': It installs with the distribution's Python. Today's form names python3.14.
+  '^ci.md#(Keep images|Replace helm)': Today's form, which runs, differs only in the releases of GitHub's actions.
+  '^examples/go/kubustest/go.mod': Today's file differs only in the release of Go.
   '^ci.md#Dev containers': It downloads an image.
   '#Use Tilt': It is for Tilt. The tests of today's page use the same flags of `kubus image`.
   '\nkind: NetworkChaos': It is no object of the API. Today's tests pass it to `kubus chaos`.
