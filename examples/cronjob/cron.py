@@ -16,7 +16,7 @@ def ticks_around(schedule: str, now_s: float) -> tuple[int, int]:
     fields = schedule.split()
     if len(fields) != len(FIELD_LIMITS):
         raise ValueError('expected five fields, or an interval such as "@every 90s"')
-    minutes, hours, days, months, weekdays = map(parse_field, fields, FIELD_LIMITS)
+    minutes, hours, days, months, weekdays = map(parse_field, fields, FIELD_LIMITS, strict=True)
     combine = all if "*" in (fields[2], fields[4]) else any  # if both kinds of day are given, either one suffices
 
     def ticks_of(day: int) -> list[int]:
