@@ -1,7 +1,11 @@
 """An asyncio transport for server-side TLS in which OpenSSL reads and writes the socket directly.
 
-uvloop's TLS copies all data through memory buffers, which costs 33 us of CPU per request instead of 18 us. Writes are
-sent immediately. Data that the kernel does not accept is buffered, and the protocol is paused above a limit.
+The API server uses features that uvloop's TLS transport lacks. This one notices a hangup while reading is paused, tells
+whether a client has received all data, and can deliver input after a failed write. Speed is hardly a reason: with
+uvloop 0.24, a small GET on 64 busy connections took 117 us of the server's CPU time instead of 113 us, and new
+connections, large lists and watch events took the same time. These are medians of alternating runs on a loaded machine.
+
+Writes are sent immediately. Data that the kernel does not accept is buffered, and the protocol is paused above a limit.
 
 A client whose handshake fails or times out is dropped before a protocol is created. A later TLS error looks like a lost
 connection. After closing, the transport keeps reading briefly, because closing a socket with unread data would reset
