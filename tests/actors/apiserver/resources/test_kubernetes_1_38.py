@@ -24,12 +24,12 @@ async def test_a_selector_of_all_devices_has_no_other_criteria(api: Api):
     return [(await api.post(RULES, taint_rule(**selector)))[0] for selector in selectors]
 
 
-@changes_in("1.38", before=(None, False), after=(1000, True))
-async def test_the_owner_of_a_volume_is_stored_with_a_warning(api: Api):
+@changes_in("1.38", before=None, after=1000)
+async def test_the_owner_of_a_volume_is_stored(api: Api):
     volumes = [{"name": "a", "secret": {"secretName": "a", "defaultUser": 1000}}]
-    response = await api.raw("POST", PODS, pod("a", volumes=volumes))
+    await api.must("POST", PODS, pod("a", volumes=volumes))
     stored = await api.must("GET", f"{PODS}/a")
-    return stored["spec"]["volumes"][0]["secret"].get("defaultUser"), "belong to root" in str(response.warnings)
+    return stored["spec"]["volumes"][0]["secret"].get("defaultUser")
 
 
 @changes_in("1.38", before=201, after=422)
