@@ -103,6 +103,11 @@ LIVENESS_BUGS = {
 }
 
 
+def inner_code(code, name):
+    (found,) = (inner for inner in code.co_consts if isinstance(inner, CodeType) and inner.co_name == name)
+    return found
+
+
 @contextlib.contextmanager
 def planted(bug):
     """Replace the code of the edited function, which also reaches the modules that have imported it by name."""
@@ -114,7 +119,9 @@ def planted(bug):
     node, code = ast.parse(source), compile(source.replace(edit.correct, edit.wrong), target.__file__, "exec")
     while isinstance(node, ast.Module | ast.ClassDef):
         (node,) = (child for child in node.body if child.lineno <= line <= child.end_lineno)
-        (code,) = (inner for inner in code.co_consts if isinstance(inner, CodeType) and inner.co_name == node.name)
+        if node.type_params:
+            code = inner_code(code, f"<generic parameters of {node.name}>")
+        code = inner_code(code, node.name)
         target = getattr(target, node.name)
     function = getattr(target, "fget", target)
     original, function.__code__ = function.__code__, code
