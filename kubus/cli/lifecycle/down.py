@@ -46,10 +46,13 @@ MAX_LISTED_FILES = 20  # so that the volumes stay on the screen with the prompt
 
 def confirm_deletion(data_dir: Path, has_volume_data: Callable[[], bool], *, yes: bool) -> None:
     """List the user's data that a purge deletes. Exit unless `yes` is set or `_confirm` allows the purge."""
+    from kubus.cluster.control_plane.reset_record import REPLACED_DATA_DIR
+
     if not is_data_dir(data_dir):
         return
     try:
         has_volumes = has_provider(data_dir) or _print_volumes(data_dir)
+        has_volumes |= sum(map(_print_volumes, sorted(data_dir.glob(f"{REPLACED_DATA_DIR}/*/")))) > 0
         has_volumes |= sum(_print_files_of_node(data_dir, node.name) for node in sorted(data_dir.glob("nodes/*/"))) > 0
         has_files = _print_users_files(data_dir) | _print_unsaved_files(data_dir)
         _print_images(data_dir)

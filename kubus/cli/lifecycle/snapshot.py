@@ -395,6 +395,9 @@ def _print_restore_summary(plan: RestorePlan, replaced: Path | None) -> None:
     print_restored(contents, known, kept, has_images=plan.has_images, is_in_place=replaced is not None)
     if replaced is not None:
         echo(f"The replaced data is in {replaced}. It can contain Secrets, so delete it when you no longer need it.")
+        if sizes := inventory.volume_sizes(replaced):
+            lines = inventory.format_size_lines(sizes, kept.claims)
+            echo("\n".join(["It has the only copy of what was written to these volumes after the snapshot:", *lines]))
     is_member = any(f"state@{node}" in plan.members for node in plan.nodes)
     joining = f" --bundle FILE{' --join' if is_member else ''}" if not last_config_path(data_dir) else ""
     echo(f"Start it with `kubus up{joining}`.")

@@ -89,3 +89,5 @@ def _print_restored(
     print_restored(contents, known, kept, has_images=has_images and contents.has_images, is_in_place=bool(volumes))
     if volumes:
         echo("The replaced data is in the directory replaced/ of each machine's Docker volume.")
+        if contents.has_volumes:
+            echo("It has the only copy of what was written to the restored volumes after the snapshot.")

@@ -5,6 +5,7 @@ everything else stays. No file is written outside the data directory, even if th
 """
 
 import contextlib
+import dataclasses
 import errno
 import os
 import re
@@ -53,7 +54,7 @@ from kubus.cluster.control_plane import reset_record
 from kubus.cluster.node_namespaces.user_files import layout_record
 from kubus.cluster.placement import local_nodes
 from kubus.cluster.up.changes import ConfigChangeError, check_networks
-from kubus.cluster.up.exposure import with_exposure
+from kubus.cluster.up.exposure import kept_closed, with_exposure
 from kubus.cluster.up.free_settings import with_saved_ports_and_cidrs
 from kubus.cluster.up.kubernetes_version import is_older, version_of, with_version
 from kubus.cluster.up.pool_nodes import with_saved_pool_nodes
@@ -62,6 +63,7 @@ from kubus.cluster.up.records import (
     LOCAL_NODES_RECORD,
     REQUESTED_CONFIG_RECORD,
     RESTORE_IN_PROGRESS_DIR,
+    recorded_config_if_readable,
     recorded_local_nodes,
 )
 from kubus.containerd.paths import containerd_paths
@@ -350,6 +352,8 @@ def execute_restore(plan: RestorePlan) -> Path | None:
     with contextlib.closing(DataDir(data_dir)):
         transaction.roll_back()  # a restore that was killed
         _check_can_replace_cluster(plan)
+        kept = kept_closed(plan.config, plan.options.set_keys, recorded_config_if_readable(data_dir))
+        plan = dataclasses.replace(plan, config=kept)
         try:
             transaction.begin()
             if not plan.volumes_only:

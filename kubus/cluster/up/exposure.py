@@ -1,5 +1,6 @@
 """Chooses whether a cluster serves other hosts, and describes the result for `kubus status`."""
 
+from collections.abc import Collection
 from pathlib import Path
 
 from msgspec import UNSET
@@ -11,6 +12,7 @@ from kubus.api.machine.exposure import has_public_pool, serves_all_hosts
 from kubus.cluster.machine.simulate import has_real_nodes
 from kubus.cluster.placement import is_multi_machine
 from kubus.path_checks import path_exists
+from kubus.runtime.config import KeyPath
 from kubus.runtime.supervisor.datadir import ROOTLESS_DIR, has_provider
 
 
@@ -26,6 +28,13 @@ def with_exposure(config: ClusterConfig, existing: ClusterConfig | None) -> Clus
     if existing is not None and existing.network.serve_other_hosts is UNSET and has_real_nodes(existing):
         return config
     return replace(config, network=replace(config.network, serve_other_hosts=False))
+
+
+def kept_closed(saved: ClusterConfig, set_keys: Collection[KeyPath], present: ClusterConfig | None) -> ClusterConfig:
+    """Return the config for a restore, which opens a closed cluster only if the user sets that key."""
+    if present is None or serves_all_hosts(present) or ("network", "serve_other_hosts") in set_keys:
+        return saved
+    return replace(saved, network=replace(saved.network, serve_other_hosts=False))
 
 
 def describe_exposure(config: ClusterConfig, data_dir: Path) -> str:

@@ -7,7 +7,7 @@ from kubus.api.config import ClusterConfig
 from kubus.api.machine.exposure import has_public_pool, serves_all_hosts
 from kubus.cluster.up.checks import check
 from kubus.cluster.up.default_nodes import dropped_keys
-from kubus.cluster.up.exposure import describe_exposure, with_exposure
+from kubus.cluster.up.exposure import describe_exposure, kept_closed, with_exposure
 from kubus.runtime.config import ConfigError, parse
 from kubus.runtime.supervisor.datadir import ROOTLESS_DIR
 
@@ -43,6 +43,13 @@ def test_only_a_cluster_that_predates_the_key_stays_open_without_it(requested, e
     result = with_exposure(requested, existing)
     assert result.network.serve_other_hosts is recorded
     assert serves_all_hosts(result) == (recorded is not False)
+
+
+@pytest.mark.parametrize("saved", [config(), config(OPEN)])
+def test_a_restore_opens_a_closed_cluster_only_on_request(saved):
+    assert not serves_all_hosts(kept_closed(saved, (), config(CLOSED)))
+    assert kept_closed(saved, [("network", "serve_other_hosts")], config(CLOSED)) == saved
+    assert [kept_closed(saved, (), present) for present in (None, config(), config(OPEN))] == [saved] * 3
 
 
 def test_omitting_the_key_is_reported_if_that_closes_the_cluster():

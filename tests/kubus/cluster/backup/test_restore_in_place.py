@@ -68,12 +68,22 @@ def test_only_the_datastore_keys_and_config_are_replaced_and_nothing_is_deleted(
 
 
 def test_a_saved_volume_replaces_the_present_one_which_a_purge_still_protects(changed, kubus):
-    assert UNCLAIMED in kubus("snapshot restore full")
+    output = kubus("snapshot restore full")
+    assert UNCLAIMED in output and "after the snapshot:\n  pv-m1  3 B" in output
     assert (changed / "volumes/pv-m1/rows").stat().st_size == 2500
     assert [path.read_text() for path in changed.glob("replaced/*/volumes/pv-m1/rows")] == ["new"]
     assert sorted(os.listdir(changed / "volumes/.claims")) == ["pv-m1", "pv-new"]
     shutil.rmtree(changed / "volumes"), shutil.rmtree(changed / "nodes")
-    assert "add --yes" in kubus("down --purge", status=1)
+    refusal = kubus("down --purge", status=1)
+    assert "add --yes" in refusal and "pv-m1  3 B" in refusal
+
+
+def test_a_closed_cluster_stays_closed(changed, kubus):
+    config = msgspec.json.decode((changed / "cluster.json").read_bytes())
+    config.setdefault("network", {})["serve_other_hosts"] = False
+    (changed / "cluster.json").write_bytes(msgspec.json.encode(config))
+    kubus("snapshot restore plain")
+    assert msgspec.json.decode((changed / "cluster.json").read_bytes())["network"]["serve_other_hosts"] is False
 
 
 @pytest.mark.parametrize("has_disks", [False, True])
