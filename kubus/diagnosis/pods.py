@@ -126,6 +126,8 @@ def _explain_unready(pod: Pod, facts: Facts) -> Diagnosis:
         for name in filter(None, (each.get("name") for each in pod["spec"].get("imagePullSecrets") or ())):
             if not facts.get("secrets", name, namespace_of(pod)):
                 return because(problem, missing("Secret", name, namespace_of(pod)))
+    if blocked := _explain_failed_remount(pod, facts):
+        return blocked
     if problem := worst([_explain_step(pod, facts), problem]) or _explain_unfinished(pod, facts):
         return problem
     if phase(pod) == "Pending":
@@ -140,6 +142,17 @@ def _explain_unready(pod: Pod, facts: Facts) -> Diagnosis:
         if not has_true_condition(pod, gate["conditionType"]):
             return progressing(pod, f"it waits for its readiness gate {gate['conditionType']}")
     return progressing(pod, joined("it is not ready", (condition_of(pod, "Ready") or {}).get("message")))
+
+
+def _explain_failed_remount(pod: Pod, facts: Facts) -> Diagnosis | None:
+    """After a reboot or a restore, the containers' last exit does not say why they stay down."""
+    is_running = any("running" in (each.get("state") or {}) for each in container_statuses(pod))
+    if phase(pod) != "Running" or is_running or "CrashLoopBackOff" in _waiting_reasons(pod):
+        return None
+    if (latest := next(notices_of(pod, facts), None)) is None or latest.reason != "FailedMount":
+        return None
+    down_s = facts.age_s((condition_of(pod, "Ready") or {}).get("lastTransitionTime"))
+    return failed(pod, joined("its containers cannot start again", latest.message), when=down_s > GRACE_S)
 
 
 def _explain_step(pod: Pod, facts: Facts) -> Diagnosis | None:

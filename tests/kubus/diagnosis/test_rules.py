@@ -342,3 +342,12 @@ def test_an_ingress_without_an_address_blames_its_class_only_on_real_nodes(runti
     ingress = {"apiVersion": "networking.k8s.io/v1", "kind": "Ingress", "metadata": METADATA, "spec": {}}
     node = NODE | {"status": {"nodeInfo": {"containerRuntimeVersion": runtime}}}
     assert str(diagnosed(ingress, nodes=[node])).endswith(cause)
+
+
+@pytest.mark.parametrize(("now_s", "health"), [(205, "progressing"), (230, "failed")])
+def test_a_failed_mount_explains_why_lost_containers_stay_down(now_s, health):
+    lost = pod(ended(137, reason="ContainerStatusUnknown"))
+    unready = {"type": "Ready", "status": "False", "lastTransitionTime": rfc3339(200)}
+    lost["status"] |= {"phase": "Running", "conditions": [unready]}
+    diagnosis = diagnosed(lost, now_s, events=[event("FailedMount", "the data is missing")])
+    assert diagnosis.health == health and "the data is missing" in str(diagnosis)
