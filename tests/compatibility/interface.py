@@ -246,7 +246,7 @@ def bus_methods() -> Interface:
 
 def bus_structs() -> Iterator[tuple[str, object]]:
     package = Path(importlib.import_module("kubus").__file__ or "").parent
-    request = importlib.import_module("bus").Request
+    request = importlib.import_module("kubus.bus").Request
     patterns = ("actors/**/*messages.py", "actors/*/messages", "runtime/**/*messages.py", "api/*messages.py")
     for path in sorted(path for pattern in patterns for path in package.glob(pattern)):
         module = importlib.import_module(".".join(path.relative_to(package.parent).with_suffix("").parts))

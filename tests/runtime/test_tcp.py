@@ -96,8 +96,9 @@ def test_the_image_cache(port: int):
 def test_the_pull_proxy_of_tests(port: int):
     async def get() -> bytes:
         request = f"GET http://server.test:{port}/ HTTP/1.1\r\n\r\n".encode()
-        with contextlib.closing(await proxy._connect_for(request, None)) as connection:
-            return await connection.read()
+        reader, writer = await proxy._connect_for(request, None)
+        with contextlib.closing(writer):
+            return await reader.read()
 
     with contextlib.closing(PullProxy(ClusterConfig(nodes={}), Path())) as proxy:
         assert asyncio.run(get()).endswith(b"hello")

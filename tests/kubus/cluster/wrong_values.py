@@ -24,6 +24,7 @@ import psutil
 
 import kubus
 from kubus.cli import main as cli
+from kubus.cli import root as root_command
 from kubus.cli.parameter_types import NameType
 from tests.support.ordinary_user import become
 
@@ -183,7 +184,7 @@ def command_line(machine: Machine, name: str, command: click.Command, varied: cl
 
 def command_lines(machine: Machine, chooser: random.Random):
     """Yield each parameter with one value of each kind. A purge gets all values."""
-    for name, command in leaf_commands(cli.kubus):
+    for name, command in leaf_commands(root_command.kubus):
         for parameter in filter(takes_name_or_path, command.params):
             for kind, values in machine.values().items():
                 if kind == "another cluster's name":
