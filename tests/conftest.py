@@ -113,7 +113,7 @@ def brought_up(*, real: bool, config: str | None = None) -> Iterator[Cluster]:
 def real_cluster() -> Iterator[Cluster]:
     """A cluster with containerd, shared by all tests that do not kill its actors."""
     need_real()
-    yield from brought_up(real=True, config=RESTARTING_CONFIG)
+    yield from brought_up(real=True, config=RESTARTING_CONFIG + "feature_gates: {ContainerStopSignals: true}\n")
 
 
 @pytest.fixture(scope="module")

@@ -26,8 +26,6 @@ tested:
   - kubus/api/test_features.py::test_unsupported_setting_is_refused_by_name
   Early stages of a feature:
   - simulated/limitations/test_api_limitations.py::test_enabled_alpha_gate_has_its_latest_behavior
-  ContainerStopSignals:
-  - simulated/limitations/test_api_limitations.py::test_stop_signal_is_kept_without_its_gate
   ChangeContainerStatusOnKubeletRestart:
   - actors/kubelet/probes/test_prober.py::test_readiness_after_a_kubelet_restart
   StrictIPCIDRValidation:

@@ -28,13 +28,6 @@ def test_enabled_alpha_gate_has_its_latest_behavior():
     assert "resizePolicy" not in created["spec"]["containers"][0]
 
 
-def test_stop_signal_is_kept_without_its_gate():
-    assert not features.enabled("ContainerStopSignals")
-    container = {"name": "c", "image": "i", "lifecycle": {"stopSignal": "SIGUSR1"}}
-    _, created = request("POST", PODS, pod("a", os={"name": "linux"}, containers=[container]))
-    assert created["spec"]["containers"][0]["lifecycle"] == {"stopSignal": "SIGUSR1"}
-
-
 @features.using(features.FeatureSet("1.34"))
 def test_cluster_ip_is_validated_strictly_without_the_gate():
     assert not features.enabled("StrictIPCIDRValidation")

@@ -49,7 +49,7 @@ def _drop_pod_fields(spec: Object, old: Object) -> None:
     feature_set = features.current()
     containers = [container for kind in _CONTAINER_LISTS for container in spec.get(kind) or ()]
     for container in containers:
-        if "stopSignal" in (container.get("lifecycle") or ()) and not _keeps_stop_signals(spec, old):
+        if "stopSignal" in (container.get("lifecycle") or ()) and not _keeps_stop_signals(old):
             del container["lifecycle"]["stopSignal"]
             if not container["lifecycle"]:
                 del container["lifecycle"]
@@ -78,12 +78,8 @@ def _container_fields(spec: Object, *path: str) -> list[Object]:
     return [holder for kind in _CONTAINER_LISTS for holder in holders_of(spec, (kind, *path))]
 
 
-def _keeps_stop_signals(spec: Object, old: Object) -> bool:
-    """Without spec.os a stop signal is invalid, so only the gate itself keeps it there."""
-    if features.enabled("ContainerStopSignals") or _container_fields(old, "lifecycle", "stopSignal"):
-        return True
-    is_switched_off = ("ContainerStopSignals", False) in features.current().gates
-    return bool(spec.get("os")) and features.enabled("StopSignalsWithoutGate") and not is_switched_off
+def _keeps_stop_signals(old: Object) -> bool:
+    return features.enabled("ContainerStopSignals") or bool(_container_fields(old, "lifecycle", "stopSignal"))
 
 
 def _drop_image_volumes(spec: Object, containers: list[Object]) -> None:

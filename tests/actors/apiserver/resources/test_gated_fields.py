@@ -35,7 +35,7 @@ def at(value: Any, path: str) -> Any:
     ("kind", "text", "path", "left"),
     [
         ("Pod", f"{{metadata: {{name: x}}, spec: {{{CONTAINER}, os: {{name: linux}}}}}}",
-         "spec.containers.0.lifecycle", {"stopSignal": "SIGUSR1"}),
+         "spec.os", {"name": "linux"}),
         ("StatefulSet", SET % CONTAINER, "spec.updateStrategy.rollingUpdate", {"partition": 0}),
         ("StatefulSet", SET % f"{CONTAINER}, {VOLUME}", "spec.template.spec.volumes.0.projected.sources.0", {}),
         ("PersistentVolumeClaim", CLAIM, "spec.accessModes", ["ReadWriteOnce"]),
@@ -48,7 +48,15 @@ def at(value: Any, path: str) -> Any:
 def test_gated_field_is_dropped(kind, text, path, left):
     made = created(kind, text)
     assert at(made, path) == left
-    assert "dataSourceRef" not in made.get("spec", {})
+    assert "dataSourceRef" not in made.get("spec", {}) and "stopSignal" not in str(made)
+
+
+@features.using(features.FeatureSet.of("1.37", {"ContainerStopSignals": True}, {}))
+def test_stop_signal_is_kept_and_validated_with_its_gate():
+    text = f"{{metadata: {{name: x}}, spec: {{{CONTAINER}, os: {{name: linux}}}}}}"
+    assert at(created("Pod", text), "spec.containers.0.lifecycle") == {"stopSignal": "SIGUSR1"}
+    causes = refused("Pod", loaded(text.replace("SIGUSR1", "SIGNO")))
+    assert "Unsupported value" in causes["spec.containers[0].lifecycle.stopSignal"]
 
 
 @features.using(features.FeatureSet("1.36"))

@@ -47,7 +47,6 @@ PODS = [  # additions to the container and to the Pod's spec, the field, the exp
     ("resources: {limits: {memory: 2Gi}}", "resources: {limits: {memory: 1Gi}}",
      "spec.resources.containers[0][memory].limits", "must be less than or equal to pod limits of 1Gi"),
     ("", "resources: {limits: {example.com/x: 1}}", "spec.resources.limits[example.com/x]", "Unsupported value"),
-    ("lifecycle: {stopSignal: SIGNO}", "os: {name: linux}", f"{CONTAINER}.lifecycle.stopSignal", "Unsupported value"),
     ("env: [{name: A, valueFrom: {secretKeyRef: {name: s, key: a b}}}]", "",
      f"{CONTAINER}.env[0].valueFrom.secretKeyRef.key", "a valid config key must consist of"),
     ("envFrom: [{configMapRef: {name: A_B}}]", "", f"{CONTAINER}.envFrom[0].configMapRef.name", "RFC 1123 subdomain"),
