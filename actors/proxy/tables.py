@@ -9,9 +9,9 @@ from kubus.actors.proxy.nftables.family import IpFamily, family_of
 from kubus.actors.proxy.nftables.model import Ruleset, RulesetDiff
 from kubus.actors.proxy.nftables.transaction import render_full_sync, render_incremental_sync
 from kubus.actors.proxy.policies.pod import BuiltinDns
-from kubus.api.addresses import derive_ipv6_cidr
+from kubus.api.addresses import derive_ipv6_cidr, has_public_pool
 from kubus.api.config import ClusterConfig, NodeConfig
-from kubus.api.machine.exposure import has_public_pool, ignores_other_hosts
+from kubus.api.machine.exposure import ignores_other_hosts
 from kubus.api.network_config import NetworkConfig
 
 

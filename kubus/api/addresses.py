@@ -272,6 +272,17 @@ def nodes_gateway(config: ClusterConfig) -> str:
     return str(ipaddress.IPv4Network(config.network.node_cidr).network_address + 1)
 
 
+def serves_all_hosts(config: ClusterConfig) -> bool:
+    """Return whether other hosts reach every port. The config of a cluster that predates the key leaves it unset."""
+    has_addresses = any(node.address and not node.own_network for node in config.nodes.values())
+    return config.network.serve_other_hosts is not False or has_addresses
+
+
+def has_public_pool(config: ClusterConfig) -> bool:
+    """Return whether the user has configured load balancer addresses. Those of a fork are chosen by Kubus."""
+    return bool(config.load_balancer.enabled and config.load_balancer.addresses and not config.original)
+
+
 def derive_ipv6_address(address: str) -> str:
     """Derive an IPv6 address from the IPv4 address of a node that has its own network namespace, or of its gateway.
 

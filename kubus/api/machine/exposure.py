@@ -6,24 +6,14 @@ therefore applies these rules to the packets of other hosts only if its config a
 
 from collections.abc import Iterable
 
+from kubus.api.addresses import serves_all_hosts
 from kubus.api.config import ClusterConfig, NodeConfig
 from kubus.api.machine.network import BRIDGE_PREFIX, HOST_LINK, NODES_PREFIX
-
-
-def serves_all_hosts(config: ClusterConfig) -> bool:
-    """Return whether other hosts reach every port. The config of a cluster that predates the key leaves it unset."""
-    has_addresses = any(node.address and not node.own_network for node in config.nodes.values())
-    return config.network.serve_other_hosts is not False or has_addresses
 
 
 def ignores_other_hosts(config: ClusterConfig, node: NodeConfig) -> bool:
     """Return whether a node's rules must check the sender. A node with its own network is behind the host's rules."""
     return not (serves_all_hosts(config) or node.own_network)
-
-
-def has_public_pool(config: ClusterConfig) -> bool:
-    """Return whether the user has configured load balancer addresses. Those of a fork are chosen by Kubus."""
-    return bool(config.load_balancer.enabled and config.load_balancer.addresses and not config.original)
 
 
 def own_machine_matches(family: str, pod_cidrs: Iterable[str]) -> list[str]:

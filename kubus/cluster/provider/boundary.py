@@ -5,9 +5,8 @@ loopback, and all others unless the FORWARD policy is DROP. So kubus-node.sh dro
 outside the container's own networks. The host's connections come from the gateway of such a network.
 """
 
-from kubus.api.addresses import is_loopback
+from kubus.api.addresses import has_public_pool, is_loopback
 from kubus.api.config import ClusterConfig
-from kubus.api.machine.exposure import has_public_pool
 from kubus.cluster.provider import docker, host_network
 from kubus.cluster.provider.record import Machine
 

@@ -2,18 +2,20 @@
 
 from collections.abc import Collection
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from msgspec import UNSET
 from msgspec.structs import replace
 
-from kubus.api.addresses import is_loopback
+from kubus.api.addresses import has_public_pool, is_loopback, serves_all_hosts
 from kubus.api.config import ClusterConfig
-from kubus.api.machine.exposure import has_public_pool, serves_all_hosts
 from kubus.cluster.machine.simulate import has_real_nodes
 from kubus.cluster.placement import is_multi_machine
 from kubus.path_checks import path_exists
-from kubus.runtime.config import KeyPath
 from kubus.runtime.supervisor.datadir import ROOTLESS_DIR, has_provider
+
+if TYPE_CHECKING:
+    from kubus.runtime.config import KeyPath
 
 
 def with_exposure(config: ClusterConfig, existing: ClusterConfig | None) -> ClusterConfig:

@@ -3,8 +3,8 @@
 import pytest
 from msgspec import UNSET
 
+from kubus.api.addresses import has_public_pool, serves_all_hosts
 from kubus.api.config import ClusterConfig
-from kubus.api.machine.exposure import has_public_pool, serves_all_hosts
 from kubus.cluster.up.checks import check
 from kubus.cluster.up.default_nodes import dropped_keys
 from kubus.cluster.up.exposure import describe_exposure, kept_closed, with_exposure

@@ -218,7 +218,7 @@ def main(top: Path, seed: int) -> None:
             break
     else:
         succeed("call state@m1 state.status --name other")
-        succeed("down --purge --name stopped")  # follows none of its links
+        succeed("down --purge --yes --name stopped")  # follows none of its links
         assert (damage := machine.damage()), "the canaries must notice a purge"
         violations += [line for line in damage if str(machine.stopped) not in line]
     print(json.dumps({"runs": len(lines), "violations": violations}))
