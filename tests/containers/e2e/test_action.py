@@ -19,6 +19,7 @@ case "$*" in
   *"get clusters") echo taken ;;
   "kind install"*) mkdir -p "$3" ;;
   "create --name"*) echo container-id ;;
+  "tee "*) cat >/dev/null ;;  # otherwise the writer can get SIGPIPE
   "kind delete"*) exit "${DELETION_STATUS:-0}" ;;
 esac
 """
