@@ -56,7 +56,8 @@ def record(workload: Workload, members, step, gap_s: float = 0.0) -> Timeline:
         clients = runner.WorkloadRunner(workload, run.workload, list_members, ClientEnvironment(), recorder)
         async with (recording := Recording(recorder, [clients])).observing(lambda timeline: None):
             await wait_for_operations(recording, 20)
-            run.events = faults
+            # On a fast machine, the invented faults would lie in the future, and no write could follow them.
+            run.events = [msgspec.structs.replace(each, at_s=min(each.at_s, recorder.elapsed_s())) for each in faults]
             await step(recording)
 
     children = psutil.Process().children()

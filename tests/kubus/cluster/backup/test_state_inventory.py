@@ -39,6 +39,7 @@ NOT_FILES = {
     "nodes.*.kubelet.": "eviction_hard.* eviction_soft.* eviction_minimum_reclaim.* system_reserved.* clusterDNS.* "
     "preloaded_images_verification_allowlist.* allowed_unsafe_sysctls.* clusterDomain container_log_max_size "
     "container_runtime_endpoint",  # a socket that Kubus creates inside the node
+    "original.": "addresses.* ports.*",
     "registries.*.": "mirrors.* username",
     "registry_proxy.": "url no_proxy.* username",
     "scheduler.": "plugins.* config.* config_file",  # loading a config replaces the file with its content
