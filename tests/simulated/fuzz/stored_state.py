@@ -32,7 +32,3 @@ def sample_machine() -> StateMachine:
 def framed(magic: bytes, payloads: list[bytes]) -> bytes:
     packed = (frames.pack_frame(SALT, sequence, payload) for sequence, payload in enumerate(payloads, 1))
     return frames.FileHeader(magic, SALT, 1).pack() + b"".join(packed)
-
-
-def payloads_of(file: bytes, magic: bytes) -> list[bytes]:
-    return frames.scan_frames(file, frames.parse_header(file, magic)).frames

@@ -7,7 +7,8 @@ from pathlib import Path
 import msgspec
 
 from kubus.actors.state.snapshots import archive, image
-from tests.simulated.fuzz.stored_state import SEPARATOR, framed, payloads_of, sample_machine
+from kubus.actors.state.wal import frames
+from tests.simulated.fuzz.stored_state import SEPARATOR, framed, sample_machine
 
 
 def seeds() -> list[bytes]:
@@ -16,7 +17,7 @@ def seeds() -> list[bytes]:
     file = b"".join(
         archive.encode_archive(manifest, [archive.StoredFile("pki/ca.crt", 0o644, b"text")], taken.chunks())
     )
-    *state, end = payloads_of(file, archive.MAGIC)
+    *state, end = frames.scan_frames(file, archive._parse_header(Path("seed"), file[: frames.HEADER_BYTES])).frames
     bulk = [
         archive.VolumeFileEntry(0, b"pv-1", 0o40755, 0, 0, 1, 1, xattrs=[(b"user.a", b"b")]),
         archive.VolumeFileEntry(1, b"file", 0o100644, 0, 0, 1, 1, size_bytes=4),
