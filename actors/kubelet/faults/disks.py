@@ -115,6 +115,18 @@ async def disturb(target: Target, effect: DiskEffect) -> AsyncIterator[Observer]
 
 
 @asynccontextmanager
+async def stalling(target: Target, disks: Sequence[PodDisk], lead_s: float) -> AsyncIterator[None]:
+    """Stall these disks from `lead_s` before the block until its end, which must come within a fault's lease."""
+    async with AsyncExitStack() as stack:
+        for disk in disks:
+            renew = await stack.enter_async_context(_overlap(target, disk, StallDisk()))
+            await renew()
+        if disks:
+            await asyncio.sleep(lead_s)
+        yield
+
+
+@asynccontextmanager
 async def _overlap(target: Target, disk: PodDisk, effect: DiskEffect) -> AsyncIterator[Renewal]:
     """A throttle belongs to one Pod, and the other faults to the file system, which Pods can share."""
     key = disk.image, type(effect), pods.uid(target.pod) if isinstance(effect, SlowDisk) else ""

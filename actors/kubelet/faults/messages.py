@@ -120,6 +120,7 @@ class PowerLoss(_Effect, frozen=True, tag="power-loss"):
 
     whole_node: bool = False  # also accept a Pod that has no virtual disk or no network of its own
     torn: bool = False  # keep a part of the Pod's last write, if that appends to a file
+    stalled: bool = False  # block the Pod's writes shortly before, so that an early acknowledgement has time to leave
 
 
 class StallDisk(_Effect, frozen=True, tag="disk-stall"):

@@ -1,6 +1,7 @@
 """Cuts the power of a Pod. The order of the steps keeps it from doing what a machine without power cannot do.
 
-1. Its processes are frozen, so none can acknowledge or sync a write, or react to a later step.
+1. Its processes are frozen, so none can acknowledge or sync a write, or react to a later step. Its disks may have
+   stalled before, while it could still acknowledge writes.
 2. Its packets are dropped, so the FIN and RST of its closing sockets do not leave. A write can now be torn.
 3. Its processes are killed, and its virtual disks are shut down, which discards what was not synced.
 4. When the fault ends, its sandbox is stopped, because the closed sockets would still retransmit their FIN.
@@ -23,7 +24,7 @@ from functools import partial
 from pathlib import Path
 
 from kubus.actors.kubelet.faults import containers, torn_write
-from kubus.actors.kubelet.faults.disks import PodDisk, disks_of, select_disks
+from kubus.actors.kubelet.faults.disks import PodDisk, disks_of, select_disks, stalling
 from kubus.actors.kubelet.faults.guard import SharedContexts, reverting
 from kubus.actors.kubelet.faults.messages import HoldFaultRequest, PodFacts, PowerLoss, describe_power_loss_limits
 from kubus.actors.kubelet.faults.target import Observation, Observer, Target, require_program
@@ -43,6 +44,7 @@ from kubus.runtime.system import deletion
 
 # The requests for the Pods of one fault are sent together. After this, a Pod that shares a disk is not one of them.
 SHARED_DISK_WAIT_S, SHARED_DISK_POLL_S = 1.5, 0.01
+STALL_S = 1.0  # long enough for the stalls of all Pods to overlap, and for requests to arrive meanwhile
 DIRTY_EXPIRY = Path("/proc/sys/vm/dirty_expire_centisecs")  # older writes survive a power loss without a sync
 
 _outages: SharedContexts[Observer] = SharedContexts()  # by Pod UID
@@ -75,7 +77,7 @@ async def _outage(target: Target, effect: PowerLoss) -> AsyncIterator[Observer]:
         unpowered_pods.add(uid)
         outage.callback(unpowered_pods.remove, uid)
         keep_stopped = await outage.enter_async_context(containers.stop(target))
-        async with _frozen(target) as cgroups:
+        async with stalling(target, disks if effect.stalled else (), STALL_S), _frozen(target) as cgroups:
             _halted.add(uid)
             outage.callback(_halted.remove, uid)
             await _wait_for_other_users(target, disks)

@@ -375,6 +375,8 @@ class PodFault(msgspec.Struct, frozen=True, omit_defaults=True, tag_field="fault
                 return f"{verb} DNS queries for {', '.join(effect.patterns) or 'all names'} in"
             case PowerLoss(torn=True):
                 return "tear the last write and cut the power of"
+            case PowerLoss(stalled=True):
+                return "stall the disks and cut the power of"
             case PowerLoss(whole_node=True) if not self.pods.all_namespaces:
                 return "cut the power of the nodes of"
             case PowerLoss():

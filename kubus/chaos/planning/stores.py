@@ -92,7 +92,7 @@ def add_stronger_faults(
         busy = ScheduledFault(0, power_loss_of(pods), after_recovery=True, promise=Promise.POWER_LOSS)
         torn, quiet = replace(busy, fault=power_loss_of(pods, torn=True)), replace(busy, is_quiet=True)
         opening = [busy, torn, quiet]
-        ending += [busy, torn, quiet]
+        ending += [replace(busy, fault=power_loss_of(pods, stalled=True)), torn, quiet]
     delay_s = len(opening) * STEP_INTERVAL_S
     opening = [replace(step, at_s=round(MIN_WORK_TIME_S + n * STEP_INTERVAL_S, 1)) for n, step in enumerate(opening)]
     return _extend([*opening, *(replace(step, at_s=round(step.at_s + delay_s, 2)) for step in steps)], ending)
@@ -120,8 +120,8 @@ def _seed_that_puts(member: int, position: int, pod_count: int) -> int:
     return next(seed for seed in itertools.count() if shuffle(range(pod_count), seed)[position] == member)
 
 
-def power_loss_of(pods: PodSelection, *, torn: bool = False) -> PodFault:
-    return PodFault(pods, PowerLoss(torn=torn), POWER_OFF_S)
+def power_loss_of(pods: PodSelection, *, torn: bool = False, stalled: bool = False) -> PodFault:
+    return PodFault(pods, PowerLoss(torn=torn, stalled=stalled), POWER_OFF_S)
 
 
 def _extend(steps: Sequence[ScheduledFault], further: Sequence[ScheduledFault]) -> list[ScheduledFault]:

@@ -1,6 +1,7 @@
 """Virtual disks and their faults as Pods see them, on a plain node and on nodes with a private root directory."""
 
 import os
+import re
 import signal
 import subprocess
 import sys
@@ -12,6 +13,7 @@ import psutil
 import pytest
 
 import kubus
+from kubus.chaos.programs.pod_faults import inject_effect
 from tests.conftest import brought_up
 from tests.containers.faults.disk_workload import READ_BOTH, WRITE_BOTH, DiskPods, loop_devices
 from tests.support.cluster import REAL_CONFIG
@@ -156,6 +158,23 @@ def test_a_shared_disk_loses_power_only_with_all_of_its_pods(pods: DiskPods):
     pods.wait("a", "b", "directory")
     assert pods.shell("a", READ_BOTH) == pods.shell("b", READ_BOTH) == "synced"
     assert pods.shell("directory", READ_BOTH).split() == ["synced", "unsynced"]
+
+
+@pytest.mark.long
+def test_a_stall_before_a_power_loss_discards_a_write_that_is_under_way(pods: DiskPods):
+    """The Pod announces a write only if the previous one is still blocked, which a stall must bring about."""
+    writer = """cd /data; n=0; while sleep 0.05; do
+        n=$((n + 1)); (echo $n | dd of=$n conv=fsync 2>/dev/null) & sleep 0.1; test -e $n || echo blocked $n
+    done"""
+    pods.start("a")
+    pods.start("b", claim="a")
+    pods.shell("a", f"({writer}) >/proc/1/fd/1 2>&1 &")
+    eventually(lambda: "1" in pods.shell("a", "ls /data").split(), "the Pod writes")
+    with inject_effect(pods.client, {"type": "power-loss", "stalled": True}, "test=disks", "default", None, None):
+        pass
+    pods.wait("a", "b")
+    blocked = re.findall(r"blocked (\d+)", pods.cluster.kubectl("logs", "a", "--previous"))
+    assert blocked and blocked[-1] not in pods.shell("b", "echo new >/data/new; ls /data").split()
 
 
 def test_a_disk_stalls_is_slow_and_fills_up(pods: DiskPods):

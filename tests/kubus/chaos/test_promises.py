@@ -30,6 +30,7 @@ ALL, MAJORITY = "kill the Pods with app=db", "kill a majority of the Pods with a
 ISOLATION = "drop the packets of a Pod with app=db to and from the other Pods for 30 s"
 POWER = "cut the power of the Pods with app=db for 1 s"
 POWER_LOSSES = [POWER, f"tear the last write and {POWER}", POWER]
+STALLED = f"stall the disks and {POWER}"
 LOST, STALE = Anomaly("lost", "a write was lost"), Anomaly("fresh", "a read was stale")
 
 
@@ -72,7 +73,7 @@ def test_the_strongest_promised_fault_comes_first_and_last(count, crashes):
         return steps
 
     steps = plan(*Promise)
-    assert list(map(str, steps)) == [*POWER_LOSSES, *map(str, DEFAULT), *crashes, *POWER_LOSSES]
+    assert list(map(str, steps)) == [*POWER_LOSSES, *map(str, DEFAULT), *crashes, STALLED, *POWER_LOSSES[1:]]
     assert [step.is_quiet for step in steps[:3]] == [False, False, True]
     assert list(map(str, plan(Promise.CRASH_OF_ALL))) == [*crashes[-1:], *map(str, DEFAULT), *crashes]
     assert plan() == DEFAULT
@@ -184,7 +185,7 @@ def test_stale_reads_break_their_own_promise_and_the_advice_keeps_earlier_waiver
 
 
 def test_a_pass_is_short_and_lists_what_it_has_tested():
-    assert verdict_lines(12, 9)[:14] == [
+    assert verdict_lines(12, 9)[:15] == [
         "passed: the application acknowledged 1 write; 12 faults struck meanwhile",
         "Promises:",
         "one crash, or another fault of one member: held",
@@ -192,10 +193,11 @@ def test_a_pass_is_short_and_lists_what_it_has_tested():
         "a loss of power: held",
         "fresh reads: held",
         "Tested:",
-        "cut the power of the Pods with app=db (4 times)",
+        "cut the power of the Pods with app=db (3 times)",
         "tear the last write and cut the power of the Pods with app=db (2 times)",
         *map(str, DEFAULT),
         f"{ALL} (2 times)",
+        "stall the disks and cut the power of the Pods with app=db",
     ]
 
 

@@ -4,6 +4,7 @@ import os
 import threading
 import time
 import zlib
+from concurrent.futures import ThreadPoolExecutor
 
 from tests.containers.faults.buggy_store.store import DATA, Record, Store, values_of
 
@@ -199,6 +200,20 @@ class ChecksumLeaksIntoValue(Store):
                 self.witness.strike("a successful read returned a corrupt value")
                 return [f"{zlib.crc32(value.encode()):08x}:{value}" for value in values]
         return values
+
+
+class ReplyPrecedesLog(Store):
+    """A write is handed to the thread that syncs the log, and acknowledged without waiting for that thread."""
+
+    def start(self) -> None:
+        super().start()
+        self.log_writer = ThreadPoolExecutor(max_workers=1)
+
+    def persist(self, record: Record) -> None:
+        self.log_writer.submit(super().persist, record)
+
+    def stop(self) -> None:
+        self.log_writer.shutdown()
 
 
 SUBTLE_BUGS = {server.__name__: server for server in Store.__subclasses__() if server.__module__ == __name__}
