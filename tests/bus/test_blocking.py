@@ -73,7 +73,7 @@ def test_a_stream_yields_its_records_and_is_cancelled_if_the_iteration_stops_ear
         await asyncio.sleep(1)
         (request,) = await server.take()
         assert (request[0], request[5]) == (REQUEST, 2000)
-        for kind, body in [(ITEM, Text("1")), (ITEM, Text("2")), *[(END, None)] * (not stops_early)]:
+        for kind, body in [(ITEM, Text("1")), (ITEM, Text("2")), *([(END, None)] if not stops_early else [])]:
             server.say(kind, request[1], body=body)
 
     responder = client.run(lambda _: asyncio.sleep(0, asyncio.create_task(respond())))
@@ -81,7 +81,7 @@ def test_a_stream_yields_its_records_and_is_cancelled_if_the_iteration_stops_ear
     assert next(records) == Text("1")
     if stops_early:
         records.close()
-    assert list(records) == [Text("2")] * (not stops_early)
+    assert list(records) == ([Text("2")] if not stops_early else [])
     assert responder.exception() is None and [each[0] for each in server.received] == [CANCEL] * stops_early
 
 

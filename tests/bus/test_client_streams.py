@@ -99,7 +99,7 @@ async def test_items_that_have_arrived_are_read_before_the_stream_ends(ending):
         assert [await anext(stream), await anext(stream), client.read_items()] == [Text("1"), Text("2"), {}]
         with pytest.raises(error):
             await anext(stream)
-    assert await server.take() == [(CANCEL, "m1")] * (ending == "give up")
+    assert await server.take() == ([(CANCEL, "m1")] if ending == "give up" else [])
     with pytest.raises(error):
         await anext(stream)
     assert await is_at_rest()
@@ -113,7 +113,7 @@ async def test_the_end_of_a_stream_wakes_its_reader_and_its_sender(ending):
         reader, sender = await started(anext(stream)), await started(stream.send(X))
         end(client, server, stream)
         stream.end()
-        assert [each[0] for each in await server.take()] == [REQUEST, *[CANCEL] * (ending == "give up")]
+        assert [each[0] for each in await server.take()] == [REQUEST, *([CANCEL] if ending == "give up" else [])]
         assert type(reader.exception()) is error
         assert type(sender.exception()) is (RemoteError if ending == "error" else StreamLost)
 

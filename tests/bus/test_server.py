@@ -104,7 +104,11 @@ async def test_every_outcome_gets_one_response_and_only_a_bug_is_a_failure(sent,
         client.request("m1", sent)
     for future in served.futures:
         finish(future, outcome)
-    assert (await client.take(), served.failures, served.server.load) == ([response], [outcome] * is_bug, IDLE)
+    assert (await client.take(), served.failures, served.server.load) == (
+        [response],
+        ([outcome] if is_bug else []),
+        IDLE,
+    )
     assert "secret" not in repr(client.errors) and await is_at_rest()
 
 

@@ -118,7 +118,7 @@ async def test_the_end_of_a_handler_follows_its_items_and_only_a_bug_is_a_failur
     served.output.put_nowait(X)
     served.output.put_nowait(last)
     assert await client.take() == [*items("x"), ending]
-    assert (served.failures, type(reader.exception())) == ([last] * isinstance(last, KeyError), StreamLost)
+    assert (served.failures, type(reader.exception())) == (([last] if isinstance(last, KeyError) else []), StreamLost)
     for kind in (*[ITEM] * 9, CREDIT, END, CANCEL):  # were in transit
         client.say(kind, "m1", 1, body=X)
     assert (served.server.load, "secret" in repr(client.errors), await is_at_rest()) == (IDLE, False, True)

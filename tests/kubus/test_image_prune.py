@@ -37,7 +37,7 @@ def removed(repositories: str, keep: int, needed: str = "", order: dict[str, int
         dict.fromkeys(needed.split(), "needed"),
         selection,
     )
-    return sorted(each.image.id[-1] + "-" * each.has_other_names for each in plan if not each.reason_to_keep)
+    return sorted(each.image.id[-1] + ("-" if each.has_other_names else "") for each in plan if not each.reason_to_keep)
 
 
 @pytest.mark.parametrize(

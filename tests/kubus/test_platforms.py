@@ -104,7 +104,7 @@ def test_a_daemon_whose_id_has_changed_is_recognized_by_the_clusters_objects(tmp
     monkeypatch.setattr(docker, "run", lambda *words, **_: b"")
     with pytest.raises(ProviderError, match="another Docker daemon"), lifecycle.locked(tmp_path, print):
         pass
-    monkeypatch.setattr(docker, "run", lambda *words, **_: b"kubus-abababab-w1-3\n" * (words[0] == "volume"))
+    monkeypatch.setattr(docker, "run", lambda *words, **_: b"kubus-abababab-w1-3\n" if words[0] == "volume" else b"")
     with lifecycle.locked(tmp_path, print) as cluster:
         assert cluster.record.daemon_id == "daemon"
 

@@ -14,7 +14,7 @@ def follow(terminal: Terminal, guide: str, heading: str) -> None:
     """A command must succeed, unless the page shows an error for it."""
     for step in transcript(guide, heading):
         command, shown = (text.replace("/var/lib/kubus", str(terminal.cluster.data_dir)) for text in step)
-        line = f"{'! ' * shown.startswith('Error')}{{ {command}\n}} 2>&1"
+        line = f"{('! ' if shown.startswith('Error') else '')}{{ {command}\n}} 2>&1"
         check = partial(terminal.check_output, line, shown)
         if command.startswith(OBSERVATIONS):
             eventually(check, f"`{command}` prints what {guide} shows")

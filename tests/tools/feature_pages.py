@@ -74,10 +74,10 @@ def by_first_default(support: str, versions: tuple[str, ...]) -> str:
         enabled_in = [version for version in VERSIONS if gate.default(version)]
         if gate.support == support and enabled_in:
             names[enabled_in[0]].append(
-                f"`{gate.name}`" + f" (until {enabled_in[-1]})" * (enabled_in[-1] != VERSIONS[-1])
+                f"`{gate.name}`" + (f" (until {enabled_in[-1]})" if enabled_in[-1] != VERSIONS[-1] else "")
             )
     rows = [
-        [version + " or earlier" * (version == VERSIONS[0]), ", ".join(names[version])]
+        [version + (" or earlier" if version == VERSIONS[0] else ""), ", ".join(names[version])]
         for version in versions
         if names[version]
     ]

@@ -190,7 +190,9 @@ def test_passthrough_means_that_the_backend_speaks_tls(annotations: Object, prot
 )
 def test_an_open_rule_that_another_ingress_protects_gets_a_warning(protected: Object, other: Object, cause: str | None):
     merged = merge(ingress("b", protected, annotations=OFFICE), ingress("a", other))
-    assert [f"Ingress shop/b sets for {cause}," in text for text in merged.warnings["shop/a"]] == [True] * bool(cause)
+    assert [f"Ingress shop/b sets for {cause}," in text for text in merged.warnings["shop/a"]] == (
+        [True] if cause else []
+    )
 
 
 def test_a_client_certificate_warns_every_ingress_of_its_host():

@@ -51,7 +51,7 @@ class Job:
 
 
 def start(*command: str, is_wrapped: bool = True, **options) -> subprocess.Popen[str]:
-    words = [sys.executable, "-c", WRAPPER] * is_wrapped + [*command]
+    words = ([sys.executable, "-c", WRAPPER] if is_wrapped else []) + [*command]
     return subprocess.Popen(words, stdout=subprocess.PIPE, text=True, process_group=0, **options)
 
 

@@ -125,7 +125,7 @@ def independent_load(shop: Shop, programs: Path, path: str) -> Iterator[list[str
 def run_once(shop: Shop, programs: Path, path: str, status: int) -> str:
     with independent_load(shop, programs, path) as errors:
         began_s = time.monotonic()
-        done = shop.chaos(*["--request-rate", "10"] * (path == "/slow"), url=f"http://shop{path}")
+        done = shop.chaos(*(["--request-rate", "10"] if path == "/slow" else []), url=f"http://shop{path}")
         verdict = re.split(r"\n(?=passed|failed|inconclusive)", done.stdout, maxsplit=1)[-1] + done.stderr
         print(
             f"{shop.namespace}: status {done.returncode} after {time.monotonic() - began_s:.0f} s\n{verdict}",

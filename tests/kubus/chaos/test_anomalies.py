@@ -119,7 +119,9 @@ def test_a_value_is_invented_unless_a_write_of_its_key_may_have_taken_effect():
 def test_a_value_is_duplicated_if_it_is_read_more_often_than_it_may_have_been_written(statuses, copies, is_duplicated):
     writes, early = [add(1, 0, 1, status=Status(status)) for status in statuses], read([1] * copies, 2, 3, key=None)
     summary = f"reads returned 1 duplicated value, such as 1 {copies} times"
-    expected = (Anomaly("duplicated", summary, (*writes, early), f", with {copies} copies of 1"),) * is_duplicated
+    expected = (
+        (Anomaly("duplicated", summary, (*writes, early), f", with {copies} copies of 1"),) if is_duplicated else ()
+    )
     assert judged("duplicated", *writes, add(2, 0, 1), early, final([1, 2])).anomalies == expected
 
 

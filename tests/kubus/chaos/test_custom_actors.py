@@ -139,7 +139,8 @@ def test_the_verdict_waits(states, options, waited_s):
 def reconciling(duration_s: int, **fields) -> list[dict]:
     """Return the states during one reconcile with the default `stuck_after_s`."""
     return [
-        {"writes": 1, "work_limit_s": 30.0, "longest_work_s": age_s, "stuck_keys": ["a"] * (age_s >= 30)} | fields
+        {"writes": 1, "work_limit_s": 30.0, "longest_work_s": age_s, "stuck_keys": (["a"] if age_s >= 30 else [])}
+        | fields
         for age_s in range(duration_s)
     ]
 

@@ -86,7 +86,7 @@ def has_valid_order(remaining: list[Operation], value: object = None) -> bool:
 
 
 def random_history(rng: random.Random, flavor: str) -> list[Operation]:
-    kinds = rng.choices([Kind.WRITE, Kind.READ, *[Kind.CAS] * (flavor == "cas")], k=rng.randint(2, 8))
+    kinds = rng.choices([Kind.WRITE, Kind.READ, *([Kind.CAS] if flavor == "cas" else [])], k=rng.randint(2, 8))
     history, values, start_s = [], [None], 0
     for number, kind in enumerate(kinds):
         start_s += rng.randint(-2, 4)  # whole numbers, so that times are often equal

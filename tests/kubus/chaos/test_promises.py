@@ -145,7 +145,9 @@ def test_a_replay_keeps_the_waivers():
 def verdict_lines(begun: int, checked: int, *anomalies: Anomaly, facts=None, **fields) -> list[str]:
     """The steps are 3 power losses or 1 crash of all, 4 faults of one member, 2 crashes of all and 3 power losses."""
     promises = set(Promise) - ({Promise.POWER_LOSS} if fields.get("no_power_loss") else set())
-    check = Judgement(anomalies, work=("acknowledged 1 write",), stale=(read([], 1, 2),) * (STALE in anomalies))
+    check = Judgement(
+        anomalies, work=("acknowledged 1 write",), stale=((read([], 1, 2),) if STALE in anomalies else ())
+    )
     run = timeline(
         steps=add_stronger_faults(0, DEFAULT, PODS, 2, promises),
         events=[Event(n, what, "", n, facts=facts) for n in range(begun) for what in (FAULT_INJECTED, FAULT_VERIFIED)],
@@ -173,7 +175,7 @@ def test_a_failure_names_the_promise_that_was_tried_since_the_checks_last_held(b
     assert first == f"failed: the promise to survive {broken} is broken; a write was lost"
     assert heading == "Promises:" and [line.rpartition(": ")[2] for line in lines[:3]] == results
     advice = [line for line in lines if "--waive" in line]
-    assert advice == [f'pass --waive {waiver}, or give the Workload waive=["{waiver}"]'] * bool(waiver)
+    assert advice == ([f'pass --waive {waiver}, or give the Workload waive=["{waiver}"]'] if waiver else [])
 
 
 def test_stale_reads_break_their_own_promise_and_the_advice_keeps_earlier_waivers():

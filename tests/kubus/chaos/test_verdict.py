@@ -183,7 +183,7 @@ def test_a_pass_names_its_subject_the_work_and_the_faults(faults, changes, subje
         "a loss of power and the other faults of a default test",
     )
     is_store, names = work is DATA_WORK and subject != "the datastore", tuple(map(str, faults))
-    scope = f"{note}; not tested: {untested}" * is_store
+    scope = f"{note}; not tested: {untested}" if is_store else ""
     sections = (("Tested", names), ("Not tested", (untested,)), ("Notes", (note,)))[: 3 if is_store else 1]
     assert verdict.passed and verdict.evidence == Evidence(subject, work, names, scope, sections)
 

@@ -46,7 +46,7 @@ def test_a_setting_of_a_local_daemons_machine_is_a_warning(tmp_path: Path, monke
     for name in ("command", "server_components"):
         monkeypatch.setattr(docker, name, list)
     monkeypatch.setattr(docker, "info", lambda: info)
-    assert [remedy in problem.remedy for problem in daemon.require_usable()] == [True] * bool(remedy)
+    assert [remedy in problem.remedy for problem in daemon.require_usable()] == ([True] if remedy else [])
     info["Name"] = "another-machine"
     assert daemon.require_usable() == []
 

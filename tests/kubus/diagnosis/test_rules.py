@@ -285,7 +285,7 @@ def test_a_short_time_for_the_start_is_named_only_if_the_port_was_closed(is_open
         Notice("c", "Killing", "Container c failed liveness probe, will be restarted", False, 1e12),
         Notice("c", "Unhealthy", "Liveness probe failed: no answer", True, 1e12),
     )
-    report = PodReport(notices=notices, before_kill=Inspection(0, (Socket("TCP", "::", 81),) * is_open))
+    report = PodReport(notices=notices, before_kill=Inspection(0, ((Socket("TCP", "::", 81),) if is_open else ())))
     killed = pod(BACK_OFF, restarts=2, previous=ended(3), livenessProbe=PROBE)
     text = str(diagnosed(killed, podreport=answer(report)))
     assert "failed its liveness probe" in text and ("s for the start" in text) != is_open

@@ -121,7 +121,7 @@ class FakeTestbed(Operator):
             "name": name,
             "namespace": "default",
             "uid": name,
-            "ownerReferences": [{"name": "owner"}] * (not status),
+            "ownerReferences": ([{"name": "owner"}] if not status else []),
         }
         body = orjson.dumps({"metadata": metadata, "data": data, "status": status}) if data else b""
         self._changes.append(ObjectChange("configmaps", f"default/{name}", self._revision, body))

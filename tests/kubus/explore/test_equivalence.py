@@ -88,7 +88,7 @@ def test_runs_end_after_the_creation_unless_a_fault_has_a_later_effect(explore, 
                 yield 0.1
         while api.spec_value == "small":
             yield 0.1
-        runs.extend([api.now] * has_failed)
+        runs.extend([api.now] if has_failed else [])
         if not (is_hurt and has_failed):
             api.store({"size": "large"})
 

@@ -185,8 +185,8 @@ def test_busy_workers_cause_status_lines(monkeypatch):
 )
 def test_the_expected_end_follows_the_speed_and_the_budget(done, deadline, left):
     phase = Phase("trying faults", 0.0, 100, 4.0, deadline, done)
-    assert phase.describe(28.0) == f"trying faults, {done} of 100 tasks done, about {left} left" + " of the budget" * (
-        deadline < 1e9
+    assert phase.describe(28.0) == f"trying faults, {done} of 100 tasks done, about {left} left" + (
+        " of the budget" if deadline < 1e9 else ""
     )
 
 

@@ -70,7 +70,7 @@ def test_an_excuse_covers_one_field_in_one_step(explore, trait, damage):
 
     report = explore(script, scenario=TWO_STEPS, replay="kill:1:patch:configmaps:default/a:1")
     found = [(each.after.split()[1], one.path[5:]) for each in report.findings for one in each.differences]
-    assert found == [damage] * bool(damage) and report.verdict.passed == (not damage)
+    assert found == ([damage] if damage else []) and report.verdict.passed == (not damage)
     assert f"step 1: tables default/t: data.trait ({REASONS[trait]})" in report.conclusion()
 
 

@@ -183,7 +183,7 @@ def test_a_skipped_action_that_leaves_no_object_is_a_finding(explore, subresourc
 
     (outcome,) = explore(script, replay="500:0:patch:configmaps:default/a:1").outcomes
     message = f"configmaps default/backup: {subresource or 'create'}: happens only without the fault"
-    assert [str(difference) for difference in outcome.differences] == [message] * is_skipped
+    assert [str(difference) for difference in outcome.differences] == ([message] if is_skipped else [])
 
 
 @pytest.mark.parametrize(
@@ -259,7 +259,7 @@ def test_a_finding_omits_the_writes_of_other_objects(explore):
 def test_one_skipped_command_among_several_in_a_pod_is_a_finding(explore):
     def script(api):
         is_retry = not api.write({"state": "done"}) and api.write({"state": "done"})
-        for command in ["status", f"ping {api.now}", *["reload"] * (not is_retry)]:
+        for command in ["status", f"ping {api.now}", *(["reload"] if not is_retry else [])]:
             api.send("get", "db", "exec", code=101, command=command)
         yield 0.1
 
@@ -347,7 +347,7 @@ def explore_changes(explore, render, *values, delay_s=0.0, **options) -> dict[st
         while True:
             if api.spec_value not in ("", *seen[-1:]):
                 seen.append(api.spec_value)
-                api.crashes += ["exited with status 2"] * (api.spec_value == "fatal")
+                api.crashes += ["exited with status 2"] if api.spec_value == "fatal" else []
                 yield delay_s * (len(seen) > 1)
                 while not api.write(render(seen)):
                     yield 0.1
@@ -445,7 +445,7 @@ def test_a_spare_job_starts_only_with_capacity_and_a_backlog(monkeypatch, idle_c
 
 def test_updates_without_effect_are_one_behaviour_to_confirm_but_a_crash_or_an_invalid_write_is_a_bug(explore):
     def handle(api, previous):
-        api.crashes += ["exited with status 2"] * (api.spec_value == "fatal")
+        api.crashes += ["exited with status 2"] if api.spec_value == "fatal" else []
         if not previous:
             api.write({"size": api.spec_value})
         elif api.spec_value == "immutable":
@@ -475,7 +475,7 @@ def test_only_a_deliberate_exit_during_the_start_may_be_intended(explore, status
 
 def test_a_crash_that_needs_a_direct_creation_is_a_bug(explore):
     def handle(api, previous):
-        api.crashes += ["exited with status 2"] * (api.spec_value == "fatal" and not previous)
+        api.crashes += ["exited with status 2"] if api.spec_value == "fatal" and not previous else []
         api.write({"size": api.spec_value})
 
     (bug,) = report_of_variants(explore, on_each_spec(handle), "fatal").bugs

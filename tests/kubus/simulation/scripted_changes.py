@@ -60,7 +60,7 @@ class ScriptedChanges:
 
     def _commit(self, name, new):
         old, self.objects[name] = self.objects.get(name), new
-        kind, namespace = (new or old)["kind"], "default/" * ("namespace" in (new or old)["metadata"])
+        kind, namespace = (new or old)["kind"], ("default/" if "namespace" in (new or old)["metadata"] else "")
         key = f"/registry/{GROUPS.get(kind, '')}{kind.lower()}s/{namespace}{name}"
         self._revision += 1
         self.invariants.observe(Change(self._revision, self._revision * 2 * CALM_LAG_S, key, old, new))

@@ -56,5 +56,7 @@ def test_the_advice_works_when_pasted(tmp_path, need):
     (tmp_path / "advice.yaml").write_text(
         advice.replace("SERVER --port", f"{sys.executable} -m http.server -b 127.0.0.1")
     )
-    options = "--config " * (need == "nodes") + "advice.yaml --replay 500:1:create:configmaps:default/address:1"
+    options = (
+        "--config " if need == "nodes" else ""
+    ) + "advice.yaml --replay 500:1:create:configmaps:default/address:1"
     assert "and then configmaps default/address is missing" in explore(tmp_path, need, options, status=1)

@@ -139,4 +139,4 @@ def test_a_job_is_restored_unless_it_can_have_expired(status, is_present, elapse
     job = stored(MAPS + "a", 3, spec={"ttlSecondsAfterFinished": 60}, **fields)
     changed = objects(stored(MAPS + "a", 4, spec={}, **fields)) if is_present else {}
     found = diff_from_baseline(objects(job), changed, cluster_time_s=parse_time(created) + elapsed_s)
-    assert list(found.written) == [job.key] * is_restored
+    assert list(found.written) == ([job.key] if is_restored else [])

@@ -45,7 +45,7 @@ def test_only_a_working_operator_passes(monkeypatch, subject):
             api.send("list", code=403 if subject == "denied" else 200)
         while subject in ("denied", "crashing", "never quiet"):
             api.write({"at": str(api.now)})
-            api.crashes += ["exited with status 1"] * (subject == "crashing")
+            api.crashes += ["exited with status 1"] if subject == "crashing" else []
             yield 1.0
 
     assert_explained(subject, explore_script(monkeypatch, script, step=request_work, fault="kill down").verdict)

@@ -101,7 +101,7 @@ async def measure_round(sides: Sides, number: int, has_reference: bool) -> dict[
     version = json.loads((await sides.target.once("GET", PODS))[1])["metadata"]["resourceVersion"]
     following = asyncio.ensure_future(sides.follower.follow(sides.target, PODS, version))
     found = {}
-    for side in ("kubus", "cri", *["reference"] * has_reference):
+    for side in ("kubus", "cri", *(["reference"] if has_reference else [])):
         names = [f"{side}-{number}-{index}" for index in range(CONCURRENT_PODS)]
         values = await (sides.cri(names) if side == "cri" else sides.kubelet(side, names))
         found |= {f"{side}.{name}": value for name, value in values.items()}

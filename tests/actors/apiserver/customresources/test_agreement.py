@@ -185,7 +185,7 @@ def test_conversion_needs_a_strategy():
 )
 def test_policy_expressions(expression: str, error: str):
     causes = validate_expression(expression, "", BOOL, ("namespaceObject", "variables"), {"flag": Declared("bool")})
-    assert [error in cause.message for cause in causes] == [True] * bool(error), causes
+    assert [error in cause.message for cause in causes] == ([True] if error else []), causes
 
 
 @pytest.mark.parametrize(

@@ -94,7 +94,7 @@ def test_pending_attachment_is_deleted_when_the_driver_says_that_it_needs_none(i
     simulation.run()
     world.put("csidrivers.storage.k8s.io", {"metadata": {"name": SOURCE["driver"]}, "spec": {"attachRequired": False}})
     simulation.run()
-    assert attached(simulation) == ["w0"] * is_attached
+    assert attached(simulation) == (["w0"] if is_attached else [])
 
 
 def test_no_attachment_if_attach_is_not_required():

@@ -435,7 +435,7 @@ def test_only_the_config_changes_the_default_class(before: str, configured: str,
             action.obj["metadata"] if isinstance(action, Create) else {"name": action.name, **action.patch["metadata"]}
         )
         marks[metadata["name"]] = metadata.get("annotations", {})
-    assert [name + "*" * bool(marks[name].get(IS_DEFAULT)) for name in sorted(marks)] == after.split()
+    assert [name + ("*" if marks[name].get(IS_DEFAULT) else "") for name in sorted(marks)] == after.split()
 
 
 class DiskCluster(Cluster):

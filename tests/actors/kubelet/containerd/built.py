@@ -171,7 +171,7 @@ def image_files(
 ) -> dict[str, LayerEntry]:
     """Return the files in the archive of an image with one layer. `uncompressed` is given for a zstd layer."""
     blob = Blob(
-        LAYER_MEDIA_TYPE + "+zstd" * bool(uncompressed), f"sha256:{hashlib.sha256(layer).hexdigest()}", len(layer)
+        LAYER_MEDIA_TYPE + ("+zstd" if uncompressed else ""), f"sha256:{hashlib.sha256(layer).hexdigest()}", len(layer)
     )
     rootfs = {"type": "layers", "diff_ids": [f"sha256:{hashlib.sha256(uncompressed or layer).hexdigest()}"]}
     architecture = go_architecture(platform.machine())

@@ -110,7 +110,7 @@ def test_dns_settings_beyond_the_limits_are_dropped_with_an_event(tmp_path: Path
         files._record_event = lambda pod, kind, reason, message: events.append((reason, message.rpartition(": ")[2]))
         applied = files.dns(pod(dnsPolicy="None", dnsConfig={"nameservers": servers, "searches": searches}))
         assert (list(applied.servers), list(applied.searches)) == (servers[:3], searches[:32])
-        cut = [servers[:3]] * (server_count > 3) + [searches[:32]] * (search_count > 32)
+        cut = ([servers[:3]] if server_count > 3 else []) + ([searches[:32]] if search_count > 32 else [])
         assert events == [("DNSConfigForming", " ".join(line)) for line in cut]
 
     servers = [f"192.0.2.{number}" for number in range(server_count)]

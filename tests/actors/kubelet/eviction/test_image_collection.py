@@ -79,8 +79,8 @@ def test_only_images_that_can_be_pulled_again_are_removed(tmp_path, stored, pull
         node.records.record_pull(reference, image_id, None, 0.0)
     node.records.record_imported_images(imported)
     node.collect(FULL_DISK, 0.0, MIN_IMAGE_AGE_S)
-    assert list(node.stored) == ["id"] * is_kept
-    assert [event[:2] for event in node.events] == [("Warning", "ImagesKept")] * is_kept
+    assert list(node.stored) == (["id"] if is_kept else [])
+    assert [event[:2] for event in node.events] == ([("Warning", "ImagesKept")] if is_kept else [])
 
 
 def test_kept_images_are_reported_periodically_while_space_is_short(tmp_path):

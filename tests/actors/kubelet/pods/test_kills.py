@@ -162,7 +162,7 @@ def test_sidecar_waits_only_for_regular_containers(tmp_path, monkeypatch, other,
             world.driver._mark_exited(container_id, 0)
 
         monkeypatch.setattr(world.driver, "stop_container", stop)
-        inits = [container("sidecar", restartPolicy="Always"), *[container("init")] * (other == "init")]
+        inits = [container("sidecar", restartPolicy="Always"), *([container("init")] if other == "init" else [])]
         world.create(inits=inits, rules={"container.init.run-seconds": "9999"})
         if other == "debug":
             await world.until(world.ready)

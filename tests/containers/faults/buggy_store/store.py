@@ -186,7 +186,7 @@ def serve(store: Store) -> None:
                 status, body = "200 OK", store.respond(action, key, value)
             except OSError as error:
                 status, body = "503 Service Unavailable", f"cannot {action}: {error}"
-            self.wfile.write((f"{_head(status, body)}\r\n\r\n" * is_http + body).encode())
+            self.wfile.write(((f"{_head(status, body)}\r\n\r\n" if is_http else "") + body).encode())
             if (
                 (action, body) == ("write", "OK")
                 and b"Forwarded: by=store" not in headers

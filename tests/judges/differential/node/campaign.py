@@ -260,8 +260,12 @@ def is_intended(line: str, pod: Object, *, had_no_sandbox: bool) -> bool:
     """Return whether a difference is listed for the situation of `pod`, which is the reference's copy."""
     if place := re.search(r"status\.(\w+Statuses)\[(\d+)]", line):
         for container in pod["status"].get(place[1], [])[int(place[2]) :][:1]:
-            line += " (exited after a restart)" * (container["restartCount"] > 0 and "terminated" in container["state"])
-    line += " (ended without a sandbox for the new kubelet)" * (had_no_sandbox and _has_ended(pod))
+            line += (
+                " (exited after a restart)"
+                if container["restartCount"] > 0 and "terminated" in container["state"]
+                else ""
+            )
+    line += " (ended without a sandbox for the new kubelet)" if had_no_sandbox and _has_ended(pod) else ""
     return intended.match("node", line) is not None
 
 

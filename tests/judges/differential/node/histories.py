@@ -99,7 +99,7 @@ class HistoryGenerator:
     def container(self, kind: str, number: int) -> Object:
         rng = self.rng
         exits = {"init": ["0 0", "0 0", "1 0", ""], "sidecar": [""], "app": ["", "", "", "3"]}[kind]
-        endings = ["0", "0", "1", "slow"] + ["ignore"] * (self.grace_s < LONG_GRACE_S)
+        endings = ["0", "0", "1", "slow"] + (["ignore"] if self.grace_s < LONG_GRACE_S else [])
         variables = {"EXITS": rng.choice(exits), "ON_TERM": rng.choice(endings)}
         fields = {"resources": {"requests": {"cpu": "2m", "memory": "4Mi"}, "limits": {"cpu": "1", "memory": "48Mi"}}}
         if kind != "init":
@@ -182,7 +182,7 @@ class HistoryGenerator:
         target, memory = self.target(), self.rng.choice([40, 64]) + number
         infeasible = {"requests": {"cpu": "900"}, "limits": {"cpu": "900"}}
         sizes = [{"limits": {"memory": f"{memory}Mi"}}] * 3 + [{"limits": {"cpu": f"{700 + number}m"}}]
-        size = self.rng.choice(sizes + [infeasible] * (number == 2))
+        size = self.rng.choice(sizes + ([infeasible] if number == 2 else []))
         is_in_file = "memory" in size["limits"] and _mounts(target, "meta")
         awaited = f"/meta/limit {memory * 2**20}" if is_in_file else "/config/key ."
         look = {"do": "tell", "container": target["name"], "command": f"await {awaited}"}

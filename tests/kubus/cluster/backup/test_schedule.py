@@ -147,7 +147,7 @@ def trigger(kubus, monkeypatch):
         kubus(f"snapshot trigger --data-dir {data_dir}", status)
         listing = kubus(f"snapshot list --data-dir {data_dir}", status)
         rows = re.findall(r"^/\S+-1970010(\d)T.*?(  incomplete)?$", listing, re.MULTILINE)
-        return [day + "!" * bool(mark) for day, mark in rows]
+        return [day + ("!" if mark else "") for day, mark in rows]
 
     return run
 

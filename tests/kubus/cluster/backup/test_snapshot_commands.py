@@ -170,7 +170,10 @@ def test_each_machine_keeps_its_own_keys_and_volumes_and_all_share_the_state(sto
     outputs = {}
     for node in ("m1", "m2", "w1"):
         outputs[node] = kubus(f"snapshot save {node}.snapshot --volumes --data-dir {stopped(node)}")
-        kubus(f"snapshot restore {node}.snapshot --data-dir new-{node}" + " --state-from m1.snapshot" * (node != "w1"))
+        kubus(
+            f"snapshot restore {node}.snapshot --data-dir new-{node}"
+            + (" --state-from m1.snapshot" if node != "w1" else "")
+        )
         assert sorted(os.listdir(f"new-{node}/volumes")) == [".claims", f"pv-{node}"]
         assert json.loads(Path(f"new-{node}/here.json").read_text()) == [node]
         assert Path(f"new-{node}/pki/own.key").read_text() == node
