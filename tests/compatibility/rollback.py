@@ -4,12 +4,13 @@ from collections.abc import Callable
 from pathlib import Path
 
 from tests import releases
-from tests.support.pages import examples
+from tests.support.pages import ROOT, examples
 from tests.support.polling import eventually
 
 (UPGRADE,) = examples("upgrades.md", "One machine")
 (ROLLBACK,) = examples("upgrades.md", "Rollback")
 WAIT_S = 120
+CONFIG = (ROOT / "configs/single.yaml").read_text()
 DATABASE = """
 apiVersion: apps/v1
 kind: StatefulSet
@@ -32,8 +33,11 @@ spec:
 VOLUME_TYPES = "kubectl get pv -o jsonpath='{range .items[*]}{.spec.claimRef.name} {.spec.hostPath.type};{end}'"
 
 
-def check_files_survive(run: Callable[[str], str], home: Path, flags: str = "") -> None:
-    """`run` types a line in a new shell in `home`. The cluster is left running with the previous release."""
+def check_files_survive(run: Callable[[str], str], home: Path, flags: str = "", *, closes: bool = False) -> None:
+    """`run` types a line in a new shell in `home`. The cluster is left running with the previous release.
+
+    With `closes`, the cluster is closed to other hosts between the upgrade and the rollback.
+    """
     (home / "previous").mkdir()
     previous = f"export PATH={releases.earlier(releases.LATEST, home / 'previous').programs}:$PATH; "
 
@@ -60,7 +64,14 @@ def check_files_survive(run: Callable[[str], str], home: Path, flags: str = "") 
     assert set(run(VOLUME_TYPES).split(";")) == {"data-db-0 Directory", "data-db-1 ", ""}
     assert "add --yes" in run("! kubus down --purge 2>&1")
 
-    output = follow(ROLLBACK, "", previous)
+    rollback = ROLLBACK
+    if closes:
+        (home / "open.yaml").write_text(CONFIG)
+        (home / "closed.yaml").write_text(CONFIG + "network: {serve_other_hosts: false}\n")
+        assert "Only this machine" in run("kubus down; kubus up --detach --config closed.yaml; kubus status")
+        start = "kubus up --detach"
+        rollback = ROLLBACK.replace(start, f"{start} 2>&1 | grep serve_other_hosts; {start} --config open.yaml")
+    output = follow(rollback, "", previous)
     assert "(claim default/data-db-1)" in output.partition("whose claims the snapshot lacks")[2], output
     has_rows("before", "after")
     assert run("kubectl get pvc -o name").split() == ["persistentvolumeclaim/data-db-0"]

@@ -18,7 +18,9 @@ def test_on_one_machine(tmp_path: Path):
     cluster = Cluster(real=True)
     try:
         terminal = Terminal(cluster, tmp_path)
-        check_files_survive(lambda line: terminal.type(f"(set -e; {line}\n)", 2 * WAIT_S), tmp_path, "--real-nodes")
+        check_files_survive(
+            lambda line: terminal.type(f"(set -e; {line}\n)", 2 * WAIT_S), tmp_path, "--real-nodes", closes=True
+        )
     finally:
         cluster.purge()
         cluster.forget()
