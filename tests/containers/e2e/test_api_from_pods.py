@@ -10,6 +10,7 @@ import pytest
 
 from tests.conftest import brought_up
 from tests.support.cluster import NODE_ADDRESS, Cluster
+from tests.support.other_host import CONNECT, WEB, WEB_PORTS, other_host
 from tests.support.polling import eventually
 from tests.support.processes import processes_of
 from tests.support.real_tier import need_real
@@ -68,64 +69,26 @@ def test_pod_reads_what_its_service_account_allows(default_cluster):
     assert [pod["metadata"]["name"] for pod in pods["items"]] == ["operator"]
 
 
-WEB = """
-apiVersion: v1
-kind: Pod
-metadata: {name: web, labels: {app: web}}
-spec:
-  terminationGracePeriodSeconds: 0
-  containers:
-  - name: a
-    image: kubus.local/toolbox
-    command: [httpd, -f, -h, /www]
-    ports: [{containerPort: 80, hostPort: 7000}]
----
-apiVersion: v1
-kind: Service
-metadata: {name: web}
-spec: {type: LoadBalancer, selector: {app: web}, ports: [{port: 7001, targetPort: 80, nodePort: 30080}]}
-"""
-# Prints the addresses that accept a connection.
-CONNECT = """
-import socket, sys
-for address in sys.argv[1:]:
-    client, (host, port) = socket.socket(), address.split(":")
-    client.settimeout(0.5)
-    if client.connect_ex((host, int(port))) == 0:
-        print(address)
-"""
-
-
 def test_other_machines_reach_neither_the_api_service_nor_pods(default_cluster):
     """Any neighboring machine can add a route for the Service network through this one."""
-    cluster, other = default_cluster, f"{default_cluster.namespace}-other"
-    subprocess.run(["ip", "netns", "add", other], check=True)
-    try:
-        link = ["link", "add", "to-other", "type", "veth", "peer", "name", "eth0", "netns", other]
-        cluster.run("ip", *link)
-        cluster.run("ip", "address", "add", "198.51.100.1/24", "dev", "to-other")
-        cluster.run("ip", "link", "set", "to-other", "up")
-        for words in (["address", "add", "198.51.100.2/24", "dev", "eth0"], ["link", "set", "eth0", "up"],
-                      ["route", "add", "default", "via", "198.51.100.1"]):  # fmt: skip
-            subprocess.run(["ip", "-n", other, *words], check=True)
+    cluster = default_cluster
+    with other_host(cluster.namespace) as other:
         slices = cluster.get("endpointslice", "kubernetes")
         direct = slices["endpoints"][0]["addresses"][0], slices["ports"][0]["port"]
         code = "import socket, sys; socket.create_connection((sys.argv[1], int(sys.argv[2])), 1)"
         for host, port in (("10.96.0.1", 443), direct):
-            command = ["ip", "netns", "exec", other, sys.executable, "-c", code, host, str(port)]
+            command = [*other, sys.executable, "-c", code, host, str(port)]
             done = subprocess.run(command, capture_output=True, text=True, check=False)
             assert "TimeoutError" in done.stderr, (host, done.stderr)
 
         cluster.apply(WEB)
         cluster.kubectl("wait", "--for=condition=Ready", "pod/web", "--timeout=60s")
-        addresses = [f"{NODE_ADDRESS}:{port}" for port in (7000, 7001, 30080)]
+        addresses = [f"{NODE_ADDRESS}:{port}" for port in WEB_PORTS]
         addresses += [f"{cluster.get('pod', 'web')['status']['podIP']}:80"]
         addresses += [f"{cluster.get('service', 'web')['spec']['clusterIP']}:7001"]
         connect = [sys.executable, "-c", CONNECT, *addresses]
         for client in ([], ["nsenter", "-t", str(pid_in(cluster, "web")), "-n"]):
             eventually(lambda c=client: cluster.run(*c, *connect).stdout.split() == addresses, "the machine is served")
-        assert subprocess.check_output(["ip", "netns", "exec", other, *connect], text=True) == ""
+        assert subprocess.check_output([*other, *connect], text=True) == ""
         assert "Only this machine can reach Services and Pods" in cluster.kubus("status").stdout
         cluster.kubectl("delete", "pod/web", "service/web")
-    finally:
-        subprocess.run(["ip", "netns", "del", other], check=True)

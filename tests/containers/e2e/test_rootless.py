@@ -2,13 +2,16 @@
 
 import json
 import re
+import subprocess
+import sys
 
 import pytest
 
 from tests.containers.e2e.ci_guide import github_commands
 from tests.support import containerd_config
-from tests.support.cluster import undeclared_paths
+from tests.support.cluster import NODE_ADDRESS, undeclared_paths
 from tests.support.ordinary_user import UserSession, user_session
+from tests.support.other_host import CONNECT, MACHINE_ADDRESS, WEB, WEB_PORTS, other_host
 from tests.support.polling import eventually
 from tests.support.tour import check_ingress, run_tour
 
@@ -50,6 +53,25 @@ def check_special_pods(session: UserSession) -> None:
     eventually(are_reported, "Events name the limits")
 
 
+def check_other_hosts_reach_no_pod(session: UserSession) -> None:
+    def reached(prefix: list[str], addresses: list[str]) -> list[str]:
+        return subprocess.check_output([*prefix, sys.executable, "-c", CONNECT, *addresses], text=True).split()
+
+    session.type(f"kubectl create -f - <<END{WEB}END")
+    session.type("kubectl wait --for=condition=Ready pod/web --timeout=50s")
+    machine, local = session.namespace.inside([]), ["127.0.0.1:7001", "127.0.0.1:30080"]
+    eventually(lambda: reached(machine, local) == local, "the user's own machine is served")
+    pod, node = session.type("kubectl get pod web -o jsonpath='{.status.podIP} {.status.hostIP}'").split()
+    service = session.type("kubectl get service web -o jsonpath='{.spec.clusterIP}'").strip()
+    addresses = [f"{host}:{port}" for host in (MACHINE_ADDRESS, node) for port in (*WEB_PORTS, 8080)]
+    addresses += [f"{pod}:80", f"{service}:7001", *(f"{NODE_ADDRESS}:{port}" for port in WEB_PORTS)]
+    program = f"{MACHINE_ADDRESS}:7002"  # shows that the other host reaches the machine
+    with other_host(session.namespace.name) as other, session.terminal.following("python -m http.server 7002"):
+        eventually(lambda: reached(other, [program]), "the other host reaches an ordinary program")
+        assert reached(other, addresses) == []
+    session.type("kubectl delete pod/web service/web")
+
+
 def test_an_ordinary_user_runs_the_tour_and_the_purge_leaves_nothing():
     up, *checks, purge = github_commands()
     with user_session(wheel=True) as session:
@@ -61,6 +83,7 @@ def test_an_ordinary_user_runs_the_tour_and_the_purge_leaves_nothing():
             session.type(line)
         run_tour(session)
         check_ingress(session)
+        check_other_hosts_reach_no_pod(session)
         containerd_config.check_running_node(session.data_dir)
         check_special_pods(session)
         assert undeclared_paths(session.data_dir) == []
