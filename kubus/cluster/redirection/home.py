@@ -2,14 +2,18 @@
 
 import itertools
 import os
+import re
 import shutil
 import tempfile
 from pathlib import Path
 
-from kubus.cluster.redirection.other_clusters import CACHE_DIRECTORIES
 from kubus.path_checks import is_directory, is_regular_file, is_symlink
 
 KUBE_DIR = ".kube"
+_KUBECTL_CACHE_ENTRY = re.compile(  # with the temporary files of an interrupted write
+    r"\.kube/(cache/discovery/.+/server(groups|resources)\.json(\.\d+)?"
+    r"|(cache/http|http-cache)/([0-9a-f]{32}|[0-9a-f]{64}|\.diskv-temp/\d+))"
+)
 
 
 def create_stand_in(stand_in: Path, kubeconfig: Path) -> None:
@@ -33,7 +37,7 @@ def keep_changes(stand_in: Path, home: Path | None) -> list[str]:
     messages, homeless = [], []
     for entry in sorted(stand_in.iterdir()) if is_directory(stand_in) else ():
         if entry.name == KUBE_DIR or home is None or not os.access(home, os.W_OK):
-            if _has_data(entry):
+            if _has_data(entry, stand_in):
                 homeless.append(entry)
             continue
         target = home / entry.name
@@ -52,8 +56,8 @@ def keep_changes(stand_in: Path, home: Path | None) -> list[str]:
     return messages
 
 
-def _has_data(path: Path) -> bool:
-    """Links and kubectl's caches do not count."""
-    if is_symlink(path) or (path.parent.name == KUBE_DIR and path.name in CACHE_DIRECTORIES):
+def _has_data(path: Path, stand_in: Path) -> bool:
+    """Links and the entries of kubectl's caches do not count."""
+    if is_symlink(path) or _KUBECTL_CACHE_ENTRY.fullmatch(str(path.relative_to(stand_in))):
         return False
-    return any(map(_has_data, path.iterdir())) if is_directory(path) else is_regular_file(path)
+    return any(_has_data(entry, stand_in) for entry in path.iterdir()) if is_directory(path) else is_regular_file(path)

@@ -142,12 +142,29 @@ def test_files_that_cannot_go_to_the_home_are_kept(home, data_dir, temporary, sc
     assert LOCAL in (home / ".kube/config").read_text()
 
 
-def test_the_caches_of_kubectl_are_not_kept(home: Path, data_dir: Path, temporary: Path):
+@pytest.mark.parametrize(
+    ("name", "is_kept"),
+    [
+        ("cache/discovery/127.0.0.1_6443/servergroups.json", False),
+        ("cache/discovery/127.0.0.1_6443/v1/serverresources.json", False),
+        ("cache/discovery/127.0.0.1_6443/apps/v1/serverresources.json.40213", False),
+        (f"cache/http/{'0a' * 32}", False),
+        ("cache/http/.diskv-temp/40213", False),
+        (f"http-cache/{'0a' * 16}", False),
+        ("cache/report.json", True),
+        ("cache/oidc-login/token", True),
+        ("cache/discovery/127.0.0.1_6443/notes.json", True),
+        ("cache/http/page.html", True),
+        ("http-cache/results", True),
+    ],
+)
+def test_only_the_cache_entries_of_kubectl_are_deleted(home, data_dir, temporary, name, is_kept, capsys):
     write_kubeconfig(home / ".kube/config", LOCAL)
     redirection = Redirection(data_dir, Scope.ENVIRONMENT)
-    write_kubeconfig(Path(redirection.launch().environment["HOME"], ".kube/cache/discovery/groups.json"))
+    write_kubeconfig(Path(redirection.launch().environment["HOME"], ".kube", name))
     redirection.close()
-    assert list(temporary.iterdir()) == []
+    assert [(kept / ".kube" / name).is_file() for kept in temporary.iterdir()] == ([True] if is_kept else [])
+    assert (str(temporary) in capsys.readouterr().err) == is_kept
 
 
 def test_a_lasting_redirection_follows_the_users_kubeconfigs(home: Path, data_dir: Path, temporary: Path, monkeypatch):
