@@ -17,6 +17,7 @@ from kubus.cluster.provider.lifecycle import LockedCluster, Reporter
 from kubus.cluster.provider.record import Machine, Record
 from kubus.cluster.provider.session import Session, forwarding_signals
 from kubus.cluster.provider.snapshots import Unpacked
+from kubus.cluster.up.exposure import without_closed_ports
 from kubus.path_checks import path_exists
 from kubus.runtime import release
 
@@ -34,6 +35,7 @@ def restore(snapshot: Unpacked, data_dir: Path, report: Reporter, *, has_images:
     with lifecycle.locked(data_dir, report) as cluster:
         recorded, has_run = cluster.record, path_exists(data_dir / "pki")
         _check_is_stopped(recorded)
+        config = without_closed_ports(config, recorded.requested)
         cluster.begin_restore()
         if not _keep_network(cluster, saved, config):
             cluster.remove_network()
@@ -92,10 +94,16 @@ def _plan_like(cluster: LockedCluster, saved: Record) -> None:
             f"another Docker network has the subnet {saved.subnet}, which this cluster needs, because nodes were added "
             "to it or removed from it; remove that network, and repeat the restore"
         )
+    changed_ports = {
+        machine.name: machine.ports
+        for machine in recorded.machines
+        for node in machine.nodes
+        if recorded.requested.nodes[node].port_mappings != saved.requested.nodes[node].port_mappings
+    }
     recorded.machines = [
         planned[machine.name, machine.number]
         if (machine.name, machine.number) in planned and not machine.has_rejoined
-        else _before_restore(machine)
+        else msgspec.structs.replace(_before_restore(machine), ports=changed_ports.get(machine.name, machine.ports))
         for machine in saved.machines
     ]
     recorded.last_number = last_number

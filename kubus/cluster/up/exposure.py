@@ -8,7 +8,7 @@ from msgspec import UNSET
 from msgspec.structs import replace
 
 from kubus.api.addresses import has_public_pool, is_loopback, serves_all_hosts
-from kubus.api.config import ClusterConfig
+from kubus.api.config import ClusterConfig, NodeConfig
 from kubus.cluster.machine.simulate import has_real_nodes
 from kubus.cluster.placement import is_multi_machine
 from kubus.path_checks import path_exists
@@ -34,9 +34,30 @@ def with_exposure(config: ClusterConfig, existing: ClusterConfig | None) -> Clus
 
 def kept_closed(saved: ClusterConfig, set_keys: Collection[KeyPath], present: ClusterConfig | None) -> ClusterConfig:
     """Return the config for a restore, which opens a closed cluster only if the user sets that key."""
-    if present is None or serves_all_hosts(present) or ("network", "serve_other_hosts") in set_keys:
+    if present is None:
+        return saved
+    saved = without_closed_ports(saved, present, set_keys)
+    if serves_all_hosts(present) or ("network", "serve_other_hosts") in set_keys:
         return saved
     return replace(saved, network=replace(saved.network, serve_other_hosts=False))
+
+
+def without_closed_ports(
+    saved: ClusterConfig, present: ClusterConfig, set_keys: Collection[KeyPath] = ()
+) -> ClusterConfig:
+    """Return the saved config with only the port mappings that still exist. An API that is on loopback stays there."""
+    nodes = dict(saved.nodes)
+    for name, node in saved.nodes.items():
+        if node.port_mappings and ("nodes", name, "port_mappings") not in set_keys:
+            wanted = {(port.node_port, port.protocol) for port in node.port_mappings}
+            existing = present.nodes.get(name, NodeConfig()).port_mappings or ()
+            kept = [port for port in existing if (port.node_port, port.protocol) in wanted]
+            nodes[name] = replace(node, port_mappings=kept or UNSET)
+    config = replace(saved, nodes=nodes)
+    for key in () if is_multi_machine(saved) or is_multi_machine(present) else ("apiserver", "balancer"):
+        if is_loopback(bind := getattr(present, key).bind) and (key, "bind") not in set_keys:
+            config = replace(config, **{key: replace(getattr(config, key), bind=bind)})
+    return config
 
 
 def describe_exposure(config: ClusterConfig, data_dir: Path) -> str:

@@ -52,6 +52,15 @@ def test_a_restore_opens_a_closed_cluster_only_on_request(saved):
     assert [kept_closed(saved, (), present) for present in (None, config(), config(OPEN))] == [saved] * 3
 
 
+def test_a_restore_reopens_a_mapped_port_only_on_request():
+    def mapping(ports: str) -> ClusterConfig:
+        return config(worker=f"port_mappings: [{ports}]")
+
+    saved = mapping("{node_port: 80, address: 0.0.0.0}, {node_port: 81}")
+    assert kept_closed(saved, (), mapping("{node_port: 80}, {node_port: 82}")) == mapping("{node_port: 80}")
+    assert kept_closed(saved, [("nodes", "w1", "port_mappings")], mapping("")) == saved
+
+
 def test_omitting_the_key_is_reported_if_that_closes_the_cluster():
     assert dropped_keys(config(OPEN), with_exposure(config(), config(OPEN)), ()) == ["network.serve_other_hosts"]
     assert dropped_keys(config(CLOSED), with_exposure(config(), config(CLOSED)), ()) == []
