@@ -81,7 +81,8 @@ async def read_api_sections(api: ApiClient) -> tuple[Sections, Redactor]:
             problems = await diagnostician.explain_problems(awaited_objects(await list_workloads(api)))
             redactor.names |= diagnostician.names
             sections["Not ready"] = [line for each in problems for line in each.summary()]
-            sections["Warning Events"] = _describe_warnings(await list_objects(api, "events"))
+            redactor.withhold_events(events := await list_objects(api, "events"))
+            sections["Warning Events"] = _describe_warnings(events)
             sections |= await _read_failed_logs(api, redactor, await list_objects(api, "pods"))
     except (ApiError, BusError, TimeoutError) as error:
         sections[INCOMPLETE] = [str(error) or "the API server did not respond"]

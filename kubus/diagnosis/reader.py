@@ -10,7 +10,7 @@ from dataclasses import replace
 from functools import partial
 from http import HTTPStatus
 from typing import TYPE_CHECKING, cast
-from urllib.parse import urlencode
+from urllib.parse import parse_qs, urlencode
 
 from kubus.api.client import ApiClient, path_of
 from kubus.api.errors import ApiError
@@ -32,9 +32,10 @@ from kubus.diagnosis.facts import (
 from kubus.diagnosis.listings import Listings
 from kubus.diagnosis.model import Cause, ContainerLog, Diagnosis, Health, amended, failed, subject_of
 from kubus.diagnosis.notes import diagnose_with_notes
+from kubus.diagnosis.observations import kubelet_uid
 from kubus.diagnosis.ownership import POD_OWNERS, top_owner, type_of
 from kubus.diagnosis.redaction import MAX_LINE_LENGTH, Redactor, names_of, plain_text
-from kubus.diagnosis.resources import PODS
+from kubus.diagnosis.resources import EVENTS, PODS
 from kubus.diagnosis.rules import diagnose
 from kubus.diagnosis.secret_versions import find_unknown_secrets, read_former_secrets, termination_messages
 from kubus.diagnosis.settings import related_settings
@@ -63,6 +64,7 @@ class Diagnostician:
         self._first_seen_s: dict[Instance, float] = {}
         self._slots = asyncio.Semaphore(MAX_CONCURRENT_QUERIES)
         self.names: set[str] = set()  # of the objects that its explanations can mention
+        self._quoted: dict[Query, list[Object]] = {}  # the latest Events and reports of kubelets that they can quote
 
     async def explain(self, found: Object) -> Diagnosis:
         """Return an object's diagnosis with its log, and without the values of the Secrets in its namespace."""
@@ -84,6 +86,7 @@ class Diagnostician:
             try:
                 redactor = redactors[scope] = await read_redactor(self._api, scope, pods)
                 redactor.names |= self.names
+                self._withhold_quoted_output(redactor)
             except ApiError as error:
                 redactors[scope] = error
 
@@ -100,6 +103,13 @@ class Diagnostician:
             return Diagnosis(diagnosis.health, (Cause(diagnosis.causes[0].subject, text),))
 
         return await asyncio.gather(*map(complete_one, diagnoses, (redactors[scope] for scope in scopes), strict=False))
+
+    def _withhold_quoted_output(self, redactor: Redactor) -> None:
+        for query, answer in self._quoted.items():
+            if query.resource != REPORT_PATH:
+                redactor.withhold_events(answer)
+            elif answer:
+                redactor.withhold_notices(parse_qs(query.field_selector)["uid"][0], answer[0].get("notices", ()))
 
     async def _complete(self, diagnosis: Diagnosis, redactor: Redactor) -> Diagnosis:
         diagnosis = await self._prefer_own_error(diagnosis)
@@ -239,10 +249,14 @@ class Diagnostician:
                 if known and count > MAX_SINGLE_QUERIES and resource not in KUBELET_PATHS + CONTROL_PLANE_PATHS:
                     with suppress(ApiError):  # the single queries then show which rules the error concerns
                         listed[resource] = await list_objects(self._api, resource)
+            if str(EVENTS) in listed:
+                self._quoted[Query(str(EVENTS))] = list(listed[str(EVENTS)])
             queries = [query for query in queries if query.resource not in listed]
             await asyncio.gather(*map(fetch, queries))
             for query in queries:
                 self._note_objects(answers.get(query, ()), explains)
+                if explains and query.resource in (str(EVENTS), REPORT_PATH):
+                    self._quoted[query] = answers.get(query, [])
 
     def _note_objects(self, objects: Sequence[Object], explains: bool) -> None:
         if explains:
@@ -371,7 +385,7 @@ async def read_redactor(
     by_key = {key_of(pod): pod for pod in pods if not namespaces or pod["metadata"]["namespace"] in namespaces}
     redactor = Redactor([*secrets, *former], by_key.values())
     for key, name in find_unknown_secrets(by_key.values(), [*secrets, *former], complete_since_s).items():
-        redactor.withhold_output(key, name, termination_messages(by_key[key]))
+        redactor.withhold_output(key, kubelet_uid(cast("Pod", by_key[key])), name, termination_messages(by_key[key]))
     return redactor
 
 

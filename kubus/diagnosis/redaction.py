@@ -19,6 +19,8 @@ _NAME_INTRODUCTION = re.compile(
     r"""(?:\b(?:(?i:container|image|volume|port|namespace|node|pod|job|deployment|configmap|service(?:account)?)|name"""
     r"""|Secret|secret(?= ")|\w*(?:Set|[cC]laim|Class))(?:Name)?)(?::? "?|=)\Z"""
 )
+_PROBE_REASONS = ("Unhealthy", "ProbeWarning")  # the kubelet's only Events with a container's output
+_COMPONENTS_WITHOUT_OUTPUT = ("kubelet", "default-scheduler")
 MAX_INTRODUCTION_LENGTH = 32
 _TYPE_FIELDS = ("apiVersion", "kind")
 MIN_SECRET_LENGTH_IN_KEY = 20  # a shorter value, such as "password" or "metadata", can be the name of a field
@@ -68,16 +70,35 @@ class Redactor:
         self._pods = pods
         self._values: set[str] = set()
         self._unknown_secrets: dict[str, str] = {}  # by the key of a Pod
+        self._withheld_uids: set[str] = set()  # of those Pods, as their kubelets know them
         for secret in secrets:
             self.names.update(names_of(secret.get("metadata") or {}))
             texts = (text if text.isprintable() else plain_text(text) for text in revealing_texts(secret))
             self._values.update(text for text in texts if len(text) >= MIN_SECRET_LENGTH)
 
-    def withhold_output(self, pod_key: str, secret_name: str, messages: Iterable[str]) -> None:
+    def withhold_output(self, pod_key: str, uid: str, secret_name: str, messages: Iterable[str]) -> None:
         """Hide a Pod's log and its termination `messages`, because they may quote a value that is unknown."""
         self._unknown_secrets[pod_key] = secret_name
-        lines = (line.strip() for message in messages for line in plain_text(message).splitlines())
+        self._withheld_uids.add(uid)
+        self._withhold(messages)
+
+    def withhold_notices(self, uid: str, notices: Iterable[Object]) -> None:
+        """Like `withhold_events`, for the notices in a kubelet's report on a Pod."""
+        for notice in notices if uid in self._withheld_uids else ():
+            details = notice.get("probe") or {}
+            self._withhold([*_quoted_output(notice), details.get("body", ""), details.get("redirect", "")])
+
+    def withhold_events(self, events: Iterable[Object]) -> None:
+        """Hide what Events quote of the Pods whose output is withheld."""
+        for event in events:
+            about = event.get("involvedObject") or event.get("regarding") or {}
+            if about.get("kind") == "Pod" and names_of(about)[-1] in self._unknown_secrets:
+                self._withhold(_quoted_output(event))
+
+    def _withhold(self, texts: Iterable[str]) -> None:
+        lines = (line.strip() for text in texts for line in plain_text(text).splitlines())
         self._values.update(line for line in lines if len(line) >= MIN_SECRET_LENGTH)
+        vars(self).pop("_lengths_by_prefix", None)
 
     def log_substitute(self, namespace: str, pod: str) -> str:
         """Return the text to show instead of a Pod's log, or "" if the log can be redacted."""
@@ -163,6 +184,16 @@ class Redactor:
             for offset in _positions(value, name)
         }
         return ((start, start + len(value)) for start in starts if start not in in_names)
+
+
+def _quoted_output(event: Object) -> list[str]:
+    """Return the parts of a Pod's Event that a container may have written."""
+    message = event.get("message") or event.get("note") or ""
+    if event.get("reason") in _PROBE_REASONS:
+        return [message.partition(":")[2]]
+    source = event.get("reportingComponent") or event.get("reportingController") or ""
+    source = source or (event.get("source") or event.get("deprecatedSource") or {}).get("component", "")
+    return [] if source in _COMPONENTS_WITHOUT_OUTPUT or event.get("type") != "Warning" else [message]
 
 
 def for_display(text: str) -> str:

@@ -44,6 +44,7 @@ class Artifacts:
 
     def write_objects(self, name: str, objects: list[Object]) -> None:
         self._redactor.keep_names_of(objects)
+        self._redactor.withhold_events(each for each in objects if each.get("kind") == "Event")
         self._store(name, "".join(f"---\n{format_object(each, self._redactor)}\n" for each in objects))
 
     def write_actor_log(self, name: str, text: str) -> None:

@@ -8,14 +8,17 @@ from types import SimpleNamespace
 from unittest.mock import AsyncMock
 from urllib.parse import parse_qsl, quote, quote_plus
 
+import msgspec
 import pytest
 import yaml
 
 from kubus.actors.apiserver.monitoring import former_secrets
+from kubus.api.pod_reports import REPORT_PATH, Notice, PodReport, ProbeDetails
 from kubus.client import failure_report
+from kubus.diagnosis import observations
 from kubus.diagnosis.model import ContainerLog
 from kubus.diagnosis.problems import find_problems
-from kubus.diagnosis.reader import read_log
+from kubus.diagnosis.reader import Diagnostician, read_log
 from kubus.diagnosis.redaction import Redactor, format_object
 from kubus.harness import artifacts
 from kubus.harness.artifacts import Artifacts
@@ -217,6 +220,47 @@ def test_a_log_is_withheld_if_a_former_value_is_unknown(start_cluster, monkeypat
     ):
         assert "hunter22" not in report
         assert ("Secret login was changed or deleted" if is_withheld else "bad <redacted>") in report
+
+
+@pytest.mark.parametrize("is_remembered", [True, False])
+@pytest.mark.parametrize("is_in_api", [True, False])
+def test_the_output_of_a_probe_shows_no_former_value(start_cluster, monkeypatch, tmp_path, is_remembered, is_in_api):
+    """The kubelet also reports the Events that a rate limit has kept from the API."""
+    cluster = start_cluster(nodes=1)
+    create(cluster, "secrets", secret("hunter22"))
+    container = {"envFrom": [{"secretRef": {"name": "login"}}], "readinessProbe": {"exec": {"command": ["check"]}}}
+    create(cluster, *app(container=container, annotations={"simulated.kubus.dev/ready": "false"}))
+    cluster.advance(90)
+    if not is_remembered:
+        monkeypatch.setattr(former_secrets, "MAX_BYTES", 0)
+    cluster.run(cluster.api.delete("secrets", "login", "default"))
+    cluster.advance(1)
+    message = "Readiness probe failed: denied hunter22\nor hunter22"
+    (pod,) = cluster.run(cluster.api.list("pods", "default"))["items"]
+    name = pod["spec"]["containers"][0]["name"]
+    if is_in_api:
+        about = {key: pod["metadata"][key] for key in ("namespace", "name", "uid")}
+        about |= {"kind": "Pod", "fieldPath": f"spec.containers{{{name}}}"}
+        event = {"type": "Warning", "reason": "Unhealthy", "message": message, "lastTimestamp": "2100-01-01T00:00:00Z"}
+        create(cluster, "events", event | {"metadata": {"name": "probe"}, "involvedObject": about})
+    else:
+        notice = Notice(name, "Unhealthy", message, True, 2.0**32, probe=ProbeDetails(body="user hunter22"))
+        answer = msgspec.to_builtins(PodReport(notices=(notice,)))
+
+        async def ask_kubelet(self, node, path, query):
+            return [answer] if path == REPORT_PATH else []
+
+        monkeypatch.setattr(observations, "_observing_node", lambda pod: "w1")
+        monkeypatch.setattr(Diagnostician, "_ask_kubelet", ask_kubelet)
+    cluster.run(Artifacts(tmp_path).save_from_api(cluster.api))
+    reports = [
+        "\n".join(map(str, cluster.run(find_problems(cluster.api)))),
+        failure_report.format_report(*cluster.run(failure_report.read_api_sections(cluster.api))),
+        "".join(file.read_text() for file in tmp_path.rglob("*.*") if file.is_file()),
+    ]
+    for report in reports:
+        assert "hunter22" not in report and "readiness probe" in report
+        assert ("denied <redacted>" in report) == is_remembered
 
 
 def test_release_records_of_helm_are_not_loaded(start_cluster, monkeypatch):
