@@ -75,6 +75,7 @@ from kubus.actors.kubelet.volumes.store import VolumeStore
 from kubus.actors.kubelet.volumes.volume_metrics import VolumeMetrics
 from kubus.api import features
 from kubus.api.client.events import EventRecorder
+from kubus.api.machine.exposure import shares_network_with_original
 from kubus.api.machine.port_claims import PORT_CONFLICT
 from kubus.api.monitoring.targets import format_node_targets, is_actor_pod
 from kubus.api.objects.local_volumes import INSTANCE_LABEL, SIMULATED_STORE, STORE_LABEL
@@ -282,6 +283,7 @@ class NodeKubelet:
             rootless=None if self._is_simulated else detect_rootless_limits(self._paths.has_private_root),
             is_simulated=self._is_simulated,
             mapped_ports=frozenset((each.node_port, each.protocol) for each in shared.config.port_mappings or ()),
+            shares_network_with_original=shares_network_with_original(shared.cluster, shared.config),
         )
         terminator = ContainerTerminator(
             driver, self.pleg, self.record_pod_event, self._machine.addresses, shared.log, self._journal

@@ -16,6 +16,11 @@ def ignores_other_hosts(config: ClusterConfig, node: NodeConfig) -> bool:
     return not (serves_all_hosts(config) or node.own_network)
 
 
+def shares_network_with_original(config: ClusterConfig, node: NodeConfig) -> bool:
+    """Return whether a node of a fork sends its own packets from the machine's network, which has no barrier."""
+    return bool(config.original and config.original.addresses and not node.own_network)
+
+
 def own_machine_matches(family: str, pod_cidrs: Iterable[str]) -> list[str]:
     """Return the matches, for the prerouting hook, of packets from this machine's Pods, nodes and tests.
 

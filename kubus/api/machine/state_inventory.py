@@ -126,6 +126,7 @@ DATA_DIRECTORY = (
     *_recreatable("the sources of a Docker container's bind mounts", "container-mounts"),
     *_recreatable("the marker of a data directory", "kubus-data-dir", "kubus-data-dir.purging"),
     *_recreatable("where and with which release the cluster last ran", "place.json", "release.json"),
+    *_recreatable("a copy of what a fork cannot reach", "original.json"),
     *_recreatable("the result of the last scheduled snapshot", "snapshots.json"),
     ROSTER_COPY,
     SNAPSHOT_SERIES,

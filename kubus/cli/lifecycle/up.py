@@ -383,10 +383,11 @@ def with_machine_defaults(
     from kubus.cluster.up.free_settings import PortAndCidrReservations, with_free_ports_and_cidrs
     from kubus.cluster.up.plan import client_port_section, with_overrides
     from kubus.cluster.up.pool_nodes import node_names
-    from kubus.cluster.up.records import recorded_config_if_readable
+    from kubus.cluster.up.records import recorded_config_if_readable, with_recorded_original
     from kubus.runtime.system.capacity import usable_cores
 
     config = with_exposure(with_overrides(loaded.value, port=port), recorded_config_if_readable(data_dir))
+    config = with_recorded_original(config, data_dir)
     if ("apiserver", "processes") not in loaded.lines:
         config = with_default_processes(config, nodes or len(node_names(config)), usable_cores())
     set_keys = [*loaded.lines, *([(client_port_section(loaded.value), "port")] if port is not None else [])]

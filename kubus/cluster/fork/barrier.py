@@ -3,6 +3,8 @@
 The copy's supervisor writes the rules before it starts any actor. They need nothing of the original, which may be
 stopped. A packet's destination is checked before DNAT, for cluster IPs and node ports, and again after it, for the
 ports of the machine that lead to the original's Pods.
+
+The packets of a Pod in the machine's network look like those of any program, so the kubelet starts no such Pod.
 """
 
 import asyncio
@@ -26,8 +28,14 @@ from kubus.api.network_config import OriginalConfig
 from kubus.cluster.node_network.kernel import NodeNetworkError, apply_rules
 from kubus.runtime.problems import set_problem
 
+_FAMILIES = (("ipv4", "ip"), ("ipv6", "ip6"))
 REPAIR_INTERVAL_S = 2.0  # as for the rules of Services
 PRIORITY_BY_CHAIN = {"before-dnat": -150, "after-dnat": -90}
+# On a bridge, a reset bypasses NAT. The client would ignore one from the translated address, and time out.
+_UNDO_DNAT = [
+    *(f"ct status dnat meta nfproto {version} {ip} daddr set ct original {ip} daddr" for version, ip in _FAMILIES),
+    "ct status dnat meta l4proto tcp tcp dport set ct original proto-dst",
+]
 
 
 def describe_original(config: ClusterConfig) -> OriginalConfig:
@@ -60,7 +68,8 @@ def render_rules(config: ClusterConfig, table: str) -> str:
         *_address_rules("daddr", original.addresses, "goto refuse"),
     ]
     jumps = list(_address_rules("saddr", _sources(config), "goto check"))
-    chains = {"refuse": ["meta l4proto tcp reject with tcp reset", "reject"], "check": rules} | {
+    undoing = _UNDO_DNAT if nftables.can_rewrite_packets() else []
+    chains = {"refuse": [*undoing, "meta l4proto tcp reject with tcp reset", "reject"], "check": rules} | {
         name: [f"type filter hook prerouting priority {priority};", *jumps]
         for name, priority in PRIORITY_BY_CHAIN.items()
     }

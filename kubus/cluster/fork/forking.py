@@ -207,6 +207,8 @@ def _adapt_objects(plan: RestorePlan, moved: AddressMap, options: ForkOptions) -
             "both clusters would use these resources:\n  " + "\n  ".join(conflicts) + "\n"
             "Remove them from the cluster, or add --allow-shared to share them with the copy"
         )
+    if not options.is_rootless:
+        warnings += sharing.find_refused_pods(original, plan.config)
     copy = objects.rewrite_objects(original, moved, options.target)
     for key in original.keys() - copy.keys():
         store.delete(key)

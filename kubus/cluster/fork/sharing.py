@@ -38,11 +38,24 @@ def find_conflicts(values: Values, config: ClusterConfig, *, shares_network: boo
         if not local_volumes.is_local(volume) and not _is_private_volume(volume["spec"], config)
     ]
     for name, spec in _pod_specs(values):
-        node = config.nodes.get(spec.get("nodeName") or "")
         found += [f"{name} {use}" for use in _shared_storage(spec, config)]
-        if shares_network and not (node and node.own_network):
+        if shares_network and _is_in_machine_network(spec, config):
             found += [f"{name} {use}" for use in _shared_ports(spec)]
     return found + (list(_shared_service_addresses(values)) if shares_network else [])
+
+
+def find_refused_pods(values: Values, config: ClusterConfig) -> list[str]:
+    """Return a warning for each Pod that does not start in a copy that is in the machine's network namespace."""
+    return [
+        f"{name} cannot start in the copy, because it could reach the original through hostNetwork"
+        for name, spec in _pod_specs(values)
+        if spec.get("hostNetwork") and _is_in_machine_network(spec, config)
+    ]
+
+
+def _is_in_machine_network(spec: Object, config: ClusterConfig) -> bool:
+    node = config.nodes.get(spec.get("nodeName") or "")
+    return not (node and node.own_network)
 
 
 def _pod_specs(values: Values) -> Iterator[tuple[str, Object]]:
@@ -77,8 +90,7 @@ def _shared_storage(spec: Object, config: ClusterConfig) -> Iterator[str]:
 
 
 def _shared_ports(spec: Object) -> Iterator[str]:
-    if spec.get("hostNetwork"):
-        yield "uses the host network"
+    if spec.get("hostNetwork"):  # it does not start in the copy
         return
     ports = (port for container in init_and_regular_containers(spec) for port in container.get("ports") or ())
     yield from (f"uses the host port {port['hostPort']}" for port in ports if port.get("hostPort"))

@@ -7,6 +7,7 @@ import msgspec
 
 from kubus.api.addresses import bus_endpoints
 from kubus.api.config import ClusterConfig
+from kubus.api.network_config import OriginalConfig
 from kubus.bus.address import Directory, socket_file_name
 from kubus.bus.errors import Unavailable
 from kubus.cluster.placement import actor_names, is_multi_machine, possible_kubelet_processes
@@ -18,6 +19,7 @@ RESTORE_IN_PROGRESS_DIR = "restoring"  # a directory that exists while a snapsho
 FORK_IN_PROGRESS_DIR = "forking"  # a directory that exists until the copy that `kubus fork` creates is ready
 REQUESTED_CONFIG_RECORD = "asked.json"  # the user's config, if an earlier release simulated its nodes instead
 LOCAL_NODES_RECORD = "here.json"  # the nodes that ran on this machine; empty means all
+ORIGINAL_RECORD = "original.json"  # a fork's key `original`, which must outlive a damaged or replaced config
 
 
 class LostConfigError(Unavailable):
@@ -28,7 +30,22 @@ def write_config_records(data_dir: Path, config: ClusterConfig, here: Collection
     """Save the config, and the names of this machine's nodes."""
     for name, content in {CONFIG_RECORD: config, LOCAL_NODES_RECORD: list(here)}.items():
         write_if_changed(data_dir / name, msgspec.json.format(msgspec.json.encode(content), indent=2))
+    if config.original:
+        write_if_changed(data_dir / ORIGINAL_RECORD, msgspec.json.encode(config.original))
     (data_dir / REQUESTED_CONFIG_RECORD).unlink(missing_ok=True)
+
+
+def with_recorded_original(config: ClusterConfig, data_dir: Path) -> ClusterConfig:
+    """Keep a fork from its original if its config omits the key for that. Raises ConfigError."""
+    path = data_dir / ORIGINAL_RECORD
+    if config.original or not path_exists(path):
+        return config
+    try:
+        return msgspec.structs.replace(config, original=msgspec.json.decode(path.read_bytes(), type=OriginalConfig))
+    except msgspec.DecodeError as error:
+        from kubus.runtime.config import ConfigError  # imports the YAML parser, which a client does not need
+
+        raise ConfigError(f"{path} is damaged; set `original` in the config, or fork the cluster again") from error
 
 
 def last_config_path(data_dir: Path) -> Path | None:

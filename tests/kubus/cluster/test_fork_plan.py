@@ -237,7 +237,9 @@ def test_shared_resources_are_found():
         return {each.split()[1] for each in sharing.find_conflicts(values, config, shares_network=shares_network)}
 
     on_any_node = {"a/writer", "a/web", "a/lb", "extra"}
-    assert names(config_with(), shares_network=True) == on_any_node | {"a/port", "a/agent"}
+    assert names(config_with(), shares_network=True) == on_any_node | {"a/port"}
+    assert [each.split()[1] for each in sharing.find_refused_pods(values, config_with())] == ["a/agent"]
+    assert sharing.find_refused_pods(values, config_with({"own_network": True})) == []
     assert names(config_with({"own_network": True}), shares_network=True) == on_any_node
     assert names(config_with(), shares_network=False) == {"a/writer"}
 

@@ -60,6 +60,7 @@ class NodeSettings:
     rootless: RootlessLimits | None = None
     is_simulated: bool = False  # its specs omit the settings that only real processes need
     mapped_ports: frozenset[tuple[int, str]] = frozenset()  # with their protocols; ports of the machine lead to these
+    shares_network_with_original: bool = False  # a node of a fork, without its own network namespace
 
 
 def log_directory(logs_root: Path, pod: Pod) -> Path:

@@ -151,6 +151,8 @@ class ContainerStarter:
             raise StartError(CONTAINER_CREATING, "", self._clock.wall() + RETRY_DELAY_S)
         self._counts.sandbox_starts += 1
         try:
+            if pods.is_host_network(pod) and self._node.shares_network_with_original:
+                raise ConfigError("this cluster is a fork, and a Pod with hostNetwork could reach the original")
             await self._files.prepare_devices(pod)
             handler = await resolve_runtime_handler(pod, self._get_object)
             flags = self._files.needs_mount_flags(pod)
