@@ -51,6 +51,7 @@ from kubus.api.config import ClusterConfig, cluster_config_from_settings, node_c
 from kubus.api.machine import nftables
 from kubus.api.machine.conntrack import EndpointsByFrontend, delete_stale_flows
 from kubus.api.machine.network import bridge_name, instance_id, nodes_bridge, proxy_table, vxlan_name
+from kubus.api.machine.port_claims import CONFLICTS_KEY
 from kubus.api.meta import Object
 from kubus.api.monitoring.server import respond, serve_metrics
 from kubus.api.monitoring.targets import pod_facing_host
@@ -252,6 +253,7 @@ class ProxyActor(Actor):
             "routed": self._routed,
             "localhost_ports": self._localhost.describe() if self._localhost else [],
             "firewall_problems": self._firewall.problems,
+            CONFLICTS_KEY: self._shared.conflicts_by_service() if self._shared else {},
             "access_problems": [
                 *(self._ingress.problems if self._ingress else ()),
                 *(self._shared.problems if self._shared else ()),

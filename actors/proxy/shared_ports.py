@@ -75,14 +75,20 @@ class SharedPorts:
 
     def report(self, key: str, service: Object | None, localhost_conflicts: Sequence[str]) -> None:
         """Record an Event for each conflict of a Service that is new."""
-        before, occupied = self._reported.pop(key, set()), self._occupied.get(key, frozenset())
-        taken = sorted(occupied.union(self._refused.get(key, ())))
-        messages = [describe_conflict(claim, is_of_program=claim in occupied) for claim in taken]
-        if service is not None and (messages := [*messages, *localhost_conflicts]):
+        before = self._reported.pop(key, set())
+        if service is not None and (messages := [*self._describe_conflicts(key), *localhost_conflicts]):
             self._reported[key] = set(messages)
             for message in (each for each in messages if each not in before):
                 self._recorder.event(service, "Warning", PORT_CONFLICT, message)
                 LOG.warning(CONFLICT_LOG_EVENT, object=f"Service {key}", message=message)
+
+    def _describe_conflicts(self, key: str) -> list[str]:
+        occupied = self._occupied.get(key, frozenset())
+        taken = sorted(occupied.union(self._refused.get(key, ())))
+        return [describe_conflict(claim, is_of_program=claim in occupied) for claim in taken]
+
+    def conflicts_by_service(self) -> dict[str, list[str]]:
+        return {key: messages for key in self._frontends if (messages := self._describe_conflicts(key))}
 
     @property
     def problems(self) -> list[str]:

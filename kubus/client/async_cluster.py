@@ -282,8 +282,10 @@ class AsyncCluster(ObjectMethods, FaultMethods):
             namespace: The namespace to examine, instead of the whole cluster.
             timeout_s: The time limit of the whole call, in seconds.
         """
-        actors = await deferred.custom_actors.find_failing_actors(self._api, await self._machines.survey(), namespace)
-        return actors + await deferred.problems.find_problems(self._api, namespace)
+        survey = await self._machines.survey()
+        actors = await deferred.custom_actors.find_failing_actors(self._api, survey, namespace)
+        ports = await deferred.port_conflicts.find_port_conflicts(survey, namespace)
+        return actors + ports + await deferred.problems.find_problems(self._api, namespace)
 
     @operation
     async def set_tracing(self, enabled: bool = True, *, timeout_s: float | None = None) -> None:

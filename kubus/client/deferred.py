@@ -19,6 +19,7 @@ _PACKAGES = {
     "manifests": "kubus.cluster.client",
     "no_quorum": "kubus.client",
     "pod_access": "kubus.client",
+    "port_conflicts": "kubus.diagnosis",
     "problems": "kubus.diagnosis",
     "processes": "kubus.chaos.faults",
     "reader": "kubus.tracing",
@@ -45,6 +46,7 @@ if TYPE_CHECKING:
     from kubus.cluster.machine import simulate as simulate
     from kubus.cluster.redirection import redirection as redirection
     from kubus.diagnosis import custom_actors as custom_actors
+    from kubus.diagnosis import port_conflicts as port_conflicts
     from kubus.diagnosis import problems as problems
     from kubus.images import dockerfile as dockerfile
     from kubus.tracing import collector as collector

@@ -11,6 +11,7 @@ from kubus.cluster.client.machine import Machine, MachineStatus
 from kubus.dashboard.state import DashboardState
 from kubus.diagnosis.custom_actors import find_failing_actors
 from kubus.diagnosis.model import Health
+from kubus.diagnosis.port_conflicts import find_port_conflicts
 from kubus.diagnosis.problems import Problem, find_problems
 
 # Each pass lists the whole cluster, so a pause is many times as long as the pass.
@@ -23,8 +24,9 @@ async def poll_problems(state: DashboardState, api: ApiClient, machine: Machine,
     while await has_browser.wait():
         began_s = loop.time()
         try:
-            actors = await find_failing_actors(api, [MachineStatus(machine, await machine.processes())])
-            state.set_row("problems", "", problems_row(actors + await find_problems(api)))
+            survey = [MachineStatus(machine, await machine.processes())]
+            reported = await find_failing_actors(api, survey) + await find_port_conflicts(survey)
+            state.set_row("problems", "", problems_row(reported + await find_problems(api)))
             took_s = loop.time() - began_s
         except (ApiError, BusError) as error:
             state.set_row("problems", "", problems_row([]) | {"error": error.message})

@@ -20,6 +20,7 @@ mounts                     the state of a mount that agrees with the error
 reader, listings           fetches facts and logs from the API server, or takes them from lists
 problems, drops            lists everything that does not work, and the Ready Pods whose packets are dropped
 custom_actors              lists the custom actors that keep crashing, or whose reconcile keeps raising
+port_conflicts             lists the Services and Pods that have lost a port to a program or another cluster
 redaction, secret_values   keep the values of Secrets out of diagnoses and reports
 secret_versions            the values that Secrets no longer have
 """

@@ -87,6 +87,13 @@ class HostPorts:
         conflicts, self._conflicts = self._conflicts, []
         return conflicts
 
+    def conflicts_by_pod(self) -> dict[str, list[str]]:
+        return {
+            f"{sandbox.pod_namespace}/{sandbox.pod_name}": sorted(messages)
+            for sandbox_id, (sandbox, _) in self._wanted.items()
+            if (messages := self._reported.get(sandbox_id))
+        }
+
     async def _forward(self, sandbox_id: str, ports: Sequence[HostPort]) -> None:
         if ports:
             await network.run_network_command("nft", "-f", "-", text=add_host_ports_commands(self._tables, ports))

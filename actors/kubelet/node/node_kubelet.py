@@ -76,7 +76,7 @@ from kubus.actors.kubelet.volumes.volume_metrics import VolumeMetrics
 from kubus.api import features
 from kubus.api.client.events import EventRecorder
 from kubus.api.machine.exposure import shares_network_with_original
-from kubus.api.machine.port_claims import PORT_CONFLICT
+from kubus.api.machine.port_claims import CONFLICTS_KEY, PORT_CONFLICT
 from kubus.api.monitoring.targets import format_node_targets, is_actor_pod
 from kubus.api.objects.local_volumes import INSTANCE_LABEL, SIMULATED_STORE, STORE_LABEL
 from kubus.api.objects.pods import MIRROR_ANNOTATION, is_mirror
@@ -242,6 +242,7 @@ class NodeKubelet:
             "status_writes": self.writer.writes,
             "worker_faults": self._counts.worker_faults,
             "events_dropped": self.recorder.dropped + self._shared.broadcaster.dropped,
+            CONFLICTS_KEY: self.driver.host_port_conflicts(),
         }
 
     # -- parts ------------------------------------------------------------------------------------------------------

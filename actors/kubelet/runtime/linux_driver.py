@@ -166,6 +166,9 @@ class LinuxDriver(abc.ABC):
     def take_host_port_conflicts(self) -> Sequence[tuple[PodSandbox, str]]:
         return self._host_ports.take_conflicts()
 
+    def host_port_conflicts(self) -> Mapping[str, Sequence[str]]:
+        return self._host_ports.conflicts_by_pod()
+
     async def _configure_network(self, pod_cidrs: Sequence[str], state: RuntimeState) -> None:
         """Set up the Pod bridge, nftables rules and CNI config, and restore the host ports of ready sandboxes."""
         used = await self._host_ports.recover_open_ports(state)

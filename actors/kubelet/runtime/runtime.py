@@ -237,6 +237,9 @@ class RuntimeDriver(Protocol):
     def take_host_port_conflicts(self) -> Sequence[tuple[PodSandbox, str]]:
         """Describe each host port that has been found to belong to another cluster since the last call."""
 
+    def host_port_conflicts(self) -> Mapping[str, Sequence[str]]:
+        """Describe the host ports that lead to a program or another cluster now, by the key of their Pod."""
+
     async def list(self) -> RuntimeState: ...
 
     async def run_sandbox(self, spec: SandboxSpec) -> str:

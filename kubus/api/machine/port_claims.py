@@ -29,6 +29,8 @@ ADDRESS_BITS, ADDRESS_MODULUS, CLUSTER_BITS = 21, 2_097_143, 24
 CLUSTER_MASK = (1 << CLUSTER_BITS) - 1
 _BRIDGE = re.compile(f"(?:{BRIDGE_PREFIX}|{NODES_PREFIX})([0-9a-f]{{{ID_LENGTH}}})")
 
+CONFLICTS_KEY = "port_conflicts"  # in the state of a proxy or kubelet: the present messages, by Service or Pod
+
 
 class Claim(NamedTuple):
     """Without an address, a claim is for all addresses. Without a protocol and port, it is for a pool's address."""

@@ -45,13 +45,15 @@ def command(namespace: str | None, output: str, data_dir: Path) -> None:
     from kubus.cluster.client.cluster_status import fetch_control_plane_health
     from kubus.diagnosis.custom_actors import find_failing_actors
     from kubus.diagnosis.model import Health
+    from kubus.diagnosis.port_conflicts import find_port_conflicts
     from kubus.diagnosis.problems import find_problems
 
     async def find(connection: AsyncConnection) -> tuple[list[Problem], Tolerance | None]:
         servers = (await connection._current_names()).work_of_role("apiserver")
         api = ApiClient(connection._actor_client, servers)
         survey = await connection._machines.survey()
-        problems = await find_failing_actors(api, survey, namespace) + await find_problems(api, namespace)
+        problems = await find_failing_actors(api, survey, namespace) + await find_port_conflicts(survey, namespace)
+        problems += await find_problems(api, namespace)
         return problems, (await fetch_control_plane_health(connection, survey))[1]
 
     with connect_to_cluster(data_dir) as cluster, exit_on_error(ApiError):

@@ -146,6 +146,9 @@ class SimulatedDriver:
     def take_host_port_conflicts(self) -> Sequence[tuple[PodSandbox, str]]:
         return ()
 
+    def host_port_conflicts(self) -> Mapping[str, Sequence[str]]:
+        return {}
+
     async def list(self) -> RuntimeState:
         containers = [status.container for status in self._containers.values()]
         return RuntimeState([status.sandbox for status in self._sandboxes.values()], containers)
