@@ -28,6 +28,8 @@ inputs:
     description: With docker, the nodes are containers, whose addresses the job can reach. With native, they are not.
   version:
     description: Has no effect, because the revision of this action selects the version of Kubus
+  version_file:
+    description: Has no effect, like version
   kubectl_version:
     description: Has no effect, because the job uses the runner's kubectl
   registry:

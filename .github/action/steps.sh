@@ -31,10 +31,13 @@ check_inputs() {
   for name in INSTALL_ONLY REGISTRY REGISTRY_ENABLE_DELETE CLOUD_PROVIDER IGNORE_FAILED_CLEAN; do
     [[ $(printenv "INPUT_$name") =~ ^(true|false|)$ ]] || fail "${name,,} must be true or false"
   done
+  [[ $cluster =~ ^[a-z0-9.-]+$ ]] || fail "cluster_name must consist of lower-case letters, digits, '.' and '-'"
   [[ $provider =~ ^(native|docker)$ ]] || fail "provider must be native or docker"
   [[ $registry_name =~ ^[a-zA-Z0-9][a-zA-Z0-9_.-]*$ ]] || fail "registry_name must be a host name"
   [[ $registry_port =~ ^[1-9][0-9]{0,4}$ ]] || fail "registry_port must be a port number"
-  if [ -n "$INPUT_VERSION" ]; then echo "version has no effect: the action's revision selects the version of Kubus."; fi
+  for name in VERSION VERSION_FILE; do
+    [ -z "$(printenv "INPUT_$name")" ] || echo "${name,,} has no effect: the action's revision selects the version of Kubus."
+  done
   if [ -n "$INPUT_KUBECTL_VERSION" ]; then echo "kubectl_version has no effect: the job uses the runner's kubectl."; fi
 }
 
@@ -115,9 +118,13 @@ create_cluster() {
 
 # Tools such as Tilt read this ConfigMap, which KEP-1755 defines.
 announce_registry() {
-  if [ "$provider" = docker ]; then docker network connect kind "$registry_name"; fi
+  local hosting="host: \"$registry\""
+  if [ "$provider" = docker ]; then  # the Pods of a native cluster cannot reach the registry on the runner's loopback
+    docker network connect kind "$registry_name"
+    hosting+=$'\n'"hostFromClusterNetwork: \"$registry\""
+  fi
   kubectl --kubeconfig "$INPUT_KUBECONFIG" --context "kind-$cluster" --namespace kube-public \
-    create configmap local-registry-hosting --from-literal "localRegistryHosting.v1=host: \"$registry\""
+    create configmap local-registry-hosting --from-literal "localRegistryHosting.v1=$hosting"
 }
 
 clean_up() {

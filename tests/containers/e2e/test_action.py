@@ -45,16 +45,18 @@ def run_job(directory: Path, inputs: dict[str, str], runner: str = "self-hosted"
     return status, (directory / "calls").read_text()
 
 
-@pytest.mark.parametrize("name", ["registry", "cloud_provider", "provider", "registry_name", "registry_port"])
+@pytest.mark.parametrize(
+    "name", ["registry", "cloud_provider", "provider", "registry_name", "registry_port", "cluster_name"]
+)
 def test_an_invalid_input_is_rejected_before_any_change(tmp_path: Path, name: str):
-    done = subprocess.run(action_command({name: "a b"}, tmp_path, "set_up"), shell=True, capture_output=True)
+    done = subprocess.run(action_command({name: "a\nb"}, tmp_path, "set_up"), shell=True, capture_output=True)
     assert done.returncode == 1 and done.stdout.startswith(f"::error::{name} ".encode())
     assert not (tmp_path / "calls").exists()
 
 
 @pytest.mark.parametrize("runner", ["github-hosted", "self-hosted"])
 def test_settings_are_relaxed_only_on_a_disposable_runner(tmp_path: Path, runner: str):
-    _, calls = run_job(tmp_path, {"version": "v0.20.0", "kubectl_version": "v1.30.0"}, runner)
+    _, calls = run_job(tmp_path, {"version": "v0.20.0", "version_file": "f", "kubectl_version": "v1.30.0"}, runner)
     assert ("ip_unprivileged_port_start=0" in calls) == (runner == "github-hosted")
     variables = (tmp_path / "env").read_text() if (tmp_path / "env").exists() else ""
     assert variables == ("KUBUS_ALLOW_NO_CGROUPS=1\n" if runner == "github-hosted" else "")
@@ -65,6 +67,7 @@ def test_a_registry_is_started_announced_and_removed(tmp_path: Path, provider: s
     _, calls = run_job(tmp_path, {"registry": "true", "registry_port": "5001", "provider": provider})
     assert f"--set registries: {{'kind-registry:5001': {{mirrors: ['http://{host}:5001']}}}}" in calls
     assert "local-registry-hosting" in calls and "docker rm --force --volumes container-id" in calls
+    assert ('\nhostFromClusterNetwork: "kind-registry:5001"' in calls) == bool(provider)
     assert (tmp_path / "output").read_text() == "LOCAL_REGISTRY=kind-registry:5001\n"
     assert ("network connect kind" in calls) == (tmp_path / "env").exists() == bool(provider)
 
