@@ -13,7 +13,8 @@ READY_S = 20.0
 
 
 class RealEtcd:
-    def __init__(self, path: Path, size: int = 1, *, sync: bool = False):
+    def __init__(self, path: Path, size: int = 1, *, sync: bool = False, program: str | None = None):
+        self._program = program
         self.path = path
         self.sync = sync
         ports = own_ports()[: 2 * size]
@@ -54,7 +55,8 @@ class RealEtcd:
         }
         words = [f"--{key}={value}" for key, value in options.items()]
         with (self.path / f"{name}.log").open("ab") as log:
-            command = [etcd_programs.need("etcd"), *words, *([] if self.sync else ["--unsafe-no-fsync"])]
+            program = self._program or etcd_programs.need("etcd")
+            command = [program, *words, *([] if self.sync else ["--unsafe-no-fsync"])]
             self.processes[name] = subprocess.Popen(command, stdout=log, stderr=log)
 
     def wait(self, name: str) -> None:

@@ -1,16 +1,16 @@
 """An etcd watch that yields batches of events. The events of one revision are always in the same batch.
 
-A member can hang while its connection stays open, so an idle watch requests progress and is closed if there is no
-response. That response counts only as a health check, because some etcd releases send it ahead of events. The watch's
-revision advances only with events and unsolicited progress notifications. A watch of all keys is also closed if it lags
-behind a revision seen in another response.
+A member can hang while its connection stays open, so an idle watch reads a key from it, and is closed if there is no
+response. A progress request would not serve: etcd ignores it while a watch starts at a future revision or catches up,
+and some releases answer it ahead of events. The watch's revision advances only with events and unsolicited progress
+notifications. A watch of all keys is also closed if it lags behind a revision seen in another response.
 """
 
 import asyncio
 from collections.abc import AsyncIterator, Callable
 from typing import Any
 
-from grpc import aio
+from grpc import StatusCode, aio
 from grpc.aio import AioRpcError
 
 from kubus.actors.apiserver.storage.etcd import translate
@@ -21,10 +21,10 @@ from kubus.api.etcd.proto import rpc_pb2
 from kubus.bus import RemoteError, StreamLost, Unavailable
 
 OPEN_TIMEOUT_S = 10.0  # timeout for creating the watch
-PROGRESS_TIMEOUT_S = 5.0  # timeout for a progress request
+HEALTH_TIMEOUT_S = 5.0  # timeout for the health check of an idle watch
 STALL_TIMEOUT_S = 1.0  # how long a watch of all keys may lag behind a known revision
 POLL_INTERVAL_S = 0.5  # interval between checks for that lag
-PROGRESS_INTERVAL_S = 5.0  # default interval of progress requests
+PROGRESS_INTERVAL_S = 5.0  # default interval of health checks, each of which yields an empty batch
 ALL_KEYS = b"\0"
 REQUIRE_LEADER = (("hasleader", "true"),)  # close the watch if the member has no leader
 
@@ -32,6 +32,7 @@ REQUIRE_LEADER = (("hasleader", "true"),)  # close the watch if the member has n
 class EtcdWatch:
     def __init__(self, peer: MemberConnection, request: WatchRequest, newest: Callable[[], int]) -> None:
         """Prepare a watch on one etcd member. The function `newest` returns the latest known revision."""
+        self._peer = peer
         self._request = request
         self._newest = newest
         self._is_of_everything = request.key == request.range_end == ALL_KEYS
@@ -73,7 +74,10 @@ class EtcdWatch:
         every_s = self._request.progress_ms / 1000 or PROGRESS_INTERVAL_S
         events: list[Event] = []
         while True:
-            response = await self._next_response_unless_stalled(every_s) or await self._request_progress()
+            if (response := await self._next_response_unless_stalled(every_s)) is None:
+                await self._check_member_responds()
+                yield WatchBatch(self._seen, [])
+                continue
             if response.canceled:
                 raise self._watch_cancelled_error(response)
             events += map(translate.event_from_etcd, response.events)
@@ -81,7 +85,7 @@ class EtcdWatch:
                 continue
             if events:
                 self._seen = events[-1].kv.mod_revision
-            elif response.watch_id >= 0:
+            else:
                 self._seen = max(self._seen, response.header.revision)
             yield WatchBatch(self._seen, events)
             events = []
@@ -105,15 +109,14 @@ class EtcdWatch:
                 raise self._stream_lost_error(f"the watch stalled at revision {self._seen} of {self._newest()}")
         return None
 
-    async def _request_progress(self) -> rpc_pb2.WatchResponse:
+    async def _check_member_responds(self) -> None:
+        """Raise StreamLost if the member hangs. A refusal is a response too, and the stream reports a disconnection."""
+        request = rpc_pb2.RangeRequest(key=self._request.key or ALL_KEYS, serializable=True, count_only=True)
         try:
-            await self._call.write(rpc_pb2.WatchRequest(progress_request=rpc_pb2.WatchProgressRequest()))
-        except (AioRpcError, asyncio.InvalidStateError) as error:
-            raise self._stream_lost_error(repr(error)) from error
-        response = await self._next_response(PROGRESS_TIMEOUT_S)
-        if response is None:
-            raise self._stream_lost_error("etcd did not respond to a progress request")
-        return response
+            await self._peer.call("Range")(request, timeout=HEALTH_TIMEOUT_S)
+        except AioRpcError as error:
+            if error.code() is StatusCode.DEADLINE_EXCEEDED:
+                raise self._stream_lost_error("etcd did not respond to a health check") from error
 
     async def _next_response(self, limit_s: float) -> rpc_pb2.WatchResponse | None:
         """Return the next response, or None after `limit_s`."""

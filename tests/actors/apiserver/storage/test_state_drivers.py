@@ -5,6 +5,7 @@ The gRPC client runs against both a real etcd and the state actor's etcd endpoin
 
 import asyncio
 import contextlib
+import shutil
 import signal
 from pathlib import Path
 
@@ -342,15 +343,32 @@ def test_client_fails_over_from_dead_members(tmp_path):
 
 
 @pytest.mark.processes
+def test_a_quiet_watch_from_the_next_revision_stays_open(tmp_path):
+    """From 3.5.22, etcd ignores the progress requests of such a watch. CI has a current etcd on the PATH."""
+
+    async def test(state):
+        revision = (await state.revision()).revision
+        async with state.watch(WatchRequest(b"\0", b"\0", start_revision=revision + 1, progress_ms=50)) as batches:
+            assert [(await anext(batches)).revision for _ in range(4)] == [revision] * 4
+            await put(state, b"/k")
+            while not (events := (await anext(batches)).events):
+                pass
+            assert [event.kv.key for event in events] == [b"/k"]
+
+    with RealEtcd(tmp_path, program=shutil.which("etcd")) as etcd:
+        run(lambda: _etcd_client(etcd.endpoints), test)
+
+
+@pytest.mark.processes
 def test_a_watch_ends_when_its_member_dies_or_hangs(tmp_path, monkeypatch):
     etcd = RealEtcd(tmp_path)
-    monkeypatch.setattr(watching, "PROGRESS_TIMEOUT_S", 0.3)
+    monkeypatch.setattr(watching, "HEALTH_TIMEOUT_S", 0.3)
     monkeypatch.setattr(etcd_client, "WRITE_TIMEOUT_S", 0.5)
 
     async def test(state):
         watch = WatchRequest(b"\0", b"\0", progress_ms=100)
         process = etcd.processes[etcd.names[0]]
-        with pytest.raises(StreamLost, match="did not respond to a progress request"):
+        with pytest.raises(StreamLost, match="did not respond to a health check"):
             async with state.watch(watch) as batches:
                 await anext(batches)
                 process.send_signal(signal.SIGSTOP)
