@@ -178,8 +178,7 @@ def _type_mismatch_error(
         detail = str(error.__cause__).replace("illegal base64", "error decoding from json: illegal base64")
         reason = f"unable to convert unstructured object to {gvk}: {detail}"  # such as a malformed quantity
         return errors.bad_request(f"failed to convert new object ({what}) to proper version: {reason}")
-    wrong = wrong or list(error.args)
-    reason = wrong[0] if len(wrong) == 1 else "\n  ".join(["errors:", *wrong])
+    reason = str(InvalidConfigurationError(*wrong) if wrong else error)
     return errors.bad_request(f"failed to create typed patch object ({what}): {reason}")
 
 

@@ -5,6 +5,7 @@ the other items keep the order of the live object.
 """
 
 from collections.abc import Iterator
+from itertools import islice
 from typing import Any
 
 import orjson
@@ -13,45 +14,59 @@ from kubus.actors.apiserver.resources.apply import field_set
 from kubus.actors.apiserver.resources.apply.field_set import LEAF_MEMBER, SELF_ELEMENT, Fields, is_member
 from kubus.actors.apiserver.resources.apply.merge_types import AssociativeList, GranularObject, MergeType
 
+MAX_LIST_KEY_ERRORS = 100  # bounds the size of the response
+
 
 class InvalidConfigurationError(ValueError):
     """An applied configuration is invalid for its kind. Each argument is a message about one field."""
 
+    def __str__(self) -> str:
+        return str(self.args[0]) if len(self.args) == 1 else "\n  ".join(["errors:", *self.args])
+
 
 def check_list_keys(merge_type: MergeType, value: Any, path: str = "") -> None:
-    """Raise InvalidConfigurationError if an associative list has duplicate items or an item without keys."""
+    """Raise InvalidConfigurationError with the duplicate items of associative lists, and the items without keys."""
+    if problems := list(islice(_list_key_problems(merge_type, value), MAX_LIST_KEY_ERRORS)):
+        raise InvalidConfigurationError(*(path + problem for problem in problems))
+
+
+def _list_key_problems(merge_type: MergeType, value: Any) -> Iterator[str]:
+    """Each level prepends its part of the path only to a problem, because formatting all paths is slow."""
     if isinstance(merge_type, GranularObject) and type(value) is dict:
         for name, part in value.items():
             inner = merge_type.fields.get(name, merge_type.other)
             if inner is not None:
-                check_list_keys(inner, part, f"{path}.{name}")
+                for problem in _list_key_problems(inner, part):
+                    yield f".{name}{problem}"
             elif name in merge_type.atomic_items:
                 for i, item in enumerate(part or ()):
-                    check_list_keys(merge_type.atomic_items[name], item, f"{path}.{name}[{i}]")
+                    for problem in _list_key_problems(merge_type.atomic_items[name], item):
+                        yield f".{name}[{i}]{problem}"
     elif isinstance(merge_type, AssociativeList) and type(value) is list:
-        _check_list_item_keys(merge_type, value, path)
+        yield from _list_item_problems(merge_type, value)
 
 
-def _check_list_item_keys(merge_type: AssociativeList, items: list, path: str) -> None:
+def _list_item_problems(merge_type: AssociativeList, items: list) -> Iterator[str]:
+    """As in Kubernetes, an item without keys ends the check of its list."""
     seen: set[str] = set()
     for i, (element, item) in enumerate(merge_type.with_path_elements(items)):
         if item is None:
             problem = "with keys may not have a null element"
             problem = problem if merge_type.keys else "without keys has an element that's an explicit null"
-            raise InvalidConfigurationError(f"{path}: element {i}: associative list {problem}")
+            yield f": element {i}: associative list {problem}"
+            return
         if element == field_set.EMPTY_KEY_ELEMENT:
             names = ", ".join(f'"{key}"' for key in merge_type.keys)
-            raise InvalidConfigurationError(
-                f"{path}: element {i}: associative list with keys has an element that omits all key fields [{names}] "
+            yield (
+                f": element {i}: associative list with keys has an element that omits all key fields [{names}] "
                 "(and doesn't have default values for any key fields)"
             )
+            return
         if element in seen:
-            raise InvalidConfigurationError(f"{path}: duplicate entries for key {field_set.format_element(element)}")
+            yield f": duplicate entries for key {field_set.format_element(element)}"
         seen.add(element)
-        try:
-            check_list_keys(merge_type.item, item)
-        except InvalidConfigurationError as error:  # the path is formatted only for an error, because that is slow
-            raise InvalidConfigurationError(f"{path}{field_set.format_element(element)}{error.args[0]}") from None
+        for problem in _list_key_problems(merge_type.item, item):
+            yield field_set.format_element(element) + problem
 
 
 def to_field_set(merge_type: GranularObject, value: dict[str, Any]) -> Fields:

@@ -171,6 +171,11 @@ def test_owned_fields_are_removed():
             spec(ports=[{"port": 1, "tags": [1, 1]}]),
             '.spec.ports[port=1,protocol="TCP"].tags: duplicate entries for key [=1]',
         ),
+        (
+            spec(tags=["a", "b", "a", "b"], ports=[{"port": 1}, {"port": 1}]),
+            'errors:\n  .spec.tags: duplicate entries for key [="a"]\n  .spec.tags: duplicate entries for key [="b"]\n'
+            '  .spec.ports: duplicate entries for key [port=1,protocol="TCP"]',
+        ),
     ],
 )
 def test_unmergeable_lists_are_rejected(config, message):
