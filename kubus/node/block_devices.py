@@ -18,11 +18,12 @@ from pathlib import Path
 from typing import BinaryIO
 
 from kubus.node import mounting
-from kubus.path_checks import is_directory
+from kubus.path_checks import is_directory, path_exists
 from kubus.runtime.system import command, deletion
 from kubus.runtime.system.mountinfo import own_mounts
 from kubus.runtime.system.user_namespace import is_in_user_namespace
 
+DEV, SYS_BLOCK_DEVICES = Path("/dev"), Path("/sys/dev/block")
 DEFAULT_FS_TYPE = "ext4"
 EXT_TYPES = ("ext2", "ext3", "ext4")  # the driver of the last one mounts them all
 BLANK_BYTES = 1 << 20  # at each end of a device, where file systems and volume managers keep their headers
@@ -50,17 +51,17 @@ def mount(wanted: DeviceFileSystem, target: Path, readonly: bool, on_format: Cal
         raise OSError(f"fsType {wanted.fs_type!r} is not the name of a file system")
     if not _may_mount():
         raise OSError("only root can mount a block device; run Kubus as root, or use a directory as the volume's path")
-    with _locked(wanted.device.resolve()) as device:
+    with _locked(wanted.device.resolve()) as (device, lock):
         if deletion.is_mount_point(target):  # the program of an earlier kubelet has finished meanwhile
             return
         is_in_use = _is_in_use(device)
         if not _has_file_system(device, wanted.fs_type):
             if wanted.if_blank and _is_blank(device):
                 raise OSError(wanted.if_blank)
-            _format(device, wanted.fs_type, readonly, is_in_use)
+            _format(device, lock, wanted.fs_type, readonly, is_in_use)
             on_format()
         elif not readonly and not is_in_use:
-            _repair(device)
+            _repair(device, lock)
         target.mkdir(mode=0o750, parents=True, exist_ok=True)
         options = ",".join(wanted.options) or "defaults"
         words = ("mount", device.name, str(target), "-n", "-t", wanted.fs_type, "-o", options)
@@ -82,11 +83,11 @@ def grow(wanted: DeviceFileSystem, target: Path) -> None:
     """Enlarge a mounted file system to the size of its device."""
     if wanted.fs_type not in (*EXT_TYPES, "xfs"):
         raise OSError(f"the kubelet cannot expand a file system of type {wanted.fs_type}")
-    with _locked(wanted.device.resolve()) as device:
+    with _locked(wanted.device.resolve()) as (device, lock):
         if os.fstat(device.fileno()).st_rdev != target.stat().st_dev:  # a link can lead to another device by now
             raise OSError(f"{wanted.device} is not the device that is mounted for the Pod")
         words = ("xfs_growfs", "-d", str(target)) if wanted.fs_type == "xfs" else ("resize2fs", device.name)
-        _check_success(_run(*words, lock=device))
+        _check_success(_run(*words, lock=lock))
 
 
 def remove_mount_points(directory: Path) -> None:
@@ -104,19 +105,27 @@ def _may_mount() -> bool:
 
 
 @contextlib.contextmanager
-def _locked(path: Path) -> Iterator[BinaryIO]:
-    """Open a device with the lock that udev and all kubelets of the machine respect."""
+def _locked(path: Path) -> Iterator[tuple[BinaryIO, BinaryIO]]:
+    """Yield a device, and its whole disk with the lock that udev and all kubelets of the machine respect."""
     deadline_s = time.monotonic() + LOCK_TIMEOUT_S
-    with open(str(path), "rb") as device:
+    with open(str(path), "rb") as device, open(_whole_disk(device), "rb") as lock:
         while True:
             try:
-                fcntl.flock(device, fcntl.LOCK_EX | fcntl.LOCK_NB)
+                fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
                 break
             except BlockingIOError:
                 if time.monotonic() > deadline_s:
                     raise OSError(f"{path} is locked, for example because it is being formatted or checked") from None
                 time.sleep(LOCK_POLL_S)
-        yield device
+        yield device, lock
+
+
+def _whole_disk(device: BinaryIO) -> str:
+    """Return the path of a partition's disk. For any other device, or if /dev lacks the disk, return its own."""
+    number = os.fstat(device.fileno()).st_rdev
+    entry = SYS_BLOCK_DEVICES / f"{os.major(number)}:{os.minor(number)}"
+    disk = DEV / entry.resolve().parent.name.replace("!", "/")  # sysfs writes cciss/c0d0 as cciss!c0d0
+    return str(disk) if path_exists(entry / "partition") and path_exists(disk) else device.name
 
 
 def _is_in_use(device: BinaryIO) -> bool:
@@ -156,7 +165,7 @@ def _has_file_system(device: BinaryIO, fs_type: str) -> bool:
     return True
 
 
-def _format(device: BinaryIO, fs_type: str, readonly: bool, is_in_use: bool) -> None:
+def _format(device: BinaryIO, lock: BinaryIO, fs_type: str, readonly: bool, is_in_use: bool) -> None:
     if readonly:
         raise _refusal(device, "has no file system, and the volume is read-only")
     if is_in_use:
@@ -164,7 +173,7 @@ def _format(device: BinaryIO, fs_type: str, readonly: bool, is_in_use: bool) -> 
     if not _is_blank(device):  # encrypted data and a file system with a damaged header have no signature either
         raise _refusal(device, f"has data of an unknown format. If you do not need the data, run mkfs.{fs_type} on it")
     options = ("-m0",) if fs_type in EXT_TYPES else ()  # no blocks are reserved for root, as in Kubernetes
-    _check_success(_run(f"mkfs.{fs_type}", *options, device.name, lock=device))
+    _check_success(_run(f"mkfs.{fs_type}", *options, device.name, lock=lock))
 
 
 def _is_blank(device: BinaryIO) -> bool:
@@ -175,10 +184,10 @@ def _is_blank(device: BinaryIO) -> bool:
     return all(os.pread(device.fileno(), len(zeros), start) == zeros for start in (0, size_bytes - len(zeros)))
 
 
-def _repair(device: BinaryIO) -> None:
+def _repair(device: BinaryIO, lock: BinaryIO) -> None:
     """Make the repairs that need no decision. As in Kubernetes, a check that cannot run does not prevent the mount."""
     if command.find_program("fsck") is not None:
-        result = _run("fsck", "-a", device.name, lock=device)
+        result = _run("fsck", "-a", device.name, lock=lock)
         if result.returncode < 0 or result.returncode & FSCK_UNCORRECTED:
             raise OSError(f"the file system on {device.name} needs a manual repair with fsck: {_output(result)}")
 

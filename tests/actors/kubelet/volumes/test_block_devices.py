@@ -120,9 +120,17 @@ def test_fs_type_cannot_name_another_program(machine):
     assert "is not the name of a file system" in machine.refusal(fs_type="ext4/../sh")
 
 
-def test_device_is_not_probed_while_another_process_has_its_lock(machine, monkeypatch):
+@pytest.mark.parametrize("is_partition", [False, True])
+def test_device_is_not_probed_while_another_process_has_its_lock(machine, monkeypatch, tmp_path, is_partition):
     monkeypatch.setattr(block_devices, "LOCK_TIMEOUT_S", 0)
-    with machine.device.open("rb") as other:
+    if is_partition:  # udev locks the whole disk
+        (tmp_path / "sys/sda/sda1").mkdir(parents=True)
+        (tmp_path / "sys/sda/sda1/partition").touch()
+        (tmp_path / "sys/0:0").symlink_to("sda/sda1")
+        (tmp_path / "sda").touch()
+        monkeypatch.setattr(block_devices, "SYS_BLOCK_DEVICES", tmp_path / "sys")
+        monkeypatch.setattr(block_devices, "DEV", tmp_path)
+    with (tmp_path / "sda" if is_partition else machine.device).open("rb") as other:
         fcntl.flock(other, fcntl.LOCK_EX)
         assert "is locked" in machine.refusal()
     assert machine.calls == []
