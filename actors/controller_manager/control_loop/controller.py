@@ -226,8 +226,8 @@ class Controller:
                 return
             ordered = sorted(affected) if isinstance(affected, set | frozenset) else affected  # for reproducible runs
             if keys := [*ordered, *sorted(self.expectations.observe(resource, name, new))]:
-                if new is None and name in keys:
-                    self._deleted.add(name)
+                if new is None:  # a key can also have a prefix, or be a UID
+                    self._deleted.update(key for key in keys if key == name or self.object_of_key(key) is None)
                 is_change = informer.has_synced and not self._is_replaying
                 self.triggers.enqueue(keys, describe_change(resource, name, old, new) if is_change else None)
 

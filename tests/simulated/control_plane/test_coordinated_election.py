@@ -149,3 +149,18 @@ def test_controller_needs_both_the_gate_and_the_api(start_cluster, has_gate):
     state = inspect_actor(election.cluster, "controller-manager@m1")
     assert "leader-election" not in state["controllers"]
     assert not has_gate or not any("leasecandidates" in name for name in state["caches"])
+
+
+def test_a_deleted_candidate_leaves_no_timer_for_its_lease(election):
+    """The key is the Lease's name, and not that of the deleted object."""
+
+    def waiting():
+        runner = election.cluster.actors["controller-manager@m1"]._runner
+        return {slot.key for controller in runner._controllers for slot in controller.queue._timers}
+
+    election.join("a", "1.34.0")
+    election.run(10)
+    assert "default/lock" in waiting()
+    election.space.delete(CANDIDATES, "a")
+    election.cluster.advance(0.2)
+    assert "default/lock" not in waiting()
