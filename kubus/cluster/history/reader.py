@@ -14,7 +14,7 @@ from kubus.api.messages import (
     HistoryReply,
     HistoryRequest,
 )
-from kubus.bus import BusError, Client, Directory, Refused, RemoteError, Request, Unavailable
+from kubus.bus import BusError, Client, Directory, RemoteError, Request, Unavailable
 from kubus.cluster.history.revisions import (
     LEASES,
     History,
@@ -169,8 +169,7 @@ class _ApiServers:
         return await self._client.request(endpoint, request, timeout_s=REQUEST_TIMEOUT_S)
 
     def _exclude(self, name: str, error: BusError) -> None:
-        reason = "it is starting" if isinstance(error, Refused) else error.message
-        self.warnings[name] = f"the writes through {name} are missing: {reason}"
+        self.warnings[name] = f"the writes through {name} are missing: {error.message}"
         self._available = [other for other in self._available if other != name]
 
     def _no_server_error(self) -> BusError:

@@ -9,6 +9,7 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
 from types import SimpleNamespace
+from unittest.mock import AsyncMock
 
 import pytest
 
@@ -18,7 +19,7 @@ from kubus.actors.apiserver.history.service import HistoryService, find_resource
 from kubus.actors.apiserver.resources.registry import REGISTRY
 from kubus.actors.apiserver.storage.encryption.keyring import Keyring
 from kubus.api.messages import HistoryObjectReply, HistoryRecord, HistoryRequest
-from kubus.bus import Directory, Unavailable
+from kubus.bus import Directory, Refused, Unavailable
 from kubus.cluster.history import revisions, text
 from kubus.cluster.history.reader import object_history, recent_history
 from kubus.cluster.keys import encryption
@@ -153,6 +154,9 @@ async def test_processes_are_merged_and_missing_writes_are_reported(processes, a
     assert found.warnings == [f"the writes through {SECOND} are missing: it is down"]
     await api.must("DELETE", f"{CMS}/a")
     assert (await processes.history("configmap", "a"))[-1].notes == (revisions.DELETION_NOT_RECORDED,)
+    with monkeypatch.context() as patch, pytest.raises(Unavailable, match="are missing: cli may not call it"):
+        patch.setattr(HistoryService, "handle_history", AsyncMock(side_effect=Refused("cli may not call it")))
+        await processes.history("configmap", "a")
     processes.services.clear()
     with pytest.raises(Unavailable, match="no API server returned its history"):
         await processes.history("configmap", "a")
