@@ -12,8 +12,9 @@ from collections.abc import Collection, Sequence
 from pathlib import Path
 
 from kubus.api.config import ClusterConfig
+from kubus.api.load_balancer import address_range, ip_family
 from kubus.api.machine import ipv6
-from kubus.api.machine.network import route_protocol
+from kubus.api.machine.network import BRIDGE_PREFIX, NODES_PREFIX, route_protocol
 from kubus.path_checks import path_exists
 from kubus.runtime.system.command import find_program
 
@@ -55,9 +56,20 @@ def network_collisions(
         found = ipv6_overlaps(config, bridges, ipv6.ROUTES.read_text(), keys)
     if config.network.node_cidr:
         keys.append("node_cidr")
-    return (
-        ipv4_overlaps(config, bridges, PROC_ROUTE_FILE.read_text(), keys, left) if path_exists(PROC_ROUTE_FILE) else []
-    ) + found
+    routes = PROC_ROUTE_FILE.read_text() if path_exists(PROC_ROUTE_FILE) else ""
+    return ipv4_overlaps(config, bridges, routes, keys, left) + found + pool_overlaps(config, bridges, routes)
+
+
+def pool_overlaps(config: ClusterConfig, bridges: tuple[str, ...], routes: str) -> list[str]:
+    """Return a message for each range of the address pool that overlaps the network of another cluster's bridge."""
+    pool = {text: address_range(text) for text in config.load_balancer.addresses if ip_family(text) == "IPv4"}
+    return [
+        f"load_balancer.addresses {text} overlaps {taken} on another cluster's bridge {device}; choose other addresses"
+        for device, taken in _parse_routes(routes)
+        if device.startswith((BRIDGE_PREFIX, NODES_PREFIX)) and not device.startswith(bridges)
+        for text, numbers in pool.items()
+        if numbers.start <= int(taken.broadcast_address) and int(taken.network_address) < numbers.stop
+    ]
 
 
 def ipv4_overlaps(

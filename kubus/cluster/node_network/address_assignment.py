@@ -5,6 +5,7 @@ not watching other nodes. The other actors keep running and start listening on t
 """
 
 from collections.abc import Callable, Collection
+from ipaddress import IPv4Network
 from pathlib import Path
 
 import msgspec
@@ -17,6 +18,7 @@ from kubus.cluster.machine.collisions import networks_in_use
 from kubus.cluster.machine.simulate import runs_containers
 from kubus.cluster.node_network.addressing import assign_node_addresses
 from kubus.cluster.placement import is_multi_machine
+from kubus.cluster.up.free_settings import configs_of_other_clusters
 
 
 def with_own_network_if_supported(config: ClusterConfig, name: str, node: NodeConfig) -> NodeConfig:
@@ -39,7 +41,9 @@ def with_node_addresses(
     if not any(has_node_networks(found) for found in (before, config) if found):
         return config
     there, instance = nodes_with_runtime_state(data_dir), instance_id(data_dir)
-    return assign_node_addresses(before, config, there, networks_in_use(instance), report, first=int(instance, 16))
+    others = (other.network.node_cidr for other in configs_of_other_clusters(data_dir))  # a reboot deletes bridges
+    taken = [*networks_in_use(instance), *map(IPv4Network, filter(None, others))]
+    return assign_node_addresses(before, config, there, taken, report, first=int(instance, 16))
 
 
 def host_network_proxies(config: ClusterConfig) -> list[str]:

@@ -7,7 +7,7 @@ import sys
 
 import pytest
 
-from kubus.api.config import ClusterConfig, NodeConfig
+from kubus.api.config import ClusterConfig, LoadBalancerConfig, NodeConfig
 from kubus.api.machine import ipv6
 from kubus.api.network_config import NetworkConfig
 from kubus.cluster.machine import collisions
@@ -104,3 +104,19 @@ def test_pod_network_of_an_external_containerd_does_not_collide(tmp_path, monkey
     cluster = ClusterConfig(nodes={"w1": NodeConfig(["kubelet"], containerd_socket=socket)})
     with pytest.raises(StartupError, match="on interface cni0") if refused else contextlib.nullcontext():
         check_networks(cluster, tmp_path, ())
+
+
+@pytest.mark.parametrize(
+    ("device", "pool", "count"),
+    [
+        ("kbn-other", "10.212.5.1", 1),
+        ("kbn-other", "10.212.6.0/28", 0),
+        ("kbn-own", "10.212.5.9", 0),
+        ("eth0", "10.212.5.9", 0),
+    ],
+)
+def test_an_address_pool_stays_out_of_other_clusters_networks(device, pool, count, tmp_path, monkeypatch):
+    (tmp_path / "route").write_text(HEAD + route(device, "10.212.5.0", "255.255.255.0"))
+    monkeypatch.setattr(collisions, "PROC_ROUTE_FILE", tmp_path / "route")
+    wanted = ClusterConfig(nodes={}, load_balancer=LoadBalancerConfig(addresses=[pool, "fd00::1"]))
+    assert len(collisions.network_collisions(wanted, ("kbr-own", "kbn-own"))) == count

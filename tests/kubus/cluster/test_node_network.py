@@ -8,6 +8,7 @@ import pytest
 from kubus.api.addresses import nodes_of_role
 from kubus.api.config import ClusterConfig
 from kubus.cluster.compose import compose
+from kubus.cluster.node_network import address_assignment
 from kubus.cluster.node_network.address_assignment import host_network_proxies, with_own_network_if_supported
 from kubus.cluster.node_network.addressing import (
     DEFAULT_NODE_NETWORK_RANGE,
@@ -180,3 +181,11 @@ def test_invalid_settings_are_rejected_with_their_line(nodes: str, network: str,
 
 def test_recreated_link_keeps_its_mac_address():
     assert mac_address_for("10.212.7.3/24") == "0a:58:0a:d4:07:03"
+
+
+def test_the_node_network_of_a_cluster_without_a_bridge_stays_reserved(tmp_path, monkeypatch):
+    wanted = config(f"w1: {{{OWN}}}")
+    other = address_assignment.with_node_addresses(tmp_path, None, wanted, print)
+    monkeypatch.setattr(address_assignment, "configs_of_other_clusters", lambda _: [other, wanted])
+    own = address_assignment.with_node_addresses(tmp_path, None, wanted, print)
+    assert own.network.node_cidr != other.network.node_cidr
