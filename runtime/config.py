@@ -64,6 +64,8 @@ def load[T](
     document = _parse_document(content, str(path))
     if problem := describe_foreign(document.value):
         raise ConfigError(f"{path}: {problem}")
+    if complete and not content.strip():  # a failed pipe gives this, so it does not select the defaults
+        raise ConfigError(f"{path}: the file is empty; for the default settings, write {{}}")
     return _convert_document(document, kind, complete)
 
 

@@ -107,7 +107,8 @@ def _start(cluster: SuiteCluster, up_values: dict[str, Any]) -> int:
     try:
         cluster.start(arguments, _report, descriptors)
     except StartError as error:
-        _report("The cluster did not start, so the command was not run.")
+        advice = "" if context.params["artifacts"] else " To keep its logs, pass --artifacts DIRECTORY."
+        _report(f"The cluster did not start, so the command was not run.{advice}")
         return error.status
     return exits.OK
 

@@ -124,7 +124,7 @@ def command(data_dir: Path, provider: str | None, node_image: str | None, quiet:
     with exit_on_error(ValueError):
         cache_location.check_variable()
     report = create_console_report()
-    report.is_quiet = quiet
+    report.is_quiet, report.keeps_failed_cluster = quiet, not options["temporary"]
     data_dir = report.data_dir = data_dir.absolute()
     _add_named_context_after_startup(data_dir, report)
     # The choice of the provider needs the config too, which may be a pipe.
@@ -267,6 +267,7 @@ def _start_on_this_machine(
     join: bool,
     kubernetes_version: str | None,
 ) -> None:
+    from kubus.cluster.placement import is_multi_machine
     from kubus.cluster.up.bringup import serve
     from kubus.cluster.up.kubernetes_version import resolve_version, version_of
     from kubus.cluster.up.options import UpOptions
@@ -287,6 +288,8 @@ def _start_on_this_machine(
         wanted = with_overrides(requested, nodes=nodes, port=port, private_host_paths=private_host_paths)
         here = only or (from_bundle[1] if from_bundle else recorded_local_nodes(data_dir) if keeps_nodes else ())
         check_local_nodes(wanted, here)
+        if port == 0 and is_multi_machine(wanted) and not temporary:  # the next start would refuse the recorded config
+            fail("--port 0: nodes with an `address` need a fixed port, at which other machines find them", exits.USAGE)
         if config is not None:
             _warn_about_dropped_keys(load(config), wanted, data_dir, report)
     except ConfigError as error:

@@ -44,10 +44,6 @@ class _KindReport(ConsoleReport):
         if what != "serving" or click.get_current_context().meta.get(VERBOSITY_KEY):
             super().actor(name, what, detail)
 
-    def failed(self, message: str, status: int) -> None:
-        """The last line of a timeout says that the start continues, but `create_cluster` decides that."""
-        super().failed(message.rsplit("\n", 1)[0] if status == exits.NOT_READY else message, status)
-
     def ready(self, facts: dict[str, str]) -> None:
         self.note(f" Ready after {facts['seconds']}s: {facts['server']}, {facts['nodes']}")
 
@@ -116,7 +112,7 @@ def _start(loaded: LoadedConfig[ClusterConfig], data_dir: Path, wait_s: float, i
     from kubus.cluster.up.plan import with_absolute_paths
 
     report = _KindReport(sys.stderr)
-    report.data_dir = data_dir
+    report.data_dir, report.keeps_failed_cluster = data_dir, False  # `create_cluster` says what it keeps
     if in_docker:
         from kubus.cli.provider import kind
 

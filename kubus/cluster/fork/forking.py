@@ -26,6 +26,7 @@ from kubus.cluster.machine.simulate import has_real_nodes
 from kubus.cluster.named_clusters import create_clusters_directory
 from kubus.cluster.up.free_settings import PortAndCidrReservations
 from kubus.cluster.up.records import FORK_IN_PROGRESS_DIR
+from kubus.cluster.up.report import LOGS_ADVICE
 from kubus.path_checks import is_directory, path_exists
 from kubus.runtime.config import ConfigError
 from kubus.runtime.supervisor.datadir import LOCK_FILE, DataDir, DataDirError, has_no_files, lock_holder_pid
@@ -137,7 +138,7 @@ def _run_kubus(failure: str, data_dir: Path, *words: str) -> str:
     env = python_subprocess_env() | {"KUBUS_DATA_DIR": str(data_dir)}
     done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, env=env, check=False)
     if done.returncode:
-        reason = done.stderr.strip().removeprefix("kubus: ").partition("\nThe logs are in")[0]
+        reason = done.stderr.strip().removeprefix("kubus: ").partition(LOGS_ADVICE)[0]
         raise ForkError(f"{failure}: {reason or f'the command exited with status {done.returncode}'}")
     return done.stdout
 

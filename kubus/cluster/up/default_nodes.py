@@ -37,7 +37,8 @@ ExistingConfig = Callable[[], ClusterConfig | None]
 
 
 def with_default_nodes(content: Any, existing: ExistingConfig | None = None) -> Any:
-    """Return a config file's content with `nodes`. An empty file stays invalid, since a failed pipe gives one."""
+    """Return a config file's content with `nodes`."""
+    content = {} if content is None else content  # it has only comments
     if not isinstance(content, dict) or "nodes" in content:
         return content
     if existing is None or (config := existing()) is None:

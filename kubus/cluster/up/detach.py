@@ -27,7 +27,8 @@ def run_detached(options: UpOptions, console: ConsoleReport) -> int:
     except KeyboardInterrupt:
         console.failed("the cluster is still starting in the background; stop it with `kubus down`", exits.INTERRUPTED)
     if console.status == exits.OK:
-        console.failed("the supervisor exited before the cluster was ready; see logs/supervisor.log", exits.FAILURE)
+        console.has_logs = True
+        console.failed("the supervisor exited before the cluster was ready", exits.FAILURE)
     return console.status
 
 

@@ -17,8 +17,10 @@ from typing import IO, Any, Protocol
 from kubus.cluster import exits
 from kubus.cluster.machine import kubectl
 from kubus.cluster.named_clusters import address_cluster
+from kubus.runtime.printable import printable_lines
 from kubus.runtime.system.full_disk import is_disk_full_error
 
+LOGS_ADVICE = "\nThe logs are in"  # begins the last line of a failure
 UNPRINTED_STATES = frozenset({"starting", "stopping", "stopped"})  # states that are not printed
 STATE_SYMBOLS = {
     "serving": ("✓", "32"),
@@ -53,17 +55,20 @@ class ConsoleReport:
         self.status = 0
         self.is_ready = False
         self.is_quiet = False
+        self.has_logs = False  # whether the start has come far enough to write any
+        self.keeps_failed_cluster = True  # if not, the caller removes the cluster and its logs after a failure
         self.data_dir: Path | None = None  # the cluster that the commands in messages select
         self.on_running: Callable[[], None] = lambda: None  # called when startup ends with a running cluster
 
     def note(self, text: str) -> None:
-        self._print(text)
+        self._print(printable_lines(text))
 
     def progress(self, text: str) -> None:
         if not self.is_quiet:
             self._print(text)
 
     def actor(self, name: str, what: str, detail: str) -> None:
+        self.has_logs = True
         if what in UNPRINTED_STATES:
             return
         mark, colour = STATE_SYMBOLS.get(what, ("·", "0"))
@@ -71,7 +76,7 @@ class ConsoleReport:
             mark = ASCII_SYMBOLS.get(mark, "-")
         if self._coloured:
             mark = f"\x1b[{colour}m{mark}\x1b[0m"
-        self.progress(f"  {mark} {name:<24} {what:<10} {detail}".rstrip())
+        self.progress(f"  {mark} {name:<24} {what:<10} {printable_lines(detail)}".rstrip())
 
     def ready(self, facts: dict[str, str]) -> None:
         self.is_ready = True
@@ -88,7 +93,11 @@ class ConsoleReport:
         self.status = status
         if status == exits.NOT_READY:
             self.on_running()
-        self._write_line(f"kubus: {message}", sys.stderr)
+        has_logs = status == exits.NOT_READY or (status == exits.FAILURE and self.has_logs)
+        if has_logs and self.data_dir and self.keeps_failed_cluster:
+            message += f"{LOGS_ADVICE} {self.data_dir / 'logs'}."
+            message += " Startup continues; stop the cluster with `kubus down`." if status == exits.NOT_READY else ""
+        self._write_line(printable_lines(f"kubus: {message}"), sys.stderr)
 
     def _print(self, line: str) -> None:
         try:

@@ -522,18 +522,14 @@ def _on_readiness_done(
     """Report a failed readiness check, and stop the cluster unless the error is a NotReadyError."""
     if task.cancelled() or (error := task.exception()) is None or observer.status != exits.OK:
         return
-    logs = supervisor.cluster.data_dir / "logs"
     if isinstance(error, NotReadyError):
         observer.status = exits.NOT_READY
         notice = "\nThe manifests will be applied as soon as the API is ready; the supervisor logs the result."
         reason = f"{error}{notice if observer.has_pending_manifests else ''}"
-        report.failed(
-            f"not ready: {reason}\nThe logs are in {logs}. Startup continues; stop the cluster with `kubus down`.",
-            observer.status,
-        )
+        report.failed(f"not ready: {reason}", observer.status)
     else:
         observer.status = exits.FAILURE
-        report.failed(f"{error!r}; the logs are in {logs}", observer.status)
+        report.failed(repr(error), observer.status)
         supervisor.stop()
 
 

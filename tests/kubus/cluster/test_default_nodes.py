@@ -122,3 +122,14 @@ def test_real_nodes_are_demanded_before_anything_is_created(machine):
     assert not machine.data_dir.exists()
     machine.obstacle = ""
     machine.up("single", "--real-nodes")
+
+
+def test_a_config_of_comments_has_the_defaults_but_an_empty_one_is_refused(machine):
+    assert "cluster.yaml: the file is empty" in machine.up("\n", status=exits.BAD_CONFIG)
+    machine.up("# ingress_classes: [nginx]\n")
+    assert list(recorded_config(machine.data_dir).nodes) == ["m1", "w1"]
+
+
+def test_no_free_port_is_recorded_for_nodes_with_an_address(machine):
+    assert "need a fixed port" in machine.up(MACHINES, "--port=0", "--only=a", status=exits.USAGE)
+    assert recorded_config(machine.data_dir) is None

@@ -101,3 +101,23 @@ def test_a_quiet_report_keeps_only_the_notes_of_a_detached_start():
     with os.fdopen(reader) as lines:
         assert relay_reports(lines, console)
     assert out.getvalue() == "  an indented notice\n"
+
+
+@pytest.mark.parametrize("is_kept", [True, False])
+@pytest.mark.parametrize("status", [exits.NOT_READY, exits.FAILURE])
+def test_a_failure_names_the_logs_only_of_a_cluster_that_stays(tmp_path, capsys, status, is_kept):
+    console = ConsoleReport(io.StringIO())
+    console.data_dir, console.keeps_failed_cluster = tmp_path, is_kept
+    console.actor("state@m1", "starting", "")
+    console.failed("why", status)
+    printed = capsys.readouterr().err
+    assert (f"The logs are in {tmp_path}/logs." in printed) == is_kept
+    assert ("Startup continues" in printed) == (is_kept and status == exits.NOT_READY)
+
+
+def test_text_from_a_config_cannot_control_the_terminal(capsys):
+    console, path = ConsoleReport(out := io.StringIO()), "\x1b[2Jplugin.yaml"
+    console.note(path)
+    console.actor("apiserver@m1", "failed", path)
+    console.failed(path, exits.NOT_READY)
+    assert (out.getvalue() + capsys.readouterr().err).count("\\x1b[2Jplugin.yaml") == 3
