@@ -37,6 +37,7 @@ class Cause:
 
 
 OVERLOAD_CODES = frozenset({429, 503, 504})  # components emit no Event for these, which would add to the load
+WEBHOOK_FAILURE = "failed calling webhook"  # as in Kubernetes, only these words of its message identify that error
 
 
 class ApiError(KubusError):
@@ -110,6 +111,15 @@ def forbidden(resource: str, name: str, why: str) -> ApiError:
     """Return a 403 Forbidden error for an object. `resource` has the form plural[.group]."""
     what = f'{resource} "{name}"' if name else resource
     return ApiError(403, "Forbidden", f"{what} is forbidden: {why}", _resource_details(resource, name))
+
+
+class PermissionDeniedError(ApiError):
+    """A 403 error because the user lacks a permission, and not because of a quota or a policy, for example."""
+
+
+def permission_denied(resource: str, name: str, why: str) -> PermissionDeniedError:
+    error = forbidden(resource, name, why)
+    return PermissionDeniedError(error.code, error.reason, error.message, error.details)
 
 
 def not_found(resource: str, name: str) -> ApiError:

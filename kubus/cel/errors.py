@@ -22,6 +22,10 @@ class EvaluationError(CelError):
     """Evaluation failed for this input, for example because of a missing key or a division by zero."""
 
 
+class NoSuchKeyError(EvaluationError):
+    """A map or an object lacks a key."""
+
+
 class NoSuchOverloadError(EvaluationError):
     """The arguments of a call have unsupported types."""
 

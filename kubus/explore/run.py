@@ -16,6 +16,7 @@ from concurrent.futures import ThreadPoolExecutor, wait
 from dataclasses import dataclass, replace
 
 from kubus.actors.apiserver.fault_injection.messages import ALL_RESOURCES, InjectRequest, WatchFault
+from kubus.api.errors import WEBHOOK_FAILURE
 from kubus.explore import completion, excuses
 from kubus.explore.causes import holds_data
 from kubus.explore.conduct import stuck_requests
@@ -181,9 +182,7 @@ class Run:
         try:
             self._perform(step)
         except ActionError as error:
-            log = (
-                f"\nThe operator's last output was:\n{self._operator.log()}" if "calling webhook" in str(error) else ""
-            )
+            log = f"\nThe operator's last output was:\n{self._operator.log()}" if WEBHOOK_FAILURE in str(error) else ""
             raise StepFailedError(step, f"step {step} failed without any fault: {error}{log}") from error
         self._wait_for_end(step, terminating)
         return True
@@ -375,7 +374,7 @@ class FaultRun(Run):
         try:
             self._perform_with_fault(step)
         except ActionError as error:
-            has_hit_restart = self._started_at != started_at and "failed calling webhook" in str(error)
+            has_hit_restart = self._started_at != started_at and WEBHOOK_FAILURE in str(error)
             if self._is_active or has_hit_restart:  # the step needs a running operator, for example for its webhook
                 self._result.fired = False
                 return False

@@ -69,7 +69,11 @@ class Difference:
     message: str
     # What the message says, for decisions. Each pair has the actual and the expected state.
     counts: tuple[int, int] | None = dataclasses.field(default=None, compare=False)  # of the objects
-    is_set: tuple[bool, bool] = dataclasses.field(default=(True, True), compare=False)  # of the field
+    values: tuple[str | None, str | None] = dataclasses.field(default=("", ""), compare=False)  # None if it is not set
+
+    @property
+    def is_set(self) -> tuple[bool, bool]:
+        return self.values[0] is not None, self.values[1] is not None
 
     @property
     def place(self) -> tuple[str, str, str]:
@@ -346,8 +350,8 @@ class Expectations:
         for fields in group:
             closest = min(allowed, key=lambda other: len(differing(fields, other)))
             for path in differing(fields, closest):
-                message = _describe_values(fields.get(path), closest.get(path))
-                yield Difference(*identity, path, message, is_set=(path in fields, path in closest))
+                values = _shortened_values(fields.get(path), closest.get(path))
+                yield Difference(*identity, path, _describe_values(*values), values=values)
 
     def _broken_copies(self, step: int, state: State) -> Iterator[Difference]:
         """Yield the random values that equal another field in all fault-free runs, but not in this state."""
@@ -428,9 +432,13 @@ def _describe_count(count: int, expected: int) -> str:
     return SURPLUS if (count, expected) == (1, 0) else f"{count} object{'s' if count != 1 else ''}, expected {expected}"
 
 
-def _describe_values(value: str | None, expected: str | None) -> str:
-    shown = zip((value, expected), shortened_pair(value or "", expected or ""), strict=True)
-    return "is {}, expected {}".format(*(UNSET if whole is None else json.dumps(text) for whole, text in shown))
+def _shortened_values(value: str | None, expected: str | None) -> tuple[str | None, str | None]:
+    first, second = shortened_pair(value or "", expected or "")
+    return None if value is None else first, None if expected is None else second
+
+
+def _describe_values(*values: str | None) -> str:
+    return "is {}, expected {}".format(*(UNSET if value is None else json.dumps(value) for value in values))
 
 
 def shortened_pair(*texts: str) -> list[str]:

@@ -70,9 +70,9 @@ class DirectCreation:
 
 def _is_swapped(difference: Difference, differences: Sequence[Difference]) -> bool:
     """Return whether two Pods have exchanged a label or annotation, as in the failover of a rolling update."""
-    actual, _, expected = difference.message.removeprefix("is ").partition(", expected ")
-    peers = [each.message for each in differences if (each.resource, each.path) == ("pods", difference.path)]
-    is_mutual = peers.count(f"is {expected}, expected {actual}") == peers.count(difference.message)
+    actual, expected = difference.values
+    peers = [each.values for each in differences if (each.resource, each.path) == ("pods", difference.path)]
+    is_mutual = actual != expected and peers.count((expected, actual)) == peers.count(difference.values)
     return difference.resource == "pods" and difference.path.startswith("metadata.") and is_mutual
 
 
@@ -146,5 +146,5 @@ def records_history(difference: Difference) -> bool:
     if not difference.path:
         return difference.resource in _RETAINED_RESOURCES and difference.message != MISSING
     is_one_sided = not all(difference.is_set)
-    is_trace = difference.path.startswith("status.") or "<time>" in difference.message
+    is_trace = difference.path.startswith("status.") or any("<time>" in (value or "") for value in difference.values)
     return (is_one_sided and is_trace) or bool(_HISTORY_PATH.match(difference.path))

@@ -120,9 +120,9 @@ def forbidden_error(identity: Identity, attrs: Attributes, reason: str = "") -> 
     suffix = f": {reason}" if reason else ""
     if not attrs.is_resource:
         message = f'forbidden: User "{identity.user}" cannot {attrs.verb} path "{attrs.path}"{suffix}'
-        return errors.ApiError(403, "Forbidden", message, {})
+        return errors.PermissionDeniedError(403, "Forbidden", message, {})
     what = f"{attrs.resource}/{attrs.subresource}" if attrs.subresource else attrs.resource
     where = f'in the namespace "{attrs.namespace}"' if attrs.namespace else "at the cluster scope"
     why = f'User "{identity.user}" cannot {attrs.verb} resource "{what}" in API group "{attrs.group}" {where}{suffix}'
     group_resource = f"{attrs.resource}.{attrs.group}" if attrs.group else attrs.resource
-    return errors.forbidden(group_resource, attrs.name, why)
+    return errors.permission_denied(group_resource, attrs.name, why)

@@ -63,8 +63,10 @@ class BusRequestHandler:
             if isinstance(response, StreamResponse)
             else _ensure_status_body(response)
         )
-        if response.status == HTTPStatus.FORBIDDEN and context.role == "controller-manager":
-            self._log_denial(call, response)
+        if call.lacks_permission and context.role == "controller-manager":
+            self._handler.server.log.warning(
+                CONTROLLER_DENIED, user=call.identity.user, method=call.method, path=call.raw_path
+            )
         silence_s = self._datastore_silence_s() if request.path in HEALTH_PATHS else 0.0
         return _as_reply(response, is_no_op=call.has_updated is False, silence_s=silence_s)
 
@@ -115,12 +117,6 @@ class BusRequestHandler:
             raise RemoteError(error.message, error.status(), STATUS) from error
         finally:
             await response.close()
-
-    def _log_denial(self, call: ApiCall, response: ApiResponse) -> None:
-        """Log a missing permission of a controller. A quota or a terminating namespace is no reason for a warning."""
-        user, status = call.identity.user, response.body.decode(errors="replace")
-        if user in status or "not permitted" in status:  # the latter comes from the check of a certificate's signer
-            self._handler.server.log.warning(CONTROLLER_DENIED, user=user, method=call.method, path=call.raw_path)
 
     def _reject_if_stopping(self, path: str = "") -> None:
         """Reject new requests during shutdown, with an error that lets the caller safely retry on another server."""

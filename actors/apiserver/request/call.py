@@ -106,6 +106,7 @@ class ApiCall:
         "identity",
         "impersonation_constraint",
         "impersonator",
+        "lacks_permission",
         "method",
         "others",
         "over_bus",
@@ -141,6 +142,7 @@ class ApiCall:
         self.identity = identity
         self.method = method
         self.raw_path = raw_path
+        self.lacks_permission = False  # whether it failed for that reason
         self.has_updated: bool | None = None  # whether an update or a deletion had an effect; None without one
         self.was_routed = False  # whether the request was authorized and has reached the handler of a resource
         self.was_protobuf = False  # whether `body` has been converted from Protobuf to JSON

@@ -119,6 +119,7 @@ class RequestHandler:
             response = error_response(error)
             response.warnings = call.error_warnings
             if error.code == 403:
+                call.lacks_permission = isinstance(error, errors.PermissionDeniedError)
                 self.server.denials.record(call.identity, error.message, self.server.clock.wall())
         except BusError as error:
             response = error_response(api_error_from_bus(error, is_write=call.method not in ("GET", "HEAD")))

@@ -33,7 +33,7 @@ def _evaluate_selector_cached(selector: DeviceSelector, device: Device) -> bool:
 
 def _evaluate_selector(selector: DeviceSelector, device: Device) -> bool:
     from kubus.cel.environment import prechecked_environment
-    from kubus.cel.errors import CelError, CompileError
+    from kubus.cel.errors import CelError, CompileError, NoSuchKeyError
 
     what = f"{selector.owner}: selector #{selector.number}"
     try:
@@ -41,16 +41,16 @@ def _evaluate_selector(selector: DeviceSelector, device: Device) -> bool:
     except CompileError as error:
         raise AllocationError(f"{what}: CEL compile error: {error}") from error
     except CelError as error:
-        raise _runtime_error(what, device, str(error)) from error
+        raise _runtime_error(what, device, str(error), lacks_key=isinstance(error, NoSuchKeyError)) from error
     if not isinstance(result, bool):
         raise _runtime_error(what, device, f"CEL result of type {type(result).__name__} could not be converted to bool")
     return result
 
 
-def _runtime_error(selector: str, device: Device, reason: str) -> AllocationError:
+def _runtime_error(selector: str, device: Device, reason: str, *, lacks_key: bool = False) -> AllocationError:
     if not features.enabled("DeviceSelectorErrorDetails"):
         return AllocationError(f"{selector}: CEL runtime error: {reason}")
-    hint = f". {MISSING_KEY_HINT}" if "no such key:" in reason else ""
+    hint = f". {MISSING_KEY_HINT}" if lacks_key else ""
     return AllocationError(f"{selector} on device {device.id}: CEL runtime error: {reason}{hint}")
 
 

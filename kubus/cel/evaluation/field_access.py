@@ -6,7 +6,7 @@ Each lookup, selection or index costs 1. A variable that is a branch of `?:` or 
 from dataclasses import replace
 from typing import Any
 
-from kubus.cel.errors import EvaluationError
+from kubus.cel.errors import EvaluationError, NoSuchKeyError
 from kubus.cel.evaluation import operators
 from kubus.cel.evaluation.frames import Attribute, Frame, Qualifier, Run, Step
 from kubus.cel.values import MISSING, NONE, Domains, Lookup, Optional, Uint, type_of
@@ -114,7 +114,7 @@ def _compile_constant_path(attribute: Attribute, own: int) -> Run:
                 try:
                     value = value[key]
                 except KeyError:
-                    raise EvaluationError(f"no such key: {key}") from None
+                    raise NoSuchKeyError(f"no such key: {key}") from None
             else:
                 value = _get_member(value, key)
         return value
@@ -131,7 +131,7 @@ def _get_member(value: Any, key: Any) -> Any:
         return found
     if isinstance(value, list):
         raise EvaluationError(f"index out of bounds: {key}")
-    raise EvaluationError(f"no such key: {key}")
+    raise NoSuchKeyError(f"no such key: {key}")
 
 
 def _get_optional_member(value: Any, key: Any) -> Optional:

@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from kubus.api.client import ApiClient
-from kubus.api.errors import ApiError
+from kubus.api.errors import WEBHOOK_FAILURE, ApiError
 from kubus.bus.errors import BusError
 from kubus.cluster.client.manifests import ManifestObject, Object, apply_object, read_objects
 from kubus.runtime import environment
@@ -70,6 +70,6 @@ async def _try_apply(api: ApiClient, content: Object) -> Exception | None:
 def _retry_timeout_s(error: Exception) -> float:
     """Return for how many seconds to retry applying an object after this error. Invalid objects are not retried."""
     code = error.code if isinstance(error, ApiError) else 0
-    if isinstance(error, BusError) or code in (429, 503, 504) or "failed calling webhook" in str(error):
+    if isinstance(error, BusError) or code in (429, 503, 504) or WEBHOOK_FAILURE in str(error):
         return UNAVAILABLE_TIMEOUT_S
     return MISSING_DEPENDENCY_TIMEOUT_S if code in (0, 403, 404, 409) else 0.0

@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from typing import Literal, NamedTuple
 
 from kubus.actors.state.actor import StateActor
+from kubus.actors.state.messages import MEMBER_NOT_FOUND
 from kubus.actors.state.raft.node import Node
 from kubus.actors.state.raft.ready import RaftRole
 from kubus.bus.address import node_of
@@ -94,7 +95,7 @@ class MemberLedger:
         self.commands.append(Command(action, member, self._cluster.now_s, math.inf))
         return self.commands[-1]
 
-    def end(self, command: Command, outcome: Outcome, answer: str, *, lingers_s: float = 0.0) -> None:
+    def end(self, command: Command, outcome: Outcome, answer: str, *, kind: str = "", lingers_s: float = 0.0) -> None:
         """Check an answer. A success must have been true at some moment, and a refusal must not hide an effect."""
         command.outcome, command.answer, command.pending_until_s = outcome, answer, self._cluster.now_s + lingers_s
         during = list(self._memberships_since(command.began_s))
@@ -102,7 +103,7 @@ class MemberLedger:
             raise Violation("answer-is-true", f"{command} succeeded, but {_describe(self.committed)} is committed")
         if outcome != "refused":
             return
-        if "not found" in answer and all(command.member in each.votes for each in during):
+        if kind == MEMBER_NOT_FOUND and all(command.member in each.votes for each in during):
             raise Violation("answer-is-true", f"{command} was told {answer!r}, but no removal is committed")
         if command.is_met_by(self.committed) and any(
             each.authors == [command] and command.is_met_by(each.votes) for each in during

@@ -73,7 +73,7 @@ class Administrator:
         command = self._ledger.begin(action, member)
         self._log.info(f"{action} {member}")
         outcome: Outcome = "unknown"
-        answer = "interrupted"
+        answer, kind = "interrupted", ""
         try:
             with contextlib.closing(self._cluster.client_process.create_client("cli")) as client:
                 await self._send(client, action, member)
@@ -81,11 +81,14 @@ class Administrator:
         except members.NoLeaderError as error:
             is_open = action == "add" or isinstance(error, members.OpenOutcomeError)
             outcome, answer = "unknown" if is_open else "refused", str(error)
+        except RemoteError as error:
+            outcome, answer, kind = "refused", error.message, error.kind
         except BusError as error:
-            outcome, answer = "refused" if isinstance(error, RemoteError) else "unknown", error.message
+            answer = error.message
         finally:
             self._log.info(f"{action} {member}: {answer}")
-            self._ledger.end(command, outcome, answer, lingers_s=COMMAND_TIMEOUT_S if outcome == "unknown" else 0.0)
+            lingers_s = COMMAND_TIMEOUT_S if outcome == "unknown" else 0.0
+            self._ledger.end(command, outcome, answer, kind=kind, lingers_s=lingers_s)
         if outcome != "done" and action == "remove":
             self._check_failed_removal(command, healthy, before)
         return outcome

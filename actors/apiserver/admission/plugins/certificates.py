@@ -65,7 +65,7 @@ async def check_trust_bundle(attrs: AdmissionAttributes, bundle: Object, old: Ob
         and not await _may(attrs, "attest", signer)
     ):
         reason = f'user not permitted to attest for signerName "{signer}"'
-        raise errors.forbidden(TRUST_BUNDLES, bundle["metadata"]["name"], reason)
+        raise errors.permission_denied(TRUST_BUNDLES, bundle["metadata"]["name"], reason)
 
 
 def _attested_parts(bundle: Object) -> tuple[object, ...]:
@@ -84,7 +84,7 @@ async def _check_signer_permission(attrs: AdmissionAttributes, verb: str, reques
     signer = request["spec"].get("signerName", "")
     if not await _may(attrs, verb, signer):
         reason = f'user not permitted to {verb} requests with signerName "{signer}"'
-        raise errors.forbidden(CSR_RESOURCE, request["metadata"]["name"], reason)
+        raise errors.permission_denied(CSR_RESOURCE, request["metadata"]["name"], reason)
 
 
 async def _may(attrs: AdmissionAttributes, verb: str, signer: str) -> bool:

@@ -64,7 +64,9 @@ async def _check_no_escalation(
     missing = await offload_if_large(RULE_BYTES * (len(wanted) + len(held)), uncovered_permissions, wanted, held)
     if missing:
         listed = "\n".join(sorted(map(_format_rule, merge_by_verb(missing)))[:MAX_LISTED_RULES])
-        raise attrs.forbidden(
+        raise errors.permission_denied(
+            attrs.resource.group_resource,
+            attrs.name,
             f'user "{attrs.identity.user}" (groups={_quote_list(attrs.identity.groups)}) is attempting to grant RBAC '
             f"permissions not currently held:\n{listed}",
         )

@@ -191,7 +191,7 @@ class MatchedWebhook:
         try:
             response = await self._dispatcher.call_webhook(attrs.deps, hook, request, mutating=notes is not None)
         except NoValidResponseError as error:
-            message = f'failed calling webhook "{hook.name}": {error}'
+            message = f'{errors.WEBHOOK_FAILURE} "{hook.name}": {error}'
             attrs.deps.log.warning(
                 "admission webhook call failed", webhook=hook.name, closed=hook.fails_closed, why=str(error)
             )

@@ -47,17 +47,16 @@ def _validate_min_default_max(item: LimitRangeItem, name: str, at: str) -> list[
     low, requested, default, high = (
         (item.get(part) or {}).get(name) for part in ("min", "defaultRequest", "default", "max")
     )
-    causes, request_text = [], f"default request value {requested}"
-    for part, smaller, larger, detail in (
-        ("min", low, high, f"min value {low} is greater than max value {high}"),
-        ("defaultRequest", low, requested, f"min value {low} is greater than {request_text}"),
-        ("defaultRequest", requested, high, f"{request_text} is greater than max value {high}"),
-        ("defaultRequest", requested, default, f"{request_text} is greater than default limit value {default}"),
-        ("default", low, default, f"min value {low} is greater than default value {default}"),
-        ("default", default, high, f"default value {default} is greater than max value {high}"),
+    causes, request_text, limit_text = [], f"default request value {requested}", f"default limit value {default}"
+    for part, shown, smaller, larger, detail in (
+        ("min", low, low, high, f"min value {low} is greater than max value {high}"),
+        ("defaultRequest", requested, low, requested, f"min value {low} is greater than {request_text}"),
+        ("defaultRequest", requested, requested, high, f"{request_text} is greater than max value {high}"),
+        ("defaultRequest", requested, requested, default, f"{request_text} is greater than {limit_text}"),
+        ("default", low, low, default, f"min value {low} is greater than default value {default}"),
+        ("default", high, default, high, f"default value {default} is greater than max value {high}"),
     ):
         if smaller is not None and larger is not None and quantities.amount(smaller) > quantities.amount(larger):
-            shown = item[part][name] if part != "default" else low if detail.startswith("min") else high
             causes.append(field.invalid(f"{at}.{part}[{name}]", shown, detail))
     if (
         default
