@@ -5,6 +5,7 @@ public key identifies exactly one name. Adding or removing a file takes effect b
 Keys are stored in ZeroMQ's 40-character Z85 encoding.
 """
 
+import contextlib
 import os
 import re
 import struct
@@ -16,7 +17,7 @@ import zmq
 from zmq.utils import z85
 
 from kubus.bus.errors import BusError
-from kubus.path_checks import path_exists
+from kubus.path_checks import find_paths, path_exists
 
 SECRET_SUFFIX, PUBLIC_SUFFIX = ".key", ".pub"
 KEY_BYTES = 32
@@ -142,13 +143,12 @@ def trusted_keys(directory: Path) -> dict[str, bytes]:
 
 
 def node_public_keys(directory: Path, node: str) -> dict[str, bytes]:
-    """Return the public keys of a node's actors, by name. Invalid keys are skipped."""
+    """Return the public keys of a node's actors, by name. Invalid keys are skipped. Raises OSError."""
     found = {}
-    for path in Path(directory).glob(f"*@{node}{PUBLIC_SUFFIX}"):
-        try:
-            found[path.name.removesuffix(PUBLIC_SUFFIX)] = _read_key(path)
-        except BadKeys:
-            continue
+    for path in find_paths(Path(directory), f"*@{node}{PUBLIC_SUFFIX}"):
+        with contextlib.suppress(FileNotFoundError):  # revoked meanwhile
+            if is_z85_key(text := path.read_bytes().strip()):
+                found[path.name.removesuffix(PUBLIC_SUFFIX)] = text
     return found
 
 

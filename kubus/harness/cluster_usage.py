@@ -13,6 +13,7 @@ from pathlib import Path
 from subprocess import DEVNULL, PIPE, Popen
 
 from kubus.harness.guardian import PYTHON_MODULE
+from kubus.path_checks import find_paths
 
 TIMEOUT_S = 10.0  # for each request, because a suite may have broken the API server
 MAX_CONFLICTS = 10  # lines of a report
@@ -64,7 +65,7 @@ class ClusterUsage:
 def list_port_conflicts(data_dir: Path) -> list[str]:
     from kubus.api.machine.port_claims import CONFLICT_LOG_EVENT
 
-    logs = sorted(log for role in ("proxy", "kubelet") for log in data_dir.glob(f"logs/{role}@*.log*"))
+    logs = sorted(log for role in ("proxy", "kubelet") for log in find_paths(data_dir, f"logs/{role}@*.log*"))
     lines = (line for log in logs for line in log.read_text(errors="replace").split("\n")[:-1])
     records = (json.loads(line) for line in lines if line.startswith("{") and f'"{CONFLICT_LOG_EVENT}"' in line)
     found = (f"{each['object']}: {each['message']}" for each in records if each["event"] == CONFLICT_LOG_EVENT)

@@ -18,7 +18,7 @@ from kubus.cluster.up.records import (
     recorded_config_if_readable,
 )
 from kubus.kind import KindError, suite
-from kubus.path_checks import is_regular_file, is_symlink, path_exists
+from kubus.path_checks import find_paths, is_regular_file, is_symlink, path_exists
 from kubus.runtime.supervisor import datadir
 from kubus.runtime.system.output_files import open_output_file
 from kubus.runtime.system.ownership import is_data_dir
@@ -54,7 +54,8 @@ def selected_data_dir(name: str) -> Path | None:
 
 def cluster_names() -> list[str]:
     """Return the names that select different clusters. The temporary cluster has the default name."""
-    names = set(filter(None, map(_kind_name, named_clusters.find_clusters().values())))
+    records = find_paths(named_clusters.clusters_directory(), f"kind-*/{CONFIG_RECORD}")
+    names = set(filter(None, (_kind_name(record.parent) for record in records)))
     if suite.temporary_data_dir():
         names = {name for name in names if not is_temporary(name)} | {os.environ.get("KIND_CLUSTER_NAME") or "kind"}
     return sorted(names)

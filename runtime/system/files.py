@@ -86,7 +86,9 @@ def sync_trees(roots: Iterable[Path]) -> None:
 
     With many files it syncs the whole file system, which is usually cheaper even though it includes unrelated writes.
     """
-    directories = [(directory, names) for root in roots for directory, _, names in os.walk(root)]
+    directories = [
+        (directory, names) for root in roots for directory, _, names in os.walk(root, onerror=_raise_if_disk_fails)
+    ]
     if sys.platform == "linux" and sum(len(names) for _, names in directories) > SYNCFS_FILE_THRESHOLD:
         from kubus.runtime.linux import libc  # ctypes is rarely needed
 
@@ -100,6 +102,12 @@ def sync_trees(roots: Iterable[Path]) -> None:
                 if is_symlink(path) or not (is_regular_file(path) or is_directory(path)):
                     continue
                 _fsync_path(path)
+
+
+def _raise_if_disk_fails(error: OSError) -> None:
+    """A directory can be removed concurrently, and one that this user may not read has none of its writes."""
+    if not isinstance(error, FileNotFoundError | NotADirectoryError | PermissionError):
+        raise error
 
 
 def sync_directory(path: Path) -> None:

@@ -22,6 +22,7 @@ import msgspec
 
 from kubus.actors.apiserver.storage.cache.entry import PODS_PREFIX
 from kubus.api.messages import HistoryRecord, HistoryRequest
+from kubus.path_checks import find_paths
 from kubus.runtime.system import deletion
 
 SEGMENTS_PER_PARTITION = 8  # a full partition loses an eighth of its records at a time
@@ -171,7 +172,7 @@ def highest_revision(directory: Path) -> int:
 
 def rewrite(directory: Path, change: Callable[[HistoryRecord], HistoryRecord]) -> None:
     """Replace each record with `change(record)`, and remove damaged frames. No writer may be active."""
-    for path in sorted(directory.glob("*.log")):
+    for path in find_paths(directory, "*.log"):
         old = _read(path)
         batches = ([change(record) for record in _decode_frame(old, frame)] for frame in _frames(old))
         content = b"".join(_encode_frame(batch) for batch in batches if batch)
@@ -199,7 +200,7 @@ def _encode_frame(records: Sequence[HistoryRecord]) -> bytearray:
 
 
 def _segments(directory: Path) -> Iterator[_Segment]:
-    for path in directory.glob("*.log"):
+    for path in find_paths(directory, "*.log"):
         with contextlib.suppress(FileNotFoundError):  # the writer has just deleted it
             status = path.stat()
             yield _summarize_segment(path, status.st_size, status.st_mtime_ns)

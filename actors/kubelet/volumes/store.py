@@ -20,7 +20,7 @@ from kubus.actors.kubelet.node.paths import KubeletPaths
 from kubus.api.machine.data_dir_location import MACHINE_ID, recorded_location
 from kubus.api.machine.volume_store import CLAIMS, DISK_IMAGE, DISKS, STORES, VOLUMES, is_volume_name, store_ids
 from kubus.api.objects.local_volumes import INSTANCE_LABEL, STORE_LABEL
-from kubus.path_checks import is_directory, is_symlink, path_exists
+from kubus.path_checks import find_paths, is_directory, is_symlink, path_exists
 from kubus.runtime import environment
 from kubus.runtime.names import InvalidNameError, parse_volume_name
 from kubus.runtime.system import deletion
@@ -179,7 +179,7 @@ class VolumeStore:
     def _is_volume_of_another_cluster(self, directory: Path) -> bool:
         """A fork and a restored cluster have the same volume names as their original."""
         owner = enclosing_data_dir(directory.parent)
-        return owner is not None and owner != self._data_dir.resolve() and any(owner.glob("nodes/*/"))
+        return owner is not None and owner != self._data_dir.resolve() and bool(find_paths(owner, "nodes/*/"))
 
     def _possible_data_directories(self, name: str, legacy_path: Path) -> list[Path]:
         path = self.path(name)
@@ -200,7 +200,7 @@ class VolumeStore:
             or not is_directory(legacy_path)
         ):
             return False
-        return not any(is_directory(node) for node in legacy_path.parents[1].glob("nodes/*"))
+        return not find_paths(legacy_path.parents[1], "nodes/*/")
 
     def _read_upgrade_history(self) -> str:
         return _read_text_or_empty(self._paths.upgrade_history_file) or HISTORY_NEW_NODE
@@ -210,7 +210,7 @@ class VolumeStore:
 
         That kubelet may have started first and already assigned an ID to the empty store.
         """
-        siblings = self._paths.root.parent.glob(f"*/{self._paths.upgrade_history_file.name}")
+        siblings = find_paths(self._paths.root.parent, f"*/{self._paths.upgrade_history_file.name}")
         return any(_read_text_or_empty(path) == HISTORY_UPGRADED_WITH_EMPTY_STORE for path in siblings)
 
     def _locked(self) -> contextlib.AbstractContextManager[None]:

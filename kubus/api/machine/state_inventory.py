@@ -13,7 +13,7 @@ from fnmatch import fnmatchcase
 from pathlib import Path, PurePath
 from typing import NamedTuple
 
-from kubus.path_checks import is_directory
+from kubus.path_checks import find_paths, is_directory
 
 
 class Saved(enum.Enum):
@@ -181,7 +181,7 @@ def scan(data_dir: Path, below: str = "") -> Iterator[tuple[str, StatePath]]:
 
 def nodes_with_runtime_state(data_dir: Path) -> list[str]:
     """Return the nodes whose directory has more than what a removal keeps and a restore writes. Raises OSError."""
-    directories = sorted(data_dir.glob("nodes/*/"))
+    directories = find_paths(data_dir, "nodes/*/")
     return [directory.name for directory in directories if not _has_only_kept_files(data_dir, directory.name)]
 
 

@@ -11,7 +11,7 @@ from kubus.api.machine.volume_store import CLAIMS, VOLUMES, is_volume_name, stor
 from kubus.api.objects.local_volumes import BUILTIN_PROVISIONERS, PROVISIONED_BY, is_unused, is_virtual_disk
 from kubus.api.objects.static_volumes import data_path, written_on
 from kubus.cluster.backup.file_trees import disk_usage
-from kubus.path_checks import is_directory
+from kubus.path_checks import find_paths, is_directory
 from kubus.runtime.supervisor.datadir import NEW_FILESYSTEM_ENTRIES
 
 PV_PREFIX = b"/registry/persistentvolumes/"
@@ -61,14 +61,14 @@ def volume_sizes(data_dir: Path) -> dict[str, int]:
 
 def volumes_without_data(data_dir: Path) -> list[str]:
     """Return the volumes that this machine has a record of, but no directory."""
-    records = (data_dir / VOLUMES / CLAIMS).glob("*")
+    records = find_paths(data_dir / VOLUMES / CLAIMS, "*")
     return sorted(record.name for record in records if not is_directory(data_dir / VOLUMES / record.name))
 
 
 def volume_stores(data_dir: Path) -> list[str] | None:
     """Return the IDs of DATA/volumes, or None if it has none because no kubelet has run containers here."""
     ids = store_ids(data_dir)
-    return ids if ids or any(data_dir.glob("nodes/*/volume-history")) else None
+    return ids if ids or find_paths(data_dir, "nodes/*/volume-history") else None
 
 
 def claims_by_volume(data_dir: Path) -> dict[str, str]:

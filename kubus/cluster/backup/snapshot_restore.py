@@ -67,7 +67,7 @@ from kubus.cluster.up.records import (
     recorded_local_nodes,
 )
 from kubus.containerd.paths import containerd_paths
-from kubus.path_checks import is_directory, is_regular_file, path_exists
+from kubus.path_checks import find_paths, is_directory, is_regular_file, path_exists
 from kubus.runtime import cluster_time, names
 from kubus.runtime.config import ConfigError, KeyPath
 from kubus.runtime.supervisor.datadir import DataDir, has_no_files, lock_holder_pid
@@ -377,7 +377,7 @@ def execute_restore(plan: RestorePlan) -> Path | None:
 
 def _write_state_and_files(plan: RestorePlan, transaction: RestoreTransaction) -> None:
     for pattern in (*REPLACED_PATTERNS, *(REPLACED_WITH_KEYS if plan.has_keys else ())):
-        for path in sorted(plan.data_dir.glob(pattern)):
+        for path in find_paths(plan.data_dir, pattern):
             if not has_no_files(path):
                 transaction.set_aside(path.relative_to(plan.data_dir))
     files = {file.path: file for file in _relocated_files(plan)}

@@ -51,7 +51,7 @@ from kubus.cluster.placement import local_nodes
 from kubus.cluster.up.records import RESTORE_IN_PROGRESS_DIR, recorded_local_nodes
 from kubus.containerd.paths import containerd_paths
 from kubus.node import disk_images
-from kubus.path_checks import is_regular_file, is_symlink, path_exists
+from kubus.path_checks import find_paths, is_regular_file, is_symlink, path_exists
 from kubus.runtime.clock import SystemClock
 from kubus.runtime.supervisor import datadir, rundir
 from kubus.runtime.system.output_files import check_can_overwrite, open_output_file, own_file_predicate_by_prefix
@@ -154,7 +154,7 @@ def save(
     with contextlib.ExitStack() as stack:
         job = _SaveJob(data_dir, config, _SnapshotWriter(stack.enter_context(open_output_file(file, _is_snapshot))))
         stores = job.open_image_stores(stack, is_required=images)
-        waiting = sorted(data_dir.glob(image_stores.PENDING_IMAGE_ARCHIVES_GLOB))
+        waiting = find_paths(data_dir, image_stores.PENDING_IMAGE_ARCHIVES_GLOB)
         listings = [*stores.values(), {f"nodes/{path.name}": path.stat().st_size for path in waiting}]
         added = data_dir / added_nodes.RECORD
         node_trees = node_files.find_trees(data_dir)

@@ -14,7 +14,7 @@ import msgspec
 from kubus.actors.state.group import group
 from kubus.api.addresses import nodes_of_role
 from kubus.api.config import ClusterConfig
-from kubus.path_checks import is_directory, path_exists
+from kubus.path_checks import find_paths, is_directory, path_exists
 from kubus.runtime.system import deletion
 
 
@@ -84,7 +84,7 @@ def _check_initial_members_kept_data(config: ClusterConfig, data_dir: Path, new:
 
 def members_with_data(data_dir: Path) -> list[str]:
     """Return the datastore members that have data on this machine, whether or not the config lists them."""
-    names = sorted(directory.name for directory in (data_dir / "actors").glob("state@*"))
+    names = [directory.name for directory in find_paths(data_dir, "actors/state@*")]
     return [name for name in names if _has_data(data_dir, name) and not _is_waiting_to_bootstrap(data_dir, name)]
 
 

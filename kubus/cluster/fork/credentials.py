@@ -30,7 +30,7 @@ from kubus.cluster.backup.snapshot_restore import CA_CERT_PATH, ENCRYPTION_CONFI
 from kubus.cluster.fork.objects import INGRESS_ROUTES_KEY
 from kubus.cluster.keys.pki import ensure_pki
 from kubus.cluster.up.records import FORK_IN_PROGRESS_DIR
-from kubus.path_checks import is_regular_file
+from kubus.path_checks import find_paths, is_regular_file
 
 SECRETS, CONFIG_MAPS = b"/registry/secrets/", b"/registry/configmaps/"
 BOOTSTRAP_TOKENS = SECRETS + b"kube-system/bootstrap-token-"
@@ -113,7 +113,7 @@ def erase_recorded_secrets(target: Path) -> None:
         is_secret = record.key.startswith(SECRETS)
         return journal.without_body(record, "erased when the cluster was forked") if is_secret else record
 
-    for directory in target.glob(OBJECT_HISTORY.pattern):
+    for directory in find_paths(target, OBJECT_HISTORY.pattern):
         journal.rewrite(directory, erase)
 
 

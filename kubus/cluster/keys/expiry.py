@@ -11,7 +11,7 @@ from pathlib import Path
 import msgspec
 
 from kubus.api.certificate_fields import read_fields
-from kubus.path_checks import path_exists
+from kubus.path_checks import find_paths, path_exists
 
 EXPIRY_WARNING_DAYS = 90  # less than RENEW_BEFORE_DAYS, so that automatic renewal comes first
 CA_EXPIRY_WARNING_DAYS = 365  # replacing a CA requires new kubeconfigs for all users, which takes planning
@@ -45,7 +45,7 @@ class CertificateExpiry(msgspec.Struct, frozen=True):
 def read_expiries(data_dir: Path) -> list[CertificateExpiry]:
     """Return the expiry dates of this machine's certificates, CAs last. Raises OSError or ValueError."""
     pki = data_dir / "pki"
-    files = [*pki.glob("*.crt"), *pki.glob("etcd/*.crt"), *pki.glob("kubelet.pem")]
+    files = [path for pattern in ("*.crt", "etcd/*.crt", "kubelet.pem") for path in find_paths(pki, pattern)]
     found = [_parse_expiry(str(path.relative_to(pki).with_suffix("")), path.read_bytes(), path) for path in files]
     if path_exists(path := data_dir / KUBECONFIG):
         found.append(_parse_expiry(KUBECONFIG, _read_client_certificate(path, pki), path))

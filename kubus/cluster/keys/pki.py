@@ -33,7 +33,7 @@ from kubus.api.pem import pem_blocks
 from kubus.api.token_keys import public_key_pem, split_pem_blocks
 from kubus.cluster.keys import encryption
 from kubus.cluster.keys.pki_files import ADMIN_RSA, PkiPaths
-from kubus.path_checks import path_exists
+from kubus.path_checks import find_paths, path_exists
 from kubus.runtime.system.files import atomic_write
 
 LEAF_LIFETIME_DAYS = 365  # the same as in kubeadm
@@ -80,7 +80,7 @@ def ensure_pki(data_dir: Path, config: ClusterConfig, options: RenewalOptions | 
     pki.directory.mkdir(mode=0o755, parents=True, exist_ok=True)
     when = options or RenewalOptions(datetime.datetime.now(datetime.UTC))
     # Enable encryption only for a new cluster, and only if the user has not supplied encryption keys.
-    is_new = not path_exists(pki.ca_key) and not any(Path(data_dir).glob(ENCRYPTION_IN_USE.pattern))
+    is_new = not path_exists(pki.ca_key) and not find_paths(Path(data_dir), ENCRYPTION_IN_USE.pattern)
     if is_new and not encryption.read(pki.directory):
         encryption.write(pki.directory, encryption.initial_config(when.now))
     ca = _ensure_ca(pki, "ca", "kubus-ca", when)

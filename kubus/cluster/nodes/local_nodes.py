@@ -36,7 +36,7 @@ from kubus.cluster.up.changes import store_bridge_numbers
 from kubus.cluster.up.checks import check
 from kubus.cluster.up.pool_nodes import without_pool_nodes
 from kubus.cluster.up.records import write_config_records
-from kubus.path_checks import path_exists
+from kubus.path_checks import find_paths, path_exists
 from kubus.runtime.config import ConfigError, LoadedConfig
 from kubus.runtime.forkserver.messages import PrivilegeDropSpec
 from kubus.runtime.names import InvalidNameError, parse_node_name
@@ -357,7 +357,7 @@ class LocalNodeManager:
         bus_keys.revoke_node_keys(bus_keys.key_directory(data_dir), name)
         for actor in (f"{role}@{name}" for role in (*roles_of(node), CONTAINERD)):
             try:
-                if actor.partition("@")[0] not in node.actors or not any((data_dir / "actors" / actor).glob("*")):
+                if actor.partition("@")[0] not in node.actors or not find_paths(data_dir / "actors" / actor, "*"):
                     deletion.remove_tree(data_dir / "actors" / actor, inside=data_dir / "actors")
             except OSError as error:
                 self._supervisor.log_event("nodes", f"the files of {actor} remain: {error}")

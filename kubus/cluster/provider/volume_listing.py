@@ -15,12 +15,13 @@ from kubus.cluster.purge.data_files import (
     undeclared_paths,
     unsaved_paths,
 )
+from kubus.path_checks import find_paths
 
 
 def list_user_data(data_dir: Path) -> list[str]:
     """Raises OSError."""
     volumes = inventory.format_size_lines(inventory.volume_sizes(data_dir), inventory.claims_by_volume(data_dir))
-    of_nodes = [path for node in sorted(data_dir.glob("nodes/*/")) for path in node_data(data_dir, node.name)]
+    of_nodes = [path for node in find_paths(data_dir, "nodes/*/") for path in node_data(data_dir, node.name)]
     files = describe_data(data_dir, dict.fromkeys([*of_nodes, *undeclared_paths(data_dir), *unsaved_paths(data_dir)]))
     lent = _lines_of_lent_paths(data_dir)
     files = [lent.get(line, line) for line in files]

@@ -29,7 +29,7 @@ from kubus.containerd.paths import containerd_paths
 from kubus.node.images.pull_records import PullRecords
 from kubus.node.paths import PULL_RECORDS_DIR
 from kubus.node.standard_paths import RUN, without_run_link
-from kubus.path_checks import path_exists
+from kubus.path_checks import find_paths, path_exists
 from kubus.runtime.names import NodeName
 from kubus.runtime.supervisor import datadir
 from kubus.runtime.system import deletion
@@ -112,7 +112,7 @@ def unsaved_paths(data_dir: Path) -> list[str]:
 
 def loaded_images(data_dir: Path, nodes: str) -> list[str]:
     """Return the images that were built or imported on the nodes that match a pattern. Raises OSError."""
-    records = map(PullRecords, data_dir.glob(f"nodes/{nodes}/{PULL_RECORDS_DIR}"))
+    records = map(PullRecords, find_paths(data_dir, f"nodes/{nodes}/{PULL_RECORDS_DIR}"))
     return sorted({name for record in records for name in record.imported_image_names() if "@" not in name})
 
 
@@ -132,13 +132,15 @@ def node_data(data_dir: Path, node: str) -> dict[str, state_inventory.StatePath]
 
 def has_volume_data(data_dir: Path, node: str | None = None) -> bool:
     """Return whether the purge of a cluster or of one node deletes what Pods wrote to volumes. Raises OSError."""
-    nodes = [node] if node else [path.name for path in data_dir.glob("nodes/*/")]
+    nodes = [node] if node else [path.name for path in find_paths(data_dir, "nodes/*/")]
     of_nodes = (item for name in nodes for item in node_data(data_dir, name).items())
     paths = [path for path, entry in of_nodes if entry is not state_inventory.REGISTRY_HOSTS]
     if node is None:
         volumes = [data_dir / VOLUMES / name for name in volume_names(data_dir)]
         volumes += [
-            path for name in (VOLUMES, "nodes/*/rootfs") for path in data_dir.glob(f"{REPLACED_DATA_DIR}/*/{name}")
+            path
+            for name in (VOLUMES, "nodes/*/rootfs")
+            for path in find_paths(data_dir, f"{REPLACED_DATA_DIR}/*/{name}")
         ]
         paths += [str(path.relative_to(data_dir)) for path in volumes if has_data(path)]
     return not all(is_behind_link(data_dir, path) for path in paths)

@@ -26,7 +26,7 @@ from kubus.containerd.container_processes import container_pids, pid_namespace_d
 from kubus.containerd.paths import SHIM_SOCKET_DIR, containerd_paths
 from kubus.node import mounting
 from kubus.node.machine import CGROUP_ROOT
-from kubus.path_checks import path_exists
+from kubus.path_checks import find_paths, path_exists
 from kubus.runtime.linux import libc
 from kubus.runtime.supervisor import datadir, process
 from kubus.runtime.supervisor.datadir import ROOTLESS_DIR
@@ -377,8 +377,9 @@ def discard_if_unused(data_dir: Path) -> None:
     """Remove the rootless namespaces if the command failed before it created a cluster. Raises RootlessError."""
     if is_data_dir(data_dir) and not datadir.lock_holder_pid(data_dir) and not path_exists(data_dir / CONFIG_RECORD):
         stop(data_dir)
-        if not any(data_dir.glob("volumes/*")):  # otherwise a purge needs the user namespace to delete them
-            remove_state(data_dir)
+        with contextlib.suppress(PermissionError):  # there may be volumes
+            if not find_paths(data_dir, "volumes/*"):  # otherwise a purge needs the user namespace to delete them
+                remove_state(data_dir)
 
 
 def remove_state(data_dir: Path) -> None:

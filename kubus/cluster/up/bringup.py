@@ -69,7 +69,7 @@ from kubus.cluster.up.records import (
 from kubus.cluster.up.registries import store_registry_files
 from kubus.cluster.up.report import ProgressReport
 from kubus.containerd.paths import containerd_paths
-from kubus.path_checks import is_regular_file, path_exists
+from kubus.path_checks import find_paths, is_regular_file, path_exists
 from kubus.runtime import release
 from kubus.runtime.config import ConfigError
 from kubus.runtime.forkserver.link import ForkServerClient
@@ -399,7 +399,7 @@ def _check_encryption_keys_exist(data_dir: Path, config: ClusterConfig, here: Co
             "backup, because objects that were encrypted with its keys cannot be read with new ones"
         )
     own = data_dir / "pki" / ENCRYPTION_FILE
-    if not named and has_api_server and not path_exists(own) and any(data_dir.glob(ENCRYPTION_IN_USE.pattern)):
+    if not named and has_api_server and not path_exists(own) and find_paths(data_dir, ENCRYPTION_IN_USE.pattern):
         raise StartupError(
             f"{own} does not exist, but this cluster encrypts its Secrets with the keys in that file. Restore it from "
             "a backup or from another control-plane machine. To start with unreadable Secrets and store new ones as "

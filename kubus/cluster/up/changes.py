@@ -21,7 +21,7 @@ from kubus.cluster.control_plane.founders import members_with_data
 from kubus.cluster.placement import has_roster, local_nodes
 from kubus.cluster.up.pool_nodes import node_names
 from kubus.cluster.up.records import recorded_config_if_readable
-from kubus.path_checks import path_exists
+from kubus.path_checks import find_paths, path_exists
 from kubus.runtime.system.files import make_directory, write_if_changed
 
 NEW_CLUSTER_ADVICE = "to start a new cluster instead, run `kubus down --purge` and `kubus up --config NEW`"
@@ -49,9 +49,9 @@ class ExistingData:
 
 
 def summarize_existing_data(data_dir: Path, config: ClusterConfig) -> ExistingData:
-    directories = sorted((data_dir / "nodes").glob("*/"))
+    directories = find_paths(data_dir, "nodes/*/")
     left = [directory.name for directory in directories if _why_containers_would_be_orphaned(config, directory.name)]
-    has_pods = any(any(directory.glob("pods/*")) for directory in directories)
+    has_pods = any(find_paths(directory, "pods/*") for directory in directories)
     runtimes = {
         directory.name: runtime
         for directory in directories

@@ -23,7 +23,7 @@ from kubus.api.meta import rfc3339
 from kubus.node.errors import ImagePullError
 from kubus.node.images.image_names import full_name_of, full_repository_of, matches_allowlist
 from kubus.node.records import Image, ImageAuth
-from kubus.path_checks import is_directory, path_exists
+from kubus.path_checks import find_paths, is_directory, path_exists
 from kubus.runtime.system.files import atomic_write
 
 API_VERSION = "kubelet.config.k8s.io/v1beta1"
@@ -135,7 +135,7 @@ class PullRecords:
     def import_order(self) -> dict[str, int]:
         """Return the full names of the imported images, each with a number that is higher for a later import."""
         orders = {}
-        for path in self._loaded.glob("sha256-" + "?" * 64):
+        for path in find_paths(self._loaded, "sha256-" + "?" * 64):
             with contextlib.suppress(FileNotFoundError):
                 if (record := _read_record(path) or {}).get("image"):  # up to release 0.8.0, it had no order
                     orders[full_name_of(record["image"])] = record.get("order", path.stat().st_mtime_ns)

@@ -13,7 +13,7 @@ from pathlib import Path
 from kubus.actors.kubelet.node.paths import KubeletPaths
 from kubus.actors.kubelet.volumes.csi.csi_volume import CsiVolume
 from kubus.api.objects.attachments import unique_name
-from kubus.path_checks import is_directory, path_exists
+from kubus.path_checks import find_paths, is_directory, path_exists
 
 CSI_PLUGIN_NAME = "csi"
 RECORD_FILE_NAME = "vol_data.json"
@@ -80,7 +80,7 @@ def remove(record: MountRecord) -> None:
 
 
 def published_for_pod(paths: KubeletPaths, uid: str) -> list[MountRecord]:
-    return list(_read_records(paths.volumes(uid, CSI_PLUGIN_NAME).glob(f"*/{RECORD_FILE_NAME}")))
+    return list(_read_records(find_paths(paths.volumes(uid, CSI_PLUGIN_NAME), f"*/{RECORD_FILE_NAME}")))
 
 
 def all_published_records(paths: KubeletPaths) -> dict[str, list[MountRecord]]:
@@ -90,7 +90,7 @@ def all_published_records(paths: KubeletPaths) -> dict[str, list[MountRecord]]:
 
 
 def all_staged_records(paths: KubeletPaths) -> list[MountRecord]:
-    return list(_read_records(_staging_root(paths).glob(f"*/*/{RECORD_FILE_NAME}")))
+    return list(_read_records(find_paths(_staging_root(paths), f"*/*/{RECORD_FILE_NAME}")))
 
 
 def _staging_root(paths: KubeletPaths) -> Path:
