@@ -5,6 +5,7 @@ import os
 from pathlib import Path
 
 import pytest
+from click.testing import CliRunner
 
 from kubus.actors.apiserver.history import journal
 from kubus.actors.kubelet.node.paths import KubeletPaths
@@ -12,6 +13,7 @@ from kubus.actors.kubelet.volumes.csi import records
 from kubus.actors.kubelet.volumes.store import VolumeStore
 from kubus.api.machine.state_inventory import nodes_with_runtime_state
 from kubus.bus import keys
+from kubus.cli.lifecycle import list as list_command
 from kubus.cluster import named_clusters
 from kubus.cluster.backup.inventory import volumes_without_data
 from kubus.cluster.control_plane.founders import members_with_data
@@ -118,3 +120,11 @@ def test_the_link_to_a_volume_on_a_failing_disk_stays(tmp_path, monkeypatch, cha
     with pytest.raises(OSError, match="Input/output error"):
         change(store)
     assert store.path("pv").readlink() == target
+
+
+def test_the_list_of_clusters_names_a_directory_without_access(tmp_path, monkeypatch):
+    for module in (named_clusters, list_command):
+        monkeypatch.setattr(module, "default_data_dir", lambda: tmp_path / "kubus")
+    (closed := named_clusters.data_dir_for("a")).mkdir(parents=True)
+    monkeypatch.setattr(os, "access", lambda path, mode: path != closed)
+    assert f"{closed} may contain a cluster" in CliRunner().invoke(list_command.command).output

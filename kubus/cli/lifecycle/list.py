@@ -1,13 +1,15 @@
 """`kubus list`: list the default cluster and the named clusters."""
 
 import json
+import os
 from pathlib import Path
 
 import click
 
 from kubus.cli.shared_options import echo, echo_data, format_table, output_format_option
-from kubus.cluster.named_clusters import find_clusters
-from kubus.runtime.supervisor.datadir import has_provider, lock_holder_pid
+from kubus.cluster.named_clusters import clusters_directory, find_clusters
+from kubus.path_checks import find_paths, is_directory
+from kubus.runtime.supervisor.datadir import default_data_dir, has_provider, lock_holder_pid
 
 COLUMNS = {
     "name": "NAME",
@@ -28,6 +30,9 @@ def command(output: str) -> None:
     stopped. It does not contain clusters in other data directories.
     """
     clusters = [_describe_cluster(name, data_dir) for name, data_dir in find_clusters().items()]
+    for path in (default_data_dir(), *find_paths(clusters_directory(), "*/")):
+        if is_directory(path) and not os.access(path, os.R_OK | os.X_OK):
+            echo(f"Warning: {path} may contain a cluster, but you have no access to it.", err=True)
     if output == "json":
         echo_data(json.dumps(clusters, indent=2))
     elif not clusters:
