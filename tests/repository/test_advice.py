@@ -326,7 +326,7 @@ NOT_FOLLOWED = [
     "cli/keys/kubeconfig.py:_without_user_added_entries",
     "cli/nodes/bundle.py:introduce",
     "cluster/purge/purge.py:_check_is_stopped",
-    "cluster/up/supervise.py:_on_readiness_done",
+    "cluster/up/report.py:failed",
 ]
 
 
