@@ -1,6 +1,6 @@
 """The `PodFileManager` interface, through which Pod workers manage a Pod's volumes, environment, devices and logs.
 
-`PodFiles` implements it for real nodes.
+`PodFiles` implements it for real nodes, and `SimulatedPodFiles` for simulated ones.
 """
 
 from collections.abc import Mapping, Sequence
@@ -23,7 +23,7 @@ Environment = Sequence[tuple[str, str]]
 
 
 class PodFileManager:
-    """The interface for managing a Pod's files and volumes. Simulated nodes use this base class, which does nothing."""
+    """The interface for managing a Pod's files and volumes. By default, each method does nothing."""
 
     async def prepare(self, pod: Pod) -> Sequence[VolumeError]:
         """Create or refresh the Pod's volumes and files. Return the errors for existing volumes that stayed stale.

@@ -7,11 +7,10 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-import orjson
-
 from kubus.actors.kubelet.devices.container_devices import ContainerDevices
 from kubus.actors.kubelet.devices.node_devices import NodeDevices
 from kubus.actors.kubelet.environment import environment
+from kubus.actors.kubelet.environment.allocation_files import read_allocation, write_allocation
 from kubus.actors.kubelet.environment.downward import ConfigError
 from kubus.actors.kubelet.environment.environment import PodEnvironment
 from kubus.actors.kubelet.environment.files import UNKNOWN_POD, Environment, PodFileManager
@@ -353,21 +352,11 @@ class PodFiles(PodFileManager):
         )
 
     def save_allocation(self, uid: str, allocation: Allocation) -> None:
-        if not any(allocation.values()):
-            return  # a BestEffort Pod cannot be resized
-        path = self._paths.allocation_file(uid)
-        try:
-            path.parent.mkdir(parents=True, exist_ok=True)
-            path.write_bytes(orjson.dumps(allocation))  # not synced, which would delay the start of every Pod
-        except OSError as error:  # a full disk must not prevent a resize
-            self._log.warning("failed to save the resources of a Pod", path=str(path), error=str(error))
+        if any(allocation.values()):  # a BestEffort Pod cannot be resized
+            write_allocation(self._paths.allocation_file(uid), allocation, self._log)
 
     def saved_allocation(self, uid: str) -> Allocation:
-        try:
-            saved: Allocation = orjson.loads(self._paths.allocation_file(uid).read_bytes())
-        except OSError, orjson.JSONDecodeError:  # the Pod is new, or a crash interrupted the write
-            return {}
-        return saved
+        return read_allocation(self._paths.allocation_file(uid))
 
     def mark_interrupted(self, status: ContainerStatus) -> None:
         self._interruption_marker(status).touch()

@@ -14,6 +14,7 @@ from kubus.actors.kubelet.devices.dra_health import DraHealth
 from kubus.actors.kubelet.devices.node_devices import NodeDevices
 from kubus.actors.kubelet.devices.plugin_devices import PluginDevices
 from kubus.actors.kubelet.devices.pod_claims import PodClaims
+from kubus.actors.kubelet.environment.allocation_files import SimulatedPodFiles
 from kubus.actors.kubelet.environment.files import PodFileManager
 from kubus.actors.kubelet.environment.name_servers import cluster_domain_of, name_servers
 from kubus.actors.kubelet.environment.objects import ObjectCache
@@ -387,7 +388,7 @@ class NodeKubelet:
     def _create_file_manager(self) -> PodFileManager:
         shared = self._shared
         if shared.services is None:
-            return PodFileManager()
+            return SimulatedPodFiles(shared.data_dir / "actors" / f"kubelet@{self.name}" / "allocations", shared.log)
         objects = ObjectCache(shared.api, shared.spawn, self._on_referenced_objects_changed, shared.log, shared.clock)
         free = allocatable(self._machine)
         node, others = self._node, self._admitted_pods

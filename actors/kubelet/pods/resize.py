@@ -3,8 +3,8 @@
 A resize is first allocated. If it does not fit, it is Infeasible, or Deferred until other Pods free resources. It is
 then applied to the Pod's cgroup, even if no container runs, and to each running container, in place or by a restart
 according to its resizePolicy. Both stages are reported in the Pod's conditions and container statuses, from which a
-restarted kubelet recovers them. The status of a container that was never created shows no resources, so a real node
-also keeps the allocation in a file.
+restarted kubelet recovers them. The status of a container that was never created shows no resources, so the node
+then keeps the allocation in a file.
 """
 
 import math
@@ -149,7 +149,7 @@ class ResizeState:
 
     __slots__ = (
         *("_allocated", "_actual", "_pod_level", "_pod_level_by_container", "_pending", "_error", "_in_progress"),
-        *("_allocated_spec", "_cgroup_allocation"),
+        *("_allocated_spec", "_cgroup_allocation", "is_saved"),
     )
 
     def __init__(self) -> None:
@@ -163,6 +163,7 @@ class ResizeState:
         self._pending: tuple[str, str] | None = None  # reason, message
         self._error = ""
         self._in_progress = False
+        self.is_saved = False  # whether the allocation has a file, which each resize then updates
 
     @property
     def allocation(self) -> Allocation:
@@ -176,6 +177,11 @@ class ResizeState:
             # The status of a container that is not running does not show whether a resize has reached the cgroup.
             may_be_resized = status.get("startTime") and pod["metadata"].get("generation", 1) > 1
             self._cgroup_allocation = None if may_be_resized else self._allocated
+
+    def needs_saving(self, runtime: PodRuntime) -> bool:
+        """Return whether a status would not show the whole allocation, and no file has it either."""
+        names = (name for name in self.allocation if name != POD_LEVEL_KEY)
+        return not self.is_saved and any(runtime.newest_instance(name) is None for name in names)
 
     def record_resources_of_new_containers(self, runtime: PodRuntime) -> None:
         """Record that newly created containers already have the Pod's currently allocated resources."""

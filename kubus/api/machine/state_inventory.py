@@ -90,6 +90,7 @@ DATA_DIRECTORY = (
     *_recreatable("the last served Kubernetes version", "actors/apiserver@*/kubernetes-version"),
     *_recreatable("chosen ports", "actors/apiserver@*/endpoint", "actors/balancer@*/endpoint"),
     *_recreatable("chosen ports", "actors/proxy@*/localhost-ports.json"),
+    *_recreatable("resources of simulated Pods", "actors/kubelet@*/allocations"),
     *_recreatable("addresses of starting Pods", "actors/proxy@*/starting-pods.*"),
     *_recreatable("the switch of tracing", *(f"actors/{role}@*/tracing.on" for role in _STATELESS_ROLES)),
     CUSTOM_ACTOR_FILES,

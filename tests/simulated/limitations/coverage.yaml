@@ -117,8 +117,6 @@ tested:
   Steps of a rollout:
   - actors/controller_manager/workloads/test_deployment.py::test_unavailable_and_available_pods_are_removed_in_one_write
   - actors/controller_manager/workloads/test_deployment.py::test_a_surge_waits_until_an_old_replica_set_has_shrunk
-  Resizes on simulated nodes:
-  - actors/kubelet/pods/test_pod_cgroup_resize.py::test_simulated_node_forgets_the_allocation_of_a_container_that_never_ran
   Default topology spread:
   - simulated/limitations/test_component_limitations.py::test_scheduler_does_not_read_services
   - actors/scheduler/test_pods_near_pods.py::test_default_spread_is_a_preference_and_leaves_bare_pods_alone
@@ -142,6 +140,7 @@ tested:
   Many Services with session affinity:
   - simulated/limitations/test_component_limitations.py::test_service_needs_its_own_chains
   Cluster DNS:
+  - simulated/control_plane/test_addons.py::test_corefile_that_restricts_clients_is_refused
   - simulated/limitations/test_component_limitations.py::test_cluster_records_cannot_be_cached
   - simulated/control_plane/test_addons.py::test_only_the_default_corefile_gives_way_to_a_creation_or_an_apply_without_force
   Default StorageClass:
@@ -190,7 +189,7 @@ tested:
   - processes/python/test_image_pulls.py::test_nodes_pull_from_the_registries_that_the_machine_reaches
 untested:
   Versions: It describes how Kubus is tested.
-  Beta APIs: No request is known whose result shows the difference.
+  Beta APIs: The additional field changes no result.
   User certificates: There is no interface for revocation that a test could call.
   Node processes: Kubernetes' own test of mount propagation shows it.
   Events that depend on timing: They differ between two runs of Kubernetes too.

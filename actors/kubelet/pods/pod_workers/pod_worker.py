@@ -327,7 +327,6 @@ class PodWorker:
         self.is_admitted = True
         files = self._deps.files
         self._resizing.admit(self.pod, self._deps.writer.last_status(self.pod), files.saved_allocation(self.uid))
-        files.save_allocation(self.uid, self._resizing.allocation)
 
     def _check_deadline(self, now_s: float) -> None:
         limit_s = self.pod["spec"].get("activeDeadlineSeconds")
@@ -393,6 +392,9 @@ class PodWorker:
             recursive_readonly=self._deps.driver.is_simulated or mounting.supports_recursive_readonly(),
         )
         runtime = self._deps.pleg.pod(self.uid)
+        if not self._state.is_terminating and self._resizing.needs_saving(runtime):
+            self._deps.files.save_allocation(self.uid, self._resizing.allocation)
+            self._resizing.is_saved = True
         last = self._deps.writer.last_status(self.pod)
         status = generate_pod_status(self.pod, runtime, last, inputs)
         self._deps.counts.count_exits(last, status)

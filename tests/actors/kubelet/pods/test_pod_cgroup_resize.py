@@ -120,19 +120,9 @@ def test_new_sandbox_and_files_get_only_allocated_resources(tmp_path, monkeypatc
         scenario(tmp_path, play)
 
 
-@pytest.fixture
-def checkpoints(monkeypatch):
-    """Give the simulated node the checkpoints of a real one."""
-    saved = {}
-    monkeypatch.setattr(PodFileManager, "save_allocation", lambda _, *item: saved.update([item]))
-    monkeypatch.setattr(PodFileManager, "saved_allocation", lambda _, uid: saved.get(uid, {}))
-
-
 @pytest.mark.parametrize("is_kubelet_down", [False, True])
 @pytest.mark.parametrize("earlier", [None, "40Mi"])
-def test_resize_of_a_container_that_never_ran_stays_pending_in_a_restart(
-    tmp_path, checkpoints, earlier, is_kubelet_down
-):
+def test_resize_of_a_container_that_never_ran_stays_pending_in_a_restart(tmp_path, earlier, is_kubelet_down):
     async def play(world: World) -> None:
         world.create(container(resources=SMALL, image="a.invalid/b"))
         await asyncio.sleep(20)
@@ -155,18 +145,27 @@ def test_resize_of_a_container_that_never_ran_stays_pending_in_a_restart(
         scenario(tmp_path, play)
 
 
-def test_simulated_node_forgets_the_allocation_of_a_container_that_never_ran(tmp_path):
+@pytest.mark.parametrize("is_kubelet_down", [False, True])
+def test_simulated_node_has_a_file_only_for_a_pod_whose_container_waited(tmp_path, is_kubelet_down):
+    def files() -> list[str]:
+        return [path.name for path in tmp_path.glob("actors/*/allocations/*")]
+
     async def play(world: World) -> None:
-        world.create(container(resources=SMALL, image="a.invalid/b"))
-        await asyncio.sleep(20)
-        resize(world, "900Ti", "900Ti")
-        await world.until(lambda: condition(world, "PodResizePending"))
+        world.has_sync_queue = True
         await world.kill()
         await world.start()
-        await world.until(lambda: not condition(world, "PodResizePending"))
+        world.create(container(resources=SMALL, image="a.invalid/b"))
+        world.create(container(resources=SMALL), name="runs")
+        await asyncio.sleep(20)
+        assert files() == [world.api.pod("p")["metadata"]["uid"]]
+        if is_kubelet_down:
+            await world.kill()
+        world.api.drop("pods", "default/p")
+        if is_kubelet_down:
+            await world.start()
+        await world.until(lambda: not files())
 
-    with features.using(features.FeatureSet("1.35")):
-        scenario(tmp_path, play)
+    scenario(tmp_path, play)
 
 
 def test_first_resources_of_a_container_stay_pending_in_a_restart(tmp_path):
