@@ -19,10 +19,13 @@ from kubus.actors.kubelet.resources import RESOURCE_CLAIMS
 from kubus.api.errors import ApiError
 from kubus.api.meta import is_controlled_by
 from kubus.api.objects.resource_claims import (
+    PREPARE,
+    UNPREPARE,
     allocation_of,
     allocation_results,
     extended_resource_claim_name,
     resource_claim_names,
+    skips_operation,
 )
 from kubus.path_checks import is_directory
 from kubus.runtime.failpoint import trigger_if_armed
@@ -58,6 +61,10 @@ class PreparedClaim(msgspec.Struct, frozen=True):
     pods: Sequence[str]
     is_ready: bool = False
     devices: Sequence[PreparedDevice] = ()
+    skipped_calls: Sequence[tuple[str, str]] = ()  # driver and method
+
+    def drivers_to_call(self, method: str) -> list[str]:
+        return [driver for driver in self.drivers if (driver, method) not in self.skipped_calls]
 
 
 class PreparedClaims:
@@ -123,7 +130,7 @@ class PodClaims:
         """
         claims = [_to_claim_checkpoint(claim) async for claim in self._fetch_pod_claims(pod)]
         try:
-            for driver in sorted({driver for claim in claims for driver in claim.drivers}):
+            for driver in sorted({driver for claim in claims for driver in claim.drivers_to_call(PREPARE)}):
                 self._drivers.check_registered(driver)
             for claim in claims:
                 async with self._claim_lock(claim.uid):
@@ -142,8 +149,8 @@ class PodClaims:
                 if left:
                     self._prepared.put(msgspec.structs.replace(claim, pods=left))
                     continue
-                for driver in claim.drivers:
-                    await self._call_driver(driver, "NodeUnprepareResources", claim)
+                for driver in claim.drivers_to_call(UNPREPARE):
+                    await self._call_driver(driver, UNPREPARE, claim)
                 trigger_if_armed("kubelet.devices-released")
                 self._prepared.remove(claim)
 
@@ -204,8 +211,8 @@ class PodClaims:
             return
         trigger_if_armed("kubelet.devices-wanted")
         devices: list[PreparedDevice] = []
-        for driver in known.drivers:
-            response = await self._call_driver(driver, "NodePrepareResources", known)
+        for driver in known.drivers_to_call(PREPARE):
+            response = await self._call_driver(driver, PREPARE, known)
             devices += [_to_prepared_device(driver, one) for one in response.devices]
         self._prepared.put(msgspec.structs.replace(known, is_ready=True, devices=devices))
 
@@ -265,5 +272,12 @@ def _claim_access_error(pod: Pod, claim: ResourceClaim, is_generated_for_pod: bo
 
 def _to_claim_checkpoint(claim: ResourceClaim) -> PreparedClaim:
     metadata = claim["metadata"]
-    drivers = sorted({result["driver"] for result in allocation_results(claim)})
-    return PreparedClaim(metadata["uid"], metadata["namespace"], metadata["name"], drivers, ())
+    results = list(allocation_results(claim))
+    drivers = sorted({result["driver"] for result in results})
+    skipped = [
+        (driver, method)
+        for driver in drivers
+        for method in (PREPARE, UNPREPARE)
+        if all(skips_operation(one.get("skipNodeOperations"), method) for one in results if one["driver"] == driver)
+    ]
+    return PreparedClaim(metadata["uid"], metadata["namespace"], metadata["name"], drivers, (), skipped_calls=skipped)

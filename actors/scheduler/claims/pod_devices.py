@@ -9,6 +9,8 @@ from kubus.actors.scheduler.cache.node_info import NodeInfo
 from kubus.actors.scheduler.claims.extended_resources import ExtendedResources
 from kubus.actors.scheduler.devices.allocator import AllocationAttempt, AllocationOutcome
 from kubus.actors.scheduler.plans import NO_FEASIBLE_NODE
+from kubus.api import features
+from kubus.api.objects import declared_features
 from kubus.api.objects.node_selector import matches_selector
 from kubus.api.objects.resource_claims import allocation_of
 
@@ -153,7 +155,16 @@ class PodDevices:
                 attempt = self._with_extended[lacking]
         if attempt is None:
             return AllocationOutcome({}, 0)
-        return attempt.allocate_on_node(_minimal_node_object(info), random)
+        outcome = attempt.allocate_on_node(_minimal_node_object(info), random)
+        return outcome if outcome is None or _kubelet_supports(info, outcome) else None
+
+
+def _kubelet_supports(info: NodeInfo, outcome: AllocationOutcome) -> bool:
+    """Return whether a node's kubelet skips the driver calls that the allocated devices do not need."""
+    if not features.enabled(declared_features.GATE) or declared_features.SKIP_NODE_OPERATIONS in info.declared_features:
+        return True
+    results = (result for allocation in outcome.allocations.values() for result in allocation["devices"]["results"])
+    return not any(result.get("skipNodeOperations") for result in results)
 
 
 def is_unused_by_other_pods(claim: ResourceClaim, pod: Pod) -> bool:

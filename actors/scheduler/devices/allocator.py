@@ -87,6 +87,8 @@ def _device_allocation_result(chosen: ChosenDevice, random: Random) -> DeviceReq
         result["bindingConditions"] = conditions
     if conditions := device.spec.get("bindingFailureConditions"):
         result["bindingFailureConditions"] = conditions
+    if device.skipped_operations and features.enabled("DRAOptionalNodeOperations"):
+        result["skipNodeOperations"] = device.skipped_operations
     return result
 
 

@@ -26,7 +26,7 @@ class DeviceId(NamedTuple):
 class Device:
     """One device of a ResourceSlice, with a cache of the CEL selectors that it does and does not match."""
 
-    __slots__ = ("consumes", "id", "is_shared", "place", "selector_results", "spec")
+    __slots__ = ("consumes", "id", "is_shared", "place", "selector_results", "skipped_operations", "spec")
 
     def __init__(self, spec: resource_v1.Device, of_slice: ResourceSliceSpec) -> None:
         self.id = DeviceId(of_slice["driver"], of_slice["pool"]["name"], spec["name"])
@@ -34,6 +34,7 @@ class Device:
         self.place: resource_v1.Device | ResourceSliceSpec = (
             spec if of_slice.get("perDeviceNodeSelection") else of_slice
         )
+        self.skipped_operations = of_slice.get("skipNodeOperations")
         self.is_shared = bool(spec.get("allowMultipleAllocations"))
         self.consumes = parse_counter_sets(
             (used["counterSet"], used.get("counters")) for used in spec.get("consumesCounters") or ()

@@ -17,15 +17,14 @@ GATE = "NodeDeclaredFeatures"
 RESIZE_POD = "InPlacePodLevelResourcesVerticalScaling"
 RESIZE_INIT_CONTAINERS = "InPlacePodVerticalScalingInitContainers"
 RESTART_ALL_CONTAINERS = "RestartAllContainersOnContainerExits"
+SKIP_NODE_OPERATIONS = "DRAOptionalNodeOperations"  # needed by allocated devices, not by a Pod's spec
 WEBSOCKETS = "ExtendWebSocketsToKubelet"  # no Pod needs it; the API server serves these streams for every node of Kubus
 
 
 def kubelet_features() -> list[str]:
     """Return the features that Kubus' kubelet declares, in alphabetical order."""
-    supported = (
-        (RESIZE_POD, RESIZE_INIT_CONTAINERS, RESTART_ALL_CONTAINERS, WEBSOCKETS) if features.enabled(GATE) else ()
-    )
-    return sorted(filter(features.enabled, supported))
+    supported = (RESIZE_POD, RESIZE_INIT_CONTAINERS, RESTART_ALL_CONTAINERS, SKIP_NODE_OPERATIONS, WEBSOCKETS)
+    return sorted(filter(features.enabled, supported)) if features.enabled(GATE) else []
 
 
 def required_for_scheduling(spec: PodSpec | Object) -> frozenset[str]:

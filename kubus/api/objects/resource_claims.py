@@ -1,11 +1,15 @@
 """The ResourceClaims that a Pod uses, and the devices that are allocated to a ResourceClaim."""
 
+from collections.abc import Collection
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     from kubus.api_types.core_v1 import Pod
     from kubus.api_types.resource_v1 import AllocationResult, DeviceRequestAllocationResult, ResourceClaim
     from kubus.runtime.objects import Object
+
+# The values of `skipNodeOperations`.
+PREPARE, UNPREPARE, SKIP_ALL = "NodePrepareResources", "NodeUnprepareResources", "*"
 
 
 def resource_claim_names(pod: Pod | Object) -> dict[str, str | None]:
@@ -33,3 +37,8 @@ def allocation_of(claim: ResourceClaim | Object) -> AllocationResult | None:
 def allocation_results(claim: ResourceClaim | Object) -> list[DeviceRequestAllocationResult]:
     """Return an entry for each device that is allocated to a ResourceClaim."""
     return ((allocation_of(claim) or {}).get("devices") or {}).get("results") or []
+
+
+def skips_operation(skipped: Collection[str] | None, operation: str) -> bool:
+    """Return whether the `skipNodeOperations` of a ResourceSlice or an allocated device include an operation."""
+    return any(name in (operation, SKIP_ALL) for name in skipped or ())

@@ -67,3 +67,31 @@ def test_infeasible_resize_reserves_no_resources(start_cluster):
     space.patch("pods", "greedy", {"spec": {"containers": [small]}}, "resize", STRATEGIC)
     space.settle()
     assert not condition_of(space.get("pods", "greedy"), "PodResizePending")
+
+
+def test_device_that_skips_node_operations_is_allocated_only_where_the_kubelet_skips_them(start_cluster):
+    space, whole = spaces_of(start_cluster(nodes=1, kubernetes_version="1.38"))
+    add_node_without_features(whole)
+    group = "resource.k8s.io/v1"
+    spec = {"driver": "a.test", "allNodes": True, "pool": {"name": "a", "resourceSliceCount": 1}}
+    spec |= {"devices": [{"name": "a"}, {"name": "b"}]}
+    for skipped, message in (
+        (["NodePrepareResources"], "cannot be skipped unless NodeUnprepareResources is also skipped"),
+        (["Other"], r"skipNodeOperations\[0\]: Unsupported value"),
+        (["*", "*"], r"skipNodeOperations\[1\]: Duplicate value"),
+    ):
+        with pytest.raises(Refused, match=message):
+            whole.create(
+                f"{group}/resourceslices", {"metadata": {"name": "a"}, "spec": spec | {"skipNodeOperations": skipped}}
+            )
+    whole.create(f"{group}/resourceslices", {"metadata": {"name": "a"}, "spec": spec | {"skipNodeOperations": ["*"]}})
+    whole.create(f"{group}/deviceclasses", {"metadata": {"name": "any"}, "spec": {}})
+    requests = {"devices": {"requests": [{"name": "a", "exactly": {"deviceClassName": "any"}}]}}
+    for name, selector in (("anywhere", {}), ("old", {"old": "yes"})):
+        space.create(f"{group}/resourceclaims", {"metadata": {"name": name}, "spec": requests})
+        claims = [{"name": "a", "resourceClaimName": name}]
+        space.start(pod(container(None), name=name, nodeSelector=selector, resourceClaims=claims))
+    space.settle()
+    (result,) = space.get(f"{group}/resourceclaims", "anywhere")["status"]["allocation"]["devices"]["results"]
+    assert result["skipNodeOperations"] == ["*"]
+    assert [space.get("pods", name)["spec"].get("nodeName") for name in ("anywhere", "old")] == ["w1", None]

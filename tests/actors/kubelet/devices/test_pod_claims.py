@@ -224,3 +224,35 @@ def test_devices_of_a_claim_from_a_template_are_found_by_its_name_in_the_pod(tmp
         assert [device.name for device in node.claims.devices_of_request(owner, "g", "")] == ["0", "1"]
 
     run(tmp_path, scenario)
+
+
+def allocate_devices(node: Node, *skipped_by_device: list[str]) -> None:
+    devices = node.stored["gpu"]["status"]["allocation"]["devices"]
+    devices["results"] = [devices["results"][0] | {"skipNodeOperations": skipped} for skipped in skipped_by_device]
+
+
+@pytest.mark.parametrize("skipped", [["*"], ["NodePrepareResources", "NodeUnprepareResources", "Unknown"]])
+def test_claim_that_skips_all_operations_needs_no_driver(tmp_path: Path, skipped: list[str]) -> None:
+    async def scenario(node: Node) -> None:
+        allocate_devices(node, skipped, ["*"])
+        await node.claims.prepare(pod("a"))
+        node.restart()
+        await node.claims.release("uid-a")
+        assert node.prepared == [] and not set(node.claims.pod_uids_with_devices())
+
+    run(tmp_path, scenario)
+
+
+@pytest.mark.parametrize(("other", "left"), [(["NodeUnprepareResources"], ["gpu"]), ([], [])])
+def test_operation_is_skipped_only_if_all_devices_of_the_driver_skip_it(tmp_path: Path, other, left) -> None:
+    async def scenario(node: Node) -> None:
+        allocate_devices(node, ["*"], other)
+        await node.drivers.register(node.plugin)
+        await node.claims.prepare(pod("a"))
+        assert node.prepared == ["gpu"]
+        node.restart()
+        await node.drivers.register(node.plugin)
+        await node.claims.release("uid-a")
+        assert node.prepared == left
+
+    run(tmp_path, scenario)

@@ -12,6 +12,7 @@ from kubus.actors.apiserver.resources.validation import field
 from kubus.api import features, names
 from kubus.api.errors import Cause
 from kubus.api.meta import Object
+from kubus.api.objects.resource_claims import PREPARE, SKIP_ALL, UNPREPARE, skips_operation
 
 MAX_REQUESTS = 32  # per ResourceClaim, and per list of request references
 MAX_CONFIGURATIONS = 32
@@ -156,4 +157,18 @@ def validate_binding_conditions(part: Object, path: str) -> list[Cause]:
         causes.append(field.invalid(f"{path}.bindingConditions", awaited, detail))
     if awaited and not failures:
         causes.append(field.invalid(at, failures, "bindingFailureConditions are required to use bindingConditions"))
+    return causes
+
+
+def validate_skipped_operations(part: Object, path: str) -> list[Cause]:
+    """Validate the skipNodeOperations of a ResourceSlice or an allocated device."""
+    skipped, at, known = (
+        part.get("skipNodeOperations") or [],
+        f"{path}.skipNodeOperations",
+        (SKIP_ALL, PREPARE, UNPREPARE),
+    )
+    causes = [field.not_supported(f"{at}[{i}]", name, known) for i, name in enumerate(skipped) if name not in known]
+    causes += [field.duplicate(f"{at}[{i}]", skipped[i]) for i in field.duplicate_indexes(skipped)]
+    if PREPARE in skipped and not skips_operation(skipped, UNPREPARE):
+        causes.append(field.invalid(at, skipped, f"{PREPARE} cannot be skipped unless {UNPREPARE} is also skipped"))
     return causes

@@ -10,6 +10,7 @@ from kubus.actors.apiserver.resources.kinds.devices.device_common import (
     validate_dns_label,
     validate_pool_name,
     validate_qualified_name,
+    validate_skipped_operations,
     validate_taint,
 )
 from kubus.actors.apiserver.resources.kinds.pods.placement import validate_node_selector
@@ -64,6 +65,7 @@ def validate_slice(spec: Object) -> list[Cause]:
         _SLICE_NODE_SELECTION_MESSAGE,
         f"{_SLICE_NODE_SELECTION_MESSAGE}, but multiple fields are set",
     )
+    causes += validate_skipped_operations(spec, "spec")
     terms = (spec.get("nodeSelector") or {}).get("nodeSelectorTerms") or []
     if len(terms) > 1:
         detail = "must have exactly one node selector term"

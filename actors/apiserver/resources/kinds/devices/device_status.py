@@ -18,6 +18,7 @@ from kubus.actors.apiserver.resources.kinds.devices.device_common import (
     validate_dns_label,
     validate_opaque_driver_data,
     validate_pool_name,
+    validate_skipped_operations,
     validate_toleration,
 )
 from kubus.actors.apiserver.resources.kinds.pods.placement import validate_node_selector
@@ -101,6 +102,7 @@ def _validate_allocation(allocation: Object, path: str, known: RequestNames) -> 
 def _validate_allocation_result(result: Object, path: str, known: RequestNames) -> list[Cause]:
     causes = validate_device_request_name(result.get("request", ""), f"{path}.request", known)
     causes += _validate_device_id(result, path) + validate_binding_conditions(result, path)
+    causes += validate_skipped_operations(result, path)
     for i, toleration in enumerate(result.get("tolerations") or ()):
         causes += validate_toleration(toleration, f"{path}.tolerations[{i}]")
     return causes
