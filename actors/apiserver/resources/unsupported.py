@@ -28,7 +28,6 @@ _AUTOSCALER_ANNOTATIONS = (
     "behavior", "conditions", "current-metrics", "metrics", "scale-down-tolerance", "scale-up-tolerance",
 )  # fmt: skip
 _NO_BANDWIDTH_LIMIT = "the built-in Pod network does not limit bandwidth"
-_NO_ZONE_HEURISTIC = "traffic is not allocated to zones; use spec.trafficDistribution"
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,10 +43,6 @@ class UnsupportedField:
     effect: str
     applies: Callable[[Any, Object], bool] = lambda value, obj: True
     key: str = ""
-
-
-def _is_auto(mode: str, service: Object) -> bool:
-    return mode in ("Auto", "auto")
 
 
 def _annotation(
@@ -67,7 +62,6 @@ UNSUPPORTED_FIELDS = (
     UnsupportedField(POD_SPEC, "schedulingGroup", _NO_GANGS),
     *(UnsupportedField(f"{plural}.scheduling.k8s.io", "spec", _NO_GANGS) for plural in ("podgroups", "workloads")),
     UnsupportedField("nodes", "spec.podPreemptionPolicy", "a deferred resize never preempts Pods"),
-    UnsupportedField("resourceslices.resource.k8s.io", "spec.skipNodeOperations", "the kubelet still calls the driver"),
     *(UnsupportedField("persistentvolumes", f"spec.{name}", _NO_VOLUME_PLUGIN) for name in _VOLUME_PLUGINS),
     UnsupportedField(
         "persistentvolumes",
@@ -76,8 +70,6 @@ UNSUPPORTED_FIELDS = (
         lambda value, volume: value == "Recycle",
     ),
     UnsupportedField("csidrivers.storage.k8s.io", "spec.seLinuxMount", _NO_SELINUX),
-    _annotation("services", "service.kubernetes.io/topology-mode", _NO_ZONE_HEURISTIC, _is_auto),
-    _annotation("services", "service.kubernetes.io/topology-aware-hints", _NO_ZONE_HEURISTIC, _is_auto),
     _annotation(POD, "kubernetes.io/ingress-bandwidth", _NO_BANDWIDTH_LIMIT),
     _annotation(POD, "kubernetes.io/egress-bandwidth", _NO_BANDWIDTH_LIMIT),
     # Kubernetes only validates or removes the following annotations.

@@ -61,11 +61,11 @@ def endpoint_conditions(pod: Pod, service: Service) -> EndpointConditions:
 def routing_hints(endpoint: Endpoint, service: Service) -> EndpointHints:
     """Return the endpoint's routing hints for the Service's `trafficDistribution` (KEP-4444).
 
-    The topology mode `Auto` overrides that field. It gives no hints, as in Kubernetes if the zones cannot be balanced.
+    The topology mode `Auto` overrides that field. Its hints depend on all endpoints, and come from `zones`.
     """
     hints: EndpointHints = {}
     distribution = service["spec"].get("trafficDistribution")
-    if not distribution or _has_automatic_topology(service):
+    if not distribution or has_automatic_topology(service):
         return hints
     if distribution in PREFER_SAME_ZONE and (zone := endpoint.get("zone")):
         hints["forZones"] = [{"name": zone}]
@@ -74,7 +74,7 @@ def routing_hints(endpoint: Endpoint, service: Service) -> EndpointHints:
     return hints
 
 
-def _has_automatic_topology(service: Service) -> bool:
+def has_automatic_topology(service: Service) -> bool:
     annotations = service["metadata"].get("annotations") or {}
     mode = annotations.get("service.kubernetes.io/topology-mode")
     return annotations.get("service.kubernetes.io/topology-aware-hints", mode) in ("Auto", "auto")

@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING, Any
 from kubus.actors.controller_manager.control_loop.actions import Action, Delete, Failure, RequeueAfter
 from kubus.actors.controller_manager.control_loop.controller import Controller
 from kubus.actors.controller_manager.control_loop.relations import index_by_label, namespace_of, select_by_labels
-from kubus.actors.controller_manager.endpoints import components, legacy, mirror, slices
-from kubus.actors.controller_manager.endpoints.addresses import selects_pods
+from kubus.actors.controller_manager.endpoints import components, legacy, mirror, slices, zones
+from kubus.actors.controller_manager.endpoints.addresses import has_automatic_topology, selects_pods
 from kubus.api.addresses import NAME_SERVER_PORT
 from kubus.api.meta import is_terminating, key_of
 from kubus.api.monitoring.targets import NODE_ROLES, is_actor_pod
@@ -29,6 +29,7 @@ ENDPOINTS: ResourceName[Endpoints] = ResourceName(legacy.ENDPOINTS)
 _BY_SELECTOR = "selector"
 _BY_COMPONENT = "component"
 _BY_SERVICE = "service"
+_AUTOMATIC_TOPOLOGY = "automatic-topology"  # the name of an index, and its only value
 _BY_MIRRORED_ENDPOINTS = "mirrored"
 
 
@@ -95,6 +96,9 @@ class EndpointSliceController(_ServiceEndpointsController):
             lambda key, old, new: _service_keys(slices.MANAGED_BY, old, new),
         )
         self.caches.index(self.slices, _BY_SERVICE, lambda found: _service_keys(slices.MANAGED_BY, found))
+        self.caches.index(
+            self.services, _AUTOMATIC_TOPOLOGY, lambda one: [_AUTOMATIC_TOPOLOGY] if has_automatic_topology(one) else []
+        )
 
     async def compute_actions(self, key: str, failure: Failure | None) -> list[Action]:
         service = self.services.get(key)
@@ -104,8 +108,17 @@ class EndpointSliceController(_ServiceEndpointsController):
         pods, valid_s = self.selected_pods(service), None
         if self.context.endpoint_lag and not service["spec"].get("publishNotReadyAddresses"):
             pods, valid_s = self.context.endpoint_lag.apply(key, pods, self.clock.monotonic())
-        actions = await self.decide(key, slices.reconcile, service, pods, existing, self.nodes.get, self.clock.wall())
+        shares = zones.cpu_shares(self.nodes.list()) if has_automatic_topology(service) else None
+        now = self.clock.wall()
+        actions = await self.decide(key, slices.reconcile, service, pods, existing, self.nodes.get, now, shares)
         return actions if valid_s is None else [*actions, RequeueAfter(valid_s)]
+
+    def _keys_affected_by_node(self, key: str, old: Node | None, new: Node | None) -> Iterable[str]:
+        keys = super()._keys_affected_by_node(key, old, new)
+        automatic = self.services.by_index(_AUTOMATIC_TOPOLOGY, _AUTOMATIC_TOPOLOGY)
+        if automatic and zones.zone_and_cpu(old) != zones.zone_and_cpu(new):
+            return [*keys, *map(key_of, automatic)]
+        return keys
 
     def _keys_affected_by_pod(self, key: str, old: Pod | None, new: Pod | None) -> Iterable[str]:
         if self.context.endpoint_lag and old is not None:

@@ -5,10 +5,11 @@ fullest slice with free capacity, then to new slices. Adding or removing one Pod
 of the Service's size.
 """
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING
 
 from kubus.actors.controller_manager.control_loop.actions import Action, Create, Delete, EmitEvent, Update
+from kubus.actors.controller_manager.endpoints import zones
 from kubus.actors.controller_manager.endpoints.addresses import (
     HEADLESS_LABEL,
     ZONE_LABEL,
@@ -16,6 +17,7 @@ from kubus.actors.controller_manager.endpoints.addresses import (
     address_families,
     can_be_endpoint,
     endpoint_conditions,
+    has_automatic_topology,
     host_name_of,
     is_headless,
     pod_ip_of_family,
@@ -45,12 +47,18 @@ EndpointIdentity = tuple[str, str]  # (uid of the Pod, address)
 
 
 def reconcile(
-    service: Service, pods: Iterable[Pod], slices: Sequence[EndpointSlice], node_of: NodeLookup, now: float
+    service: Service,
+    pods: Iterable[Pod],
+    slices: Sequence[EndpointSlice],
+    node_of: NodeLookup,
+    now: float,
+    zone_shares: Mapping[str, float] | None = None,
 ) -> list[Action]:
     """Return the writes that make this controller's `slices` match `pods`.
 
-    pods     the Pods that the Service selects
-    node_of  looks up a Node by name, to find its zone
+    pods         the Pods that the Service selects
+    node_of      looks up a Node by name, to find its zone
+    zone_shares  the result of `zones.cpu_shares`, for the topology mode `Auto`
     """
     pods = list(pods)
     actions: list[Action] = []
@@ -58,9 +66,31 @@ def reconcile(
     for family in families:
         wanted = _endpoints_by_ports(service, pods, family, node_of)
         existing = [found for found in slices if found["addressType"] == family]
-        actions += _reconcile_ip_family(service, family, wanted, existing, pods, now)
+        events = []
+        if has_automatic_topology(service):
+            events = _add_zone_hints(service, family, wanted, existing, zone_shares or {})
+        actions += [*_reconcile_ip_family(service, family, wanted, existing, pods, now), *events]
     actions += [Delete.of(ENDPOINT_SLICES, found) for found in slices if found["addressType"] not in families]
     return actions
+
+
+def _add_zone_hints(
+    service: Service,
+    family: str,
+    wanted: dict[Ports, dict[EndpointIdentity, Endpoint]],
+    existing: Sequence[EndpointSlice],
+    shares: Mapping[str, float],
+) -> list[EmitEvent]:
+    """Add the hints of the topology mode `Auto` to `wanted`. Return an Event if they are new or impossible."""
+    ready = [entry for entries in wanted.values() for entry in entries.values() if entry["conditions"]["ready"]]
+    try:
+        zones.add_hints(ready, shares)
+    except zones.UnbalancedZonesError as error:
+        return [EmitEvent(service, "Warning", "TopologyAwareHintsDisabled", f"{error}, addressType: {family}")]
+    if any(entry.get("hints") for found in existing for entry in found.get("endpoints") or ()):
+        return []
+    message = f"Topology Aware Hints has been enabled, addressType: {family}"
+    return [EmitEvent(service, "Normal", "TopologyAwareHintsEnabled", message)]
 
 
 def _endpoints_by_ports(

@@ -191,13 +191,7 @@ BANDWIDTH = "kubernetes.io/egress-bandwidth"
         ),
         ("persistentvolumes", "spec: {persistentVolumeReclaimPolicy: Recycle}", ["spec.persistentVolumeReclaimPolicy"]),
         ("csidrivers.storage.k8s.io", "spec: {seLinuxMount: false}", []),
-        ("services", "metadata: {annotations: {service.kubernetes.io/topology-mode: Disabled}}", []),
-        ("services", "metadata: {labels: {service.kubernetes.io/topology-mode: Auto}}", []),
-        (
-            "services",
-            "metadata: {annotations: {service.kubernetes.io/topology-mode: Auto, other: a}}",
-            ["metadata.annotations[service.kubernetes.io/topology-mode]"],
-        ),
+        ("pods", f"metadata: {{labels: {{{BANDWIDTH}: 1M}}}}", []),
         ("pods", f"metadata: {{annotations: {{{BANDWIDTH}: 1M}}}}", [f"metadata.annotations[{BANDWIDTH}]"]),
         ("deployments.apps", f"metadata: {{annotations: {{{BANDWIDTH}: 1M}}}}", []),
         (
