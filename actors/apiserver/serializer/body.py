@@ -9,19 +9,23 @@ YAML is parsed as users' manifests are, with lower limits. Both parsers raise `M
 
 import json
 import re
+from decimal import MAX_PREC, Context, Decimal
 from typing import Any
 
 import orjson
 
 from kubus.runtime.user_files.documents import MAX_DEPTH, Rules, parse_document
-from kubus.runtime.user_files.files import UserFileError
+from kubus.runtime.user_files.files import UserFileError, shorten
 from kubus.runtime.user_files.syntax import Limits
 
 MAX_YAML_NODES = 200_000  # after alias expansion; stops alias bombs
 MAX_YAML_BYTES = 3 * 1024 * 1024  # Kubernetes' limit of a request body
+FLOAT_DIGITS = 17  # the significant digits with which a program prints any 64-bit float
 
 _YAML_RULES = Rules(Limits(MAX_YAML_BYTES, MAX_DEPTH, MAX_YAML_NODES), line_depth=0)
 _find_escaped_colon = re.compile(rb"\\u003[aA]").search  # not the escapes of < and >, which Go writes in most CRDs
+_EXACT = Context(prec=MAX_PREC, traps=[])  # accepts any exponent
+_find_long_number = re.compile(rb"[0-9.]{%d}" % (FLOAT_DIGITS + 1)).search
 
 
 class MalformedBodyError(ValueError):
@@ -46,6 +50,18 @@ def parse_json(body: bytes, want_duplicates: bool) -> tuple[Any, list[str]]:
     if not want_duplicates or _has_no_duplicate_keys(body, data):
         return data, []
     return data, _duplicate_field_paths(json.loads(body, object_pairs_hook=_build_object_from_pairs), "")
+
+
+def check_precision(body: bytes) -> None:
+    """Raise MalformedBodyError if parsing would drop digits of a number in valid JSON, as a RawExtension must not."""
+
+    def check(text: str) -> None:
+        exact = _EXACT.create_decimal(text)
+        if len(exact.as_tuple().digits) > FLOAT_DIGITS and Decimal(repr(orjson.loads(text))) != exact:
+            raise MalformedBodyError(f"the number {shorten(text)} would lose digits; write it as a string")
+
+    if _find_long_number(body):
+        json.loads(body, parse_int=check, parse_float=check)
 
 
 def _has_no_duplicate_keys(body: bytes, data: Any) -> bool:

@@ -20,6 +20,7 @@ FIELD_VALIDATIONS = (IGNORE, WARN, STRICT)
 
 JSON_MEDIA = ("application/json", "")
 YAML_MEDIA = ("application/yaml",)
+KINDS_WITH_RAW_JSON = ("ControllerRevision", "DeviceClass", "ResourceClaim", "ResourceClaimTemplate")
 MAX_STRICT_ERRORS = 100  # maximum number of field errors or warnings in one response
 _SCHEME_NAME = "pkg/api/legacyscheme/scheme.go:30"  # how kube-apiserver names its registry of kinds
 SUMMARY_BYTES = 30  # how much of an unparsable body the error message quotes
@@ -77,11 +78,13 @@ def check_field_validation(value: str) -> None:
 
 
 def parse_body(kind: str, body: bytes, content_type: str, want_duplicates: bool) -> tuple[Any, list[str]]:
-    """Parse a body and return (data, messages about duplicate fields). `kind` is used only in error messages."""
+    """Parse a body and return (data, messages about duplicate fields). Raises ApiError."""
     media = content_type if content_type in JSON_MEDIA else content_type.partition(";")[0].strip().lower()
     try:
         if media in JSON_MEDIA:
             data, paths = bodies.parse_json(body, want_duplicates)
+            if kind in KINDS_WITH_RAW_JSON:
+                bodies.check_precision(body)
             return data, [f'duplicate field "{path}"' for path in paths]
         if media in YAML_MEDIA:
             return bodies.parse_yaml(body)

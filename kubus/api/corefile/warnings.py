@@ -3,11 +3,24 @@
 import contextlib
 from collections.abc import Collection, Mapping
 
-from kubus.api.corefile.directives import read_corefile, shorten
+from kubus.api.cluster_dns import COREFILE_KEY
+from kubus.api.corefile import syntax
+from kubus.api.corefile.directives import MAX_CHARS, read_corefile, shorten
 from kubus.api.corefile.syntax import CorefileError
 
 MAX_PROBLEMS = 15  # a response has at most 20 warnings
 MAX_TUNING_CHARS = 600
+ACCESS_PLUGINS = frozenset({"acl", "view"})  # ignoring them would answer clients that they exclude
+
+
+def access_plugins(data: Mapping[str, str]) -> set[str]:
+    """Return the plugins with which the Corefile in a ConfigMap's data restricts clients."""
+    text = data.get(COREFILE_KEY, "")
+    try:
+        blocks = list(syntax.parse(text)) if len(text) <= MAX_CHARS else []
+    except CorefileError:  # the server applies no part of such a Corefile, and the write gets a warning
+        return set()
+    return {directive.words[0] for block in blocks for directive in block.body} & ACCESS_PLUGINS
 
 
 def corefile_warnings(

@@ -129,6 +129,14 @@ async def test_role_of_an_earlier_release_gets_access_to_kube_dns(api: Api):
 
 
 @with_api
+async def test_corefile_that_restricts_clients_is_refused(api: Api):
+    await start(api)
+    for directive in ("acl {\nblock net 10.0.0.0/8\n}", "view inner {\nexpr incidr(client_ip(), '10.0.0.0/8')\n}"):
+        code, status = await api.patch(COREFILE, {"data": {"Corefile": f".:53 {{\n}}\n.:53 {{\n{directive}\n}}"}})
+        assert code == 422 and f'cannot restrict clients with "{directive.split()[0]}"' in status["message"]
+
+
+@with_api
 async def test_unusable_keys_of_kube_dns_get_a_warning(api: Api):
     await start(api)
     valid = {"metadata": {"name": "kube-dns"}, "data": {"stubDomains": '{"a.test": ["10.0.0.1"]}'}}

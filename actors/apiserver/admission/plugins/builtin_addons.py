@@ -5,7 +5,8 @@ manager owns the fields. The objects whose names CoreDNS' chart uses are therefo
 """
 
 from kubus.actors.apiserver.admission.attributes import AdmissionAttributes
-from kubus.api import cluster_dns
+from kubus.actors.apiserver.resources.validation import field
+from kubus.api import cluster_dns, errors
 from kubus.api.addons import addon_of
 from kubus.api.addresses import DNS, NAME_SERVER_PORT, dns_addresses, nodes_of_role
 from kubus.api.cluster_dns import COREDNS, DNS_SERVICE_KEY, REQUESTED_ADDRESS_ANNOTATION, SYSTEM_NAMESPACE
@@ -102,15 +103,19 @@ async def warn_about_config_map(attrs: AdmissionAttributes, config_map: Object |
         if data and data != before:
             config = attrs.deps.config
             arguments = data, before, config.network.domain, dns_addresses(config)
-            attrs.warnings += await run_in_thread(_corefile_warnings, *arguments)
+            attrs.warnings += await run_in_thread(_check_corefile, *arguments)
     elif attrs.name == cluster_dns.KUBE_DNS and config_map is not None and _serves_dns(attrs):
         domain = attrs.deps.config.network.domain
         attrs.warnings += await run_in_thread(name_server_warnings, config_map.get("data") or {}, domain)
 
 
-def _corefile_warnings(data: Object, before: Object, domain: str, own_addresses: list[str]) -> list[str]:
-    from kubus.api.corefile.warnings import corefile_warnings  # most clusters keep the default Corefile
+def _check_corefile(data: Object, before: Object, domain: str, own_addresses: list[str]) -> list[str]:
+    """Return the warnings for a changed Corefile. Raises ApiError if it adds a restriction that would not apply."""
+    from kubus.api.corefile.warnings import access_plugins, corefile_warnings  # most clusters keep the default Corefile
 
+    if added := access_plugins(data) - access_plugins(before):
+        detail = f'the built-in DNS server cannot restrict clients with "{min(added)}"; install CoreDNS first'
+        raise errors.invalid("ConfigMap", COREDNS, [field.forbidden("data[Corefile]", detail)])
     return corefile_warnings(data, before, domain, own_addresses)
 
 

@@ -14,6 +14,7 @@ from typing import Any
 
 import orjson
 
+from kubus.actors.apiserver.serializer.body import MalformedBodyError, check_precision
 from kubus.actors.apiserver.serializer.protobuf.catalog import (
     MAX_SHARED_BYTES,
     SHARED_CACHE_SIZE,
@@ -223,6 +224,16 @@ def _decode_embedded_json(data: bytes) -> Any:
     return None
 
 
+def _decode_raw_extension(data: bytes) -> Any:
+    decoded = _decode_embedded_json(data)
+    raw = next((_expect_bytes(value) for number, value in _iter_fields(data) if number == 1), b"")
+    try:
+        check_precision(raw)
+    except (MalformedBodyError, RecursionError) as error:
+        raise MalformedProtobufError(f"embedded JSON: {error}") from error
+    return decoded
+
+
 def _decode_duration(data: bytes) -> str:
     return f"{_decode_integer_fields(data).get(1, 0) / 1e9:g}s"
 
@@ -232,7 +243,7 @@ _SPECIAL_DECODERS = {
     "MicroTime": _decode_micro_time,
     "Quantity": _decode_quantity,
     "IntOrString": _decode_int_or_string,
-    "RawExtension": _decode_embedded_json,
+    "RawExtension": _decode_raw_extension,
     "FieldsV1": _decode_embedded_json,
     "JSON": _decode_embedded_json,
     "Duration": _decode_duration,

@@ -143,3 +143,17 @@ async def test_the_spelling_of_numbers_and_the_order_of_ports_differ_from_kubern
     made = await api.must("POST", "/api/v1/namespaces/default/services", {"metadata": {"name": "s"}, "spec": spec})
     _, first, second = made["metadata"]["managedFields"][0]["fieldsV1"]["f:spec"]["f:ports"]
     assert ":443," in first and ":80," in second
+
+
+@with_api()
+async def test_number_that_would_lose_digits_is_refused(api: Api):
+    def revision(number: bytes) -> bytes:
+        return b'{"metadata":{"name":"r"},"revision":1,"data":{"a":%b,"b":"1234567890123456789012"}}' % number
+
+    kept = b"18446744073709551615"
+    await api.must("POST", REVISIONS, revision(kept))
+    encoded = (await api.raw("GET", f"{REVISIONS}/r", accept=PROTOBUF)).body
+    for lost in (b"18446744073709551617", b"0.123456789012345678"):
+        for media_type, body in ((JSON, revision(lost)), (PROTOBUF, encoded.replace(kept, lost))):
+            response = await api.raw("POST", REVISIONS, body, content_type=media_type)
+            assert response.status == 400 and b"%b would lose digits" % lost in response.body
