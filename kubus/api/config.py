@@ -468,8 +468,7 @@ class ClusterConfig(msgspec.Struct, forbid_unknown_fields=True, frozen=True):
     dns: DnsConfig = DnsConfig()
     log: LogConfig = LogConfig()
     # Linux user ID that the control plane and the DNS server run as when root starts the cluster. 0 means root. The ID
-    # need not be in /etc/passwd. The default is 60643. If user 60643 cannot read a file that the config names, the
-    # default is root.
+    # need not be in /etc/passwd. The default is 60643.
     control_plane_user: int | None = None
     # Settings for scheduled snapshots.
     snapshots: SnapshotsConfig | msgspec.UnsetType = msgspec.UNSET

@@ -8,6 +8,7 @@ On other systems, or if the fork server hangs, the actor exits when a pipe that 
 lifeline) closes.
 """
 
+import importlib
 import os
 import random
 import signal
@@ -43,6 +44,9 @@ def run_child(message: StartActor | StartCommand, parent: int, lifeline: int, no
             drop_missing_directories(message.env if isinstance(message, StartCommand) else os.environ)
         if isinstance(message, StartActor) and (restraint := message.restraint) is not None:
             restore_actor_directory(message, restraint.user)
+            if restraint.prepare:
+                module, _, name = restraint.prepare.partition(":")
+                getattr(importlib.import_module(module), name)(message.setup, restraint.user)
             if restraint.user_modules:
                 from kubus.runtime.sandbox.child_setup import drop_privileges_keeping_user_modules
 

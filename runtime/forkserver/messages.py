@@ -27,6 +27,7 @@ class PrivilegeDropSpec(msgspec.Struct, frozen=True):
     places: tuple[str, ...] = ()  # directories that the actor must be able to reach
     low_ports: bool = False  # whether it listens on a port below 1024
     user_modules: tuple[str, ...] = ()  # the modules in `python_path` that it imports
+    prepare: str = ""  # "module:function", called as root with the fields of the actor's `Setup` and the user
 
 
 class SandboxSpec(msgspec.Struct, frozen=True):

@@ -123,10 +123,10 @@ def _fsync_path(path: Path) -> None:
         os.close(descriptor)
 
 
-def file_fingerprint(path: Path) -> Fingerprint:
+def file_fingerprint(path: Path | int) -> Fingerprint:
     """Return a fingerprint that changes when a file is replaced or edited, or None if it does not exist."""
     try:
-        status = path.stat()
+        status = os.stat(path)
     except OSError:
         return None
     return status.st_mtime_ns, status.st_size, status.st_ino

@@ -10,9 +10,9 @@ POLL_INTERVAL_S = 10.0  # changes are rare, so an idle cluster should rarely wak
 
 
 class FollowedFile:
-    def __init__(self, path: Path) -> None:
-        """Read the file into `content`. Raises OSError."""
-        self._path, self.content = path, path.read_bytes()
+    def __init__(self, path: Path, read: Callable[[Path], bytes] = Path.read_bytes) -> None:
+        """Read the file into `content`. Raises OSError, or ValueError if `read` rejects the file."""
+        self._path, self._read, self.content = path, read, read(path)
 
     async def follow(self, on_change: Callable[[], object]) -> None:
         """Update `content` until cancelled. While the file is missing or empty, the last content stays."""
@@ -20,8 +20,8 @@ class FollowedFile:
             await asyncio.sleep(POLL_INTERVAL_S)
             previous = self.content
             try:
-                self.content, problem = self._path.read_bytes() or previous, ""
-            except OSError as error:
+                self.content, problem = self._read(self._path) or previous, ""
+            except (OSError, ValueError) as error:
                 problem = str(error)
             set_problem(f"cannot reload {self._path.name}", problem)
             if self.content != previous:

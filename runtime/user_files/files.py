@@ -1,6 +1,7 @@
 """Finds users' files, reads them within a size limit, and decodes their text. This module does not load PyYAML."""
 
 import codecs
+import contextlib
 import os
 import stat
 from collections.abc import Callable, Sequence
@@ -18,6 +19,9 @@ DESCRIPTOR_DIRECTORIES = (Path("/dev"), Path("/dev/fd"), Path("/proc/self/fd")) 
 NOT_TEXT = "not UTF-8 text, or UTF-16 with a byte order mark; save the file as UTF-8"
 
 Warn = Callable[[str], None]
+
+# In a process that has dropped its privileges, a function that returns a descriptor of a file that it cannot open.
+fallback_openers: list[Callable[[str], int]] = []
 
 
 class UserFileError(ValueError, KubusError):
@@ -48,7 +52,7 @@ def read_bytes(path: Path, max_bytes: int = MAX_FILE_BYTES, *, allow_pipe: bool 
     Set `allow_pipe` only if the file is read once, and the caller may wait for the pipe's writer.
     """
     extra_flags = os.O_NOCTTY | (0 if allow_pipe else os.O_NONBLOCK)
-    with open(path, "rb", opener=lambda name, flags: os.open(name, flags | extra_flags)) as file:
+    with open(path, "rb", opener=lambda name, flags: _open(name, flags | extra_flags)) as file:
         status = os.fstat(file.fileno())
         if not (allow_pipe or stat.S_ISREG(status.st_mode) or os.path.samestat(status, os.stat(os.devnull))):
             raise UserFileError(path, "a pipe or device, not a file; save its content in a file")
@@ -58,6 +62,16 @@ def read_bytes(path: Path, max_bytes: int = MAX_FILE_BYTES, *, allow_pipe: bool 
             content += file.read(max_bytes + 1 - len(content))
     check_size(len(content), max_bytes, path)
     return content
+
+
+def _open(name: str, flags: int) -> int:
+    try:
+        return os.open(name, flags)
+    except PermissionError, FileNotFoundError:  # the content of a private directory can be hidden
+        for opener in fallback_openers:
+            with contextlib.suppress(PermissionError):  # the first error says more
+                return opener(name)
+        raise
 
 
 def check_size(size: int, max_bytes: int, source: str | Path) -> None:

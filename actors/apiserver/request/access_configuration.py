@@ -1,6 +1,5 @@
 """Loads the AuthenticationConfiguration and the AuthorizationConfiguration, and applies changes to their files."""
 
-import os
 from collections.abc import Callable, Coroutine, Iterator
 from functools import partial
 from pathlib import Path
@@ -13,11 +12,10 @@ from kubus.actors.apiserver.authorization.authorization_config import load_autho
 from kubus.actors.apiserver.authorization.webhook_authorizer import WebhookAuthorizer, create_review_sender
 from kubus.actors.apiserver.request.server import Server
 from kubus.api.config import AccessConfig, ApiServerConfig
-from kubus.path_checks import is_regular_file
 from kubus.runtime.clock import Clock
 from kubus.runtime.problems import set_problem
 from kubus.runtime.system.followed_file import FollowedFile
-from kubus.runtime.user_files.files import UserFileError
+from kubus.runtime.user_files.files import UserFileError, read_bytes
 
 
 class AccessConfiguration:
@@ -43,8 +41,10 @@ class AccessConfiguration:
         """Return None for an inline configuration, and for an unreadable file, which loading then reports."""
         if source is None or not source.config_file:
             return None
-        path = self._data_dir / source.config_file
-        return FollowedFile(path) if os.access(path, os.R_OK) and is_regular_file(path) else None
+        try:
+            return FollowedFile(self._data_dir / source.config_file, read_bytes)
+        except OSError, UserFileError:
+            return None
 
     def _reload(self, kind: str, apply: Callable[[], None]) -> None:
         try:

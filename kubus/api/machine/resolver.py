@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from kubus.path_checks import is_regular_file
+from kubus.runtime.user_files.files import UserFileError, read_bytes
 
 RESOLV_CONF = Path("/etc/resolv.conf")
 SYSTEMD_UPSTREAM_RESOLV_CONF = Path("/run/systemd/resolve/resolv.conf")
@@ -86,4 +86,7 @@ def resolv_conf(text: str) -> Dns:
 
 
 def _read_resolv_conf(path: Path) -> Dns:
-    return resolv_conf(path.read_text(errors="replace")) if is_regular_file(path) else Dns()
+    try:
+        return resolv_conf(read_bytes(path).decode(errors="replace"))
+    except FileNotFoundError, NotADirectoryError, IsADirectoryError, UserFileError:
+        return Dns()

@@ -236,8 +236,11 @@ def _prepare_control_plane_user(
     ):
         return privilege_drop
     control_plane_user.require_readable_python(privilege_drop.user, "control_plane_user")
-    if config.control_plane_user is not None:
-        raise StartupError(f"control_plane_user: the control plane cannot run as {fault}", exits.BAD_CONFIG)
+    if config.control_plane_user is not None or control_plane_user.is_usable_on_this_machine(
+        privilege_drop.user, config, data_dir, run_dir
+    ):
+        remedy = "Give that user access, or set `control_plane_user: 0` to run as root."
+        raise StartupError(f"control_plane_user: the control plane cannot run as {fault}. {remedy}", exits.BAD_CONFIG)
     report(f"the control plane runs as root because it cannot run as {fault}")
     return None
 

@@ -2,8 +2,9 @@
 
 Before each start, the user becomes the owner of the keys and of its actors' directories, even if they came from an
 earlier release, a snapshot or a copy. The user may enter the data directory but not list it. A child process then
-switches to the user and checks that all required files are readable. If they are not, the control plane runs as root
-with a warning, unless the config sets `control_plane_user`, or the unreadable files are those of Python or Kubus.
+switches to the user and checks that all required files are accessible. Root opens most files of the config for the
+user, as described in `file_opener`, and the others must be accessible. Only a machine that cannot switch users, or
+cannot give the user the data directory, makes the control plane run as root.
 """
 
 import asyncio
@@ -18,8 +19,7 @@ from pathlib import Path
 import msgspec
 
 from kubus.api.config import ClusterConfig
-from kubus.api.machine.config_files import named_files
-from kubus.api.machine.state_inventory import Use
+from kubus.api.machine import file_opener
 from kubus.bus.address import role_of
 from kubus.cluster.compose import UNPRIVILEGED_ROLES
 from kubus.cluster.keys.child_process import ChildProcess, ForkedTaskError
@@ -44,27 +44,30 @@ class UserAccessError(Exception):
     """The control-plane user cannot access a required file. The message is shown to the administrator."""
 
 
-def files_referenced_by_config(config: ClusterConfig, data_dir: Path) -> set[Path]:
-    """Return the existing files and sockets that the config names for the API server and the DNS server."""
-    paths = {
-        file.path
-        for file in named_files(config, data_dir)
-        if file.declaration.role == "apiserver" and file.declaration.use is not Use.OUTPUT
-    }
-    paths |= {Path(node.kubelet.resolv_conf or "") for node in config.nodes.values() if "dns" in node.roles}
-    return {path for path in paths if os.path.exists(path) and not os.path.isdir(path)}
+def files_referenced_by_config(config: ClusterConfig, data_dir: Path, user: int) -> list[Path]:
+    """Return the existing files and sockets of the config that the API server or the DNS server opens by itself."""
+    by_role = (file_opener.NamedPaths(config, data_dir, role, user).inputs() for role in file_opener.ROLES)
+    return [path for inputs in by_role for path, root_may_open in inputs.items() if not root_may_open]
 
 
 def privilege_drop_for(config: ClusterConfig, data_dir: Path, run_dir: Path) -> PrivilegeDropSpec | None:
     """Return the user and restrictions for control-plane actors, or None if they run as the invoking user."""
     if not is_root() or sys.platform != "linux" or config.control_plane_user == 0:
         return None
-    places = [sys.prefix, sys.base_prefix, IMPORT_ROOT, *sys.path, str(data_dir), str(run_dir)]
-    places += [str(path.parent) for path in sorted(files_referenced_by_config(config, data_dir))]
-    places.append(str(_audit_log_directory(config, data_dir) or ""))
-    return PrivilegeDropSpec(
-        config.control_plane_user or DEFAULT_USER_ID, tuple(dict.fromkeys(place for place in places if place))
-    )
+    user = config.control_plane_user or DEFAULT_USER_ID
+    places = _own_places(data_dir, run_dir)
+    places += [str(path.parent) for path in files_referenced_by_config(config, data_dir, user)]
+    places.append(str(_audit_log_directory(config, data_dir, user) or ""))
+    by_role = [file_opener.NamedPaths(config, data_dir, role, user) for role in file_opener.ROLES]
+    names_files = any(paths.needs_root_for_log() or any(paths.inputs().values()) for paths in by_role)
+    prepare = f"{file_opener.__name__}:{file_opener.start.__name__}" if names_files else ""
+    return PrivilegeDropSpec(user, tuple(dict.fromkeys(place for place in places if place)), prepare=prepare)
+
+
+def _own_places(data_dir: Path, run_dir: Path) -> list[str]:
+    return [
+        place for place in (sys.prefix, sys.base_prefix, IMPORT_ROOT, *sys.path, str(data_dir), str(run_dir)) if place
+    ]
 
 
 def grant_and_verify_access(
@@ -73,6 +76,14 @@ def grant_and_verify_access(
     """Give the control plane's user access to its files. Return any remaining access problem, or an empty string."""
     give = partial(_grant_access, config, data_dir, run_dir, actor_names(config, here), privilege_drop.user)
     return _run_checks_in_child(privilege_drop, [give, partial(_check_as_user, privilege_drop, config, data_dir)])
+
+
+def is_usable_on_this_machine(user: int, config: ClusterConfig, data_dir: Path, run_dir: Path) -> bool:
+    """Return whether the control plane could run as a user if the config named no files."""
+    plain = ClusterConfig({}, pools=config.pools)
+    return not grant_and_verify_access(
+        PrivilegeDropSpec(user, tuple(_own_places(data_dir, run_dir))), plain, data_dir, run_dir, ()
+    )
 
 
 def find_access_problem(privilege_drop: PrivilegeDropSpec, config: ClusterConfig, data_dir: Path) -> str:
@@ -121,7 +132,7 @@ async def maintain_key_ownership(privilege_drop: PrivilegeDropSpec, config: Clus
     pki = data_dir / "pki"
     named = (
         path
-        for path in files_referenced_by_config(config, data_dir)
+        for path in files_referenced_by_config(config, data_dir, privilege_drop.user)
         if data_dir in path.parents and pki not in path.parents
     )
     given = [pki, *named]
@@ -133,13 +144,13 @@ async def maintain_key_ownership(privilege_drop: PrivilegeDropSpec, config: Clus
 
 
 def _grant_access(config: ClusterConfig, data_dir: Path, run_dir: Path, actors: Collection[str], user: int) -> None:
-    audit, logs = _audit_log_directory(config, data_dir), data_dir / "logs"
+    audit, logs = _audit_log_directory(config, data_dir, user), data_dir / "logs"
     chown_actor_directories(data_dir, actors, user)
     own = [data_dir / "pki"]
     if audit is not None and data_dir in audit.parents and audit != logs:
         audit.mkdir(mode=0o700, parents=True, exist_ok=True)
         own.append(audit)
-    for path in (*own, *logs.glob("audit*.log"), *files_referenced_by_config(config, data_dir)):
+    for path in (*own, *logs.glob("audit*.log"), *files_referenced_by_config(config, data_dir, user)):
         if data_dir in path.parents:
             _chown_tree(path, user)
     for directory in (data_dir, data_dir / "actors", data_dir / "nodes"):
@@ -202,14 +213,16 @@ def _check_as_user(privilege_drop: PrivilegeDropSpec, config: ClusterConfig, dat
 
     Raises UserAccessError or OSError.
     """
-    needed = [*python_files(), *sorted(files_referenced_by_config(config, data_dir))]
+    needed = [*python_files(), *files_referenced_by_config(config, data_dir, privilege_drop.user)]
+    log_directory = _audit_log_directory(config, data_dir, privilege_drop.user)
     drop_privileges(privilege_drop)
-    _check_access(needed, _audit_log_directory(config, data_dir))
+    _check_access(needed, log_directory)
 
 
-def _audit_log_directory(config: ClusterConfig, data_dir: Path) -> Path | None:
-    audit = config.apiserver.audit
-    return (data_dir / (audit.log_file or "logs/audit.log")).parent if audit is not None else None
+def _audit_log_directory(config: ClusterConfig, data_dir: Path, user: int) -> Path | None:
+    """Return the directory of the audit log, unless root opens the log for the user."""
+    paths = file_opener.NamedPaths(config, data_dir, "apiserver", user)
+    return None if paths.audit_log is None or paths.needs_root_for_log() else paths.audit_log.parent
 
 
 def _check_access(to_read: Collection[Path], to_write: Path | None) -> None:

@@ -1,19 +1,28 @@
-"""Tests of the control-plane user's file access, and of the fallback to root."""
+"""Tests of the control-plane user's file access."""
 
 import asyncio
 import os
+import pkgutil
+import stat
 import sys
+from functools import partial
 from unittest import mock
 
 import msgspec
 import pytest
 
+from kubus.actors.apiserver.monitoring.audit.file import RotatingFile
 from kubus.api.config import AccessConfig, ApiServerConfig, AuditConfig, ClusterConfig, NodeConfig
 from kubus.cluster.compose import compose
+from kubus.cluster.keys.child_process import ChildProcess
 from kubus.cluster.up import bringup, control_plane_user, custom_users
+from kubus.cluster.up.bringup import StartupError
+from kubus.runtime.clock import ManualClock
 from kubus.runtime.config import ConfigError
+from kubus.runtime.forkserver.drop_privileges import drop_privileges
 from kubus.runtime.forkserver.messages import PrivilegeDropSpec
 from kubus.runtime.linux import libc
+from kubus.runtime.user_files.files import read_bytes
 from tests.simulated.faults.virtual_time import run
 
 pytestmark = [
@@ -81,18 +90,62 @@ def test_keys_that_root_adds_later_are_handed_to_the_user(data_dir, tmp_path):
     assert elsewhere.stat().st_uid == 0
 
 
-def test_files_that_the_config_names_must_be_readable(data_dir, tmp_path):
-    policy, key = tmp_path / "policy.yaml", tmp_path / "webhook.key"
-    key.write_text("")
-    (tmp_path / "kubeconfig").write_text(f"users: [user: {{client-key: {key.name}}}]\n")
-    policy.write_text(f"authorizers: [webhook: {{connectionInfo: {{kubeConfigFile: {tmp_path}/kubeconfig}}}}]\n")
-    cluster = config(authorization=AccessConfig(config_file=str(policy)))
-    tmp_path.chmod(0o755)  # those above it are for root only
-    privilege_drop = control_plane_user.privilege_drop_for(cluster, data_dir, data_dir / "run")
-    key.chmod(0o600)
-    assert f"{key} is not readable" in control_plane_user.find_access_problem(privilege_drop, cluster, data_dir)
-    key.chmod(0o644)
-    assert control_plane_user.find_access_problem(privilege_drop, cluster, data_dir) == ""
+def authorization_config(directory, key) -> ClusterConfig:
+    """Return a config that names `key` through two documents in `directory`."""
+    (directory / "kubeconfig.yaml").write_text(f"users: [user: {{client-key: {key}}}]\n")
+    webhook = f"{{connectionInfo: {{kubeConfigFile: {directory}/kubeconfig.yaml}}}}"
+    (directory / "policy.yaml").write_text(f"authorizers: [webhook: {webhook}]\n")
+    return config(authorization=AccessConfig(config_file=str(directory / "policy.yaml")))
+
+
+def start(data_dir, cluster):
+    """Return the privileges that `kubus up` chooses. It must not report a fallback to root."""
+    options = mock.Mock(config=cluster, here=())
+    return bringup._prepare_control_plane_user(options, data_dir, data_dir / "run", pytest.fail)
+
+
+def run_as_api_server(data_dir, cluster, work) -> None:
+    restraint = start(data_dir, cluster)
+    setup = {"name": "apiserver@m1", "role": "apiserver", "data_dir": str(data_dir)}
+    setup["settings"] = {"cluster": msgspec.to_builtins(cluster)}
+    prepare = partial(pkgutil.resolve_name(restraint.prepare), setup, restraint.user)
+    ChildProcess([prepare, partial(drop_privileges, restraint), work]).wait()
+
+
+def test_root_opens_only_the_private_files_that_the_config_names(data_dir, tmp_path):
+    key, other = tmp_path / "webhook.key", tmp_path / "other.key"
+    for path in (key, other):
+        path.write_text(path.name)
+        path.chmod(0o600)
+
+    def work() -> None:
+        assert os.geteuid() == USER and read_bytes(key) == b"webhook.key"
+        with pytest.raises((PermissionError, FileNotFoundError)):
+            read_bytes(other)
+
+    run_as_api_server(data_dir, authorization_config(tmp_path, key), work)
+    assert (key.stat().st_uid, key.stat().st_mode & 0o777) == (0, 0o600)
+
+
+def test_private_file_that_a_document_of_the_user_names_is_an_error(data_dir, tmp_path):
+    """The user could otherwise name any file in that document."""
+    (tmp_path / "webhook.key").touch(0o600)
+    with pytest.raises(StartupError, match="webhook.key is not readable. Give that user access"):
+        start(data_dir, authorization_config(data_dir, tmp_path / "webhook.key"))
+
+
+def test_private_socket_is_an_error(data_dir, tmp_path):
+    os.mknod(tmp_path / "kms.sock", stat.S_IFSOCK | 0o600)
+    (tmp_path / "keys.yaml").write_text(f"resources: [providers: [kms: {{endpoint: 'unix://{tmp_path}/kms.sock'}}]]")
+    with pytest.raises(StartupError, match="kms.sock is not readable. Give that user access"):
+        start(data_dir, config(encryption_provider_config=str(tmp_path / "keys.yaml")))
+
+
+def test_control_plane_runs_as_root_on_a_machine_that_cannot_switch_users(data_dir, monkeypatch):
+    monkeypatch.setattr(control_plane_user, "drop_privileges", mock.Mock(side_effect=OSError("no other users")))
+    notes, options = [], mock.Mock(config=config(), here=())
+    assert bringup._prepare_control_plane_user(options, data_dir, data_dir / "run", notes.append) is None
+    assert notes == [f"the control plane runs as root because it cannot run as user {USER}: no other users"]
 
 
 def start_with_library(data_dir, library, monkeypatch, *, has_namespaces=True):
@@ -133,8 +186,15 @@ def test_an_unreadable_python_is_an_error(data_dir, library, monkeypatch, key, m
         start_with_library(data_dir, library, monkeypatch, has_namespaces=has_namespaces)[key]()
 
 
-def test_external_audit_log_needs_a_writable_directory(data_dir):
-    assert "audit log directory /var/log" in given(data_dir, config(audit=AuditConfig(log_file="/var/log/k/a.log")))
+def test_audit_log_rotates_in_a_private_directory(data_dir, tmp_path):
+    def work() -> None:
+        for name in ("audit.log", "audit.log", "audit.2.log"):
+            RotatingFile(tmp_path / name, ManualClock(), max_bytes=3, max_backups=1, max_age_days=0).write(b"ab\n")
+        with pytest.raises(PermissionError):
+            RotatingFile(tmp_path / "other", ManualClock(), max_bytes=0, max_backups=0, max_age_days=0).write(b"a")
+
+    run_as_api_server(data_dir, config(audit=AuditConfig(log_file=str(tmp_path / "audit.log"))), work)
+    assert [path.read_text() for path in tmp_path.glob("audit*.log")] == ["ab\n"] * 3
 
 
 def test_unprivileged_roles_drop_privileges(tmp_path):

@@ -4,12 +4,14 @@ The tests that back up and fork real containers check the paths of real nodes.
 """
 
 import json
+import os
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
 from kubus.cluster import exits
+from kubus.cluster.up.control_plane_user import DEFAULT_USER_ID
 from tests.kubus.cluster.backup.snapshots import key_file
 from tests.support.cluster import Cluster, undeclared_paths
 
@@ -57,6 +59,7 @@ def cluster(tmp_path: Path) -> Iterator[Cluster]:
 @pytest.mark.timeout(300)
 def test_every_path_is_declared_and_a_missing_key_stops_the_restored_cluster(cluster: Cluster, tmp_path: Path):
     cluster.up()
+    assert os.geteuid() != 0 or str(DEFAULT_USER_ID) in cluster.kubus("status").stdout  # although keys.yaml is private
     cluster.kubus("time", "advance", "1m")
     secret = cluster.get("secret", "password")
     saved = cluster.kubus("snapshot", "trigger").stdout

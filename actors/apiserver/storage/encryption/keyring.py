@@ -19,6 +19,7 @@ from kubus.actors.apiserver.storage.encryption import configuration
 from kubus.actors.apiserver.storage.encryption.ciphers import Cipher, IdentityCipher, ciphers_for_provider
 from kubus.actors.apiserver.storage.encryption.configuration import Provider, Rule
 from kubus.actors.apiserver.storage.encryption.selection import CipherSelector
+from kubus.api.machine.file_opener import named_file_fingerprint
 from kubus.bus.periodic import next_period
 from kubus.path_checks import path_exists
 from kubus.runtime.clock import Clock
@@ -119,7 +120,7 @@ class Keyring:
             await plugin.close()
 
     def _file_fingerprints(self) -> Sequence[Fingerprint]:
-        return [file_fingerprint(path) for path in (self._own_file, self._named) if path is not None]
+        return [file_fingerprint(self._own_file), None if self._named is None else named_file_fingerprint(self._named)]
 
     def _load_ciphers(self) -> CipherSelector:
         is_required = self._named is None and self._marker is not None and path_exists(self._marker)

@@ -16,8 +16,9 @@ from grpc import ChannelConnectivity, aio
 
 from kubus.api.config import EtcdTlsConfig
 from kubus.api.etcd.rpc import SERVICES, methods_of
+from kubus.api.machine.file_opener import named_file_fingerprint
 from kubus.bus import Unavailable
-from kubus.runtime.system.files import Fingerprint, file_fingerprint
+from kubus.runtime.system.files import Fingerprint
 from kubus.runtime.user_files.files import UserFileError, read_bytes
 
 CONNECT_TIMEOUT_S = 1.0  # connection timeout per member
@@ -141,7 +142,7 @@ class MemberConnections:
         return (
             []
             if tls is None
-            else [file_fingerprint(self._directory / name) for name in (tls.ca, tls.cert, tls.key) if name]
+            else [named_file_fingerprint(self._directory / name) for name in (tls.ca, tls.cert, tls.key) if name]
         )
 
 
