@@ -66,7 +66,7 @@ def reconcile(
     for family in families:
         wanted = _endpoints_by_ports(service, pods, family, node_of)
         existing = [found for found in slices if found["addressType"] == family]
-        events = []
+        events: list[EmitEvent] = []
         if has_automatic_topology(service):
             events = _add_zone_hints(service, family, wanted, existing, zone_shares or {})
         actions += [*_reconcile_ip_family(service, family, wanted, existing, pods, now), *events]

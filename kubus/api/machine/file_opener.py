@@ -100,7 +100,7 @@ class _Client:
     def open(self, path: str | Path, log: tuple[int, LogLimits, float] | None = None) -> int:
         """Return a descriptor from the root process. Raises OSError."""
         with self._lock:
-            self._connection.send(msgspec.msgpack.encode(_Request(os.fsencode(os.path.join(os.getcwd(), path)), log)))
+            self._connection.send(msgspec.msgpack.encode(_Request(os.fsencode(Path(path).absolute()), log)))
             reply, descriptors, _, _ = socket.recv_fds(self._connection, MAX_MESSAGE_BYTES, 1)
         if not descriptors:
             code = int(reply or errno.EPIPE) or errno.EMFILE  # the kernel drops a descriptor that exceeds the limit
