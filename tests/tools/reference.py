@@ -24,6 +24,7 @@ from kubus.cli.root import kubus
 from kubus.cluster import exits
 from kubus.cluster.client import method_calls, record_json
 from kubus.cluster.up.checks import ROLES
+from kubus.cluster.up.ranges import RANGES
 from tests.judges.differential import intended
 from tests.simulated.upstream_changes import ledger
 from tests.tools import feature_pages
@@ -172,7 +173,9 @@ def sections(kind: type[msgspec.Struct], path: str, described: dict[type, str]) 
         remark = descriptions.get(field.name, "").replace("|", "\\|")
         if not remark and struct_of(field.type):
             remark = f"See [its keys](#{anchor(path + field.encode_name)})."
-        rows.append(f"| `{field.encode_name}` | {type_name(field.type)} | {default_of(field)} | {remark} |")
+        allowed = RANGES.get(kind, {}).get(field.name)
+        type_cell = type_name(field.type) + (f", {allowed[0]} to {allowed[1]}" if allowed else "")
+        rows.append(f"| `{field.encode_name}` | {type_cell} | {default_of(field)} | {remark} |")
     about = (
         inspect.cleandoc(kind.__doc__) + "\n\n" if kind.__doc__ and not kind.__doc__.startswith(kind.__name__) else ""
     )

@@ -16,23 +16,21 @@ from kubus.api.addresses import (
     is_loopback,
     nodes_of_role,
 )
-from kubus.api.config import ClusterConfig, ControllerConfig, NodeConfig
+from kubus.api.config import ClusterConfig, NodeConfig
 from kubus.cluster.placement import is_multi_machine
 from kubus.cluster.up.dns_placement import check_dns
 from kubus.cluster.up.network_checks import check_ipv6_networks, check_load_balancer, check_original
 from kubus.cluster.up.node_checks import OWN_NETWORK_REQUIREMENT, check_node, is_ip_address, may_have_own_network
 from kubus.cluster.up.pool_checks import check_pools
 from kubus.cluster.up.pool_nodes import node_names, pod_subnet_count, too_few_subnets_message, without_pool_nodes
+from kubus.cluster.up.ranges import check_ranges
 from kubus.cluster.up.registries import check_registries
 from kubus.runtime.config import LoadedConfig, suggest_key
 from kubus.runtime.names import InvalidNameError, parse_node_name
 
 ROLES = ("state", "apiserver", "scheduler", "controller-manager", "kubelet", "proxy", "balancer", "dns")
 MAX_STATE_MEMBERS = 5  # more members only slow down writes
-MAX_PROCESSES = 16  # per API server; each process handles every change, so more add little throughput
-MAX_HISTORY_MB = 1024  # `kubus history` searches all of it within one request
 MIN_NODE_CIDR_PREFIX = 20  # so that an address's index fits into an interface name
-MAX_USER_ID = (1 << 31) - 1  # some programs and file systems mishandle higher user IDs
 MAX_NODE_NAME_LENGTH = 63  # of the value of the label kubernetes.io/hostname
 MAX_MACHINE_NODE_NAME_LENGTH = 52  # a machine requests a certificate for system:node:NAME, which X.509 limits to 64
 
@@ -43,6 +41,7 @@ _PORT_RANGE_PATTERN = re.compile(r"(\d+)-(\d+)$")
 
 def check(loaded: LoadedConfig[ClusterConfig]) -> None:
     """Validate a cluster config, and raise ConfigError for the first invalid setting."""
+    check_ranges(loaded)
     _check_cluster_and_node_names(loaded)
     _check_roles(loaded)
     _check_ports(loaded)
@@ -54,8 +53,7 @@ def check(loaded: LoadedConfig[ClusterConfig]) -> None:
     check_dns(loaded)
     check_load_balancer(loaded)
     check_original(loaded)
-    _check_durations(loaded)
-    _check_user_ids(loaded)
+    _check_leader_election(loaded)
     _check_snapshots(loaded)
     check_registries(loaded)
     for index, path in enumerate(loaded.value.manifests or ()):
@@ -78,20 +76,8 @@ def _check_kubernetes_version(loaded: LoadedConfig[ClusterConfig]) -> None:
             raise loaded.error(["kubernetes_version"], str(error)) from error
 
 
-def _check_user_ids(loaded: LoadedConfig[ClusterConfig]) -> None:
-    for key in ("control_plane_user", "custom_actor_user"):
-        user = getattr(loaded.value, key)
-        if isinstance(user, int) and not 0 <= user <= MAX_USER_ID:
-            raise loaded.error([key], f"expected a numeric user ID of at most {MAX_USER_ID}, got {user}")
-
-
 def _check_snapshots(loaded: LoadedConfig[ClusterConfig]) -> None:
-    if not (snapshots := loaded.value.snapshots):
-        return
-    for key in ("interval_s", "retention", "hook_timeout_s"):
-        if (value := getattr(snapshots, key)) < 1:
-            raise loaded.error(["snapshots", key], f"expected at least 1, got {value:g}")
-    if snapshots.directory and not snapshots.directory.startswith("/"):
+    if (snapshots := loaded.value.snapshots) and snapshots.directory and not snapshots.directory.startswith("/"):
         raise loaded.error(["snapshots", "directory"], f"expected an absolute path, got {snapshots.directory!r}")
 
 
@@ -163,15 +149,8 @@ def _check_ports(loaded: LoadedConfig[ClusterConfig]) -> None:
         raise loaded.error(["network", "node_ports"], "expected a range of ports, such as 30000-32767")
     for key in ("apiserver", "balancer"):
         port = getattr(config, key).port
-        if not 0 <= port <= 65535:
-            raise loaded.error([key, "port"], f"expected a port from 0 to 65535, got {port}")
         if int(found[1]) <= port <= int(found[2]) and nodes_of_role(config, key):
             raise loaded.error([key, "port"], f"{port} is within network.node_ports")
-    if not 1 <= config.apiserver.processes <= MAX_PROCESSES:
-        problem = f"expected 1 to {MAX_PROCESSES}, got {config.apiserver.processes}"
-        raise loaded.error(["apiserver", "processes"], problem)
-    if isinstance(size_mb := config.apiserver.history_size_mb, int) and not 0 <= size_mb <= MAX_HISTORY_MB:
-        raise loaded.error(["apiserver", "history_size_mb"], f"expected 0 to {MAX_HISTORY_MB}, got {size_mb}")
     _check_listen_addresses(loaded)
 
 
@@ -259,8 +238,6 @@ def _check_node_address(loaded: LoadedConfig[ClusterConfig], name: str, node: No
         ipaddress.ip_address(node.address)
     except ValueError as error:
         raise loaded.error(["nodes", name, "address"], f"expected an IP address: {error}") from error
-    if not 1 <= node.bus_port <= 65536 - PORTS_PER_NODE:
-        raise loaded.error(["nodes", name, "bus_port"], f"expected 1 to {65536 - PORTS_PER_NODE}, got {node.bus_port}")
     if "apiserver" in node.roles and not loaded.value.apiserver.port:
         raise loaded.error(["apiserver", "port"], "a cluster on several machines needs a fixed port, not 0")
 
@@ -320,15 +297,9 @@ def _parse_ipv4_network(loaded: LoadedConfig[ClusterConfig], key: str, text: str
         raise loaded.error(["network", key], f"expected an IPv4 network, such as 10.96.0.0/16: {error}") from error
 
 
-def _check_durations(loaded: LoadedConfig[ClusterConfig]) -> None:
+def _check_leader_election(loaded: LoadedConfig[ClusterConfig]) -> None:
     controllers = loaded.value.controllers
-    for name in ControllerConfig.__struct_fields__:
-        if name.endswith("_s") and getattr(controllers, name) <= 0:
-            raise loaded.error(["controllers", name], f"expected more than 0, got {getattr(controllers, name)}")
     if not controllers.lease_duration_s > controllers.renew_deadline_s > controllers.retry_period_s * 1.2:
         raise loaded.error(
             ["controllers", "lease_duration_s"], "expected lease_duration_s > renew_deadline_s > 1.2 * retry_period_s"
         )
-    for key in ("segment_bytes", "snapshot_every_bytes", "compact_every_s"):
-        if getattr(loaded.value.state, key) <= 0:
-            raise loaded.error(["state", key], f"expected more than 0, got {getattr(loaded.value.state, key)}")

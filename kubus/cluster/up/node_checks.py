@@ -19,7 +19,6 @@ from kubus.cluster.compose import uses_docker
 from kubus.cluster.node_namespaces.selection import needs_containerd
 from kubus.runtime.config import LoadedConfig, suggest_key
 
-MAX_NODES = 10_000  # per simulated kubelet; twice the cluster size that Kubernetes supports
 TAINT_EFFECTS = ("NoSchedule", "PreferNoSchedule", "NoExecute")
 TAINT_KEYS = ("key", "value", "effect")
 # besides hugepages-SIZE and extended resources (DOMAIN/NAME)
@@ -37,8 +36,6 @@ PERCENTAGE_PATTERN = re.compile(r"[0-9]+(\.[0-9]+)?%")
 def check_node(loaded: LoadedConfig[ClusterConfig], node: NodeConfig, place: Sequence[str]) -> None:
     """Raise ConfigError for a node's first invalid setting. `place` is the node's key path in the config."""
     place = list(place)
-    if not 1 <= node.count <= MAX_NODES:
-        raise loaded.error([*place, "count"], f"expected 1 to {MAX_NODES}, got {node.count}")
     if node.count > 1 and node.runtime != "simulated":
         raise loaded.error([*place, "count"], "a count above 1 is allowed only for simulated nodes")
     if not roles_of(node):
@@ -61,7 +58,7 @@ def check_node(loaded: LoadedConfig[ClusterConfig], node: NodeConfig, place: Seq
         _check_taint(loaded, [*place, "taints", index], taint)
     _check_quantities(loaded, [*place, "capacity"], node.capacity)
     _check_kubelet(loaded, [*place, "kubelet"], node.kubelet)
-    _check_log_and_image_limits(loaded, [*place, "kubelet"], node.kubelet)
+    _check_log_size(loaded, [*place, "kubelet"], node.kubelet)
     _check_runtime_endpoint(loaded, [*place, "kubelet", "container_runtime_endpoint"], node)
 
 
@@ -111,9 +108,6 @@ def _check_port_mappings(loaded: LoadedConfig[ClusterConfig], place: list[str], 
         for mapping in other.port_mappings or ():
             addresses_by_port.setdefault((mapping.host_port, mapping.protocol), []).append(mapping.address)
     for index, mapping in enumerate(node.port_mappings or ()):
-        for key, port, lowest in (("node_port", mapping.node_port, 1), ("host_port", mapping.host_port, 0)):
-            if not lowest <= port <= 65535:
-                raise loaded.error([*place, index, key], f"expected {lowest} to 65535, got {port}")
         if ":" in mapping.address or not is_ip_address(mapping.address):
             problem = f"expected an IPv4 address, such as 127.0.0.1 or 0.0.0.0, got {mapping.address!r}"
             raise loaded.error([*place, index, "address"], problem)
@@ -182,15 +176,8 @@ def _check_quantities(loaded: LoadedConfig[ClusterConfig], place: list[str], amo
 
 
 def _check_kubelet(loaded: LoadedConfig[ClusterConfig], place: list[str], kubelet: KubeletConfig) -> None:
-    for key in ("lease_duration_s", "lease_renew_s", "status_period_s", "max_pods", "max_container_restart_period_s"):
-        if getattr(kubelet, key) <= 0:
-            raise loaded.error([*place, key], f"expected more than 0, got {getattr(kubelet, key)}")
     if kubelet.lease_renew_s >= kubelet.lease_duration_s:
         raise loaded.error([*place, "lease_renew_s"], "expected less than lease_duration_s")
-    for key in ("eviction_pressure_transition_period_s", "eviction_max_pod_grace_period_s", "shutdown_grace_period_s",
-                "shutdown_grace_period_critical_pods_s", "start_latency_ms"):  # fmt: skip
-        if getattr(kubelet, key) < 0:
-            raise loaded.error([*place, key], f"expected 0 or more, got {getattr(kubelet, key)}")
     if kubelet.shutdown_grace_period_critical_pods_s > kubelet.shutdown_grace_period_s:
         problem = "must not exceed shutdown_grace_period_s, of which it is a part"
         raise loaded.error([*place, "shutdown_grace_period_critical_pods_s"], problem)
@@ -203,11 +190,9 @@ def _check_kubelet(loaded: LoadedConfig[ClusterConfig], place: list[str], kubele
             [*place, "shutdown_grace_period_by_pod_priority"],
             "lists the same priority twice; give each entry a different priority",
         )
-    if any(group.shutdown_grace_period_s < 0 for group in groups):
-        raise loaded.error([*place, "shutdown_grace_period_by_pod_priority"], "expected durations of 0 or more")
     low, high = kubelet.image_gc_low_threshold_percent, kubelet.image_gc_high_threshold_percent
-    if not 0 <= low < high <= 100:
-        problem = f"expected 0 <= image_gc_low_threshold_percent < this <= 100, got {low} and {high}"
+    if low >= high:
+        problem = f"expected image_gc_low_threshold_percent < this, got {low} and {high}"
         raise loaded.error([*place, "image_gc_high_threshold_percent"], problem)
     if kubelet.pod_manifests and not Path(kubelet.pod_manifests).is_absolute():
         raise loaded.error(
@@ -215,18 +200,14 @@ def _check_kubelet(loaded: LoadedConfig[ClusterConfig], place: list[str], kubele
         )
     if kubelet.resolv_conf and not Path(kubelet.resolv_conf).is_absolute():
         raise loaded.error([*place, "resolvConf"], "expected the absolute path of a file, such as /etc/resolv.conf")
-    if kubelet.pod_pids_limit < 1 and kubelet.pod_pids_limit != -1:
-        problem = f"expected 1 or more, or -1 for no limit, got {kubelet.pod_pids_limit}"
-        raise loaded.error([*place, "podPidsLimit"], problem)
+    if kubelet.pod_pids_limit == 0:
+        raise loaded.error([*place, "podPidsLimit"], "expected 1 or more, or -1 for no limit, got 0")
     _check_dns_settings(loaded, place, kubelet)
     _check_quantities(loaded, [*place, "system_reserved"], kubelet.system_reserved)
     _check_eviction(loaded, place, kubelet)
 
 
-def _check_log_and_image_limits(loaded: LoadedConfig[ClusterConfig], place: list[str], kubelet: KubeletConfig) -> None:
-    for key, minimum in (("node_status_max_images", -1), ("container_log_max_files", 2)):
-        if isinstance(value := getattr(kubelet, key), int) and value < minimum:
-            raise loaded.error([*place, key], f"expected {minimum} or more, got {value}")
+def _check_log_size(loaded: LoadedConfig[ClusterConfig], place: list[str], kubelet: KubeletConfig) -> None:
     size = kubelet.container_log_max_size
     if isinstance(size, str) and not (_is_quantity(size) and parse_quantity(size) >= 1):
         raise loaded.error([*place, "container_log_max_size"], f"expected a size, such as 10Mi, got {size!r}")
@@ -259,10 +240,7 @@ def _check_eviction(loaded: LoadedConfig[ClusterConfig], place: list[str], kubel
             if signal not in EVICTION_SIGNALS:
                 problem = f"unknown eviction signal; {suggest_key(signal, EVICTION_SIGNALS)}"
                 raise loaded.error([*place, field, signal], problem)
-            if field == "eviction_soft_grace_period_s":
-                if value <= 0:
-                    raise loaded.error([*place, field, signal], f"expected more than 0, got {value}")
-            elif not (PERCENTAGE_PATTERN.fullmatch(value) or _is_quantity(value)):
+            if isinstance(value, str) and not (PERCENTAGE_PATTERN.fullmatch(value) or _is_quantity(value)):
                 raise loaded.error(
                     [*place, field, signal],
                     f'expected a quantity or a percentage, such as 100Mi or "10%", got {value!r}',

@@ -11,7 +11,6 @@ from kubus.cluster.up.pool_nodes import with_pool_network_settings, without_pool
 from kubus.runtime.config import LoadedConfig, suggest_key
 
 MAX_POOL_NAME_LENGTH = 40  # leaves space for the node name's suffix within a socket path
-MAX_POOL_SIZE = 1000  # per pool; each local node needs at least one process
 ALLOWED_POOL_ROLES = ("kubelet", "proxy", "dns", "balancer")
 DEFAULT_NODE_NETWORK_SIZE = 256  # of the node network when the config names none
 RESERVED_ADDRESSES = 3  # the network, the machine and the broadcast address
@@ -33,9 +32,6 @@ def check_pools(loaded: LoadedConfig[ClusterConfig]) -> None:
         _check_pool_size(loaded, place, pool)
         _check_roles(loaded, place, pool)
         check_node(loaded, pool.node, [*place, "node"])
-        for key in ("replace_after_s", "idle_after_s"):
-            if getattr(pool, key) <= 0:
-                raise loaded.error([*place, key], f"expected more than 0, got {getattr(pool, key):g}")
         _check_replacement_delay(loaded, place, pool)
         if not pool.hook:
             _check_local_pool(loaded, place, pool)
@@ -95,11 +91,8 @@ def _check_replacement_delay(loaded: LoadedConfig[ClusterConfig], place: list[st
 def _check_pool_size(loaded: LoadedConfig[ClusterConfig], place: list[str], pool: PoolConfig) -> None:
     if pool.count is not None and (pool.min or pool.max):
         raise loaded.error([*place, "count"], "set either count, or min and max, but not both")
-    least, most = pool.bounds
-    if not 0 <= least <= most <= MAX_POOL_SIZE:
-        raise loaded.error(
-            place, f"expected a count, or 0 <= min <= max, up to {MAX_POOL_SIZE}, got {least} and {most}"
-        )
+    if pool.min > pool.max:
+        raise loaded.error(place, f"expected a count, or min <= max, got {pool.min} and {pool.max}")
 
 
 def _check_roles(loaded: LoadedConfig[ClusterConfig], place: list[str], pool: PoolConfig) -> None:

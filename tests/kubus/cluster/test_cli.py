@@ -241,7 +241,7 @@ def test_two_clusters_coexist_but_cannot_share_a_data_dir(kubus, tmp_path):
             "nodes.m1.roles[1]: 'apisever' is not a valid role; did you mean apiserver?",
         ),
         ("nodes: {m1: {roles: [state]}}", "no node has the role apiserver"),
-        ("nodes: {m1: {roles: [state, apiserver]}}\napiserver: {port: 70000}", "apiserver.port: expected a port"),
+        ("nodes: {m1: {roles: [state, apiserver]}}\napiserver: {port: 70000}", "apiserver.port: expected 0 to"),
         ("nodes: {m1: {roles: [state, apiserver], runtim: simulated}}", "unknown key; did you mean runtime?"),
         ("nodes: {m1: {roles: [state, apiserver]}}\nnetwork: {pod_cidr: 10.96.0.0/12}", "overlaps"),
         ("nodes: {m1: {roles: [state, apiserver]}}\nnetwork: {node_port_addresses: [primary]}", "an IPv4 network"),

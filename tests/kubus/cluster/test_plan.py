@@ -88,7 +88,7 @@ def config(text: str) -> ClusterConfig:
         ),
         ("nodes: {MASTER, w1: {roles: [kubelet], runtime: simulated, count: 257}}", "has 256 subnets of /24, fewer"),
         ("nodes: {MASTER}\ncontrollers: {renew_deadline_s: 20}", "lease_duration_s > renew_deadline_s"),
-        ("nodes: {MASTER}\nstate: {segment_bytes: 0}", "state.segment_bytes: expected more than 0"),
+        ("nodes: {MASTER}\nstate: {segment_bytes: 0}", "state.segment_bytes: expected 1 to"),
         ("nodes: {MASTER}\nstate: {etcd: {bind: 0.0.0.0, tls: false}}", "state.etcd.tls: without TLS, etcd clients"),
         ("nodes: {MASTER}\nstate: {etcd: {port: 6443}}", "state@m1 and apiserver@m1 would both listen on 127.0.0.1"),
         ("nodes: {MASTER}\nstate: {backend: etcd, endpoints: ['http://h:1']}", "so no node may have the role state"),
@@ -127,7 +127,7 @@ def config(text: str) -> ClusterConfig:
             ("kubelet: {eviction_hard: {memory.available: x}}", 'expected a quantity or a percentage, such as 100Mi'),
             ("kubelet: {eviction_soft: {memory.available: 5%}}", "needs a grace period: eviction_soft_grace_period_s"),
             ("kubelet: {image_gc_high_threshold_percent: 50}", "got 80 and 50"),
-            ("kubelet: {shutdown_grace_period_s: -1}", "shutdown_grace_period_s: expected 0 or more, got -1"),
+            ("kubelet: {shutdown_grace_period_s: -1}", "shutdown_grace_period_s: expected 0 to 2147483647, got -1"),
             ("kubelet: {shutdown_grace_period_s: 1, shutdown_grace_period_by_pod_priority: "
              "[{priority: 0, shutdown_grace_period_s: 1}]}", "cannot be combined with"),
             ("kubelet: {shutdown_grace_period_critical_pods_s: 1}", "must not exceed shutdown_grace_period_s"),
