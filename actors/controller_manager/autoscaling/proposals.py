@@ -14,6 +14,7 @@ from kubus.actors.controller_manager.autoscaling.samples import (
     group_pods,
 )
 from kubus.api import features
+from kubus.api.integers import saturate_int32
 from kubus.api.objects.pods import is_ready, long_running_containers, phase
 from kubus.api.quantity import cpu_millis as milli
 from kubus.api.quantity import format_quantity
@@ -104,7 +105,7 @@ def _replicas_for_resource(
 
     replicas = calculate_replicas(groups, scaled.replicas, scaled.tolerance, utilization_ratio, assumed_usage)
     return replicas, {
-        "averageUtilization": _utilization(groups.samples, requests),
+        "averageUtilization": saturate_int32(_utilization(groups.samples, requests)),
         "averageValue": _format_milli_quantity(average, resource),
     }
 

@@ -17,6 +17,7 @@ from kubus.actors.controller_manager.control_loop.actions import (
 from kubus.actors.controller_manager.disruption.scale import ExpectedScale
 from kubus.actors.controller_manager.objects.timestamps import to_epoch_seconds
 from kubus.actors.controller_manager.workloads.deployment.strategy import resolve_int_or_percent
+from kubus.api.integers import saturate_int32
 from kubus.api.meta import condition_of, deep_copy, is_terminating, rfc3339
 from kubus.api.objects.disruption import DISRUPTION_TARGET, SYNC_FAILED, set_disruption_allowed, sync_disruption_allowed
 from kubus.api.objects.pods import is_ready, is_terminal
@@ -46,9 +47,9 @@ def reconcile(budget: PodDisruptionBudget, pods: Sequence[Pod], scale: ExpectedS
     )
     status: PodDisruptionBudgetStatus = {
         "currentHealthy": healthy,
-        "desiredHealthy": desired,
+        "desiredHealthy": saturate_int32(desired),
         "disruptionsAllowed": max(0, healthy - desired) if expected > 0 else 0,
-        "expectedPods": expected,
+        "expectedPods": saturate_int32(expected),
         "observedGeneration": budget["metadata"].get("generation", 0),
         "conditions": deep_copy((budget.get("status") or {}).get("conditions") or []),
     }

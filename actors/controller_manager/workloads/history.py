@@ -7,10 +7,13 @@ number instead of creating a new one.
 
 from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
+
+import msgspec
 
 from kubus.actors.controller_manager.control_loop.actions import Action, Batch, Create, Delete, Update
 from kubus.actors.controller_manager.workloads.deployment.revisions import are_equivalent, template_hash
+from kubus.api.integers import MAX_INT64, saturate_int32
 from kubus.api.meta import Object, is_terminating, owner_reference
 
 if TYPE_CHECKING:
@@ -38,6 +41,37 @@ class UpdateRevision:
     collides: bool = False
 
 
+class _Volume(msgspec.Struct):
+    name: str
+
+
+class _PodSpec(msgspec.Struct):
+    containers: list[dict[str, Any]]
+    volumes: list[_Volume] | None = None
+
+
+class _Metadata(msgspec.Struct):
+    labels: dict[str, str] | None = None
+    annotations: dict[str, str] | None = None
+    finalizers: list[str] | None = None
+
+
+class _Template(msgspec.Struct):
+    """The parts of a Pod template that controllers read."""
+
+    spec: _PodSpec
+    metadata: _Metadata | None = None
+
+
+def has_template(revision: ControllerRevision) -> bool:
+    """Return whether Pods can be made from a revision. The API server accepts any object as its data."""
+    try:
+        msgspec.convert(revision["data"]["spec"]["template"], _Template)
+    except KeyError, TypeError, msgspec.ValidationError:
+        return False
+    return True
+
+
 def template_of(revision: ControllerRevision) -> PodTemplateSpec:
     """Return the pod template of a revision."""
     template = revision["data"]["spec"]["template"].copy()
@@ -54,7 +88,7 @@ def next_revision(
     """
     data = _revision_data(owner)
     known = sorted(revisions, key=_oldest_first_sort_key)
-    number = known[-1]["revision"] + 1 if known else 1
+    number = min(known[-1]["revision"] + 1, MAX_INT64) if known else 1
     same = [found for found in known if are_equivalent(found.get("data"), data)]
     if is_terminating(owner):
         return UpdateRevision(same[-1] if same else _new_revision(owner, data, number), [])
@@ -63,7 +97,7 @@ def next_revision(
         return UpdateRevision(
             revision, [] if named else [Create(CONTROLLER_REVISIONS, revision)], collides=named is not None
         )
-    if same[-1] is known[-1]:
+    if same[-1] is known[-1] or same[-1]["revision"] == number:
         return UpdateRevision(same[-1], [])
     renumbered: ControllerRevision = {**same[-1], "revision": number}
     return UpdateRevision(renumbered, [Update(CONTROLLER_REVISIONS, renumbered)])
@@ -76,7 +110,7 @@ def revision_name(owner: StatefulSet | DaemonSet) -> str:
 
 def increment_collision_count(resource: str, owner: StatefulSet | DaemonSet) -> Update:
     status = owner.get("status") or {}
-    incremented = {**status, "collisionCount": (status.get("collisionCount") or 0) + 1}
+    incremented = {**status, "collisionCount": saturate_int32((status.get("collisionCount") or 0) + 1)}
     return Update(resource, {**owner, "status": incremented}, subresource="status")
 
 

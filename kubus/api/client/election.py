@@ -28,6 +28,7 @@ from kubus.api.client.api_client import current_term
 from kubus.api.client.term import Term, TermScope
 from kubus.api.config import ClusterConfig, ControllerConfig
 from kubus.api.errors import ApiError, none_if_not_found
+from kubus.api.integers import saturate_int32
 from kubus.api.messages import LeaderTerm
 from kubus.api.meta import Object, rfc3339_micro
 from kubus.bus import BusError
@@ -273,7 +274,7 @@ class LeaderElector:
         if step is Step.WAIT:
             return None
         before = (lease or {}).get("spec") or {}
-        transitions = before.get("leaseTransitions", 0) + (1 if step is Step.TAKE else 0)
+        transitions = saturate_int32(before.get("leaseTransitions", 0) + (1 if step is Step.TAKE else 0))
         spec = self._spec(self._new_acquire_time(before.get("acquireTime")), transitions)
         if lease is None:
             metadata = {"name": self._name, "namespace": self._namespace}

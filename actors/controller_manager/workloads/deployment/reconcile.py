@@ -26,6 +26,7 @@ from kubus.actors.controller_manager.workloads.deployment.rollback import reques
 from kubus.actors.controller_manager.workloads.deployment.rollout import Rollout
 from kubus.actors.controller_manager.workloads.deployment.status import calculate_status, copy_replica_failure
 from kubus.actors.controller_manager.workloads.deployment.strategy import is_rolling, min_available
+from kubus.api.integers import saturate_int32
 from kubus.api.meta import deep_copy, is_terminating
 from kubus.api.objects.rollout import is_deployment_complete
 
@@ -115,7 +116,7 @@ def _create_new_replica_set(
     deployment, name = rollout.deployment, revisions.new_replica_set_name(rollout.deployment)
     if observed.name_conflict is not None:
         # Another ReplicaSet has this name. Incrementing collisionCount changes the hash.
-        status["collisionCount"] = (status.get("collisionCount") or 0) + 1
+        status["collisionCount"] = saturate_int32((status.get("collisionCount") or 0) + 1)
         return _status_update_actions(deployment, status)
     failure = observed.failure
     if failure is not None and failure.verb == "create":

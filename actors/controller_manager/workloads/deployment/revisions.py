@@ -14,6 +14,7 @@ import orjson
 
 from kubus.actors.controller_manager.objects.timestamps import to_epoch_seconds
 from kubus.actors.controller_manager.workloads.deployment.strategy import max_surge
+from kubus.api.integers import saturate_int32
 from kubus.api.meta import Object, deep_copy, is_terminating, owner_reference
 from kubus.api.names import DNS_SUBDOMAIN_MAX
 from kubus.api.objects.rollout import replicas_of
@@ -184,7 +185,11 @@ def new_replica_set(deployment: Deployment, revision: int, replicas: int) -> Rep
     annotations = {
         name: value for name, value in annotations_of(deployment).items() if name not in ANNOTATIONS_NOT_COPIED
     }
-    replica_set_spec: ReplicaSetSpec = {"replicas": replicas, "selector": selector, "template": template}
+    replica_set_spec: ReplicaSetSpec = {
+        "replicas": saturate_int32(replicas),
+        "selector": selector,
+        "template": template,
+    }
     if spec.get("minReadySeconds"):
         replica_set_spec["minReadySeconds"] = spec["minReadySeconds"]
     return {

@@ -14,6 +14,7 @@ from kubus.actors.controller_manager.workloads.deployment.revisions import (
     annotations_of,
     replica_count_annotations,
 )
+from kubus.api.integers import saturate_int32
 from kubus.api.objects.rollout import replicas_of
 
 if TYPE_CHECKING:
@@ -52,6 +53,7 @@ class Rollout:
 
     def resize(self, replica_set: ReplicaSet, size: int) -> bool:
         """Set a ReplicaSet's replica count and return whether it changed."""
+        size = saturate_int32(size)
         if self.size(replica_set) == size:
             return False
         self._sizes[replica_set["metadata"]["uid"]] = size

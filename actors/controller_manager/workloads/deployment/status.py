@@ -13,6 +13,7 @@ from kubus.actors.controller_manager.objects.conditions import (
 from kubus.actors.controller_manager.workloads.deployment.rollout import Rollout, StatusCounter, status_count
 from kubus.actors.controller_manager.workloads.deployment.strategy import min_available
 from kubus.api import features
+from kubus.api.integers import saturate_int32
 from kubus.api.meta import deep_copy, get_condition, rfc3339
 
 if TYPE_CHECKING:
@@ -28,7 +29,7 @@ def calculate_status(rollout: Rollout, now: float) -> DeploymentStatus:
         "updatedReplicas": status_count(rollout.new, "replicas") if rollout.new is not None else 0,
         "readyReplicas": _sum_status_field(rollout, "readyReplicas"),
         "availableReplicas": available,
-        "unavailableReplicas": max(rollout.total_replicas(rollout.all_replica_sets) - available, 0),
+        "unavailableReplicas": saturate_int32(max(rollout.total_replicas(rollout.all_replica_sets) - available, 0)),
     }
     set_or_remove_fields(status, counts)
     status.pop("terminatingReplicas", None)
@@ -40,7 +41,7 @@ def calculate_status(rollout: Rollout, now: float) -> DeploymentStatus:
 
 
 def _sum_status_field(rollout: Rollout, name: StatusCounter) -> int:
-    return sum(status_count(replica_set, name) for replica_set in rollout.all_replica_sets)
+    return saturate_int32(sum(status_count(replica_set, name) for replica_set in rollout.all_replica_sets))
 
 
 def set_available_condition(status: DeploymentStatus, available: bool, now: float) -> None:

@@ -43,6 +43,7 @@ from kubus.actors.controller_manager.workloads.job.scaling import (
     is_suspended,
     scale_job_pods,
 )
+from kubus.api.integers import saturate_int32
 from kubus.api.meta import deep_copy, has_true_condition, is_terminating, rfc3339
 from kubus.api.objects.pods import is_active, is_ready, is_terminal
 
@@ -157,7 +158,7 @@ def _status_with_counters(
     set_or_remove_fields(status, {"active": len(active)})
     status["ready"] = sum(map(is_ready, active))
     status["terminating"] = sum(is_terminating(pod) and not is_terminal(pod) for pod in pods)
-    numbers: JobStatus = {"succeeded": counted.succeeded, "failed": counted.failed}
+    numbers: JobStatus = {"succeeded": saturate_int32(counted.succeeded), "failed": saturate_int32(counted.failed)}
     if is_indexed(job):
         numbers["completedIndexes"] = str(counted.indexes)
     set_or_remove_fields(status, numbers)

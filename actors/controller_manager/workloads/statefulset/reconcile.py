@@ -35,6 +35,7 @@ from kubus.actors.controller_manager.workloads.deployment.strategy import resolv
 from kubus.actors.controller_manager.workloads.history import (
     ON_DELETE_WAIT,
     UpdateRevision,
+    has_template,
     increment_collision_count,
     prune_revisions,
     template_of,
@@ -91,6 +92,8 @@ def reconcile(stateful_set: StatefulSet, observed: ObservedState, now: float) ->
     update, status = observed.next.revision, stateful_set.get("status") or {}
     by_name = {found["metadata"]["name"]: found for found in observed.revisions}
     current = by_name.get(status.get("currentRevision") or "", update)
+    if current is not update and not has_template(current):
+        current = update
     names = current["metadata"]["name"], update["metadata"]["name"]
     actions = list(observed.next.actions)
     planner = _PodPlanner(stateful_set, observed, current, update, now)

@@ -22,6 +22,7 @@ from kubus.actors.kubelet.pods.kuberuntime.restart_rules import (
     should_restart_after_kill,
 )
 from kubus.actors.kubelet.runtime.runtime import CONTAINER_HASH, RESTART_COUNT, ContainerState, ContainerStatus
+from kubus.api.integers import saturate_int32
 from kubus.api.objects.pods import all_containers, is_sidecar
 
 if TYPE_CHECKING:
@@ -324,7 +325,7 @@ def next_restart_count(newest: ContainerStatus | None, recorded: core_v1.Contain
     if recorded is not None and recorded.get("containerID"):
         same = newest is not None and recorded["containerID"].endswith("//" + newest.container.id)
         counts.append(int(recorded.get("restartCount", 0)) + (not same))
-    return max(counts, default=0)
+    return saturate_int32(max(counts, default=0))
 
 
 def _has_outdated_spec(container: Container, status: ContainerStatus) -> bool:
