@@ -3,7 +3,6 @@
 Every node caches all Services and EndpointSlices, and a complete EndpointSlice takes ten times as much memory.
 """
 
-import contextlib
 import ipaddress
 
 from kubus.api.meta import Object
@@ -19,12 +18,7 @@ def trim_namespace(namespace: Object) -> Object:
 
 
 def trim_node(node: Object) -> Object:
-    """Return a Node's internal IP addresses. A kubelet can report any text there, so invalid ones are omitted."""
-    addresses = []
-    for address in internal_ips(node):
-        if "%" not in address:
-            with contextlib.suppress(ValueError):
-                addresses.append(str(ipaddress.ip_address(address)))
+    addresses = [str(ipaddress.ip_address(address)) for address in internal_ips(node)]
     return {"metadata": _trim_metadata(node), "addresses": addresses}
 
 

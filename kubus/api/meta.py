@@ -14,6 +14,8 @@ if TYPE_CHECKING:
     from kubus.api_types.meta_v1 import OwnerReference
     from kubus.runtime.clock import Clock
 
+LAST_TIME_S = 253_402_300_799  # 9999-12-31T23:59:59Z
+
 
 def deep_copy(part: Any) -> Any:
     """Return a deep copy of JSON-compatible data. This is about ten times faster than `copy.deepcopy`."""
@@ -39,8 +41,8 @@ def is_terminating(obj: ReadOnlyObject) -> bool:
 
 
 def rfc3339(wall_s: float) -> str:
-    """Format a Unix time as a `metav1.Time` (UTC, second precision)."""
-    return _format_rfc3339(int(wall_s))
+    """Format a Unix time as a `metav1.Time` (UTC, second precision). A time beyond the format becomes its limit."""
+    return _format_rfc3339(int(min(wall_s, LAST_TIME_S)))
 
 
 @functools.lru_cache(maxsize=64)

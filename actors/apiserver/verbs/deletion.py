@@ -10,12 +10,11 @@ from dataclasses import dataclass
 from kubus.actors.apiserver.resources.resource import Resource
 from kubus.actors.apiserver.resources.validation import field
 from kubus.api import errors, features
-from kubus.api.meta import Object, parse_time, rfc3339
+from kubus.api.meta import LAST_TIME_S, Object, parse_time, rfc3339
 
 FOREGROUND = "foregroundDeletion"
 ORPHAN = "orphan"
 CRD_RESOURCE = "customresourcedefinitions.apiextensions.k8s.io"
-MAX_DELETION_TIMESTAMP_S = 253_402_300_799  # 9999-12-31T23:59:59Z, the latest representable deletionTimestamp
 _FINALIZER_BY_POLICY = {"Foreground": FOREGROUND, "Orphan": ORPHAN, "Background": ""}
 # resources that orphan their dependents by default, for backward compatibility
 ORPHAN_BY_DEFAULT_RESOURCES = frozenset({"replicationcontrollers", "jobs.batch"})
@@ -152,7 +151,7 @@ def mark_for_deletion(resource: Resource, obj: Object, options: DeleteOptions, n
         if metadata.get("deletionGracePeriodSeconds"):
             _shorten_grace_period(metadata, _requested_grace_period_s(options), now_s)
     elif grace_s is not None or finalizers:
-        metadata["deletionTimestamp"] = rfc3339(min(now_s + (grace_s or 0), MAX_DELETION_TIMESTAMP_S))
+        metadata["deletionTimestamp"] = rfc3339(now_s + (grace_s or 0))
         metadata["deletionGracePeriodSeconds"] = grace_s or 0
         _increment_generation(metadata)
     else:
@@ -177,10 +176,10 @@ def _terminate_namespace(obj: Object, finalizers: list[str], now_s: float) -> Ob
 def _shorten_grace_period(metadata: Object, grace_s: int, now_s: float) -> None:
     before_s = metadata["deletionGracePeriodSeconds"]
     deadline_s = parse_time(metadata["deletionTimestamp"])
-    end_s = (now_s if deadline_s == MAX_DELETION_TIMESTAMP_S else deadline_s - before_s) + grace_s
+    end_s = (now_s if deadline_s == LAST_TIME_S else deadline_s - before_s) + grace_s
     if end_s < now_s:  # the deadline never moves into the past
         end_s, grace_s = now_s, min(grace_s, 1)
-    metadata["deletionTimestamp"] = rfc3339(min(end_s, MAX_DELETION_TIMESTAMP_S))
+    metadata["deletionTimestamp"] = rfc3339(end_s)
     metadata["deletionGracePeriodSeconds"] = grace_s
 
 

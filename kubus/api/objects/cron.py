@@ -18,6 +18,7 @@ _MACROS = {
     "@daily": "0 0 * * *", "@midnight": "0 0 * * *", "@hourly": "0 * * * *",
 }  # fmt: skip
 _SEARCH_HORIZON = timedelta(days=5 * 366)  # search limit for schedules that never run, such as February 30
+_LAST_SEARCH_S = datetime(9990, 1, 1, tzinfo=UTC).timestamp()  # a later search could pass the last year of a datetime
 _MONTHS = ("jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec")
 _WEEKDAYS = ("sun", "mon", "tue", "wed", "thu", "fri", "sat")
 _FIELD_RANGES: tuple[tuple[int, int, Mapping[str, int]], ...] = (
@@ -92,7 +93,9 @@ class Schedule:
         """Return the first scheduled Unix time after `wall_s`, or None if there is none within five years."""
         if self._every_s:
             return int(wall_s) + self._every_s
-        at = datetime.fromtimestamp(int(wall_s) // 60 * 60 + 60, UTC)
+        if wall_s > _LAST_SEARCH_S:
+            return None
+        at = datetime.fromtimestamp(max(0, int(wall_s)) // 60 * 60 + 60, UTC)
         end = at + _SEARCH_HORIZON
         while at < end:
             local = at.astimezone(self._zone)

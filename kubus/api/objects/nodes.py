@@ -2,7 +2,7 @@
 
 from typing import TYPE_CHECKING
 
-from kubus.api.names import unambiguous_cidr
+from kubus.api.names import ip_address, unambiguous_address, unambiguous_cidr
 
 if TYPE_CHECKING:
     from kubus.api_types.core_v1 import Node
@@ -16,9 +16,10 @@ def is_registered_by_kubelet(node: Node | Object) -> bool:
 
 
 def internal_ips(node: Node | Object) -> list[str]:
-    """Return a Node's InternalIP addresses as its status spells them, which the API server does not validate."""
+    """Return a Node's InternalIP addresses. The API server accepts any text there, so other text is omitted."""
     addresses = (node.get("status") or {}).get("addresses") or ()
-    return [entry["address"] for entry in addresses if entry.get("type") == "InternalIP" and entry.get("address")]
+    texts = (unambiguous_address(one.get("address", "")) for one in addresses if one.get("type") == "InternalIP")
+    return [text for text in texts if not ip_address(text)]
 
 
 def pod_cidrs(node: Node | Object) -> list[str]:
