@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Any
 
 from kubus.bus import BusError, Client, ipc_endpoint
+from kubus.cluster.client.machine import QUICK_STATUS
 from kubus.dashboard.collect import DashboardCollector
 from kubus.dashboard.details import DetailReader
 from kubus.dashboard.partitions import NetworkPartitions, NodeNotPartitionableError
@@ -68,12 +69,18 @@ class ActionHandler:
                 return {"said": f"{name} {PARTITION_ACTION_MESSAGES[what]}"}
             if what not in ACTOR_ACTION_MESSAGES:
                 return {"fault": f"unknown action {what!r}"}
+            if what == "continue" and await self._runs(name):
+                return {"fault": f"{name} is not paused"}
             await self._client.request(self._supervisor, _supervisor_request(what, name))
         except BusError as error:
             return {"fault": error.message}
         except (NodeNotPartitionableError, CommandError) as error:
             return {"fault": str(error)}
         return {"said": f"{name} {ACTOR_ACTION_MESSAGES[what]}"}
+
+    async def _runs(self, name: str) -> bool:
+        status: messages.Status = await self._client.request(self._supervisor, QUICK_STATUS)
+        return any(each.name == name and each.pid and not each.is_paused for each in status.actors)
 
     async def _describe(self, resource: object, key: str) -> dict[str, Any]:
         if resource == "actor":

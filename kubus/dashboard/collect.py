@@ -1,7 +1,7 @@
 """Keeps the dashboard's data up to date: the status of the actors, the traffic between them, and the Nodes and Pods.
 
 If a data source does not respond, the dashboard keeps showing its last values. If the supervisor does not respond, the
-dashboard shows that error as the cluster's status.
+cluster's row says why, and its `known_at` makes the page mark everything as last known.
 """
 
 import asyncio
@@ -33,6 +33,8 @@ from kubus.runtime.informer import Informer
 from kubus.runtime.messages import Health, HealthRequest, Inspection, InspectRequest, Traffic, TrafficRequest
 from kubus.runtime.own_methods import ListCustomMethodsReply, ListCustomMethodsRequest
 from kubus.runtime.supervisor import messages
+from kubus.runtime.supervisor.datadir import lock_holder_pid
+from kubus.runtime.system.ownership import is_data_dir
 
 STATUS_POLL_INTERVAL_S = 1.0
 POLLS_PER_MEMORY_SAMPLE = 5  # measure memory on every fifth poll, because it takes milliseconds per process
@@ -63,6 +65,7 @@ class DashboardCollector:
         self._pods = Informer(api.source("pods", shape=PodSummary), name="pods")
         self._run_dir = run_dir
         self._data_dir = data_dir
+        self._known_at, self._time_offset_s = time.time(), 0.0  # as of the supervisor's last response
         self._actors: set[str] = set()
         self._memory_mb: dict[str, float] = {}
         self._meters: dict[str, TrafficMeter] = {}
@@ -118,12 +121,19 @@ class DashboardCollector:
                 if memory:  # only a poll without a sample shows whether the supervisor is at fault
                     polls_until_sample = polls_per_sample = min(2 * polls_per_sample, MAX_POLLS_PER_MEMORY_SAMPLE)
                     continue
-                self._state.set_row("cluster", "", {"fault": f"the supervisor is not responding: {error.message}"})
+                self._state.set_row("cluster", "", self._last_known_row(error))
             else:
                 if memory:
                     polls_until_sample = polls_per_sample = POLLS_PER_MEMORY_SAMPLE
                 polls_until_sample -= 1
             await asyncio.sleep(STATUS_POLL_INTERVAL_S)
+
+    def _last_known_row(self, error: BusError) -> rows.Row:
+        if lock_holder_pid(self._data_dir):
+            fault = f"The supervisor is not responding: {error.message}"
+        else:
+            fault = "The cluster is stopped" if is_data_dir(self._data_dir) else "The cluster was deleted"
+        return {"fault": fault, "known_at": self._known_at, "time_offset_s": self._time_offset_s}
 
     async def _poll_status(self, *, memory: bool) -> None:
         response: messages.Status = await self._client.request(
@@ -146,11 +156,13 @@ class DashboardCollector:
         self._actors = names
         update_fault_rows(self._state, self._events, response)
         supervisor = {"pid": response.supervisor.pid, "problems": response.supervisor.problems}
-        self._state.set_row("cluster", "", _cluster_row(response.supervisor.data_dir) | {"supervisor": supervisor})
+        cluster = _cluster_row(response.supervisor.data_dir)
+        self._known_at, self._time_offset_s = time.time(), cluster.get("time_offset_s", 0.0)
+        self._state.set_row("cluster", "", cluster | {"supervisor": supervisor})
         serving = [each for each in response.actors if each.health == "serving" and each.role != NON_ACTOR_ROLE]
         for kubelet in self._pod_faults.keys() - {each.name for each in serving}:  # its faults end with it
             self._set_pod_faults(kubelet, {})
-        await asyncio.gather(*map(self._update_traffic_row, serving))
+        await asyncio.gather(*(self._update_traffic_row(each) for each in serving if not each.is_paused))
 
     def _update_actor_row(self, actor: messages.ChildStatus) -> None:
         row = rows.actor_row(

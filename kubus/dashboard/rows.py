@@ -4,7 +4,7 @@ from typing import Any, NamedTuple, TypedDict
 
 from kubus.api.meta import has_true_condition, parse_time
 from kubus.api.objects.nodes import internal_ips, is_simulated
-from kubus.api.objects.pods import container_statuses
+from kubus.api.objects.pod_summary import PodStatusSummary
 from kubus.api.quantity import to_integer
 from kubus.diagnosis.model import Diagnosis
 from kubus.runtime.objects import Object
@@ -29,20 +29,24 @@ class PodMetadata(TypedDict, total=False):
 
 class Container(TypedDict, total=False):
     name: str
+    restartPolicy: str
 
 
 class PodSpec(TypedDict, total=False):
     nodeName: str
+    initContainers: list[Container]
     containers: list[Container]
 
 
 class PodCondition(TypedDict, total=False):
     type: str
     status: str
+    reason: str
 
 
 class ContainerStatus(TypedDict, total=False):
     name: str
+    started: bool
     ready: bool
     restartCount: int
     state: dict[str, dict[str, Any]]
@@ -99,7 +103,7 @@ def actor_row(
         "node": status.node,
         "role": status.role,
         "pid": status.pid,
-        "health": status.health,
+        "health": "paused" if status.is_paused else status.health,
         "leader": status.leader,
         "restarts": status.restarts,
         "memory_mb": round(memory_mb),
@@ -122,28 +126,13 @@ def node_row(node: Object) -> Row:
 
 
 def pod_row(pod: Object, stepped: float = 0) -> PodRow:
-    containers = (pod.get("status") or {}).get("containerStatuses") or ()
+    summary = PodStatusSummary(pod)
     return PodRow(
         node=pod["spec"].get("nodeName", ""),
-        status=pod_display_status(pod),
-        ready=sum(bool(each.get("ready")) for each in containers),
-        containers=len(pod["spec"]["containers"]),
-        restarts=sum(each.get("restartCount", 0) for each in containers),
+        status=summary.reason or "Unknown",
+        ready=summary.ready,
+        containers=summary.total,
+        restarts=summary.restarts,
         made=int(parse_time(pod["metadata"]["creationTimestamp"])),
         stepped=stepped,
     )
-
-
-def pod_display_status(pod: Object) -> str:
-    """Return a Pod's display status: Terminating, a container's problem, or the Pod's reason or phase."""
-    status = pod.get("status") or {}
-    if "deletionTimestamp" in pod["metadata"]:
-        return "Terminating"
-    for container in container_statuses(pod):
-        waiting = (container.get("state") or {}).get("waiting") or {}
-        if waiting.get("reason") not in (None, "ContainerCreating", "PodInitializing"):
-            return str(waiting["reason"])
-        ended = (container.get("state") or {}).get("terminated") or {}
-        if ended.get("exitCode") and not status.get("reason"):
-            return str(ended.get("reason") or "Error")
-    return str(status.get("reason") or status.get("phase") or "Unknown")

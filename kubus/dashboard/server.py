@@ -135,23 +135,22 @@ class DashboardServer:
         self._unauthenticated.discard(websocket)
         self._browser_count += 1
         self.has_browser.set()
-        reporter = asyncio.ensure_future(self._send_updates(websocket))
         slots = asyncio.Semaphore(MAX_CONCURRENT_ACTIONS)
         try:
             # Actions run concurrently, so that a read from a paused API server does not delay resuming it.
             async with asyncio.TaskGroup() as actions:
+                reporter = actions.create_task(self._send_updates(websocket))
                 with contextlib.suppress(ConnectionClosed):  # browsers often disconnect without a close frame
                     async for message in websocket:
                         await slots.acquire()
                         actions.create_task(self._respond(websocket, message)).add_done_callback(
                             lambda _: slots.release()
                         )
+                reporter.cancel()
         finally:
             self._browser_count -= 1
             if not self._browser_count:
                 self.has_browser.clear()
-            reporter.cancel()
-            await asyncio.wait((reporter,))
 
     async def _respond(self, websocket: ServerConnection, message: str | bytes) -> None:
         response = await self._handle_action(message)
@@ -171,12 +170,13 @@ class DashboardServer:
 
     async def _send_updates(self, websocket: ServerConnection) -> None:
         seen = 0
-        while True:
-            await self._state.wait_for_change(seen)
-            changes = self._state.changes_since(seen)
-            seen = changes["number"]
-            await websocket.send(msgspec.json.encode(changes).decode())
-            await asyncio.sleep(MIN_UPDATE_INTERVAL_S)
+        with contextlib.suppress(ConnectionClosed):
+            while True:
+                await self._state.wait_for_change(seen)
+                changes = self._state.changes_since(seen)
+                seen = changes["number"]
+                await websocket.send(msgspec.json.encode(changes).decode())
+                await asyncio.sleep(MIN_UPDATE_INTERVAL_S)
 
 
 def _http_response(status: HTTPStatus, body: bytes, kind: str = "text/plain") -> Response:

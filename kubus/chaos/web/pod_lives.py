@@ -5,6 +5,7 @@ import math
 import time
 from typing import TYPE_CHECKING
 
+import structlog
 from msgspec.structs import replace
 
 from kubus.actors.kubelet.lifecycles.messages import Lifecycle, LifecyclesRequest
@@ -40,11 +41,12 @@ class RemoteClock:
 class PodFollower:
     def __init__(self, kubelets: PodInjector, namespace: str, selector: str) -> None:
         self._kubelets, self._request = kubelets, LifecyclesRequest(namespace, selector)
+        log = structlog.wrap_logger(structlog.ReturnLogger())  # retries are expected, and must not be printed
         self._pods: Informer[Pod] = Informer(
-            kubelets.api.source("pods", namespace, label_selector=selector), name="pods"
+            kubelets.api.source("pods", namespace, label_selector=selector), name="pods", log=log
         )
         self._slices: Informer[EndpointSlice] = Informer(
-            kubelets.api.source("endpointslices.discovery.k8s.io", namespace), name="slices"
+            kubelets.api.source("endpointslices.discovery.k8s.io", namespace), name="slices", log=log
         )
         self._pods.on_change(self._on_pod)
         self._slices.on_change(self._on_slice)

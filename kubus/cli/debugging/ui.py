@@ -27,9 +27,11 @@ def command(data_dir: Path, port: int, opens: bool) -> None:
 
     The printed URL contains a secret token. Anyone who has the URL can use the dashboard with your permissions.
     """
+    from kubus.runtime.process.logging import configure_logging
     from kubus.runtime.system.command import CommandError
 
     run_dir, _ = require_running_cluster(data_dir)
+    configure_logging("error", console=True)  # the page shows an outage, so the informers need not log their retries
     with contextlib.suppress(KeyboardInterrupt):  # Ctrl-C is the normal way to exit
         try:
             asyncio.run(_serve_dashboard(data_dir.absolute(), run_dir, port, opens))

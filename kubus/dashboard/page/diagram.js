@@ -6,8 +6,8 @@ import { drawArrows } from "./arrows.js";
 import { box, button, find, formatRate, make, pluralize, setAttribute, setChildren, setText } from "./elements.js";
 import {
   CONTROL_PLANE_ROLES, SUPERVISOR, WORKER_ROLES, actorStatus, byName, describeActor, isCut, isIsolated, isSelected, isServing,
-  knownActors, nodeStatus, nodeTone, nodesWithChangedPods, podStatus, podTone, podsOf, rows, select, selection, sendAction,
-  supervisorStatus, trafficPairs,
+  knownActors, marked, nodeStatus, nodeTone, nodesWithChangedPods, podNode, podStatus, podTone, podsOf, rows, select, selection,
+  sendAction, simulatorOf, supervisorStatus, trafficPairs,
 } from "./model.js";
 import { showPods, showNodes } from "./tables.js";
 import { TileGrid } from "./tiles.js";
@@ -57,6 +57,7 @@ export function drawDiagram(any) {
   if (all || any("cluster", "actor")) drawSupervisor();
   if (all || any("node", "link", "fault")) for (const update of updaters) update();
   if (all || any("node", "link", "fault", "pod")) for (const grid of nodeGrids) grid.draw();
+  if (any("node") || nodesWithChangedPods.values().some((node) => !rows.node.has(node))) nodesWithChangedPods.add("");
   for (const [node, grid] of podGrids) if (all || nodesWithChangedPods.has(node)) grid.draw();
   nodesWithChangedPods.clear();
   if (all || any("actor", "remote", "datastore", "traffic", "link", "fault", "node", "pod")) drawCardsAndArrows();
@@ -69,7 +70,10 @@ export function makePodGrid(element, node, emptyText) {
     items: () => podsOf(node),
     compare: byName,
     tone: (_, pod) => podTone(pod),
-    describe: (key, pod) => ({ name: key.split("/")[1].replace(TEMPLATE_HASH, "-…"), note: podStatus(pod), label: `Pod ${key}: ${podStatus(pod)}` }),
+    describe: (key, pod) => {
+      const [note, place] = [marked(podStatus(pod)), pod.node === node ? "" : `, on ${podNode(pod)}`];
+      return { name: key.split("/")[1].replace(TEMPLATE_HASH, "-…"), note, label: `Pod ${key}: ${note}${place}` };
+    },
     isChosen: (key) => isSelected("pods", key),
     choose: (key) => select("pods", key),
     showAll: () => showPods(node),
@@ -112,7 +116,7 @@ function groupByNode() {
     groupOf(isControlPlane ? controlPlane : workers, node).actors.push(name);
   }
   for (const name of rows.node.keys()) {
-    const simulator = name.replace(/-\d+$/, ""); // the simulated kubelet of w1 represents w1-0, w1-1 and so on
+    const simulator = simulatorOf(name);
     const isSimulated = !workers.has(name) && !rows.node.has(simulator) && workers.has(simulator);
     groupOf(workers, isSimulated ? simulator : name).nodes.push(name);
   }
@@ -164,11 +168,13 @@ function makeFrame(group) {
 }
 
 function makeCard(id, title, description, members) {
-  const [status, rate] = [box("span", "status"), box("span", "rate")];
+  const [status, rate, restarts] = [box("span", "status"), box("span", "rate"), box("span", "restarts")];
   rate.ariaHidden = true; // the name would change with every measurement
   const name = box("strong", "", title, members.length > 1 && ` ×${members.length}`);
   const state = box("span", "state", members.length && box("span", "spoken", `${id}:`), status, rate);
-  const element = box("button", "card", name, box("span", "description", description), state);
+  const sentence = box("span", "description", description);
+  [name.ariaHidden, sentence.ariaHidden] = [members.length === 1, true]; // the actor's name and the title repeat them
+  const element = box("button", "card", name, sentence, state, restarts);
   Object.assign(element, { type: "button", title: description });
   Object.assign(element.dataset, { id, role: members.length ? title : CLIENTS });
   element.addEventListener("click", () => select("actor", id));
@@ -178,7 +184,7 @@ function makeCard(id, title, description, members) {
       requestAnimationFrame(drawCardsAndArrows);
     });
   }
-  const card = { id, element, status, rate, members };
+  const card = { id, element, status, rate, restarts, members };
   cards.set(id, card);
   for (const member of members) cardOfActor.set(member, card);
   drawCard(card, 0);
@@ -189,7 +195,7 @@ function makeNodeTitle(name) {
   const status = box("span", "status");
   const title = button(name, () => select("nodes", name), { "aria-label": `Node ${name}` });
   updaters.push(() => {
-    setText(status, nodeStatus(name, rows.node.get(name)));
+    setText(status, marked(nodeStatus(name, rows.node.get(name))));
     setAttribute(status, "class", `status ${nodeTone(name, rows.node.get(name))}`);
     setAttribute(title, "aria-pressed", isSelected("nodes", name));
   });
@@ -219,7 +225,7 @@ function makeNodeTiles(names) {
     tone: (name, node) => (node.failing ? "bad" : nodeTone(name, node)),
     describe: (name, node) => {
       const pods = pluralize(podsOf(name).size, "Pod") + (node.failing ? `, ${node.failing} failing` : "");
-      return { name, note: podsOf(name).size, label: `Node ${name}: ${nodeStatus(name, node)}, ${pods}` };
+      return { name, note: podsOf(name).size, label: `Node ${name}: ${marked(nodeStatus(name, node))}, ${pods}` };
     },
     isChosen: (name) => isSelected("nodes", name),
     choose: (name) => select("nodes", name),
@@ -267,7 +273,8 @@ function drawCardsAndArrows() {
 function drawCard(card, rate) {
   const { text, tone } = cardStatus(card.members.map((name) => actors.get(name)));
   const restarts = card.members.reduce((sum, name) => sum + (actors.get(name).restarts ?? 0), 0);
-  setText(card.status, restarts ? `${text} ↻${restarts}` : text);
+  setText(card.status, marked(text, "Last")); // a card has no room for more
+  setText(card.restarts, restarts ? `↻${restarts}` : "");
   setText(card.rate, rate ? formatRate(rate) : "");
   setAttribute(card.status, "class", `status ${tone}`);
   setAttribute(card.element, "data-tone", tone);

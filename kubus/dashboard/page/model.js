@@ -2,7 +2,12 @@
 
 const RECONNECT_DELAY_MS = 1000;
 const KINDS = ["cluster", "datastore", "actor", "remote", "link", "fault", "node", "pod", "problems", "traffic", "event"];
-const POD_TONES = new Map([["Running", "good"], ["Succeeded", "done"], ["Pending", "busy"], ["Terminating", "busy"]]);
+const POD_TONES = [
+  ["good", /^Running$/],
+  ["done", /^(Succeeded|Completed|ExitCode:0)$/],
+  ["busy", /^(Pending|SchedulingGated|(Init:)?ContainerCreating|Init:\d+\/\d+|PodInitializing|NotReady|Terminating)$/],
+];
+const CONNECTION_LOST = "The command kubus ui has ended or is unreachable";
 
 export const HEALTH_TONES = new Map([["working", "good"], ["progressing", "busy"], ["failed", "bad"]]);
 export const SUPERVISOR = "supervisor";
@@ -48,7 +53,8 @@ export function connect() {
   socket.onmessage = (message) => handleMessage(JSON.parse(message.data));
   socket.onopen = () => hooks.markStale("connection");
   socket.onclose = () => {
-    rows.cluster.set("", { fault: "Lost the connection to kubus ui; reconnecting." });
+    const { known_at = Date.now() / 1000, time_offset_s } = rows.cluster.get("") ?? {};
+    rows.cluster.set("", { fault: CONNECTION_LOST, known_at, time_offset_s });
     hooks.markStale("cluster");
     setTimeout(connect, RECONNECT_DELAY_MS);
   };
@@ -100,18 +106,29 @@ function indexPod(key, old, pod) {
 
 // Derived values
 
-export const podsOf = (node) => podsByNode.get(node) ?? new Map();
+// Nothing is current while the supervisor or the server does not respond, so each status that is shown has this prefix.
+export const isLastKnown = () => rows.cluster.get("")?.known_at !== undefined;
+export const marked = (text, prefix = "Last known") => (text && isLastKnown() ? `${prefix}: ${text}` : text);
+
+// The node "" has all Pods that wait for a node: the unscheduled ones, and those whose node does not exist.
+export function podsOf(node) {
+  const groups = node ? [node] : [...podsByNode.keys()].filter((name) => !rows.node.has(name));
+  return groups.length > 1 ? new Map(groups.flatMap((name) => [...podsByNode.get(name)])) : (podsByNode.get(groups[0]) ?? new Map());
+}
+
+export const podNode = (pod) => (!pod.node || rows.node.has(pod.node) ? pod.node : `${pod.node} (missing)`);
+const isUnready = (pod) => pod.status === "Running" && pod.ready < pod.containers;
 
 // The status decides only until the server has diagnosed the Pod.
 export function podTone(pod) {
   if (pod.faults) return "bad";
   if (pod.health) return HEALTH_TONES.get(pod.health);
-  return pod.status === "Running" && pod.ready < pod.containers ? "busy" : (POD_TONES.get(pod.status) ?? "bad");
+  return isUnready(pod) ? "busy" : (POD_TONES.find(([, statuses]) => statuses.test(pod.status))?.[0] ?? "bad");
 }
 
 export function podStatus(pod) {
   if (pod.faults) return `Fault: ${pod.faults}`;
-  return pod.status === "Running" && pod.ready < pod.containers ? "Not ready" : pod.status;
+  return isUnready(pod) ? "Running, not ready" : pod.status;
 }
 
 export function supervisorStatus() {
@@ -120,15 +137,19 @@ export function supervisorStatus() {
   return isDegraded(supervisor) ? { text: "Degraded", tone: "busy" } : { text: "Serving", tone: "good" };
 }
 
+// The simulated kubelet of w1 represents w1-0, w1-1 and so on.
+export const simulatorOf = (node) => node.replace(/-\d+$/, "");
+const isCutOff = (node) => isIsolated(`kubelet@${node}`) || (!rows.node.has(simulatorOf(node)) && isIsolated(`kubelet@${simulatorOf(node)}`));
+
 export function nodeStatus(name, node) {
   const status = [node.ready ? "ready" : "not ready"];
   if (rows.link.get(name)?.disconnected) status.push("disconnected");
-  else if (isIsolated(`kubelet@${name}`)) status.push("cut off");
+  else if (isCutOff(name)) status.push("cut off");
   if (!node.schedulable) status.push("unschedulable");
   return status.join(", ");
 }
 
-export const nodeTone = (name, node) => (!node.ready || rows.link.get(name)?.disconnected || isIsolated(`kubelet@${name}`) ? "bad" : node.schedulable ? "good" : "busy");
+export const nodeTone = (name, node) => (!node.ready || rows.link.get(name)?.disconnected || isCutOff(name) ? "bad" : node.schedulable ? "good" : "busy");
 
 export function describeActor(actor) {
   return DESCRIPTIONS.get(actor.role) ?? (actor.description || "Runs your code as a custom actor.");
@@ -161,6 +182,7 @@ export function actorStatus(actor) {
 
 // Returns every pair of a client and a server that have exchanged messages, the busiest first.
 export function trafficPairs() {
+  if (isLastKnown()) return [];
   const isUp = (name) => !rows.actor.has(name) || isServing(rows.actor.get(name));
   const pairs = [...rows.traffic].flatMap(([to, clients]) => Object.entries(clients).map(([from, row]) => ({ from, to, ...row })));
   return pairs.filter((pair) => isUp(pair.from) && isUp(pair.to)).sort((one, other) => other.rate - one.rate);

@@ -1,8 +1,8 @@
 // Switches between the views, and redraws the visible one when its rows have changed, at most once per frame.
 
 import { drawDiagram } from "./diagram.js";
-import { find, pluralize, setAttribute, setText } from "./elements.js";
-import { connect, hooks, isDegraded, isSelected, isServing, knownActors, missingVoters, nodeTone, podCountsByTone, rows } from "./model.js";
+import { find, formatTime, pluralize, setAttribute, setText } from "./elements.js";
+import { connect, hooks, isDegraded, isLastKnown, isSelected, isServing, knownActors, missingVoters, nodeTone, podCountsByTone, rows } from "./model.js";
 import { drawPanel, handleAnswer, openSelection, refreshPanel } from "./panel.js";
 import { drawProblems } from "./problems.js";
 import { drawMessages, drawTables, tables } from "./tables.js";
@@ -24,6 +24,9 @@ function draw() {
   if (isPressed) return requestAnimationFrame(draw); // redrawing a pressed button would lose the click
   const changed = new Set(stale);
   stale.clear();
+  const isFlipped = isLastKnown() !== document.body.classList.contains("last-known"); // which changes every status
+  document.body.classList.toggle("last-known", isLastKnown());
+  if (isFlipped) changed.add("view").add("problems");
   const any = (...kinds) => kinds.some((kind) => changed.has(kind));
   if (any("cluster", "datastore", "actor", "remote", "link", "fault", "node", "pod", "problems")) drawSummary();
   if (any("problems")) drawProblems();
@@ -33,6 +36,11 @@ function draw() {
 
 // The header lists only problems, the most serious first, or else the size of the cluster.
 function drawSummary() {
+  if (isLastKnown()) {
+    const { fault, known_at: at } = rows.cluster.get("");
+    setText(find("summary"), `${fault}. This page shows the last known state, from ${formatTime(at)}.`);
+    return setAttribute(find("summary"), "class", "status outdated");
+  }
   const fault = rows.cluster.get("")?.fault || rows.datastore.get("")?.fault;
   const actors = pluralize(rows.actor.size, rows.remote.size ? "local actor" : "actor");
   const [nodes, pods] = [pluralize(rows.node.size, "node"), pluralize(rows.pod.size, "Pod")];
@@ -83,6 +91,7 @@ find("theme").addEventListener("click", () => {
   const { dataset } = document.documentElement;
   const isDark = dataset.theme ? dataset.theme === "dark" : matchMedia("(prefers-color-scheme: dark)").matches;
   dataset.theme = isDark ? "light" : "dark";
+  localStorage.setItem("theme", dataset.theme);
 });
 for (const type of ["pointerdown", "pointermove", "pointerup", "pointercancel"]) {
   window.addEventListener(type, (event) => (isPressed = event.buttons !== 0));
@@ -92,3 +101,5 @@ window.addEventListener("resize", () => markStale("view"));
 setInterval(() => markStale("pod"), AGE_REFRESH_INTERVAL_MS);
 showView();
 connect();
+// This comes last, because a browser that blocks storage throws an error here.
+if (localStorage.getItem("theme")) document.documentElement.dataset.theme = localStorage.getItem("theme");

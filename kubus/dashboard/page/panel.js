@@ -5,8 +5,8 @@ import {
   box, button, entry, find, formatRate, formatTime, make, note, onObjectEntered, pluralize, setAttribute, setChildren, setText,
 } from "./elements.js";
 import {
-  actorStatus, describeActor, hooks, isConnected, knownActors, missingVoters, nodeStatus, nodeTone, podStatus, podTone, podsOf, rows, select,
-  SUPERVISOR, selection, sendAction, supervisorStatus, trafficPairs,
+  actorStatus, describeActor, hooks, isConnected, knownActors, marked, missingVoters, nodeStatus, nodeTone, podNode, podStatus, podTone,
+  podsOf, rows, select, SUPERVISOR, selection, sendAction, supervisorStatus, trafficPairs,
 } from "./model.js";
 import { formatAge } from "./tables.js";
 import { makeDiagnosis, showTrace } from "./traces.js";
@@ -24,19 +24,29 @@ let details; // the server's last response about the selection
 let isRequestPending = false;
 let timer;
 let statusTimer;
-let opener; // the element that gets the focus when the panel closes
+let opener = {}; // the element that gets the focus when the panel closes, and its group
+let hasExisted = false; // whether the selected Pod or node had a row while it was selected
 let updaters = []; // functions that refresh the live parts of the sections
 
 export function openSelection() {
-  if (!find("details").contains(document.activeElement) && selection.key) opener = document.activeElement;
-  [details, updaters] = [undefined, []];
+  if (!find("details").contains(document.activeElement) && selection.key) {
+    opener = { element: document.activeElement, group: document.activeElement.closest("[role=group]") };
+  }
+  [details, updaters, hasExisted] = [undefined, [], false];
   sections.clear();
   find("activity").hidden = Boolean(selection.key);
   find("details").hidden = !selection.key;
   find("details-body").scrollTop = find("history").scrollTop = 0;
-  (selection.key ? find("details-title") : opener)?.focus();
+  (selection.key ? find("details-title") : findOpener())?.focus();
   hooks.markStale("selection");
   request();
+}
+
+// The opener is gone if its object was deleted or the diagram was rebuilt. The focus then goes to what is nearest.
+function findOpener() {
+  const { element, group } = opener;
+  const card = [...document.querySelectorAll(".card")].find((each) => each.dataset.id === element?.dataset.id);
+  return [element, card, group?.querySelector('button[tabindex="0"]'), find("lookup")].find((each) => each?.checkVisibility());
 }
 
 // Requests the details again soon, because the selected object has changed.
@@ -119,8 +129,14 @@ const facts = (pairs) => box("dl", "facts", ...pairs.map(([term, value]) => box(
 function drawHead(kind, title, { text, tone }) {
   setText(find("details-kind"), kind);
   setText(find("details-title"), title);
-  setText(find("details-status"), text);
+  setText(find("details-status"), kind === "Process" ? text : marked(text)); // the supervisor's silence is current
   setAttribute(find("details-status"), "class", text && `status ${tone}`);
+}
+
+// `status` is undefined if the Pod or node has no row. Only its history shows whether it ever had one.
+function drawObjectHead(kind, key, status) {
+  hasExisted ||= Boolean(status || details?.history?.items?.some((each) => each.resource));
+  drawHead(kind, key, status ?? { text: hasExisted ? "Deleted" : details ? "Not found" : "", tone: "remote" });
 }
 
 // Activity
@@ -260,9 +276,9 @@ function historySections() {
 
 function podSections(key) {
   const pod = rows.pod.get(key);
-  drawHead("Pod", key, pod ? { text: podStatus(pod), tone: podTone(pod) } : { text: "Deleted", tone: "remote" });
+  drawObjectHead("Pod", key, pod && { text: podStatus(pod), tone: podTone(pod) });
   if (!pod) return [];
-  const pairs = [["Node", pod.node || "none"], ["Ready", `${pod.ready}/${pod.containers}`], ["Restarts", pod.restarts], ["Age", formatAge(pod.made)]];
+  const pairs = [["Node", podNode(pod) || "none"], ["Ready", `${pod.ready}/${pod.containers}`], ["Restarts", pod.restarts], ["Age", formatAge(pod.made)]];
   const log = ([{ container, previous, text }]) =>
     box("div", "", note(`Container ${container}${previous ? ", previous run" : ""}${text ? "" : ": no output."}`), text && make("pre", text));
   return [
@@ -275,7 +291,7 @@ function podSections(key) {
 
 function nodeSections(name) {
   const node = rows.node.get(name);
-  drawHead("Node", name, node ? { text: nodeStatus(name, node), tone: nodeTone(name, node) } : { text: "Deleted", tone: "remote" });
+  drawObjectHead("Node", name, node && { text: nodeStatus(name, node), tone: nodeTone(name, node) });
   if (!node) return [];
   const pairs = [["Address", node.address || "none"], ["Pods", `${podsOf(name).size} of ${node.room}`]];
   const pods = () => {

@@ -1,14 +1,14 @@
 // The list of `kubus problems`, at the top of the side panel.
 
 import { box, button, find, make, note, pluralize, setChildren, setText } from "./elements.js";
-import { HEALTH_TONES, rows, select } from "./model.js";
+import { HEALTH_TONES, marked, rows, select } from "./model.js";
 
 let cards = new Map(); // by object; they are reused, so that an update keeps the focus
 
 export function drawProblems() {
   const { items = [], total = 0, error } = rows.problems.get("") ?? {};
   find("problems").hidden = !total && !error;
-  setText(find("problems-title"), error ? "Problems" : pluralize(total, "problem"));
+  setText(find("problems-title"), error ? "Problems" : marked(pluralize(total, "problem")));
   cards = new Map(items.map((problem) => [idOf(problem), drawCard(problem)]));
   const more = total > items.length && `Run kubus problems to see the other ${total - items.length}.`;
   const notes = [error && `The objects cannot be checked: ${error}`, more].filter(Boolean).map(note);

@@ -2,15 +2,19 @@
 
 import { box, find, make, pluralize, setAttribute, setText } from "./elements.js";
 import { LongTable } from "./long_table.js";
-import { hooks, isSelected, nodeStatus, podStatus, podTone, podsOf, rows, select, trafficPairs } from "./model.js";
+import { hooks, isSelected, marked, nodeStatus, nodeTone, podNode, podStatus, podTone, podsOf, rows, select, trafficPairs } from "./model.js";
+
+// The filters also find the words with which the header and the legend describe a tone.
+const NODE_WORDS = { bad: "down" };
+const POD_WORDS = { bad: "failing", busy: "not ready, pending" };
 
 const filters = { nodes: "", pods: "", node: undefined }; // two texts, and the node whose Pods are listed
 
 const nodes = new LongTable(find("nodes"), {
   compare: (one, node, other, otherNode) => (node.place < otherNode.place ? -1 : 1),
-  isWanted: (name, node) => `${name} ${nodeStatus(name, node)}`.toLowerCase().includes(filters.nodes),
-  cells: (name, node) => [nodeStatus(name, node), `${podsOf(name).size} of ${node.room}`, countRunning(name)],
-  tone: (_, node) => (node.ready ? "" : "bad"),
+  isWanted: (name, node) => matches(filters.nodes, [name, nodeStatus(name, node), NODE_WORDS[nodeTone(name, node)]]),
+  cells: (name, node) => [marked(nodeStatus(name, node)), `${podsOf(name).size} of ${node.room}`, countRunning(name)],
+  tone: nodeTone,
   isChosen: (name) => name === filters.node,
   choose: (name) => {
     filterByNode(name === filters.node ? undefined : name);
@@ -20,23 +24,26 @@ const nodes = new LongTable(find("nodes"), {
 const pods = new LongTable(find("pods"), {
   compare: (one, pod, other, otherPod) => otherPod.made - pod.made || (one < other ? -1 : 1),
   isWanted: (name, pod) =>
-    (filters.node === undefined || pod.node === filters.node) &&
-    (!filters.pods || `${name} ${pod.node} ${pod.status} ${pod.faults}`.toLowerCase().includes(filters.pods)),
-  cells: (_, pod) => [pod.faults ? podStatus(pod) : pod.status, `${pod.ready}/${pod.containers}`, pod.restarts, formatAge(pod.made), pod.node],
+    (filters.node === undefined || (rows.node.has(pod.node) ? pod.node : "") === filters.node) &&
+    (!filters.pods || matches(filters.pods, [name, podNode(pod), pod.status, podStatus(pod), POD_WORDS[podTone(pod)]])),
+  cells: (_, pod) => [marked(pod.faults ? podStatus(pod) : pod.status), `${pod.ready}/${pod.containers}`, pod.restarts, formatAge(pod.made), podNode(pod)],
   tone: (_, pod) => podTone(pod),
   isChosen: (name) => isSelected("pods", name),
   choose: (name) => select("pods", name),
 });
 export const tables = { node: nodes, pod: pods };
 
+const matches = (filter, texts) => texts.join(" ").toLowerCase().includes(filter);
 const countRunning = (node) => podsOf(node).values().reduce((count, pod) => count + (pod.status === "Running"), 0);
 
 export function drawTables(any) {
-  if (any("link", "view")) nodes.reconsider(); // the filter may match "disconnected"
-  if (!any("cluster", "link", "node", "pod", "selection", "view")) return;
+  if (any("link", "fault", "view")) nodes.reconsider(); // the filter may match "disconnected" or "cut off"
+  if (any("node", "view") && (filters.pods || filters.node !== undefined)) pods.reconsider(); // a Pod's node may be missing
+  if (!any("cluster", "link", "fault", "node", "pod", "selection", "view")) return;
   if (filters.node && !nodes.has(filters.node)) filterByNode(undefined);
   nodes.draw();
   pods.draw();
+  find("all-pods").hidden = filters.node === undefined;
   drawCount("node", nodes);
   drawCount("pod", pods, filters.node === undefined ? "" : filters.node ? ` on ${filters.node}` : " waiting for a node");
 }
@@ -47,7 +54,7 @@ export function drawMessages(any) {
   find("messages").replaceChildren(...trafficPairs().map(line));
 }
 
-// Opens the Pod table with the Pods of one node, or with the unscheduled Pods if `node` is empty.
+// Opens the Pod table with the Pods of one node, with those that wait for a node if `node` is empty, or else with all.
 export function showPods(node) {
   find("pods-filter").value = filters.pods = "";
   filterByNode(node);
@@ -57,7 +64,7 @@ export function showPods(node) {
 export const showNodes = () => focusFilter("nodes");
 
 function focusFilter(table) {
-  history.pushState(null, "", "#tables-view");
+  if (location.hash !== "#tables-view") history.pushState(null, "", "#tables-view");
   window.dispatchEvent(new Event("hashchange"));
   find(`${table}-filter`).select();
 }
@@ -90,7 +97,7 @@ for (const [kind, table] of Object.entries(tables)) {
   });
 }
 
-// The link leads to all Pods. The node table has no row with which to remove a filter for unscheduled Pods.
+find("all-pods").addEventListener("click", () => showPods(undefined));
 document.querySelector('nav [href="#tables-view"]').addEventListener("click", () => filterByNode(undefined));
 
 // The browser's search sees only rendered rows. Its shortcut therefore focuses the filter field first, and opens the

@@ -90,6 +90,7 @@ export class TileGrid {
   #makeTile(key) {
     const tile = box("button", "", box("span", "name", make("span"), make("span")), box("span", "note"), box("span", "spoken"));
     tile.type = "button";
+    for (const shown of tile.querySelectorAll(".name, .note")) shown.ariaHidden = true; // the label has their words
     tile.addEventListener("click", () => this.choose(key));
     tile.addEventListener("focus", () => {
       for (const other of this.#tiles.values()) setAttribute(other, "tabindex", other === tile ? 0 : -1);

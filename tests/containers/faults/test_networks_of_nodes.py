@@ -13,6 +13,7 @@ from pathlib import Path
 import pytest
 
 import kubus
+from kubus.actors.kubelet.faults.messages import DropPackets
 from kubus.api.machine.network import instance_id, veth_name
 from kubus.chaos.faults import (
     ClockSkewFault,
@@ -22,9 +23,12 @@ from kubus.chaos.faults import (
     KillFault,
     NodeDownFault,
     PartitionFault,
+    PodFault,
+    PodSelection,
     ScheduledFault,
     ThrottleFault,
 )
+from kubus.chaos.programs.pod_faults import hold
 from kubus.verdict import Outcome
 from tests.conftest import brought_up
 from tests.kubus.dashboard.browser import arrow, check_geometry, opened, quiet_network, served
@@ -56,7 +60,7 @@ metadata: {name: server, labels: {app: server}}
 spec:
   nodeName: w2
   terminationGracePeriodSeconds: 0
-  containers: [{name: c, image: kubus.local/toolbox, command: [httpd, -f, -p, "80", -h, /etc]}]
+  containers: [{name: c, image: kubus.local/toolbox, command: [sh, -c, "echo serving; exec httpd -f -p 80 -h /etc"]}]
 ---
 apiVersion: v1
 kind: Service
@@ -208,12 +212,19 @@ def test_policies_hold_under_random_network_faults(seed: int, torn: Cluster, mar
     flows_again(marks, f"the storm of seed {seed}")
 
 
-def test_dashboard_button_partitions_and_reconnects_a_node(torn: Cluster, marks: Path):
+def test_dashboard_shows_a_real_pod_and_partitions_a_node(torn: Cluster, marks: Path):
     with quiet_network(), served(torn) as (address, server), opened(address) as page:
         page.locator('[data-node="w1"]').get_by_text("ready", exact=True).wait_for()
         for client in ("kubelet@w1", "proxy@w1", "kubelet@w2", "proxy@w2"):
             arrow(page, client, "apiserver@m1").wait_for()
         check_geometry(page)
+        page.get_by_role("button", name="Pod default/server: Running").press("Enter")
+        page.locator("[data-section=log] pre", has_text="serving").wait_for()
+        fault = PodFault(PodSelection(("default",), "app=server"), DropPackets())
+        with kubus.connect(torn.data_dir) as cluster, hold(cluster, fault):
+            page.locator("#details .finding.bad", has_text="Injected fault: partition").wait_for()
+        page.get_by_role("button", name="Pod default/server: Running").wait_for()
+        page.keyboard.press("Escape")
         page.get_by_role("button", name="Disconnect w1").press("Enter")
         page.get_by_role("status").get_by_text("w1 is disconnected").wait_for()
         page.get_by_text("node w1 not ready: 2 Pods affected").wait_for()

@@ -213,6 +213,74 @@ def test_keyboard_reaches_every_pod_and_returns_from_the_panel(page):
     page.locator(".tile:focus", has_text="pending").wait_for()
 
 
+def test_the_focus_returns_to_a_neighbor_of_a_deleted_pod(page):
+    show(page, rows := cluster_rows(1, 1, 8))
+    page.get_by_role("button", name="Pod default/web-2").press("Enter")
+    page.locator("#details-title:focus").wait_for()
+    show(page, {place: row for place, row in rows.items() if place != ("pod", "default/web-2")})
+    page.locator("#details-status", has_text="Deleted").wait_for()
+    page.keyboard.press("Escape")
+    page.locator("#workers .tile:focus").wait_for()
+
+
+def test_accessible_names_say_everything_once(page):
+    show(page, cluster_rows(1, 1, 8))
+    for name in ("Pod default/web-2: Running", "scheduler@m1: Leader"):
+        page.get_by_role("button", name=name, exact=True).wait_for()
+
+
+def test_restart_counts_are_not_cut_off(page):
+    rows = cluster_rows(3, 3, 8)
+    page.set_viewport_size(WINDOWS[0])
+    show(page, rows | {place: row | {"restarts": 12} for place, row in rows.items() if place[0] == "actor"})
+    check_geometry(page)
+    assert page.locator(".card").get_by_text("↻12").count() == 24
+    is_cut = "(each) => each.scrollWidth > each.clientWidth"
+    assert page.locator(".card :is(.status, .restarts)").evaluate_all(f"(all) => all.filter({is_cut}).length") == 0
+
+
+def test_a_pod_on_a_missing_node_waits_for_a_node(page):
+    rows = cluster_rows(1, 1, 4) | {("pod", "default/lost"): pod("gone", "Pending")}
+    show(page, rows)
+    page.locator("#unscheduled").get_by_role("button", name="Pod default/lost: Pending, on gone (missing)").wait_for()
+    show(page, rows | {("node", "gone"): NODE})
+    page.locator('[data-node="gone"]').get_by_role("button", name="Pod default/lost").wait_for()
+    assert page.locator("#unscheduled .tile").count() == 1
+
+
+def test_tables_follow_faults_and_filter_by_the_words_of_the_page(page):
+    rows = cluster_rows(1, 1, 4, simulated=2) | {("pod", "default/init"): pod("w1-0", "Init:0/1")}
+    show(page, rows)
+    page.get_by_role("link", name="Nodes and Pods").click()
+    for text, names in (("failing", ["crashing"]), ("not ready", ["init", "pending"])):
+        page.get_by_label("Filter Pods").fill(text)
+        page.get_by_text(f"{len(names)} of 5 pods").wait_for()
+        assert page.locator("#pods button").all_text_contents() == [f"default/{name}" for name in names]
+    page.get_by_label("Filter Pods").fill("")
+    page.get_by_role("button", name="w1-1", exact=True).click()
+    page.get_by_text("2 of 5 pods on w1-1").wait_for()
+    page.keyboard.press("Escape")
+    page.get_by_role("button", name="Clear filter").click()
+    page.get_by_text("5 pods", exact=True).wait_for()
+
+    page.get_by_label("Filter nodes").fill("down")
+    page.get_by_text("0 of 2 nodes").wait_for()
+    page.put("fault", "isolation", {"actors": ["kubelet@w1"], "cut_from": [], "is_isolated": True})
+    page.locator("#nodes tr.bad", has_text="w1-0").get_by_text("ready, cut off").wait_for()
+    page.put("fault", "isolation", None)
+    page.get_by_text("0 of 2 nodes").wait_for()
+    page.get_by_role("link", name="Diagram").click()
+
+
+def test_the_theme_survives_a_reload(page):
+    page.emulate_media(color_scheme="light")
+    page.get_by_role("button", name="Switch theme").click()
+    page.reload()
+    page.locator("html[data-theme=dark]").wait_for()
+    page.evaluate("localStorage.clear()")
+    page.reload()
+
+
 def test_sequence_diagram_fits_and_follows_the_keyboard(page):
     page.set_viewport_size(WINDOWS[0])
     page.get_by_role("link", name="Traces").press("Enter")

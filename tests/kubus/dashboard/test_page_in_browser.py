@@ -134,6 +134,17 @@ def test_killed_actor_is_shown_restarting(page):
     page.get_by_role("log").get_by_text("scheduler@m1 serving again, after").wait_for()
 
 
+def test_only_a_paused_actor_is_resumed(page):
+    page.get_by_role("button", name="backup@m1: Serving").press("Enter")
+    page.get_by_role("button", name="Resume backup@m1").press("Enter")
+    page.get_by_text("backup@m1 is not paused").wait_for()
+    page.get_by_role("button", name="Pause backup@m1").press("Enter")
+    page.get_by_role("button", name="backup@m1: Paused").wait_for()
+    page.get_by_role("button", name="Resume backup@m1").press("Enter")
+    page.get_by_role("button", name="backup@m1: Serving").wait_for()
+    page.keyboard.press("Escape")
+
+
 def test_pod_has_a_history_and_a_lifecycle_with_source_locations(page, cluster):
     cluster.apply(json.dumps(POD))
     panel = open_pod(page, "seen", "#workers")
@@ -204,6 +215,16 @@ def test_unknown_resource_is_reported(page):
     page.get_by_label("Show the history of an object").fill("gadget/one")
     page.keyboard.press("Enter")
     page.locator("#history", has_text="Not available").get_by_text("gadget").wait_for()
+
+
+def test_only_a_pod_that_existed_is_called_deleted(page, cluster):
+    cluster.apply(json.dumps(unscheduled("brief")))
+    cluster.kubectl("delete", "pod", "brief")
+    for name, status in (("never", "Not found"), ("brief", "Deleted")):
+        page.keyboard.press("Escape")
+        page.get_by_label("Show the history of an object").fill(f"pods/{name}")
+        page.keyboard.press("Enter")
+        page.locator("#details-status", has_text=status).wait_for()
 
 
 def test_rejected_name_is_reported(page):
@@ -308,3 +329,29 @@ def test_a_deployment_without_pods_is_among_the_problems(page, cluster):
         page.locator("#details .finding", has_text='"absent" not found').wait_for()
         client.delete(refused)
         card.wait_for(state="detached")
+
+
+def test_everything_is_last_known_without_the_cluster_or_the_command(page, cluster, capfd):
+    def wait_until_last_known(cause):
+        shown.locator("#summary", has_text=f"{cause}. This page shows the last known state, from").wait_for()
+        statuses = shown.locator(".frame .status, .tile .note").all_text_contents()
+        assert len(statuses) > 9 and all(text.startswith(("Last: ", "Last known: ")) for text in statuses), statuses
+        assert shown.locator("#arrows .arrow").count() == 0
+
+    with served(cluster) as (address, server), page.context.browser.new_page() as shown:
+        shown.goto(address)
+        shown.get_by_role("button", name="Pod default/seen: Running").wait_for()
+        shown.get_by_role("button", name="state@m1: Leader").wait_for()
+        cluster.kubus("down")
+        try:
+            wait_until_last_known("The cluster is stopped")
+            shown.get_by_role("button", name="Pod default/seen: Last known: Running").click()
+            shown.locator("#details-status", has_text="Last known: Running").wait_for()
+            check_with_axe(shown, "light")
+        finally:
+            cluster.up()
+        shown.get_by_role("button", name="state@m1: Leader").wait_for()
+        shown.get_by_text("Last known").first.wait_for(state="detached")
+        server.terminate()
+        wait_until_last_known("The command kubus ui has ended or is unreachable")
+        assert "retrying" not in server.stdout.read() + capfd.readouterr().err

@@ -1,5 +1,6 @@
 """Tests of converting statuses and API objects to dashboard rows."""
 
+import msgspec
 import pytest
 
 from kubus.dashboard import rows
@@ -21,26 +22,40 @@ def waiting(reason):
     return {"name": "c", "ready": False, "restartCount": 3, "state": {"waiting": {"reason": reason}}}
 
 
+def with_init(container, init_status, **status):
+    given = pod(initContainerStatuses=[{**init_status, "name": "i"}], **status)
+    given["spec"]["initContainers"] = [{"name": "i", **container}]
+    return given
+
+
+RUNS = {"name": "c", "started": True, "ready": True, "restartCount": 2, "state": {"running": {}}}
+ENDED = {"name": "c", "state": {"terminated": {"exitCode": 1, "reason": "Error"}}}
+GATED = {"type": "PodScheduled", "status": "False", "reason": "SchedulingGated"}
+
+
 @pytest.mark.parametrize(
-    ("given", "status"),
+    ("given", "columns"),
     [
-        (pod(phase="Pending", containerStatuses=[waiting("ContainerCreating")]), "Pending"),
-        (pod(phase="Running", containerStatuses=[waiting("CrashLoopBackOff")]), "CrashLoopBackOff"),
-        (pod(phase="Failed", reason="Evicted"), "Evicted"),
-        (pod(phase="Running", containerStatuses=[{"name": "c", "state": {"terminated": {"exitCode": 1}}}]), "Error"),
-        (pod(), "Unknown"),
+        (pod(phase="Pending", containerStatuses=[waiting("ContainerCreating")]), ("ContainerCreating", 0, 1, 3)),
+        (pod(phase="Running", containerStatuses=[waiting("CrashLoopBackOff")]), ("CrashLoopBackOff", 0, 1, 3)),
+        (pod(phase="Running", containerStatuses=[ENDED]), ("Error", 0, 1, 0)),
+        (pod(phase="Pending", conditions=[GATED]), ("SchedulingGated", 0, 1, 0)),
+        (with_init({}, waiting("CrashLoopBackOff"), phase="Pending"), ("Init:CrashLoopBackOff", 0, 1, 3)),
+        (with_init({}, RUNS, phase="Pending"), ("Init:0/1", 0, 1, 2)),
+        (with_init({"restartPolicy": "Always"}, RUNS, phase="Running", containerStatuses=[RUNS]), ("Running", 2, 2, 4)),
+        (pod(), ("Unknown", 0, 1, 0)),
     ],
 )
-def test_pod_status_shows_the_most_relevant_reason(given, status):
-    assert rows.pod_display_status(given) == status
-    given["metadata"]["deletionTimestamp"] = "2026-01-01T00:00:00Z"
-    assert rows.pod_display_status(given) == "Terminating"
+def test_a_pod_has_the_columns_of_kubectl(given, columns):
+    kept = msgspec.convert(given, rows.PodSummary)  # the fields that the informer decodes
+    assert rows.pod_row(kept)[1:5] == columns
+    kept["metadata"]["deletionTimestamp"] = MADE
+    assert rows.pod_row(kept).status == "Terminating"
 
 
 def test_pod_row_is_a_tuple_without_field_names():
-    crashing = {**waiting("CrashLoopBackOff"), "ready": True}
-    row = rows.pod_row(pod(containerStatuses=[crashing]), 7.5)
-    assert row == ("", "CrashLoopBackOff", 1, 1, 3, 1767225600, 7.5, "", "")
+    row = rows.pod_row(pod(phase="Failed", reason="Evicted"), 7.5)
+    assert row == ("", "Evicted", 0, 1, 0, 1767225600, 7.5, "", "")
 
 
 def test_traffic_is_the_increase_within_the_window():

@@ -96,6 +96,18 @@ def test_viewer_receives_updates_and_responses():
     asyncio.run(scenario())
 
 
+def test_a_failed_update_closes_the_connection(caplog):
+    """Otherwise the page would show its last rows as current."""
+
+    async def scenario():
+        async with served() as page, asyncio.timeout(10), live(page) as viewer:
+            page._state.set_row("pod", "a", {"node": object()})
+            await viewer.wait_closed()
+
+    asyncio.run(scenario())
+    assert "TypeError" in caplog.text
+
+
 def test_slow_action_does_not_delay_the_next_one():
     async def scenario():
         async with served() as page, asyncio.timeout(60), live(page) as viewer:
