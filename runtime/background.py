@@ -2,7 +2,10 @@
 
 asyncio reports the exception of an unawaited task only when the task is garbage collected, if at all. `spawn` passes it
 to the event loop's exception handler immediately. In an actor, `LoopExceptionHandler` then exits the process so that it
-is restarted. A task must therefore handle expected errors, such as BusError and API errors, itself.
+is restarted. A task must therefore handle expected errors, such as BusError and API errors, itself. The supervisor logs
+the failure, and shows it in `kubus status`.
+
+`Task.cancel` discards the exception of a task that has already failed. A task whose result nobody reads needs `spawn`.
 """
 
 import asyncio

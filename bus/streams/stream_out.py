@@ -46,15 +46,15 @@ class OutStream:
         self._item_header = frames.pack(MessageKind.ITEM, message_id)
 
     def start(self, on_end: Callable[[BaseException | None], None]) -> None:
-        """Start sending. When the stream closes, `on_end` is called with the handler's unexpected exception or None."""
+        """Start sending. When the stream closes, `on_end` is called with an unexpected exception or None."""
         loop = asyncio.get_running_loop()
         self._task = loop.create_task(self._send_items())
         heartbeats = loop.create_task(self._send_heartbeats())
 
         def on_task_done(task: asyncio.Task[None]) -> None:
+            failures = [each.exception() for each in (task, heartbeats) if each.done() and not each.cancelled()]
             heartbeats.cancel()
-            failure = None if task.cancelled() else task.exception()
-            on_end(failure)
+            on_end(next((failure for failure in failures if failure is not None), None))
 
         self._task.add_done_callback(on_task_done)
 
@@ -101,9 +101,11 @@ class OutStream:
 
     async def _send_heartbeats(self) -> None:
         await asyncio.sleep(HEARTBEAT_INTERVAL_S)
-        while True:
-            if self._is_idle and not self._send((frames.pack(MessageKind.ALIVE, self._id), b"")):
-                self.cancel()
-                return
-            self._is_idle = True
-            await next_period(HEARTBEAT_INTERVAL_S)
+        try:
+            while not self._is_idle or self._send((frames.pack(MessageKind.ALIVE, self._id), b"")):
+                self._is_idle = True
+                await next_period(HEARTBEAT_INTERVAL_S)
+        except Exception:
+            self.cancel()
+            raise
+        self.cancel()

@@ -20,6 +20,7 @@ from kubus.client.resource_names import find_resource
 from kubus.cluster.client.connection import create_blocking_client
 from kubus.cluster.client.targets import OMITTED, Omitted, own_namespace, parse_target
 from kubus.errors import KubusError
+from kubus.runtime.background import spawn
 from kubus.runtime.objects import ReadOnlyObject, ResourceName
 
 if TYPE_CHECKING:
@@ -114,7 +115,7 @@ async def run_in_container(
 
     async def collect_output() -> int:
         async with client.duplex(endpoint, request, timeout_s=OPEN_TIMEOUT_S) as stream:
-            sending = asyncio.create_task(_send_input(stream, stdin.encode()))
+            sending = spawn(_send_input(stream, stdin.encode()), "standard input")
             try:
                 async for item in stream:
                     if isinstance(item, kubelet.Output):
@@ -206,7 +207,7 @@ async def _serve_tunnels(
     tasks: set[asyncio.Task[None]] = set()
 
     def accept(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        tasks.add(task := asyncio.create_task(relay(reader, writer)))
+        tasks.add(task := spawn(relay(reader, writer), "forwarded connection"))
         task.add_done_callback(tasks.discard)
 
     server = await asyncio.start_server(accept, sock=listener)
@@ -225,7 +226,7 @@ async def _relay_connection(stream: Duplex, reader: asyncio.StreamReader, writer
                 await stream.send(kubelet.TunnelData(data))
         stream.end()
 
-    uploading = asyncio.create_task(upload())
+    uploading = spawn(upload(), "upload")
     try:
         is_connected = False
         async for item in stream:

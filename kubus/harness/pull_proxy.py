@@ -23,6 +23,7 @@ from kubus.actors.kubelet.images.registry_relay import LOOPBACK
 from kubus.api import registries
 from kubus.api.config import ClusterConfig, RegistryProxyConfig
 from kubus.api.machine.listeners import Listeners
+from kubus.runtime.background import spawn
 from kubus.runtime.socket_copy import Streams, join_streams
 from kubus.runtime.system import tcp
 from kubus.runtime.system.network_namespace import create_socket_in_namespace
@@ -93,7 +94,7 @@ class PullProxy:
         await asyncio.gather(*self._connections, return_exceptions=True)
 
     def _accept(self, port: int, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        task = self._loop.create_task(self._serve(port, reader, writer))
+        task = spawn(self._serve(port, reader, writer), "proxied connection")
         self._connections.add(task)
         task.add_done_callback(self._connections.discard)
 

@@ -10,8 +10,8 @@ import errno
 import functools
 import os
 import stat
-import threading
 from collections.abc import Iterable, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from kubus.runtime.linux import libc
@@ -150,21 +150,14 @@ def _mount_overlay(layers: Sequence[str], target: Path, flags: int, extra_option
     """
     base = os.path.commonpath(layers)
     options = ",".join([*extra_options, "lowerdir=" + ":".join(os.path.relpath(layer, base) for layer in layers)])
-    failures: list[OSError] = []
 
     def mount() -> None:
-        try:
-            libc.unshare_working_directory()
-            os.chdir(base)
-            libc.mount("overlay", target, flags, "overlay", options)
-        except OSError as error:
-            failures.append(error)
+        libc.unshare_working_directory()
+        os.chdir(base)
+        libc.mount("overlay", target, flags, "overlay", options)
 
-    thread = threading.Thread(target=mount, name="overlay")
-    thread.start()
-    thread.join()
-    if failures:
-        raise failures[0]
+    with ThreadPoolExecutor(1, "overlay") as thread:
+        thread.submit(mount).result()
 
 
 def bind_subpath(volume: Path, subpath: str, target: Path, *, is_bidirectional: bool = False) -> None:

@@ -84,14 +84,15 @@ class ForkServerClient:
 
     async def attach(
         self, on_message: Callable[[ForkServerResponse], None], on_lost: Callable[[ForkServerClient, str], None]
-    ) -> None:
-        """Start receiving the fork server's messages on the running event loop. The first message is `Ready`."""
+    ) -> asyncio.Task[None]:
+        """Return a new task that receives the fork server's messages. The first message is `Ready`."""
         import asyncio
 
         self._on_message = on_message
         self._on_lost = on_lost
         reader, self._writer = await asyncio.open_connection(sock=self._pair)
         self._reading = asyncio.create_task(self._read_messages(reader), name="warm-link")
+        return self._reading
 
     def send(self, message: StartActor | StartCommand) -> None:
         """Queue a message for the fork server. If the server dies before handling it, the `on_lost` callback runs."""

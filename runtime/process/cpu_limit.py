@@ -19,6 +19,7 @@ from contextlib import contextmanager
 from typing import Any
 
 from kubus.runtime import environment
+from kubus.runtime.background import spawn
 from kubus.runtime.linux.processes import thread_cpu_s
 
 UNLIMITED_S = float("inf")
@@ -224,7 +225,7 @@ class InterruptibleCall[T]:
 async def run_in_thread_with_cpu_limit[T](pool: Executor, limit_s: float, function: Callable[[], T]) -> T:
     """Call a function in a thread. Raises CpuLimitExceededError after `limit_s`. Cancellation frees the thread."""
     loop, call = asyncio.get_running_loop(), InterruptibleCall(function)
-    watchdog = loop.create_task(_interrupt_after(call, limit_s))
+    watchdog = spawn(_interrupt_after(call, limit_s), "CPU limit")
     try:
         return await loop.run_in_executor(pool, call)
     except CpuLimitExceededError as error:  # an exception from another thread cannot carry a message

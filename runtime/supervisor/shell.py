@@ -7,6 +7,7 @@ On shutdown it sends SIGTERM to the children in reverse order, then stops the fo
 import asyncio
 import os
 import signal
+import traceback
 from collections import deque
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from pathlib import Path
@@ -21,11 +22,12 @@ from kubus.bus.keys import Keyring
 from kubus.bus.record import Request
 from kubus.bus.server import Handler, Server
 from kubus.path_checks import path_exists
+from kubus.runtime.background import is_fatal_loop_error
 from kubus.runtime.clock import Clock, SystemClock
 from kubus.runtime.forkserver import messages as warm
 from kubus.runtime.forkserver.link import ForkServerClient
 from kubus.runtime.messages import ListenRequest
-from kubus.runtime.problems import set_problem
+from kubus.runtime.problems import add_permanent_problem, set_problem
 from kubus.runtime.process import stack_dump
 from kubus.runtime.process.exits import EXIT_CANNOT_SERVE, EXIT_DISK_FULL, exit_reason_path
 from kubus.runtime.sandbox import gateway
@@ -120,6 +122,7 @@ class Supervisor:
     async def run(self, link: ForkServerClient | None = None) -> None:
         """Start all children and supervise them until stopped. `link` is a fork server that is already running."""
         self.link = link
+        self._loop.set_exception_handler(self._on_loop_error)
         self._control.open()
         for name in await asyncio.to_thread(self.records.kill_leftover_processes):
             self._journal.write("killed a process left by the previous run", "warning", child=name)
@@ -353,7 +356,8 @@ class Supervisor:
         self._hold_log(FORK_SERVER_LOG_NAME)
         if self.link is None:
             self.link = ForkServerClient(self.cluster.log_path(FORK_SERVER_LOG_NAME), self.cluster.preload)
-        await self.link.attach(self._on_fork_server_message, self._on_fork_server_lost)
+        reading = await self.link.attach(self._on_fork_server_message, self._on_fork_server_lost)
+        reading.add_done_callback(self._on_task_done)
 
     def _on_fork_server_message(self, message: warm.ForkServerResponse) -> None:
         match message:
@@ -506,6 +510,16 @@ class Supervisor:
             self._journal.write("broken", "error", error=repr(error))
             self._failure = self._failure or error
             self.stopped.set()
+
+    def _on_loop_error(self, loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
+        """Log the failure of a callback or of a task without an owner. If an actor would exit for it, report it too."""
+        error = context.get("exception")
+        trace = "".join(traceback.format_exception(error)) if error is not None else ""
+        if error is not None and is_fatal_loop_error(context, error):
+            self._journal.write("task failed", "error", detail=context["message"], error=trace)
+            add_permanent_problem("a task has failed, and is not retried", stack_dump.describe_error(error))
+        else:
+            self._journal.write(context["message"], "warning", error=trace)
 
     async def _shut_down(self) -> None:
         if self._timer is not None:

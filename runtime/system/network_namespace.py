@@ -5,7 +5,7 @@ namespace, and Unix sockets with a path work across namespaces.
 """
 
 import socket
-import threading
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from kubus.runtime.linux import libc
@@ -21,18 +21,10 @@ def create_socket_in_namespace(
     namespace: Path, family: socket.AddressFamily, kind: socket.SocketKind = socket.SOCK_STREAM
 ) -> socket.socket:
     """Create a socket in a network namespace. Raises `OSError` if the namespace does not exist."""
-    made: list[socket.socket | OSError] = []
 
-    def create_in_namespace() -> None:
-        try:
-            enter_namespace(namespace)
-            made.append(socket.socket(family, kind))
-        except OSError as error:
-            made.append(error)
+    def create_in_namespace() -> socket.socket:
+        enter_namespace(namespace)
+        return socket.socket(family, kind)
 
-    thread = threading.Thread(target=create_in_namespace, name="network namespace")
-    thread.start()
-    thread.join()
-    if isinstance(made[0], OSError):
-        raise made[0]
-    return made[0]
+    with ThreadPoolExecutor(1, "network namespace") as thread:  # it exits, so no thread has to switch back
+        return thread.submit(create_in_namespace).result()

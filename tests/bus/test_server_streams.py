@@ -1,12 +1,13 @@
 """The server's end of a stream: credit in both directions, heartbeats, limits, and the cleanup of its handler."""
 
 import asyncio
+from unittest.mock import Mock
 
 import pytest
 
 from kubus.bus import CannotSend, RemoteError, Server, StreamLost
 from kubus.bus.server import RETRY_AFTER_MS
-from kubus.bus.streams.stream_out import HEARTBEAT_INTERVAL_S
+from kubus.bus.streams.stream_out import HEARTBEAT_INTERVAL_S, OutStream
 from tests.bus.echo_server import Chat, Count, Counter, Text
 from tests.bus.scripted import (
     ALIVE,
@@ -172,6 +173,16 @@ async def test_a_heartbeat_is_sent_after_each_interval_without_an_item():
         await asyncio.sleep(HEARTBEAT_INTERVAL_S)
         received.append(await client.take())
     assert received == [[(ALIVE, "m1")], [(ALIVE, "m1")], items("x"), [(ALIVE, "m1")]]
+
+
+@in_virtual_time
+async def test_a_stream_ends_with_the_failure_of_its_heartbeats():
+    async def no_items():
+        yield await asyncio.Future()
+
+    ended, error = asyncio.Future(), KeyError("peer")
+    OutStream(no_items(), "m1", Mock(side_effect=error), 1).start(ended.set_result)
+    assert await asyncio.wait_for(ended, 2 * HEARTBEAT_INTERVAL_S) is error
 
 
 @pytest.mark.parametrize("unsent", [ITEM, ALIVE])

@@ -22,6 +22,8 @@ GENERATED = re.compile(r"(_pb2|_pb2_grpc|/api_types/\w+_v\d\w*)\.py$")
 BANNED_CALLS = {"eval"}
 IMPORTED = re.compile(r"^ *from (kubus\.[\w.]+) import (?:\(([^)]*)\)|(.*))", re.M)
 TRUTH_NAME = re.compile(r"bool|any|all|startswith|endswith|exists|is[a-z]+|_?(is|has|was|can|are|needs)_\w+")
+PLAIN_TASK = re.compile(r"asyncio\.(create_task|ensure_future)|[\w.]*loop(\(\))?\.create_task")
+FUNCTIONS = (ast.FunctionDef, ast.AsyncFunctionDef)
 HAND_SOCKETS_OVER = {"aiohttp", "aiohappyeyeballs"}  # to the loop, for TLS
 
 
@@ -407,3 +409,43 @@ def test_roles_use_the_generated_types(role):
     """`python -m tests.tools.signatures actors/ROLE` lists the signatures that have Any or an untyped dict."""
     counted = list(signatures(ROOT / "actors" / role))
     assert sum(signature.is_untyped for signature in counted) <= MAX_UNTYPED_SHARE * len(counted)
+
+
+def unread_tasks(tree: ast.AST) -> Iterator[int]:
+    """Yield the line of each plain task in a variable that is only waited for, polled or cancelled."""
+    parents = {child: node for node in nodes(tree) for child in ast.iter_child_nodes(node)}
+    guarded = {  # the coroutines that handle every exception themselves
+        function.name
+        for function in nodes(tree)
+        if isinstance(function, ast.AsyncFunctionDef) and "except Exception" in ast.unparse(function)
+    }
+
+    def is_blind(use: ast.AST) -> bool:
+        while isinstance(outer := parents[use], ast.Tuple | ast.List | ast.Starred):
+            use = outer
+        if isinstance(outer, ast.Attribute):
+            return outer.attr in ("cancel", "cancelled", "done")
+        is_waited_for = isinstance(outer, ast.Call) and ast.unparse(outer.func) == "asyncio.wait"
+        return is_waited_for or isinstance(outer, ast.Compare)
+
+    for node in nodes(tree):
+        if not isinstance(node, ast.Assign) or not isinstance(node.value, ast.Call):
+            continue
+        if not PLAIN_TASK.fullmatch(ast.unparse(node.value.func)) or ast.unparse(node.value).endswith(".wait())"):
+            continue  # the wait for an event cannot fail
+        if guarded & {name.rpartition(".")[2] for name in called(node.value)}:
+            continue
+        names, scope = set(map(ast.unparse, node.targets)), node
+        while scope in parents and not (isinstance(scope, FUNCTIONS) and all(map(str.isidentifier, names))):
+            scope = parents[scope]
+        reads = (each for each in ast.walk(scope) if isinstance(getattr(each, "ctx", None), ast.Load))
+        if all(is_blind(use) for use in reads if ast.unparse(use) in names):
+            yield node.lineno
+
+
+def test_the_failure_of_every_task_is_seen(trees):
+    """`Task.cancel` discards an earlier exception. Read the result, or use a TaskGroup or `background.spawn`."""
+    unread = "async def f():\n t = asyncio.create_task(g())\n await asyncio.wait([t])\n t.cancel()\n"
+    assert list(unread_tasks(ast.parse(unread))) == [2] and not list(unread_tasks(ast.parse(f"{unread} t.result()")))
+    with_tasks = [path for path in trees if PLAIN_TASK.search((ROOT / path).read_text())]
+    assert [f"{path}:{line}" for path in with_tasks for line in unread_tasks(trees[path])] == []

@@ -120,6 +120,7 @@ async def _while_cluster_runs(run: Coroutine[Any, Any, Timeline], layout: LocalC
     try:
         await asyncio.wait((work, end), return_when=asyncio.FIRST_COMPLETED)
         if not work.done():
+            end.result()
             raise NotRunning("the cluster was stopped during the chaos run")
         return await work
     finally:

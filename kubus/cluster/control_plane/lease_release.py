@@ -6,7 +6,6 @@ leader may still be running, so its Leases must expire normally.
 
 import asyncio
 from collections.abc import Callable
-from typing import Any
 
 from kubus.api.addresses import nodes_of_role
 from kubus.api.client import ApiClient
@@ -14,6 +13,7 @@ from kubus.api.client.election import release_dead_holder
 from kubus.api.config import ClusterConfig
 from kubus.api.errors import ApiError
 from kubus.bus.errors import BusError
+from kubus.runtime.background import spawn
 
 LEASES = {"scheduler": "kube-scheduler", "controller-manager": "kube-controller-manager"}  # by role
 RELEASE_TIMEOUT_S = 5.0  # after this time the actor has restarted or the Lease is expiring anyway
@@ -30,15 +30,12 @@ class LeaseReleaser:
         self._api = api
         self._pid_of = pid_of
         self._report = report
-        self._tasks: set[asyncio.Task[Any]] = set()
 
     def on_actor_exited(self, name: str) -> None:
         """Start a task that releases the leader Lease of a component on this machine whose process has exited."""
         lease = self._leases.get(name.partition("@")[0])
         if lease is not None:
-            task = asyncio.get_running_loop().create_task(self._release(lease, name), name=f"lead of {name}")
-            self._tasks.add(task)
-            task.add_done_callback(self._tasks.discard)
+            spawn(self._release(lease, name), f"lead of {name}")
 
     async def _release(self, lease: str, name: str) -> None:
         deadline = asyncio.get_running_loop().time() + RELEASE_TIMEOUT_S

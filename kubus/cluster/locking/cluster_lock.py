@@ -161,10 +161,13 @@ def cluster_lock(
     def run() -> None:
         try:
             asyncio.run(acquire_and_renew())
-        except Exception as error:
-            if acquired.done():
-                raise
-            acquired.set_exception(error)
+        except Exception as error:  # noqa: BLE001 - the command gets it, or is told that it has lost the lock
+            if not acquired.done():
+                acquired.set_exception(error)
+                return
+            report(f"The task that keeps the administrative lock has failed: {error!r}")
+            if not finished.done():
+                on_lost()
 
     thread = threading.Thread(target=run, name="administrative lock", daemon=True)
     thread.start()

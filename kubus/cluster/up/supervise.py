@@ -50,6 +50,7 @@ from kubus.cluster.up.remote_control import serve_checks, serve_other_machines
 from kubus.cluster.up.report import ProgressReport
 from kubus.node.verified_runtimes import can_verify, record_path
 from kubus.path_checks import path_exists
+from kubus.runtime.background import spawn
 from kubus.runtime.clock import SystemClock
 from kubus.runtime.forkserver.link import ForkServerClient
 from kubus.runtime.linux import libc
@@ -378,9 +379,7 @@ async def _run_readiness_checks(
         deadline = time.monotonic() + max(_ready_deadline_s(config), up_options.min_ready_timeout_s)
         excuses = excuses_of(config)
         readiness = ReadinessWaiter(client, directory.work_of_role("apiserver"), deadline, excuses)
-        reporter = asyncio.create_task(
-            other_machines.report_unreachable(client, directory, report.progress), name="who is missing"
-        )
+        reporter = spawn(other_machines.report_unreachable(client, directory, report.progress), "who is missing")
         try:
             if up_options.join:
                 if roster is not None:

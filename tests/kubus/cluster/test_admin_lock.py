@@ -5,10 +5,12 @@ import datetime
 import os
 import subprocess
 import sys
+import threading
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 import structlog
@@ -25,6 +27,7 @@ from kubus.api.messages import KeyringRequest, KeyUsageRequest
 from kubus.api.shared_keys import ENCRYPTION_FILE, digest_of
 from kubus.bus import RemoteError
 from kubus.cluster.keys import encryption, pki
+from kubus.cluster.locking import cluster_lock
 from kubus.cluster.locking.cluster_lock import LEASE_DURATION_S, AdminLease, LockUnavailableError
 from kubus.cluster.locking.machine_lock import TIMEOUT_ENV_VAR, LockError, machine_lock
 from kubus.runtime.clock import ManualClock
@@ -61,6 +64,17 @@ def test_an_invalid_timeout_is_refused(tmp_path, monkeypatch, value):
     monkeypatch.setenv(TIMEOUT_ENV_VAR, value)
     with pytest.raises(LockError, match="must be a number of seconds"), machine_lock(tmp_path, print):
         pytest.fail("locked")
+
+
+def test_a_command_whose_renewals_have_failed_loses_the_lock(monkeypatch):
+    lease, lost, reports = AsyncMock(renew=AsyncMock(side_effect=KeyError("spec"))), threading.Event(), []
+    monkeypatch.setattr(cluster_lock, "AdminLease", lambda *_: lease)
+    monkeypatch.setattr(cluster_lock, "RENEW_INTERVAL_S", 0)
+    with cluster_lock.cluster_lock(
+        lambda: (Mock(sender="cli@me"), Mock()), "kubus", unavailable_s=1, report=reports.append, on_lost=lost.set
+    ):
+        assert lost.wait(20)
+    assert "KeyError('spec')" in reports[0]
 
 
 class DirectClient(ApiClient):

@@ -6,9 +6,10 @@ Status to its client. If it happens during the body, the proxy's response is tru
 
 import asyncio
 from collections.abc import Iterable, Iterator
+from contextlib import suppress
 
 from kubus.actors.apiserver.verbs.connect.pipe import Pipe, PipeError
-from kubus.actors.apiserver.verbs.connect.upgraded_connection import ConnectionClosedError, cancel_and_wait
+from kubus.actors.apiserver.verbs.connect.upgraded_connection import cancel_and_wait
 from kubus.api.spdy.session import ByteStream
 from kubus.runtime.http_client import SWITCHING_PROTOCOLS, ResponseReader
 
@@ -97,12 +98,8 @@ async def copy_bidirectionally(wire: ByteStream, pipe: Pipe, early: bytes) -> No
             await wire.write(data)
 
     directions = [asyncio.ensure_future(copy_to_server()), asyncio.ensure_future(copy_to_client())]
-    try:
-        await asyncio.wait(directions, return_when=asyncio.FIRST_COMPLETED)
-        for direction in directions:
-            if direction.done():
-                direction.result()
-    except PipeError, ConnectionClosedError:
-        return
-    finally:
-        await cancel_and_wait(*directions)
+    with suppress(PipeError):
+        try:
+            await asyncio.wait(directions, return_when=asyncio.FIRST_COMPLETED)
+        finally:
+            await cancel_and_wait(*directions)

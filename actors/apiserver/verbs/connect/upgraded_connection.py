@@ -11,8 +11,10 @@ from collections.abc import Callable, Coroutine
 from contextlib import suppress
 from typing import Any
 
+from kubus.api.errors import ApiError
 from kubus.api.spdy.connection import SpdyError
 from kubus.api.spdy.session import Session, SessionEnded
+from kubus.bus import BusError
 from kubus.runtime.linux import sockets
 
 MAX_UNREAD_BYTES = 256 * 1024
@@ -85,11 +87,15 @@ def _enable_tcp_keepalive(connection: socket.socket | None) -> None:
 
 
 async def cancel_and_wait(*tasks: asyncio.Future[Any]) -> None:
-    """Cancel the tasks and wait until they have finished. Their exceptions are not raised."""
+    """Cancel the tasks and wait until they have finished. Raise any error other than the failure of a stream."""
     for task in tasks:
         task.cancel()
     if tasks:
         await asyncio.wait(tasks)
+    for task in tasks:
+        if not task.cancelled():
+            with suppress(OSError, SpdyError, BusError, ApiError):
+                task.result()
 
 
 async def run_with_spdy_session(session: Session, work: Coroutine[Any, Any, None], on_end: Callable[[], None]) -> None:

@@ -70,7 +70,7 @@ class AttachSession:
     def __init__(self, socket: SpdyTransport, session: Session):
         self._socket = socket
         self._session = session
-        self._running = asyncio.ensure_future(self._run())
+        self._running = spawn(self._run(), "attach session")
         self._forwarders: list[asyncio.Task[None]] = []
         self._chunks: asyncio.Queue[OutputChunk | None] = asyncio.Queue(MAX_BUFFERED_CHUNKS)
         self._outputs = 0
@@ -115,10 +115,10 @@ class AttachSession:
             await self._chunks.put(None)
 
         self._outputs += 1
-        self._forwarders.append(asyncio.ensure_future(forward_chunks()))
+        self._forwarders.append(spawn(forward_chunks(), "attach output"))
 
     async def _run(self) -> None:
-        with contextlib.suppress(SpdyError, SessionEnded):
+        with contextlib.suppress(SpdyError, OSError):
             await self._session.run()
 
     async def read(self) -> OutputChunk | None:

@@ -8,6 +8,7 @@ import pytest
 
 from kubus.actors.apiserver.request.call import AUTHENTICATED, Identity
 from kubus.actors.apiserver.verbs.connect import command
+from kubus.actors.apiserver.verbs.connect.upgraded_connection import cancel_and_wait
 from kubus.actors.kubelet.messages import (
     NOT_RUNNING,
     UNREACHABLE,
@@ -376,6 +377,19 @@ def test_an_attach_to_a_container_without_a_terminal_needs_no_resize_stream():
         await running
 
     with_pod(scenario)
+
+
+def test_the_end_of_a_connection_hides_only_the_failures_of_its_streams():
+    async def end_after(error):
+        async def fail():
+            raise error
+
+        await asyncio.wait([task := asyncio.ensure_future(fail())])
+        await cancel_and_wait(task)
+
+    asyncio.run(end_after(SessionEnded()))
+    with pytest.raises(KeyError):
+        asyncio.run(end_after(KeyError("Width")))
 
 
 def test_too_few_spdy_streams_start_nothing_and_get_a_failure(monkeypatch):
