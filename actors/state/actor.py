@@ -37,6 +37,7 @@ from kubus.actors.state.wal import damage_marker
 from kubus.actors.state.wal.damage import NoSpaceError, RepairableError, UnusableDataError, member_repair_message
 from kubus.actors.state.wal.data_dir import RecoveredState, Storage
 from kubus.actors.state.wal.disk_full_fault import DiskFullFault
+from kubus.actors.state.wal.high_water_mark import mark_path
 from kubus.actors.state.wal.slow_disk_fault import serve_slow_disk
 from kubus.api.config import ClusterConfig, cluster_config_from_settings
 from kubus.runtime import environment
@@ -220,6 +221,7 @@ class StateActor(Actor):
             damage_marker.write_damage_marker(disk)
         try:
             storage = Storage(disk, config.state.segment_bytes, self.name, self._initial_group(config))
+            storage.keep_high_water_mark(mark_path(self.setup.data_dir, self.name))
             recovered = storage.recover()
         except UnusableDataError as error:
             if not error.is_damage:
@@ -233,13 +235,13 @@ class StateActor(Actor):
             and self._create_raft_node(recovered).is_single_member
             and not storage.incarnations.names
         ):
-            self.log.warning("the Raft log was repaired, so writes may be lost; clients must relist")
+            self.log.warning("the Raft log was repaired or replaced, so writes may be lost; clients must relist")
             recovered = storage.bump_revision_after_data_loss(recovered, environment.wall())
             damage_marker.remove_damage_marker(disk)
         return storage, recovered
 
     async def _finish_recovery(self, committer: Committer) -> None:
-        self.log.warning("the Raft log was repaired; this member does not vote until it has caught up")
+        self.log.warning("the Raft log was repaired or replaced; this member does not vote until it has caught up")
         node = committer.core.node
         while not await committer.wait_until(lambda: node.recovery is None, RECOVERY_LOG_INTERVAL_S):
             self.log.warning("still recovering", alarm=committer.recovery_alarm)

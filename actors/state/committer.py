@@ -328,11 +328,11 @@ class Committer:
         if node.recovery is None:
             return ""
         if not node.is_awaiting_recovery_reports:
-            return "its log was repaired, and it is fetching the lost entries"
+            return "its log was repaired or replaced, and it is fetching the lost entries"
         missing = ", ".join(recovery.members_yet_to_respond(node, node.recovery))
         return (
-            f"its log was repaired, and it cannot vote or replicate until it has contacted {missing}; start these "
-            "members"
+            f"its log was repaired or replaced, and it cannot vote or replicate until it has contacted {missing}; "
+            "start these members"
         )
 
     async def poll_disk_space(self) -> None:

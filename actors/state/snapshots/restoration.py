@@ -17,9 +17,10 @@ from kubus.actors.state.group.group import Group
 from kubus.actors.state.snapshots import image, revisions, snapshot
 from kubus.actors.state.snapshots.archive import Archive
 from kubus.actors.state.snapshots.offline import StoppedMemberState
+from kubus.actors.state.state_machine.machine import StateMachine
 from kubus.actors.state.wal.damage import NoSpaceError
 from kubus.actors.state.wal.data_dir import write_format_file
-from kubus.runtime.system.disk import DirectoryDisk
+from kubus.runtime.system.disk import DirectoryDisk, Disk
 
 
 def write_single_member_group(directory: Path, survivor: StoppedMemberState, now_s: float) -> None:
@@ -27,23 +28,34 @@ def write_single_member_group(directory: Path, survivor: StoppedMemberState, now
 
     This is like etcd's `--force-new-cluster`. The new cluster ID is random, so no member of the old group can take
     part.
+    """
+    with contextlib.closing(DirectoryDisk(directory)) as disk:
+        try:
+            write_reset_member(disk, survivor, secrets.token_hex(8), now_s)
+        except NoSpaceError as error:
+            raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC), str(directory)) from error
+
+
+def write_reset_member(disk: Disk, survivor: StoppedMemberState, cluster_id: str, now_s: float) -> None:
+    """Write the only member of a new group. Raises NoSpaceError.
 
     The existing member may have missed the last writes, whose revisions clients have seen. Its revision therefore jumps
     ahead and all history is compacted, as with `etcdutl snapshot restore --bump-revision --mark-compacted`. A watch
     that resumes from any old revision fails as expired, and its client relists.
     """
     replaced_ids = [each for each in (*survivor.group.replaced_ids, survivor.group.cluster_id) if each]
-    new = Group(secrets.token_hex(8), {survivor.name: True}, begun=True, replaced_ids=replaced_ids)
+    new = Group(cluster_id, {survivor.name: True}, begun=True, replaced_ids=replaced_ids)
     store = survivor.machine.store
-    store.skip_to_revision(revisions.revision_after_lost_writes(survivor.group, store.revision, now_s))
-    taken = image.capture_state(survivor.machine, survivor.term, new.founders, new.cluster_id)
-    with contextlib.closing(DirectoryDisk(directory)) as disk:
-        try:
-            write_format_file(disk)
-            group.write_group_file(disk, new)
-            snapshot.write_snapshot(disk, taken.head.applied, taken.chunks())
-        except NoSpaceError as error:
-            raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC), str(directory)) from error
+    store.skip_to_revision(revisions.first_unused_revision(store.revision, now_s))
+    write_member(disk, survivor.machine, survivor.term, new)
+
+
+def write_member(disk: Disk, machine: StateMachine, term: int, new: Group) -> None:
+    """Write a member of a new group to an empty disk. Raises NoSpaceError."""
+    taken = image.capture_state(machine, term, new.founders, new.cluster_id)
+    write_format_file(disk)
+    group.write_group_file(disk, new)
+    snapshot.write_snapshot(disk, taken.head.applied, taken.chunks())
 
 
 class DiskFullError(Exception):
@@ -74,13 +86,10 @@ def skip_used_revisions(archive: Archive, now_s: float) -> None:
 def restore_member(directory: Path, archive: Archive, begun: Group) -> None:
     """Create one member's data directory, which must be empty. Raises OSError or DiskFullError."""
     restored = archive.restored_state
-    taken = image.capture_state(restored.machine, restored.term, begun.founders, begun.cluster_id)
     disk = DirectoryDisk(directory)
     try:
         assert not disk.names(), f"{directory} is not empty"
-        write_format_file(disk)
-        group.write_group_file(disk, begun)
-        snapshot.write_snapshot(disk, taken.head.applied, taken.chunks())
+        write_member(disk, restored.machine, restored.term, begun)
     except NoSpaceError as error:
         raise DiskFullError(str(error)) from error
     finally:

@@ -1,8 +1,8 @@
 """Chooses the revision at which a datastore continues after a restore or after it has lost writes.
 
-Clients may have seen later revisions than the snapshot's, both in the saved cluster and in earlier restores of the same
-snapshot. No record of those survives the loss of a machine, so the new revision comes from the clock, which advances
-faster than any datastore writes. A watch that resumes from a skipped revision fails as expired, and its client relists.
+Clients may have seen later revisions, both in the original cluster and after an earlier restore or reset from the same
+data. No record of those survives the loss of a machine, so the new revision comes from the clock, which advances faster
+than any datastore writes. A watch that resumes from a skipped revision fails as expired, and its client relists.
 
 `now_s` is always the machine's time. Cluster time would go back when a snapshot from before an advance is restored.
 """
@@ -13,7 +13,6 @@ from kubus.actors.state.state_machine.commands import SkipRevisionsCommand
 # Far above the rate of writes. Revisions stay below 2**53, which JSON numbers represent exactly, until the year 2255.
 REVISIONS_PER_SECOND = 1_000_000
 REVISION_BUMP = 1_000_000_000  # more than a member can have missed: eleven days at 1,000 writes per second
-MIN_CLOCK_REVISION = 10**15  # the clock passed it in 2001, and a datastore that was never restored cannot reach it
 
 
 def first_unused_revision(saved_revision: int, now_s: float) -> int:
@@ -22,14 +21,6 @@ def first_unused_revision(saved_revision: int, now_s: float) -> int:
         return by_clock
     # The clock is wrong, or it was at an earlier restore. Two restores still get different revisions.
     return saved_revision + REVISION_BUMP + by_clock % REVISION_BUMP
-
-
-def revision_after_lost_writes(group: Group, revision: int, now_s: float) -> int:
-    """Return a revision that no lost write can have used, and that a later restore exceeds."""
-    # A member that is still at the restored revision may have missed the skip.
-    if revision >= MIN_CLOCK_REVISION or revision == group.restored_revision:
-        return first_unused_revision(revision, now_s)
-    return revision + REVISION_BUMP
 
 
 def skip_after_restore(group: Group, now_s: float) -> SkipRevisionsCommand | None:

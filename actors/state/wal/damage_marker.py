@@ -1,7 +1,7 @@
 """The marker file `damaged`, which records that a member's log may have lost acknowledged writes.
 
-The marker is written when damage is found and survives the repair. It is removed when the member has recovered (see
-`raft.recovery`).
+The marker is written when damage or an older copy is found, and survives the repair. It is removed when the member has
+recovered (see `raft.recovery`).
 """
 
 import contextlib

@@ -3,7 +3,7 @@
 format               the format version
 group                the cluster ID, the initial members and this directory's incarnation ID
 births               the incarnation IDs of the other members, as recorded in the log or else as first seen
-damaged              present while the member recovers from a repaired log
+damaged              present while the member recovers from a repaired or outdated log
 INDEX.snapshot       the state up to a log index; two exist while the older one is being removed
 SEQUENCE.log         log segments; those that the snapshot covers are removed
 lock                 held by the process that has the directory open
@@ -12,6 +12,7 @@ lock                 held by the process that has the directory open
 import threading
 from collections.abc import Callable
 from dataclasses import dataclass
+from pathlib import Path
 
 import msgspec
 
@@ -23,7 +24,7 @@ from kubus.actors.state.raft.records import Entry, HardState
 from kubus.actors.state.snapshots import image, revisions, snapshot
 from kubus.actors.state.snapshots.image import RestoredState, StateSnapshot
 from kubus.actors.state.state_machine.machine import StateMachine
-from kubus.actors.state.wal import log
+from kubus.actors.state.wal import damage_marker, log
 from kubus.actors.state.wal.damage import (
     RESTORE_ADVICE,
     NewerFormatError,
@@ -32,6 +33,7 @@ from kubus.actors.state.wal.damage import (
 )
 from kubus.actors.state.wal.disk_space import DiskSpaceWaiter
 from kubus.actors.state.wal.frames import FORMAT_VERSION
+from kubus.actors.state.wal.high_water_mark import HighWaterMark
 from kubus.actors.state.wal.log import WriteAheadLog
 from kubus.actors.state.wal.recovery import EMPTY_HARD_STATE, LogGapError, LogReplay, SnapshotConflictError
 from kubus.runtime.system.disk import Disk, replace_file
@@ -85,12 +87,21 @@ class Storage:
         self.group = self._read_or_create_group(founding if is_new else None)
         self.incarnations = PeerIncarnationIds(disk)
         self._removing = threading.Lock()
+        self._mark: HighWaterMark | None = None
         self.log = WriteAheadLog.open(disk, segment_bytes)
         self.snapshot_index = max(snapshot.list_snapshot_indexes(disk), default=0)
         self.snapshot_bytes = (
             disk.size_bytes(snapshot.file_name_for_index(self.snapshot_index)) if self.snapshot_index else 0
         )
         snapshot.remove_older_snapshots(disk, self.snapshot_index)
+
+    def keep_high_water_mark(self, path: Path) -> None:
+        """Write the damage marker if the log is shorter than it has been, and note its length from now on."""
+        self._mark = HighWaterMark(path, self.group.birth)
+        if self._mark.exceeds(self.log.frame_count):
+            with translate_disk_full_error(self.disk.describe(damage_marker.FILE_NAME)):
+                damage_marker.write_damage_marker(self.disk)
+        self._mark.update(self.log.frame_count)
 
     def recover(self) -> RecoveredState:
         """Load the snapshot and apply every later entry that is known to be committed."""
@@ -124,7 +135,7 @@ class Storage:
     def bump_revision_after_data_loss(self, recovered: RecoveredState, now_s: float) -> RecoveredState:
         """Skip ahead to a new revision after a single-member datastore lost writes, so that no revision is reused."""
         machine = recovered.machine
-        machine.store.skip_to_revision(revisions.revision_after_lost_writes(self.group, machine.store.revision, now_s))
+        machine.store.skip_to_revision(revisions.first_unused_revision(machine.store.revision, now_s))
         machine.skip(machine.applied + 1)  # a new index, so that the snapshot supersedes the whole log
         term = max(1, recovered.hard.term, recovered.entries.last_term)
         taken = image.capture_state(machine, term, {self.name: True}, self.group.cluster_id)
@@ -134,6 +145,8 @@ class Storage:
 
     def append(self, entries: list[Entry], hard: HardState | None = None) -> None:
         self.log.append(entries, hard)
+        if self._mark is not None:
+            self._mark.update_if_due(self.log.frame_count)
 
     def install_received_snapshot(self, index: int, size_bytes: int) -> None:
         """Replace the local snapshot and log with the snapshot received from the leader.
@@ -192,6 +205,8 @@ class Storage:
         self.group = changed
 
     def close(self) -> None:
+        if self._mark is not None:
+            self._mark.update(self.log.frame_count)
         self.log.close()
         self.disk.close()
 

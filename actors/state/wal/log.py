@@ -96,6 +96,11 @@ class WriteAheadLog:
     def segment_count(self) -> int:
         return len(self._segments)
 
+    @property
+    def frame_count(self) -> int:
+        """The number of frames that this log has ever stored, including those of deleted segments."""
+        return self._segments[-1].next_sequence - 1
+
     def append(self, entries: list[Entry], hard: HardState | None = None) -> None:
         """Write and sync entries and hard state. Raises NoSpaceError, with nothing written, if the disk is full."""
         assert not entries or entries[0].index <= self.last_index + 1, f"a gap after {self.last_index}"

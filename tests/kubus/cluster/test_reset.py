@@ -4,12 +4,14 @@ import contextlib
 import itertools
 import os
 import shutil
+import time
 
 import msgspec
 import pytest
 
 from kubus.actors.state import messages as m
 from kubus.actors.state.snapshots.offline import read_stopped_member
+from kubus.actors.state.snapshots.revisions import REVISIONS_PER_SECOND
 from kubus.api.config import ClusterConfig, NodeConfig
 from kubus.bus import RemoteError, keys
 from kubus.cluster.control_plane import reset, reset_record
@@ -51,7 +53,7 @@ def check_is_reset(data_dir, before, old_keys):
     assert after.members == {"state@m2": True}
     assert after.machine.store.current_key_values() == before.machine.store.current_key_values()
     assert after.group.replaced_ids == [before.group.cluster_id] != [after.group.cluster_id]
-    assert after.machine.store.revision == before.machine.store.revision + 1_000_000_000
+    assert 0 <= time.time() - after.machine.store.revision / REVISIONS_PER_SECOND < 3600
     with pytest.raises(RemoteError, match="has been compacted"):
         after.machine.store.check_readable(before.machine.store.revision + 1000)
 

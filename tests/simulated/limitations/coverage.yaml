@@ -196,4 +196,4 @@ untested:
   crun 1.8: It is a property of that program.
   Very large NetworkPolicies: It depends on the machine's speed.
   Upgrades: It limits a promise. The release gate tests what is promised.
-  Datastore recovery: Such a member looks like one that lags, so there is no result to assert.
+  Datastore recovery: Such a machine looks like one that was off, so there is no result to assert.

@@ -150,7 +150,7 @@ def test_after_data_loss_a_single_member_continues_at_an_unused_revision(entry_t
     storage.append(stored, HardState(hard_term, "", 0))
     if stored:
         take_snapshot(storage, capture(1, entry_term, {"a": True}))
-    index, revision = len(stored) + 1, len(stored) + 1 + REVISION_BUMP
+    index, revision = len(stored) + 1, len(stored) + 1 + REVISION_BUMP + 5_000_000
     for state in (storage.bump_revision_after_data_loss(storage.recover(), 5.0), recover(storage.disk.synced_files)):
         store = state.machine.store
         assert (store.revision, store.compact_revision, len(store)) == (revision, revision, len(stored))
